@@ -1,11 +1,12 @@
 // Builds dist/index.html (the classroom) and dist/dashboard.html: one file each with the style, the code and the map
 // inside, so that a node can embed it and serve it under any path. The output depends on nothing but the sources and
-// the locked packages: the same input gives the same bytes.
+// the locked packages: the same input gives the same bytes. Beside them dist/hls-VERSION.js, which the classroom loads from an
+// edge when it needs it.
 import { build } from "esbuild";
 import { geoEquirectangular, geoPath } from "d3-geo";
 import { feature } from "topojson-client";
 import { createHash } from "node:crypto";
-import { mkdir, readFile, writeFile } from "node:fs/promises";
+import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { createRequire } from "node:module";
 
 const here = new URL(".", import.meta.url);
@@ -19,7 +20,19 @@ function land() {
   return geoPath(projection).digits(1)(shape);
 }
 
-async function page(folder, file) {
+const hashOf = (code) => `sha256-${createHash("sha256").update(code).digest("base64")}`;
+
+// The light build lacks subtitles, further sounds and DRM, none of which the page uses.
+async function hlsScript() {
+  const file = `hls-${require("hls.js/package.json").version}.js`;
+  const licence = await readFile(new URL("hls.js.LICENSE", here), "utf8");
+  const library = await readFile(require.resolve("hls.js/dist/hls.light.min.js"), "utf8");
+  const code = `/*!\n${licence}*/\n${library.replace(/^\/\/# sourceMappingURL=.*\n?/m, "")}`;
+  await writeFile(new URL(`dist/${file}`, here), code);
+  return { path: `/scripts/${file}`, integrity: hashOf(code) };
+}
+
+async function page(folder, file, define = {}) {
   const bundled = async (entry, options) => {
     const entryPoints = [new URL(`src/${folder}/${entry}`, here).pathname];
     return (await build({ entryPoints, minify: true, write: false, ...options })).outputFiles[0].text.trim();
@@ -30,17 +43,18 @@ async function page(folder, file) {
     target: "es2022",
     charset: "utf8",
     legalComments: "none",
-    define: { LAND_PATH: JSON.stringify(land()) },
+    define: { LAND_PATH: JSON.stringify(land()), ...define },
   })).replaceAll("</script", "<\\/script");
   const style = await bundled("style.css");
-  const hash = `sha256-${createHash("sha256").update(code).digest("base64")}`;
   const text = (await readFile(new URL(`src/${folder}/index.html`, here), "utf8"))
-    .replace("/*CODE-HASH*/", () => hash)
+    .replace("/*CODE-HASH*/", () => hashOf(code))
     .replace("/*STYLE*/", () => style)
     .replace("/*CODE*/", () => code);
   await writeFile(new URL(`dist/${file}`, here), text);
 }
 
-await mkdir(new URL("dist/", here), { recursive: true });
-await page("classroom", "index.html");
+// An edge that still embeds an earlier hls.js must not compile.
+await rm(new URL("dist/", here), { recursive: true, force: true });
+await mkdir(new URL("dist/", here));
+await page("classroom", "index.html", { HLS_SCRIPT: JSON.stringify(await hlsScript()) });
 await page("dashboard", "dashboard.html");

@@ -19,6 +19,7 @@ use longspan_proto::{
 use longspan_relay::{
     forward::LocalEvent,
     node::{Publisher, Subscription},
+    repair::{self, policy::Mode},
 };
 use serde_json::{Value, json};
 use tokio::{
@@ -216,6 +217,12 @@ async fn run_controller(
             edges: &edges,
             rtt: Some(rtt),
             controller,
+            // Parity would hide what the controllers do.
+            repair: repair::Config {
+                forced: Some(Mode::Streams),
+                ..repair::Config::default()
+            },
+            second_path: None,
         }),
     )?;
     let origin = relays.edge(ORIGIN, 0).await?;

@@ -11,6 +11,7 @@ use super::{
     load::{self, Load, Received, Source},
     relay_chain::{Edge, ORIGIN, RelayChain},
     report,
+    webrtc::{self, ServerKind},
 };
 
 #[derive(Debug, Clone, clap::Args)]
@@ -18,14 +19,43 @@ pub struct Args {
     /// Receivers, each with an endpoint and a connection of its own.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     subscribers: u32,
+    /// Who sends to them, and how.
+    #[arg(long, value_enum, default_value_t)]
+    via: Via,
+    /// Janus: so many threads for all viewers.
+    #[arg(long, hide = true)]
+    threads: Option<u32>,
     #[command(flatten)]
     load: Load,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
+enum Via {
+    /// A relay, to other nodes.
+    #[default]
+    Relay,
+    /// An edge, to browsers (WebRTC). The frames are H.264, with Opus beside them.
+    Whep,
+    /// The program `janus`, to browsers.
+    #[value(hide = true)]
+    Janus,
 }
 
 /// Receivers that connect at the same time.
 const MAX_CONNECTING: usize = 16;
 
 pub async fn run(args: &Args) -> Outcome<Value> {
+    let threads = args.threads;
+    match args.via {
+        Via::Relay => via_relay(args).await,
+        Via::Whep => webrtc::run(ServerKind::Edge, args.subscribers, &args.load).await,
+        Via::Janus => {
+            webrtc::run(ServerKind::Janus { threads }, args.subscribers, &args.load).await
+        }
+    }
+}
+
+async fn via_relay(args: &Args) -> Outcome<Value> {
     let relays = RelayChain::start(&[Region::new("bench").expect("a name")], None)?;
     let origin = relays.edge(ORIGIN, 0).await?;
     let empty = relays.usage(0)?.rss_bytes;

@@ -16,9 +16,9 @@ use rustix::{
 };
 use serde_json::{Value, json};
 
-use super::{report, usage::Usage};
+use super::{broadcast, load::Load, report, usage::Usage};
 
-#[derive(Debug, Clone, clap::Args)]
+#[derive(Debug, Clone, Default, clap::Args)]
 pub struct Args {
     /// Receivers, each with a socket of its own.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=4_096))]
@@ -32,6 +32,15 @@ pub struct Args {
     /// TCP writes instead of sealed datagrams.
     #[arg(long)]
     tcp: bool,
+    /// A plain broadcast program on the QUIC library, under the load of `fanout`.
+    #[arg(long, conflicts_with = "tcp")]
+    pub quic: bool,
+    /// With --quic: frames a second.
+    #[arg(long, default_value_t = 50, requires = "quic", value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    fps: u32,
+    /// With --quic: frames a group.
+    #[arg(long, default_value_t = 50, requires = "quic", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    group: u32,
 }
 
 /// Datagrams per system call.
@@ -46,9 +55,30 @@ pub fn us_per_write(subscribers: u32, size: u32, seconds: u64) -> Outcome<f64> {
         size,
         seconds,
         tcp: true,
+        ..Args::default()
     })
     .map_err(Failure::failed)?;
     Ok(cpu_us as f64 / sent as f64)
+}
+
+pub async fn quic(args: &Args) -> Outcome<Value> {
+    let &Args {
+        fps,
+        size,
+        group,
+        seconds,
+        ..
+    } = args;
+    broadcast::run(
+        args.subscribers,
+        &Load {
+            fps,
+            size,
+            group,
+            seconds,
+        },
+    )
+    .await
 }
 
 pub fn run(args: &Args) -> Outcome<Value> {
@@ -209,6 +239,7 @@ mod tests {
                 size: 1_200,
                 seconds: 1,
                 tcp,
+                ..Args::default()
             })
             .unwrap();
             assert!(figures["sent"].as_u64().unwrap() > 100, "{figures}");

@@ -96,6 +96,8 @@ async fn run_trial(
     let relays = RelayChain::start(
         path,
         Some(EmulationOptions {
+            repair: Default::default(),
+            second_path: None,
             everywhere,
             seed,
             edges: &edges,

@@ -5,11 +5,14 @@
 //!
 //! * `testbed`: a whole backbone in an emulated network.
 //! * `relay_chain`, `node_spec`, `node_process`: relays in a row without a controller.
-//! * `load`: publishes frames and measures what arrives.
+//! * `load`: publishes frames and measures what arrives; `webrtc` does both for browsers' protocol.
+//! * `broadcast`: the server of `floor --quic`, and its load.
 //! * `report`, `usage`, `disk`: figures, CPU time and memory, disk writes.
 //! * `assertion`: the option `--assert`.
 
 mod assertion;
+mod border;
+mod broadcast;
 mod chain;
 mod congestion;
 mod disk;
@@ -29,7 +32,9 @@ mod report;
 mod room_log;
 mod routes;
 mod testbed;
+mod transcode;
 mod usage;
+mod webrtc;
 
 use std::{path::PathBuf, process::exit};
 
@@ -53,7 +58,7 @@ pub struct Bench {
 
 #[derive(Debug, Clone, clap::Subcommand)]
 enum Verb {
-    /// The least that any forwarder pays here: sealed datagrams, or TCP writes
+    /// The least that any forwarder pays here: sealed datagrams, TCP writes, or a plain program on QUIC
     Floor(floor::Args),
     /// One publisher, many receivers, one relay: CPU of a delivered frame, latency, memory
     Fanout(fanout::Args),
@@ -69,12 +74,23 @@ enum Verb {
     History(history::Args),
     /// Lessons over one long link, under each congestion controller
     Lessons(congestion::Args),
+    /// A lesson over one link that loses packets, with each kind of delivery: what is on time, at how many bytes
+    Border(border::Args),
     /// One room with many members over several edges: acks, deliveries, joins, CPU and memory
     Log(room_log::Args),
     /// Computing all paths, and those that one link's change touches
     Routes(routes::Args),
+    /// Converting a stream's sound between AAC and Opus
+    Transcode(transcode::Args),
     /// How long paths between regions take, direct, over the overlay, and at best
     Overlay(overlay::Args),
+    /// The server of `floor --quic`
+    #[command(hide = true)]
+    Broadcast {
+        /// What it is told.
+        #[arg(long)]
+        spec: PathBuf,
+    },
     /// A node as a bench starts it
     #[command(hide = true)]
     Node {
@@ -89,6 +105,7 @@ pub fn run(bench: &Bench, context: &Context) -> Outcome {
     report::start();
     let mut checked = Ok(());
     let report = match &bench.verb {
+        Verb::Floor(args) if args.quic => block_on(floor::quic(args))?,
         Verb::Floor(args) => floor::run(args)?,
         Verb::Fanout(args) => block_on(fanout::run(args))?,
         Verb::Chain(args) => block_on(chain::run(args))?,
@@ -101,9 +118,12 @@ pub fn run(bench: &Bench, context: &Context) -> Outcome {
             report
         }
         Verb::Lessons(args) => block_on(congestion::run(args))?,
+        Verb::Border(args) => block_on(border::run(args))?,
         Verb::Log(args) => block_on(room_log::run(args))?,
         Verb::Routes(args) => routes::run(args),
+        Verb::Transcode(args) => transcode::run(args)?,
         Verb::Overlay(args) => overlay::run(args)?,
+        Verb::Broadcast { spec } => return broadcast::serve(spec),
         Verb::Node { spec } => return node_spec::run(spec),
     };
     match &bench.verb {

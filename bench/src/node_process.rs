@@ -30,13 +30,13 @@ pub struct NodeProcess {
 }
 
 impl NodeProcess {
-    /// Starts `longspan bench node` and waits until it listens.
-    pub fn start(name: &str, spec: &Path) -> Outcome<NodeProcess> {
+    /// Starts `longspan bench VERB` and waits until it listens.
+    pub fn start(name: &str, verb: &str, spec: &Path) -> Outcome<NodeProcess> {
         let cannot =
             |why: &dyn std::fmt::Display| Failure::failed(format!("{name} does not start: {why}"));
         let program = std::env::current_exe().map_err(|error| cannot(&error))?;
         let mut child = Command::new(program)
-            .args(["bench", "node", "--spec"])
+            .args(["bench", verb, "--spec"])
             .arg(spec)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

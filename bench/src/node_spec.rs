@@ -26,7 +26,7 @@ use longspan_proto::{
 use longspan_relay::{
     node::{Config, Directory, Fixed, Handle, Node, NodeInfo},
     quic::transport,
-    tls,
+    repair, tls,
 };
 use longspan_topology::routes::{Hop, Path as RoutePath, Routes};
 use serde::{Deserialize, Serialize};
@@ -47,12 +47,15 @@ pub struct Spec {
     /// All other nodes.
     pub nodes: Vec<KnownNode>,
     pub neighbours: Vec<NodeId>,
-    /// The path to each other relay, without this node.
+    /// The paths to other relays, without this node.
     pub paths: Vec<Vec<NodeId>>,
     /// The file of the emulated network, if there is one.
     pub world: Option<PathBuf>,
     /// Congestion controller.
     pub controller: Controller,
+    /// How frames cross lossy links.
+    #[serde(default)]
+    pub repair: repair::Config,
     /// Prints link statistics every [`REPORT_INTERVAL`].
     pub report_links: bool,
 }
@@ -103,6 +106,7 @@ impl Spec {
             },
             routes: self.routes(),
         });
+        config.repair = self.repair;
         config.transport.controller = match self.controller {
             Controller::Ours => transport::Controller::Ours,
             Controller::Cubic => transport::Controller::Cubic,
@@ -131,12 +135,12 @@ impl Spec {
                 node: node.clone(),
                 net: Net::internet(),
             });
-            // There is only one path to each relay, so the cost does not matter.
+            // Tracks have only one path, so the cost does not matter.
             let route = RoutePath {
                 hops: hops.collect(),
                 cost_us: path.len() as u64,
             };
-            routes.paths.insert(last.clone(), vec![route]);
+            routes.paths.entry(last.clone()).or_default().push(route);
         }
         for node in self.nodes.iter().filter(|node| !node.relay) {
             routes

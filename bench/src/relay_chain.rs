@@ -11,10 +11,14 @@ use std::{
 use longspan_cli::{Failure, Outcome, local::pki::Authority};
 use longspan_lab::{
     matrix::{Matrix, Split},
+    wan::Profile,
     world::{Everywhere, LiveWorld, Placement, World},
 };
 use longspan_proto::ids::{NodeId, Region};
-use longspan_relay::node::{Handle, Node};
+use longspan_relay::{
+    node::{Handle, Node},
+    repair,
+};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -39,6 +43,8 @@ pub struct RelayChain {
     folder: TempDir,
     emulated: Option<EmulatedNetwork>,
     controller: Controller,
+    repair: repair::Config,
+    has_second_path: bool,
 }
 
 struct Relay {
@@ -65,6 +71,10 @@ pub struct EmulationOptions<'a> {
     pub rtt: Option<Duration>,
     /// Congestion controller of all nodes.
     pub controller: Controller,
+    /// How the first relay sends over lossy links.
+    pub repair: repair::Config,
+    /// The first of three relays knows a path of this one-way delay over the third to the second.
+    pub second_path: Option<Duration>,
 }
 
 /// A running edge. Dropping it stops it.
@@ -96,6 +106,10 @@ impl RelayChain {
         let controller = emulation
             .as_ref()
             .map_or_else(Controller::default, |emulation| emulation.controller);
+        let (repair, second_path) = emulation
+            .as_ref()
+            .map(|it| (it.repair, it.second_path))
+            .unwrap_or_default();
         let emulated = match emulation {
             Some(emulation) => Some(EmulatedNetwork::new(
                 folder.path().join("world.json"),
@@ -111,6 +125,8 @@ impl RelayChain {
             folder,
             emulated,
             controller,
+            repair,
+            has_second_path: second_path.is_some(),
         };
         // Nodes connect to nodes with higher names, so those must listen already.
         for (i, (node, region, address)) in nodes_and_addresses.iter().enumerate().rev() {
@@ -118,7 +134,7 @@ impl RelayChain {
             let path = chain.folder.path().join(format!("{node}.json"));
             let text = serde_json::to_vec(&spec).map_err(Failure::failed)?;
             fs::write(&path, text).map_err(Failure::failed)?;
-            let process = NodeProcess::start(node, &path)?;
+            let process = NodeProcess::start(node, "node", &path)?;
             let (node, region, address) = (node.clone(), region.clone(), *address);
             chain.relays.push(Relay {
                 node,
@@ -160,6 +176,7 @@ impl RelayChain {
             }
         };
         let pair = self.authority.issue(&nodes_and_addresses[index].0)?;
+        let second_path = (self.has_second_path && index == 0).then(|| vec![name(2), name(1)]);
         Ok(Spec {
             node: name(index),
             relay: true,
@@ -171,10 +188,15 @@ impl RelayChain {
             nodes,
             neighbours: others
                 .clone()
-                .filter(|to| to.abs_diff(index) == 1)
+                .filter(|to| to.abs_diff(index) == 1 || self.has_second_path)
                 .map(name)
                 .collect(),
-            paths: others.map(path_to).collect(),
+            paths: others.map(path_to).chain(second_path).collect(),
+            repair: if index == 0 {
+                self.repair
+            } else {
+                repair::Config::default()
+            },
             world: self.emulated.as_ref().map(|emulated| emulated.path.clone()),
             controller: self.controller,
             report_links: self.emulated.is_some(),
@@ -215,10 +237,12 @@ impl RelayChain {
                 .map(|to| (to..=at).rev().map(relay_name).collect())
                 .collect(),
             world: None,
+            repair: repair::Config::default(),
             controller: self.controller,
             report_links: false,
         };
         let mut config = spec.config();
+        config.threads = 0;
         if let Some(emulated) = &self.emulated {
             spec.use_emulated_network(&mut config, &emulated.live);
         }
@@ -240,6 +264,23 @@ impl RelayChain {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(edge)
+    }
+
+    /// Changes both directions between the first two relays. Only with an emulated network.
+    pub fn set_first_link(&self, profile: &Profile) -> Outcome {
+        let Some(emulated) = &self.emulated else {
+            return Ok(());
+        };
+        let mut world = World::clone(&emulated.live.world());
+        let is_end = |region: &Region| self.relays[..2].iter().any(|relay| relay.region == *region);
+        for link in world
+            .links
+            .iter_mut()
+            .filter(|link| is_end(&link.from) && is_end(&link.to))
+        {
+            link.profile = profile.clone();
+        }
+        world.write(&emulated.path).map_err(Failure::failed)
     }
 
     /// CPU time and memory of the relay with index `at`.
@@ -297,6 +338,16 @@ impl EmulatedNetwork {
                 link.one_way = rtt / 2;
             }
         }
+        if let Some((delay, (_, third, _))) = emulation.second_path.zip(nodes_and_addresses.get(2))
+        {
+            for link in world
+                .links
+                .iter_mut()
+                .filter(|link| link.from == *third || link.to == *third)
+            {
+                link.one_way = delay / 2;
+            }
+        }
         world.write(&path).map_err(Failure::failed)?;
         let live = LiveWorld::open(&path).map_err(Failure::failed)?;
         let edges = emulation
@@ -312,11 +363,11 @@ impl EmulatedNetwork {
     }
 }
 
-const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+pub const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// Free UDP addresses. All are bound until all are known, so that they differ. If another program takes one
 /// before the relay does, the relay fails with an error that names it.
-fn free_addresses(n: usize) -> Outcome<Vec<SocketAddr>> {
+pub fn free_addresses(n: usize) -> Outcome<Vec<SocketAddr>> {
     let sockets = (0..n)
         .map(|_| UdpSocket::bind(ANY_PORT))
         .collect::<Result<Vec<_>, _>>();

@@ -338,6 +338,7 @@ impl Relays {
                 },
             },
             rate_bps: 0,
+            sends: None,
         };
         others.map(report).collect()
     }

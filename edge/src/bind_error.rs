@@ -31,6 +31,14 @@ pub enum BindError {
         /// The cause.
         source: io::Error,
     },
+    /// The UDP port for WebRTC cannot be opened.
+    #[error("cannot listen for WebRTC on {address}/udp: {source}; set another webrtc.listen")]
+    WebRtc {
+        /// The address.
+        address: SocketAddr,
+        /// The cause.
+        source: io::Error,
+    },
     /// The keys are not valid.
     #[error(transparent)]
     Auth(#[from] auth::ConfigError),

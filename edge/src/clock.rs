@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use longspan_proto::time::Time;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::auth::Access;
 
@@ -24,6 +24,14 @@ impl Clock {
     /// The instant at which the clock shows `time`.
     pub(crate) fn instant(self, time: Time) -> Instant {
         self.0 + time.saturating_since(Time::ZERO)
+    }
+}
+
+/// Waits until `deadline`; for ever without one.
+pub(crate) async fn sleep_until_some(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => sleep_until(deadline).await,
+        None => std::future::pending().await,
     }
 }
 

@@ -1,6 +1,12 @@
 //! The configuration of an edge.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    num::NonZero,
+    sync::Arc,
+    thread::available_parallelism,
+    time::Duration,
+};
 
 use longspan_tls::Certificate;
 
@@ -17,6 +23,8 @@ pub struct Config {
     pub rtmp: SocketAddr,
     /// The same with TLS, for users.
     pub tls: Option<Tls>,
+    /// WebRTC; `None`: not offered.
+    pub webrtc: Option<WebRtc>,
     /// Who may connect.
     pub auth: auth::Config,
     /// Who is asked afterwards.
@@ -35,6 +43,17 @@ pub struct Tls {
     pub rtmp: Option<SocketAddr>,
 }
 
+/// WebRTC, for browsers.
+#[derive(Debug, Clone)]
+pub struct WebRtc {
+    /// The address of the UDP port for all sessions.
+    pub listen: SocketAddr,
+    /// Whether an edge without that port is of no use. Otherwise it runs without WebRTC.
+    pub required: bool,
+    /// The addresses at which clients reach it; if there is none, those of the machine.
+    pub addresses: Vec<IpAddr>,
+}
+
 /// Limits and timeouts of an edge. What exceeds a limit is refused with an error that names it, and
 /// counted in `longspan_rejected_total`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,10 +66,15 @@ pub struct Limits {
     pub rooms: usize,
     /// Streams published here at once.
     pub publishers: usize,
+    /// Streams published here whose audio is converted at once, for viewers that do not take what the publisher sends.
+    /// Those of further streams have no sound until another conversion ends.
+    pub transcodes: usize,
     /// TCP connections to the HTTP listeners together; one over it is closed unanswered.
     pub http_connections: usize,
     /// TCP connections to the RTMP listeners together; one over it is closed unanswered.
     pub rtmp_connections: usize,
+    /// WebRTC sessions whose clients have not connected yet; further offers are refused.
+    pub webrtc_connecting: usize,
     /// The buffer that the viewers of a stream share, for each format in use.
     pub ring: ring::Limits,
     /// Limits of members and their messages.
@@ -87,8 +111,11 @@ impl Default for Limits {
             streams: 1_000,
             rooms: 2_000,
             publishers: 500,
+            // About half of the machine: Opus to AAC takes up to a tenth of a core.
+            transcodes: 5 * available_parallelism().map_or(1, NonZero::get),
             http_connections: 20_000,
             rtmp_connections: 5_000,
+            webrtc_connecting: 1_000,
             ring: ring::Limits::default(),
             messages: messages::Limits::default(),
             // For lectures, which are not interactive: a late picture is better than none, until it

@@ -24,6 +24,7 @@ use crate::{
     rtmp_server,
     shared::{Shared, Visit},
     webhook::{self, Webhook},
+    webrtc, webrtc_server,
 };
 
 /// How often unused rooms are removed, and the certificate's age is measured.
@@ -91,15 +92,17 @@ impl Edge {
             http,
             rtmp,
             tls,
+            webrtc,
             auth,
             webhook,
             limits,
         } = config;
         let webhook = Webhook::new(webhook)?;
         let auth = Auth::new(&auth)?;
-        let (listeners, addresses) = Listeners::bind(http, rtmp, tls.as_ref(), &limits).await?;
+        let (listeners, mut addresses) = Listeners::bind(http, rtmp, tls.as_ref(), &limits).await?;
         let certificate = tls.map(|tls| tls.certificate);
         let host = certificate.as_ref().and_then(|own| own.host());
+        let is_known = !node.http_url.is_empty() || host.is_some();
         if node.http_url.is_empty() {
             node.http_url = addresses.http_url(host.as_deref());
         }
@@ -111,6 +114,14 @@ impl Edge {
         let node = Node::bind(node).await?;
         let tasks = TaskTracker::new();
         let stop = CancellationToken::new();
+        let webrtc = match webrtc {
+            Some(config) => {
+                let http = addresses.https.unwrap_or(addresses.http);
+                webrtc::Server::bind(config, http, limits.webrtc_connecting, &tasks, &stop).await?
+            }
+            None => None,
+        };
+        addresses.webrtc = webrtc.as_ref().map(webrtc::Server::address);
         let rooms = Arc::new(Rooms::new(node.handle(), limits.rooms, limits.linger));
         let admission = Arc::new(Admission::new(node.handle()));
         let live = Live::new(
@@ -124,6 +135,7 @@ impl Edge {
         let shared = Shared {
             node: node.handle(),
             region,
+            session_url: is_known.then(|| http_url.clone()),
             http_url,
             rtmp_url,
             auth,
@@ -131,8 +143,9 @@ impl Edge {
             limits,
             rooms,
             live: Arc::new(live),
-            publications: Arc::new(Publications::new(limits.publishers)),
+            publications: Arc::new(Publications::new(limits.publishers, limits.transcodes)),
             admission,
+            webrtc,
             tasks,
             movable: TaskTracker::new(),
             stop,
@@ -177,6 +190,7 @@ impl Edge {
         for listener in listeners.rtmp {
             tasks.spawn(rtmp_server::serve(shared.clone(), listener));
         }
+        tasks.spawn(webrtc_server::serve(shared.clone()));
         tasks.spawn(sweep(shared.clone(), certificate));
         let (admission, members) = (shared.admission.clone(), messages.clone());
         tokio::select! {

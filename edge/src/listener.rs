@@ -6,6 +6,7 @@ use longspan_tls::Acceptor;
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::{OwnedSemaphorePermit, Semaphore},
+    time::timeout,
 };
 use tokio_util::{either::Either, sync::CancellationToken};
 
@@ -51,6 +52,20 @@ pub(crate) struct Accepted {
 pub(crate) type Socket = Either<TcpStream, longspan_tls::Stream>;
 
 impl Accepted {
+    /// The first byte that the client sends, which stays to be read. `None` if none comes within `limit`.
+    pub(crate) async fn first_byte(&self, limit: Duration) -> Option<u8> {
+        let mut first = [0];
+        match timeout(limit, self.tcp.peek(&mut first)).await {
+            Ok(Ok(1)) => Some(first[0]),
+            _ => None,
+        }
+    }
+
+    /// The connection as it is.
+    pub(crate) fn into_tcp(self) -> (TcpStream, OwnedSemaphorePermit) {
+        (self.tcp, self.permit)
+    }
+
     /// Makes the TLS handshake. `None`: it failed.
     pub(crate) async fn open(self) -> Option<(Socket, OwnedSemaphorePermit)> {
         let socket = match &self.tls {

@@ -27,6 +27,8 @@ pub struct Addresses {
     pub https: Option<SocketAddr>,
     /// RTMP with TLS.
     pub rtmps: Option<SocketAddr>,
+    /// WebRTC, over UDP.
+    pub webrtc: Option<SocketAddr>,
 }
 
 impl Addresses {
@@ -72,6 +74,7 @@ impl Listeners {
             rtmp: rtmp.1,
             https: None,
             rtmps: None,
+            webrtc: None,
         };
         let mut listeners = Listeners {
             http: vec![http.0],
@@ -130,6 +133,7 @@ mod tests {
             rtmp: at(1935),
             https: None,
             rtmps: None,
+            webrtc: None,
         };
         assert_eq!(plain.http_url(None), "http://0.0.0.0:8080");
         assert_eq!(

@@ -10,7 +10,7 @@ use metrics::{
 pub(crate) fn describe() {
     describe_gauge!(
         "longspan_sessions",
-        "User sessions open now, by protocol (flv, mp4, rtmp, rtmp_publish, sample, ws)"
+        "User sessions open now, by protocol (flv, mp4, rtmp, rtmp_publish, sample, whep, whip, ws)"
     );
     describe_counter!(
         "longspan_rejected_total",
@@ -34,6 +34,10 @@ pub(crate) fn describe() {
         "longspan_public_cert_expiry_seconds",
         Unit::Seconds,
         "How long the certificate that users see is still valid"
+    );
+    describe_gauge!(
+        "longspan_transcodes",
+        "Streams whose audio is converted at this edge now, by codec (from, to: aac, opus)"
     );
     describe_gauge!(
         "longspan_live_streams",

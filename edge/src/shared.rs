@@ -15,6 +15,7 @@ use crate::{
     publish::{Publication, Publications, Refused},
     rooms::Rooms,
     webhook::{Question, Webhook},
+    webrtc,
 };
 
 /// Made once for each edge.
@@ -22,6 +23,8 @@ pub(crate) struct Shared {
     pub(crate) node: Handle,
     pub(crate) region: Region,
     pub(crate) http_url: String,
+    /// The same where the operator or a certificate names it, so that it is right for everybody.
+    pub(crate) session_url: Option<String>,
     pub(crate) rtmp_url: String,
     pub(crate) auth: Auth,
     pub(crate) webhook: Webhook,
@@ -30,6 +33,7 @@ pub(crate) struct Shared {
     pub(crate) live: Arc<Live>,
     pub(crate) publications: Arc<Publications>,
     pub(crate) admission: Arc<Admission>,
+    pub(crate) webrtc: Option<webrtc::Server>,
     pub(crate) tasks: TaskTracker,
     /// RTMP clients that go on at another edge when they are asked to.
     pub(crate) movable: TaskTracker,

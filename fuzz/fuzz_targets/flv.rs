@@ -4,8 +4,8 @@ use libfuzzer_sys::fuzz_target;
 use longspan_edge::{
     flv::{self, Ingest, Ingested, Reader},
     fmp4::LiveMuxer,
-    hls::{Segmenter, Window},
-    media::{GroupStart, Grouper, GrouperOutput, Interleaver, Kind, Reassembler, Sample, TrackEvent},
+    hls::{Segmenter, SegmenterOutput, Window},
+    media::{GroupStart, Grouper, GrouperOutput, Interleaver, Kind, Reassembler, Sample, TrackEvent, VideoCodec},
     rtmp::amf0,
 };
 use longspan_proto::{ids::Generation, time::Time};
@@ -36,6 +36,10 @@ fuzz_target!(|data: &[u8]| {
                     let edge = origin.get_or_insert_with(|| Edge::new(&read));
                     edge.grouper.set_configs(&read);
                     edge.segmenter.set_catalog(&read);
+                }
+                Ingested::Rendition(_, sample) => {
+                    let again = sample.to_frame().map(|frame| Sample::from_frame(sample.kind, &frame));
+                    assert!(again.is_err() || again == Ok(Ok(sample)));
                 }
                 Ingested::Sample(sample) => {
                     let edge = origin.as_mut().expect("the catalog comes first");
@@ -100,14 +104,18 @@ impl Edge {
     fn event(&mut self, kind: Kind, event: TrackEvent) {
         self.now += 10_000;
         let now = Time::from_micros(self.now);
-        self.segmenter.handle(kind, event.clone());
-        while let Some(segment) = self.segmenter.poll_segment() {
-            self.window.push(segment);
-            self.window.playlist().expect("there is a segment");
+        self.segmenter.handle(now, kind, event.clone());
+        while let Some(output) = self.segmenter.poll() {
+            let segment = matches!(output, SegmenterOutput::Segment(_));
+            match output {
+                SegmenterOutput::Part(part) => self.window.push_part(part),
+                SegmenterOutput::Segment(segment) => self.window.push(segment),
+            };
+            assert!(self.window.playlist().is_some() || !segment);
         }
         self.interleaver.handle(now, kind, event);
         while let Some(sample) = self.interleaver.poll(now) {
-            flv::sample_tag(&sample);
+            flv::sample_tag(VideoCodec::H264, &sample);
             self.mp4.fragment(&sample);
         }
     }

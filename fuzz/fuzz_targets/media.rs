@@ -4,7 +4,7 @@ use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use longspan_edge::{
     flv, fmp4, hls,
-    media::{Catalog, Kind, Reassembler, Sample, aac, h264, with_both_tracks},
+    media::{Catalog, Kind, Reassembler, Sample, VideoCodec, aac, opus, with_both_tracks},
 };
 use longspan_proto::wire::{Flags, Frame, Priority};
 
@@ -21,7 +21,9 @@ fuzz_target!(|data: &[u8]| {
             let _ = Reassembler::new(Kind::Video).push(0, 0, frame.clone());
             let Ok(sample) = Sample::from_frame(Kind::Video, &frame) else { return };
             sample.presentation();
-            flv::sample_body(&sample);
+            for codec in VideoCodec::ALL {
+                flv::sample_body(codec, &sample);
+            }
             let again = sample.to_frame().expect("it came out of a frame");
             assert_eq!(Sample::from_frame(Kind::Video, &again), Ok(sample));
         }
@@ -36,14 +38,15 @@ fuzz_target!(|data: &[u8]| {
             }
         }
         2 => {
-            if let Ok(config) = h264::Config::parse(data) {
-                config.codec();
+            let Some((codec, data)) = data.split_first() else { return };
+            let codec = VideoCodec::ALL[usize::from(*codec) % VideoCodec::ALL.len()];
+            if let Ok(config) = codec.parse_config(data) {
+                config.codec_string();
                 config.is_discardable(data);
-                config.has_slice(data);
-                config.parameter_sets_offset(data);
-            }
-            if !h264::parameter_sets(data).is_empty() {
-                assert!(data.len() > 6);
+                config.has_picture(data);
+                let offset = config.parameter_sets_offset(data).unwrap_or_default();
+                assert!(offset <= data.len());
+                config.for_container(Bytes::copy_from_slice(data));
             }
         }
         3 => {
@@ -51,6 +54,7 @@ fuzz_target!(|data: &[u8]| {
                 config.codec();
                 config.frame_duration();
             }
+            let _ = opus::check_id_header(data);
         }
         _ => {
             let Ok(file) = std::str::from_utf8(data) else { return };

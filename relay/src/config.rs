@@ -13,7 +13,7 @@ use crate::{
     directory::{Directory, NodeInfo},
     forward::CacheConfig,
     quic::transport::Transport,
-    tls,
+    repair, tls,
 };
 
 /// The configuration of a node.
@@ -60,6 +60,11 @@ pub struct Config {
     pub limits: Limits,
     /// The configuration of connections to neighbours.
     pub transport: Transport,
+    /// How frames cross links that lose packets.
+    pub repair: repair::Config,
+    /// Threads that forward, each for its share of the connections. 0: the caller's runtime does, for many nodes in one
+    /// process.
+    pub threads: usize,
     /// How much of each track is cached.
     pub cache: CacheConfig,
     /// Directory and table for a node without controllers: for tests, benches, and backbones run by hand.
@@ -101,6 +106,8 @@ impl Config {
             data_dir: None,
             limits: Limits::default(),
             transport: Transport::default(),
+            repair: repair::Config::default(),
+            threads: default_threads(role),
             cache: CacheConfig::default(),
             fixed: None,
             clock_ahead: Duration::ZERO,
@@ -130,6 +137,14 @@ impl Config {
             cordoned: false,
             drain_left: Duration::ZERO,
         }
+    }
+}
+
+/// An edge has two connections. A relay's threads take turns at the routing state, so more than 16 would wait for each other.
+fn default_threads(role: Role) -> usize {
+    match role {
+        Role::Edge => 1,
+        Role::Relay => std::thread::available_parallelism().map_or(1, |cores| cores.get().min(16)),
     }
 }
 
@@ -197,7 +212,7 @@ pub type WrapStream = Arc<dyn Fn(tokio::net::TcpStream) -> Box<dyn Io> + Send + 
 /// Places an emulated network between the node and the real one. By default there is none.
 #[derive(Clone, Default)]
 pub struct Hooks {
-    /// For the UDP socket of QUIC and probes.
+    /// For each UDP socket of QUIC and probes.
     pub socket: Option<WrapSocket>,
     /// For TCP connections to controllers.
     pub connect: Option<WrapStream>,

@@ -6,18 +6,22 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
+    task::Waker,
     time::{Duration, Instant},
 };
 
 use longspan_proto::{
+    ids::TrackId,
     time::Time,
-    wire::{EndReason, Message},
+    wire::{EndReason, Message, fragment::Fragment},
 };
-use tokio::sync::{Notify, mpsc};
+use rustc_hash::FxHashMap;
+use tokio::sync::{Notify, mpsc, watch};
 
 use crate::{
-    forward::{Forwarder, Input, LocalEvent, LocalKey, Output, PeerKey, StreamKey, Transmit},
+    forward::{Forwarder, Input, LocalEvent, LocalKey, Output, PeerKey, StreamKey},
     inbox::Inbox,
+    quic::repairing::Repairing,
 };
 
 /// The monotonic clock of this process. It starts at zero, or at an offset in tests.
@@ -55,7 +59,9 @@ pub(crate) struct PeerOutputs {
     /// To the task that writes the control stream.
     pub control: mpsc::Sender<Message>,
     /// Wakes the task that writes groups.
-    pub ready: Arc<Notify>,
+    pub ready: Waker,
+    /// Takes fragments ahead of their frames.
+    pub repair: Arc<Repairing>,
     /// Closes the connection; with the reason.
     pub kick: mpsc::Sender<String>,
     /// Streams of groups that are being read. Notified when the rest is not wanted.
@@ -64,8 +70,10 @@ pub(crate) struct PeerOutputs {
 
 struct State {
     core: Forwarder,
-    peers: HashMap<PeerKey, PeerOutputs>,
+    peers: FxHashMap<PeerKey, PeerOutputs>,
     locals: HashMap<LocalKey, Arc<Inbox>>,
+    /// Whether a track of this node's own has subscribers.
+    demand: HashMap<TrackId, watch::Sender<bool>>,
 }
 
 /// The forwarding core and its destinations.
@@ -83,8 +91,9 @@ impl Engine {
             clock,
             state: Mutex::new(State {
                 core,
-                peers: HashMap::new(),
+                peers: FxHashMap::default(),
                 locals: HashMap::new(),
+                demand: HashMap::new(),
             }),
             timer: Notify::new(),
             last_id: AtomicU64::new(1),
@@ -172,8 +181,56 @@ impl Engine {
         });
     }
 
-    pub fn poll_transmit(&self, peer: PeerKey) -> Option<Transmit> {
-        self.with(|state, now| state.core.poll_transmit(now, peer))
+    /// Passes on what has come in datagrams: `inputs` to the core, and `fragments`, each with its age in µs, to the
+    /// peers that still wait for their frames.
+    pub fn fragments_arrived(
+        &self,
+        from: PeerKey,
+        inputs: Vec<Input>,
+        fragments: &[(u64, Fragment)],
+    ) {
+        self.with(|state, now| {
+            for input in inputs {
+                state.core.handle(now, input);
+            }
+            for of_frame in fragments.chunk_by(|(_, a), (_, b)| (a.id, a.frame) == (b.id, b.frame))
+            {
+                let Fragment { id, frame, .. } = of_frame[0].1;
+                for (peer, delivery) in state.core.waiting_for(from, id, frame) {
+                    if let Some(outputs) = state.peers.get(&peer)
+                        && let Some(mut repair) = outputs.repair.if_used()
+                    {
+                        for (age_us, fragment) in of_frame {
+                            repair.send_ahead(now, fragment, *age_us, &delivery);
+                        }
+                        outputs.repair.outgoing.notify_one();
+                    }
+                }
+            }
+        });
+    }
+
+    /// Runs `f` on the core with the present time, under one lock.
+    pub fn with_core<R>(&self, f: impl FnOnce(&mut Forwarder, Time) -> R) -> R {
+        self.with(|state, now| f(&mut state.core, now))
+    }
+
+    /// Makes this node the origin of a track. The returned watch tells whether the track has subscribers.
+    pub fn publish(&self, track: TrackId) -> watch::Receiver<bool> {
+        self.with(|state, now| {
+            let (sender, receiver) = watch::channel(false);
+            state.demand.insert(track.clone(), sender);
+            state.core.handle(now, Input::Publish { track });
+            receiver
+        })
+    }
+
+    /// Ends a track of this node's own.
+    pub fn unpublish(&self, track: TrackId) {
+        self.with(|state, now| {
+            state.demand.remove(&track);
+            state.core.handle(now, Input::Unpublish { track });
+        });
     }
 
     pub fn subscribe(&self, local: LocalKey, inbox: Arc<Inbox>, input: Input) {
@@ -243,7 +300,7 @@ impl State {
                 }
                 Output::Ready { peer } => {
                     if let Some(outputs) = self.peers.get(&peer) {
-                        outputs.ready.notify_one();
+                        outputs.ready.wake_by_ref();
                     }
                 }
                 Output::Stop { peer, stream } => {
@@ -268,6 +325,11 @@ impl State {
                         .increment(1);
                     metrics::histogram!("longspan_failover_recover_seconds").record(took);
                 }
+                Output::Demand { track, subscribed } => {
+                    if let Some(demand) = self.demand.get(&track) {
+                        demand.send_replace(subscribed);
+                    }
+                }
                 Output::Local { local, event } => {
                     if let Some(inbox) = self.locals.get(&local) {
                         inbox.push(event);
@@ -281,7 +343,7 @@ impl State {
 impl PeerOutputs {
     fn send(&self, message: Message) {
         match self.control.try_send(message) {
-            Ok(()) => self.ready.notify_one(),
+            Ok(()) => {}
             Err(mpsc::error::TrySendError::Full(_)) => {
                 self.close(format!("{CONTROL_QUEUE} control messages wait for it"));
             }

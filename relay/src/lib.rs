@@ -4,6 +4,7 @@
 //!
 //! * [`forward`]: the forwarding core: subscriptions, group caches, priorities.
 //! * [`congestion`]: how much may be in flight on a connection.
+//! * [`repair`]: fragments and parity on links that lose packets.
 //! * [`tables`]: from the controller's route tables to the core's routes.
 //! * [`neighbours`]: whom a node connects to, and when it dials again.
 //! * [`probe::monitor`]: how closely a link is probed; [`control::rotation`]: which controller is asked next.
@@ -31,6 +32,7 @@ pub mod node;
 mod peers;
 pub mod probe;
 pub mod quic;
+pub mod repair;
 mod revocation;
 mod room_log;
 mod rooms;

@@ -2,6 +2,7 @@
 
 use std::{
     collections::HashMap,
+    net::{IpAddr, SocketAddr},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
@@ -21,7 +22,7 @@ use crate::{
     forward::PeerKey,
     neighbours::dials,
     probe::{Link, monitor},
-    quic::{limits, packet_queue::PacketQueue},
+    quic::{limits, packet_queue::PacketQueue, repairing::Repairing},
 };
 
 /// One connection to a neighbour, after the hellos.
@@ -33,14 +34,20 @@ pub(crate) struct Peer {
     pub region: Region,
     pub certificate: PeerCertificate,
     pub conn: quinn::Connection,
+    /// Both ends of `conn`, which never change.
+    pub address: SocketAddr,
+    pub local_ip: Option<IpAddr>,
     /// This node dialed it.
     pub dialed: bool,
     pub link: Arc<Link>,
+    pub repair: Arc<Repairing>,
     pub since: Time,
     /// It announced that it will close.
     pub leaving: AtomicBool,
-    /// When a frame or a message of a call last crossed the connection, in µs of this node's clock; 0: never.
-    pub active_us: AtomicU64,
+    /// When a frame or a message of a call last left, in µs of this node's clock; 0: never.
+    pub sent_us: AtomicU64,
+    /// When one last arrived.
+    pub received_us: AtomicU64,
     /// Tracks would move to it if their neighbour failed.
     pub is_backup: AtomicBool,
     /// What its link carries, in bit/s; read by the congestion controller.
@@ -56,17 +63,25 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    fn last_active(&self) -> Option<Time> {
-        match self.active_us.load(Ordering::Relaxed) {
-            0 => None,
-            us => Some(Time::from_micros(us)),
-        }
+    /// A frame leaves.
+    pub fn set_sending(&self, now: Time) {
+        self.set_used(&self.sent_us, now);
     }
 
-    /// A frame or a message of a call crosses the connection.
+    /// A frame arrives.
+    pub fn set_receiving(&self, now: Time) {
+        self.set_used(&self.received_us, now);
+    }
+
+    /// A message of a call crosses the connection. A call needs both directions.
     pub fn set_active(&self, now: Time) {
-        let last = self.last_active();
-        self.active_us.store(now.as_micros(), Ordering::Relaxed);
+        self.set_sending(now);
+        self.set_receiving(now);
+    }
+
+    fn set_used(&self, at_us: &AtomicU64, now: Time) {
+        let last = last(at_us);
+        at_us.store(now.as_micros(), Ordering::Relaxed);
         if !monitor::is_active(now, last) {
             // It is probed more often from now on.
             self.link.wake();
@@ -76,7 +91,7 @@ impl Peer {
     /// What its link is needed for.
     pub fn need(&self, now: Time) -> LinkUse {
         let is_backup = self.is_backup.load(Ordering::Relaxed);
-        monitor::need(now, self.last_active(), is_backup)
+        monitor::need(now, last(&self.sent_us), last(&self.received_us), is_backup)
     }
 
     /// How old a frame with this stamp is on arrival, in µs.
@@ -105,6 +120,13 @@ impl Peer {
         metrics::counter!("longspan_rejected_total", "reason" => "protocol").increment(1);
         self.conn
             .close(limits::close::PROTOCOL.into(), reason.as_bytes());
+    }
+}
+
+fn last(at_us: &AtomicU64) -> Option<Time> {
+    match at_us.load(Ordering::Relaxed) {
+        0 => None,
+        us => Some(Time::from_micros(us)),
     }
 }
 

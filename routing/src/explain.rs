@@ -11,7 +11,7 @@ use longspan_topology::{
 };
 use serde::Serialize;
 
-use super::{HOLD, Router, Switch, pins, selection};
+use super::{HOLD, Router, Switch, links::Delivery, pins, selection};
 
 /// Most path changes in an explanation.
 const MAX_MOVES: usize = 16;
@@ -39,6 +39,8 @@ pub struct LinkCost {
     pub operator_ms: f64,
     /// Price of a GB in the operator's currency.
     pub price: f64,
+    /// How frames cross it.
+    pub delivery: Option<Delivery>,
 }
 
 /// One path to the origin.
@@ -296,6 +298,7 @@ fn link_costs(router: &Router, at: &NodeId, path: &Path) -> Vec<(LinkCost, Terms
                 hop_ms: ms(terms.hop),
                 operator_ms: ms(terms.operator),
                 price: settings.price(),
+                delivery: network.links.delivery(sender, receiver, net),
             };
             Some((link, terms))
         })

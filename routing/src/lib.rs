@@ -41,7 +41,7 @@ use serde::Serialize;
 
 pub use capacity::{BadCapacity, Capacities};
 pub use explain::Explained;
-pub use links::{LinkView, Report};
+pub use links::{Delivery, LinkView, Report};
 pub use member::Member;
 pub use overrides::{CostOverride, NodeOverride, Overrides};
 pub use pins::PinRefused;

@@ -34,6 +34,17 @@ pub struct Report {
     pub link: Link,
     /// Received rate in bit/s.
     pub rate_bps: u64,
+    /// How the reporting end sends frames the other way; older nodes do not say.
+    pub sends: Option<Delivery>,
+}
+
+/// How frames cross a link, as its sending end chose.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct Delivery {
+    /// `streams`, `fragments` or `duplicate`.
+    pub mode: String,
+    /// The reason, with the figures behind it.
+    pub why: String,
 }
 
 /// A link as operators see it. Delays are in ms.
@@ -65,6 +76,8 @@ pub struct LinkView {
     pub cost_ms: Option<f64>,
     /// Share of packets lost, 0 … 1.
     pub loss: Option<f64>,
+    /// How frames cross it.
+    pub delivery: Option<Delivery>,
     /// Received rate in Mbit/s.
     pub rate_mbps: f64,
     /// Configured capacity in Mbit/s.
@@ -93,6 +106,8 @@ struct Entry {
     /// The last measurements while it was up; `None` if it never was.
     metrics: Option<Metrics>,
     rate_bps: u64,
+    /// Of the opposite direction.
+    sends: Option<Delivery>,
     full: bool,
     /// State and cost at the last computation.
     computed: Option<(bool, i64)>,
@@ -132,6 +147,7 @@ impl Links {
                 usual_rtt: None,
                 metrics: None,
                 rate_bps: 0,
+                sends: None,
                 full: false,
                 computed: None,
                 used_metrics: None,
@@ -318,6 +334,11 @@ impl Links {
         Some((metrics, cost::terms_with_override(&metrics, settings.cost)))
     }
 
+    /// How frames cross a link.
+    pub fn delivery(&self, from: &NodeId, to: &NodeId, net: &Net) -> Option<Delivery> {
+        self.entry(to, from, net)?.sends.clone()
+    }
+
     /// All links in a fixed order.
     pub fn view(
         &self,
@@ -358,6 +379,7 @@ impl Links {
                         .zip(beside_delay)
                         .map(|(delay, rest)| ms(delay + rest as f64)),
                     loss: entry.metrics.map(|m| m.loss),
+                    delivery: self.delivery(from, to, net),
                     rate_mbps: entry.rate_bps as f64 / 1e6,
                     capacity_mbps: capacity_bps(from, to, net) as f64 / 1e6,
                     full: entry.full,
@@ -383,6 +405,7 @@ impl Entry {
                 .get_or_insert(UsualRtt::new(now, rtt_us))
                 .measured(now, rtt_us);
         }
+        self.sends.clone_from(&report.sends);
         self.rate_bps = report.rate_bps;
         if self.rate_bps > 0 || self.full {
             let bound = if self.full { FREE_SHARE } else { FULL_SHARE };

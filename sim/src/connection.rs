@@ -11,6 +11,7 @@ use longspan_relay::{
     neighbours::{dials, handshake_timeout},
     probe::monitor::Monitor,
     quic::limits,
+    repair::Repair,
 };
 use longspan_topology::link::LinkState;
 
@@ -39,17 +40,24 @@ pub struct Half {
     pub stage: Stage,
     pub peer: PeerKey,
     pub monitor: Option<Monitor>,
+    pub repair: Box<Repair>,
+    /// When it has datagrams.
+    pub repair_due: Option<Time>,
     /// When the monitor is due.
     pub due: Option<Time>,
     /// When it was last updated.
     pub updated: Time,
-    /// When a frame last crossed.
-    pub active: Option<Time>,
+    /// When a frame last left.
+    pub frame_sent: Option<Time>,
+    /// When one last arrived.
+    pub frame_received: Option<Time>,
     /// Tracks would move to the other end.
     pub is_backup: bool,
     /// The other end announced that it will close.
     pub is_leaving: bool,
     pub last_received: Time,
+    /// When the last item was sent.
+    pub last_sent: Time,
     pub opened: Time,
     /// Packets that arrived, probes not counted.
     pub packets: u64,
@@ -144,12 +152,16 @@ impl World {
                 stage: Stage::Dialing,
                 peer: PeerKey(0),
                 monitor: None,
+                repair: Box::new(Repair::new(self.setup.repair)),
+                repair_due: None,
                 due: None,
                 updated: Time::ZERO,
-                active: None,
+                frame_sent: None,
+                frame_received: None,
                 is_backup: false,
                 is_leaving: false,
                 last_received: self.now,
+                last_sent: self.now,
                 opened: self.now,
                 packets: 0,
             }
@@ -278,6 +290,7 @@ impl World {
         half.peer = peer;
         half.opened = now;
         half.last_received = now;
+        half.last_sent = now;
         half.is_backup = is_backup;
         half.monitor = Some(monitor);
         let state = &mut self.links[link];

@@ -8,6 +8,8 @@ use longspan_proto::{
 use longspan_relay::{
     forward::{Input, PeerKey, Transmit},
     probe::monitor,
+    quic::limits::IN_HAND,
+    repair::Taken,
 };
 
 use crate::{
@@ -40,22 +42,31 @@ impl World {
     /// Puts the bytes of an item on the link that are not in flight.
     fn put(&mut self, id: u32, side: usize, mut carried: Box<Carried>) {
         let now = self.now;
-        let Some(conn) = self.conns[id as usize].as_deref() else {
+        let Some(conn) = self.conns[id as usize].as_deref_mut() else {
             return;
         };
         let link = conn.link;
         let state = &mut self.links[link];
         let class = usize::from(carried.lane == Lane::Control);
-        let mut left = carried.lost;
+        let all = carried.lost;
+        let mut left = all;
         (carried.lost, carried.sent, carried.passed) = (0, now, 0);
         while left > 0 {
             let bytes = left.min(PACKET);
             left -= bytes;
             state.bytes[side][class] += (bytes + OVERHEAD) as u64;
-            match state.directions[side].send(now, bytes + OVERHEAD) {
+            let verdict = state.directions[side].send(now, bytes + OVERHEAD);
+            conn.pipes[side].count(now, bytes + OVERHEAD, verdict, &state.directions);
+            match verdict {
                 Verdict::Deliver(at) => carried.latest = carried.latest.max(at),
                 Verdict::Drop(_) => carried.lost += bytes,
             }
+        }
+        // An item of which a part is lost arrives late here, while its other packets prove a real link alive.
+        if (carried.lost == 0 || carried.lost == all)
+            && let Some(conn) = self.conn(id)
+        {
+            conn.halves[side].last_sent = now;
         }
         if carried.lost == 0 {
             let at = carried.latest;
@@ -133,7 +144,7 @@ impl World {
     }
 
     /// Acknowledges a packet if earlier ones are lost: only then the sender needs it.
-    fn acknowledge(&mut self, id: u32, side: usize, sent: Time) {
+    pub(crate) fn acknowledge(&mut self, id: u32, side: usize, sent: Time) {
         let (now, from) = (self.now, 1 - side);
         let Some(conn) = self.conns[id as usize].as_deref() else {
             return;
@@ -168,7 +179,7 @@ impl World {
                 Input::Control { peer, message }
             }
             (Lane::Group(stream), Item::Open(header)) => {
-                open.insert(stream);
+                open.insert(stream, header.clone());
                 Input::GroupOpened {
                     peer,
                     stream,
@@ -176,10 +187,11 @@ impl World {
                 }
             }
             (Lane::Group(stream), Item::Frame(frame, stamp)) => {
+                open.entry(stream).and_modify(|rest| rest.first_frame += 1);
                 let local = self.nodes[node].clock.local_time(now);
                 let base = half.monitor.as_ref().and_then(|monitor| monitor.baseline());
                 let age_us = base.map_or(0, |base| monitor::age_us(local, stamp, base));
-                if half.set_active(now) {
+                if !monitor::is_active(now, half.frame_received.replace(now)) {
                     self.update_monitor(id, side);
                 }
                 Input::Frame {
@@ -194,10 +206,18 @@ impl World {
                 Input::GroupFinished { peer, stream }
             }
             (Lane::Group(stream), Item::Reset) => {
-                if !open.remove(&stream) {
+                if open.remove(&stream).is_none() {
                     return;
                 }
                 Input::GroupReset { peer, stream }
+            }
+            (Lane::Group(stream), Item::Continued) => {
+                let rest = open.remove(&stream).expect("its header came first");
+                let local = self.nodes[node].clock.local_time(now);
+                half.repair
+                    .continue_stream(local, stream, &rest)
+                    .expect("the peer keeps the protocol");
+                return self.take_fragments(id, side);
             }
             (lane, item) => panic!("{item:?} on {lane:?}"),
         };
@@ -240,37 +260,56 @@ impl World {
             }
             let state = &mut self.nodes[node];
             let local = state.clock.local_time(now);
-            let core = state.core.as_mut();
-            let transmit = core.and_then(|core| core.poll_transmit(local, peer));
+            let core = state
+                .core
+                .as_mut()
+                .filter(|_| half.repair.waiting() < IN_HAND);
+            let Some(transmit) = core.and_then(|core| core.poll_transmit(local, peer)) else {
+                break;
+            };
+            let taken = match half.repair.is_unused() {
+                true => Taken::No,
+                false => half.repair.take(local, &transmit),
+            };
             let (stream, size, item) = match transmit {
-                None => break,
-                Some(Transmit::Open { stream, header, .. }) => {
+                Transmit::Open { stream, header, .. } => {
                     pipe.sent.insert(stream, header.subscription);
                     let open = pipe.sent.values().filter(|s| **s == header.subscription);
                     self.checker.open_sends(open.count());
                     (stream, SMALL, Item::Open(header))
                 }
-                Some(Transmit::Frame {
+                Transmit::Frame {
                     stream,
                     frame,
                     age_us,
-                }) => {
-                    if half.set_active(now) {
+                    ..
+                } => {
+                    if !monitor::is_active(now, half.frame_sent.replace(now)) {
                         self.update_monitor(id, side);
                     }
                     let size = frame.payload.len() + SMALL;
                     (stream, size, Item::Frame(frame, Stamp::new(local, age_us)))
                 }
-                Some(Transmit::Finish { stream }) => {
+                Transmit::Finish { stream } => {
                     pipe.sent.remove(&stream);
                     (stream, SMALL, Item::Finish)
                 }
-                Some(Transmit::Reset { stream }) => {
-                    pipe.forget(stream);
+                Transmit::Reset { stream } => {
+                    pipe.sent.remove(&stream);
+                    if taken == Taken::No {
+                        pipe.forget(stream);
+                    }
                     (stream, SMALL, Item::Reset)
                 }
             };
-            self.send(node, peer, Lane::Group(stream), size, item);
+            match taken {
+                Taken::No => self.send(node, peer, Lane::Group(stream), size, item),
+                Taken::Yes => self.send_datagrams(id, side),
+                Taken::FromStream(_) => {
+                    self.send(node, peer, Lane::Group(stream), SMALL, Item::Continued);
+                    self.send_datagrams(id, side);
+                }
+            }
         }
         if let Some(conn) = self.conns[id as usize].as_deref() {
             let node = conn.halves[side].node;

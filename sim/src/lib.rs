@@ -10,7 +10,7 @@
 //! * [`failover`]: measures single faults; [`stability`]: counts changes of paths while nothing fails.
 //!
 //! Not run but modelled: QUIC (`pipe`: streams over packets; `connection`: the handshake), the drivers' loops (`session`,
-//! `probing`, `node`) and the election (`control_plane`). Each module names the code it replaces.
+//! `probing`, `datagrams`, `node`) and the election (`control_plane`). Each module names the code it replaces.
 
 mod clients;
 mod clock;
@@ -18,6 +18,7 @@ mod connection;
 mod consumer;
 mod control_plane;
 mod data;
+mod datagrams;
 pub mod failover;
 pub mod invariants;
 mod layout;

@@ -314,7 +314,7 @@ impl World {
                         self.pull(id, side.into());
                     }
                 }
-                Output::Stop { .. } | Output::Healed { .. } => {}
+                Output::Stop { .. } | Output::Healed { .. } | Output::Demand { .. } => {}
                 Output::Disconnect { reason, .. } => {
                     panic!("{} disconnects a peer: {reason}", self.layout.name(node))
                 }

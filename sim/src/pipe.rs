@@ -4,22 +4,23 @@
 //!   item larger than a packet takes several packets, and arrives with the last of them.
 //! * A lost packet delays its lane. It is sent again after three later packets were acknowledged, or after one and
 //!   9/8 of a round trip (RFC 9002 §6.1). If there are no later ones it is sent again after 9/8 of a round trip and
-//!   25 ms, doubled after each loss like a probe timeout (§6.2.1).
+//!   the delay of acknowledgements, doubled after each loss like a probe timeout (§6.2.1).
 //! * There is no congestion window. The sender sees the queue in front of the link's bottleneck, and asks its core
 //!   for more only while it is short.
 //! * Packets in flight of a stream that was reset are ignored by the receiver.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, HashMap, VecDeque},
     fmt,
     time::Duration,
 };
 
+use longspan_lab::wan::{Direction, Verdict};
 use longspan_proto::{
     time::Time,
     wire::{Frame, GroupHeader, Message, Stamp},
 };
-use longspan_relay::forward::StreamKey;
+use longspan_relay::{forward::StreamKey, quic::limits::ACK_DELAY, repair::Measured};
 
 /// The largest payload of a packet.
 pub const PACKET: usize = 1_200;
@@ -29,8 +30,8 @@ pub const SMALL: usize = 40;
 pub const OVERHEAD: usize = 60;
 /// A core is asked for more while the bottleneck's queue is shorter than this.
 pub const UNSENT: Duration = Duration::from_millis(5);
-/// How long a receiver delays its acknowledgements (RFC 9000 §18.2).
-const ACK_DELAY: Duration = Duration::from_millis(25);
+/// How long a receiver may delay its acknowledgements on a short link (RFC 9000 §18.2).
+const MIN_ACK_DELAY: Duration = Duration::from_millis(25);
 /// A packet is lost when this many later ones have arrived (RFC 9002 §6.1.1).
 const OVERTAKEN: u32 = 3;
 /// The retransmission timeout is doubled at most this often.
@@ -48,6 +49,8 @@ pub enum Item {
     Open(GroupHeader),
     Frame(Frame, Stamp),
     Finish,
+    /// The stream ends, and its group goes on in fragments.
+    Continued,
     Reset,
 }
 
@@ -84,13 +87,16 @@ pub struct Pipe {
     /// Lanes with items in flight.
     lanes: BTreeMap<Lane, Order>,
     pub pulling: bool,
-    /// Streams that are open at the receiver.
-    pub open: BTreeSet<StreamKey>,
+    /// Streams that are open at the receiver, with the number of the next frame in their headers.
+    pub open: BTreeMap<StreamKey, GroupHeader>,
     /// Streams that are open at the sender, with their subscriptions.
     pub sent: HashMap<StreamKey, u64>,
     /// Items that wait to be sent again, in order of their losses.
     lost: BTreeMap<u32, Box<Carried>>,
     losses: u32,
+    counters: Measured,
+    /// When the sender learns of each lost packet.
+    unnoticed: VecDeque<Time>,
 }
 
 /// Its state, for a failure's message.
@@ -108,6 +114,24 @@ impl fmt::Display for Pipe {
 }
 
 impl Pipe {
+    /// Counts a packet that is sent over this link.
+    pub fn count(&mut self, now: Time, bytes: usize, verdict: Verdict, link: &[Direction; 2]) {
+        self.counters.packets += 1;
+        self.counters.bytes += bytes as u64;
+        if let Verdict::Drop(_) = verdict {
+            self.unnoticed
+                .push_back(now + link[0].one_way() + link[1].one_way());
+        }
+    }
+
+    /// Packets, bytes and losses as the sender knows them.
+    pub fn counted(&mut self, now: Time) -> Measured {
+        while self.unnoticed.pop_front_if(|at| *at <= now).is_some() {
+            self.counters.lost += 1;
+        }
+        self.counters
+    }
+
     /// Numbers an item in its lane.
     pub fn number(&mut self, lane: Lane) -> u32 {
         let order = self.lanes.entry(lane).or_default();
@@ -117,7 +141,6 @@ impl Pipe {
 
     /// The sender has reset a stream.
     pub fn forget(&mut self, stream: StreamKey) {
-        self.sent.remove(&stream);
         self.lanes.entry(Lane::Group(stream)).or_default().reset = true;
     }
 
@@ -170,7 +193,7 @@ impl Pipe {
             return None;
         }
         order.taken += 1;
-        if matches!(item, Item::Finish) {
+        if matches!(item, Item::Finish | Item::Continued) {
             self.lanes.remove(&lane);
         }
         Some(item)
@@ -181,7 +204,7 @@ impl Pipe {
         let order = self.lanes.get_mut(&lane)?;
         let item = order.early.remove(&order.taken)?;
         order.taken += 1;
-        if matches!(item, Item::Finish) {
+        if matches!(item, Item::Finish | Item::Continued) {
             self.lanes.remove(&lane);
         }
         Some(item)
@@ -190,5 +213,5 @@ impl Pipe {
 
 /// The retransmission timeout.
 pub fn resend_after(rtt: Duration, losses: u32) -> Duration {
-    (rtt * 9 / 8 + ACK_DELAY) * (1 << losses.min(MOST_DOUBLINGS))
+    (rtt * 9 / 8 + rtt.clamp(MIN_ACK_DELAY, ACK_DELAY)) * (1 << losses.min(MOST_DOUBLINGS))
 }

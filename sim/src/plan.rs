@@ -32,6 +32,8 @@ pub enum Size {
     /// A minute of a few relays and edges at random distances, with static and sometimes wrong tables and small
     /// caches: forwarding at its limits.
     Forwarding,
+    /// The same with up to 15 % lost between all relays, and frames of two fragments.
+    Lossy,
     /// All of the product's pure code, over the regions of the matrix.
     Backbone {
         /// The number of relays.
@@ -97,7 +99,7 @@ impl Plan {
         // The world uses the seed, too; its random numbers must differ from these.
         let mut rng = Rng::new(seed ^ 0x05ee_d0f0_0b5e_55ed);
         let mut ops = match size {
-            Size::Forwarding => forwarding_ops(&mut rng),
+            Size::Forwarding | Size::Lossy => forwarding_ops(&mut rng),
             Size::Backbone {
                 edges,
                 rooms,
@@ -132,7 +134,8 @@ impl Plan {
 
     pub(crate) fn world(&self) -> World {
         match self.size {
-            Size::Forwarding => forwarding_world(self.seed),
+            Size::Forwarding => forwarding_world(self.seed, false),
+            Size::Lossy => forwarding_world(self.seed, true),
             Size::Backbone {
                 relays,
                 edges,
@@ -156,6 +159,7 @@ impl fmt::Display for Plan {
         let ops: Vec<String> = self.ops.iter().map(ToString::to_string).collect();
         let test = match self.size {
             Size::Forwarding => "forwarding_keeps_the_invariants",
+            Size::Lossy => "lossy_links_keep_the_invariants",
             Size::Backbone { .. } => "the_backbone_keeps_the_invariants",
         };
         write!(
@@ -237,7 +241,7 @@ fn backbone_ops(edges: usize, rooms: usize, seconds: u64, faults: u64, rng: &mut
     ops
 }
 
-fn forwarding_world(seed: u64) -> World {
+fn forwarding_world(seed: u64, is_lossy: bool) -> World {
     fn config(node: NodeId, role: Role) -> Config {
         Config {
             cache: CacheConfig {
@@ -270,6 +274,14 @@ fn forwarding_world(seed: u64) -> World {
         }),
         ..Profile::default()
     };
+    let mut between_relays = profile.clone();
+    if is_lossy {
+        let mean = rng.pick(&[0.02, 0.08, 0.15]).unwrap_or(0.0);
+        between_relays = Profile {
+            loss: Loss::GilbertElliott { mean, burst: 2.0 },
+            ..Profile::internet()
+        };
+    }
     let us = Duration::from_micros;
     for a in 0..relays {
         for b in a + 1..relays {
@@ -277,7 +289,7 @@ fn forwarding_world(seed: u64) -> World {
             if b == a + 1 || (a == 0 && b == relays - 1) || rng.percent(50) {
                 let delay = 1_000 + rng.below(120_000);
                 let back = delay * (80 + rng.below(40)) / 100;
-                layout.link(a, b, [us(delay), us(back)], profile.clone());
+                layout.link(a, b, [us(delay), us(back)], between_relays.clone());
             }
         }
     }
@@ -291,6 +303,7 @@ fn forwarding_world(seed: u64) -> World {
     }
     let setup = Setup {
         config,
+        frame_size: if is_lossy { 1_200 } else { 1_000 },
         ..Setup::new(rng.any(), Tables::Static)
     };
     let streams = 2 + rng.below(4);

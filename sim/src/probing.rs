@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use longspan_proto::{time::Time, wire::probe::Probe};
+use longspan_proto::wire::probe::Probe;
 use longspan_relay::{
     forward::Input,
     probe::monitor::{self, UPDATE_INTERVAL, Update},
@@ -10,17 +10,9 @@ use longspan_relay::{
 use longspan_topology::link;
 
 use crate::{
-    connection::{Half, Stage},
+    connection::Stage,
     world::{Event, World},
 };
-
-impl Half {
-    /// A frame crosses. Returns whether the link was not in use before: it is probed more often from now on.
-    pub(crate) fn set_active(&mut self, now: Time) -> bool {
-        let last = self.active.replace(now);
-        !monitor::is_active(now, last)
-    }
-}
 
 impl World {
     /// A packet of the session arrived: the monitor counts it as a sign of life at its next update.
@@ -75,12 +67,13 @@ impl World {
             return;
         };
         let local = state.clock.local_time(now);
-        let need = monitor::need(now, half.active, half.is_backup);
+        let need = monitor::need(now, half.frame_sent, half.frame_received, half.is_backup);
         half.updated = now;
         monitor.update(
             local,
             half.packets,
             state.clock.local_time(half.last_received),
+            state.clock.local_time(half.last_sent),
             need,
         );
         let probes: Vec<Probe> = std::iter::from_fn(|| monitor.poll_probe(local)).collect();
@@ -91,6 +84,9 @@ impl World {
                 half.due = Some(at);
                 self.queue.push(at, Event::Monitor(id, side as u8));
             }
+        }
+        if monitor::is_active(now, half.frame_sent) {
+            self.measure(id, side);
         }
         for probe in probes {
             let bytes = longspan_proto::wire::probe::LEN + 28;

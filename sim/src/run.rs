@@ -38,6 +38,8 @@ pub struct Outcome {
     pub switches: u64,
     /// How often nodes moved a track to another neighbour, make before break.
     pub moves: u64,
+    /// See [`World::fragments`].
+    pub fragments: u64,
 }
 
 /// A broken invariant, or a panic of a core.
@@ -120,6 +122,7 @@ fn play(plan: &Plan, watch: Watch<'_>) -> Outcome {
         events: world.events(),
         frames: world.viewers.iter().map(|v| v.seen.frames).sum(),
         false_downs: world.false_downs,
+        fragments: world.fragments,
         switches: world.switches(),
         moves: world.moved(),
     };

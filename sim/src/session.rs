@@ -485,6 +485,7 @@ impl World {
                     from: from.clone(),
                     link,
                     rate_bps: 0,
+                    sends: None,
                 };
                 reports.insert(from, report);
             }
@@ -512,6 +513,7 @@ impl World {
                 from: from.clone(),
                 link,
                 rate_bps: 0,
+                sends: None,
             };
             reports.insert(from, report);
         }

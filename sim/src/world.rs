@@ -12,11 +12,12 @@ use longspan_lab::wan::{Direction, Profile};
 use longspan_proto::{
     ids::{NodeId, RoomName, TrackId},
     time::Time,
-    wire::{Role, probe::Probe},
+    wire::{Role, datagram::Datagram, probe::Probe},
 };
 use longspan_relay::{
     forward::{self, Config},
     neighbours::Redial,
+    repair,
 };
 use longspan_topology::link::ProbeIntervals;
 
@@ -68,6 +69,8 @@ pub struct Setup {
     pub recompute_every: Duration,
     /// How often links are probed.
     pub cadence: ProbeIntervals,
+    /// How frames cross lossy links.
+    pub repair: repair::Config,
 }
 
 impl Setup {
@@ -81,6 +84,7 @@ impl Setup {
             clocks: true,
             recompute_every: longspan_controller::Limits::default().recompute_every,
             cadence: ProbeIntervals::default(),
+            repair: repair::Config::default(),
         }
     }
 }
@@ -95,6 +99,10 @@ pub(crate) enum Event {
     Acknowledged(u32, u8, Time),
     /// A probe of this side arrives at the other.
     Probe(u32, u8, Box<Probe>),
+    /// So does a datagram.
+    Datagram(u32, u8, Box<Datagram>),
+    /// This side has datagrams to send.
+    Datagrams(u32, u8),
     /// This side's monitor is due.
     Monitor(u32, u8),
     /// This side's pipe has room.
@@ -138,7 +146,7 @@ pub(crate) struct LinkState {
     pub dial_due: bool,
     /// The last attempt to dial failed.
     pub unreachable: bool,
-    /// Bytes sent from each end: media, control, probes.
+    /// Bytes sent from each end: media, control and repair, probes.
     pub bytes: [[u64; 3]; 2],
 }
 
@@ -179,6 +187,8 @@ pub struct World {
     hash: u64,
     /// How often a link was declared down although it worked in both directions.
     pub false_downs: u64,
+    /// Fragments that have crossed a link.
+    pub fragments: u64,
 }
 
 impl World {
@@ -244,6 +254,7 @@ impl World {
             restricted: BTreeMap::new(),
             hash: 0xcbf2_9ce4_8422_2325,
             false_downs: 0,
+            fragments: 0,
         };
         for node in 0..world.nodes.len() {
             world.boot(node);
@@ -319,12 +330,15 @@ impl World {
         };
         match event {
             Event::Monitor(id, side)
+            | Event::Datagrams(id, side)
             | Event::Pull(id, side)
             | Event::Idle(id, side)
             | Event::Resend(id, side, _)
             | Event::Acknowledged(id, side, _)
             | Event::Closed(id, side) => half(*id, *side),
-            Event::Arrive(id, side, _) | Event::Probe(id, side, _) => half(*id, 1 - *side),
+            Event::Arrive(id, side, _)
+            | Event::Probe(id, side, _)
+            | Event::Datagram(id, side, _) => half(*id, 1 - *side),
             Event::DialTimeout(id, _) => {
                 let dialer = self.conns[*id as usize].as_deref().map(|c| c.dialer);
                 half(*id, dialer? as u8)
@@ -358,6 +372,10 @@ impl World {
             Event::Resend(conn, side, number) => self.resend(conn, side.into(), number),
             Event::Acknowledged(conn, side, sent) => self.acknowledged(conn, side.into(), sent),
             Event::Probe(conn, side, probe) => self.probe_arrives(conn, side.into(), &probe),
+            Event::Datagram(conn, side, datagram) => {
+                self.datagram_arrives(conn, side.into(), *datagram)
+            }
+            Event::Datagrams(conn, side) => self.datagrams_due(conn, side.into()),
             Event::Monitor(conn, side) => self.update_monitor(conn, side.into()),
             Event::Pull(conn, side) => self.pull_due(conn, side.into()),
             Event::Idle(conn, side) => self.idle(conn, side.into()),
@@ -450,7 +468,7 @@ impl World {
         there.one_way() + back.one_way()
     }
 
-    /// Bytes sent over a link so far, both ways: media, control, probes; headers included.
+    /// Bytes sent over a link so far, both ways: media, control and repair, probes; headers included.
     pub fn bytes(&self, link: usize) -> [u64; 3] {
         let [there, back] = self.links[link].bytes;
         [0, 1, 2].map(|class| there[class] + back[class])

@@ -124,6 +124,12 @@ impl Ends {
     }
 }
 
+/// A line on how frames cross a link, and why; `None` if its sender has not said.
+pub(super) fn delivery_text(from: &Value, to: &Value, delivery: &Value) -> Option<String> {
+    let [from, to, mode, why] = [from, to, &delivery["mode"], &delivery["why"]].map(Value::as_str);
+    Some(format!("{} to {}: {}, as {}\n", from?, to?, mode?, why?))
+}
+
 pub async fn run(verb: Verb, context: &Context) -> Outcome {
     let api = context.api()?;
     let post = async |ends: &Ends, verb: &str, mut body: Value| {
@@ -149,6 +155,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 ("MBIT/S", "/rate_mbps"),
                 ("OF", "/capacity_mbps"),
                 ("A GB", "/price"),
+                ("DELIVERY", "/delivery/mode"),
                 ("ASKED", "/asked"),
             ];
             let show = async || {
@@ -156,7 +163,17 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 if context.format == Format::Table {
                     links.iter_mut().for_each(add_cells);
                 }
-                output::list(context.format, &links, &columns)
+                output::list(context.format, &links, &columns)?;
+                let reason =
+                    |link: &Value| delivery_text(&link["from"], &link["to"], &link["delivery"]);
+                let repaired = links
+                    .iter()
+                    .filter(|link| link["delivery"]["mode"] != "streams");
+                let reasons: String = repaired.filter_map(reason).collect();
+                if context.format == Format::Table && !reasons.is_empty() {
+                    output::print(&format!("\n{reasons}"))?;
+                }
+                Ok(())
             };
             watch.repeat(show).await
         }

@@ -171,6 +171,7 @@ fn explain(answer: &Value, format: Format) -> Outcome {
         } else {
             output::list(format, &rows, CANDIDATE)?;
         }
+        output::print(&deliveries(why))?;
         output::print(&ruled_out(why))?;
         for change in why["moves"].as_array().into_iter().flatten() {
             output::print(&path_change_text(change))?;
@@ -178,6 +179,20 @@ fn explain(answer: &Value, format: Format) -> Outcome {
         output::print("\n")?;
     }
     Ok(())
+}
+
+/// Describes how frames cross each link of the best path, from the origin on.
+fn deliveries(why: &Value) -> String {
+    let links = why["candidates"][0]["legs"]
+        .as_array()
+        .map_or(&[][..], Vec::as_slice);
+    let line = |(at, link): (usize, &Value)| {
+        let to = at
+            .checked_sub(1)
+            .map_or(&why["from"], |before| &links[before]["node"]);
+        super::links::delivery_text(&link["node"], to, &link["delivery"])
+    };
+    links.iter().enumerate().rev().filter_map(line).collect()
 }
 
 /// Describes a path change.

@@ -6,7 +6,10 @@
 pub mod document;
 pub mod keys;
 
-use std::{net::SocketAddr, path::PathBuf};
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+};
 
 use longspan_proto::ids::{NodeId, Region, Room, Stream, Zone};
 use longspan_relay::{forward::CacheConfig, quic::limits::LINK_CAPACITY};
@@ -42,6 +45,8 @@ pub struct Edge {
     pub relay: Relay,
     pub http: Public,
     pub rtmp: Public,
+    #[serde(default)]
+    pub webrtc: WebRtc,
     /// For users who come with TLS.
     pub public_tls: Option<PublicTls>,
     #[serde(default)]
@@ -112,6 +117,12 @@ pub struct Quic {
     pub advertise: Vec<SocketAddr>,
     /// Capacity of each link in each direction, in Mbit/s.
     pub link_capacity_mbps: f64,
+    /// Threads that forward. Default: by role and cores.
+    pub threads: Option<f64>,
+    /// Whether lossy links get fragments and parity.
+    pub repair: bool,
+    /// The age at which frames should have arrived.
+    pub deadline_ms: f64,
 }
 
 /// `[cache]`, which has the last seconds of streams.
@@ -286,6 +297,16 @@ pub struct Public {
     pub public_url: Option<String>,
 }
 
+/// `[webrtc]`
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub struct WebRtc {
+    /// UDP address.
+    pub listen: Option<SocketAddr>,
+    /// Where clients reach it.
+    pub addresses: Vec<IpAddr>,
+}
+
 /// `[public_tls]`: PEM files.
 #[derive(Debug, Clone, Deserialize)]
 pub struct PublicTls {
@@ -363,6 +384,11 @@ impl Default for Quic {
             listen: SocketAddr::from(([0, 0, 0, 0], 7443)),
             advertise: Vec::new(),
             link_capacity_mbps: LINK_CAPACITY as f64 / 1e6,
+            threads: None,
+            repair: true,
+            deadline_ms: longspan_relay::repair::Config::default()
+                .deadline
+                .as_millis() as f64,
         }
     }
 }

@@ -32,6 +32,7 @@ use crate::config::{self, Document};
 const QUIC: u16 = 7443;
 const HTTP: u16 = 8080;
 const RTMP: u16 = 1935;
+const WEBRTC: u16 = 8189;
 const ADMIN: u16 = 9090;
 
 const KEY: &str = "key.pem";
@@ -239,6 +240,7 @@ fn edge(reply: &EnrolReply, address: IpAddr, join: &Join) -> Outcome<Table> {
     let every = Ipv4Addr::UNSPECIFIED.into();
     let http = free(every, HTTP, is_free)?;
     let rtmp = free(every, RTMP, is_free)?;
+    let webrtc = free(every, WEBRTC, |at| UdpSocket::bind(at).is_ok())?;
     let at = |port| SocketAddr::new(address, port);
     let public = match &join.public_url {
         Some(url) => url.trim_end_matches('/').to_owned(),
@@ -259,6 +261,8 @@ fn edge(reply: &EnrolReply, address: IpAddr, join: &Join) -> Outcome<Table> {
     };
     table.insert("http".to_owned(), listener(http, public.clone()).into());
     table.insert("rtmp".to_owned(), listener(rtmp, rtmp_url).into());
+    let webrtc = section([("listen", webrtc.to_string().into())]);
+    table.insert("webrtc".to_owned(), webrtc.into());
     if !reply.user_keys.is_empty() {
         let auth = section([
             ("jwt_keys", "jwt-keys.toml".into()),

@@ -1,6 +1,7 @@
 //! Starts an edge from its configuration, and the sample lesson if there is one.
 
 use std::{
+    net::SocketAddr,
     ops::RangeInclusive,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
@@ -8,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use longspan_cli::{Failure, Outcome, jwt_keys, open_files};
-use longspan_edge::{Config, Edge, Handle, Limits, Tls, auth, sample, webhook};
+use longspan_edge::{Config, Edge, Handle, Limits, Tls, WebRtc, auth, sample, webhook};
 use longspan_proto::{
     ids::{RoomName, Tenant},
     wire,
@@ -17,6 +18,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::{BoundRole, node, public_tls::PublicTls, user_keys};
 use crate::config;
+
+/// Where browsers publish and watch, unless the configuration says otherwise.
+const WEBRTC_PORT: u16 = 8189;
 
 /// The sample lesson: H.264 and AAC, a loop of 16 s (assets/README.md).
 const SAMPLE_LESSON: &[u8] = include_bytes!("../../assets/sample-lesson.flv");
@@ -45,6 +49,7 @@ pub async fn bind(
             http: config.http.tls_listen,
             rtmp: config.rtmp.tls_listen,
         }),
+        webrtc: Some(webrtc(&config.webrtc)),
         auth: auth(&config.auth)?,
         webhook: webhook(&config.auth)?,
         limits,
@@ -125,6 +130,15 @@ pub fn lacks_url(config: &config::Edge) -> Vec<String> {
             )
         })
         .collect()
+}
+
+fn webrtc(config: &config::WebRtc) -> WebRtc {
+    let default = SocketAddr::from(([0, 0, 0, 0], WEBRTC_PORT));
+    WebRtc {
+        listen: config.listen.unwrap_or(default),
+        required: config.listen.is_some(),
+        addresses: config.addresses.clone(),
+    }
 }
 
 pub fn limits(messages: &config::Messages) -> Outcome<Limits> {

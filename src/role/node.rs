@@ -9,6 +9,7 @@ use longspan_relay::{
     forward::CacheConfig,
     node::{Config, Handle, Hooks},
     quic::transport::Transport,
+    repair,
     tls::Identity,
 };
 
@@ -19,6 +20,12 @@ const CLOCK_AHEAD_S: RangeInclusive<f64> = 0.0..=100.0 * 365.0 * 86_400.0;
 
 /// Range of link capacities in Mbit/s, the same as in the controller (`longspan_routing::Capacities`).
 const LINK_MBPS: RangeInclusive<f64> = 0.1..=4_000_000.0;
+
+/// Range of `quic.threads`.
+const THREADS: RangeInclusive<f64> = 1.0..=256.0;
+
+/// Range of `quic.deadline_ms`: up to the age of the oldest cached frames.
+const DEADLINE_MS: RangeInclusive<f64> = 50.0..=10_000.0;
 
 /// Range of the cache size in MB: from the maximum of one stream to more than machines have.
 const CACHE_MB: RangeInclusive<f64> = 17.0..=16_000_000.0;
@@ -82,7 +89,16 @@ pub fn convert(config: config::Relay, role: wire::Role, admin_url: String) -> Ou
         .urls
         .iter()
         .any(|url| url.starts_with("https://"));
+    let defaults = Config::new(id, role, region, config.quic.listen, tls.clone());
+    let threads = config.quic.threads.unwrap_or(defaults.threads as f64);
+    check_range("quic.threads", threads, &THREADS)?;
+    check_range("quic.deadline_ms", config.quic.deadline_ms, &DEADLINE_MS)?;
     Ok(Config {
+        repair: repair::Config {
+            deadline: Duration::from_millis(config.quic.deadline_ms as u64),
+            forced: (!config.quic.repair).then_some(repair::policy::Mode::Streams),
+        },
+        threads: threads as usize,
         zone,
         country,
         city,
@@ -91,12 +107,12 @@ pub fn convert(config: config::Relay, role: wire::Role, admin_url: String) -> Ou
         advertise: config.quic.advertise,
         admin_url,
         controllers: config.controller.urls,
-        controller_tls: secure.then(|| tls.clone()),
+        controller_tls: secure.then_some(tls),
         data_dir: config.data.dir,
         clock_ahead: Duration::from_secs_f64(lab.clock_ahead_s),
         transport,
         cache,
-        ..Config::new(id, role, region, config.quic.listen, tls)
+        ..defaults
     })
 }
 

@@ -47,6 +47,9 @@ def decode(data):
         if kind == 0:
             at += 8
             return struct.unpack_from(">d", data, at - 8)[0]
+        if kind == 1:
+            at += 1
+            return data[at - 1] != 0
         if kind == 2:
             return text()
         if kind == 3:
@@ -55,6 +58,9 @@ def decode(data):
                 members[name] = value()
             at += 1
             return members
+        if kind == 10:
+            at += 4
+            return [value() for _ in range(struct.unpack_from(">I", data, at - 4)[0])]
         return None
 
     values = []

@@ -44,6 +44,43 @@ fn floor() {
 }
 
 #[test]
+fn floor_on_quic_delivers_every_frame() {
+    let report = bench("floor --quic --subscribers 3 --group 10 --seconds 1");
+    assert_eq!(number(&report, "/latency_ms/n"), 150.0, "{report}");
+}
+
+#[test]
+fn border_delivers_every_frame_once_and_in_order() {
+    let report = bench("border --modes auto --loss 0.05 --seconds 1");
+    for figure in [
+        "lost/video",
+        "lost/audio",
+        "lost/messages",
+        "repeated",
+        "out_of_order",
+    ] {
+        assert_eq!(
+            number(&report, &format!("/modes/auto/{figure}")),
+            0.0,
+            "{report}"
+        );
+    }
+}
+
+/// In virtual time, so its figures are the same everywhere.
+#[test]
+fn a_lesson_is_on_time_over_a_link_that_loses_every_seventh_packet() {
+    let report = bench("border --sim --loss 0.15 --burst 4 --rtt 200 --budget 400 --seconds 200");
+    for (mode, overhead) in [("fragments", 0.7), ("duplicate", 0.75)] {
+        let figure = |name| number(&report, &format!("/modes/{mode}/{name}"));
+        assert!(figure("on_time/video") >= 0.99, "{report}");
+        assert!(figure("on_time/audio") >= 0.999, "{report}");
+        assert!(figure("latency_ms/messages/p99") <= 300.0, "{report}");
+        assert!(figure("overhead") <= overhead, "{report}");
+    }
+}
+
+#[test]
 fn fanout_delivers_every_frame_once() {
     let report = bench("fanout --subscribers 3 --fps 50 --size 500 --group 10 --seconds 1");
     assert_eq!(number(&report, "/latency_ms/n"), 150.0, "{report}");

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { load } from "./module.mjs";
 
 const { Failover, ATTEMPT_MS, RETURN_MS, PENALTY_MS, PROBE_MS, RETRY_MS, SILENCE_MS, STAGGER_MS, STALE_MS } =
-  await load("classroom/failover.ts");
+  await load("../client/src/media/failover.ts");
 
 /** Edges in various states and a player's failover among them, in virtual time. */
 class Fixture {

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { load } from "./module.mjs";
 
 const { BoxReader, children, codecs, decodeTime, producerTime, timescales } =
-  await load("classroom/mp4.ts");
+  await load("../client/src/media/mp4.ts");
 
 function box(type, ...parts) {
   const body = Buffer.concat(parts.map((part) => Buffer.from(part)));
@@ -71,7 +71,13 @@ test("codecs are read from moov as a MIME type names them", () => {
   assert.deepEqual(read(esds(0x40, [0x2b, 0x92])), ["mp4a.40.5"]);
   assert.deepEqual(read(esds(0x40, [0xf9, 0x48])), ["mp4a.40.42"], "an escaped object type");
   assert.deepEqual(read(esds(0x6b, [])), ["mp4a.6b"]);
-  assert.deepEqual(read(box("hvc1", Buffer.alloc(78))), ["hvc1"]);
+  const hvc1 = (hvcC) => box("hvc1", Buffer.alloc(78), box("hvcC", Buffer.from(hvcC, "hex")));
+  assert.deepEqual(read(hvc1("0101600000009000000000003f")), ["hvc1.1.6.L63.90"]);
+  assert.deepEqual(read(hvc1("0164600000009000" + "0a00000099")), ["hvc1.A4.6.H153.90.0.A"]);
+  const av01 = (...av1C) => box("av01", Buffer.alloc(78), box("av1C", av1C));
+  assert.deepEqual(read(av01(0x81, 0x01, 0x0c, 0)), ["av01.0.01M.08"]);
+  assert.deepEqual(read(av01(0x81, 0x2d, 0xe0, 0)), ["av01.1.13H.12"]);
+  assert.deepEqual(read(box("vp09", Buffer.alloc(78))), ["vp09"]);
   assert.throws(() => read(box("avc1", Buffer.alloc(78))), /without avcC/);
 });
 

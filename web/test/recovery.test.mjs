@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { load } from "./module.mjs";
 
-const { Backoff, StallDetector, GOOD_MS, MAX_PAUSE_MS, PAUSE_MS } = await load("classroom/recovery.ts");
+const { Backoff, StallDetector, GOOD_MS, MAX_PAUSE_MS, PAUSE_MS } = await load("../client/src/media/recovery.ts");
 
 test("playback is stuck if its time stands still although media arrives", () => {
   const stall = new StallDetector();

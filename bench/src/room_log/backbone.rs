@@ -194,6 +194,7 @@ fn plan(edges: usize, matrix: &Matrix, ports: &mut Ports) -> Outcome<Plan> {
                 quic: take(Purpose::EdgeQuic)?,
                 http: take(Purpose::EdgeHttp)?,
                 rtmp: take(Purpose::EdgeRtmp)?,
+                webrtc: take(Purpose::EdgeWebRtc)?,
                 admin: take(Purpose::EdgeAdmin)?,
             },
         })

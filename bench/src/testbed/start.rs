@@ -333,6 +333,7 @@ fn plan(config: &TestbedConfig, lab: &Lab) -> Outcome<Plan> {
                 quic: address(edge, 7444),
                 http: address(edge, 8080),
                 rtmp: address(edge, 1935),
+                webrtc: address(edge, 8189),
                 admin: address(edge, 9201),
             },
         })

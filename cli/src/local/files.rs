@@ -266,6 +266,8 @@ fn node(dir: &DataDir, options: &BackboneOptions<'_>, area: &Area, role: Role) -
         ]);
         table.insert("http".to_owned(), public("http", area.edge.http).into());
         table.insert("rtmp".to_owned(), public("rtmp", area.edge.rtmp).into());
+        let webrtc = section([("listen", area.edge.webrtc.to_string().into())]);
+        table.insert("webrtc".to_owned(), webrtc.into());
         table.insert("auth".to_owned(), auth.into());
         // All edges stop together, so members have no other edge to go to.
         let messages = section([

@@ -83,6 +83,8 @@ pub struct Edge {
     pub http: SocketAddr,
     /// RTMP, for encoders.
     pub rtmp: SocketAddr,
+    /// WebRTC, for browsers (UDP).
+    pub webrtc: SocketAddr,
     /// Admin listener.
     pub admin: SocketAddr,
 }
@@ -117,6 +119,7 @@ impl Plan {
                     quic: ports.take(Purpose::EdgeQuic, index, LOOPBACK)?,
                     http: ports.take(Purpose::EdgeHttp, index, users)?,
                     rtmp: ports.take(Purpose::EdgeRtmp, index, users)?,
+                    webrtc: ports.take(Purpose::EdgeWebRtc, index, users)?,
                     admin: ports.take(Purpose::EdgeAdmin, index, LOOPBACK)?,
                 },
             })
@@ -216,6 +219,7 @@ mod tests {
         for area in &plan.regions {
             used.extend([area.relay.quic, area.relay.admin, area.edge.quic]);
             used.extend([area.edge.http, area.edge.rtmp, area.edge.admin]);
+            used.push(area.edge.webrtc);
         }
         let count = used.len();
         used.sort();

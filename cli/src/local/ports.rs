@@ -41,6 +41,8 @@ pub enum Purpose {
     EdgeRtmp,
     /// Admin listener of an edge.
     EdgeAdmin,
+    /// WebRTC of an edge (UDP).
+    EdgeWebRtc,
 }
 
 impl Purpose {
@@ -58,6 +60,7 @@ impl Purpose {
             Purpose::EdgeHttp => 8101,
             Purpose::EdgeRtmp => 1935,
             Purpose::EdgeAdmin => 9201,
+            Purpose::EdgeWebRtc => 8189,
         }
     }
 
@@ -74,11 +77,15 @@ impl Purpose {
             Purpose::EdgeHttp => 80,
             Purpose::EdgeRtmp => 100,
             Purpose::EdgeAdmin => 120,
+            Purpose::EdgeWebRtc => 140,
         }
     }
 
     fn is_udp(self) -> bool {
-        matches!(self, Purpose::RelayQuic | Purpose::EdgeQuic)
+        matches!(
+            self,
+            Purpose::RelayQuic | Purpose::EdgeQuic | Purpose::EdgeWebRtc
+        )
     }
 }
 
@@ -95,6 +102,7 @@ impl fmt::Display for Purpose {
             Purpose::EdgeHttp => "an edge's HTTP",
             Purpose::EdgeRtmp => "an edge's RTMP",
             Purpose::EdgeAdmin => "an edge's private listener",
+            Purpose::EdgeWebRtc => "an edge's WebRTC",
         })
     }
 }

@@ -452,6 +452,9 @@ fn version(field: &str, version: Option<control::TableVersion>) -> Parsed<Versio
     Ok(encoding::decode_version(version))
 }
 
+/// Characters that are kept of how and why a node sends as it does.
+const MAX_DELIVERY_TEXT: usize = 256;
+
 fn link(report: control::LinkReport) -> Parsed<Report> {
     let from: NodeId = name("links.from", &report.from)?;
     let net: Net = name("links.net", &report.net)?;
@@ -486,7 +489,19 @@ fn link(report: control::LinkReport) -> Parsed<Report> {
         metrics,
     };
     let rate_bps = report.rate_bps;
+    // Operators' terminals show it.
+    let shown = |text: &str| {
+        text.chars()
+            .filter(|it| !it.is_control())
+            .take(MAX_DELIVERY_TEXT)
+            .collect()
+    };
+    let sends = (!report.sends_by.is_empty()).then(|| longspan_routing::Delivery {
+        mode: shown(&report.sends_by),
+        why: shown(&report.sends_because),
+    });
     Ok(Report {
+        sends,
         from,
         link,
         rate_bps,

@@ -48,6 +48,11 @@ impl FrameRepeater {
         self.last_repeat.is_none()
     }
 
+    /// Whether the camera is off, and the key frame was repeated.
+    pub(super) fn is_repeating(&self) -> bool {
+        self.last_repeat.is_some()
+    }
+
     /// When to repeat the frame.
     pub(super) fn due(&self) -> Option<u64> {
         self.key_frame.as_ref()?;

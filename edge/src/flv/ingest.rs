@@ -1,15 +1,31 @@
 //! Converts a publisher's tag bodies to samples.
 
+mod description;
+mod renditions;
+
+use std::sync::Arc;
+
 use bytes::{Bytes, BytesMut};
+use longspan_proto::ids::Track;
 use serde_json::{Map, Value as Json};
 
+use self::{
+    description::{aac_track, video_track},
+    renditions::{Renditions, Taken},
+};
 use super::{
     audio_clock::AudioClock,
-    body::{Body, BodyError},
+    body::{BodyError, Codec, Content, Packet},
     frame_repeater::FrameRepeater,
     timestamps::Timestamps,
 };
-use crate::media::{Adts, AudioTrack, Catalog, Kind, Sample, TrackInfo, VideoTrack, aac, h264};
+use crate::{
+    media::{
+        Adts, AudioCodec, Catalog, Kind, MAX_RENDITIONS, OpusTrack, Sample, TrackInfo, VideoCodec,
+        VideoConfig, VideoConfigError, aac, opus,
+    },
+    transcode,
+};
 
 /// How long the first samples wait for a decoder config, in ms of media time: one that the metadata
 /// announces, or any if there is no metadata. A track whose config comes later is added then.
@@ -29,6 +45,8 @@ pub enum Ingested {
     Catalog(Catalog),
     /// A sample, without its decoder config.
     Sample(Sample),
+    /// A sample of the rendition with this name, with its decoder config.
+    Rendition(Track, Sample),
 }
 
 /// Why a tag is rejected. The publisher has to be disconnected.
@@ -37,20 +55,37 @@ pub enum IngestError {
     /// The tag's body is broken, or of an unsupported codec.
     #[error(transparent)]
     Body(#[from] BodyError),
-    /// The H.264 decoder config cannot be parsed.
-    #[error("H.264 decoder config: {0}")]
-    Video(#[from] h264::Error),
+    /// The video decoder config cannot be parsed.
+    #[error(transparent)]
+    Video(#[from] VideoConfigError),
     /// The AAC decoder config cannot be parsed.
     #[error("AAC decoder config: {0}")]
     Audio(#[from] aac::Error),
+    /// Opus that cannot be passed on.
+    #[error(transparent)]
+    Opus(#[from] opus::Error),
+    /// Only the first audio track is converted to AAC.
+    #[error("only the first audio track may be Opus; publish the others in AAC")]
+    SecondOpus,
+    /// More tracks than the catalog may name.
+    #[error("the stream has more than {MAX_RENDITIONS} tracks beside the first video and audio")]
+    TooManyTracks,
+}
+
+/// The publisher's audio.
+#[derive(Debug)]
+enum Audio {
+    Aac(Bytes, aac::Config),
+    Opus,
 }
 
 /// Converts one publisher's tag bodies.
 #[derive(Debug, Default)]
 pub struct Ingest {
     metadata: Option<Map<String, Json>>,
-    video: Option<(Bytes, h264::Config)>,
-    audio: Option<(Bytes, aac::Config)>,
+    video: Option<(Bytes, Arc<dyn VideoConfig>)>,
+    audio: Option<Audio>,
+    renditions: Renditions,
     /// The first catalog was returned.
     has_catalog: bool,
     /// The catalog has changed since it was returned.
@@ -72,6 +107,11 @@ impl Ingest {
         Ingest::default()
     }
 
+    /// The video tracks after the first are its picture in smaller sizes.
+    pub fn set_simulcast(&mut self) {
+        self.renditions.simulcast = true;
+    }
+
     /// Takes the publisher's `onMetaData`. The next sample comes with a catalog if it has changed.
     pub fn metadata(&mut self, metadata: Map<String, Json>) {
         self.changed |= self.has_catalog && self.metadata.as_ref() != Some(&metadata);
@@ -86,26 +126,71 @@ impl Ingest {
         body: Bytes,
         wall: u64,
     ) -> Result<Vec<Ingested>, IngestError> {
-        let (key, composition, data) = match Body::parse(kind, body)? {
-            Body::Empty => return Ok(Vec::new()),
-            Body::Config(config) => {
-                self.set_config(kind, config)?;
+        let mut ingested = Vec::new();
+        for packet in Packet::parse(kind, body)? {
+            ingested.extend(self.packet(timestamp, packet, wall)?);
+        }
+        Ok(ingested)
+    }
+
+    /// Takes a packet of any track. Times are as for [`media`](Ingest::media).
+    pub fn packet(
+        &mut self,
+        timestamp: u32,
+        packet: Packet,
+        wall: u64,
+    ) -> Result<Vec<Ingested>, IngestError> {
+        if packet.track == 0 {
+            return self.first_track(timestamp, packet, wall);
+        }
+        let ms = self.timestamps.follow(packet.codec.kind(), timestamp);
+        match self.renditions.take(packet, ms)? {
+            Taken::Changed => self.changed = self.has_catalog,
+            Taken::Sample(name, sample) => return Ok(vec![Ingested::Rendition(name, sample)]),
+            Taken::Nothing => {}
+        }
+        Ok(Vec::new())
+    }
+
+    fn first_track(
+        &mut self,
+        timestamp: u32,
+        packet: Packet,
+        wall: u64,
+    ) -> Result<Vec<Ingested>, IngestError> {
+        let (key, composition, data) = match packet.content {
+            Content::Config(config) => {
+                match packet.codec {
+                    Codec::Video(codec) => self.set_video_config(codec, config)?,
+                    Codec::Audio(AudioCodec::Aac) => self.set_aac_config(config)?,
+                    Codec::Audio(AudioCodec::Opus) => opus::check_id_header(&config)?,
+                }
                 return Ok(Vec::new());
             }
-            Body::Media {
+            Content::Media {
                 key,
                 composition,
                 data,
             } => (key, composition, data),
         };
         // Not for decoder configs, whose timestamps are arbitrary.
-        let ms = self.timestamps.map(kind, timestamp, wall);
-        let sample = match kind {
-            Kind::Video => self.video_sample(ms, key, composition, data, wall),
-            Kind::Audio => match Adts::parse(data.clone()) {
-                Some(adts) => return self.adts(ms, adts, wall),
-                None => self.audio_sample(ms, data, wall),
-            },
+        let sample = match packet.codec {
+            Codec::Video(_) => {
+                let ms = self.timestamps.map(Kind::Video, timestamp, wall);
+                self.video_sample(ms, key, composition, data, wall)
+            }
+            Codec::Audio(AudioCodec::Aac) => {
+                let ms = self.timestamps.map(Kind::Audio, timestamp, wall);
+                match Adts::parse(data.clone()) {
+                    Some(adts) => return self.adts(ms, adts, wall),
+                    None => self.audio_sample(ms, data, wall),
+                }
+            }
+            Codec::Audio(AudioCodec::Opus) => {
+                let ms = self.timestamps.map(Kind::Audio, timestamp, wall);
+                self.set_opus();
+                self.audio_sample(ms, data, wall)
+            }
         };
         Ok(sample.map_or_else(Vec::new, |sample| self.output(sample)))
     }
@@ -122,39 +207,50 @@ impl Ingest {
         let timestamp = self.timestamps.insert(has_audio, wall) * 1_000;
         let timestamp = timestamp.max(self.next_video_from);
         self.next_video_from = timestamp + 1_000;
-        self.repeater.repeat(wall, timestamp)
+        let frame = self.repeater.repeat(wall, timestamp)?;
+        let (_, config) = self.video.as_ref()?;
+        Some(Sample {
+            data: config.spliced(frame.data),
+            ..frame
+        })
     }
 
-    fn set_config(&mut self, kind: Kind, config: Bytes) -> Result<(), IngestError> {
-        let current = match kind {
-            Kind::Video => self.video.as_ref().map(|(bytes, _)| bytes),
-            Kind::Audio => self.audio.as_ref().map(|(bytes, _)| bytes),
-        };
-        // Encoders repeat it. OBS without audio sends an empty one.
-        if current == Some(&config) || config.is_empty() {
-            return Ok(());
+    fn set_video_config(&mut self, codec: VideoCodec, config: Bytes) -> Result<(), IngestError> {
+        let current = self.video.as_ref().map(|(bytes, _)| bytes);
+        // Encoders repeat it. ffmpeg sends an empty one for AV1 before it knows the real one.
+        if current != Some(&config) && !config.is_empty() {
+            let parsed = codec.parse_config(&config)?;
+            self.video = Some((config, parsed));
+            self.changed = self.has_catalog;
         }
-        match kind {
-            Kind::Video => {
-                let parsed = h264::Config::parse(&config)?;
-                self.video = Some((config, parsed));
-            }
-            Kind::Audio => {
-                let parsed = aac::Config::parse(&config)?;
-                self.audio = Some((config, parsed));
-            }
-        }
-        self.changed = self.has_catalog;
         Ok(())
+    }
+
+    fn set_aac_config(&mut self, config: Bytes) -> Result<(), IngestError> {
+        let is_current = matches!(&self.audio, Some(Audio::Aac(bytes, _)) if *bytes == config);
+        // Encoders repeat it. OBS without audio sends an empty one.
+        if !is_current && !config.is_empty() {
+            let parsed = aac::Config::parse(&config)?;
+            self.audio = Some(Audio::Aac(config, parsed));
+            self.changed = self.has_catalog;
+        }
+        Ok(())
+    }
+
+    fn set_opus(&mut self) {
+        if !matches!(self.audio, Some(Audio::Opus)) {
+            self.audio = Some(Audio::Opus);
+            self.changed = self.has_catalog;
+        }
     }
 
     /// Takes AAC frames with ADTS headers.
     fn adts(&mut self, ms: u64, adts: Adts, wall: u64) -> Result<Vec<Ingested>, IngestError> {
         let implied = aac::Config::parse(&adts.config)?;
         // A config from the encoder itself may be more precise (SBR).
-        let current = self.audio.as_ref().map(|(_, config)| config.core_rate);
-        if current != Some(implied.core_rate) {
-            self.set_config(Kind::Audio, adts.config)?;
+        let is_known = matches!(&self.audio, Some(Audio::Aac(_, config)) if config.core_rate == implied.core_rate);
+        if !is_known {
+            self.set_aac_config(adts.config)?;
         }
         let mut ingested = Vec::new();
         for (n, frame) in (0..).zip(adts.frames) {
@@ -176,7 +272,7 @@ impl Ingest {
         wall: u64,
     ) -> Option<Sample> {
         let (_, config) = self.video.as_ref()?;
-        if !config.has_slice(&data) {
+        if !config.has_picture(&data) {
             // Drones send SEI in a tag of its own, but players expect complete frames.
             if self.prefix.len() + data.len() <= MAX_PREFIX {
                 self.prefix.extend_from_slice(&data);
@@ -189,6 +285,10 @@ impl Ingest {
             self.prefix.extend_from_slice(&data);
             self.prefix.split().freeze()
         };
+        let mut data = config.for_container(data);
+        if key && self.repeater.is_repeating() {
+            data = config.spliced(data);
+        }
         let mut timestamp = ms * 1_000;
         if timestamp < self.next_video_from {
             timestamp = self.next_video_from;
@@ -209,18 +309,13 @@ impl Ingest {
 
     /// `None` without a decoder config.
     fn audio_sample(&mut self, ms: u64, data: Bytes, wall: u64) -> Option<Sample> {
-        let (_, config) = self.audio.as_ref()?;
+        let timestamp = match self.audio.as_ref()? {
+            Audio::Aac(_, config) => self.audio_clock.map(config, ms),
+            // Its frames last whole ms.
+            Audio::Opus => ms * 1_000,
+        };
         self.repeater.audio(wall);
-        Some(Sample {
-            kind: Kind::Audio,
-            timestamp: self.audio_clock.map(config, ms),
-            composition: 0,
-            key: true,
-            discardable: false,
-            config: None,
-            group_start: None,
-            data,
-        })
+        Some(Sample::audio(timestamp, data))
     }
 
     /// Returns the sample, after a catalog if that has changed. Holds the first samples until the decoder
@@ -267,34 +362,22 @@ impl Ingest {
 
     fn catalog(&self) -> Catalog {
         let metadata = self.metadata.clone().unwrap_or_default();
-        let number = |names: &[&str]| {
-            let found = names.iter().find_map(|name| metadata.get(*name));
-            found.and_then(Json::as_f64).filter(|n| *n > 0.0)
-        };
-        // In kbit/s.
-        let bitrate = |name| number(&[name]).map(|kbits| (kbits * 1_000.0) as u64);
         let mut tracks = Vec::new();
         if let Some((bytes, config)) = &self.video {
-            tracks.push(TrackInfo::Video(VideoTrack {
-                name: Kind::Video.track(),
-                codec: config.codec(),
-                config: bytes.clone(),
-                width: config.width,
-                height: config.height,
-                framerate: number(&["framerate", "videoframerate"]),
-                bitrate: bitrate("videodatarate"),
-                b_frames: config.b_frames,
-            }));
+            let track = video_track(Kind::Video.track(), bytes.clone(), &**config, &metadata);
+            tracks.push(TrackInfo::Video(track));
         }
-        if let Some((bytes, config)) = &self.audio {
-            tracks.push(TrackInfo::Audio(AudioTrack {
-                name: Kind::Audio.track(),
-                codec: config.codec(),
-                config: bytes.clone(),
-                sample_rate: config.sample_rate,
-                channels: config.channels,
-                bitrate: bitrate("audiodatarate"),
-            }));
+        let mut opus = None;
+        match &self.audio {
+            Some(Audio::Aac(bytes, config)) => {
+                let track = aac_track(Kind::Audio.track(), bytes.clone(), config, &metadata);
+                tracks.push(TrackInfo::Audio(track));
+            }
+            Some(Audio::Opus) => {
+                opus = Some(OpusTrack { published: true });
+                tracks.push(TrackInfo::Audio(transcode::aac_track()));
+            }
+            None => {}
         }
         Catalog {
             tracks,
@@ -302,7 +385,9 @@ impl Ingest {
                 .get("encoder")
                 .and_then(Json::as_str)
                 .map(str::to_owned),
+            renditions: self.renditions.describe(&metadata),
             metadata,
+            opus,
             ..Catalog::default()
         }
     }

@@ -16,15 +16,18 @@ mod reader;
 mod timestamps;
 
 pub(crate) use body::carries_config;
-pub use body::{BodyError, is_config, is_key, sample_body};
+pub use body::{BodyError, Codec, Content, Packet, is_config, is_key, sample_body};
 pub use ingest::{Ingest, IngestError, Ingested, MAX_HELD, MAX_HOLD_MS};
 pub use looping::{Loop, LoopError};
 pub use mux::{config_bodies, header, metadata, sample_tag};
 pub use reader::{ReadError, Reader, Tag};
 
 /// Tag types (§E.4.1).
-pub(crate) mod tag_type {
+pub mod tag_type {
+    /// An audio packet.
     pub const AUDIO: u8 = 8;
+    /// A video packet.
     pub const VIDEO: u8 = 9;
+    /// Metadata.
     pub const SCRIPT: u8 = 18;
 }

@@ -3,11 +3,11 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
-    body::{config_body, put_sample_body},
+    body::{audio_config_body, put_sample_body, video_config_body},
     tag_type,
 };
 use crate::{
-    media::{Catalog, Kind, Sample},
+    media::{Catalog, Kind, Sample, VideoCodec},
     rtmp::amf0::{self, Value},
 };
 
@@ -39,15 +39,15 @@ pub fn header(catalog: &Catalog) -> Bytes {
     out.freeze()
 }
 
-/// The tag of a sample, without its decoder config. Copies the data.
-pub fn sample_tag(sample: &Sample) -> Bytes {
+/// The tag of a sample, without its decoder config. `video` is the codec of the stream's video. Copies the data.
+pub fn sample_tag(video: VideoCodec, sample: &Sample) -> Bytes {
     let mut out = BytesMut::with_capacity(32 + sample.data.len());
     put_tag(
         &mut out,
         tag_type_of(sample.kind),
         to_millis(sample.timestamp),
         |out| {
-            put_sample_body(sample, out);
+            put_sample_body(video, sample, out);
         },
     );
     out.freeze()
@@ -55,13 +55,11 @@ pub fn sample_tag(sample: &Sample) -> Bytes {
 
 /// The tag bodies of a catalog's decoder configs, which an RTMP player needs first.
 pub fn config_bodies(catalog: &Catalog) -> Vec<(Kind, Bytes)> {
-    let video = catalog.video().map(|v| (Kind::Video, &v.config));
-    let audio = catalog.audio().map(|a| (Kind::Audio, &a.config));
-    [video, audio]
-        .into_iter()
-        .flatten()
-        .map(|(kind, config)| (kind, config_body(kind, config)))
-        .collect()
+    let video = catalog.video();
+    let video = video.map(|it| (Kind::Video, video_config_body(it.codec(), &it.config)));
+    let audio = catalog.audio();
+    let audio = audio.map(|it| (Kind::Audio, audio_config_body(&it.config)));
+    video.into_iter().chain(audio).collect()
 }
 
 /// The `onMetaData` for viewers: the publisher's, without the fields of recorded files, and with the fields
@@ -74,7 +72,12 @@ pub fn metadata(catalog: &Catalog) -> serde_json::Map<String, serde_json::Value>
     if let Some(video) = catalog.video() {
         metadata.insert("width".into(), video.width.into());
         metadata.insert("height".into(), video.height.into());
-        metadata.insert("videocodecid".into(), 7.into());
+        let codec = match video.codec() {
+            VideoCodec::H264 => 7,
+            // Enhanced RTMP: the FourCC as a number.
+            other => u32::from_be_bytes(other.fourcc()),
+        };
+        metadata.insert("videocodecid".into(), codec.into());
     }
     if let Some(audio) = catalog.audio() {
         metadata.insert("audiosamplerate".into(), audio.sample_rate.into());
@@ -124,7 +127,7 @@ mod tests {
             ..testing::sample(Kind::Audio, 0, true)
         };
         let data = [8, 0, 0, 3, 2, 3, 4, 1, 0, 0, 0, 0xaf, 1, 7, 0, 0, 0, 14];
-        assert_eq!(sample_tag(&sample), &data[..]);
+        assert_eq!(sample_tag(VideoCodec::H264, &sample), &data[..]);
     }
 
     #[test]

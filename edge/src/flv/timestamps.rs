@@ -67,6 +67,15 @@ impl Timestamps {
         self.update(kind, offset, unwrap(offset))
     }
 
+    /// Maps a timestamp of another track of this kind, which has the same clock. `None` before the first track has one.
+    pub(super) fn follow(&self, kind: Kind, timestamp: u32) -> Option<u64> {
+        let track = self.tracks[kind as usize].or(self.tracks[kind.other() as usize])?;
+        let step = timestamp
+            .wrapping_add(track.offset)
+            .wrapping_sub(track.last as u32) as i32;
+        Some(track.last.saturating_add_signed(step.into()))
+    }
+
     /// The time for an inserted video frame. With recent audio: that of the newest sample. Otherwise it
     /// advances with the wall clock, but after a long pause only by [`GAP`], and later samples come after it.
     pub(super) fn insert(&mut self, has_audio: bool, wall: u64) -> u64 {
@@ -112,6 +121,16 @@ mod tests {
         // Times are never negative.
         let begins = [100, 90, u32::MAX, 130].map(|ms| (Video, ms));
         assert_eq!(mapped(&begins), [100, 90, 0, 130]);
+    }
+
+    #[test]
+    fn other_tracks_follow_the_first_one() {
+        let mut timestamps = Timestamps::default();
+        assert_eq!(timestamps.follow(Video, 5), None);
+        timestamps.map(Video, 300_000, 0);
+        timestamps.map(Video, 0, 0);
+        assert_eq!(timestamps.follow(Video, 7), Some(300_047));
+        assert_eq!(timestamps.follow(Audio, 7), Some(300_047));
     }
 
     #[test]

@@ -20,20 +20,31 @@ pub struct TrackRun<'a> {
     pub end: u64,
 }
 
-/// An HLS segment: `styp` and one fragment with the given runs. Skips runs without samples.
+/// An HLS segment, or the beginning of one: `styp` and a [`fragment()`].
 pub fn segment(format: &TrackFormat, sequence: u32, runs: &[TrackRun<'_>]) -> Bytes {
+    let mut out = with_capacity(runs);
+    put_box(&mut out, b"styp", |out| {
+        out.put_slice(b"msdh\0\0\0\0msdhiso6")
+    });
+    put_fragment(&mut out, format, sequence, runs);
+    out.freeze()
+}
+
+/// One fragment with the given runs. Skips runs without samples.
+pub fn fragment(format: &TrackFormat, sequence: u32, runs: &[TrackRun<'_>]) -> Bytes {
+    let mut out = with_capacity(runs);
+    put_fragment(&mut out, format, sequence, runs);
+    out.freeze()
+}
+
+fn with_capacity(runs: &[TrackRun<'_>]) -> BytesMut {
     let bytes: usize = runs
         .iter()
         .flat_map(|r| r.samples)
         .map(|s| s.data.len())
         .sum();
     let samples: usize = runs.iter().map(|r| r.samples.len()).sum();
-    let mut out = BytesMut::with_capacity(bytes + samples * 16 + 256);
-    put_box(&mut out, b"styp", |out| {
-        out.put_slice(b"msdh\0\0\0\0msdhiso6")
-    });
-    put_fragment(&mut out, format, sequence, runs);
-    out.freeze()
+    BytesMut::with_capacity(bytes + samples * 16 + 256)
 }
 
 /// `trun` flags (§8.8.8.1).

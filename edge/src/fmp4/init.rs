@@ -111,7 +111,7 @@ fn put_media(out: &mut BytesMut, track: &TrackInfo) {
             put_full_box(out, b"stsd", 0, 0, |out| {
                 out.put_u32(1);
                 match track {
-                    TrackInfo::Video(video) => put_avc1(out, video),
+                    TrackInfo::Video(video) => put_visual_sample_entry(out, video),
                     TrackInfo::Audio(audio) => put_mp4a(out, audio),
                 }
             });
@@ -124,9 +124,10 @@ fn put_media(out: &mut BytesMut, track: &TrackInfo) {
     });
 }
 
-/// `avc1` (ISO/IEC 14496-15 §5.4.2.1).
-fn put_avc1(out: &mut BytesMut, video: &VideoTrack) {
-    put_box(out, b"avc1", |out| {
+/// `avc1`, `hvc1` or `av01` (§12.1.3), with the decoder config. Players of Apple take HEVC only as `hvc1`.
+fn put_visual_sample_entry(out: &mut BytesMut, video: &VideoTrack) {
+    let codec = video.codec();
+    put_box(out, &codec.fourcc(), |out| {
         out.put_bytes(0, 6);
         out.put_u16(1); // data reference
         out.put_bytes(0, 16);
@@ -139,7 +140,7 @@ fn put_avc1(out: &mut BytesMut, video: &VideoTrack) {
         out.put_bytes(0, 32); // compressor name
         out.put_u16(24); // depth
         out.put_i16(-1);
-        put_box(out, b"avcC", |out| out.put_slice(&video.config));
+        put_box(out, &codec.config_box(), |out| out.put_slice(&video.config));
     });
 }
 

@@ -1,7 +1,7 @@
 //! Fragmented MP4 (ISO/IEC 14496-12), for HLS and Media Source Extensions.
 //!
 //! * [`init`]: the init segment of a stream.
-//! * [`segment`]: the samples of one group of both tracks, as an HLS segment.
+//! * [`segment`] and [`fragment()`]: the parts of an HLS segment.
 //! * [`LiveMuxer`]: an endless file with one fragment per sample.
 //!
 //! Decode times are the stream's own. Key frames carry the parameter sets, too, because players built on
@@ -13,7 +13,7 @@ mod init;
 mod live_muxer;
 mod track_format;
 
-pub use fragment::{TrackRun, segment};
+pub use fragment::{TrackRun, fragment, segment};
 pub use init::init;
 pub use live_muxer::LiveMuxer;
 pub use track_format::TrackFormat;

@@ -2,7 +2,7 @@ use bytes::Bytes;
 
 use super::*;
 use crate::media::{
-    GroupStart, Kind, Sample, h264,
+    GroupStart, Kind, Sample, TrackInfo, VideoCodec, VideoConfig, black_frame, h264,
     testing::{self, catalog},
 };
 
@@ -132,6 +132,25 @@ fn the_init_segment_is_the_same_for_the_same_catalog() {
 }
 
 #[test]
+fn each_video_codec_has_its_sample_entry() {
+    for codec in VideoCodec::ALL {
+        let black = black_frame(codec, 0);
+        let mut catalog = catalog();
+        let TrackInfo::Video(video) = &mut catalog.tracks[0] else {
+            panic!("video comes first");
+        };
+        video.codec = String::from_utf8_lossy(&codec.fourcc()).into_owned();
+        catalog.set_config(Kind::Video, black.config.as_ref().unwrap());
+        let stsd = content(&init(&catalog), "moov/trak/mdia/minf/stbl/stsd").remove(0);
+        assert_eq!(stsd[12..16], codec.fourcc());
+        // Its fields take 78 bytes (ISO/IEC 14496-12 §12.1.3).
+        let config = &stsd[16 + 78..];
+        assert_eq!(config[4..8], codec.config_box());
+        assert_eq!(config[8..], black.config.unwrap());
+    }
+}
+
+#[test]
 fn live_fragments_have_a_producer_time_per_group_and_estimated_durations() {
     let mut muxer = LiveMuxer::new(&catalog());
     let start = GroupStart {
@@ -182,13 +201,14 @@ fn key_frames_carry_the_parameter_sets() {
         assert_eq!(size, (data.len() as u32).to_be_bytes());
         data
     };
-    let sets = h264::parameter_sets(h264::tests::HIGH_640X360);
+    let config = h264::Config::parse(h264::tests::HIGH_640X360).unwrap();
+    let sets = config.parameter_sets();
     let (delimiter, slice) = (b"\0\0\0\x02\x09\x10", b"\0\0\0\x01\x65");
     assert_eq!(write(true, slice), [&sets[..], slice].concat());
     let delimited = b"\0\0\0\x02\x09\x10\0\0\0\x01\x65";
     assert_eq!(
         write(true, delimited),
-        [&delimiter[..], &sets, slice].concat()
+        [&delimiter[..], sets, slice].concat()
     );
     assert_eq!(write(false, slice), slice);
 }

@@ -1,8 +1,8 @@
 //! How a stream's times and samples are written.
 
-use bytes::Bytes;
+use std::sync::Arc;
 
-use crate::media::{Catalog, Kind, Sample, aac, h264};
+use crate::media::{Catalog, Kind, Sample, VideoConfig, aac};
 
 /// Units per second of a video track: µs, as in [`Sample`], so every timestamp is exact.
 const VIDEO_TIMESCALE: u32 = 1_000_000;
@@ -25,9 +25,7 @@ pub(super) const fn timescale(kind: Kind) -> u32 {
 pub struct TrackFormat {
     /// The sample rate of the audio's core codec, in Hz.
     audio_rate: u64,
-    video: Option<h264::Config>,
-    /// Inserted into key frames.
-    parameter_sets: Bytes,
+    video: Option<Arc<dyn VideoConfig>>,
 }
 
 impl TrackFormat {
@@ -36,11 +34,12 @@ impl TrackFormat {
         let audio = catalog
             .audio()
             .and_then(|audio| aac::Config::parse(&audio.config).ok());
-        let video = catalog.video().map(|video| &video.config);
+        let video = catalog
+            .video()
+            .and_then(|video| video.codec().parse_config(&video.config).ok());
         TrackFormat {
             audio_rate: audio.map_or(48_000, |config| config.core_rate.into()),
-            video: video.and_then(|config| h264::Config::parse(config).ok()),
-            parameter_sets: video.map_or_else(Bytes::new, |config| h264::parameter_sets(config)),
+            video,
         }
     }
 
@@ -68,13 +67,17 @@ impl TrackFormat {
 
     /// A sample's data with the parameter sets inserted into key frames, in three parts.
     pub(super) fn data<'a>(&'a self, sample: &'a Sample) -> [&'a [u8]; 3] {
-        match &self.video {
-            Some(video) if sample.is_video_key() => {
-                let offset = video.parameter_sets_offset(&sample.data);
-                let (delimiter, rest) = sample.data.split_at(offset);
-                [delimiter, &self.parameter_sets, rest]
+        let offset = self.video.as_ref().filter(|_| sample.is_video_key());
+        let offset = offset.and_then(|video| {
+            let offset = video.parameter_sets_offset(&sample.data)?;
+            Some((offset, video.parameter_sets()))
+        });
+        match offset {
+            Some((offset, parameter_sets)) => {
+                let (before, after) = sample.data.split_at(offset);
+                [before, parameter_sets, after]
             }
-            _ => [&sample.data, &[], &[]],
+            None => [&sample.data, &[], &[]],
         }
     }
 
@@ -102,7 +105,6 @@ mod tests {
             let format = TrackFormat {
                 audio_rate: rate,
                 video: None,
-                parameter_sets: Bytes::new(),
             };
             let micros = |frame: u64| ((frame * 1_024 + 7) * 1_000_000 + rate / 2) / rate;
             let begin = |frame| format.to_units(Kind::Audio, micros(frame));

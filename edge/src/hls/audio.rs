@@ -1,9 +1,15 @@
-//! The audio of one segment: from its start to its end without a gap, with one decoder config.
+//! The audio of a segment: from its start to its end without a gap, with one decoder config.
+
+use bytes::Bytes;
 
 use crate::media::{Catalog, Kind, MAX_AUDIO_GAP, Sample, Silence, aac, is_same_audio_config};
 
-/// Sets the audio config of a segment's catalog: that of the audio at the segment's start, or else that of
-/// the `previous` segment. Audio that begins later with another config is left to the next segment.
+/// A longer gap at the end of a part is filled, in µs. Less than [`MAX_AUDIO_GAP`], or a part without audio would
+/// leave its silence to the next one.
+const MAX_GAP_AT_END: u64 = 200_000;
+
+/// Sets the audio config of a segment's catalog: that of the audio in its first part, or else that of the
+/// `previous` segment. Audio that begins later with another config is left to the next segment.
 pub(super) fn set_config(
     catalog: &mut Catalog,
     previous: Option<&Catalog>,
@@ -22,54 +28,86 @@ pub(super) fn set_config(
     }
 }
 
-/// The audio of a segment.
+/// The audio of one part.
 #[derive(Debug, Default)]
-pub(super) struct SegmentAudio {
+pub(super) struct PartAudio {
     pub(super) samples: Vec<Sample>,
-    /// The end of the last sample, in µs: where the next segment's audio begins, not where the video ends.
+    /// The end of the last sample, in µs: where the next part's audio begins, not where the video ends.
     pub(super) end: u64,
 }
 
-/// The audio from `start` to `end`, in µs. Silence replaces gaps, and samples with another config than the
-/// catalog's.
-pub(super) fn fill_gaps(
-    catalog: &Catalog,
-    samples: Vec<Sample>,
-    start: u64,
-    end: u64,
-) -> SegmentAudio {
-    let Some(audio) = catalog.audio() else {
-        return SegmentAudio::default();
-    };
-    let config = aac::Config::parse(&audio.config).ok();
-    let frame_duration = config.as_ref().map_or(0, aac::Config::frame_duration);
-    let silence = config.as_ref().and_then(Silence::new);
-    let silence = |from: u64, to: u64| {
-        let missing = to.saturating_sub(from) > MAX_AUDIO_GAP;
-        let silence = silence.as_ref().filter(|_| missing);
-        silence
-            .into_iter()
-            .flat_map(move |silence| silence.between(from, to))
-    };
-    let mut filled = Vec::with_capacity(samples.len());
-    let mut decodable = true;
-    let mut filled_until = start;
-    for sample in samples {
-        if let Some(config) = &sample.config {
-            decodable = is_same_audio_config(config, &audio.config);
-        }
-        if decodable {
-            filled.extend(silence(filled_until, sample.timestamp));
-            filled_until = sample.timestamp + frame_duration;
-            filled.push(sample);
+/// The audio of a segment, part by part. It follows from the segment's samples alone.
+#[derive(Debug)]
+pub(super) struct SegmentAudio {
+    /// The segment's decoder config.
+    config: Bytes,
+    frame_duration: u64,
+    /// `None` for kinds of AAC that [`Silence`] cannot write.
+    silence: Option<Silence>,
+    /// The samples that come have the segment's decoder config.
+    decodable: bool,
+    /// Where the last sample ends, in µs.
+    filled_until: u64,
+    /// The last sample is silence.
+    silent: bool,
+}
+
+impl SegmentAudio {
+    /// For a segment that begins at `start`, in µs.
+    pub(super) fn new(catalog: &Catalog, start: u64) -> SegmentAudio {
+        let config = catalog.audio().map(|audio| audio.config.clone());
+        let config = config.unwrap_or_default();
+        let parsed = aac::Config::parse(&config).ok();
+        SegmentAudio {
+            frame_duration: parsed.as_ref().map_or(0, aac::Config::frame_duration),
+            silence: parsed.as_ref().and_then(Silence::new),
+            config,
+            decodable: true,
+            filled_until: start,
+            silent: false,
         }
     }
-    filled.extend(silence(filled_until, end));
-    SegmentAudio {
-        end: filled
-            .last()
-            .map_or(end, |last| last.timestamp + frame_duration),
-        samples: filled,
+
+    /// The audio of the next part, which ends at `end`, in µs. Silence replaces gaps, and samples with another
+    /// config than the segment's.
+    pub(super) fn fill_gaps(&mut self, samples: Vec<Sample>, end: u64) -> PartAudio {
+        let mut filled = Vec::with_capacity(samples.len());
+        for sample in samples {
+            if let Some(config) = &sample.config {
+                self.decodable = is_same_audio_config(config, &self.config);
+            }
+            // It came after silence had taken its place.
+            let late =
+                self.silent && sample.timestamp + self.frame_duration / 2 < self.filled_until;
+            if self.decodable && !late {
+                self.fill_until(sample.timestamp, MAX_AUDIO_GAP, &mut filled);
+                self.filled_until = sample.timestamp + self.frame_duration;
+                self.silent = false;
+                filled.push(sample);
+            }
+        }
+        self.fill_until(end, MAX_GAP_AT_END, &mut filled);
+        PartAudio {
+            end: filled
+                .last()
+                .map_or(end, |last| last.timestamp + self.frame_duration),
+            samples: filled,
+        }
+    }
+
+    /// Adds silence if more than `allowed` is missing, in µs. Silence that has begun leaves no gap.
+    fn fill_until(&mut self, time: u64, allowed: u64, filled: &mut Vec<Sample>) {
+        let missing = time.saturating_sub(self.filled_until);
+        let Some(silence) = &self.silence else { return };
+        if missing <= allowed && !self.silent {
+            return;
+        }
+        let before = filled.len();
+        filled.extend(silence.between(self.filled_until, time));
+        if let Some(last) = filled[before..].last() {
+            self.filled_until = last.timestamp + self.frame_duration;
+            self.silent = true;
+        }
     }
 }
 
@@ -97,7 +135,9 @@ mod tests {
     fn segment_audio(previous: Option<&Catalog>, samples: Vec<Sample>) -> (usize, usize, u64) {
         let mut catalog = with_both_tracks(&Catalog::default());
         set_config(&mut catalog, previous, &samples, 4_000_000);
-        let filled = fill_gaps(&catalog, samples, 4_000_000, 6_000_000).samples;
+        let filled = SegmentAudio::new(&catalog, 4_000_000)
+            .fill_gaps(samples, 6_000_000)
+            .samples;
         let (published, silent): (Vec<_>, Vec<_>) =
             filled.iter().partition(|it| it.data == "audio");
         let intervals = filled

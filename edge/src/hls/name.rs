@@ -12,6 +12,8 @@ use longspan_proto::{
 pub enum Name {
     /// `index.m3u8`: the media playlist.
     Playlist,
+    /// `master.m3u8`: the multivariant playlist.
+    Multivariant,
     /// `init-HASH.mp4`: an init segment, with a hash of its content.
     Init(u64),
     /// `GENERATION-SEQUENCE.m4s`: a segment.
@@ -20,6 +22,15 @@ pub enum Name {
         generation: Generation,
         /// The media sequence number.
         sequence: u64,
+    },
+    /// `GENERATION-SEQUENCE.INDEX.m4s`: a part of a segment.
+    Part {
+        /// The stream's generation.
+        generation: Generation,
+        /// The segment's media sequence number.
+        sequence: u64,
+        /// The part's index in the segment.
+        index: usize,
     },
 }
 
@@ -35,6 +46,9 @@ impl Name {
         if file == "index.m3u8" {
             return Some(Name::Playlist);
         }
+        if file == "master.m3u8" {
+            return Some(Name::Multivariant);
+        }
         if let Some(hash) = file.strip_prefix("init-") {
             let hash = hash.strip_suffix(".mp4")?;
             return Some(Name::Init(u64::from_str_radix(hash, 16).ok()?));
@@ -45,9 +59,17 @@ impl Name {
         if counter >= 1 << 48 {
             return None;
         }
-        Some(Name::Segment {
-            generation: Generation::new(era.parse().ok()?, counter),
-            sequence: sequence.parse().ok()?,
+        let generation = Generation::new(era.parse().ok()?, counter);
+        Some(match sequence.split_once('.') {
+            None => Name::Segment {
+                generation,
+                sequence: sequence.parse().ok()?,
+            },
+            Some((sequence, index)) => Name::Part {
+                generation,
+                sequence: sequence.parse().ok()?,
+                index: index.parse().ok()?,
+            },
         })
     }
 
@@ -60,8 +82,8 @@ impl Name {
     /// The `Content-Type`.
     pub fn content_type(&self) -> &'static str {
         match self {
-            Name::Playlist => "application/vnd.apple.mpegurl",
-            Name::Init(_) | Name::Segment { .. } => "video/mp4",
+            Name::Playlist | Name::Multivariant => "application/vnd.apple.mpegurl",
+            Name::Init(_) | Name::Segment { .. } | Name::Part { .. } => "video/mp4",
         }
     }
 }
@@ -70,11 +92,17 @@ impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Name::Playlist => f.write_str("index.m3u8"),
+            Name::Multivariant => f.write_str("master.m3u8"),
             Name::Init(hash) => write!(f, "init-{hash:016x}.mp4"),
             Name::Segment {
                 generation,
                 sequence,
             } => write!(f, "{generation}-{sequence}.m4s"),
+            Name::Part {
+                generation,
+                sequence,
+                index,
+            } => write!(f, "{generation}-{sequence}.{index}.m4s"),
         }
     }
 }
@@ -89,8 +117,15 @@ mod tests {
             generation: Generation::new(1, 7),
             sequence: 4_711,
         };
+        let part = Name::Part {
+            generation: Generation::new(1, 7),
+            sequence: 4_711,
+            index: 3,
+        };
         for (file, name) in [
             ("index.m3u8", Name::Playlist),
+            ("master.m3u8", Name::Multivariant),
+            ("1.7-4711.3.m4s", part),
             ("init-00000000000000ff.mp4", Name::Init(255)),
             ("1.7-4711.m4s", segment),
         ] {
@@ -112,6 +147,9 @@ mod tests {
             "1.7-+1.m4s",
             "1.281474976710656-1.m4s",
             "65536.1-1.m4s",
+            "1.7-1.m4s.m4s",
+            "1.7-1.03.m4s",
+            "1.7-1.2.3.m4s",
             "../1.7-1.m4s",
         ] {
             assert_eq!(Name::parse(file), None, "{file}");

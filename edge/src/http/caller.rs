@@ -46,6 +46,16 @@ impl Caller {
         self.pairs().any(|pair| pair == "skips=1")
     }
 
+    /// The whole query; empty without one.
+    pub(super) fn query(&self) -> &str {
+        self.query.as_deref().unwrap_or_default()
+    }
+
+    /// `track=NAME` in the query: the rendition that a viewer has chosen.
+    pub(super) fn track(&self) -> Option<&str> {
+        self.pairs().find_map(|pair| pair.strip_prefix("track="))
+    }
+
     /// The query parameter with the token: its name and the token.
     pub(super) fn query_token(&self) -> Option<(&str, &str)> {
         self.pairs()

@@ -1,4 +1,4 @@
-//! One HTTP connection: HTTP/1.1, or HTTP/2 where a client with TLS chooses it.
+//! One connection to the HTTP port: HTTP/1.1, or HTTP/2 where a client with TLS chooses it, or WebRTC.
 
 use std::{
     convert::Infallible,
@@ -35,11 +35,19 @@ use crate::{
     listener::Accepted,
     shared::Shared,
     shared_socket::{OwnedSocket, SharedSocket},
+    webrtc::is_webrtc,
 };
 
 /// Serves it until it ends or the edge stops.
 pub(super) async fn serve(shared: Arc<Shared>, accepted: Accepted, router: Router) {
     let peer = accepted.peer;
+    if let Some(webrtc) = &shared.webrtc
+        && let Some(first) = accepted.first_byte(shared.limits.setup).await
+        && is_webrtc(first)
+    {
+        let (tcp, _permit) = accepted.into_tcp();
+        return webrtc.serve_tcp(tcp, &shared.stop).await;
+    }
     let Some((socket, _permit)) = accepted.open().await else {
         return;
     };

@@ -9,7 +9,10 @@ use axum::{
 use longspan_proto::ids::NameError;
 use serde_json::json;
 
-use crate::{auth::Denied, drain::GoingAway, live::WatchError, metrics::rejected, rooms::TooMany};
+use crate::{
+    auth::Denied, drain::GoingAway, live::WatchError, metrics::rejected, publish::Refused,
+    rooms::TooMany,
+};
 
 /// After how many seconds a client may ask again: an edge that restarts is back, or others know that it is gone.
 const RETRY_AFTER_S: &str = "2";
@@ -118,13 +121,30 @@ impl From<TooMany> for ApiError {
     }
 }
 
+impl From<Refused> for ApiError {
+    fn from(refused: Refused) -> ApiError {
+        let status = match &refused {
+            Refused::Held(_) => StatusCode::CONFLICT,
+            Refused::Refused(_) | Refused::Reserved(_) => StatusCode::FORBIDDEN,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        match refused {
+            Refused::GoingAway(away) => away.into(),
+            Refused::TooManyRooms(error) => error.into(),
+            refused => ApiError::new(status, refused.slug(), refused.to_string()),
+        }
+    }
+}
+
 impl From<WatchError> for ApiError {
     fn from(error: WatchError) -> ApiError {
         if let WatchError::GoingAway(away) = error {
             return away.into();
         }
         let (status, limit) = match &error {
-            WatchError::UnknownStream { .. } => (StatusCode::NOT_FOUND, None),
+            WatchError::UnknownStream { .. } | WatchError::UnknownTrack { .. } => {
+                (StatusCode::NOT_FOUND, None)
+            }
             WatchError::Silent { .. } => (StatusCode::GATEWAY_TIMEOUT, None),
             WatchError::Unavailable { .. } | WatchError::Stopping | WatchError::GoingAway(_) => {
                 (StatusCode::SERVICE_UNAVAILABLE, None)

@@ -10,6 +10,7 @@ use axum::{
 };
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
+use longspan_proto::ids::Track;
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -31,13 +32,17 @@ pub(super) async fn file(
     let Path((room, file)) = path?;
     let (stream, format, content_type) = split(&file)?;
     let stream = stream_name(stream)?;
+    let chosen = caller.track().map(Track::new).transpose()?;
     let access = admit_viewer(&shared, &caller, &room, Some(&stream), format.name()).await?;
     let body = if method == Method::HEAD {
         shared.live.find(&access.room, &stream).await?;
         // An empty body would set `Content-Length: 0`.
         Body::from_stream(stream::empty::<Result<Bytes, Infallible>>())
     } else {
-        let viewer = shared.live.watch(&access.room, &stream, format).await?;
+        let viewer = shared
+            .live
+            .watch(&access.room, &stream, chosen.as_ref(), format)
+            .await?;
         let viewer = viewer.begin(shared.limits.first_picture, &stream).await?;
         let pieces = pieces(viewer, expired(&access));
         match version {

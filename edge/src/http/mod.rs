@@ -9,6 +9,7 @@ mod live;
 mod page;
 mod redirect;
 mod room;
+mod webrtc;
 mod write_timeout;
 
 use std::{sync::Arc, time::Duration};
@@ -16,7 +17,9 @@ use std::{sync::Arc, time::Duration};
 use axum::{
     Router,
     extract::{Request, State},
-    http::{Extensions, HeaderMap, HeaderValue, Method, StatusCode, Version, header},
+    http::{
+        Extensions, HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, Version, header,
+    },
     middleware::{self, Next},
     response::{IntoResponse, Response},
     routing::get,
@@ -47,12 +50,21 @@ pub(crate) fn router(shared: Arc<Shared>, messages: Router) -> Router {
             "/hls/{room}/{stream}/{file}",
             get(hls::file).layer(elsewhere.clone()),
         )
+        .route(
+            "/hls/{room}/{stream}/{track}/{file}",
+            get(hls::rendition).layer(elsewhere.clone()),
+        )
         .route("/rooms/{room}", get(room::show))
         .route("/edges", get(room::edges))
         .route("/classroom/{room}", get(page::classroom))
+        .route(page::HLS_JS_PATH, get(page::hls_js))
         .route_layer(gzip)
-        .route("/live/{room}/{file}", get(live::file).layer(elsewhere))
+        .route(
+            "/live/{room}/{file}",
+            get(live::file).layer(elsewhere.clone()),
+        )
         .route("/rooms/{room}/events", get(room::events))
+        .merge(webrtc::router().layer(elsewhere))
         .with_state(shared)
         .merge(messages)
         .fallback(unknown_path)
@@ -81,6 +93,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, listener: Listener, router: Route
 /// requests itself.
 async fn cors(request: Request, next: Next) -> Response {
     let preflight = request.method() == Method::OPTIONS;
+    let accept_post = webrtc::accept_post(request.uri().path()).filter(|_| preflight);
     let mut response = if preflight {
         StatusCode::NO_CONTENT.into_response()
     } else {
@@ -89,10 +102,22 @@ async fn cors(request: Request, next: Next) -> Response {
     let headers = response.headers_mut();
     let any = HeaderValue::from_static("*");
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, any);
+    let readable = "Location, ETag, Link, Retry-After, Accept-Patch, Age";
+    let readable = HeaderValue::from_static(readable);
+    headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, readable);
+    if let Some(types) = accept_post {
+        headers.insert(HeaderName::from_static("accept-post"), types);
+    }
     if preflight {
         let allowed = [
-            (header::ACCESS_CONTROL_ALLOW_METHODS, "GET, HEAD, OPTIONS"),
-            (header::ACCESS_CONTROL_ALLOW_HEADERS, "Authorization, Range"),
+            (
+                header::ACCESS_CONTROL_ALLOW_METHODS,
+                "GET, HEAD, OPTIONS, POST, PATCH, DELETE",
+            ),
+            (
+                header::ACCESS_CONTROL_ALLOW_HEADERS,
+                "Authorization, Range, Content-Type, If-Match",
+            ),
             (header::ACCESS_CONTROL_MAX_AGE, "86400"),
         ];
         for (name, value) in allowed {
@@ -108,17 +133,22 @@ async fn unknown_path(request: Request) -> ApiError {
         "unknown_path",
         format!(
             "there is nothing at {:?}; see /live/ROOM/STREAM.flv, /hls/ROOM/STREAM/index.m3u8, \
+             /whip/ROOM/STREAM, /whep/ROOM/STREAM, \
              /rooms/ROOM, /rooms/ROOM/events, /rooms/ROOM/messages, /edges and /classroom/ROOM",
             request.uri().path()
         ),
     )
 }
 
-async fn unknown_method(method: Method) -> ApiError {
+async fn unknown_method(method: Method, uri: Uri) -> ApiError {
+    let possible = match webrtc::accept_post(uri.path()) {
+        Some(_) => "POST to publish or watch, and PATCH and DELETE on the session's URL",
+        None => "GET, HEAD and OPTIONS",
+    };
     ApiError::new(
         StatusCode::METHOD_NOT_ALLOWED,
         "unknown_method",
-        format!("{method} is not possible here; GET, HEAD and OPTIONS are"),
+        format!("{method} is not possible here; {possible} are"),
     )
 }
 
@@ -130,9 +160,20 @@ async fn admit_viewer(
     stream: Option<&Stream>,
     protocol: &'static str,
 ) -> Result<Access, ApiError> {
+    admit(shared, caller, room, Verb::Watch, stream, protocol).await
+}
+
+async fn admit(
+    shared: &Shared,
+    caller: &Caller,
+    room: &str,
+    verb: Verb,
+    stream: Option<&Stream>,
+    protocol: &'static str,
+) -> Result<Access, ApiError> {
     let room = Room::new(room)?;
     let visit = Visit {
-        verb: Verb::Watch,
+        verb,
         stream,
         protocol,
         address: caller.address(),

@@ -21,7 +21,7 @@ use crate::{
     clock::expired,
     drain::alternatives,
     live::{WatchError, Watched},
-    media::TrackInfo,
+    media::{Rendition, TrackInfo},
     rooms::{Room, origin},
     shared::Shared,
 };
@@ -150,6 +150,7 @@ async fn stream_json(
         .as_ref()
         .map_or(published.hls_base, |catalog| catalog.hls_base);
     let tracks: &[TrackInfo] = catalog.as_ref().map_or(&[], |catalog| &catalog.tracks);
+    let renditions: &[Rendition] = catalog.as_ref().map_or(&[], |catalog| &catalog.renditions);
     let path = path.map(|path| path_json(&shared.node.directory().borrow(), &path));
     let name = format!("{}/{stream}", room.room);
     let (http, rtmp) = (&shared.http_url, &shared.rtmp_url);
@@ -159,6 +160,7 @@ async fn stream_json(
         "generation": Generation(published.generation).to_string(),
         "hls_base": hls_base,
         "tracks": tracks,
+        "renditions": renditions,
         "viewers": viewers,
         "path": path,
         "urls": {

@@ -4,17 +4,18 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use longspan_proto::{
     control::RoomState,
-    ids::{Generation, NodeId, Stream},
+    ids::{Generation, NodeId, Stream, Track},
 };
 use longspan_relay::node::Handle;
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep_until},
-};
+use tokio::{sync::watch, time::Instant};
 
-use super::source::{Source, SourceEvent, StartAt};
+use super::{
+    key_frame,
+    source::{Selection, Source, SourceEvent, StartAt},
+};
 use crate::{
-    media::{Catalog, Kind, TrackEvent},
+    clock::sleep_until_some,
+    media::{AudioCodec, Catalog, Kind, TrackEvent},
     rooms::{Room, origin},
 };
 
@@ -39,6 +40,8 @@ pub(super) enum Event {
     Catalog(Arc<Catalog>),
     /// An event of a media track.
     Track(Kind, TrackEvent),
+    /// An event of a [smaller size](Follower::set_layers) of the video.
+    Layer(Track, TrackEvent),
     /// The media's path, from the publisher's edge to this node.
     Path(Vec<NodeId>),
     /// Nobody has published for longer than the grace period.
@@ -59,10 +62,13 @@ pub(super) struct Follower {
     room: Arc<Room>,
     state: watch::Receiver<Option<Arc<RoomState>>>,
     stream: Stream,
+    selection: Selection,
     start_at: StartAt,
     budget: Duration,
     /// How long to wait for another publisher.
     grace: Duration,
+    /// Waits for a publisher as long as it runs.
+    is_patient: bool,
     current: Option<Source>,
     next: Option<Source>,
     /// Events of `next`.
@@ -84,6 +90,7 @@ impl Follower {
         node: Handle,
         room: Arc<Room>,
         stream: Stream,
+        chosen: Option<Track>,
         start_at: StartAt,
         budget: Duration,
         grace: Duration,
@@ -95,9 +102,15 @@ impl Follower {
             room,
             state,
             stream,
+            selection: Selection {
+                rendition: chosen,
+                sound_alone: false,
+                audio: AudioCodec::Aac,
+            },
             start_at,
             budget,
             grace,
+            is_patient: false,
             current: None,
             next: None,
             held: VecDeque::new(),
@@ -106,6 +119,44 @@ impl Follower {
             published: true,
             waiting: Some(Instant::now()),
             ready: VecDeque::new(),
+        }
+    }
+
+    /// The same for HLS: players take a chosen sound beside the picture of another playlist.
+    pub(super) fn for_hls(mut self) -> Follower {
+        self.selection.sound_alone = true;
+        self
+    }
+
+    /// The same for WebRTC: with Opus, and without an end, as its viewers may come before the publisher.
+    pub(super) fn for_webrtc(self) -> Follower {
+        Follower {
+            selection: Selection {
+                audio: AudioCodec::Opus,
+                ..self.selection
+            },
+            is_patient: true,
+            ..self
+        }
+    }
+
+    /// Asks the publisher's edge for a key frame, without waiting for one.
+    pub(super) fn request_key_frame(&self) {
+        if let Some(source) = &self.current {
+            let (node, room) = (self.node.clone(), self.room.name().clone());
+            let (stream, origin) = (self.stream.clone(), source.origin().clone());
+            tokio::spawn(async move {
+                if let Err(error) = key_frame::request(&node, &room, &stream, &origin).await {
+                    tracing::debug!(%error, %stream, "no key frame asked for");
+                }
+            });
+        }
+    }
+
+    /// Receives these smaller sizes of the current generation's video, too, and no others.
+    pub(super) fn set_layers(&mut self, names: &[Track]) {
+        if let Some(source) = &mut self.current {
+            source.set_layers(names);
         }
     }
 
@@ -125,7 +176,8 @@ impl Follower {
             } else {
                 GRACE_WITHOUT_MEDIA
             };
-            let deadline = self.waiting.map(|since| since + grace);
+            let waiting = self.waiting.filter(|_| !self.is_patient);
+            let deadline = waiting.map(|since| since + grace);
             tokio::select! {
                 changed = self.state.changed() => match changed {
                     Ok(()) => self.room_changed(),
@@ -160,6 +212,7 @@ impl Follower {
                 self.room.name().clone(),
                 self.stream.clone(),
                 named.clone(),
+                self.selection.clone(),
                 self.start_at,
                 self.budget,
             ));
@@ -210,6 +263,7 @@ impl Follower {
             }
             SourceEvent::Catalog(catalog) => Some(Event::Catalog(catalog)),
             SourceEvent::Path(path) => Some(Event::Path(path)),
+            SourceEvent::Layer(track, event) => Some(Event::Layer(track, event)),
             SourceEvent::Track(kind, event) => {
                 self.waiting = None;
                 Some(Event::Track(kind, event))
@@ -224,6 +278,8 @@ impl Follower {
             SourceEvent::Finished => self.next = None,
             // `advance` takes it from the source.
             SourceEvent::Catalog(_) => {}
+            // Asked for only of the current generation.
+            SourceEvent::Layer(..) => {}
             SourceEvent::Path(path) => self.held.push_back(Event::Path(path)),
             SourceEvent::Track(kind, event) => {
                 let begins = self.can_begin(kind, &event) || self.held.len() >= MAX_HELD;
@@ -269,13 +325,6 @@ impl Follower {
 async fn next_of(source: &mut Option<Source>) -> SourceEvent {
     match source {
         Some(source) => source.next().await,
-        None => std::future::pending().await,
-    }
-}
-
-async fn sleep_until_some(deadline: Option<Instant>) {
-    match deadline {
-        Some(deadline) => sleep_until(deadline).await,
         None => std::future::pending().await,
     }
 }

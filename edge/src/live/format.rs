@@ -142,9 +142,9 @@ impl Muxer {
             timestamp: sample.timestamp,
             key: sample.is_video_key(),
             bytes: match self.format {
-                Format::Flv => flv::sample_tag(sample),
+                Format::Flv => flv::sample_tag(self.catalog.video_codec(), sample),
                 Format::Mp4 => self.mp4.fragment(sample),
-                Format::Rtmp => flv::sample_body(sample),
+                Format::Rtmp => flv::sample_body(self.catalog.video_codec(), sample),
             },
             muxed_at: now,
             offset: 0,

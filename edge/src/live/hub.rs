@@ -149,7 +149,7 @@ impl Hub {
             }
             Event::Track(kind, event) => interleaver.handle(self.clock.now(), kind, event),
             Event::Path(path) => self.lock().path = Some(path),
-            Event::Ended => {}
+            Event::Layer(..) | Event::Ended => {}
         }
     }
 

@@ -14,8 +14,12 @@ mod follower;
 mod format;
 mod hls_feed;
 mod hub;
+pub(crate) mod key_frame;
+mod media_track;
 mod muxing;
 pub mod ring;
+mod rtc_feed;
+mod rtc_frame;
 mod shared_ring;
 mod source;
 mod subscription;
@@ -26,16 +30,18 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use longspan_proto::ids::{NodeId, RoomName, Stream};
+use longspan_proto::ids::{NodeId, RoomName, Stream, Track};
 use longspan_relay::node::Handle;
 use metrics::gauge;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::{catalog_cache::CatalogCache, follower::Follower, hub::Hub, source::StartAt};
 pub use self::{
     format::{Format, Frame, Header},
-    hls_feed::HlsFeed,
+    hls_feed::{HlsFeed, PlaylistError},
+    rtc_feed::{FeedId, Frames, RtcFeed, RtcViewer},
+    rtc_frame::RtcFrame,
     viewer::Viewer,
 };
 use crate::{
@@ -56,6 +62,16 @@ pub enum WatchError {
         room: String,
         /// The stream.
         stream: String,
+    },
+    /// The stream has no such rendition.
+    #[error("the stream {stream:?} has no track {track:?} to choose; it has: {known}")]
+    UnknownTrack {
+        /// The stream.
+        stream: String,
+        /// The name that was asked for.
+        track: String,
+        /// The names of its renditions.
+        known: String,
     },
     /// No controller has sent the room's state yet.
     #[error("the state of the room {room:?} is not known: no controller answered in time")]
@@ -99,6 +115,7 @@ impl WatchError {
     pub fn slug(&self) -> &'static str {
         match self {
             WatchError::UnknownStream { .. } => "unknown_stream",
+            WatchError::UnknownTrack { .. } => "unknown_track",
             WatchError::Unavailable { .. } => "unavailable",
             WatchError::Silent { .. } => "silent_stream",
             WatchError::TooManyViewers { .. } => "too_many_viewers",
@@ -112,6 +129,9 @@ impl WatchError {
 
 type Key = (RoomName, Stream);
 
+/// A stream, and the rendition that its viewers have chosen.
+type HubKey = (RoomName, Stream, Option<Track>);
+
 /// All streams that are watched at this edge.
 pub struct Live {
     node: Handle,
@@ -119,8 +139,9 @@ pub struct Live {
     limits: Limits,
     clock: Clock,
     permits: Arc<Semaphore>,
-    hubs: Mutex<HashMap<Key, Arc<Hub>>>,
-    feeds: Mutex<HashMap<Key, Arc<HlsFeed>>>,
+    hubs: Mutex<HashMap<HubKey, Arc<Hub>>>,
+    feeds: Mutex<HashMap<HubKey, Arc<HlsFeed>>>,
+    rtc_feeds: Mutex<HashMap<Key, Arc<RtcFeed>>>,
     catalogs: CatalogCache,
     admission: Arc<Admission>,
     tasks: TaskTracker,
@@ -144,6 +165,7 @@ impl Live {
             permits: Arc::new(Semaphore::new(limits.viewers)),
             hubs: Mutex::default(),
             feeds: Mutex::default(),
+            rtc_feeds: Mutex::default(),
             catalogs: CatalogCache::default(),
             admission,
             tasks,
@@ -167,26 +189,25 @@ impl Live {
         Ok(room)
     }
 
-    /// Joins a published stream as a viewer.
+    /// Joins a published stream as a viewer. `chosen`: a rendition in place of the track of its kind.
     pub async fn watch(
         self: &Arc<Live>,
         room: &RoomName,
         stream: &Stream,
+        chosen: Option<&Track>,
         format: Format,
     ) -> Result<Viewer, WatchError> {
         match format {
             Format::Rtmp => self.admission.admit_rtmp()?,
             Format::Flv | Format::Mp4 => self.admission.admit_http()?,
         }
-        let limit = self.limits.viewers;
-        let permit = self
-            .permits
-            .clone()
-            .try_acquire_owned()
-            .map_err(|_| WatchError::TooManyViewers { limit })?;
+        let permit = self.permit()?;
         let room = self.find(room, stream).await?;
+        if let Some(chosen) = chosen {
+            self.check_rendition(&room, stream, chosen).await?;
+        }
         loop {
-            let hub = self.hub(&room, stream)?;
+            let hub = self.hub(&room, stream, chosen)?;
             // A closed hub leaves the table in a moment.
             if let Some(ring) = hub.join(format) {
                 let in_room = room.viewer();
@@ -197,13 +218,85 @@ impl Live {
         }
     }
 
-    /// The HLS segments of a stream that is published, or ended recently.
+    /// Joins a stream as a viewer over WebRTC. It need not be published yet.
+    pub fn watch_rtc(
+        self: &Arc<Live>,
+        room: &RoomName,
+        stream: &Stream,
+    ) -> Result<RtcViewer, WatchError> {
+        self.admission.admit_http()?;
+        let permit = self.permit()?;
+        let room = self.rooms.get(room)?;
+        let key = (room.name().clone(), stream.clone());
+        let mut feeds = lock(&self.rtc_feeds);
+        if let Some(feed) = feeds.get(&key).filter(|feed| feed.join()) {
+            return Ok(RtcViewer::new(feed.clone(), room.viewer(), permit));
+        }
+        self.check_stream_limit(feeds.len())?;
+        let feed = Arc::new(RtcFeed::new());
+        feed.join();
+        feeds.insert(key.clone(), feed.clone());
+        let follower = self
+            .follower(&room, stream, None, StartAt::Newest)
+            .for_webrtc();
+        let (live, task) = (self.clone(), feed.clone());
+        self.tasks.spawn(async move {
+            live.while_allowed(task.run(follower, live.limits.linger))
+                .await;
+            task.close();
+            let mut feeds = lock(&live.rtc_feeds);
+            if feeds.get(&key).is_some_and(|feed| Arc::ptr_eq(feed, &task)) {
+                feeds.remove(&key);
+            }
+        });
+        Ok(RtcViewer::new(feed, room.viewer(), permit))
+    }
+
+    fn permit(&self) -> Result<OwnedSemaphorePermit, WatchError> {
+        let limit = self.limits.viewers;
+        let permit = self.permits.clone().try_acquire_owned();
+        permit.map_err(|_| WatchError::TooManyViewers { limit })
+    }
+
+    /// Refuses the name of a rendition that the publisher does not send. If its catalog does not come, viewers get the
+    /// rendition as soon as there is one.
+    async fn check_rendition(
+        &self,
+        room: &Room,
+        stream: &Stream,
+        chosen: &Track,
+    ) -> Result<(), WatchError> {
+        let state = room.state().borrow().clone();
+        let Some(origin) = state.and_then(|state| origin(&state, stream)) else {
+            return Ok(());
+        };
+        let Some(catalog) = self.catalog(room.name(), stream, &origin).await else {
+            return Ok(());
+        };
+        let renditions = catalog.renditions.iter();
+        let names: Vec<&str> = renditions.map(|it| it.track.name().as_str()).collect();
+        if names.contains(&chosen.as_str()) {
+            return Ok(());
+        }
+        Err(WatchError::UnknownTrack {
+            stream: stream.to_string(),
+            track: chosen.to_string(),
+            known: match &names[..] {
+                [] => "none".to_owned(),
+                names => names.join(", "),
+            },
+        })
+    }
+
+    /// The HLS segments of a stream that is published, or ended recently. `chosen`: of a rendition; a sound comes without
+    /// the picture.
     pub async fn hls_feed(
         self: &Arc<Live>,
         room: &RoomName,
         stream: &Stream,
+        chosen: Option<&Track>,
     ) -> Result<Arc<HlsFeed>, WatchError> {
-        let key = (room.clone(), stream.clone());
+        let key = (room.clone(), stream.clone(), chosen.cloned());
         let known = lock(&self.feeds).get(&key).cloned();
         let running = known.as_ref().filter(|feed| !feed.has_ended());
         // Every edge gives a segment the same number, so a player notices nothing when it is sent to another one.
@@ -217,14 +310,19 @@ impl Live {
             (Err(_), Some(ended)) => return Ok(ended),
             (Err(error), None) => return Err(error),
         };
+        if let Some(chosen) = chosen {
+            self.check_rendition(&room, stream, chosen).await?;
+        }
         let mut feeds = lock(&self.feeds);
         if let Some(feed) = feeds.get(&key).filter(|feed| !feed.has_ended()) {
             return Ok(feed.clone());
         }
         self.check_stream_limit(feeds.len())?;
-        let feed = Arc::new(HlsFeed::new(self.clock));
+        let feed = Arc::new(HlsFeed::new(self.clock, chosen.is_some()));
         feeds.insert(key.clone(), feed.clone());
-        let follower = self.follower(&room, stream, StartAt::Oldest);
+        let follower = self
+            .follower(&room, stream, chosen, StartAt::Oldest)
+            .for_hls();
         let (live, task) = (self.clone(), feed.clone());
         self.tasks.spawn(async move {
             live.while_allowed(task.run(follower, live.limits.hls_linger))
@@ -238,8 +336,13 @@ impl Live {
     }
 
     /// The HLS segments of a stream, if somebody requested its playlist lately.
-    pub fn running_hls_feed(&self, room: &RoomName, stream: &Stream) -> Option<Arc<HlsFeed>> {
-        let key = (room.clone(), stream.clone());
+    pub fn running_hls_feed(
+        &self,
+        room: &RoomName,
+        stream: &Stream,
+        chosen: Option<&Track>,
+    ) -> Option<Arc<HlsFeed>> {
+        let key = (room.clone(), stream.clone(), chosen.cloned());
         lock(&self.feeds).get(&key).cloned()
     }
 
@@ -256,16 +359,22 @@ impl Live {
 
     /// What this edge knows of a stream. HLS viewers have no session and are not counted.
     pub fn watched(&self, room: &RoomName, stream: &Stream) -> Watched {
+        let hubs = lock(&self.hubs);
+        let all = hubs
+            .iter()
+            .filter(|((r, s, _), _)| (r, s) == (room, stream));
+        let all: Vec<Arc<Hub>> = all.map(|(_, hub)| hub.clone()).collect();
+        let main = hubs.get(&(room.clone(), stream.clone(), None)).cloned();
+        drop(hubs);
+        let feed = self.running_hls_feed(room, stream, None);
         let key = (room.clone(), stream.clone());
-        let hub = lock(&self.hubs).get(&key).cloned();
-        let feed = lock(&self.feeds).get(&key).cloned();
+        let rtc_feed = lock(&self.rtc_feeds).get(&key).cloned();
+        let path = all.iter().find_map(|hub| hub.path());
+        let by_rtc = rtc_feed.as_ref().map_or(0, |feed| feed.viewers());
         Watched {
-            viewers: hub.as_ref().map_or(0, |hub| hub.viewers()),
-            path: hub
-                .as_ref()
-                .and_then(|hub| hub.path())
-                .or_else(|| feed?.path()),
-            catalog: hub.and_then(|hub| hub.catalog()),
+            viewers: all.iter().map(|hub| hub.viewers()).sum::<usize>() + by_rtc,
+            path: path.or_else(|| feed?.path()).or_else(|| rtc_feed?.path()),
+            catalog: main.and_then(|hub| hub.catalog()),
         }
     }
 
@@ -279,8 +388,13 @@ impl Live {
         self.catalogs.get(&self.node, room, stream, origin).await
     }
 
-    fn hub(self: &Arc<Live>, room: &Arc<Room>, stream: &Stream) -> Result<Arc<Hub>, WatchError> {
-        let key = (room.name().clone(), stream.clone());
+    fn hub(
+        self: &Arc<Live>,
+        room: &Arc<Room>,
+        stream: &Stream,
+        chosen: Option<&Track>,
+    ) -> Result<Arc<Hub>, WatchError> {
+        let key = (room.name().clone(), stream.clone(), chosen.cloned());
         let mut hubs = lock(&self.hubs);
         if let Some(hub) = hubs.get(&key) {
             return Ok(hub.clone());
@@ -289,7 +403,7 @@ impl Live {
         let hub = Arc::new(Hub::new(self.clock, self.limits.ring));
         hubs.insert(key.clone(), hub.clone());
         gauge!("longspan_live_streams").set(hubs.len() as f64);
-        let follower = self.follower(room, stream, StartAt::Newest);
+        let follower = self.follower(room, stream, chosen, StartAt::Newest);
         let (live, task) = (self.clone(), hub.clone());
         self.tasks.spawn(async move {
             let run = task.run(
@@ -326,12 +440,19 @@ impl Live {
         Ok(())
     }
 
-    fn follower(&self, room: &Arc<Room>, stream: &Stream, start_at: StartAt) -> Follower {
+    fn follower(
+        &self,
+        room: &Arc<Room>,
+        stream: &Stream,
+        chosen: Option<&Track>,
+        start_at: StartAt,
+    ) -> Follower {
         let limits = &self.limits;
         Follower::new(
             self.node.clone(),
             room.clone(),
             stream.clone(),
+            chosen.cloned(),
             start_at,
             limits.budget,
             limits.publisher_grace,
@@ -350,6 +471,6 @@ pub struct Watched {
     pub catalog: Option<Arc<Catalog>>,
 }
 
-fn lock<T>(table: &Mutex<HashMap<Key, T>>) -> MutexGuard<'_, HashMap<Key, T>> {
+fn lock<K, T>(table: &Mutex<HashMap<K, T>>) -> MutexGuard<'_, HashMap<K, T>> {
     table.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -95,8 +95,8 @@ impl Muxing {
             }
             Kind::Audio => {
                 let published = self.published.as_ref();
-                let has_video = published.is_some_and(|catalog| catalog.has(Kind::Video));
-                if let Some(black) = self.gap_filler.black_frame(&sample, has_video) {
+                let black = published.and_then(|it| self.gap_filler.black_frame(&sample, it));
+                if let Some(black) = black {
                     self.mux(now, black);
                 }
                 if self.gap_filler.accepts_audio(&sample) {
@@ -145,6 +145,11 @@ impl Muxing {
         }
         if let Some(audio) = next.audio() {
             self.gap_filler.set_audio_config(&audio.config);
+        }
+        // Players have a decoder for one codec. Their connections end, and those who come back get the new one.
+        let codec = self.viewed.as_ref().map(|viewed| viewed.video_codec());
+        if codec.is_some_and(|codec| codec != next.video_codec()) {
+            self.close();
         }
         if self.viewed.as_deref() != Some(&next) {
             self.viewed = Some(Arc::new(next));

@@ -2,15 +2,19 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::select_all;
 use longspan_proto::{
     ids::{NodeId, Position, RoomName, Stream, Track, TrackId},
     wire::EndReason,
 };
 use longspan_relay::{forward::LocalEvent, node::Handle};
 
-use super::subscription::TrackSubscription;
+use super::{
+    media_track::{MediaEvent, MediaTrack},
+    subscription::TrackSubscription,
+};
 use crate::{
-    media::{Catalog, GroupStart, Kind, Reassembler, TrackEvent},
+    media::{AudioCodec, Catalog, Kind, TrackEvent},
     rooms::Origin,
 };
 
@@ -21,6 +25,8 @@ pub(super) enum SourceEvent {
     Catalog(Arc<Catalog>),
     /// An event of a media track.
     Track(Kind, TrackEvent),
+    /// An event of a smaller size of the video.
+    Layer(Track, TrackEvent),
     /// The media's path, from the publisher's edge to this node.
     Path(Vec<NodeId>),
     /// A subscription broke. It is made again.
@@ -38,7 +44,17 @@ pub(super) enum StartAt {
     Oldest,
 }
 
-/// The three tracks of a generation. All are subscribed at once, which saves a round trip: audio and video
+/// Which of a stream's tracks to receive.
+#[derive(Debug, Clone)]
+pub(super) struct Selection {
+    /// The rendition that viewers have chosen, if the publisher has it.
+    pub(super) rendition: Option<Track>,
+    /// If that is a sound: without the picture.
+    pub(super) sound_alone: bool,
+    pub(super) audio: AudioCodec,
+}
+
+/// The tracks of a generation. Its first three are subscribed at once, which saves a round trip: audio and video
 /// wait in their subscriptions until the catalog is here.
 pub(super) struct Source {
     node: Handle,
@@ -46,11 +62,13 @@ pub(super) struct Source {
     stream: Stream,
     origin: Origin,
     budget: Duration,
+    selection: Selection,
     catalog_track: TrackSubscription,
     catalog: Option<Arc<Catalog>>,
     /// Indexed by [`Kind`]. Only the catalog's tracks remain once it is here.
-    media: [Option<TrackSubscription>; 2],
-    reassemblers: [Reassembler; 2],
+    media: [Option<MediaTrack>; 2],
+    /// Smaller sizes of the video.
+    layers: Vec<MediaTrack>,
     /// A subscription broke, and nothing came since.
     lost: bool,
 }
@@ -62,15 +80,16 @@ impl Source {
         room: RoomName,
         stream: Stream,
         origin: Origin,
+        selection: Selection,
         start_at: StartAt,
         budget: Duration,
     ) -> Source {
         let id = |track| track_id(&room, &stream, &origin, track);
         let start = (start_at == StartAt::Oldest).then_some(Position { group: 0, frame: 0 });
         let media = Kind::ALL.map(|kind| {
-            let id = id(kind.track());
-            let mut track = TrackSubscription::new(&node, id, &origin, start, budget);
-            track.subscribe();
+            let id = id(track_name(kind, selection.audio));
+            let mut track = MediaTrack::new(kind, &node, id, &origin, start, budget);
+            track.subscription.subscribe();
             Some(track)
         });
         let catalog = id(Track::new("catalog").expect("a constant of letters"));
@@ -83,9 +102,10 @@ impl Source {
             stream,
             origin,
             budget,
+            selection,
             catalog: None,
             media,
-            reassemblers: Kind::ALL.map(Reassembler::new),
+            layers: Vec::new(),
             lost: false,
         }
     }
@@ -103,21 +123,35 @@ impl Source {
         self.lost
     }
 
+    /// Receives these smaller sizes of the video, too, and no others.
+    pub(super) fn set_layers(&mut self, names: &[Track]) {
+        self.layers
+            .retain(|known| names.contains(&known.subscription.id().track));
+        for name in names {
+            let id = track_id(&self.room, &self.stream, &self.origin, name.clone());
+            if !self.layers.iter().any(|it| *it.subscription.id() == id) {
+                self.layers.push(MediaTrack::new(
+                    Kind::Video,
+                    &self.node,
+                    id,
+                    &self.origin,
+                    None,
+                    self.budget,
+                ));
+            }
+        }
+    }
+
     /// The next event. Cancel-safe.
     pub(super) async fn next(&mut self) -> SourceEvent {
         loop {
             let [video, audio] = &mut self.media;
             let has_catalog = self.catalog.is_some();
-            let (kind, event) = tokio::select! {
-                event = self.catalog_track.next() => (None, event),
-                event = next_of(video), if has_catalog => (Some(Kind::Video), event),
-                event = next_of(audio), if has_catalog => (Some(Kind::Audio), event),
-            };
-            let event = match (kind, event) {
-                (kind, LocalEvent::End { reason, message }) => self.ended(kind, reason, &message),
-                (Some(kind), event) => self.media_event(kind, event),
-                (None, LocalEvent::Frame { frame, .. }) => self.set_catalog(&frame.payload),
-                (None, _) => None,
+            let event = tokio::select! {
+                event = self.catalog_track.next() => self.catalog_event(event),
+                event = next_of(video), if has_catalog => self.media_event(Kind::Video, event),
+                event = next_of(audio), if has_catalog => self.media_event(Kind::Audio, event),
+                event = next_layer(&mut self.layers) => event,
             };
             if let Some(event) = event {
                 self.lost = matches!(event, SourceEvent::Lost);
@@ -126,55 +160,40 @@ impl Source {
         }
     }
 
-    fn media_event(&mut self, kind: Kind, event: LocalEvent) -> Option<SourceEvent> {
-        let reassembler = &mut self.reassemblers[kind as usize];
-        let event = match event {
-            LocalEvent::Path(path) => {
-                // Both tracks take the same path. Report it once.
-                let reports = kind == Kind::Video || self.media[0].is_none();
-                return reports.then_some(SourceEvent::Path(path));
+    fn catalog_event(&mut self, event: LocalEvent) -> Option<SourceEvent> {
+        match event {
+            LocalEvent::End { reason, message } => self.ended(None, reason, &message),
+            LocalEvent::Frame { frame, .. } => self.set_catalog(&frame.payload),
+            _ => None,
+        }
+    }
+
+    fn media_event(&mut self, kind: Kind, event: MediaEvent) -> Option<SourceEvent> {
+        match event {
+            MediaEvent::Track(event) => Some(SourceEvent::Track(kind, event)),
+            // Both tracks take the same path. Report it once.
+            MediaEvent::Path(path) => {
+                (kind == Kind::Video || self.media[0].is_none()).then_some(SourceEvent::Path(path))
             }
-            LocalEvent::Group(header) => TrackEvent::Group(GroupStart {
-                group: header.group,
-                first_index: reassembler.sample_index(header.group, header.first_frame),
-                timestamp: header.timestamp,
-                origin_time: header.origin_time,
-            }),
-            LocalEvent::Frame {
-                group,
-                index,
-                frame,
-            } => match reassembler.push(group, index, frame) {
-                Ok(Some((index, sample))) => TrackEvent::Sample {
-                    group,
-                    index,
-                    sample,
-                },
-                Ok(None) => return None,
-                Err(error) => {
-                    metrics::counter!("longspan_frames_dropped_total", "reason" => "payload")
-                        .increment(1);
-                    tracing::warn!(%error, stream = %self.stream, "frame carries no sample");
-                    TrackEvent::Dropped { group }
-                }
-            },
-            LocalEvent::GroupEnd { group } => {
-                reassembler.end(group);
-                TrackEvent::End { group }
-            }
-            LocalEvent::GroupDropped { group, .. } => {
-                reassembler.end(group);
-                TrackEvent::Dropped { group }
-            }
-            LocalEvent::End { .. } => return None,
-        };
-        Some(SourceEvent::Track(kind, event))
+            MediaEvent::End(reason, message) => self.ended(Some(kind), reason, &message),
+        }
     }
 
     /// Subscribes to the tracks that the catalog adds, and leaves those that it does not name.
     fn set_catalog(&mut self, payload: &[u8]) -> Option<SourceEvent> {
         let catalog = match Catalog::decode(payload) {
-            Ok(catalog) => Arc::new(catalog),
+            Ok(catalog) => {
+                let chosen = self.selection.rendition.as_ref();
+                let chosen = chosen.and_then(|name| {
+                    let mut chosen = catalog.choose(name)?;
+                    let is_sound = chosen.audio().is_some_and(|audio| audio.name == *name);
+                    if self.selection.sound_alone && is_sound {
+                        chosen.tracks.retain(|track| track.kind() == Kind::Audio);
+                    }
+                    Some(chosen)
+                });
+                Arc::new(chosen.unwrap_or(catalog))
+            }
             Err(error) => {
                 tracing::warn!(%error, stream = %self.stream, "catalog refused");
                 return None;
@@ -182,12 +201,22 @@ impl Source {
         };
         for kind in Kind::ALL {
             let track = &mut self.media[kind as usize];
-            if !catalog.has(kind) {
+            let audio = self.selection.audio;
+            let name = match (kind, audio) {
+                (Kind::Audio, AudioCodec::Opus) => catalog.opus.map(|_| audio.track()),
+                _ => catalog.track(kind).map(|named| named.name().clone()),
+            };
+            let Some(name) = name else {
                 *track = None;
-            } else if track.is_none() {
-                let id = track_id(&self.room, &self.stream, &self.origin, kind.track());
+                continue;
+            };
+            let id = track_id(&self.room, &self.stream, &self.origin, name);
+            if track
+                .as_ref()
+                .is_none_or(|track| *track.subscription.id() != id)
+            {
                 let (node, origin) = (&self.node, &self.origin);
-                *track = Some(TrackSubscription::new(node, id, origin, None, self.budget));
+                *track = Some(MediaTrack::new(kind, node, id, origin, None, self.budget));
             }
         }
         self.catalog = Some(catalog.clone());
@@ -207,13 +236,24 @@ impl Source {
         }
         let track = match kind {
             None => Some(&mut self.catalog_track),
-            Some(kind) => self.media[kind as usize].as_mut(),
+            Some(kind) => {
+                let track = self.media[kind as usize].as_mut();
+                track.map(|track| &mut track.subscription)
+            }
         };
         track?.finished = true;
         // Without a catalog the media cannot be decoded, so it is not waited for.
         let mut media = self.media.iter().flatten();
-        let media_finished = self.catalog.is_none() || media.all(|track| track.finished);
+        let media_finished =
+            self.catalog.is_none() || media.all(|track| track.subscription.finished);
         (self.catalog_track.finished && media_finished).then_some(SourceEvent::Finished)
+    }
+}
+
+fn track_name(kind: Kind, audio: AudioCodec) -> Track {
+    match kind {
+        Kind::Video => kind.track(),
+        Kind::Audio => audio.track(),
     }
 }
 
@@ -226,9 +266,29 @@ fn track_id(room: &RoomName, stream: &Stream, origin: &Origin, track: Track) -> 
     }
 }
 
-async fn next_of(track: &mut Option<TrackSubscription>) -> LocalEvent {
+async fn next_of(track: &mut Option<MediaTrack>) -> MediaEvent {
     match track {
         Some(track) => track.next().await,
         None => std::future::pending().await,
+    }
+}
+
+/// Cancel-safe. A broken subscription is made again: until then these viewers get the first track.
+async fn next_layer(tracks: &mut [MediaTrack]) -> Option<SourceEvent> {
+    if tracks.is_empty() {
+        return std::future::pending().await;
+    }
+    let events = tracks.iter_mut().map(|track| Box::pin(track.next()));
+    let (event, at, _) = select_all(events).await;
+    let subscription = &mut tracks[at].subscription;
+    match event {
+        MediaEvent::Track(event) => {
+            Some(SourceEvent::Layer(subscription.id().track.clone(), event))
+        }
+        MediaEvent::End(EndReason::Finished | EndReason::Superseded, _) => {
+            subscription.finished = true;
+            None
+        }
+        _ => None,
     }
 }

@@ -55,6 +55,11 @@ impl TrackSubscription {
         }
     }
 
+    /// Which track it is.
+    pub(super) fn id(&self) -> &TrackId {
+        &self.track
+    }
+
     /// Subscribes now rather than with the first call of [`next`](TrackSubscription::next).
     pub(super) fn subscribe(&mut self) -> &mut Subscription {
         self.subscription.get_or_insert_with(|| {

@@ -6,13 +6,16 @@ use bytes::Bytes;
 use longspan_proto::ids::Track;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use super::{Kind, MAX_CONFIG, aac, h264};
+use super::{Kind, MAX_CONFIG, VideoCodec, VideoConfig, aac};
 
 /// The largest catalog, in bytes of JSON.
 pub const MAX_CATALOG: usize = 64 * 1024;
 
 /// The most tracks a catalog may name: one video and one audio in this version.
 const MAX_TRACKS: usize = 8;
+
+/// The most renditions beside the first tracks. OBS has six audio tracks.
+pub const MAX_RENDITIONS: usize = 8;
 
 /// How many changes of decoder configs a catalog lists: more than an HLS playlist can hold.
 pub const MAX_BREAKS: usize = 16;
@@ -32,6 +35,12 @@ pub enum CatalogError {
     /// Of another version.
     #[error("catalog version {0} is unknown; this node reads {VERSION}")]
     Version(u32),
+    /// Too many renditions.
+    #[error("catalog names {0} renditions; the limit is {MAX_RENDITIONS}")]
+    Renditions(usize),
+    /// Video in a codec that this node does not know.
+    #[error("video codec {0:?} is unknown to this node")]
+    Codec(String),
     /// Too many tracks.
     #[error("catalog names {0} tracks; the limit is {MAX_TRACKS}")]
     Tracks(usize),
@@ -67,13 +76,38 @@ pub struct Catalog {
     /// The publisher's program, from its metadata.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encoder: Option<String>,
+    /// The audio in Opus, for WebRTC. Outside `tracks`, which has what all other players take, so that these,
+    /// and edges of earlier releases, never see it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub opus: Option<OpusTrack>,
+    /// What else the publisher sends: other languages, cameras, qualities. A viewer may choose one in place of the
+    /// track of its kind. Outside `tracks`, which has what everybody plays who chooses nothing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub renditions: Vec<Rendition>,
+}
+
+/// A track to choose. Its groups have the numbers of the first track's.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Rendition {
+    /// The track. Its name is what viewers choose.
+    #[serde(flatten)]
+    pub track: TrackInfo,
+    /// The language (BCP 47), if the publisher said.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub language: Option<String>,
+    /// The name for people, if the publisher said.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label: Option<String>,
+    /// The first video track's picture in a smaller size (simulcast), for viewers with less bandwidth.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub layer: bool,
 }
 
 /// One track of a stream.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "lowercase")]
 pub enum TrackInfo {
-    /// H.264.
+    /// H.264, HEVC or AV1.
     Video(VideoTrack),
     /// AAC.
     Audio(AudioTrack),
@@ -84,9 +118,9 @@ pub enum TrackInfo {
 pub struct VideoTrack {
     /// The track's name.
     pub name: Track,
-    /// The codec string (RFC 6381): `avc1.PPCCLL`.
+    /// The codec string (RFC 6381): `avc1.PPCCLL`, `hvc1.…` or `av01.…`.
     pub codec: String,
-    /// The avcC record (ISO/IEC 14496-15 §5.3.3.1).
+    /// The avcC, hvcC or av1C record.
     #[serde(with = "base64_bytes")]
     pub config: Bytes,
     /// Width in pixels.
@@ -99,7 +133,7 @@ pub struct VideoTrack {
     /// Bits a second, if the publisher said.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bitrate: Option<u64>,
-    /// Frames may be presented in another order than they are decoded (from the SPS).
+    /// Frames may be presented in another order than they are decoded (from the config).
     #[serde(default)]
     pub b_frames: bool,
 }
@@ -123,12 +157,72 @@ pub struct AudioTrack {
     pub bitrate: Option<u64>,
 }
 
+/// The codecs of a stream's audio. Each has a track of its own; the publisher sends one of them, and its edge makes
+/// the other one while somebody needs it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum AudioCodec {
+    /// For RTMP, FLV, MP4 and HLS: AAC raw data blocks.
+    Aac,
+    /// For WebRTC: Opus packets (RFC 6716).
+    Opus,
+}
+
+impl AudioCodec {
+    /// The name of the track.
+    pub fn track(self) -> Track {
+        let name = match self {
+            AudioCodec::Aac => "audio",
+            AudioCodec::Opus => "opus",
+        };
+        Track::new(name).expect("a constant of letters")
+    }
+}
+
+/// The track `opus`. Its packets say everything else that a decoder needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpusTrack {
+    /// The publisher sends Opus, and the AAC in `tracks` is made of it. Otherwise it is the other way round.
+    #[serde(default)]
+    pub published: bool,
+}
+
+impl VideoTrack {
+    /// The codec. [`Catalog::decode`] takes no others.
+    pub fn codec(&self) -> VideoCodec {
+        VideoCodec::from_codec_string(&self.codec).unwrap_or(VideoCodec::H264)
+    }
+
+    /// Sets the decoder config, and the fields derived from it.
+    pub fn set_config(&mut self, config: Bytes, parsed: &dyn VideoConfig) {
+        (self.width, self.height) = parsed.size();
+        self.codec = parsed.codec_string();
+        self.b_frames = parsed.b_frames();
+        self.config = config;
+    }
+}
+
 impl TrackInfo {
     /// What the track carries.
     pub fn kind(&self) -> Kind {
         match self {
             TrackInfo::Video(_) => Kind::Video,
             TrackInfo::Audio(_) => Kind::Audio,
+        }
+    }
+
+    /// The track's name.
+    pub fn name(&self) -> &Track {
+        match self {
+            TrackInfo::Video(video) => &video.name,
+            TrackInfo::Audio(audio) => &audio.name,
+        }
+    }
+
+    /// The decoder config.
+    pub fn config(&self) -> &Bytes {
+        match self {
+            TrackInfo::Video(video) => &video.config,
+            TrackInfo::Audio(audio) => &audio.config,
         }
     }
 }
@@ -143,6 +237,8 @@ impl Default for Catalog {
             hls_discontinuity: None,
             hls_breaks: Vec::new(),
             encoder: None,
+            opus: None,
+            renditions: Vec::new(),
         }
     }
 }
@@ -159,6 +255,17 @@ impl Catalog {
         }
         if catalog.tracks.len() > MAX_TRACKS {
             return Err(CatalogError::Tracks(catalog.tracks.len()));
+        }
+        if catalog.renditions.len() > MAX_RENDITIONS {
+            return Err(CatalogError::Renditions(catalog.renditions.len()));
+        }
+        let renditions = catalog.renditions.iter().map(|it| &it.track);
+        for track in catalog.tracks.iter().chain(renditions) {
+            if let TrackInfo::Video(video) = track
+                && VideoCodec::from_codec_string(&video.codec).is_none()
+            {
+                return Err(CatalogError::Codec(video.codec.clone()));
+            }
         }
         Ok(catalog)
     }
@@ -196,9 +303,39 @@ impl Catalog {
         })
     }
 
+    /// The codec of the video; H.264 if there is none, which every player takes.
+    pub fn video_codec(&self) -> VideoCodec {
+        self.video().map_or(VideoCodec::H264, VideoTrack::codec)
+    }
+
+    /// The codec of the audio that the publisher sends.
+    pub fn published_audio(&self) -> AudioCodec {
+        match self.opus {
+            Some(OpusTrack { published: true }) => AudioCodec::Opus,
+            _ => AudioCodec::Aac,
+        }
+    }
+
     /// Whether there is a track of this kind.
     pub fn has(&self, kind: Kind) -> bool {
         self.tracks.iter().any(|t| t.kind() == kind)
+    }
+
+    /// The track of this kind.
+    pub fn track(&self, kind: Kind) -> Option<&TrackInfo> {
+        self.tracks.iter().find(|track| track.kind() == kind)
+    }
+
+    /// The catalog for a viewer who has chosen a rendition. `None` if there is none with this name.
+    pub fn choose(&self, name: &Track) -> Option<Catalog> {
+        let chosen = self.renditions.iter().find(|it| it.track.name() == name)?;
+        let mut catalog = self.clone();
+        let kind = chosen.track.kind();
+        match catalog.tracks.iter_mut().find(|it| it.kind() == kind) {
+            Some(track) => track.clone_from(&chosen.track),
+            None => catalog.tracks.push(chosen.track.clone()),
+        }
+        Some(catalog)
     }
 
     /// Records that a decoder config changed at this group.
@@ -227,14 +364,9 @@ impl Catalog {
         let track = self.tracks.iter_mut().find(|t| t.kind() == kind);
         match track {
             Some(TrackInfo::Video(video)) if video.config != *config => {
-                let Ok(parsed) = h264::Config::parse(config) else {
-                    return;
-                };
-                video.codec = parsed.codec();
-                video.width = parsed.width;
-                video.height = parsed.height;
-                video.b_frames = parsed.b_frames;
-                video.config = config.clone();
+                if let Ok(parsed) = video.codec().parse_config(config) {
+                    video.set_config(config.clone(), &*parsed);
+                }
             }
             Some(TrackInfo::Audio(audio)) if audio.config != *config => {
                 let Ok(parsed) = aac::Config::parse(config) else {
@@ -308,6 +440,29 @@ mod tests {
     }
 
     #[test]
+    fn a_rendition_takes_the_place_of_the_track_of_its_kind() {
+        let mut catalog = example();
+        let audio = catalog.audio().unwrap().clone();
+        catalog.renditions.push(Rendition {
+            track: TrackInfo::Audio(AudioTrack {
+                name: Track::new("audio-1").unwrap(),
+                ..audio
+            }),
+            language: Some("zh".into()),
+            label: None,
+            layer: false,
+        });
+        let json = catalog.encode().unwrap();
+        let own = r#","renditions":[{"kind":"audio","name":"audio-1","codec":"mp4a.40.2","config":"EhA=","sample_rate":44100,"channels":2,"language":"zh"}]}"#;
+        assert!(json.ends_with(own.as_bytes()), "{json:?}");
+        assert_eq!(Catalog::decode(&json).unwrap(), catalog);
+        let chosen = catalog.choose(&Track::new("audio-1").unwrap()).unwrap();
+        let names = chosen.tracks.iter().map(|track| track.name().as_str());
+        assert_eq!(names.collect::<Vec<_>>(), ["video", "audio-1"]);
+        assert_eq!(catalog.choose(&Track::new("video-1").unwrap()), None);
+    }
+
+    #[test]
     fn the_discontinuity_number_of_a_group_does_not_change() {
         let mut catalog = Catalog {
             hls_discontinuity: Some(40),
@@ -352,6 +507,11 @@ mod tests {
         assert!(
             error(br#"{"version":1,"tracks":[{"kind":"smell"}]}"#)
                 .contains("unknown variant `smell`")
+        );
+        let video = r#"{"kind":"video","name":"video","codec":"vp09.00.10.08","config":"","width":2,"height":2}"#;
+        assert_eq!(
+            error(format!(r#"{{"version":1,"tracks":[{video}]}}"#).as_bytes()),
+            r#"video codec "vp09.00.10.08" is unknown to this node"#
         );
         assert_eq!(
             error(&vec![b' '; MAX_CATALOG + 1]),

@@ -7,7 +7,10 @@
 
 use bytes::Bytes;
 
-use super::{Catalog, GroupStart, Kind, Sample, Silence, TrackInfo, aac, black_frame, silence};
+use super::{
+    Catalog, GroupStart, Kind, Sample, Silence, TrackInfo, aac, silence,
+    video::{black_frame, black_track},
+};
 
 /// A longer gap in the audio is filled, in µs. Encoders leave shorter ones.
 pub const MAX_AUDIO_GAP: u64 = 400_000;
@@ -23,7 +26,7 @@ const VIDEO_MISSING_AFTER: u64 = 1_000_000;
 pub fn with_both_tracks(catalog: &Catalog) -> Catalog {
     let mut both = catalog.clone();
     if !catalog.has(Kind::Video) {
-        let track = TrackInfo::Video(black_frame::track());
+        let track = TrackInfo::Video(black_track(catalog.video_codec()));
         both.tracks.insert(0, track);
     }
     if !catalog.has(Kind::Audio) {
@@ -68,6 +71,8 @@ pub struct GapFiller {
     video_at_last_audio: Option<u64>,
     /// Audio is missing, and replaced by silence.
     silent: bool,
+    /// Where the silence ends that viewers have.
+    silence_end: u64,
     last_video: Option<u64>,
     first_audio: Option<u64>,
 }
@@ -91,6 +96,7 @@ impl GapFiller {
             audio_end: None,
             video_at_last_audio: None,
             silent: !catalog.has(Kind::Audio),
+            silence_end: 0,
             last_video: None,
             first_audio: None,
         }
@@ -146,6 +152,7 @@ impl GapFiller {
         let samples: Vec<Sample> = silence.between(from, timestamp).collect();
         if let Some(last) = samples.last() {
             self.set_audio_end(last);
+            self.silence_end = last.timestamp + self.frame_duration();
         }
         samples
     }
@@ -162,9 +169,11 @@ impl GapFiller {
             self.silent = true;
             return false;
         }
-        self.video_at_last_audio = Some(self.last_video.unwrap_or(sample.timestamp));
-        let audio_end = self.audio_end.unwrap_or(0);
-        if self.silent && sample.timestamp + self.frame_duration() / 2 < audio_end {
+        let last_video = self.last_video.unwrap_or(sample.timestamp);
+        self.video_at_last_audio = Some(last_video);
+        // Converted audio is always somewhat later than the video. More silence would stay ahead of it for ever.
+        self.silent &= last_video.saturating_sub(sample.timestamp) > AUDIO_MISSING_AFTER;
+        if sample.timestamp + self.frame_duration() / 2 < self.silence_end {
             return false;
         }
         self.silent = false;
@@ -173,18 +182,17 @@ impl GapFiller {
     }
 
     /// The black frame to send before an audio frame that begins a group, if there is no video yet.
-    /// `announced`: the publisher's catalog has a video track.
-    pub fn black_frame(&self, audio: &Sample, announced: bool) -> Option<Sample> {
+    pub fn black_frame(&self, audio: &Sample, published: &Catalog) -> Option<Sample> {
         let group_start = audio.group_start?;
         let timestamp = audio.timestamp;
         let waited = timestamp.saturating_sub(self.first_audio.unwrap_or(timestamp));
-        let missing = !announced || waited >= VIDEO_MISSING_AFTER;
+        let missing = !published.has(Kind::Video) || waited >= VIDEO_MISSING_AFTER;
         (missing && self.last_video.is_none()).then(|| Sample {
             group_start: Some(GroupStart {
                 timestamp,
                 ..group_start
             }),
-            ..black_frame(timestamp)
+            ..black_frame(published.video_codec(), timestamp)
         })
     }
 
@@ -205,5 +213,31 @@ impl GapFiller {
 
     fn set_audio_end(&mut self, last: &Sample) {
         self.audio_end = Some(last.timestamp + self.frame_duration());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn audio_that_is_always_later_than_the_video_ends_the_silence() {
+        let mut filler = GapFiller::new(&Catalog::default());
+        filler.set_audio_config(&aac::encode_lc_config(48_000, 2).unwrap());
+        let is_heard = (0..90).any(|frame| {
+            let video = frame * 33_333;
+            filler.silence_until_video(video);
+            // It begins after a second.
+            let audio = Sample {
+                kind: Kind::Audio,
+                config: None,
+                ..black_frame(
+                    super::super::VideoCodec::H264,
+                    video.saturating_sub(280_000),
+                )
+            };
+            video > 1_000_000 && filler.accepts_audio(&audio)
+        });
+        assert!(is_heard);
     }
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use longspan_proto::wire::Frame;
 
-use super::{Catalog, Kind, PayloadError, Sample, split};
+use super::{AudioCodec, Catalog, Kind, PayloadError, Sample, split};
 
 /// The shortest video group, in µs of media time. Without this bound a publisher that sends only key
 /// frames would make one QUIC stream per frame.
@@ -90,7 +90,11 @@ impl Grouper {
     /// the first audio frame with another config. Another video config begins at a key frame.
     pub fn set_configs(&mut self, catalog: &Catalog) {
         let video = catalog.video().map(|video| &video.config);
-        let audio = catalog.audio().map(|audio| &audio.config);
+        // Opus packets need no config.
+        let audio = catalog
+            .audio()
+            .filter(|_| catalog.published_audio() == AudioCodec::Aac)
+            .map(|audio| &audio.config);
         for (kind, config) in Kind::ALL.into_iter().zip([video, audio]) {
             let current = &mut self.configs[kind as usize];
             if config.is_some() && current.as_ref() != config {

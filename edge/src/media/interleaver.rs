@@ -39,6 +39,18 @@ pub enum TrackEvent {
     },
 }
 
+impl TrackEvent {
+    /// The group's number.
+    pub fn group(&self) -> u64 {
+        match self {
+            TrackEvent::Group(start) => start.group,
+            TrackEvent::Sample { group, .. }
+            | TrackEvent::End { group }
+            | TrackEvent::Dropped { group } => *group,
+        }
+    }
+}
+
 /// Interleaves the samples of a video and an audio track.
 ///
 /// After each [`handle`](Interleaver::handle), and at [`poll_timeout`](Interleaver::poll_timeout),
@@ -47,10 +59,14 @@ pub enum TrackEvent {
 /// A sample waits at most [`MAX_WAIT`] for the other track. It does not wait if the other track's
 /// last two timestamps show that its next sample will be later. So samples are in timestamp order
 /// unless a track is late; each track's own order is always kept.
+///
+/// It begins where the video begins: audio that is made of another codec starts with older groups.
 #[derive(Debug)]
 pub struct Interleaver {
     /// Indexed by [`Kind`]; `None` where the stream has no such track.
     tracks: [Option<TrackQueue>; 2],
+    /// The lowest group that counts; `None` before the first video group.
+    first: Option<u64>,
 }
 
 impl Interleaver {
@@ -61,6 +77,7 @@ impl Interleaver {
                 video.then(|| TrackQueue::new(Kind::Video)),
                 audio.then(|| TrackQueue::new(Kind::Audio)),
             ],
+            first: None,
         }
     }
 
@@ -78,7 +95,16 @@ impl Interleaver {
 
     /// Takes an event of a track. Ignored if the stream has no such track.
     pub fn handle(&mut self, now: Time, kind: Kind, event: TrackEvent) {
-        if let Some(queue) = &mut self.tracks[kind as usize] {
+        let group = event.group();
+        if kind == Kind::Video && self.first.is_none() {
+            self.first = Some(group);
+            if let Some(audio) = &mut self.tracks[Kind::Audio as usize] {
+                audio.forget_before(group);
+            }
+        }
+        if let Some(queue) = &mut self.tracks[kind as usize]
+            && self.first.is_none_or(|first| group >= first)
+        {
             queue.handle(now, event);
         }
     }
@@ -93,6 +119,8 @@ impl Interleaver {
         if !full && self.waits_until(kind).is_some_and(|until| now < until) {
             return None;
         }
+        // A camera that is switched on later takes nothing away.
+        self.first.get_or_insert(0);
         self.tracks[kind as usize].as_mut()?.pop()
     }
 

@@ -12,13 +12,13 @@
 pub mod aac;
 mod adts;
 mod bits;
-mod black_frame;
 mod catalog;
 mod gap_filler;
 mod grouper;
-pub mod h264;
 mod interleaver;
+pub mod opus;
 mod payload;
+mod rendition_grouper;
 mod sample;
 mod silence;
 mod split;
@@ -26,11 +26,12 @@ mod split;
 pub(crate) mod testing;
 mod timeline;
 mod track_queue;
+pub mod video;
 
 pub use adts::Adts;
-pub use black_frame::black_frame;
 pub use catalog::{
-    AudioTrack, Catalog, CatalogError, MAX_BREAKS, MAX_CATALOG, TrackInfo, VideoTrack,
+    AudioCodec, AudioTrack, Catalog, CatalogError, MAX_BREAKS, MAX_CATALOG, MAX_RENDITIONS,
+    OpusTrack, Rendition, TrackInfo, VideoTrack,
 };
 pub use gap_filler::{
     AUDIO_MISSING_AFTER, GapFiller, MAX_AUDIO_GAP, is_same_audio_config, keep_audio_config,
@@ -39,7 +40,9 @@ pub use gap_filler::{
 pub use grouper::{AUDIO_GROUP, Grouper, GrouperOutput, MAX_GROUP_SPAN, MIN_VIDEO_GROUP};
 pub use interleaver::{Interleaver, MAX_HELD, MAX_WAIT, TrackEvent};
 pub use payload::{MAX_CONFIG, MAX_SAMPLE, PayloadError};
+pub use rendition_grouper::{Leader, RenditionGrouper};
 pub use sample::{GroupStart, Kind, Sample};
 pub use silence::Silence;
 pub use split::{Reassembler, split};
 pub use timeline::{MAX_JUMP, SPLICE_GAP, Timeline};
+pub use video::{VideoCodec, VideoConfig, VideoConfigError, black_frame, h264};

@@ -8,7 +8,7 @@ use longspan_proto::ids::Track;
 /// What a track carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
-    /// H.264 as length-prefixed NAL units (AVCC, ISO/IEC 14496-15 §5.3).
+    /// Frames as MP4 stores them: length-prefixed NAL units of H.264 or HEVC (ISO/IEC 14496-15), OBUs of AV1.
     Video,
     /// AAC raw data blocks, without ADTS headers.
     Audio,
@@ -59,13 +59,29 @@ pub struct Sample {
     pub key: bool,
     /// No other sample depends on it.
     pub discardable: bool,
-    /// The decoder config: an avcC record (H.264) or an AudioSpecificConfig (AAC). Present in the
+    /// The decoder config: an avcC, hvcC or av1C record, or an AudioSpecificConfig (AAC). Present in the
     /// first sample of each group, and in the first audio sample with another config.
     pub config: Option<Bytes>,
     /// At a viewer's edge, on the first sample received of a group: the group's header.
     pub group_start: Option<GroupStart>,
     /// The coded bytes as published.
     pub data: Bytes,
+}
+
+impl Sample {
+    /// An audio frame without a decoder config.
+    pub fn audio(timestamp: u64, data: Bytes) -> Sample {
+        Sample {
+            kind: Kind::Audio,
+            timestamp,
+            composition: 0,
+            key: true,
+            discardable: false,
+            config: None,
+            group_start: None,
+            data,
+        }
+    }
 }
 
 /// A group's header.

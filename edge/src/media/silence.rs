@@ -56,16 +56,7 @@ impl Silence {
             .step_by(length as usize)
             .map(move |sample| (sample * 1_000_000 + rate / 2) / rate)
             .take_while(move |timestamp| *timestamp < to)
-            .map(move |timestamp| Sample {
-                kind: Kind::Audio,
-                timestamp,
-                composition: 0,
-                key: true,
-                discardable: false,
-                config: None,
-                group_start: None,
-                data: data.clone(),
-            })
+            .map(move |timestamp| Sample::audio(timestamp, data.clone()))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{AudioTrack, Catalog, Kind, Sample, TrackInfo, VideoTrack, h264};
+use super::{AudioTrack, Catalog, Kind, Sample, TrackInfo, VideoTrack, video::h264};
 
 /// H.264 at 640x360 with B-frames, and AAC at 44.1 kHz in stereo.
 pub(crate) fn catalog() -> Catalog {

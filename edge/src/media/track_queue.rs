@@ -110,6 +110,13 @@ impl TrackQueue {
         }))
     }
 
+    /// Removes groups with lower numbers.
+    pub(super) fn forget_before(&mut self, number: u64) {
+        let kept = self.groups.split_off(&number);
+        let forgotten = std::mem::replace(&mut self.groups, kept);
+        self.held -= forgotten.values().map(|it| it.samples.len()).sum::<usize>();
+    }
+
     /// Removes finished and abandoned groups, and samples that cannot be decoded. Call it before
     /// [`head`](TrackQueue::head) and [`pop`](TrackQueue::pop).
     pub(super) fn settle(&mut self, now: Time) {

@@ -8,12 +8,18 @@ use longspan_proto::{
 };
 use longspan_relay::node::{ClaimError, Handle, Publisher};
 use tokio::time::timeout;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
     MediaError, Publications, Refused,
+    conversion::{Conversion, Slots, Target},
     publications::{HlsNumbers, Registration},
+    renditions::Renditions,
 };
-use crate::media::{Catalog, CatalogError, Grouper, GrouperOutput, Kind, Sample};
+use crate::{
+    media::{AudioCodec, Catalog, CatalogError, Grouper, GrouperOutput, Kind, Sample},
+    transcode,
+};
 
 /// How long a controller may take to answer a claim. The node tries the others meanwhile.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(10);
@@ -22,6 +28,8 @@ const CLAIM_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct PublishedGeneration {
     pub(super) generation: Generation,
     pub(super) registration: Registration,
+    node: Handle,
+    conversions: Slots,
     /// Of its first group.
     hls_numbers: HlsNumbers,
     grouper: Grouper,
@@ -29,9 +37,15 @@ pub(super) struct PublishedGeneration {
     catalog_track: Publisher,
     /// The number of the next group of `catalog_track`.
     next_catalog_group: u64,
-    /// Indexed by [`Kind`]. Both are published at once, so that edges can subscribe to them together with the
-    /// catalog, and save a round trip.
-    media_tracks: [Publisher; 2],
+    /// These are published at once, so that edges can subscribe to them together with the catalog, and save a round
+    /// trip.
+    video_track: Publisher,
+    /// `None`: a [`Conversion`] has it, which makes it of the other one.
+    aac_track: Option<Publisher>,
+    opus_track: Option<Publisher>,
+    /// Tells the conversion that the generation has ended.
+    conversion: Option<DropGuard>,
+    renditions: Renditions,
 }
 
 impl PublishedGeneration {
@@ -68,7 +82,9 @@ impl PublishedGeneration {
                 generation,
             })
         };
+        let catalog_track = publish(Track::new("catalog").expect("a constant of letters"));
         Ok(PublishedGeneration {
+            renditions: Renditions::new(node.clone(), catalog_track.id().clone()),
             generation,
             hls_numbers: registration.continued_numbers().unwrap_or(HlsNumbers {
                 sequence: claim.hls_base,
@@ -77,9 +93,14 @@ impl PublishedGeneration {
             registration,
             grouper: Grouper::new(),
             catalog: None,
-            catalog_track: publish(Track::new("catalog").expect("a constant of letters")),
+            catalog_track,
             next_catalog_group: 0,
-            media_tracks: Kind::ALL.map(|kind| publish(kind.track())),
+            video_track: publish(Kind::Video.track()),
+            aac_track: Some(publish(AudioCodec::Aac.track())),
+            opus_track: Some(publish(AudioCodec::Opus.track())),
+            conversion: None,
+            node: node.clone(),
+            conversions: publications.conversions.clone(),
         })
     }
 
@@ -100,10 +121,44 @@ impl PublishedGeneration {
             catalog.hls_discontinuity = before.hls_discontinuity;
             catalog.hls_breaks = std::mem::take(&mut before.hls_breaks);
         }
+        if catalog.opus.is_none() {
+            let audio = catalog.audio();
+            catalog.opus = audio.and_then(|audio| transcode::opus_track(&audio.config));
+        }
+        self.convert_audio(&catalog);
         self.grouper.set_configs(&catalog);
+        self.renditions.set_catalog(&catalog);
         self.publish_catalog(&catalog, wall)?;
         self.catalog = Some(catalog);
         Ok(())
+    }
+
+    /// Starts to make the audio track that the publisher does not send. Once: a publisher keeps its codec.
+    fn convert_audio(&mut self, catalog: &Catalog) {
+        if catalog.audio().is_none() || catalog.opus.is_none() {
+            return;
+        }
+        let (source, target, to) = match catalog.published_audio() {
+            AudioCodec::Aac => (&self.aac_track, &mut self.opus_track, AudioCodec::Opus),
+            AudioCodec::Opus => (&self.opus_track, &mut self.aac_track, AudioCodec::Aac),
+        };
+        let Some(source) = source.as_ref().map(|source| source.id().clone()) else {
+            return;
+        };
+        let Some(target) = target.take() else {
+            return;
+        };
+        let ended = CancellationToken::new();
+        self.conversion = Some(ended.clone().drop_guard());
+        let conversion = Conversion {
+            node: self.node.clone(),
+            source,
+            to,
+            target: Target::new(target, to),
+            slots: self.conversions.clone(),
+            ended,
+        };
+        tokio::spawn(conversion.run());
     }
 
     fn publish_catalog(&mut self, catalog: &Catalog, wall: u64) -> Result<(), CatalogError> {
@@ -129,6 +184,7 @@ impl PublishedGeneration {
         if self.registration.is_superseded() {
             return Ok(());
         }
+        let (kind, timestamp) = (sample.kind, sample.timestamp);
         for output in self.grouper.push(sample, wall)? {
             match output {
                 GrouperOutput::Group {
@@ -139,14 +195,42 @@ impl PublishedGeneration {
                     config_changed,
                 } => {
                     self.count_group(group, config_changed, wall)?;
-                    self.media_tracks[kind as usize].group(group, timestamp, origin_time);
+                    if let Some(track) = self.track(kind) {
+                        track.group(group, timestamp, origin_time);
+                    }
+                    self.renditions.group_began(kind, group, timestamp);
                 }
                 GrouperOutput::Frame { kind, frame } => {
-                    self.media_tracks[kind as usize].frame(frame);
+                    if let Some(track) = self.track(kind) {
+                        track.frame(frame);
+                    }
                 }
             }
         }
-        Ok(())
+        Ok(self.renditions.advance(kind, timestamp, wall)?)
+    }
+
+    /// Publishes a sample of a rendition that the catalog names, with its decoder config.
+    pub(super) fn publish_rendition(
+        &mut self,
+        name: &Track,
+        sample: Sample,
+        wall: u64,
+    ) -> Result<(), MediaError> {
+        if self.registration.is_superseded() {
+            return Ok(());
+        }
+        Ok(self.renditions.publish(name, sample, wall)?)
+    }
+
+    /// The track of what the publisher sends.
+    fn track(&self, kind: Kind) -> Option<&Publisher> {
+        let audio = self.catalog.as_ref().map(Catalog::published_audio);
+        match (kind, audio) {
+            (Kind::Video, _) => Some(&self.video_track),
+            (Kind::Audio, Some(AudioCodec::Opus)) => self.opus_track.as_ref(),
+            (Kind::Audio, _) => self.aac_track.as_ref(),
+        }
     }
 
     /// Publishes a discontinuity if a decoder config changed, and stores the HLS numbers that follow this

@@ -1,8 +1,10 @@
 //! Streams that are published at this edge: claims them with a controller, and publishes their groups on
 //! the node inside the edge.
 
+mod conversion;
 mod generation;
 mod publications;
+mod renditions;
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,7 +24,7 @@ pub use self::publications::Publications;
 use crate::{
     clock::wall_micros,
     drain::GoingAway,
-    flv::{Ingest, IngestError, Ingested},
+    flv::{Ingest, IngestError, Ingested, Packet},
     media::{CatalogError, Kind, PayloadError},
     metrics::Session,
     rooms::{Room, TooMany, origin},
@@ -162,9 +164,19 @@ impl Publication {
         Ok(())
     }
 
+    /// Whether a newer generation is published at this edge.
+    pub fn is_replaced_here(&self) -> bool {
+        self.current.registration.is_superseded()
+    }
+
     /// The current generation.
     pub fn generation(&self) -> Generation {
         self.current.generation
+    }
+
+    /// The publisher's video tracks after the first are its picture in smaller sizes.
+    pub fn set_simulcast(&mut self) {
+        self.ingest.set_simulcast();
     }
 
     /// Takes the publisher's `onMetaData`.
@@ -181,10 +193,24 @@ impl Publication {
         body: Bytes,
         wall: u64,
     ) -> Result<(), MediaError> {
-        for item in self.ingest.media(kind, timestamp, body, wall)? {
+        let ingested = self.ingest.media(kind, timestamp, body, wall)?;
+        self.publish(ingested, wall)
+    }
+
+    /// Publishes a packet of a publisher that sends no tags. Times are as for [`media`](Publication::media).
+    pub fn packet(&mut self, timestamp: u32, packet: Packet, wall: u64) -> Result<(), MediaError> {
+        let ingested = self.ingest.packet(timestamp, packet, wall)?;
+        self.publish(ingested, wall)
+    }
+
+    fn publish(&mut self, ingested: Vec<Ingested>, wall: u64) -> Result<(), MediaError> {
+        for item in ingested {
             match item {
                 Ingested::Catalog(catalog) => self.current.set_catalog(catalog, wall)?,
                 Ingested::Sample(sample) => self.current.publish(sample, wall)?,
+                Ingested::Rendition(name, sample) => {
+                    self.current.publish_rendition(&name, sample, wall)?;
+                }
             }
         }
         Ok(())

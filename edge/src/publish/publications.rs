@@ -10,7 +10,7 @@ use std::{
 use longspan_proto::ids::{Generation, RoomName, Stream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
-use super::Refused;
+use super::{Refused, conversion::Slots};
 
 type Key = (RoomName, Stream);
 
@@ -26,6 +26,7 @@ const MAX_NUMBERS: usize = 4_096;
 pub struct Publications {
     limit: usize,
     permits: Arc<Semaphore>,
+    pub(super) conversions: Slots,
     /// The newest generation of each stream.
     newest: Mutex<HashMap<Key, watch::Sender<Generation>>>,
     numbers: Mutex<HashMap<Key, StoredNumbers>>,
@@ -66,11 +67,12 @@ pub(super) struct Registration {
 }
 
 impl Publications {
-    /// For at most `limit` streams.
-    pub fn new(limit: usize) -> Publications {
+    /// For at most `limit` streams. The audio of at most `conversions` is converted at once.
+    pub fn new(limit: usize, conversions: usize) -> Publications {
         Publications {
             limit,
             permits: Arc::new(Semaphore::new(limit)),
+            conversions: Slots::new(conversions),
             newest: Mutex::default(),
             numbers: Mutex::default(),
         }
@@ -201,7 +203,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_older_generations_are_superseded() {
-        let publications = Arc::new(Publications::new(9));
+        let publications = Arc::new(Publications::new(9, 9));
         let mut old = register(&publications, 1);
         let mut new = register(&publications, 2);
         assert_eq!(old.superseded().await, Generation(2));
@@ -212,14 +214,14 @@ mod tests {
 
     #[tokio::test]
     async fn an_old_claim_that_was_answered_late_is_superseded_at_once() {
-        let publications = Arc::new(Publications::new(9));
+        let publications = Arc::new(Publications::new(9, 9));
         let _new = register(&publications, 2);
         assert_eq!(register(&publications, 1).superseded().await, Generation(2));
     }
 
     #[tokio::test]
     async fn the_next_generation_continues_the_hls_numbers() {
-        let publications = Arc::new(Publications::new(9));
+        let publications = Arc::new(Publications::new(9, 9));
         let old = register(&publications, 1);
         assert_eq!(
             (old.continued_numbers(), old.is_superseded()),
@@ -244,7 +246,7 @@ mod tests {
 
     #[test]
     fn slots_are_limited_and_reusable() {
-        let publications = Arc::new(Publications::new(1));
+        let publications = Arc::new(Publications::new(1, 1));
         let first = publications.reserve().unwrap();
         let refused = publications.reserve().unwrap_err();
         assert_eq!(refused, Refused::TooMany { limit: 1 });

@@ -14,6 +14,7 @@ use crate::{
     clock::expired,
     flv,
     live::{Format, Frame, Header, Viewer, WatchError},
+    media::VideoCodec,
     rtmp::{Event, Input, Target},
 };
 
@@ -57,7 +58,7 @@ impl Connection {
                     return Ok(());
                 },
                 frame = viewer.next() => match frame {
-                    Some(frame) => self.queue_frames(frame, &mut viewer, &mut sent),
+                    Some(frame) => self.queue_frames(frame, &mut viewer, &mut sent)?,
                     None => {
                         let _ = self.session.handle(Input::End);
                     }
@@ -73,27 +74,34 @@ impl Connection {
 
     async fn watch(&self, room: &RoomName, stream: &Stream) -> Result<Viewer, WatchError> {
         let shared = &self.shared;
-        let viewer = shared.live.watch(room, stream, Format::Rtmp).await?;
+        let viewer = shared.live.watch(room, stream, None, Format::Rtmp).await?;
         viewer.begin(shared.limits.first_picture, stream).await
     }
 
     /// Queues a frame, and those that are here already, for one write.
-    fn queue_frames(&mut self, first: Frame, viewer: &mut Viewer, sent: &mut Sent) {
-        self.queue_frame(first, sent);
+    fn queue_frames(
+        &mut self,
+        first: Frame,
+        viewer: &mut Viewer,
+        sent: &mut Sent,
+    ) -> Result<(), Closed> {
+        self.queue_frame(first, sent)?;
         let mut queued = 0;
         while queued < WRITE_SIZE
             && let Some(frame) = viewer.try_next()
         {
             queued += frame.bytes.len();
-            self.queue_frame(frame, sent);
+            self.queue_frame(frame, sent)?;
         }
+        Ok(())
     }
 
     /// Queues a frame, after its metadata and decoder configs if the player does not have them.
-    fn queue_frame(&mut self, frame: Frame, sent: &mut Sent) {
+    fn queue_frame(&mut self, frame: Frame, sent: &mut Sent) -> Result<(), Closed> {
         let known = sent.header.as_ref();
         if !known.is_some_and(|known| Arc::ptr_eq(known, &frame.header)) {
             let catalog = &frame.header.catalog;
+            self.check_codec(catalog.video_codec())?;
             self.queue(Input::Metadata(flv::metadata(catalog)));
             for (kind, body) in flv::config_bodies(catalog) {
                 self.queue(Input::Media {
@@ -111,6 +119,21 @@ impl Connection {
             timestamp: sent.timestamp,
             body: frame.bytes,
         });
+        Ok(())
+    }
+
+    /// Rejects a player that has not said that it can play the stream's video. Those of before Enhanced RTMP would
+    /// show nothing, and not say why.
+    fn check_codec(&mut self, codec: VideoCodec) -> Result<(), Closed> {
+        if self.session.plays(codec) {
+            return Ok(());
+        }
+        let fourcc = codec.fourcc().escape_ascii().to_string();
+        let message = format!(
+            "the stream's video is {codec}, and this player does not say that it takes it (no {fourcc:?} in the \
+             fourCcList of its connect command); play the stream over HTTP: .flv, .mp4 or HLS"
+        );
+        Err(self.reject(PLAY_FAILED, "unsupported_codec", message))
     }
 
     fn queue(&mut self, input: Input) {

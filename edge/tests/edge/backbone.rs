@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures_util::Stream;
-use longspan_edge::{Addresses, Config, Edge, Handle, Limits, Tls, auth, webhook};
+use longspan_edge::{Addresses, Config, Edge, Handle, Limits, Tls, WebRtc, auth, webhook};
 use longspan_proto::{
     control::{
         self, ClaimReply, ClaimRequest, Directory, FromNode, Node, PingReply, PingRequest,
@@ -276,6 +276,11 @@ impl Backbone {
             http: any,
             rtmp: any,
             tls,
+            webrtc: Some(WebRtc {
+                listen: ([127, 0, 0, 1], 0).into(),
+                required: true,
+                addresses: Vec::new(),
+            }),
             auth: auth_config(open),
             webhook,
             limits,

@@ -170,6 +170,7 @@ async fn a_port_in_use_is_named() {
         http,
         rtmp: ([127, 0, 0, 1], 0).into(),
         tls: None,
+        webrtc: None,
         auth: auth::Config {
             open,
             ..auth::Config::default()

@@ -151,7 +151,18 @@ pub async fn ask(edge: &Backbone, method: &str, path: &str, header: &str) -> Tcp
 }
 
 pub async fn request(edge: &Backbone, method: &str, path: &str, header: &str) -> Answer {
-    let mut tcp = ask(edge, method, path, header).await;
+    answer(ask(edge, method, path, header).await).await
+}
+
+pub async fn post(edge: &Backbone, path: &str, content_type: &str, body: &str) -> Answer {
+    let length = body.len();
+    let header = format!("Content-Type: {content_type}\r\nContent-Length: {length}\r\n");
+    let mut tcp = ask(edge, "POST", path, &header).await;
+    tcp.write_all(body.as_bytes()).await.unwrap();
+    answer(tcp).await
+}
+
+async fn answer(mut tcp: TcpStream) -> Answer {
     let mut bytes = vec![];
     let read = timeout(PATIENCE, tcp.read_to_end(&mut bytes)).await;
     read.expect("an answer in time").unwrap();

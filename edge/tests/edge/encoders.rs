@@ -103,11 +103,11 @@ async fn an_unsupported_codec_is_rejected_by_name() {
     let edge = Backbone::open().await;
     let mut client = Client::publish(&edge, "live", "math/teacher").await;
     assert_eq!(client.status().await.0, "NetStream.Publish.Start");
-    client.send(VIDEO, 0, b"\x90hvc1").await;
+    client.send(VIDEO, 0, b"\x90vp09").await;
     assert_status(
         &client.status().await,
         REJECTED,
-        "HEVC (Enhanced RTMP) is not",
+        "VP9 (Enhanced RTMP) is not",
     );
 }
 

@@ -66,6 +66,8 @@ impl Relay {
             .enable_all()
             .build()
             .unwrap();
+        // Threads of its own would outlive the runtime for a moment, and say goodbye.
+        self.config.threads = 0;
         let config = self.config.clone();
         let bind = runtime.spawn(async move {
             loop {
@@ -232,6 +234,7 @@ impl Logs {
                 http: any,
                 rtmp: any,
                 tls: None,
+                webrtc: None,
                 auth,
                 webhook: None,
                 limits,

@@ -8,10 +8,10 @@ use std::{fs, path::Path};
 
 use longspan_edge::{
     flv, fmp4,
-    hls::{Segmenter, Window},
-    media::Kind,
+    hls::{Segmenter, SegmenterOutput, Window},
+    media::{Kind, VideoCodec},
 };
-use longspan_proto::ids::Generation;
+use longspan_proto::{ids::Generation, time::Time};
 
 use crate::{
     lesson::Lesson,
@@ -61,7 +61,7 @@ fn flv_round_trip() {
     );
     let mut file = flv::header(&lesson.catalog).to_vec();
     for sample in lesson.samples() {
-        file.extend_from_slice(&flv::sample_tag(&sample));
+        file.extend_from_slice(&flv::sample_tag(VideoCodec::H264, &sample));
     }
     assert_same(&packets(&lesson.write("ours.flv", &file)), &lesson.original);
 }
@@ -108,13 +108,19 @@ fn windowed(lesson: &Lesson) -> (Window, usize) {
     let mut segmenter = Segmenter::new(Generation::new(0, 7), &lesson.catalog);
     let mut window = Window::new();
     for (kind, event) in lesson.events() {
-        segmenter.handle(kind, event);
+        segmenter.handle(Time::ZERO, kind, event);
     }
     segmenter.finish();
     let mut segments = 0;
-    while let Some(segment) = segmenter.poll_segment() {
-        assert!(window.push(segment));
-        segments += 1;
+    while let Some(output) = segmenter.poll() {
+        let added = match output {
+            SegmenterOutput::Part(part) => window.push_part(part),
+            SegmenterOutput::Segment(segment) => {
+                segments += 1;
+                window.push(segment)
+            }
+        };
+        assert!(added);
     }
     (window, segments)
 }

@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use longspan_edge::{
     flv::{self, Ingest},
-    media::Kind,
+    media::{Kind, VideoCodec},
     rtmp::{Event, Input, Output, Session, Target},
 };
 
@@ -93,7 +93,7 @@ fn publish() {
     let mut file = flv::header(&lesson.catalog).to_vec();
     for it in ingested {
         if let flv::Ingested::Sample(sample) = it {
-            file.extend_from_slice(&flv::sample_tag(&sample));
+            file.extend_from_slice(&flv::sample_tag(VideoCodec::H264, &sample));
         }
     }
     let published = lesson.write("published.flv", &file);
@@ -171,7 +171,7 @@ fn play() {
             }
             for sample in &samples {
                 let ms = (sample.timestamp / 1_000) as u32;
-                media(sample.kind, ms, flv::sample_body(sample));
+                media(sample.kind, ms, flv::sample_body(VideoCodec::H264, sample));
             }
             connection.handle(Input::End);
             return;

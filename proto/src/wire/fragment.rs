@@ -1,94 +1,185 @@
-//! Frames split into datagrams, for long and lossy links (WIRE.md, "Fragments"). The format is
-//! specified, but no node sends it yet.
+//! What takes the place of a group's stream on a lossy link: records that may arrive in any order (WIRE.md, "Records").
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
     codec::{Error, Reader, Writer},
-    frame::MAX_FRAME,
+    frame::{Frame, GROUP_STREAM, GroupHeader, MAX_FRAME, Stamp},
 };
 
-/// The type of a datagram that carries a fragment.
-pub const FRAGMENT_DATAGRAM: u64 = 3;
 /// Payload bytes in every fragment except a frame's last one. It is the same on all links, so that
 /// no hop has to split a fragment.
 pub const FRAGMENT_LEN: usize = 1_100;
 /// Most fragments of a frame.
 pub const MAX_FRAGMENTS: usize = MAX_FRAME.div_ceil(FRAGMENT_LEN);
 
+const FRAGMENT: u64 = 2;
+const FINISH: u64 = 3;
+const RESET: u64 = 4;
+
+/// A group on one connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct GroupId {
+    /// The subscription it belongs to.
+    pub subscription: u64,
+    /// Its number in the track.
+    pub group: u64,
+}
+
+impl GroupId {
+    /// Of the group with this header.
+    pub fn of(header: &GroupHeader) -> GroupId {
+        GroupId {
+            subscription: header.subscription,
+            group: header.group,
+        }
+    }
+
+    fn encode(self, kind: u64, out: &mut BytesMut) {
+        out.varint(kind);
+        out.varint(self.subscription);
+        out.varint(self.group);
+    }
+
+    fn decode(r: &mut Reader) -> Result<GroupId, Error> {
+        Ok(GroupId {
+            subscription: r.varint("subscription")?,
+            group: r.varint("group")?,
+        })
+    }
+}
+
+/// A part of a group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Record {
+    /// The group begins.
+    Open(GroupHeader),
+    /// A piece of a frame.
+    Fragment(Fragment),
+    /// The group is complete with the frames below this number.
+    Finish(GroupId, u64),
+    /// The rest of the group will not come.
+    Reset(GroupId),
+}
+
 /// One fragment of a frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fragment {
-    /// The subscription it belongs to.
-    pub subscription: u64,
-    /// The group.
-    pub group: u64,
-    /// The frame's number in the group.
+    /// The frame's group.
+    pub id: GroupId,
+    /// The frame's number in it.
     pub frame: u64,
     /// The fragment's number, from 0.
     pub index: u16,
     /// The number of fragments of the frame.
     pub count: u16,
-    /// [`FRAGMENT_LEN`] bytes, or fewer in the last fragment. The first fragment begins with the
-    /// frame's header.
-    pub payload: Bytes,
+    /// Tells the frame's age.
+    pub stamp: Stamp,
+    /// The frame with [`FRAGMENT_LEN`] bytes of its payload, or fewer in the last fragment. Its timestamp is 0 in all
+    /// but the first.
+    pub piece: Frame,
 }
 
 impl Fragment {
-    /// Appends the datagram.
-    pub fn encode(&self, out: &mut BytesMut) {
-        out.varint(FRAGMENT_DATAGRAM);
-        out.varint(self.subscription);
-        out.varint(self.group);
-        out.varint(self.frame);
-        out.put_u16(self.index);
-        out.put_u16(self.count);
-        out.put_slice(&self.payload);
+    /// The fragments of a frame: at least one.
+    pub fn split(
+        id: GroupId,
+        number: u64,
+        stamp: Stamp,
+        frame: &Frame,
+    ) -> impl Iterator<Item = Fragment> {
+        let len = frame.payload.len();
+        let count = len.div_ceil(FRAGMENT_LEN).max(1);
+        (0..count).map(move |index| Fragment {
+            id,
+            frame: number,
+            index: index as u16,
+            count: count as u16,
+            stamp,
+            piece: Frame {
+                timestamp: if index == 0 { frame.timestamp } else { 0 },
+                payload: frame
+                    .payload
+                    .slice(index * FRAGMENT_LEN..len.min((index + 1) * FRAGMENT_LEN)),
+                ..*frame
+            },
+        })
     }
 
-    /// Reads a datagram.
-    pub fn decode(datagram: Bytes) -> Result<Fragment, Error> {
-        let mut r = Reader::new(datagram);
-        match r.varint("datagram type")? {
-            FRAGMENT_DATAGRAM => {}
-            value => return Err(Error::unknown("datagram type", value)),
+    fn decode(mut r: Reader) -> Result<Fragment, Error> {
+        let (id, frame) = (GroupId::decode(&mut r)?, r.varint("frame")?);
+        let last = r.varint_up_to("last fragment", MAX_FRAGMENTS as u64 - 1)?;
+        let index = r.varint_up_to("fragment index", last)?;
+        let mut piece = Frame::with_flags(r.u8("frame flags")?);
+        let stamp = Stamp::decode(&mut r)?;
+        if index == 0 {
+            piece.timestamp = u64::from_be_bytes(r.array("timestamp")?);
         }
-        let (subscription, group, frame) = (
-            r.varint("subscription")?,
-            r.varint("group")?,
-            r.varint("frame")?,
-        );
-        let index = u16::from_be_bytes(r.array("fragment index")?);
-        let count = u16::from_be_bytes(r.array("fragment count")?);
-        let payload = r.rest();
-        if usize::from(count) > MAX_FRAGMENTS {
-            return Err(Error::Limit {
-                what: "fragment count",
-                value: count.into(),
-                limit: MAX_FRAGMENTS as u64,
-            });
-        }
-        if index >= count {
-            return Err(Error::Limit {
-                what: "fragment index",
-                value: index.into(),
-                limit: u64::from(count).saturating_sub(1),
-            });
-        }
-        let whole = payload.len() == FRAGMENT_LEN;
-        if !whole && (index + 1 < count || payload.len() > FRAGMENT_LEN) {
-            return Err(Error::Unknown {
-                what: "fragment length",
-                value: payload.len() as u64,
-            });
+        piece.payload = r.rest();
+        let len = piece.payload.len();
+        let is_right = match index == last {
+            true => len <= FRAGMENT_LEN.min(MAX_FRAME - last as usize * FRAGMENT_LEN),
+            false => len == FRAGMENT_LEN,
+        };
+        if !is_right {
+            return Err(Error::unknown("fragment length", len as u64));
         }
         Ok(Fragment {
-            subscription,
-            group,
+            id,
             frame,
-            index,
-            count,
-            payload,
+            index: index as u16,
+            count: last as u16 + 1,
+            stamp,
+            piece,
+        })
+    }
+}
+
+impl Record {
+    /// The group that it belongs to.
+    pub fn id(&self) -> GroupId {
+        match self {
+            Record::Open(header) => GroupId::of(header),
+            Record::Fragment(Fragment { id, .. }) | Record::Finish(id, _) | Record::Reset(id) => {
+                *id
+            }
+        }
+    }
+
+    /// Its bytes.
+    pub fn encode(&self) -> Bytes {
+        let mut out = BytesMut::with_capacity(48);
+        match self {
+            Record::Open(header) => header.encode(&mut out),
+            Record::Fragment(fragment) => {
+                fragment.id.encode(FRAGMENT, &mut out);
+                out.varint(fragment.frame);
+                out.varint(u64::from(fragment.count) - 1);
+                out.varint(fragment.index.into());
+                fragment.piece.encode_flags(fragment.stamp, &mut out);
+                if fragment.index == 0 {
+                    out.put_u64(fragment.piece.timestamp);
+                }
+                out.put_slice(&fragment.piece.payload);
+            }
+            Record::Finish(id, end) => {
+                id.encode(FINISH, &mut out);
+                out.varint(*end);
+            }
+            Record::Reset(id) => id.encode(RESET, &mut out),
+        }
+        out.freeze()
+    }
+
+    /// Reads one.
+    pub fn decode(record: Bytes) -> Result<Record, Error> {
+        let mut r = Reader::new(record);
+        Ok(match r.varint("record type")? {
+            GROUP_STREAM => Record::Open(GroupHeader::decode(&mut r)?),
+            FRAGMENT => Record::Fragment(Fragment::decode(r)?),
+            FINISH => Record::Finish(GroupId::decode(&mut r)?, r.varint("end")?),
+            RESET => Record::Reset(GroupId::decode(&mut r)?),
+            value => return Err(Error::unknown("record type", value)),
         })
     }
 }
@@ -98,60 +189,89 @@ mod tests {
     use proptest::{collection::vec, prelude::*};
 
     use super::*;
+    use crate::time::Time;
 
-    fn fragment(index: u16, count: u16, payload: Vec<u8>) -> Fragment {
-        Fragment {
-            subscription: 5,
-            group: 64,
-            frame: 3,
-            index,
-            count,
+    const ID: GroupId = GroupId {
+        subscription: 5,
+        group: 64,
+    };
+
+    fn split(flags: u8, payload: Vec<u8>) -> Vec<Fragment> {
+        let frame = Frame {
+            timestamp: 258,
             payload: payload.into(),
-        }
-    }
-
-    fn encoded(fragment: &Fragment) -> Bytes {
-        let mut out = BytesMut::new();
-        fragment.encode(&mut out);
-        out.freeze()
+            ..Frame::with_flags(flags)
+        };
+        Fragment::split(ID, 3, Stamp::new(Time::from_micros(112), 0), &frame).collect()
     }
 
     #[test]
     fn golden_bytes() {
-        assert_eq!(
-            &encoded(&fragment(1, 2, b"end".to_vec()))[..],
-            b"\x03\x05\x40\x40\x03\x00\x01\x00\x02end"
-        );
+        let header = GroupHeader {
+            subscription: 5,
+            group: 64,
+            first_frame: 1,
+            timestamp: 2,
+            origin_time: 3,
+            replay: true,
+        };
+        let cases: [(Record, &[u8]); 5] = [
+            (Record::Open(header), b"\x01\x05\x40\x40\x01\x02\x03\x01"),
+            (
+                Record::Fragment(split(0x41, b"key".into()).remove(0)),
+                b"\x02\x05\x40\x40\x03\x00\x00\x41\0\0\x07\0\0\0\0\0\0\x01\x02key",
+            ),
+            (
+                Record::Fragment(split(0x60, vec![b'x'; 1_102]).remove(1)),
+                b"\x02\x05\x40\x40\x03\x01\x01\x60\0\0\x07xx",
+            ),
+            (Record::Finish(ID, 9), b"\x03\x05\x40\x40\x09"),
+            (Record::Reset(ID), b"\x04\x05\x40\x40"),
+        ];
+        for (record, bytes) in cases {
+            assert_eq!(record.encode(), bytes);
+            assert_eq!(Record::decode(bytes.into()), Ok(record));
+        }
     }
 
     #[test]
     fn invalid_fragments_are_refused() {
         let refused = |index, count, len| {
-            Fragment::decode(encoded(&fragment(index, count, vec![0; len])))
+            let mut fragment = Fragment {
+                index,
+                count,
+                ..split(0, Vec::new()).remove(0)
+            };
+            fragment.piece.payload = vec![0; len].into();
+            Record::decode(Record::Fragment(fragment).encode())
                 .unwrap_err()
                 .to_string()
         };
         assert_eq!(refused(2, 2, 1), "fragment index is 2; the limit is 1");
         assert_eq!(refused(0, 2, 1_099), "fragment length 1099 is not known");
         assert_eq!(refused(1, 2, 1_101), "fragment length 1101 is not known");
+        assert_eq!(refused(953, 954, 277), "fragment length 277 is not known");
         assert_eq!(
             refused(0, 1_000, 1_100),
-            "fragment count is 1000; the limit is 954"
+            "last fragment is 999; the limit is 953"
         );
     }
 
     proptest! {
         #[test]
-        fn fragments_round_trip(count in 1u16..=954, at in 0.0f64..1.0, last in vec(any::<u8>(), 0..=FRAGMENT_LEN)) {
-            let index = (f64::from(count) * at) as u16;
-            let payload = if index + 1 == count { last } else { vec![9; FRAGMENT_LEN] };
-            let fragment = fragment(index, count, payload);
-            prop_assert_eq!(Fragment::decode(encoded(&fragment)), Ok(fragment));
+        fn fragments_round_trip(flags in 0u8..128, payload in vec(any::<u8>(), 0..4_000)) {
+            let mut whole = Vec::new();
+            for fragment in split(flags, payload.clone()) {
+                whole.extend_from_slice(&fragment.piece.payload);
+                let record = Record::Fragment(fragment);
+                prop_assert_eq!(Record::decode(record.encode()), Ok(record));
+            }
+            prop_assert_eq!(whole, payload);
         }
 
         #[test]
-        fn arbitrary_bytes_do_not_panic(bytes in vec(any::<u8>(), 0..1_200)) {
-            let _ = Fragment::decode(bytes.into());
+        fn arbitrary_bytes_do_not_panic(kind in 0u8..6, bytes in vec(any::<u8>(), 0..1_200)) {
+            let _ = Record::decode([&[kind], &bytes[..]].concat().into());
         }
     }
 }

@@ -72,6 +72,8 @@ pub struct GroupHeader {
 
 /// The type of a unidirectional stream that carries a group (WIRE.md, "Streams").
 pub const GROUP_STREAM: u64 = 1;
+/// In place of a frame: the rest of the group comes in fragments.
+pub const CONTINUED: u8 = 0x80;
 /// Longest frame header, in bytes.
 pub const MAX_FRAME_HEADER: usize = 12;
 /// Longest group header with its stream type, in bytes.
@@ -126,6 +128,11 @@ impl Stamp {
         Stamp((micros / Self::UNIT) as u32 & ((1 << Self::BITS) - 1))
     }
 
+    pub(super) fn decode(r: &mut Reader) -> Result<Stamp, Error> {
+        let [a, b, c] = r.array("stamp")?;
+        Ok(Stamp(u32::from_be_bytes([0, a, b, c])))
+    }
+
     /// Receiver's clock minus the stamp in µs. It is only known modulo the stamp's range; the value
     /// nearest to `expected`, the link's usual difference, is returned.
     pub fn raw_difference(self, now: Time, expected: i64) -> i64 {
@@ -152,6 +159,28 @@ impl Frame {
             (-limit..=limit).contains(&delta),
             "{delta} µs from the group's start"
         );
+        self.encode_flags(stamp, out);
+        out.varint(zigzag(delta.clamp(-limit, limit)));
+        out.varint(self.payload.len() as u64);
+    }
+
+    /// An empty frame with the flags and priority of this byte.
+    pub(super) fn with_flags(flags: u8) -> Frame {
+        Frame {
+            timestamp: 0,
+            flags: Flags {
+                key: flags & 1 != 0,
+                discardable: flags & 2 != 0,
+                replay: flags & 4 != 0,
+                layer: flags >> 3 & 3,
+            },
+            priority: Priority::from_bits(flags >> 5),
+            payload: Bytes::new(),
+        }
+    }
+
+    /// Appends that byte and the stamp.
+    pub(super) fn encode_flags(&self, stamp: Stamp, out: &mut BytesMut) {
         let flags = u8::from(self.flags.key)
             | u8::from(self.flags.discardable) << 1
             | u8::from(self.flags.replay) << 2
@@ -159,8 +188,6 @@ impl Frame {
             | (self.priority as u8) << 5;
         out.put_u8(flags);
         out.put_uint(stamp.0.into(), 3);
-        out.varint(zigzag(delta.clamp(-limit, limit)));
-        out.varint(self.payload.len() as u64);
     }
 }
 
@@ -182,6 +209,8 @@ pub enum GroupEvent {
     Header(GroupHeader),
     /// A complete frame and the sender's stamp.
     Frame(Frame, Stamp),
+    /// The rest of the group comes in fragments.
+    Continued,
 }
 
 /// Reads a group's stream after its type. Buffers at most one frame, and releases all chunks once
@@ -229,29 +258,22 @@ impl GroupReader {
             return Ok(Some(GroupEvent::Header(header)));
         };
         if self.pending.is_none() {
+            if self.chunks.iter().find_map(|chunk| chunk.first()) == Some(&CONTINUED) {
+                self.consume(1, |_| {});
+                return Ok(Some(GroupEvent::Continued));
+            }
             let read = |r: &mut Reader| {
                 let flags = r.u8("frame flags")?;
-                let stamp = r.array::<3>("stamp")?;
+                let stamp = Stamp::decode(r)?;
                 let delta = r.varint_up_to("timestamp", (MAX_TIMESTAMP_DELTA << 1) | 1)?;
                 let len = r.varint_up_to("frame length", MAX_FRAME as u64)? as usize;
                 let frame = Frame {
                     timestamp: (group_timestamp as i64)
                         .wrapping_add(unzigzag(delta))
                         .max(0) as u64,
-                    flags: Flags {
-                        key: flags & 1 != 0,
-                        discardable: flags & 2 != 0,
-                        replay: flags & 4 != 0,
-                        layer: flags >> 3 & 3,
-                    },
-                    priority: Priority::from_bits(flags >> 5),
-                    payload: Bytes::new(),
+                    ..Frame::with_flags(flags)
                 };
-                Ok((
-                    frame,
-                    Stamp(u32::from_be_bytes([0, stamp[0], stamp[1], stamp[2]])),
-                    len,
-                ))
+                Ok((frame, stamp, len))
             };
             self.pending = self.header(MAX_FRAME_HEADER, read)?;
         }

@@ -7,6 +7,7 @@ pub mod call;
 mod codec;
 pub mod codes;
 mod control;
+pub mod datagram;
 pub mod envelope;
 pub mod fragment;
 mod frame;
@@ -23,6 +24,6 @@ pub use control::{
     MAX_TICKET, Message, Ok, Role, Stalled, Start, Subscribe, Unsubscribe, Update,
 };
 pub use frame::{
-    Flags, Frame, GROUP_STREAM, GroupEvent, GroupHeader, GroupReader, MAX_FRAME, MAX_FRAME_HEADER,
-    MAX_TIMESTAMP_DELTA, Priority, Stamp,
+    CONTINUED, Flags, Frame, GROUP_STREAM, GroupEvent, GroupHeader, GroupReader, MAX_FRAME,
+    MAX_FRAME_HEADER, MAX_TIMESTAMP_DELTA, Priority, Stamp,
 };

@@ -7,6 +7,9 @@ const GAIN: f64 = 1.0 / 8.0;
 /// Loss is excessive above this share and above twice the usual one. Below it a sender that retransmits still makes
 /// progress; the worst link of the matrix loses 40 % in its worst hour.
 const EXCESS: f64 = 0.25;
+/// No link loses so much by itself. Without this bound two senders take what the other one causes for usual, and both
+/// send ever more.
+pub(super) const NEVER_USUAL: f64 = 0.6;
 /// Less than this is next to nothing; the profile `internet` loses 0.3 %.
 const RARE: f64 = 0.02;
 /// Excessive samples in a row that count. A single one may be a short interruption.
@@ -38,7 +41,7 @@ impl Loss {
         }
         let share = self.lost as f64 / all as f64;
         (self.delivered, self.lost) = (0, 0);
-        if share > 2.0 * self.usual + EXCESS {
+        if share > (2.0 * self.usual + EXCESS).min(NEVER_USUAL) {
             self.excessive += 1;
         } else {
             self.excessive = 0;

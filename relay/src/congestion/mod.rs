@@ -235,7 +235,7 @@ impl Window {
             let still_lossy = trial
                 .loss
                 .zip(sample)
-                .filter(|(before, after)| 2.0 * after > *before);
+                .filter(|(before, after)| 2.0 * after > *before && *after < loss::NEVER_USUAL);
             if still_crowded {
                 self.base.set(now, round.standing);
             }

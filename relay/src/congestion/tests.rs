@@ -242,6 +242,16 @@ fn loss_that_does_not_yield_is_the_new_usual_one() {
 }
 
 #[test]
+fn the_loss_of_most_packets_never_becomes_usual() {
+    let mut lone = Lone::new();
+    for _ in 0..40 {
+        lone.window.handle_loss(500_000);
+        lone.round(200_000, RTT);
+    }
+    assert!(lone.bytes() < CEILING / 10, "{}", lone.bytes());
+}
+
+#[test]
 fn a_mark_reduces_once_a_round() {
     let mut lone = Lone::new();
     lone.rounds(2, 500_000, RTT);

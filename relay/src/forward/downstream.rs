@@ -156,6 +156,10 @@ impl Forwarder {
         if let Some(track) = self.tracks.get_mut(track) {
             let is_first = track.receivers.is_empty();
             let is_confirmed = track.is_confirmed();
+            if track.is_own() && !terms.residency.is_empty() {
+                // Its origin learns only here that it may take no second path.
+                track.request.terms = terms.clone();
+            }
             let request = &mut track.request;
             request.rate = match is_first {
                 true => subscribe.rate,
@@ -350,6 +354,13 @@ impl Forwarder {
         track.receivers.attached.push(receiver);
         let first = entry.attach(&track.cache, !track.is_own());
         let chain = track.upstreams.chain.clone();
+        if track.is_own() && track.receivers.attached.len() == 1 {
+            let track = track.id.clone();
+            self.outputs.push_back(Output::Demand {
+                track,
+                subscribed: true,
+            });
+        }
         match entry.to {
             To::Peer(peer, id) => self.send_to(peer, Message::Ok(Ok { id, chain, first })),
             To::Local(local) => {
@@ -467,7 +478,14 @@ impl Forwarder {
             }
         }
         if let Some(track) = self.tracks.get_mut(receiver.track) {
+            let before = track.receivers.attached.len();
             track.receivers.attached.retain(|other| *other != key);
+            if track.is_own() && before == 1 && track.receivers.attached.is_empty() {
+                self.outputs.push_back(Output::Demand {
+                    track: track.id.clone(),
+                    subscribed: false,
+                });
+            }
             let waited = track.receivers.waiting.contains(&key);
             track.receivers.waiting.retain(|other| *other != key);
             if waited {

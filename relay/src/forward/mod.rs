@@ -17,7 +17,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use longspan_proto::{
     ids::{NodeId, TrackId},
-    wire::{EndReason, Frame, GroupHeader, Message, Role, Start},
+    wire::{EndReason, Frame, GroupHeader, Message, Priority, Role, Start, fragment::GroupId},
 };
 use longspan_topology::{link, routes::Routes};
 use rustc_hash::FxBuildHasher;
@@ -254,6 +254,13 @@ pub enum Output {
         /// From the first suspicion to the first frame, or to the confirmation if nothing is sent on the track.
         took: Duration,
     },
+    /// A track that this node publishes has its first subscriber, or has lost its last one.
+    Demand {
+        /// The track.
+        track: TrackId,
+        /// Whether there are subscribers.
+        subscribed: bool,
+    },
     /// An event for a consumer inside this node, in order.
     Local {
         /// The consumer.
@@ -341,6 +348,19 @@ pub enum LocalEvent {
     },
 }
 
+/// What a frame needs to travel without its stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Delivery {
+    /// Its group on the receiver's connection.
+    pub id: GroupId,
+    /// Its number in the group.
+    pub frame: u64,
+    /// The age from which the receiver has no use for it.
+    pub budget: Option<Duration>,
+    /// Its track may cross some countries only.
+    pub is_confined: bool,
+}
+
 /// The next thing to put on a peer's connection.
 #[derive(Debug, Clone)]
 pub enum Transmit {
@@ -350,8 +370,10 @@ pub enum Transmit {
         stream: StreamKey,
         /// The header.
         header: GroupHeader,
-        /// Quinn's stream priority: higher goes first.
-        urgency: i32,
+        /// The priority of its first frame.
+        class: Priority,
+        /// That frame's place and terms.
+        delivery: Delivery,
     },
     /// Write a frame.
     Frame {
@@ -361,6 +383,8 @@ pub enum Transmit {
         frame: Frame,
         /// Its age now, in µs.
         age_us: u64,
+        /// Its place and terms.
+        delivery: Delivery,
     },
     /// Finish the stream.
     Finish {

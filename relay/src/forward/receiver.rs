@@ -5,11 +5,11 @@ use std::{collections::VecDeque, time::Duration};
 use longspan_proto::{
     ids::{NodeId, Position},
     time::Time,
-    wire::{Frame, GroupHeader, Priority, Start},
+    wire::{Frame, GroupHeader, Priority, Start, fragment::GroupId, ticket::Terms},
 };
 
 use super::{
-    LocalKey, PeerKey, StreamKey,
+    Delivery, LocalKey, PeerKey, StreamKey,
     cache::{Cache, Group, State},
     load::Promise,
     slab, track,
@@ -409,10 +409,7 @@ impl Receiver {
             self.open += 1;
             self.opened += 1;
             let header = GroupHeader {
-                subscription: match self.to {
-                    To::Peer(_, sub) => sub,
-                    To::Local(_) => 0,
-                },
+                subscription: self.subscription(),
                 group: group.number,
                 first_frame: next,
                 timestamp: group.timestamp,
@@ -440,6 +437,34 @@ impl Receiver {
             frame,
             age_us: held.age_us(now),
         })
+    }
+
+    fn subscription(&self) -> u64 {
+        match self.to {
+            To::Peer(_, sub) => sub,
+            To::Local(_) => 0,
+        }
+    }
+
+    /// How a frame of a track with these terms goes to it.
+    pub(super) fn delivery(&self, terms: &Terms, group: u64, frame: u64) -> Delivery {
+        Delivery {
+            id: GroupId {
+                subscription: self.subscription(),
+                group,
+            },
+            frame,
+            budget: self.budget,
+            is_confined: !terms.residency.is_empty(),
+        }
+    }
+
+    /// Whether it will be sent this frame once that is here.
+    pub(super) fn wants(&self, position: Position) -> bool {
+        self.begin.is_some_and(|begin| begin <= position)
+            && self
+                .cursor(position.group)
+                .is_none_or(|cursor| !cursor.done)
     }
 
     /// A group's open stream.

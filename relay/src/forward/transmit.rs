@@ -4,14 +4,15 @@
 use std::time::Duration;
 
 use longspan_proto::{
+    ids::Position,
     time::Time,
-    wire::{GroupDropped, Message, Priority},
+    wire::{GroupDropped, Message, Priority, fragment::GroupId},
 };
 
 #[cfg(test)]
 use super::peer::Peer;
 use super::{
-    Forwarder, LocalEvent, Output, PeerKey, StreamKey, Transmit,
+    Delivery, Forwarder, LocalEvent, Output, PeerKey, StreamKey, Transmit,
     receiver::{self, Dropped, Step, To},
     track,
 };
@@ -53,24 +54,28 @@ impl Forwarder {
                     let Some(stream) = entry.stream(header.group) else {
                         continue;
                     };
-                    let urgency = urgency(class, header.group);
+                    let delivery =
+                        entry.delivery(&track.request.terms, header.group, header.first_frame);
                     return Some(Transmit::Open {
                         stream,
                         header,
-                        urgency,
+                        class,
+                        delivery,
                     });
                 }
                 Some(Step::Frame {
                     stream,
                     frame,
                     age_us,
-                    ..
+                    group,
+                    index,
                 }) => {
                     self.stats.frames_forwarded += 1;
                     return Some(Transmit::Frame {
                         stream,
                         frame,
                         age_us,
+                        delivery: entry.delivery(&track.request.terms, group, index),
                     });
                 }
                 Some(Step::Finish { stream, .. }) => return Some(Transmit::Finish { stream }),
@@ -87,6 +92,43 @@ impl Forwarder {
                 None => self.end_if_finished(now, receiver),
             }
         }
+    }
+
+    /// The peers that wait for a frame of which a part has come from this one.
+    pub fn waiting_for(&self, from: PeerKey, id: GroupId, frame: u64) -> Vec<(PeerKey, Delivery)> {
+        let GroupId {
+            subscription,
+            group,
+        } = id;
+        let key = self
+            .peers
+            .get(&from)
+            .and_then(|peer| peer.asked.get(&subscription));
+        let track = key.and_then(|key| self.tracks.get(*key)).filter(|track| {
+            let is_missing = match track.cache.get(group) {
+                Some(held) => frame >= held.end(),
+                None => track
+                    .cache
+                    .newest()
+                    .is_some_and(|newest| newest.number < group),
+            };
+            is_missing && track.upstreams.is_active(from, subscription)
+        });
+        let Some(track) = track else {
+            return Vec::new();
+        };
+        let receivers = track
+            .receivers
+            .attached
+            .iter()
+            .filter_map(|key| self.receivers.get(*key));
+        let waiting = receivers.filter_map(|receiver| match receiver.to {
+            To::Peer(peer, _) if receiver.wants(Position { group, frame }) => {
+                Some((peer, receiver.delivery(&track.request.terms, group, frame)))
+            }
+            _ => None,
+        });
+        waiting.collect()
     }
 
     /// The number of entries in a peer's queues.

@@ -302,6 +302,8 @@ impl Handle {
                 let measured = peer.link.measured();
                 let quic = peer.conn.stats();
                 let path = quic.path;
+                let (mode, why) = peer.repair.lock().explain();
+                let repair = peer.repair.lock().stats();
                 json!({
                     "node": peer.node,
                     "role": format!("{:?}", peer.role).to_lowercase(),
@@ -319,6 +321,14 @@ impl Handle {
                     "loss": measured.metrics.map(|m| m.loss),
                     "beyond_table_us": peer.link.extra_cost_us(),
                     "capacity_bps": peer.capacity.load(Ordering::Relaxed),
+                    "delivery": {
+                        "mode": mode.as_str(),
+                        "why": why,
+                        "fragment_bytes": repair.record_bytes,
+                        "parity_bytes": repair.repair_bytes,
+                        "restored": repair.restored,
+                        "copies_received": repair.copies,
+                    },
                     "quic": {
                         "rtt_us": path.rtt.as_micros() as u64,
                         "congestion_window": path.cwnd,
@@ -438,7 +448,7 @@ fn group(status: &GroupStatus) -> Value {
 /// The name of a link's need in `/debug`.
 fn need_name(need: LinkUse) -> &'static str {
     match need {
-        LinkUse::Active => "carrying",
+        LinkUse::Active | LinkUse::Sending | LinkUse::Receiving => "carrying",
         LinkUse::Backup => "backup",
         LinkUse::Idle => "idle",
     }

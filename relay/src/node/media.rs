@@ -7,6 +7,7 @@ use longspan_proto::{
     ids::{NodeId, TrackId},
     wire::{Frame, Start},
 };
+use tokio::sync::watch;
 
 use crate::{
     engine::Engine,
@@ -18,19 +19,27 @@ use crate::{
 pub struct Publisher {
     engine: Arc<Engine>,
     track: TrackId,
+    subscribed: watch::Receiver<bool>,
 }
 
 impl Publisher {
     pub(crate) fn new(engine: Arc<Engine>, track: TrackId) -> Publisher {
-        engine.handle(Input::Publish {
-            track: track.clone(),
-        });
-        Publisher { engine, track }
+        let subscribed = engine.publish(track.clone());
+        Publisher {
+            engine,
+            track,
+            subscribed,
+        }
     }
 
     /// Which track it is.
     pub fn id(&self) -> &TrackId {
         &self.track
+    }
+
+    /// Whether anybody subscribes to the track, here or at another node.
+    pub fn subscribed(&self) -> watch::Receiver<bool> {
+        self.subscribed.clone()
     }
 
     /// Begins a group; the one before is complete. `group` is one more than the last one, or higher: then subscribers
@@ -56,9 +65,7 @@ impl Publisher {
 
 impl Drop for Publisher {
     fn drop(&mut self) {
-        self.engine.handle(Input::Unpublish {
-            track: self.track.clone(),
-        });
+        self.engine.unpublish(self.track.clone());
     }
 }
 

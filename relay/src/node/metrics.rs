@@ -25,7 +25,12 @@ pub(super) fn describe() {
         "longspan_link_bytes_total",
         Unit::Bytes,
         "Frames and control messages sent over a link, counted by its sending end; class is \
-         realtime (audio, messages), state, video or control."
+         realtime (audio, messages), state, video, control, parity, or copy (on a second path)."
+    );
+    describe_counter!(
+        "longspan_fragments_restored_total",
+        Unit::Count,
+        "Fragments that a link lost and that were restored here from parity."
     );
     describe_counter!(
         "longspan_frames_dropped_total",

@@ -28,7 +28,10 @@ use tokio::{
     sync::watch,
     time::{interval, timeout},
 };
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio_util::{
+    sync::{CancellationToken, DropGuard},
+    task::TaskTracker,
+};
 
 pub use crate::{
     calls::call::{Call, CallError, CallReceiver, CallSender, IncomingCall},
@@ -59,6 +62,8 @@ use crate::{
 pub struct Node {
     shared: Arc<Shared>,
     services: Vec<Service>,
+    /// Ends the forwarding threads.
+    _threads: DropGuard,
 }
 
 type Service = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -75,7 +80,9 @@ impl Node {
         });
         let engine = Engine::new(core, Clock::new(config.clock_ahead));
         let control = control::client::Client::new(&config)?;
-        let endpoint = quic::bind(&config, engine.clock())?;
+        let end = CancellationToken::new();
+        let threads = end.clone().drop_guard();
+        let endpoint = quic::bind(&config, &engine, &end)?;
         if config.advertise.is_empty() && !endpoint.address.ip().is_unspecified() {
             config.advertise = vec![endpoint.address];
         }
@@ -122,6 +129,7 @@ impl Node {
         Ok(Node {
             shared,
             services: Vec::new(),
+            _threads: threads,
         })
     }
 
@@ -165,11 +173,7 @@ impl Node {
         };
         let engine = shared.engine.clone();
         run(Box::pin(async move { engine.run_timers().await }));
-        run(Box::pin(quic::accept(
-            shared.clone(),
-            tasks.clone(),
-            stop.clone(),
-        )));
+        run(Box::pin(quic::accept(shared.clone(), tasks.clone())));
         run(Box::pin(quic::keep_neighbours(
             shared.clone(),
             tasks.clone(),
@@ -195,13 +199,11 @@ impl Node {
         leave(&shared).await;
         stop.cancel();
         quic::close_all(&shared, b"shutting down");
-        let endpoint = &shared.endpoint.quic;
-        endpoint.close(quic::limits::close::DONE.into(), b"shutting down");
         tasks.close();
         work.close();
         // After its close a connection only answers a peer that missed it. A young or dead one stays for seconds (RFC 9000
         // §10.2: three times the probe timeout), which is not worth the wait: the peer knows from the goodbye.
-        let lingering = timeout(LINGER, endpoint.wait_idle());
+        let lingering = timeout(LINGER, shared.endpoint.close(b"shutting down"));
         let closed = async { tokio::join!(tasks.wait(), work.wait(), lingering) };
         if timeout(shared.config.limits.shutdown, closed)
             .await

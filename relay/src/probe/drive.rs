@@ -5,24 +5,34 @@ use std::{
     time::Duration,
 };
 
-use longspan_proto::ids::Net;
+use longspan_proto::{ids::Net, time::Time, wire::Role};
 use longspan_topology::link::Event;
 use tokio::time::{Instant, sleep_until};
 
 use super::{
+    Link,
     monitor::{UPDATE_INTERVAL, Update},
     rate::Rates,
 };
-use crate::{forward, peers::Peer, shared::Shared};
+use crate::{
+    engine::Clock,
+    forward,
+    peers::Peer,
+    repair::{Measured, policy::SecondPath},
+    shared::Shared,
+};
 
 /// The load of a link is averaged over this: a group of pictures with its key frame.
 const LOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Probes until the connection is gone.
-pub(crate) async fn drive(shared: &Arc<Shared>, peer: &Arc<Peer>) {
+pub(crate) async fn drive(shared: Arc<Shared>, peer: Arc<Peer>) {
+    let (shared, peer) = (&*shared, &*peer);
+    let socket = &shared.endpoint.worker(peer.address).probes;
     let clock = shared.engine.clock();
     let mut routes = shared.routes.subscribe();
     set_capacity(shared, peer);
+    let mut second_path = second_path_to(shared, peer);
     let mut load_told = Instant::now();
     let mut rates = Rates::new(clock.now(), bytes(peer));
     while peer.conn.close_reason().is_none() {
@@ -31,11 +41,15 @@ pub(crate) async fn drive(shared: &Arc<Shared>, peer: &Arc<Peer>) {
         if routes.has_changed().unwrap_or(false) {
             routes.mark_unchanged();
             set_capacity(shared, peer);
+            second_path = second_path_to(shared, peer);
             link.table_received(now);
         }
-        link.update(now, peer.conn.stats().udp_rx.datagrams, peer.need(now));
+        let stats = peer.conn.stats();
+        link.update(now, stats.udp_rx.datagrams, peer.need(now));
+        peer.repair
+            .measure(now, for_repair(peer, &stats, second_path));
         while let Some(datagram) = link.poll_probe(now) {
-            shared.endpoint.probes.send(peer, &datagram);
+            socket.send(peer, &datagram);
         }
         while let Some(update) = link.poll_update(now) {
             tell_core(shared, peer, update);
@@ -50,13 +64,24 @@ pub(crate) async fn drive(shared: &Arc<Shared>, peer: &Arc<Peer>) {
                 capacity_bps: peer.capacity.load(Ordering::Relaxed),
             });
         }
-        let latest = Instant::now() + UPDATE_INTERVAL;
-        let due = link
-            .due()
-            .map_or(latest, |due| clock.instant(due).min(latest));
         tokio::select! {
-            () = sleep_until(due) => {}
+            biased;
+            () = until_due(clock, link, now + UPDATE_INTERVAL) => {}
             () = link.woken() => {}
+        }
+    }
+}
+
+/// Waits until the link's update is due, or `latest`. Packets that leave meanwhile put it off.
+async fn until_due(clock: Clock, link: &Link, latest: Time) {
+    let due = |now| link.due(now).map_or(latest, |due| due.min(latest));
+    let mut until = due(clock.now());
+    loop {
+        sleep_until(clock.instant(until)).await;
+        let now = clock.now();
+        until = due(now);
+        if until <= now {
+            return;
         }
     }
 }
@@ -67,6 +92,28 @@ fn set_capacity(shared: &Shared, peer: &Peer) {
     let in_table = shared.routes.borrow().capacities.get(&link).copied();
     let capacity = in_table.unwrap_or(shared.config.transport.link_capacity);
     peer.capacity.store(capacity, Ordering::Relaxed);
+}
+
+fn second_path_to(shared: &Shared, peer: &Peer) -> Option<SecondPath> {
+    let found = SecondPath::find(&shared.routes.borrow(), &peer.node).map(|(path, _)| path);
+    found.filter(|_| shared.config.role == Role::Relay)
+}
+
+fn for_repair(
+    peer: &Peer,
+    stats: &quinn::ConnectionStats,
+    second_path: Option<SecondPath>,
+) -> Measured {
+    let window_bps = 8.0 * stats.path.cwnd as f64 / stats.path.rtt.as_secs_f64();
+    Measured {
+        rtt: stats.path.rtt,
+        packets: stats.path.sent_packets,
+        lost: stats.path.lost_packets,
+        bytes: stats.udp_tx.bytes,
+        probe_loss: peer.link.outgoing_loss(),
+        limit_bps: peer.capacity.load(Ordering::Relaxed).min(window_bps as u64),
+        second_path,
+    }
 }
 
 /// Received and sent over a connection so far, packet headers included.

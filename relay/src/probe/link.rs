@@ -36,6 +36,8 @@ pub(crate) struct Link {
     monitor: Mutex<Monitor>,
     /// When a datagram other than a probe last came from the peer's address, in µs.
     last_packet_us: AtomicU64,
+    /// When one last left for the peer, in µs.
+    last_sent_us: AtomicU64,
     /// [`Link::update`] is due earlier than the driver knows.
     woken: Notify,
     life: watch::Sender<LinkState>,
@@ -47,6 +49,7 @@ impl Link {
             key,
             monitor: Mutex::new(Monitor::new(now, me, peer, ProbeIntervals::default())),
             last_packet_us: AtomicU64::new(now.as_micros()),
+            last_sent_us: AtomicU64::new(now.as_micros()),
             woken: Notify::new(),
             life: watch::Sender::new(LinkState::Up),
         }
@@ -74,15 +77,29 @@ impl Link {
             .store(now.as_micros(), Ordering::Relaxed);
     }
 
-    /// Does what is due. `packets` of the session have arrived since it began.
-    pub fn update(&self, now: Time, packets: u64, need: LinkUse) {
-        let last = Time::from_micros(self.last_packet_us.load(Ordering::Relaxed));
-        self.lock().update(now, packets, last, need);
+    /// A datagram other than a probe left for the peer's address.
+    pub fn packet_sent(&self, now: Time) {
+        self.last_sent_us.store(now.as_micros(), Ordering::Relaxed);
     }
 
-    /// When [`Link::update`] is due.
-    pub fn due(&self) -> Option<Time> {
-        self.lock().poll_timeout()
+    /// Does what is due. `packets` of the session have arrived since it began.
+    pub fn update(&self, now: Time, packets: u64, need: LinkUse) {
+        let [last, sent] = self.last_packets();
+        self.lock().update(now, packets, last, sent, need);
+    }
+
+    /// When [`Link::update`] is due, considering the packets that have left.
+    pub fn due(&self, now: Time) -> Option<Time> {
+        let [_, sent] = self.last_packets();
+        let mut monitor = self.lock();
+        monitor.postpone(now, sent);
+        monitor.poll_timeout()
+    }
+
+    /// When packets last came and left.
+    fn last_packets(&self) -> [Time; 2] {
+        [&self.last_packet_us, &self.last_sent_us]
+            .map(|at| Time::from_micros(at.load(Ordering::Relaxed)))
     }
 
     /// Makes the driver call [`Link::update`] now.
@@ -131,6 +148,10 @@ impl Link {
     /// `None` before the first round trip.
     pub fn baseline(&self) -> Option<Baseline> {
         self.lock().baseline()
+    }
+
+    pub fn outgoing_loss(&self) -> f64 {
+        self.lock().outgoing_loss()
     }
 
     pub fn measured(&self) -> Measured {
@@ -210,6 +231,32 @@ mod tests {
         let at_once = suspected(540);
         assert!(at_once.is_some_and(|ms| ms > 565), "{at_once:?}");
         assert_eq!(suspected(565), at_once);
+    }
+
+    /// A driver that sleeps through needless probes must not look like a stopped process, whose round trips do not count.
+    #[test]
+    fn round_trips_are_measured_while_packets_take_the_place_of_probes() {
+        let (a, b) = pair();
+        let mut in_flight = std::collections::VecDeque::<(u64, &Link, Bytes)>::new();
+        let mut sent = 0;
+        for ms in 0..20_000 {
+            while let Some((_, to, probe)) = in_flight.pop_front_if(|(due, ..)| *due <= ms) {
+                to.receive_probe(at(ms), &probe).unwrap();
+            }
+            for (end, other) in [(&a, &b), (&b, &a)] {
+                end.packet_sent(at(ms));
+                end.packet_received(at(ms));
+                if end.due(at(ms)) <= Some(at(ms)) {
+                    end.update(at(ms), ms, LinkUse::Active);
+                    while let Some(probe) = end.poll_probe(at(ms)) {
+                        sent += 1;
+                        in_flight.push_back((ms + if ms < 5_000 { 10 } else { 15 }, other, probe));
+                    }
+                }
+            }
+        }
+        assert!(sent < 450, "{sent} probes");
+        assert!(a.baseline().unwrap().rtt_us > 29_000, "{:?}", a.baseline());
     }
 
     #[tokio::test]

@@ -33,10 +33,12 @@ pub fn is_active(now: Time, last: Option<Time>) -> bool {
 }
 
 /// What a link is needed for, which decides how closely it is probed.
-pub fn need(now: Time, last: Option<Time>, is_backup: bool) -> LinkUse {
-    match (is_active(now, last), is_backup) {
-        (true, _) => LinkUse::Active,
-        (false, true) => LinkUse::Backup,
+pub fn need(now: Time, sent: Option<Time>, received: Option<Time>, is_backup: bool) -> LinkUse {
+    match (is_active(now, sent), is_active(now, received)) {
+        (true, true) => LinkUse::Active,
+        (true, false) => LinkUse::Sending,
+        (false, true) => LinkUse::Receiving,
+        (false, false) if is_backup => LinkUse::Backup,
         (false, false) => LinkUse::Idle,
     }
 }
@@ -92,10 +94,12 @@ impl Monitor {
         self.drift.table_received(now);
     }
 
-    /// Does what is due. `packets` of the session have arrived since it began, the last one at `last`.
-    pub fn update(&mut self, now: Time, packets: u64, last: Time, need: LinkUse) {
+    /// Does what is due. `packets` of the session have arrived since it began, the last one at `last`; the last one of
+    /// this end left at `sent`.
+    pub fn update(&mut self, now: Time, packets: u64, last: Time, sent: Time, need: LinkUse) {
         // Only probes can belong to another process.
         let _ = self.prober.handle(now, Input::Packets(packets, last));
+        let _ = self.prober.handle(now, Input::Sent(sent));
         if self.need.replace(need) != Some(need) {
             let _ = self.prober.handle(now, Input::Use(need));
         }
@@ -130,6 +134,11 @@ impl Monitor {
         self.prober.poll_timeout()
     }
 
+    /// As [`Prober::postpone`].
+    pub fn postpone(&mut self, now: Time, sent: Time) {
+        self.prober.postpone(now, sent);
+    }
+
     /// Whether the link is up, suspected or down.
     pub fn life(&self) -> LinkState {
         self.prober.state()
@@ -138,6 +147,11 @@ impl Monitor {
     /// What was measured; `None` before the first round trip.
     pub fn metrics(&self) -> Option<Metrics> {
         self.prober.metrics()
+    }
+
+    /// The share of this end's probes that are lost.
+    pub fn outgoing_loss(&self) -> f64 {
+        self.prober.outgoing_loss()
     }
 
     /// The quickest crossing; `None` before the first round trip.

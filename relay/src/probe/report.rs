@@ -32,7 +32,7 @@ pub(crate) async fn report(shared: Arc<Shared>) {
     let mut last: Option<Instant> = None;
     loop {
         checks.tick().await;
-        let reports = collect(&shared);
+        let mut reports = collect(&shared);
         let due = last.is_none_or(|last| last.elapsed() >= REPORT_INTERVAL);
         if due || is_large(&shared.reports.borrow(), &reports) {
             last = Some(Instant::now());
@@ -42,8 +42,9 @@ pub(crate) async fn report(shared: Arc<Shared>) {
                     clear_gauges(&shared, old);
                 }
             }
-            for report in &reports {
+            for report in &mut reports {
                 set_gauges(&shared, report);
+                add_delivery(&shared, report);
             }
             shared.reports.send_replace(Arc::new(reports));
         }
@@ -69,6 +70,7 @@ fn collect(shared: &Shared) -> Vec<LinkReport> {
             jitter_p95_us: metrics.jitter_p95_us,
             loss: metrics.loss,
             rate_bps: peer.received_bps.load(Ordering::Relaxed),
+            ..LinkReport::default()
         });
     }
     reports.extend(absent.into_iter().map(|node| LinkReport {
@@ -79,6 +81,17 @@ fn collect(shared: &Shared) -> Vec<LinkReport> {
     }));
     reports.sort_by(|a, b| a.from.cmp(&b.from));
     reports
+}
+
+/// Adds how frames are sent to the neighbour.
+fn add_delivery(shared: &Shared, report: &mut LinkReport) {
+    if let Some(peer) = NodeId::new(&report.from)
+        .ok()
+        .and_then(|node| shared.peers.get(&node))
+    {
+        let (mode, why) = peer.repair.lock().explain();
+        (report.sends_by, report.sends_because) = (mode.as_str().to_owned(), why);
+    }
 }
 
 fn labels(shared: &Shared, report: &LinkReport) -> [(&'static str, String); 3] {

@@ -1,7 +1,6 @@
 //! Separates probes from QUIC packets on the node's UDP socket.
 
 use std::{
-    collections::HashMap,
     fmt, io,
     io::IoSliceMut,
     net::SocketAddr,
@@ -20,9 +19,10 @@ use super::Link;
 use crate::{engine::Clock, peers::Peer};
 
 /// Links by the peer's address. Two connections to one peer exist side by side for a moment.
-type Links = HashMap<SocketAddr, Vec<(usize, Arc<Link>)>>;
+type Links = rustc_hash::FxHashMap<SocketAddr, Vec<(usize, Arc<Link>)>>;
 
-/// The UDP socket as QUIC uses it, without probes.
+/// The UDP socket as QUIC uses it, without probes. QUIC sends while it holds a connection's lock: nobody may ask a
+/// connection anything while holding `links`.
 pub(crate) struct Socket {
     inner: Arc<dyn AsyncUdpSocket>,
     clock: Clock,
@@ -40,17 +40,18 @@ impl Socket {
 
     /// Passes probes from the peer's address to its link from now on.
     pub fn add(&self, peer: &Peer) {
+        let address = peer.address;
         self.links
             .write()
             .unwrap_or_else(PoisonError::into_inner)
-            .entry(peer.conn.remote_address())
+            .entry(address)
             .or_default()
             .push((peer.conn.stable_id(), peer.link.clone()));
     }
 
     pub fn remove(&self, peer: &Peer) {
+        let address = peer.address;
         let mut links = self.links.write().unwrap_or_else(PoisonError::into_inner);
-        let address = peer.conn.remote_address();
         if let Some(held) = links.get_mut(&address) {
             held.retain(|(id, _)| *id != peer.conn.stable_id());
             if held.is_empty() {
@@ -63,11 +64,11 @@ impl Socket {
     pub fn send(&self, peer: &Peer, datagram: &[u8]) -> bool {
         self.inner
             .try_send(&Transmit {
-                destination: peer.conn.remote_address(),
+                destination: peer.address,
                 ecn: None,
                 contents: datagram,
                 segment_size: None,
-                src_ip: peer.conn.local_ip(),
+                src_ip: peer.local_ip,
             })
             .is_ok()
     }
@@ -90,6 +91,14 @@ impl Socket {
         let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
         for (_, link) in links.get(&from).into_iter().flatten() {
             link.packet_received(self.clock.now());
+        }
+    }
+
+    /// A packet of QUIC has left for there.
+    fn packet_sent(&self, to: SocketAddr) {
+        let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
+        for (_, link) in links.get(&to).into_iter().flatten() {
+            link.packet_sent(self.clock.now());
         }
     }
 
@@ -128,7 +137,9 @@ impl AsyncUdpSocket for Socket {
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        self.inner.try_send(transmit)
+        self.inner.try_send(transmit)?;
+        self.packet_sent(transmit.destination);
+        Ok(())
     }
 
     fn poll_recv(

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use tokio::sync::Semaphore;
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio::{sync::Semaphore, task::JoinSet};
+use tokio_util::task::TaskTracker;
 
 use super::{
     hello, limits, peer,
@@ -11,18 +11,30 @@ use super::{
 };
 use crate::shared::Shared;
 
-/// Accepts connections until the token is cancelled.
-pub(crate) async fn accept(shared: Arc<Shared>, tasks: TaskTracker, stop: CancellationToken) {
+/// Accepts connections for as long as it is polled.
+pub(crate) async fn accept(shared: Arc<Shared>, tasks: TaskTracker) {
+    let handshakes = Arc::new(Semaphore::new(shared.config.limits.handshakes));
+    let workers = shared.endpoint.workers.iter();
+    let accepting = workers.map(|worker| {
+        accept_at(
+            worker.quic.clone(),
+            handshakes.clone(),
+            shared.clone(),
+            tasks.clone(),
+        )
+    });
+    let mut accepting: JoinSet<()> = accepting.collect();
+    while accepting.join_next().await.is_some() {}
+}
+
+async fn accept_at(
+    quic: quinn::Endpoint,
+    handshakes: Arc<Semaphore>,
+    shared: Arc<Shared>,
+    tasks: TaskTracker,
+) {
     let limit = shared.config.limits.handshakes;
-    let handshakes = Arc::new(Semaphore::new(limit));
-    loop {
-        let incoming = tokio::select! {
-            () = stop.cancelled() => return,
-            incoming = shared.endpoint.quic.accept() => match incoming {
-                Some(incoming) => incoming,
-                None => return,
-            },
-        };
+    while let Some(incoming) = quic.accept().await {
         if handshakes.available_permits() <= limit / 2 && !incoming.remote_address_validated() {
             // It fails only for a validated address.
             let _ = incoming.retry();

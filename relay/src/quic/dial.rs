@@ -182,6 +182,7 @@ async fn dial(
     };
     let endpoint = &shared.endpoint;
     let connecting = endpoint
+        .worker(address)
         .quic
         .connect_with(endpoint.client.clone(), address, node)
         .map_err(|e| format!("{address}: {e}"))?;

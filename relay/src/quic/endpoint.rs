@@ -1,8 +1,9 @@
-//! The UDP socket and the QUIC endpoint on it.
+//! The node's UDP port, and on it a QUIC endpoint for each forwarding thread.
 
 use std::{
     fs, io,
     net::{SocketAddr, UdpSocket},
+    os::fd::AsRawFd,
     path::Path,
     sync::Arc,
 };
@@ -11,44 +12,74 @@ use aws_lc_rs::hmac;
 use longspan_files::Readers;
 use longspan_tls::Certificate;
 use quinn::{
-    ClientConfig, EndpointConfig, Runtime, ServerConfig, TokioRuntime,
+    ClientConfig, EndpointConfig, Runtime, ServerConfig,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 use quinn_proto::HashedConnectionIdGenerator;
-use socket2::{Domain, Protocol, Socket, Type};
+use tokio_util::sync::CancellationToken;
 
-use super::{buffers, limits::CALLS_AT_FIRST, transport};
+use super::{
+    batch::Batching,
+    limits::{CALLS_AT_FIRST, close},
+    sockets,
+    thread::{self, Pinned},
+    transport,
+    writers::Writers,
+};
 use crate::{
     config::{BindError, Config},
-    engine::Clock,
+    engine::Engine,
     probe, tls,
 };
 
-/// The QUIC endpoint, with the probes on the same socket.
+/// QUIC and probes on one port.
 pub(crate) struct Endpoint {
-    pub quic: quinn::Endpoint,
+    pub workers: Vec<Worker>,
     pub client: ClientConfig,
-    pub probes: Arc<probe::Socket>,
     pub address: SocketAddr,
     /// What this node shows others.
     pub certificate: Arc<Certificate>,
 }
 
-/// Opens the socket and listens.
-pub(crate) fn bind(config: &Config, clock: Clock) -> Result<Endpoint, BindError> {
+/// A forwarding thread with its socket and its share of the connections.
+pub(crate) struct Worker {
+    pub runtime: tokio::runtime::Handle,
+    pub quic: quinn::Endpoint,
+    pub probes: Arc<probe::Socket>,
+    pub writers: Arc<Writers>,
+}
+
+impl Endpoint {
+    /// The one that talks to this address.
+    pub fn worker(&self, peer: SocketAddr) -> &Worker {
+        &self.workers[sockets::index_of(peer, self.workers.len())]
+    }
+
+    /// Closes what is still open, and waits until no connection is left.
+    pub async fn close(&self, reason: &[u8]) {
+        for worker in &self.workers {
+            worker.quic.close(close::DONE.into(), reason);
+        }
+        for worker in &self.workers {
+            worker.quic.wait_idle().await;
+        }
+    }
+}
+
+/// Opens the port and listens. The threads run until `end`.
+pub(crate) fn bind(
+    config: &Config,
+    engine: &Arc<Engine>,
+    end: &CancellationToken,
+) -> Result<Endpoint, BindError> {
     let tls = tls::configs(&config.tls, &config.node).map_err(|e| config.tls.locate(e))?;
     let address = config.listen;
     let failed = |source: io::Error| match source.kind() {
         io::ErrorKind::AddrInUse => BindError::InUse { address },
         _ => BindError::Socket { address, source },
     };
-    let socket = open(address).map_err(failed)?;
-    let address = socket.local_addr().map_err(failed)?;
-    let mut socket = TokioRuntime.wrap_udp_socket(socket).map_err(failed)?;
-    if let Some(wrap) = &config.hooks.socket {
-        socket = wrap(socket);
-    }
-    let probes = Arc::new(probe::Socket::new(socket, clock));
+    let sockets = sockets::open(address, config.threads).map_err(failed)?;
+    let address = sockets[0].local_addr().map_err(failed)?;
 
     let calls = config.limits.calls_per_peer.min(CALLS_AT_FIRST);
     let transport = Arc::new(transport::config(&config.transport, calls));
@@ -75,35 +106,55 @@ pub(crate) fn bind(config: &Config, clock: Clock) -> Result<Endpoint, BindError>
     endpoint.cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(id_key)));
     // The fixed bit distinguishes QUIC packets from probes.
     endpoint.grease_quic_bit(false);
-    let quic = quinn::Endpoint::new_with_abstract_socket(
-        endpoint,
-        Some(server),
-        probes.clone(),
-        Arc::new(TokioRuntime),
-    )
-    .map_err(failed)?;
+    let worker = |(index, socket)| {
+        let (runtime, mut socket) = start(config, index, socket, end)?;
+        if let Some(wrap) = &config.hooks.socket {
+            socket = wrap(socket);
+        }
+        let probes = Arc::new(probe::Socket::new(socket, engine.clock()));
+        let quic = quinn::Endpoint::new_with_abstract_socket(
+            endpoint.clone(),
+            Some(server.clone()),
+            probes.clone(),
+            Arc::new(Pinned(runtime.clone())),
+        )?;
+        let writers = Arc::new(Writers::default());
+        runtime.spawn(
+            end.clone()
+                .run_until_cancelled_owned(writers.clone().run(engine.clone())),
+        );
+        Ok(Worker {
+            runtime,
+            quic,
+            probes,
+            writers,
+        })
+    };
+    let workers: io::Result<_> = sockets.into_iter().enumerate().map(worker).collect();
     Ok(Endpoint {
-        quic,
+        workers: workers.map_err(failed)?,
         client,
-        probes,
         address,
         certificate: tls.own,
     })
 }
 
-fn open(address: SocketAddr) -> io::Result<UdpSocket> {
-    let socket = Socket::new(
-        Domain::for_address(address),
-        Type::DGRAM,
-        Some(Protocol::UDP),
-    )?;
-    if address.is_ipv6() {
-        socket.set_only_v6(false)?;
+/// The runtime of a worker, and its socket there.
+fn start(
+    config: &Config,
+    index: usize,
+    socket: UdpSocket,
+    end: &CancellationToken,
+) -> io::Result<(tokio::runtime::Handle, Arc<dyn quinn::AsyncUdpSocket>)> {
+    if config.threads == 0 {
+        let runtime = tokio::runtime::Handle::current();
+        return Ok((runtime.clone(), Pinned(runtime).wrap_udp_socket(socket)?));
     }
-    buffers::enlarge(&socket);
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    Ok(socket.into())
+    let (runtime, thread) = thread::start(index, end.clone())?;
+    let fd = socket.as_raw_fd();
+    let socket = Batching::new(Pinned(runtime.clone()).wrap_udp_socket(socket)?, fd, thread);
+    runtime.spawn(socket.clone().run());
+    Ok((runtime, socket))
 }
 
 /// The key of stateless resets. With a data directory it survives a restart, so that peers recognise the new

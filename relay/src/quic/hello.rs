@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use longspan_proto::{
     ids::{BootId, NodeId, Region},
-    wire::{Hello, MAX_MESSAGE, Message, Role, call::MessageReader},
+    wire::{Hello, MAX_MESSAGE, Message, Role, call::MessageReader, datagram},
 };
 use longspan_tls::PeerCertificate;
 use quinn::{Connection, RecvStream, SendStream};
@@ -20,6 +20,7 @@ pub(crate) struct Greeted {
     pub node: NodeId,
     pub role: Role,
     pub boot: BootId,
+    pub features: u64,
     pub region: Region,
     pub certificate: PeerCertificate,
 }
@@ -28,7 +29,7 @@ fn own_hello(config: &Config) -> Message {
     Message::Hello(Hello {
         version: limits::VERSION,
         min_version: limits::MIN_VERSION,
-        features: 0,
+        features: datagram::FEATURE,
         node: config.node.clone(),
         role: config.role,
         boot: config.boot,
@@ -103,6 +104,7 @@ async fn receive_hello(
         node: hello.node,
         role: hello.role,
         boot: hello.boot,
+        features: hello.features,
         region: hello.region,
         certificate,
     })

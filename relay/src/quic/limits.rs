@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 /// Unidirectional streams (groups) that a neighbour may have open when it has just connected.
-pub const UNI_STREAMS_AT_FIRST: u32 = 1_024;
+pub const UNI_STREAMS_AT_FIRST: u32 = 256;
 /// The same for a relay: all tracks of another relay that fails may move to it at once.
 pub const UNI_STREAMS_OF_RELAYS: u32 = 16_384;
 /// The most that any neighbour may have: four for each track that it may send us. While it waits for another stream
 /// it can send no other media.
 pub const UNI_STREAMS: u32 = 65_536;
 /// Calls that a neighbour may have open at once when it has just connected.
-pub const CALLS_AT_FIRST: u32 = 1_024;
+pub const CALLS_AT_FIRST: u32 = 256;
 /// Bytes that a neighbour may send before we read them, over all streams.
 pub const RECEIVE_WINDOW: u32 = 32 << 20;
 /// The same for one stream: two of the largest frames, so that one stalled group or call cannot use up the
@@ -26,15 +26,22 @@ pub const SEND_WINDOW: u64 = 16 << 20;
 pub const UNSENT: u64 = 64 << 10;
 /// Bytes taken from the core that QUIC has not accepted. Above it nothing more is taken; one frame may exceed it.
 pub const IN_HAND: usize = 64 << 10;
+/// Bytes of datagrams given to QUIC and not sent. Sound waits behind them.
+pub const UNSENT_DATAGRAMS: usize = 32 << 10;
+/// Bytes of datagrams that wait to be read. Beyond it the oldest are lost, and repaired like others.
+pub const UNREAD_DATAGRAMS: usize = 2 << 20;
 /// The default capacity of a link, in bit/s.
 pub const LINK_CAPACITY: u64 = 200_000_000;
 /// The congestion window until the round trip is known, and its minimum: a key frame of 80 KB and its audio fit into
 /// one flight. The 14,720 B of RFC 6928 are for strangers; these links belong to one operator.
 pub const INITIAL_WINDOW: u64 = 128 << 10;
-/// Packets that a neighbour acknowledges together, if none is missing and they arrive within 25 ms: each
+/// Packets that a neighbour acknowledges together, if none is missing and they arrive within [`ACK_DELAY`]: each
 /// acknowledgement wakes both ends. With eight, two connections at full rate filled a shared link's queue in two of
 /// five simulated runs.
 pub const ACKED_TOGETHER: u32 = 4;
+/// How long a neighbour may hold back an acknowledgement. QUIC asks for no more than the round trip, or 25 ms. The loss of
+/// the last packet before a pause is noticed that much later.
+pub const ACK_DELAY: Duration = Duration::from_millis(100);
 /// Small packets of placement groups that wait for one neighbour. When full, further ones are dropped and counted;
 /// Raft repeats them.
 pub const PACKETS: usize = 4_096;

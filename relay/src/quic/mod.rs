@@ -1,17 +1,22 @@
-//! The QUIC driver: one endpoint, and for each neighbour one connection with its tasks.
+//! The QUIC driver: an endpoint for each forwarding thread, and for each neighbour one connection with its tasks.
 //!
 //! * [`limits`]: every number of the transport.
-//! * `endpoint`: the UDP socket; `buffers`: its kernel buffers; [`transport`]: QUIC's configuration; `controller`: the
-//!   adapter of our congestion controller.
+//! * `endpoint`: puts together `thread`, `sockets` on one port, their kernel `buffers`, and `batch`, which sends for
+//!   many connections at once.
+//! * [`transport`]: QUIC's configuration; `controller`: the adapter of our congestion controller.
 //! * `accept`, `dial`: make connections; `hello`: their first messages; `refusal`: why there is none.
-//! * `peer`: runs one connection; `read`, `write`: the streams of groups; `waiting`: what QUIC has not accepted;
-//!   `allowance`: how many streams a neighbour may open.
+//! * `peer`: runs one connection; `read`: its incoming groups; `allowance`: how many streams a neighbour may open.
+//! * `writers`: serves the connections that are `ready`; `write`: one of them; `streams`: its outgoing groups;
+//!   `waiting`: what QUIC has not accepted.
+//! * `datagrams`: fragments on a lossy link; `repairing`: their state.
 //! * `packets`: packets of the room log; `packet_queue`: those that wait.
 
 mod accept;
 pub(crate) mod allowance;
+mod batch;
 mod buffers;
 mod controller;
+mod datagrams;
 mod dial;
 pub(crate) mod endpoint;
 mod hello;
@@ -20,10 +25,16 @@ pub(crate) mod packet_queue;
 mod packets;
 mod peer;
 mod read;
+mod ready;
 mod refusal;
+pub(crate) mod repairing;
+mod sockets;
+mod streams;
+mod thread;
 pub mod transport;
 mod waiting;
 mod write;
+mod writers;
 
 pub(crate) use accept::accept;
 pub(crate) use dial::keep_neighbours;

@@ -10,19 +10,23 @@ use std::{
 
 use bytes::BytesMut;
 use longspan_proto::wire::{
-    End, EndReason, MAX_MESSAGE, Message, Start, Subscribe, call::MessageReader, probe, ticket,
+    End, EndReason, MAX_MESSAGE, Message, Start, Subscribe, call::MessageReader, datagram, probe,
+    ticket,
 };
 use quinn::{Connection, ConnectionError, RecvStream, SendStream};
-use tokio::sync::{Notify, mpsc};
+use tokio::{runtime::Handle, sync::mpsc};
 use tokio_util::task::TaskTracker;
 
 use super::{
+    datagrams,
     hello::Greeted,
     limits::close,
     packet_queue::PacketQueue,
     packets, read,
     refusal::{Refusal, refuse},
-    transport, write,
+    repairing::Repairing,
+    transport,
+    write::{Counters, Writer},
 };
 use crate::{
     calls,
@@ -44,6 +48,10 @@ pub(super) fn begin(
     let mut secret = [0; 32];
     conn.export_keying_material(&mut secret, probe::EXPORT_LABEL, b"")
         .map_err(|e| Refusal::Protocol(format!("no key for probes: {e:?}")))?;
+    let mut connection = [0; 8];
+    conn.export_keying_material(&mut connection, datagram::EXPORT_LABEL, b"")
+        .map_err(|e| Refusal::Protocol(format!("no name for the connection: {e:?}")))?;
+    let takes_datagrams = greeted.features & datagram::FEATURE != 0;
     let engine = &shared.engine;
     let capacity = transport::capacity(conn.congestion_state());
     let peer = Arc::new(Peer {
@@ -54,16 +62,24 @@ pub(super) fn begin(
             greeted.boot,
             engine.clock().now(),
         )),
+        repair: Arc::new(Repairing::new(
+            shared.config.repair,
+            takes_datagrams,
+            connection,
+        )),
         node: greeted.node,
         role: greeted.role,
         boot: greeted.boot,
         region: greeted.region,
         certificate: greeted.certificate,
+        address: conn.remote_address(),
+        local_ip: conn.local_ip(),
         conn,
         dialed,
         since: engine.clock().now(),
         leaving: AtomicBool::new(false),
-        active_us: AtomicU64::new(0),
+        sent_us: AtomicU64::new(0),
+        received_us: AtomicU64::new(0),
         is_backup: AtomicBool::new(false),
         // The monitor's task sets it.
         capacity: capacity.unwrap_or_default(),
@@ -98,13 +114,19 @@ pub(super) fn begin(
     );
     let (control, outgoing) = mpsc::channel(CONTROL_QUEUE);
     let (kick, kicked) = mpsc::channel(1);
-    let ready = Arc::new(Notify::new());
-    shared.endpoint.probes.add(&peer);
+    let worker = shared.endpoint.worker(peer.address);
+    let ready = worker.writers.waker(peer.key);
+    let counters = Counters::new(|class| shared.link_bytes(&peer.node, class));
+    worker
+        .writers
+        .add(peer.key, Writer::new(peer.clone(), counters, ready.clone()));
+    worker.probes.add(&peer);
     engine.peer_up(
         peer.key,
         PeerOutputs {
             control,
             ready: ready.clone(),
+            repair: peer.repair.clone(),
             kick,
             reading: HashMap::new(),
         },
@@ -114,8 +136,23 @@ pub(super) fn begin(
             role: peer.role,
         },
     );
-    tasks.spawn(write::groups(shared.clone(), peer.clone(), ready));
-    tasks.spawn(probe(shared.clone(), peer.clone()));
+    tasks.spawn_on(
+        read::groups(
+            shared.clone(),
+            tasks.clone(),
+            peer.clone(),
+            Handle::current(),
+        ),
+        &worker.runtime,
+    );
+    tasks.spawn_on(
+        crate::probe::drive(shared.clone(), peer.clone()),
+        &worker.runtime,
+    );
+    tasks.spawn_on(
+        datagrams::run(shared.clone(), peer.clone(), ready),
+        &worker.runtime,
+    );
     tasks.spawn(run(
         shared.clone(),
         tasks.clone(),
@@ -151,7 +188,6 @@ async fn run(shared: Arc<Shared>, tasks: TaskTracker, peer: Arc<Peer>, streams: 
         tokio::join!(
             write_control(&shared, &peer, send, outgoing),
             read_control(&shared, &peer, recv, reader),
-            read::groups(&shared, &tasks, &peer),
             packets::write(&peer),
             calls::accept::accept(&shared, &tasks, &peer),
         )
@@ -167,7 +203,11 @@ async fn run(shared: Arc<Shared>, tasks: TaskTracker, peer: Arc<Peer>, streams: 
         "longspan_disconnects_total", "peer" => peer.node.to_string(), "cause" => cause(&why)
     )
     .increment(1);
-    shared.endpoint.probes.remove(&peer);
+    let worker = shared.endpoint.worker(peer.address);
+    worker.probes.remove(&peer);
+    worker.writers.remove(peer.key);
+    // Its task sees that the connection is closed.
+    peer.link.wake();
     shared.peers.remove(&peer);
     shared.engine.peer_down(peer.key);
 }
@@ -180,15 +220,6 @@ fn cause(why: &ConnectionError) -> &'static str {
         ConnectionError::Reset => "reset",
         ConnectionError::TimedOut => "timeout",
         _ => "broken",
-    }
-}
-
-/// Probes until the connection is gone. It is a task of its own, as it wakes far more often than those in [`run`],
-/// which would all be polled each time.
-async fn probe(shared: Arc<Shared>, peer: Arc<Peer>) {
-    tokio::select! {
-        () = crate::probe::drive(&shared, &peer) => {}
-        _ = peer.conn.closed() => {}
     }
 }
 

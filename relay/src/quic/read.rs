@@ -7,7 +7,7 @@ use longspan_proto::wire::{
     Frame, GROUP_STREAM, GroupEvent, GroupHeader, GroupReader, Role, Stamp, peek_varint,
 };
 use quinn::{ReadError, RecvStream};
-use tokio::sync::Notify;
+use tokio::{runtime::Handle, sync::Notify};
 use tokio_util::task::TaskTracker;
 
 use super::{
@@ -24,8 +24,13 @@ use crate::{
 /// Chunks read at once. Each is what one packet had of the stream.
 const CHUNKS: usize = 32;
 
-/// Accepts streams until the connection is gone.
-pub(super) async fn groups(shared: &Arc<Shared>, tasks: &TaskTracker, peer: &Arc<Peer>) {
+/// Accepts streams until the connection is gone. Those that are no groups are read on `elsewhere`.
+pub(super) async fn groups(
+    shared: Arc<Shared>,
+    tasks: TaskTracker,
+    peer: Arc<Peer>,
+    elsewhere: Handle,
+) {
     let first = match peer.role {
         Role::Relay => UNI_STREAMS_OF_RELAYS,
         Role::Edge => UNI_STREAMS_AT_FIRST,
@@ -49,9 +54,10 @@ pub(super) async fn groups(shared: &Arc<Shared>, tasks: &TaskTracker, peer: &Arc
             },
             typed: Some(Vec::new()),
             opened: None,
+            rest: None,
             _counted: counted,
         };
-        tasks.spawn(reading.run());
+        tasks.spawn(reading.run(elsewhere.clone()));
     }
 }
 
@@ -66,11 +72,13 @@ struct Reading {
     typed: Option<Vec<u8>>,
     /// Set after the header. Notified when the core does not want the rest.
     opened: Option<Arc<Notify>>,
+    /// The header that a stream would have which began at the next frame.
+    rest: Option<GroupHeader>,
     _counted: Counted,
 }
 
 impl Reading {
-    async fn run(mut self) {
+    async fn run(mut self, elsewhere: Handle) {
         let mut chunks: [Bytes; CHUNKS] = std::array::from_fn(|_| Bytes::new());
         loop {
             let read = match &self.opened {
@@ -91,11 +99,15 @@ impl Reading {
                         };
                         let mut front = vec![first];
                         front.extend(chunks[at + 1..count].iter().cloned());
-                        let (shared, peer) = (&self.shared, &self.peer);
-                        return packets::read(shared, peer, kind, self.recv, front).await;
+                        let (shared, peer, recv) = (self.shared, self.peer, self.recv);
+                        let read =
+                            async move { packets::read(&shared, &peer, kind, recv, front).await };
+                        return drop(elsewhere.spawn(read).await);
                     }
-                    if let Err(why) = self.take() {
-                        return self.disconnect_peer(&why);
+                    match self.take() {
+                        Ok(false) => {}
+                        Ok(true) => return self.continue_in_fragments(),
+                        Err(why) => return self.disconnect_peer(&why),
                     }
                 }
                 Ok(None) if self.reader.is_whole() => return self.close(Some(true)),
@@ -125,30 +137,48 @@ impl Reading {
         Ok(())
     }
 
-    /// Passes complete frames to the core, under one lock.
-    fn take(&mut self) -> Result<(), String> {
+    /// Passes complete frames to the core, under one lock. Returns whether the group goes on in fragments.
+    fn take(&mut self) -> Result<bool, String> {
         let mut frames = Vec::new();
-        loop {
+        let is_continued = loop {
             match self.reader.poll() {
-                Ok(None) => break,
+                Ok(None) => break false,
+                Ok(Some(GroupEvent::Continued)) => break true,
                 Ok(Some(GroupEvent::Header(header))) => self.open(header),
                 Ok(Some(GroupEvent::Frame(frame, stamp))) => frames.push(self.frame(frame, stamp)),
                 Err(e) => return Err(e.to_string()),
             }
-        }
-        if !frames.is_empty() {
-            self.peer.set_active(self.shared.engine.clock().now());
+        };
+        if let Some(rest) = self.rest.as_mut().filter(|_| !frames.is_empty()) {
+            rest.first_frame += frames.len() as u64;
+            self.peer.set_receiving(self.shared.engine.clock().now());
             self.shared.engine.handle_all(frames);
         }
         match self.half.holds(self.reader.held()) {
             bytes if bytes > HALF_FRAMES => Err(format!(
                 "{bytes} bytes of frames that are not whole; the limit is {HALF_FRAMES}"
             )),
-            _ => Ok(()),
+            _ => Ok(is_continued),
+        }
+    }
+
+    fn continue_in_fragments(self) {
+        let Some(rest) = &self.rest else { return };
+        let now = self.shared.engine.clock().now();
+        let continued = self
+            .peer
+            .repair
+            .lock()
+            .continue_stream(now, self.stream, rest);
+        self.peer.repair.incoming.notify_one();
+        match continued {
+            Ok(()) => self.close(None),
+            Err(why) => self.disconnect_peer(&why.to_string()),
         }
     }
 
     fn open(&mut self, header: GroupHeader) {
+        self.rest = Some(header.clone());
         let (peer, stream) = (self.peer.key, self.stream);
         let input = Input::GroupOpened {
             peer,
@@ -172,7 +202,7 @@ impl Reading {
         self.close(Some(false));
     }
 
-    /// `whole`: the group is complete (`true`) or was cut off. `None`: the core knows already.
+    /// `whole`: the group is complete (`true`) or was cut off. `None`: the core knows already, or learns it otherwise.
     fn close(self, whole: Option<bool>) {
         if self.opened.is_none() {
             return;

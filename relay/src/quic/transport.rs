@@ -53,6 +53,7 @@ pub fn config(transport: &Transport, calls: u32) -> TransportConfig {
     let mut acks = AckFrequencyConfig::default();
     // The threshold counts packets that are *not* acknowledged at once. A gap is always reported at once.
     acks.ack_eliciting_threshold((limits::ACKED_TOGETHER - 1).into());
+    acks.max_ack_delay(Some(limits::ACK_DELAY));
     let mut config = TransportConfig::default();
     config
         .max_concurrent_uni_streams(limits::UNI_STREAMS_AT_FIRST.into())
@@ -67,8 +68,8 @@ pub fn config(transport: &Transport, calls: u32) -> TransportConfig {
         .initial_mtu(limits::INITIAL_MTU)
         .ack_frequency_config(Some(acks))
         .congestion_controller_factory(factory(transport))
-        // Datagrams are not used.
-        .datagram_receive_buffer_size(Some(64 << 10));
+        .datagram_send_buffer_size(limits::UNSENT_DATAGRAMS)
+        .datagram_receive_buffer_size(Some(limits::UNREAD_DATAGRAMS));
     config
 }
 

@@ -47,16 +47,8 @@ impl Waiting {
         }
     }
 
-    pub fn clear(&mut self) {
-        *self = Waiting::default();
-    }
-
     pub fn is_empty(&self) -> bool {
         self.chunks.is_empty()
-    }
-
-    pub fn chunks(&self) -> usize {
-        self.chunks.len()
     }
 
     pub fn bytes(&self) -> usize {
@@ -76,7 +68,7 @@ mod tests {
         for (chunk, urgency) in [("head", key), ("key", key), ("head", delta), ("del", delta)] {
             waiting.push(Bytes::from_static(chunk.as_bytes()), urgency);
         }
-        assert_eq!((waiting.chunks(), waiting.bytes()), (4, 14));
+        assert_eq!(waiting.bytes(), 14);
         // QUIC accepts the header and two bytes of the key frame. The rest stays as urgent.
         assert_eq!(waiting.next().len(), 2, "the key frame only");
         let rest = waiting.next()[1].split_off(2);
@@ -87,13 +79,13 @@ mod tests {
         waiting.accepted(1, 1);
         assert_eq!(waiting.urgency(), Some(delta));
         assert_eq!(waiting.next(), ["head", "del"]);
-        assert_eq!((waiting.chunks(), waiting.bytes()), (2, 7));
+        assert_eq!(waiting.bytes(), 7);
         // A later key frame is urgent again, but only in its turn.
         waiting.push(Bytes::from_static(b"key"), key);
         assert_eq!(waiting.urgency(), Some(delta));
         waiting.accepted(2, 7);
         assert_eq!(waiting.urgency(), Some(key));
-        waiting.clear();
+        waiting.accepted(1, 3);
         assert!(waiting.is_empty() && waiting.next().is_empty());
     }
 }

@@ -1,301 +1,154 @@
-//! Writes the streams of groups. Only little is taken from the core in advance, so that the core decides on priority
-//! and staleness as late as possible.
+//! Writes the groups of one connection. Only little is taken from the core in advance, so that the core decides on
+//! priority and staleness as late as possible.
 
 use std::{
-    collections::BTreeMap,
-    future::{Future, poll_fn},
-    pin::pin,
+    collections::VecDeque,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Waker},
 };
 
-use bytes::{Bytes, BytesMut};
-use longspan_proto::wire::{Frame, GroupHeader, Priority, Stamp};
-use quinn::{SendStream, WriteError};
-use tokio::sync::Notify;
+use longspan_proto::{time::Time, wire::Priority};
+use quinn::ConnectionError;
 
-use super::{
-    limits::{self, stream},
-    waiting::Waiting,
-};
+use super::{limits, streams::Streams};
 use crate::{
-    forward::{StreamKey, Transmit, urgency},
+    forward::{Transmit, urgency},
     peers::Peer,
-    shared::Shared,
+    repair::Taken,
 };
 
-/// The stream of one group.
-struct Sending {
-    send: SendStream,
-    /// The priority that QUIC has.
-    urgency: i32,
-    group: u64,
-    /// The group's timestamp; those of its frames are encoded relative to it.
-    timestamp: u64,
-    /// What QUIC has not accepted.
-    waiting: Waiting,
-    /// The group is complete.
-    finished: bool,
-    /// The peer has stopped the stream.
-    stopped: bool,
-}
+/// Steps taken from the core at once, however small they are.
+const STEPS: usize = 256;
 
 /// The connection's counters.
-struct Counters {
+pub(super) struct Counters {
     frames: metrics::Counter,
     /// By [`Priority`].
     bytes: [metrics::Counter; 4],
 }
 
 impl Counters {
-    fn new(shared: &Shared, peer: &Peer) -> Counters {
-        let bytes = |class| shared.link_bytes(&peer.node, class);
+    /// `bytes`: the counter of a class.
+    pub fn new(bytes: impl Fn(&'static str) -> metrics::Counter) -> Counters {
         Counters {
             frames: metrics::counter!("longspan_frames_forwarded_total"),
-            bytes: [
-                bytes("realtime"),
-                bytes("state"),
-                bytes("video"),
-                bytes("video"),
-            ],
+            bytes: ["realtime", "state", "video", "video"].map(bytes),
         }
     }
 }
 
-struct Writer {
-    shared: Arc<Shared>,
+pub(super) struct Writer {
     peer: Arc<Peer>,
     counters: Counters,
-    sending: BTreeMap<StreamKey, Sending>,
-    /// The totals of all `waiting`.
-    bytes: usize,
-    chunks: usize,
-    window: u64,
-    scratch: BytesMut,
+    /// Gives this writer another turn.
+    waker: Waker,
+    /// From the core. It waits here only while the peer allows no further stream.
+    taken: VecDeque<Transmit>,
+    /// The core has more, and will not say so again.
+    has_more: bool,
+    streams: Streams,
 }
-
-/// Writes until the connection is gone.
-pub(super) async fn groups(shared: Arc<Shared>, peer: Arc<Peer>, ready: Arc<Notify>) {
-    let mut writer = Writer {
-        counters: Counters::new(&shared, &peer),
-        shared,
-        peer: peer.clone(),
-        sending: BTreeMap::new(),
-        bytes: 0,
-        chunks: 0,
-        window: limits::SEND_WINDOW,
-        scratch: BytesMut::new(),
-    };
-    tokio::select! {
-        // The connection is gone, which its own task handles.
-        Err(_) = writer.run(&ready) => {}
-        _ = peer.conn.closed() => {}
-    }
-}
-
-/// The connection is gone.
-type Gone = quinn::ConnectionError;
 
 impl Writer {
-    async fn run(&mut self, ready: &Notify) -> Result<(), Gone> {
-        loop {
-            let drained = self.take().await?;
-            if drained && self.chunks == 0 {
-                ready.notified().await;
-                continue;
-            }
-            self.fit_window();
-            if drained {
-                // Something more urgent may come before QUIC accepts more.
-                tokio::select! {
-                    () = ready.notified() => {}
-                    handed = poll_fn(|cx| self.hand_over(cx)) => handed?,
-                }
-            } else {
-                poll_fn(|cx| self.hand_over(cx)).await?;
-            }
+    pub fn new(peer: Arc<Peer>, counters: Counters, waker: Waker) -> Writer {
+        Writer {
+            streams: Streams::new(peer.conn.clone()),
+            peer,
+            counters,
+            waker,
+            taken: VecDeque::new(),
+            has_more: false,
         }
     }
 
-    fn is_full(&self) -> bool {
-        self.bytes >= limits::IN_HAND
+    /// Bytes that may be taken from the core now.
+    fn room(&self) -> usize {
+        let in_fragments = self
+            .peer
+            .repair
+            .if_used()
+            .map_or(0, |repair| repair.waiting());
+        match self.taken.is_empty() {
+            true => limits::IN_HAND.saturating_sub(self.streams.waiting().max(in_fragments)),
+            false => 0,
+        }
     }
 
-    /// Takes data from the core while there is room. Returns whether the core has nothing more.
-    async fn take(&mut self) -> Result<bool, Gone> {
-        while !self.is_full() {
-            match self.shared.engine.poll_transmit(self.peer.key) {
-                None => return Ok(true),
-                Some(Transmit::Open {
+    /// Takes from the core while there is room.
+    pub fn take(&mut self, mut next: impl FnMut() -> Option<Transmit>) {
+        let mut room = self.room();
+        self.has_more = true;
+        while room > 0 && self.taken.len() < STEPS {
+            let Some(transmit) = next() else {
+                self.has_more = false;
+                return;
+            };
+            if let Transmit::Frame { frame, .. } = &transmit {
+                room = room.saturating_sub(frame.payload.len());
+            }
+            self.taken.push_back(transmit);
+        }
+    }
+
+    /// Gives QUIC what it accepts.
+    pub fn write(&mut self, now: Time) -> Result<(), ConnectionError> {
+        let cx = &mut Context::from_waker(&self.waker);
+        let count = |class: Priority, bytes: usize| {
+            self.counters.frames.increment(1);
+            self.counters.bytes[class as usize].increment(bytes as u64);
+            self.peer.set_sending(now);
+        };
+        while let Some(transmit) = self.taken.pop_front() {
+            let repair = &self.peer.repair;
+            let taken = repair
+                .if_used()
+                .map_or(Taken::No, |mut repair| repair.take(now, &transmit));
+            if taken != Taken::No {
+                repair.outgoing.notify_one();
+                if let Taken::FromStream(stream) = taken {
+                    self.streams.continue_in_fragments(stream);
+                }
+                if let Transmit::Frame { frame, .. } = transmit {
+                    count(frame.priority, frame.payload.len());
+                }
+                continue;
+            }
+            match transmit {
+                Transmit::Open {
                     stream,
-                    header,
-                    urgency,
-                }) => self.open(stream, &header, urgency).await?,
-                Some(Transmit::Frame {
+                    ref header,
+                    class,
+                    ..
+                } => {
+                    let urgency = urgency(class, header.group);
+                    if self
+                        .streams
+                        .poll_open(cx, stream, header, urgency)?
+                        .is_pending()
+                    {
+                        self.taken.push_front(transmit);
+                        break;
+                    }
+                }
+                Transmit::Frame {
                     stream,
                     frame,
                     age_us,
-                }) => self.frame(stream, frame, age_us),
-                Some(Transmit::Finish { stream }) => {
-                    if let Some(sending) = self.sending.get_mut(&stream) {
-                        sending.finished = true;
-                        if sending.waiting.is_empty() {
-                            self.end(stream);
-                        }
+                    ..
+                } => {
+                    let class = frame.priority;
+                    if let Some(bytes) = self.streams.frame(now, stream, frame, age_us) {
+                        count(class, bytes);
                     }
                 }
-                Some(Transmit::Reset { stream }) => {
-                    if let Some(mut sending) = self.remove(stream) {
-                        let _ = sending.send.reset(stream::STALE.into());
-                    }
-                }
+                Transmit::Finish { stream } => self.streams.finish(stream),
+                Transmit::Reset { stream } => self.streams.reset(stream),
             }
         }
-        Ok(false)
-    }
-
-    async fn open(
-        &mut self,
-        stream: StreamKey,
-        header: &GroupHeader,
-        urgency: i32,
-    ) -> Result<(), Gone> {
-        let conn = self.peer.conn.clone();
-        let mut opening = pin!(conn.open_uni());
-        let send = loop {
-            // The peer allows more streams when half of them are open, which it only sees when they are written to.
-            tokio::select! {
-                biased;
-                opened = &mut opening => break opened?,
-                handed = poll_fn(|cx| self.hand_over(cx)), if self.chunks > 0 => handed?,
-            }
-        };
-        let _ = send.set_priority(urgency);
-        self.sending.insert(
-            stream,
-            Sending {
-                send,
-                urgency,
-                group: header.group,
-                timestamp: header.timestamp,
-                waiting: Waiting::default(),
-                finished: false,
-                stopped: false,
-            },
-        );
-        header.encode(&mut self.scratch);
-        let header = self.scratch.split().freeze();
-        self.add(stream, header, urgency);
-        Ok(())
-    }
-
-    fn frame(&mut self, stream: StreamKey, frame: Frame, age_us: u64) {
-        let Some(sending) = self.sending.get(&stream).filter(|s| !s.stopped) else {
-            return;
-        };
-        let urgency = urgency(frame.priority, sending.group);
-        let now = self.shared.engine.clock().now();
-        let stamp = Stamp::new(now, age_us);
-        frame.encode_header(sending.timestamp, stamp, &mut self.scratch);
-        let header = self.scratch.split().freeze();
-        self.counters.frames.increment(1);
-        self.counters.bytes[frame.priority as usize]
-            .increment((header.len() + frame.payload.len()) as u64);
-        self.peer.set_active(now);
-        self.add(stream, header, urgency);
-        self.add(stream, frame.payload, urgency);
-    }
-
-    fn add(&mut self, stream: StreamKey, chunk: Bytes, urgency: i32) {
-        if let Some(sending) = self.sending.get_mut(&stream)
-            && !chunk.is_empty()
-        {
-            self.bytes += chunk.len();
-            self.chunks += 1;
-            sending.waiting.push(chunk, urgency);
-        }
-    }
-
-    fn remove(&mut self, stream: StreamKey) -> Option<Sending> {
-        let sending = self.sending.remove(&stream)?;
-        self.chunks -= sending.waiting.chunks();
-        self.bytes -= sending.waiting.bytes();
-        Some(sending)
-    }
-
-    /// QUIC has accepted the whole stream.
-    fn end(&mut self, stream: StreamKey) {
-        if let Some(mut sending) = self.remove(stream) {
-            let _ = sending.send.finish();
-        }
-    }
-
-    /// Limits QUIC's send buffer to a little more than the congestion window.
-    fn fit_window(&mut self) {
-        let window = (self.peer.conn.stats().path.cwnd + limits::UNSENT).min(limits::SEND_WINDOW);
-        if window.abs_diff(self.window) > self.window / 8 {
-            self.window = window;
-            self.peer.conn.set_send_window(window);
-        }
-    }
-
-    /// Writes to the streams in order of urgency. Ready once QUIC has accepted anything.
-    fn hand_over(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Gone>> {
-        let mut order: Vec<(i32, StreamKey)> = self
-            .sending
-            .iter()
-            .filter_map(|(key, sending)| Some((-sending.waiting.urgency()?, *key)))
-            .collect();
-        order.sort_unstable();
-        let mut progress = order.is_empty();
-        for (_, key) in order {
-            let Some(sending) = self.sending.get_mut(&key) else {
-                continue;
-            };
-            let before = (sending.waiting.chunks(), sending.waiting.bytes());
-            let written = sending.write(cx);
-            let after = (sending.waiting.chunks(), sending.waiting.bytes());
-            self.chunks -= before.0 - after.0;
-            self.bytes -= before.1 - after.1;
-            progress |= before != after;
-            match written {
-                Ok(()) => {}
-                Err(WriteError::ConnectionLost(e)) => return Poll::Ready(Err(e)),
-                // STOP_SENDING: the core gets an UNSUBSCRIBE, or has sent everything.
-                Err(_) => {
-                    progress = true;
-                    sending.stopped = true;
-                    self.chunks -= after.0;
-                    self.bytes -= after.1;
-                    sending.waiting.clear();
-                }
-            }
-            if sending.finished && sending.waiting.is_empty() {
-                self.end(key);
-            }
-        }
-        match progress {
-            true => Poll::Ready(Ok(())),
-            false => Poll::Pending,
-        }
-    }
-}
-
-impl Sending {
-    /// Writes until QUIC accepts no more.
-    fn write(&mut self, cx: &mut Context<'_>) -> Result<(), WriteError> {
-        while let Some(urgency) = self.waiting.urgency() {
-            // The frames after a key frame must not keep its priority.
-            if urgency != self.urgency {
-                self.urgency = urgency;
-                let _ = self.send.set_priority(urgency);
-            }
-            let written = pin!(self.send.write_chunks(self.waiting.next())).poll(cx);
-            match written {
-                Poll::Pending => break,
-                Poll::Ready(Err(e)) => return Err(e),
-                Poll::Ready(Ok(written)) => self.waiting.accepted(written.chunks, written.bytes),
-            }
+        self.streams.hand_over(cx)?;
+        // Without room, QUIC or the sender of datagrams wakes it.
+        if self.has_more && self.room() > 0 {
+            self.waker.wake_by_ref();
         }
         Ok(())
     }

@@ -81,6 +81,7 @@ impl World {
                     },
                 },
                 rate_bps: 0,
+                sends: None,
             }
         });
         let links: Vec<Report> = links.collect();
@@ -207,6 +208,7 @@ fn nets_missing_in_reports_are_removed_above_the_limit() {
             },
         },
         rate_bps: 0,
+        sends: None,
     };
     let time = world.now().time;
     for net in 0..100 {
@@ -353,6 +355,7 @@ fn explanations_add_jitter_in_quadrature() {
             },
         },
         rate_bps: 0,
+        sends: None,
     };
     for (to, links) in [
         ("a", [report("b", 10, 3), report("c", 25, 1)]),
@@ -492,6 +495,7 @@ fn clock_offsets_do_not_matter() {
                 },
             },
             rate_bps: 0,
+            sends: None,
         });
         skewed.router.report(Time::ZERO, &node(to), &reports);
     }

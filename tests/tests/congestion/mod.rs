@@ -75,6 +75,32 @@ fn a_neighbour_acknowledges_several_packets_at_once() {
 }
 
 #[test]
+fn sound_alone_is_acknowledged_less_often_on_a_long_link_and_keeps_its_window() {
+    let answers = |one_way| {
+        let mut net = Net::new(Controller::Ours, one_way, &Profile::clean(), seed());
+        let connection = net.connect();
+        let stream = net::open(net.connection(connection), 0);
+        for _ in 0..500 {
+            net.connection(connection)
+                .send_stream(stream)
+                .write(&[0; 160])
+                .expect("room");
+            net.flush_client();
+            net.run(net.now + Duration::from_millis(20));
+        }
+        let window = net.connection(connection).congestion_state().window();
+        assert!(
+            window as f64 > 25e6 * 2.0 * one_way.as_secs_f64(),
+            "{window}"
+        );
+        net.answers()
+    };
+    let [near, far] = [Duration::from_millis(1), ONE_WAY].map(answers);
+    println!("{near} answers nearby, {far} far away");
+    assert!(far * 10 < near * 6, "{near} nearby, {far} far away");
+}
+
+#[test]
 fn what_a_link_lacks_is_found_without_filling_its_queue() {
     for mbit in [100, 20] {
         let mut net = Net::new(Controller::Ours, ONE_WAY, &bottleneck(mbit), seed());

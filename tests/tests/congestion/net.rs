@@ -12,7 +12,10 @@ use std::{
 use bytes::BytesMut;
 use longspan_lab::wan::{Direction, Profile, Reason, Verdict};
 use longspan_proto::time::Time;
-use longspan_relay::quic::transport::{self, Controller, Transport};
+use longspan_relay::quic::{
+    limits::UNI_STREAMS_OF_RELAYS,
+    transport::{self, Controller, Transport},
+};
 use quinn_proto::{
     ClientConfig, Connection, ConnectionHandle, DatagramEvent, Dir, Endpoint, EndpointConfig,
     Event, ServerConfig, StreamEvent, StreamId,
@@ -235,10 +238,11 @@ impl Net {
             .handle(now, from, None, None, data, &mut response)
         {
             Some(DatagramEvent::NewConnection(incoming)) => {
-                let (handle, connection) = host
+                let (handle, mut connection) = host
                     .endpoint
                     .accept(incoming, now, &mut response, None)
                     .unwrap_or_else(|refused| panic!("{:?}", refused.cause));
+                connection.set_max_concurrent_streams(Dir::Uni, UNI_STREAMS_OF_RELAYS.into());
                 host.connections.insert(handle.0, connection);
             }
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {
@@ -409,7 +413,7 @@ pub fn open(connection: &mut Connection, priority: i32) -> StreamId {
     let id = connection
         .streams()
         .open(Dir::Uni)
-        .expect("1,024 may be open");
+        .expect("a relay may have so many");
     connection
         .send_stream(id)
         .set_priority(priority)

@@ -44,6 +44,7 @@ pub struct Region {
     pub relay: String,
     pub relay_admin: String,
     pub edge: String,
+    pub edge_admin: String,
     pub http: String,
     pub rtmp: String,
 }
@@ -163,6 +164,7 @@ impl Backbone {
             relay: text(&region["relay"]["id"]),
             relay_admin: text(&region["relay"]["admin"]),
             edge: text(&region["edge"]["id"]),
+            edge_admin: text(&region["edge"]["admin"]),
             http: text(&region["edge"]["http"]),
             rtmp: text(&region["edge"]["rtmp"]),
         }

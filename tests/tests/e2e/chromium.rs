@@ -42,6 +42,14 @@ impl Browser {
                 "--disable-component-update",
                 "--disable-sync",
             ])
+            // The address bar's own pages take seconds of processor time for each window.
+            .arg("--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup")
+            // A camera with a test picture, a microphone that beeps, and no questions about them.
+            .args([
+                "--use-fake-device-for-media-stream=fps=5",
+                "--use-fake-ui-for-media-stream",
+                "--allow-loopback-in-peer-connection",
+            ])
             .args(["--disable-dev-shm-usage", "--remote-debugging-port=0"])
             .arg(format!("--user-data-dir={}", profile.path().display()))
             .stdin(Stdio::null())

@@ -10,7 +10,12 @@ use std::{
     time::Duration,
 };
 
-use super::{backbone::Backbone, flv::Viewer, media, process::eventually};
+use super::{
+    backbone::Backbone,
+    flv::Viewer,
+    media,
+    process::{eventually, resident},
+};
 
 /// What a stalled viewer may cost the edge.
 const STALLED: u64 = 8 << 20;
@@ -111,18 +116,4 @@ fn stall(url: &str) -> TcpStream {
     write!(socket, "GET /{path} HTTP/1.1\r\nHost: {host}\r\n\r\n").expect("written");
     socket.read_exact(&mut [0; 512]).expect("the answer begins");
     socket
-}
-
-fn resident(pid: u32) -> u64 {
-    let status =
-        std::fs::read_to_string(format!("/proc/{pid}/status")).expect("the process is there");
-    let line = status
-        .lines()
-        .find_map(|l| l.strip_prefix("VmRSS:"))
-        .expect("VmRSS");
-    line.trim()
-        .trim_end_matches(" kB")
-        .parse::<u64>()
-        .expect("a number")
-        << 10
 }

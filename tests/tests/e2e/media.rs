@@ -22,6 +22,22 @@ pub fn ffmpeg() -> Command {
     command
 }
 
+/// A program that Debian 12 does not have, or not as new.
+pub fn program(variable: &str, script: &str) -> Command {
+    let path = std::env::var(variable);
+    let path = path.unwrap_or_else(|_| panic!("{variable} is not set: {script} prints its value"));
+    let mut command = Command::new(path);
+    command.stdin(Stdio::null());
+    command
+}
+
+/// ffmpeg that knows Enhanced RTMP v2 and WHIP.
+pub fn new_ffmpeg() -> Command {
+    let mut command = program("LONGSPAN_TEST_FFMPEG", "dev/ffmpeg");
+    command.args(["-hide_banner", "-nostdin"]);
+    command
+}
+
 /// Publishes testsrc2 and a sine, H.264 with B-frames and AAC, in real time; what it sends is
 /// also written to `copy`.
 pub fn publish(url: &str, copy: Option<&Path>) -> Process {

@@ -8,10 +8,12 @@ use super::{
     backbone::Backbone,
     chromium::Page,
     process::{eventually, signal},
+    turn,
 };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_plays_the_sample_lesson_and_draws_its_path() {
+    let _turn = turn::take().await;
     let backbone = Backbone::start(&[]);
     let mut page = open(&backbone, "sg").await;
     plays_on(&mut page).await;
@@ -37,6 +39,7 @@ async fn it_plays_the_sample_lesson_and_draws_its_path() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_shows_the_path_move_while_the_picture_goes_on() {
+    let _turn = turn::take().await;
     let backbone = Backbone::start(&["--regions", "cn-beijing,cn-shanghai,hk,sg"]);
     let mut page = open(&backbone, "sg").await;
     plays_on(&mut page).await;
@@ -85,6 +88,7 @@ async fn it_shows_the_path_move_while_the_picture_goes_on() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_goes_on_at_another_edge_and_comes_back() {
+    let _turn = turn::take().await;
     let backbone = Backbone::start(&["--regions", "cn-beijing,cn-shanghai,hk,sg"]);
     let mut page = open(&backbone, "sg").await;
     plays_on(&mut page).await;

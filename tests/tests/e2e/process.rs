@@ -111,6 +111,15 @@ pub fn signal(pid: u32, signal: &str) {
     assert!(status.success(), "kill -{signal} {pid}");
 }
 
+/// The memory of a process that is in RAM, in bytes.
+pub fn resident(pid: u32) -> u64 {
+    let status =
+        std::fs::read_to_string(format!("/proc/{pid}/status")).expect("the process is there");
+    let line = status.lines().find_map(|l| l.strip_prefix("VmRSS:"));
+    let kb = line.expect("VmRSS").trim().trim_end_matches(" kB");
+    kb.parse::<u64>().expect("a number") << 10
+}
+
 /// Calls `check` until it gives something; panics with `what` after `bound`.
 pub async fn eventually<T, F: AsyncFnMut() -> Option<T>>(
     what: &str,

@@ -126,7 +126,9 @@ impl Drop for Relay {
     }
 }
 
-async fn run(config: Config) -> (Handle, Runtime) {
+async fn run(mut config: Config) -> (Handle, Runtime) {
+    // Threads of its own would outlive the runtime for a moment, and say goodbye.
+    config.threads = 0;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()

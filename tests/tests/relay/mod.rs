@@ -10,6 +10,7 @@ mod heal;
 mod logs;
 mod probes;
 mod refusals;
+mod repair;
 mod restart;
 mod roomlog;
 mod stranger;

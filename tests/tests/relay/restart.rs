@@ -96,6 +96,8 @@ async fn a_reset_is_shorter_than_its_packet_and_gets_no_answer() {
     assert!(greeting.unwrap().is_some());
     let to = relay.handle().address();
     relay.kill();
+    // Until then it would acknowledge what follows, and nothing would be left to send.
+    eventually("it is gone", || std::net::UdpSocket::bind(to).is_ok()).await;
     let (mut stream, _) = conn.open_bi().await.unwrap();
     stream.write_all(&[7; 500]).await.unwrap();
     let is_data = || wire.newest().len() > 500 && wire.newest()[0] & 0x80 == 0;

@@ -128,6 +128,13 @@ impl World {
     }
 
     pub async fn chain_with(names: &[&'static str], adjust: impl Fn(Config) -> Config) -> World {
+        let world = World::unconnected(names, adjust).await;
+        world.connect(names).await;
+        world
+    }
+
+    /// The nodes of a chain, which do not know of each other yet.
+    pub async fn unconnected(names: &[&'static str], adjust: impl Fn(Config) -> Config) -> World {
         let ca = Ca::new();
         let mut nodes = BTreeMap::new();
         for (at, name) in names.iter().enumerate() {
@@ -138,16 +145,18 @@ impl World {
             let config = adjust(config);
             nodes.insert(*name, Running::start(config).await);
         }
-        let world = World {
+        World {
             ca,
             nodes,
             ticket_keys: Vec::new(),
-        };
-        world.tell(names);
-        for pair in names.windows(2) {
-            world.connected(pair[0], pair[1]).await;
         }
-        world
+    }
+
+    pub async fn connect(&self, names: &[&'static str]) {
+        self.tell(names);
+        for pair in names.windows(2) {
+            self.connected(pair[0], pair[1]).await;
+        }
     }
 
     /// Sends directory and tables of a chain to all nodes.

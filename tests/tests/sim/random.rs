@@ -10,6 +10,8 @@ use longspan_sim::{Action, Op, Plan, Size, TRACE, Traffic, run, shrink};
 
 /// Seeds of each run: small worlds with static tables.
 const FORWARDING_SEEDS: u64 = 200;
+/// Seeds of each run: the same with lossy links.
+const LOSSY_SEEDS: u64 = 100;
 /// Seeds of each run: 24 relays, 40 rooms, three minutes, 20 faults.
 const BACKBONE_SEEDS: u64 = 50;
 /// Runs to shorten a failing plan.
@@ -84,6 +86,13 @@ fn one(seed: u64, size: Size) {
 #[test]
 fn forwarding_keeps_the_invariants() {
     seeds(Size::Forwarding, FORWARDING_SEEDS);
+}
+
+#[test]
+fn lossy_links_keep_the_invariants() {
+    seeds(Size::Lossy, LOSSY_SEEDS);
+    let outcome = run(&Plan::draw(0, Size::Lossy)).expect("no invariant is broken");
+    assert!(outcome.fragments > 100, "{outcome:?}");
 }
 
 #[test]
@@ -184,7 +193,7 @@ fn the_same_seed_is_the_same_run() {
         seconds: 60,
         faults: 10,
     };
-    for size in [Size::Forwarding, backbone] {
+    for size in [Size::Forwarding, Size::Lossy, backbone] {
         let plan = Plan::draw(7, size);
         let runs = [run(&plan), run(&plan)].map(|run| run.expect("no invariant is broken"));
         assert_eq!(runs[0], runs[1]);

@@ -22,6 +22,9 @@ pub struct ProbeIntervals {
     /// 250 ms that a failover may take for jitter and the failover itself. At 80 B on the wire this
     /// costs 26 kbit/s, 1 % of one video track.
     pub active: Duration,
+    /// The same while packets of the session leave more often than `active`. These prove the link alive; probes are
+    /// needed for its delay and loss only. Also against the direction of the tracks.
+    pub carrying: Duration,
     /// Tracks would move to the link, so its state and delay must be known when they do.
     pub backup: Duration,
     /// Neither.
@@ -41,6 +44,7 @@ impl Default for ProbeIntervals {
     fn default() -> Self {
         ProbeIntervals {
             active: Duration::from_millis(25),
+            carrying: Duration::from_millis(100),
             backup: Duration::from_millis(200),
             idle: Duration::from_secs(1),
             settling: Duration::from_millis(200),
@@ -59,7 +63,11 @@ pub enum LinkUse {
     Idle,
     /// Tracks would move to it.
     Backup,
-    /// Tracks or calls cross it.
+    /// Tracks leave over it. Their receiver moves them when the link fails, so this end need not know as soon.
+    Sending,
+    /// Tracks arrive over it.
+    Receiving,
+    /// Both, or calls cross it.
     Active,
 }
 
@@ -71,6 +79,8 @@ pub enum Input {
     /// The number of packets received on the connection so far, and when the last one arrived. An
     /// increase shows that the peer is alive.
     Packets(u64, Time),
+    /// When the last packet of the connection left for the peer.
+    Sent(Time),
     /// What the link is used for from now on.
     Use(LinkUse),
 }
@@ -145,6 +155,8 @@ pub struct Prober {
     /// Own probes without an echo, oldest first.
     unechoed: VecDeque<(u32, Time)>,
     last_sent: Time,
+    /// When the last other packet was sent.
+    last_packet_sent: Option<Time>,
     next_probe: Time,
     /// When to answer a probe that asked for it.
     answer_at: Option<Time>,
@@ -198,6 +210,7 @@ impl Prober {
             next_seq: 0,
             unechoed: VecDeque::new(),
             last_sent: now,
+            last_packet_sent: None,
             next_probe: now,
             answer_at: None,
             asking_since: None,
@@ -231,10 +244,13 @@ impl Prober {
                     self.last_received = self.last_received.max(last.min(now));
                 }
             }
+            Input::Sent(last) => {
+                self.last_packet_sent = self.last_packet_sent.max(Some(last.min(now)))
+            }
             Input::Use(link_use) => {
                 self.link_use = link_use;
-                self.next_probe = self.next_probe.min(self.last_sent + self.interval(now));
                 self.update_expectations(now);
+                self.next_probe = self.next_probe.min(self.last_sent + self.interval(now));
             }
         }
         self.update_state(now);
@@ -243,6 +259,7 @@ impl Prober {
 
     /// The next probe to send; `None` until `poll_timeout`.
     pub fn poll_probe(&mut self, now: Time) -> Option<Probe> {
+        self.skip_needless_probe(now);
         let is_due = self.next_probe <= now;
         if !is_due && self.answer_at.is_none_or(|at| at > now) {
             return None;
@@ -278,6 +295,34 @@ impl Prober {
             next_ms: interval.as_millis().try_into().unwrap_or(u16::MAX),
             answer: wants_answer,
         })
+    }
+
+    /// The last packet of the connection left at `sent`: `poll_timeout` may be later for it. For a driver that wants to
+    /// do nothing else while packets take the place of probes.
+    pub fn postpone(&mut self, now: Time, sent: Time) {
+        // A late timer must be seen by `check_stall`.
+        if now < self.next_probe + LATE_TIMER {
+            self.last_packet_sent = self.last_packet_sent.max(Some(sent.min(now)));
+            self.skip_needless_probe(now);
+        }
+    }
+
+    /// Puts off a probe that is due, if the peer has heard from this end since the last one.
+    fn skip_needless_probe(&mut self, now: Time) {
+        let is_calm = self.state() == LinkState::Up && !self.was_stopped;
+        if let Some(sent) = self.last_packet_sent
+            && self.next_probe <= now
+            && is_calm
+            && self.asking_since.is_none()
+        {
+            // A probe leaves at one of these checks, which the receivers of a frame share: a time of its own would wake
+            // the thread once more for each link.
+            let interval = self.interval(now);
+            let until = sent + interval;
+            if until > now && now + interval / 2 < self.last_sent + self.intervals.carrying {
+                self.next_probe = until;
+            }
+        }
     }
 
     /// When to call `handle_timeout` and then `poll_probe`.
@@ -320,8 +365,7 @@ impl Prober {
     }
 
     /// The share lost of the direction away from this end.
-    #[cfg(test)]
-    pub(super) fn outgoing_loss(&self) -> f64 {
+    pub fn outgoing_loss(&self) -> f64 {
         self.outgoing.mean()
     }
 
@@ -451,9 +495,19 @@ impl Prober {
     }
 
     fn interval_while_up(&self, now: Time) -> Duration {
+        match self.link_use {
+            LinkUse::Sending => self.intervals.active,
+            LinkUse::Receiving if self.asking_since.is_none() => self.intervals.carrying,
+            _ => self.wanted_interval(now),
+        }
+    }
+
+    /// How often this end wants to hear from the peer.
+    fn wanted_interval(&self, now: Time) -> Duration {
         let intervals = &self.intervals;
         let interval = match self.link_use {
-            LinkUse::Active => intervals.active,
+            LinkUse::Active | LinkUse::Receiving => intervals.active,
+            LinkUse::Sending => intervals.carrying,
             LinkUse::Backup => intervals.backup,
             LinkUse::Idle => intervals.idle,
         };
@@ -466,8 +520,12 @@ impl Prober {
     /// Decides whether the peer must be asked for answers because its own interval is too long, and
     /// how many of its probes may be missing from now on.
     fn update_expectations(&mut self, now: Time) {
-        match self.announced_interval > self.interval_while_up(now) {
-            true => self.asking_since = Some(self.asking_since.unwrap_or(now)),
+        match self.announced_interval > self.wanted_interval(now) {
+            true if self.asking_since.is_some() => {}
+            true => {
+                self.asking_since = Some(now);
+                self.next_probe = self.next_probe.min(now + self.interval(now));
+            }
             false => self.asking_since = None,
         }
         self.suspect_after = suspect_probes(self.incoming.loss(), self.expected_interval());
@@ -476,7 +534,7 @@ impl Prober {
     /// The interval at which the peer's probes should arrive.
     fn expected_interval(&self) -> Duration {
         match self.asking_since {
-            Some(_) => self.interval_while_up(self.last_run),
+            Some(_) => self.wanted_interval(self.last_run),
             None => self.announced_interval,
         }
     }

@@ -26,7 +26,13 @@ fn cause(event: Event) -> Option<Cause> {
 
 /// A settled link in use at both ends.
 fn active_link(seed: u64, profile: Profile) -> World {
+    carrying_link(seed, profile, None)
+}
+
+/// The same with a packet so often, and an acknowledgement for every second one.
+fn carrying_link(seed: u64, profile: Profile, media: Option<Duration>) -> World {
     let mut world = World::new(seed, profile);
+    world.media = [media.map(|every| every * 2), media];
     world.set_use([LinkUse::Active; 2]);
     world.run(Duration::from_secs(10));
     world.settle();
@@ -129,10 +135,14 @@ fn the_cost_of_an_unchanged_link_rarely_exceeds_the_tables() {
 
 #[test]
 fn a_cut_link_is_suspected_after_two_probes_and_down_soon_after() {
-    for rtt in [2, 40, 120, 250] {
+    let media = [None, Some(ms(20)), Some(ms(4))];
+    for (rtt, media) in [2, 40, 120, 250]
+        .into_iter()
+        .flat_map(|rtt| media.map(|it| (rtt, it)))
+    {
         let (mut early, mut late) = (Vec::new(), Vec::new());
         for seed in 0..40 {
-            let mut world = active_link(seed, internet(rtt));
+            let mut world = carrying_link(seed, internet(rtt), media);
             world.run(ms(seed * 7));
             world.settle();
             let cut = world.now;
@@ -151,7 +161,7 @@ fn a_cut_link_is_suspected_after_two_probes_and_down_soon_after() {
         early.sort();
         late.sort();
         println!(
-            "{rtt} ms: suspected {:?}, down {:?}",
+            "{rtt} ms, media {media:?}: suspected {:?}, down {:?}",
             early.last(),
             late.last()
         );
@@ -264,9 +274,15 @@ fn a_backup_link_is_suspected_within_a_second_although_it_is_idle_for_the_peer()
 
 #[test]
 fn both_ends_notice_a_link_that_fails_one_way() {
+    for media in [None, Some(ms(20)), Some(ms(4))] {
+        one_way(media);
+    }
+}
+
+fn one_way(media: Option<Duration>) {
     let mut early = Vec::new();
     for seed in 0..20 {
-        let mut world = active_link(seed, internet(80));
+        let mut world = carrying_link(seed, internet(80), media);
         let cut = world.now;
         // From end 1 to end 0.
         world.directions[1].is_cut = true;
@@ -410,6 +426,31 @@ fn the_probe_rate_follows_the_use_of_the_link() {
             "{link_use:?}: {rate}"
         );
     }
+}
+
+#[test]
+fn packets_take_the_place_of_most_probes() {
+    let mut world = carrying_link(3, internet(80), Some(ms(20)));
+    let before = world.probes;
+    world.run(Duration::from_secs(10));
+    // End 1 sends a packet every 20 ms, end 0 one every 40 ms: it probes in between.
+    let probes = world.probes - before;
+    println!("{probes} probes in 10 s");
+    assert!((200..=380).contains(&probes), "{probes}");
+}
+
+#[test]
+fn the_receiver_of_tracks_hears_often_and_says_little() {
+    let mut world = World::new(9, internet(80));
+    world.set_use([LinkUse::Receiving, LinkUse::Sending]);
+    world.run(Duration::from_secs(10));
+    let before = world.probes;
+    world.run(Duration::from_secs(100));
+    let rate = (world.probes - before) as f64 / 100.0;
+    assert!(
+        (48.0..58.0).contains(&rate),
+        "40 one way and 10 back: {rate}"
+    );
 }
 
 #[test]

@@ -85,6 +85,13 @@ export declare const raiseHand: (member: string, body?: Hand) => Typed<Hand>;
 export declare const lowerHand: (member: string) => Typed<Hand>;
 /** Null: off the stage. */
 export declare const stage: (member: string, body: Stage | null) => Typed<Stage>;
+/**
+ * The stream that a member on stage publishes: its name. What a stream's name may not have is written as `~` and the
+ * two hexadecimal digits of each byte (UTF-8).
+ */
+export declare const streamOf: (member: string) => string;
+/** The stream of the screen that a member shares. */
+export declare const screenOf: (member: string) => string;
 export declare const ask: (body: Poll | null) => Typed<Poll>;
 export declare const vote: (member: string, body: Vote) => Typed<Vote>;
 export declare const divide: (body: Breakout | null) => Typed<Breakout>;
@@ -105,6 +112,7 @@ export declare function handsOf(from: State): {
     since: number;
     hand: Hand;
 }[];
+/** Who is on stage, the first one first. */
 export declare function stageOf(from: State): {
     member: string;
     stage: Stage;

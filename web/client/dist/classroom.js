@@ -17,6 +17,17 @@ export const raiseHand = (member, body = {}) => state("hand", `hand/${member}`, 
 export const lowerHand = (member) => state("hand", `hand/${member}`, null);
 /** Null: off the stage. */
 export const stage = (member, body) => state("stage", `stage/${member}`, body);
+/**
+ * The stream that a member on stage publishes: its name. What a stream's name may not have is written as `~` and the
+ * two hexadecimal digits of each byte (UTF-8).
+ */
+export const streamOf = (member) => Array.from(new TextEncoder().encode(member), (byte, i) => {
+    const character = String.fromCharCode(byte);
+    // Names that begin with @ are reserved.
+    return /[\w.-]/.test(character) || (character === "@" && i > 0) ? character : `~${byte.toString(16).padStart(2, "0")}`;
+}).join("");
+/** The stream of the screen that a member shares. */
+export const screenOf = (member) => `${streamOf(member)}-screen`;
 export const ask = (body) => state("poll", "poll/open", body);
 export const vote = (member, body) => state("vote", `vote/${member}`, body);
 export const divide = (body) => state("breakout", "breakout/open", body);
@@ -46,8 +57,10 @@ export function strokesOf(from, page) {
 export function handsOf(from) {
     return under(from, "hand/").map(({ rest, entry }) => ({ member: rest, since: entry.at, hand: (entry.body ?? {}) }));
 }
+const isStage = (body) => typeof body === "object" && body !== null && (body.name === undefined || typeof body.name === "string");
+/** Who is on stage, the first one first. */
 export function stageOf(from) {
-    return under(from, "stage/").map(({ rest, entry }) => ({ member: rest, stage: entry.body }));
+    return under(from, "stage/").filter(({ entry }) => isStage(entry.body)).map(({ rest, entry }) => ({ member: rest, stage: entry.body }));
 }
 export const pollOf = (from) => read(from, "poll/open", ({ id, question, options }) => (typeof id === "string" && typeof question === "string" && Array.isArray(options)
     && options.length <= MAX_OPTIONS && options.every((option) => typeof option === "string")));

@@ -5,6 +5,8 @@ export type { Phase, RoomEvent } from "./core.js";
 export { LongspanError } from "./error.js";
 export { MAX_QUEUED, MAX_QUEUED_BYTES } from "./outbox.js";
 export type { Presence } from "./presence.js";
+export { CAMERA, openMedia, publish, Publisher, type PublishEvent, type PublishOptions, type PublishPhase } from "./media/publish.js";
+export { watch, Viewer, type Problem, type Transport, type WatchEvent, type WatchOptions } from "./media/watch.js";
 export { MAX_DEPTH, MAX_MESSAGE, type Class, type Entry, type Ev, type Message } from "./wire.js";
 /** The part of the WebSocket API that is used; browsers, Node (22 and later) and the package `ws` have it. */
 export interface Socket {

@@ -4,6 +4,8 @@ import { presenceOf } from "./presence.js";
 import { PROTOCOL } from "./wire.js";
 export { LongspanError } from "./error.js";
 export { MAX_QUEUED, MAX_QUEUED_BYTES } from "./outbox.js";
+export { CAMERA, openMedia, publish, Publisher } from "./media/publish.js";
+export { watch, Viewer } from "./media/watch.js";
 export { MAX_DEPTH, MAX_MESSAGE } from "./wire.js";
 /** Time limit for asking the edge why a WebSocket was refused. */
 const ASK_MS = 1_000;

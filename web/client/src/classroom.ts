@@ -52,6 +52,18 @@ export const lowerHand = (member: string) => state<Hand>("hand", `hand/${member}
 /** Null: off the stage. */
 export const stage = (member: string, body: Stage | null) => state("stage", `stage/${member}`, body);
 
+/**
+ * The stream that a member on stage publishes: its name. What a stream's name may not have is written as `~` and the
+ * two hexadecimal digits of each byte (UTF-8).
+ */
+export const streamOf = (member: string) => Array.from(new TextEncoder().encode(member), (byte, i) => {
+  const character = String.fromCharCode(byte);
+  // Names that begin with @ are reserved.
+  return /[\w.-]/.test(character) || (character === "@" && i > 0) ? character : `~${byte.toString(16).padStart(2, "0")}`;
+}).join("");
+/** The stream of the screen that a member shares. */
+export const screenOf = (member: string) => `${streamOf(member)}-screen`;
+
 export const ask = (body: Poll | null) => state("poll", "poll/open", body);
 export const vote = (member: string, body: Vote) => state("vote", `vote/${member}`, body);
 
@@ -88,8 +100,10 @@ export function handsOf(from: State): { member: string; since: number; hand: Han
   return under(from, "hand/").map(({ rest, entry }) => ({ member: rest, since: entry.at, hand: (entry.body ?? {}) as Hand }));
 }
 
+const isStage = (body: any) => typeof body === "object" && body !== null && (body.name === undefined || typeof body.name === "string");
+/** Who is on stage, the first one first. */
 export function stageOf(from: State): { member: string; stage: Stage }[] {
-  return under(from, "stage/").map(({ rest, entry }) => ({ member: rest, stage: entry.body as Stage }));
+  return under(from, "stage/").filter(({ entry }) => isStage(entry.body)).map(({ rest, entry }) => ({ member: rest, stage: entry.body as Stage }));
 }
 
 export const pollOf = (from: State) => read<Poll>(from, "poll/open", ({ id, question, options }) => (

@@ -20,6 +20,10 @@ export class Page {
     page.process = spawn("chromium", [
       "--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--mute-audio",
       "--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-dev-shm-usage",
+      // The address bar's own pages take seconds of processor time for each window.
+      "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup",
+      // A camera with a test picture, a microphone that beeps, and no questions about them.
+      "--use-fake-device-for-media-stream=fps=5", "--use-fake-ui-for-media-stream", "--allow-loopback-in-peer-connection",
       "--remote-debugging-port=0", `--window-size=${size}`, `--user-data-dir=${page.profile}`,
     ], { stdio: ["ignore", "ignore", "pipe"] });
     page.ended = new Promise((resolve) => page.process.on("exit", resolve));

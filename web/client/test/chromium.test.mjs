@@ -12,7 +12,7 @@ const EACH = 100;
 /** Serves a page, and the modules beside it. */
 async function serve(html) {
   const server = createServer(async ({ url }, answer) => {
-    const module = /^\/dist\/([\w-]+\.js)$/.exec(url)?.[1];
+    const module = /^\/dist\/([\w/-]+\.js)$/.exec(url)?.[1];
     const body = module && await readFile(new URL(`../dist/${module}`, import.meta.url)).catch(() => null);
     answer.setHeader("content-type", module ? "text/javascript" : "text/html");
     answer.statusCode = module && !body ? 404 : 200;

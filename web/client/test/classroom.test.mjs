@@ -55,3 +55,9 @@ test("the largest bodies fit into a message", () => {
   // CBOR needs at most three bytes for such a number.
   assert.ok(points.length * 3 + 100 <= 16_384 && big.key.length <= 128);
 });
+
+test("a member's stream has its name, written so that every name is possible", () => {
+  const { screenOf, streamOf } = classroom;
+  assert.deepEqual(["ms-li", "anna@school.example", "m-0123456789abcdef"].map(streamOf), ["ms-li", "anna@school.example", "m-0123456789abcdef"]);
+  assert.deepEqual([streamOf("李"), streamOf("@room"), streamOf("a b"), streamOf("a~20b"), screenOf("anna")], ["~e6~9d~8e", "~40room", "a~20b", "a~7e20b", "anna-screen"]);
+});

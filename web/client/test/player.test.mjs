@@ -9,10 +9,11 @@ import { Edge } from "./edge.mjs";
 const FRONT = "document.querySelector('video.front')";
 
 /** A page on an edge of the test's own; both end with the test. */
-async function open(t, ...media) {
+async function open(t, media, change, script = "") {
   const edge = await Edge.start();
   t.after(() => edge.stop());
-  edge.play(...media);
+  edge.script = script;
+  edge.play(media, change);
   const page = await Page.open(`${edge.http}/classroom/room`);
   t.after(() => page.close());
   const seen = () => page.eval(`(() => { const it = ${FRONT}; return it && {
@@ -89,9 +90,9 @@ test("playback restarts after a browser error", async (t) => {
 
 test("unsupported codecs are named, and later supported media is played", async (t) => {
   const { edge, page, plays } = await open(t, "pictures", (box, type) => (
-    type === "moov" ? Buffer.from(box.toString("latin1").replace("avc1", "hvc1"), "latin1") : box));
+    type === "moov" ? Buffer.from(box.toString("latin1").replace("avc1", "vvc1"), "latin1") : box));
   const notice = () => page.eval("[...document.querySelectorAll('#notice:not([hidden])')].map((it) => it.textContent).join()");
-  await within("it is named", async () => (await notice()).includes("cannot play hvc1"));
+  await within("it is named", async () => (await notice()).includes("cannot play vvc1"));
   edge.play("pictures and sound");
   await plays("pictures and sound");
   assert.equal(await notice(), "");
@@ -131,4 +132,19 @@ test("playback returns to the live edge after gaps, jumps and a suspended page",
   await page.call("Page.setWebLifecycleState", { state: "active" });
   await page.turn("normal");
   await goesOn("8 s of sleep");
+});
+
+test("a browser that forbids autoplay is told to be touched once", async (t) => {
+  // As the browsers inside some apps do it, which forbid it without sound, too.
+  const { page, plays } = await open(t, "pictures and sound", undefined, `
+    const { play } = HTMLMediaElement.prototype;
+    let isTouched = false;
+    addEventListener("click", () => { isTouched = true; }, true);
+    Object.defineProperty(HTMLMediaElement.prototype, "autoplay", { set() {} });
+    HTMLMediaElement.prototype.play = function () { return isTouched ? play.call(this) : Promise.reject(new DOMException("no", "NotAllowedError")); };`);
+  const notice = () => page.eval("document.querySelector('#notice:not([hidden])')?.textContent ?? ''");
+  await within("it says so", async () => await notice() === "Tap to play.");
+  await page.eval("document.querySelector('.tile').click(); 1");
+  await plays("pictures and sound");
+  assert.equal(await notice(), "");
 });

@@ -5,6 +5,7 @@ import * as schema from "../../client/src/classroom";
 import type { Ev } from "../../client/src/index";
 import { element } from "../shared/dom";
 import { badge, type LessonContext } from "./context";
+import { hasText, t } from "./text";
 
 /** The board's width in its own units; its height is 9/16 of it. */
 const UNITS = 10_000;
@@ -37,14 +38,15 @@ export class Board {
       for (const { id } of schema.strokesOf(lesson.state, this.page)) void lesson.publish(schema.stroke(this.page, id, null));
     });
     const pens = document.getElementById("pens")!;
-    for (const color of COLORS) {
+    for (const [i, color] of COLORS.entries()) {
       const pen = element("button", "", "", () => {
         this.color = color;
         for (const other of pens.children) other.ariaChecked = String(other === pen);
       });
       pen.style.background = color;
       pen.role = "radio";
-      pen.ariaLabel = color;
+      const name = `color.${i}`;
+      if (hasText(name)) pen.dataset.label = name;
       pen.ariaChecked = String(color === this.color);
       pens.append(pen);
     }
@@ -115,7 +117,7 @@ export class Board {
     const shown = schema.pageOf(state);
     const { page } = this;
     badge("board-page", shown ? page : "");
-    this.label.textContent = `Page ${page}${shown?.pages ? ` of ${shown.pages}` : ""}`;
+    this.label.textContent = shown?.pages ? t("pageOf", page, shown.pages) : t("page", page);
     this.label.dataset.page = String(page);
     (document.getElementById("page-back") as HTMLButtonElement).disabled = !isTeacher || page <= 1;
     const strokes = schema.strokesOf(state, page);

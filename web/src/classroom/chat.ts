@@ -3,7 +3,8 @@
 import * as schema from "../../client/src/classroom";
 import type { Ev } from "../../client/src/index";
 import { element } from "../shared/dom";
-import { nameOf, type LessonContext } from "./context";
+import { badge, nameOf, type LessonContext } from "./context";
+import { t } from "./text";
 
 const MAX_LINES = 200;
 
@@ -11,6 +12,10 @@ export class Chat {
   private readonly list = document.getElementById("messages") as HTMLUListElement;
   private readonly text = document.getElementById("text") as HTMLInputElement;
   private readonly rule = document.getElementById("chat-rule") as HTMLButtonElement;
+
+  private readonly panel = document.getElementById("panel-chat")!;
+  /** Messages that came while another tab was open. */
+  private unread = 0;
 
   constructor(private readonly lesson: LessonContext) {
     document.getElementById("compose")!.addEventListener("submit", (event) => {
@@ -28,17 +33,19 @@ export class Chat {
     if (!await this.lesson.publish(schema.say(text, this.name()))) this.text.value ||= text;
   }
 
-  /** In an open room the name changes with each connection, so the first one is sent along. */
+  /** In an open room the name changes with each connection, so the typed or the first one is sent along. */
   private name(): string | undefined {
-    const { me } = this.lesson;
-    return nameOf(me) === me ? undefined : nameOf(me);
+    const { me, name } = this.lesson;
+    return name || (nameOf(me) === me ? undefined : nameOf(me));
   }
 
   draw(): void {
+    if (this.panel.hidden === false) this.unread = 0;
+    badge("chat-count", this.unread);
     const isOpen = schema.isChatOpen(this.lesson.state);
     this.text.disabled = !isOpen && !this.lesson.isTeacher;
-    this.text.placeholder = this.text.disabled ? "The teacher has closed the chat" : "Write to the room";
-    this.rule.textContent = isOpen ? "Close chat" : "Open chat";
+    this.text.placeholder = this.text.disabled ? t("chatClosed") : t("write");
+    this.rule.textContent = isOpen ? t("closeChat") : t("openChat");
     this.rule.classList.toggle("on", !isOpen);
   }
 
@@ -49,6 +56,8 @@ export class Chat {
     const item = element("li", "");
     item.append(element("b", typeof name === "string" ? name : nameOf(from)), typeof text === "string" ? text : JSON.stringify(body));
     this.append(item);
+    this.unread += 1;
+    this.draw();
   }
 
   note(text: string): void {

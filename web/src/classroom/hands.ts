@@ -3,6 +3,8 @@
 import * as schema from "../../client/src/classroom";
 import { element } from "../shared/dom";
 import { badge, nameOf, type LessonContext } from "./context";
+import { icon } from "./icons";
+import { t } from "./text";
 
 export class Hands {
   private readonly raise = document.getElementById("raise") as HTMLButtonElement;
@@ -10,11 +12,15 @@ export class Hands {
   private readonly hands = document.getElementById("hands")!;
   private readonly stage = document.getElementById("stage")!;
   private drawn = "";
+  /** The time of the newest hand that was announced. */
+  private announced = 0;
+  /** The streams that are published. */
+  streams: ReadonlySet<string> = new Set();
 
   constructor(private readonly lesson: LessonContext) {
     this.raise.addEventListener("click", () => {
-      const { me } = lesson;
-      void lesson.publish(this.isRaised() ? schema.lowerHand(me) : schema.raiseHand(me));
+      const { me, name } = lesson;
+      void lesson.publish(this.isRaised() ? schema.lowerHand(me) : schema.raiseHand(me, name ? { name } : {}));
     });
     this.muteAll.addEventListener("click", () => {
       const { state, me } = lesson;
@@ -29,34 +35,44 @@ export class Hands {
     const { state, me, isTeacher } = this.lesson;
     const hands = schema.handsOf(state);
     const stage = schema.stageOf(state);
+    const live = stage.map(({ member }) => this.streams.has(schema.streamOf(member)));
     badge("hands-count", hands.length);
     this.raise.disabled = me === "";
-    this.raise.textContent = this.isRaised() ? "Lower hand" : "Raise hand";
+    // Who speaks needs no hand.
+    this.raise.hidden = isTeacher || this.streams.has(schema.streamOf(me));
+    this.raise.replaceChildren(icon("hand"), element("span", this.isRaised() ? t("lower") : t("raise")));
+    this.raise.ariaPressed = String(this.isRaised());
     this.raise.classList.toggle("on", this.isRaised());
-    this.muteAll.textContent = schema.muteOf(state)?.all ? "Unmute all" : "Mute all";
+    this.muteAll.textContent = schema.muteOf(state)?.all ? t("unmuteAll") : t("muteAll");
     this.muteAll.classList.toggle("on", schema.muteOf(state)?.all ?? false);
     // Redrawn only after a change, so that buttons are not replaced while they are pressed.
-    const drawn = JSON.stringify([hands, stage, me, isTeacher]);
+    const drawn = JSON.stringify([hands, stage, me, isTeacher, live, document.documentElement.lang]);
     if (drawn === this.drawn) return;
     this.drawn = drawn;
+    const newest = hands.at(-1);
+    if (isTeacher && newest && newest.since > this.announced) {
+      if (this.announced > 0) this.lesson.announce(t("handRaised", newest.hand.name ?? nameOf(newest.member)));
+    }
+    this.announced = Math.max(this.announced, newest?.since ?? 1);
     this.hands.replaceChildren(...hands.map(({ member, since, hand }) => {
       const item = this.person(member, hand.name ?? nameOf(member));
       const time = element("time", "");
       time.dataset.since = String(since);
       item.append(time);
-      if (isTeacher) item.append(element("button", "To the stage", "", () => this.invite(member)), element("button", "Lower", "", () => void this.lesson.publish(schema.lowerHand(member))));
+      if (isTeacher) item.append(element("button", t("invite"), "main", () => this.invite(member, hand.name)), element("button", t("lowerTheirs"), "", () => void this.lesson.publish(schema.lowerHand(member))));
       return item;
-    }), ...(hands.length === 0 ? [element("li", "No hand is raised.", "none")] : []));
+    }), ...(hands.length === 0 ? [element("li", t("noHand"), "none")] : []));
     this.stage.replaceChildren(...stage.map(({ member, stage }) => {
       const item = this.person(member, stage.name ?? nameOf(member));
-      if (isTeacher) item.append(element("button", "Off the stage", "", () => void this.lesson.publish(schema.stage(member, null))));
+      if (!this.streams.has(schema.streamOf(member))) item.append(element("span", t("notYet"), "dim"));
+      if (isTeacher) item.append(element("button", t("offStage"), "", () => void this.lesson.publish(schema.stage(member, null))));
       return item;
-    }), ...(stage.length === 0 ? [element("li", "Nobody is on stage.", "none")] : []));
+    }), ...(stage.length === 0 ? [element("li", t("nobodyOnStage"), "none")] : []));
     this.tick();
   }
 
-  private invite(member: string): void {
-    void this.lesson.publish(schema.stage(member, { audio: true, video: true }));
+  private invite(member: string, name: string | undefined): void {
+    void this.lesson.publish(schema.stage(member, { audio: true, video: true, ...(name && { name }) }));
     void this.lesson.publish(schema.lowerHand(member));
   }
 
@@ -64,7 +80,7 @@ export class Hands {
     const item = element("li", "");
     item.dataset.member = member;
     const isMe = member === this.lesson.me;
-    item.append(element("span", isMe ? `${name} (you)` : name, isMe ? "name me" : "name"));
+    item.append(element("span", isMe ? t("you", name) : name, isMe ? "name me" : "name"));
     return item;
   }
 

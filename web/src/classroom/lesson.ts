@@ -11,6 +11,8 @@ import { Groups } from "./groups";
 import { Hands } from "./hands";
 import { PollTab } from "./poll";
 import type { LessonContext } from "./context";
+import { canTeach } from "./role";
+import { t } from "./text";
 
 export class Lesson implements LessonContext {
   me = "";
@@ -19,24 +21,38 @@ export class Lesson implements LessonContext {
   private client: Client | null = null;
   room = "";
   private readonly role = document.getElementById("role") as HTMLSelectElement;
+  private readonly typedName = document.getElementById("name") as HTMLInputElement;
+  private readonly announcement = document.getElementById("announcement")!;
   private readonly rule = document.getElementById("rule")!;
   private readonly count = document.getElementById("here")!;
   private readonly compose = document.getElementById("compose")!;
   private readonly chat = new Chat(this);
   private readonly board = new Board(this);
-  private readonly tabs = [this.chat, new Hands(this), new Groups(this), this.board, new PollTab(this)];
+  private readonly hands = new Hands(this);
+  private readonly tabs = [this.chat, this.hands, new Groups(this), this.board, new PollTab(this)];
   private canDraw = true;
 
-  constructor() {
-    new Tabs(document.querySelector("[role=tablist]")!, () => this.draw());
-    this.role.value = new URLSearchParams(location.search).get("as") === "teacher" ? "teacher" : "student";
+  /** `changed` is called after each change of the room's state. */
+  constructor(private readonly changed: () => void) {
+    new Tabs(document.querySelector("[role=tablist]")!, () => {
+      // The board needs room to write.
+      document.querySelector("main")!.classList.toggle("writing", !document.getElementById("panel-board")!.hidden);
+      this.draw();
+    });
+    const asked = new URLSearchParams(location.search).get("as");
+    const mayTeach = userToken === null ? null : canTeach(userToken);
+    this.role.value = asked === "teacher" || (asked === null && mayTeach) ? "teacher" : "student";
     this.role.addEventListener("change", () => this.draw());
+    // A token says who it is.
+    document.getElementById("who")!.hidden = userToken !== null && mayTeach !== null;
+    this.typedName.parentElement!.hidden = userToken !== null;
     this.draw();
   }
 
   get state(): Client["state"] { return this.client?.state ?? new Map(); }
   get present(): Presence { return this.client?.presence ?? { count: 0, members: [], isWhole: true, joins: 0, leaves: 0 }; }
   get isTeacher(): boolean { return this.role.value === "teacher"; }
+  get name(): string { return this.typedName.value.trim(); }
 
   /** Joins a room, or moves to the first of these edges. */
   join(room: string, edges: string[]): void {
@@ -52,15 +68,18 @@ export class Lesson implements LessonContext {
     client.on("ev", (event) => { if (client === this.client) this.receive(event); });
     client.on("state", () => this.draw());
     client.on("presence", () => this.draw());
-    client.on("gap", ({ from, to }) => this.chat.note(`Messages ${from}–${to} are no longer held.`));
-    client.on("error", ({ error }) => { if (client === this.client) this.chat.note(error.message); });
+    client.on("gap", ({ from, to }) => this.chat.note(t("gap", from, to)));
+    client.on("error", ({ error }) => {
+      // A room that is new takes a moment; the client waits for it.
+      if (client === this.client && error.code !== "unavailable") this.chat.note(error.message);
+    });
     client.on("status", ({ member, error, phase }) => {
       if (client !== this.client) return;
       // `me` keeps the first name.
       if (member !== null) this.me ||= member;
       if (member !== null && !this.names.includes(member)) this.names.unshift(member);
       this.compose.dataset.member = member ?? "";
-      if (phase === "closed" && error) this.chat.note(`The room is left: ${error.message}.`);
+      if (phase === "closed" && error) this.chat.note(t("roomLeft", error.message));
       this.draw();
     });
   }
@@ -70,10 +89,19 @@ export class Lesson implements LessonContext {
       await this.client?.publish(message);
       return this.client !== null;
     } catch (error) {
-      if (message.class !== "ephemeral") this.chat.note(`Not done: ${(error as LongspanError).message}`);
+      if (message.class !== "ephemeral") this.chat.note(t("notDone", (error as LongspanError).message));
       return false;
     }
   }
+
+  /** The streams that are published now. */
+  published(streams: ReadonlySet<string>): void {
+    const isNew = [...streams].join() !== [...this.hands.streams].join();
+    this.hands.streams = streams;
+    if (isNew) this.draw();
+  }
+
+  announce(text: string): void { this.announcement.textContent = text; }
 
   private receive(event: Ev): void {
     if (event.topic === "chat" && event.class === "log") this.chat.receive(event);
@@ -92,9 +120,10 @@ export class Lesson implements LessonContext {
       panel.classList.toggle("teacher-here", this.isTeacher);
       for (const tab of this.tabs) tab.draw();
       this.rule.hidden = !schema.isMuted(this.state, this.me);
-      this.rule.textContent = this.isTeacher ? "Everybody is muted but who is on stage." : "The teacher has muted everybody.";
+      this.rule.textContent = this.isTeacher ? t("mutedTeacher") : t("muted");
       const { count } = this.present;
-      this.count.textContent = count > 0 ? `${count} here` : "";
+      this.count.textContent = count > 0 ? t("here", count) : "";
+      this.changed();
     });
   }
 }

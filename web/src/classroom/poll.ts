@@ -3,6 +3,7 @@
 import * as schema from "../../client/src/classroom";
 import { element } from "../shared/dom";
 import { badge, type LessonContext } from "./context";
+import { t } from "./text";
 
 export class PollTab {
   private readonly poll = document.getElementById("poll")!;
@@ -25,12 +26,12 @@ export class PollTab {
     const poll = schema.pollOf(state);
     const counts = poll ? schema.countOf(state, poll) : [];
     const all = counts.reduce((sum, count) => sum + count, 0);
-    badge("poll-count", poll?.open ? all || "new" : "");
+    badge("poll-count", poll?.open ? all || t("newPoll") : "");
     const mine = state.get(`vote/${me}`)?.body as schema.Vote | undefined;
-    const drawn = JSON.stringify([poll, counts, mine, isTeacher]);
+    const drawn = JSON.stringify([poll, counts, mine, isTeacher, document.documentElement.lang]);
     if (drawn === this.drawn) return;
     this.drawn = drawn;
-    if (!poll) return this.poll.replaceChildren(element("p", "Nothing is asked.", "dim"));
+    if (!poll) return this.poll.replaceChildren(element("p", t("notAsked"), "dim"));
     const options = poll.options.map((text, option) => {
       const it = element("button", "", "option", () => void this.lesson.publish(schema.vote(me, { poll: poll.id, option })));
       const count = counts[option] ?? 0;
@@ -41,13 +42,13 @@ export class PollTab {
       return it;
     });
     const row = element("div", "", "row");
-    row.append(element("span", `${all} ${all === 1 ? "answer" : "answers"}${poll.open ? "" : ", closed"}`, "dim"));
+    row.append(element("span", `${all === 1 ? t("oneAnswer") : t("manyAnswers", all)}${poll.open ? "" : ` · ${t("closed")}`}`, "dim"));
     if (isTeacher) {
       row.append(
-        element("button", poll.open ? "Close" : "Open again", "", () => void this.lesson.publish(schema.ask({ ...poll, open: !poll.open }))),
-        element("button", "Remove", "", () => void this.lesson.publish(schema.ask(null))),
+        element("button", poll.open ? t("closePoll") : t("openPoll"), "", () => void this.lesson.publish(schema.ask({ ...poll, open: !poll.open }))),
+        element("button", t("removePoll"), "", () => void this.lesson.publish(schema.ask(null))),
       );
     }
-    this.poll.replaceChildren(element("h3", poll.question), ...options, row);
+    this.poll.replaceChildren(element("h2", poll.question), ...options, row);
   }
 }

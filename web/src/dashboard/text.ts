@@ -1,26 +1,17 @@
 // Texts in the chosen language, and numbers and times as people read them.
 
+import { Texts, type Language } from "../shared/texts";
 import { chinese } from "./chinese";
 import { english, type Key } from "./english";
 
 export type { Key } from "./english";
-export type Language = "en" | "zh";
+export { preferred, type Language } from "../shared/texts";
 
-let language: Language = "en";
+const texts = new Texts<Key>({ en: english, zh: chinese });
 
-export function setLanguage(to: Language): void { language = to; }
-/** The first language of the browser's that there is. */
-export const preferred = (languages: readonly string[]): Language =>
-  (languages.map((it) => it.slice(0, 2).toLowerCase()).find((it) => it === "en" || it === "zh") ?? "en") as Language;
-
-/** A text with its {places} filled in. What is filled in is never searched for places. */
-export function t(key: Key, ...values: (string | number)[]): string {
-  return fill(key, Object.fromEntries(values.entries()));
-}
-export function fill(key: Key, values: Record<string, unknown>): string {
-  const text = (language === "zh" ? chinese : english)[key];
-  return text.replace(/\{(\w+)\}/g, (_, name: string) => String(values[name] ?? "–"));
-}
+export function setLanguage(to: Language): void { texts.language = to; }
+export const t = (key: Key, ...values: (string | number)[]) => texts.fill(key, Object.fromEntries(values.entries()));
+export const fill = (key: Key, values: Record<string, unknown>) => texts.fill(key, values);
 export const hasText = (key: string): key is Key => Object.hasOwn(english, key);
 
 /** Such as "88 ms". */
@@ -30,7 +21,7 @@ export const percent = (share: number | null) => share === null ? "–" : `${(sh
 /** The time of day; with the date if it is another day. */
 export function clock(at: number, now: number): string {
   const date = new Date(at);
-  const time = date.toLocaleTimeString(language === "zh" ? "zh-CN" : "en-GB", { hour12: false });
+  const time = date.toLocaleTimeString(texts.language === "zh" ? "zh-CN" : "en-GB", { hour12: false });
   if (date.toDateString() === new Date(now).toDateString()) return time;
-  return `${date.toLocaleDateString(language === "zh" ? "zh-CN" : "en-GB", { month: "short", day: "numeric" })} ${time.slice(0, 5)}`;
+  return `${date.toLocaleDateString(texts.language === "zh" ? "zh-CN" : "en-GB", { month: "short", day: "numeric" })} ${time.slice(0, 5)}`;
 }

@@ -97,6 +97,7 @@ pub fn report(from: &str, ms: u64) -> Report {
             },
         },
         rate_bps: 0,
+        sends: None,
     }
 }
 

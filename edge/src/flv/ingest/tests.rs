@@ -2,6 +2,7 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use super::*;
+use crate::media::video::{av1, h264, hevc};
 
 /// x264, 640x360, high profile, with B-frames (see `h264`'s tests).
 const AVCC: &[u8] = h264::tests::HIGH_640X360;
@@ -40,6 +41,7 @@ fn summary(ingested: Vec<Ingested>) -> Vec<String> {
     let summarize = |item| match item {
         Ingested::Catalog(catalog) => format!("C {}", catalog.codecs()),
         Ingested::Sample(s) => format!("{}{}", &s.kind.name()[..1], s.timestamp / 1_000),
+        Ingested::Rendition(name, s) => format!("{name} {}", s.timestamp / 1_000),
     };
     ingested.into_iter().map(summarize).collect()
 }
@@ -53,6 +55,24 @@ const WALL: u64 = 1_795_527_420_000_000;
 
 const BOTH: &str = "C avc1.64001e,mp4a.40.2";
 const NONE: [&str; 0] = [];
+
+#[test]
+fn packets_of_a_simulcast_layer_stay_out_of_the_first_track() {
+    let mut ingest = Ingest::new();
+    ingest.metadata(object(json!({"videocodecid": 7})));
+    push(&mut ingest, Kind::Video, 0, video_config());
+    push(&mut ingest, Kind::Video, 0, video_frame(true));
+    let mut layer = |body| {
+        let packet = Packet::parse(Kind::Video, body).unwrap().into_iter().next();
+        let packet = Packet {
+            track: 1,
+            ..packet.unwrap()
+        };
+        summary(ingest.packet(0, packet, WALL).unwrap())
+    };
+    assert_eq!(layer(video_config()), NONE);
+    assert_eq!(layer(video_frame(true)), ["video-1 0"]);
+}
 
 #[test]
 fn holds_samples_until_the_announced_configs_are_there() {
@@ -293,6 +313,88 @@ fn a_restarted_clock_leaves_no_gap_and_timestamps_of_configs_are_ignored() {
 }
 
 #[test]
+fn hevc_av1_and_opus_by_enhanced_rtmp() {
+    let catalog = |fourcc: &[u8], config: &[u8], frame: &[u8]| {
+        let mut ingest = Ingest::new();
+        // The FourCC as a number.
+        ingest.metadata(object(json!({"videocodecid": 1_752_589_105})));
+        let start = body(&[&[0x90], fourcc].concat(), config);
+        push(&mut ingest, Kind::Video, 0, start);
+        let frame = body(&[&[0x91], fourcc].concat(), frame);
+        push(&mut ingest, Kind::Video, 0, frame)
+    };
+    assert_eq!(
+        catalog(
+            b"hvc1",
+            hevc::tests::MAIN_640X360,
+            &[0, 0, 0, 0, 0, 0, 2, 40, 1]
+        ),
+        ["C hvc1.1.6.L63.90", "v0"]
+    );
+    assert_eq!(
+        catalog(b"av01", av1::tests::MAIN_640X360, &[0x12, 0, 0x32, 1, 7]),
+        ["C av01.0.01M.08", "v0"]
+    );
+    let mut ingest = Ingest::new();
+    let header = *b"OpusHead\x01\x02\x38\x01\x80\xbb\0\0\0\0\0";
+    push(&mut ingest, Kind::Audio, 0, body(b"\x90Opus", &header));
+    push(&mut ingest, Kind::Video, 0, video_config());
+    push(&mut ingest, Kind::Video, 0, video_frame(true));
+    let ingested = ingest.media(Kind::Audio, 7, body(b"\x91Opus", &[0xf8]), WALL);
+    let ingested = ingested.unwrap();
+    let Ingested::Catalog(catalog) = &ingested[0] else {
+        panic!("{ingested:?}");
+    };
+    // Players without Opus get AAC, which the publisher's edge makes of it.
+    assert_eq!(catalog.opus, Some(OpusTrack { published: true }));
+    assert_eq!(summary(ingested), [BOTH, "v0", "a7"]);
+    let surround = body(b"\x90Opus", b"OpusHead\x01\x06\0\0\0\0\0\0\0\0\x01");
+    let refused = ingest.media(Kind::Audio, 9, surround, WALL).unwrap_err();
+    assert!(refused.to_string().contains("6 channels"), "{refused}");
+}
+
+#[test]
+fn further_tracks_are_renditions() {
+    let mut ingest = Ingest::new();
+    let said = json!({
+        "audiocodecid": 10, "audioTrackIdInfoMap": {"1": {"language": "zh", "audiodatarate": 64}}
+    });
+    ingest.metadata(object(said));
+    push(&mut ingest, Kind::Audio, 0, audio_config());
+    let second = |data: &[u8]| body(b"\x95\x01mp4a\x01", data);
+    push(&mut ingest, Kind::Audio, 0, body(b"\x95\x00mp4a\x01", ASC));
+    // Nothing of it comes before the first track.
+    assert_eq!(push(&mut ingest, Kind::Audio, 0, second(&[7])), NONE);
+    let ingested = ingest.media(Kind::Audio, 0, audio_frame(), WALL).unwrap();
+    let Ingested::Catalog(catalog) = &ingested[0] else {
+        panic!("{ingested:?}");
+    };
+    let [rendition] = &catalog.renditions[..] else {
+        panic!("{catalog:?}");
+    };
+    assert_eq!(rendition.track.name().as_str(), "audio-1");
+    assert_eq!(rendition.language.as_deref(), Some("zh"));
+    assert_eq!(
+        push(&mut ingest, Kind::Audio, 23, second(&[7])),
+        ["audio-1 23"]
+    );
+    let opus = body(b"\x95\x00Opus\x02", b"OpusHead");
+    let refused = ingest.media(Kind::Audio, 30, opus, WALL).unwrap_err();
+    assert_eq!(refused, IngestError::SecondOpus);
+    for track in 2..=MAX_RENDITIONS as u8 {
+        push(
+            &mut ingest,
+            Kind::Audio,
+            40,
+            body(&[0x95, 0, b'm', b'p', b'4', b'a', track], ASC),
+        );
+    }
+    let more = body(b"\x95\x00mp4a\x63", ASC);
+    let refused = ingest.media(Kind::Audio, 50, more, WALL).unwrap_err();
+    assert_eq!(refused, IngestError::TooManyTracks);
+}
+
+#[test]
 fn rejects_with_the_reason() {
     let mut ingest = Ingest::new();
     let error = |ingest: &mut Ingest, kind, body: &'static [u8]| {
@@ -305,7 +407,7 @@ fn rejects_with_the_reason() {
             Kind::Video,
             &[0x17, 0, 0, 0, 0, 0, 0, 0, 1, 0x67, 0]
         ),
-        "H.264 decoder config: avcC version 0 is not 1"
+        "H.264 decoder config: version 0 of the record is not 1"
     );
     assert_eq!(
         error(&mut ingest, Kind::Audio, &[0xaf, 0, 0x02, 0x10]),
@@ -313,7 +415,7 @@ fn rejects_with_the_reason() {
     );
     assert_eq!(
         error(&mut ingest, Kind::Audio, &[0x2f, 0]),
-        "audio codec MP3 is not supported; publish H.264 video and AAC audio"
+        "audio codec MP3 is not supported; publish H.264, HEVC or AV1 video and AAC or Opus audio"
     );
 }
 

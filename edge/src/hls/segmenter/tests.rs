@@ -1,7 +1,53 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::media::{h264, testing};
+use crate::{
+    fmp4,
+    media::{GroupStart, h264, testing},
+};
+
+/// A segmenter whose events come in real time: each when the clock shows its timestamp.
+struct Segmenter(super::Segmenter);
+
+impl Segmenter {
+    fn new(generation: Generation, catalog: &Catalog) -> Segmenter {
+        Segmenter(super::Segmenter::new(generation, catalog))
+    }
+
+    fn handle(&mut self, kind: Kind, event: TrackEvent) {
+        let now = match &event {
+            TrackEvent::Group(start) => Time::from_micros(start.timestamp),
+            TrackEvent::Sample { sample, .. } => Time::from_micros(sample.timestamp),
+            _ => self.0.now,
+        };
+        let now = now.max(self.0.now);
+        self.0.handle(now, kind, event);
+    }
+
+    /// The next segment, without its parts.
+    fn poll_segment(&mut self) -> Option<Segment> {
+        while let Some(output) = self.0.poll() {
+            if let SegmenterOutput::Segment(segment) = output {
+                return Some(segment);
+            }
+        }
+        None
+    }
+}
+
+impl std::ops::Deref for Segmenter {
+    type Target = super::Segmenter;
+
+    fn deref(&self) -> &super::Segmenter {
+        &self.0
+    }
+}
+
+impl std::ops::DerefMut for Segmenter {
+    fn deref_mut(&mut self) -> &mut super::Segmenter {
+        &mut self.0
+    }
+}
 
 fn catalog() -> Catalog {
     Catalog {

@@ -2,6 +2,13 @@ use longspan_proto::ids::Generation;
 use proptest::prelude::*;
 
 use super::*;
+use crate::hls::PlaylistOptions;
+
+impl Window {
+    fn playlist_with_query(&self, query: &str) -> Option<String> {
+        self.playlist_with(PlaylistOptions { query, skip: false })
+    }
+}
 
 fn segment(generation: u64, sequence: u64) -> Segment {
     Segment {
@@ -223,4 +230,180 @@ fn numbered(playlist: &str) -> Vec<((u64, u64), String)> {
         }
     }
     entries
+}
+
+/// A part that lasts this many ms, as all before it.
+fn part(sequence: u64, index: usize, ms: u64) -> Part {
+    Part {
+        segment: Segment {
+            duration: (index as u64 + 1) * ms * 1_000,
+            data: Bytes::new(),
+            ..segment(7, sequence)
+        },
+        index,
+        duration: ms * 1_000,
+        independent: index == 0,
+        data: Bytes::from_static(b"da"),
+    }
+}
+
+/// Complete segments of two parts, and the first part of the next one.
+fn window_with_parts(segments: std::ops::Range<u64>) -> Window {
+    let mut window = Window::new();
+    for sequence in segments.clone() {
+        assert!(window.push_part(part(sequence, 0, 320)));
+        assert!(window.push_part(part(sequence, 1, 320)));
+        assert!(window.push(segment(7, sequence)));
+    }
+    assert!(window.push_part(part(segments.end, 0, 320)));
+    window
+}
+
+#[test]
+fn golden_with_parts() {
+    let window = window_with_parts(3..4);
+    assert_eq!(
+        window.playlist_with_query("token=T").unwrap(),
+        "#EXTM3U\n\
+         #EXT-X-VERSION:7\n\
+         #EXT-X-TARGETDURATION:2\n\
+         #EXT-X-MEDIA-SEQUENCE:3\n\
+         #EXT-X-DISCONTINUITY-SEQUENCE:7\n\
+         #EXT-X-INDEPENDENT-SEGMENTS\n\
+         #EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES,CAN-SKIP-UNTIL=12,HOLD-BACK=6,PART-HOLD-BACK=1.336\n\
+         #EXT-X-PART-INF:PART-TARGET=0.334\n\
+         #EXT-X-MAP:URI=\"init-af63dc4c8601ec8c.mp4?token=T\"\n\
+         #EXT-X-PROGRAM-DATE-TIME:2026-11-24T13:37:06.250Z\n\
+         #EXT-X-PART:DURATION=0.320000,URI=\"0.7-3.0.m4s?token=T\",INDEPENDENT=YES\n\
+         #EXT-X-PART:DURATION=0.320000,URI=\"0.7-3.1.m4s?token=T\"\n\
+         #EXTINF:2.000000,\n\
+         0.7-3.m4s?token=T\n\
+         #EXT-X-PROGRAM-DATE-TIME:2026-11-24T13:37:08.250Z\n\
+         #EXT-X-PART:DURATION=0.320000,URI=\"0.7-4.0.m4s?token=T\",INDEPENDENT=YES\n\
+         #EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"0.7-4.1.m4s?token=T\"\n"
+    );
+}
+
+#[test]
+fn parts_are_listed_near_the_end_and_share_the_memory_of_their_segment() {
+    let window = window_with_parts(10..30);
+    let playlist = window.playlist().unwrap();
+    let parts = playlist.matches("#EXT-X-PART:").count();
+    assert_eq!(parts, 2 * 3 + 1, "{playlist}");
+    assert_eq!(window.bytes(), 4 * 16);
+    let get = |name: &str| window.get(&Name::parse(name).unwrap());
+    assert_eq!(get("0.7-29.1.m4s").unwrap(), "ta");
+    assert_eq!(get("0.7-30.0.m4s").unwrap(), "da");
+    for unknown in ["0.7-30.m4s", "0.7-30.1.m4s", "0.7-29.2.m4s"] {
+        assert_eq!(get(unknown), None);
+    }
+    assert!(window.is_next(&Name::parse("0.7-30.1.m4s").unwrap()));
+}
+
+#[test]
+fn a_delta_update_leaves_out_what_is_old() {
+    let window = window_with_parts(10..30);
+    let options = PlaylistOptions {
+        skip: true,
+        ..PlaylistOptions::default()
+    };
+    let (whole, delta) = (
+        window.playlist().unwrap(),
+        window.playlist_with(options).unwrap(),
+    );
+    assert_eq!(whole.matches("#EXTINF").count(), 8);
+    assert!(delta.contains("#EXT-X-VERSION:9\n"));
+    assert!(delta.contains("\n#EXT-X-SKIP:SKIPPED-SEGMENTS=2\n#EXT-X-MAP:"));
+    assert_eq!(value(&delta, "#EXT-X-MEDIA-SEQUENCE:"), 22);
+    let kept = whole.split_once("0.7-23.m4s\n").unwrap().1;
+    assert!(delta.ends_with(kept));
+    // There is nothing to leave out of a short one.
+    let short = window_with_parts(10..12);
+    assert_eq!(short.playlist(), short.playlist_with(options));
+}
+
+#[test]
+fn a_part_that_is_too_long_is_not_listed() {
+    let mut window = window_with_parts(1..4);
+    assert!(window.push_part(part(4, 1, 1_000)));
+    assert!(window.push_part(part(4, 2, 320)));
+    let playlist = window.playlist().unwrap();
+    assert!(playlist.contains("0.7-4.0.m4s") && !playlist.contains("0.7-4.2.m4s"));
+    assert!(playlist.ends_with("#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"0.7-4.1.m4s\"\n"));
+    assert_eq!(window.availability(4, Some(2)), Availability::Soon);
+    // Nor are those before it, once its segment is complete.
+    let complete = Segment {
+        data: Bytes::from_static(b"dadada"),
+        ..segment(7, 4)
+    };
+    assert!(window.push(complete));
+    let playlist = window.playlist().unwrap();
+    assert!(!playlist.contains("#EXT-X-PART") && playlist.contains("CAN-BLOCK-RELOAD=YES"));
+    assert_eq!(window.availability(4, Some(2)), Availability::Listed);
+}
+
+#[test]
+fn a_blocking_request_waits_for_its_part() {
+    let mut window = window_with_parts(10..30);
+    let check = |window: &Window, expected: Availability, requests: &[(u64, Option<usize>)]| {
+        for (sequence, part) in requests {
+            let found = window.availability(*sequence, *part);
+            assert_eq!(found, expected, "{sequence} {part:?}");
+        }
+    };
+    let listed = [
+        (3, None),
+        (29, None),
+        (29, Some(1)),
+        (29, Some(2)),
+        (30, Some(0)),
+    ];
+    check(&window, Availability::Listed, &listed);
+    let soon = [
+        (30, None),
+        (30, Some(1)),
+        (30, Some(9)),
+        (31, None),
+        (31, Some(0)),
+    ];
+    check(&window, Availability::Soon, &soon);
+    let far = [(30, Some(10)), (32, None), (u64::MAX, Some(usize::MAX))];
+    check(&window, Availability::TooFar, &far);
+    window.end();
+    check(&window, Availability::Never, &far);
+    let playlist = window.playlist().unwrap();
+    assert!(!playlist.contains("PRELOAD-HINT") && !playlist.contains("EXT-X-PART"));
+}
+
+#[test]
+fn a_playlist_with_parts_ends_with_a_hint() {
+    let mut window = window_with_parts(1..4);
+    assert!(window.push(segment(7, 4)));
+    assert!(window.push_part(part(5, 0, 1_000)));
+    assert_eq!(window.first_with_parts(), None);
+    let mut window = window_with_parts(1..4);
+    for index in 1..3 {
+        assert!(window.push_part(part(4, index, 320)));
+    }
+    let complete = Segment {
+        data: Bytes::from_static(b"dadada"),
+        ..segment(7, 4)
+    };
+    assert!(window.push(complete));
+    for index in 0..2 {
+        let playlist = window.playlist().unwrap();
+        let hint = "#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"0.7-5.0.m4s\"\n";
+        assert!(playlist.ends_with(hint), "{playlist}");
+        // Too long to be listed.
+        assert!(window.push_part(part(5, index, 1_000)));
+    }
+}
+
+#[test]
+fn players_learn_of_lower_numbers() {
+    let mut window = window_with_parts(1_000..1_009);
+    assert!(window.push(segment(8, 20)));
+    assert_eq!(window.availability(1_009, Some(1)), Availability::Never);
+    assert_eq!(window.availability(1_011, None), Availability::TooFar);
+    assert_eq!(window.availability(21, None), Availability::Soon);
 }

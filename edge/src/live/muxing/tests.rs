@@ -6,7 +6,7 @@ use super::*;
 use crate::{
     flv::{Ingest, Ingested, Reader, tag_type},
     live::ring::Cursor,
-    media::{GroupStart, Grouper, GrouperOutput},
+    media::{GroupStart, Grouper, GrouperOutput, TrackInfo, VideoCodec, black_frame},
 };
 
 const LESSON: &[u8] = include_bytes!("../../../../assets/sample-lesson.flv");
@@ -34,6 +34,7 @@ fn lesson() -> (Arc<Catalog>, Vec<Sample>) {
                     continue;
                 }
                 Ingested::Sample(sample) => sample,
+                Ingested::Rendition(..) => continue,
             };
             for output in grouper.push(sample, 7).unwrap() {
                 match output {
@@ -272,6 +273,27 @@ fn audio_without_video_gets_black_frames() {
     assert!(video.len() > 1 && step < 3_000_000, "{video:?}");
     assert_eq!(times(&seen, Kind::Audio).0.len(), samples.len());
     assert_eq!(seen[0].kind, Kind::Video);
+}
+
+#[test]
+fn players_come_back_for_another_codec() {
+    let (catalog, samples) = lesson();
+    let mut watched = Watched::new(&catalog, Format::Mp4);
+    samples.iter().for_each(|sample| watched.push(sample));
+    let frame = black_frame(VideoCodec::Hevc, 0);
+    let mut next = Catalog::clone(&catalog);
+    if let Some(TrackInfo::Video(video)) = next.tracks.first_mut() {
+        video.codec = "hvc1".to_owned();
+    }
+    next.set_config(Kind::Video, frame.config.as_ref().unwrap());
+    watched.muxing.begin(Arc::new(next));
+    assert!(!watched.ring.tail().borrow().closed);
+    watched.push(&frame);
+    assert!(watched.ring.tail().borrow().closed);
+    let ring = watched.muxing.subscribe(Time::ZERO, Format::Mp4);
+    let begun = read(&ring, &mut ring.newcomer());
+    assert_eq!(begun.len(), 1);
+    assert_eq!(begun[0].header.catalog.video_codec(), VideoCodec::Hevc);
 }
 
 /// The frames of a stream to which the other track is added in the middle, and when.

@@ -64,6 +64,30 @@ fn orders_by_timestamp_and_does_not_wait_for_a_later_sample() {
 }
 
 #[test]
+fn begins_with_the_video_however_old_the_audio_is() {
+    for audio_first in [false, true] {
+        let mut interleaver = Interleaver::new(true, true);
+        let old = |interleaver: &mut Interleaver| {
+            interleaver.handle(at(0), Kind::Audio, begin(3, 6_000));
+            interleaver.handle(at(0), Kind::Audio, audio(3, 0, 6_000));
+        };
+        if audio_first {
+            old(&mut interleaver);
+        }
+        interleaver.handle(at(0), Kind::Video, begin(5, 10_000));
+        interleaver.handle(at(0), Kind::Video, video(5, 0, 10_000));
+        if !audio_first {
+            old(&mut interleaver);
+        }
+        interleaver.handle(at(1), Kind::Audio, begin(5, 10_000));
+        interleaver.handle(at(1), Kind::Audio, audio(5, 0, 10_010));
+        assert_eq!(drain(&mut interleaver, at(1)), ["v10000"]);
+        interleaver.handle(at(40), Kind::Video, video(5, 1, 10_040));
+        assert_eq!(drain(&mut interleaver, at(40)), ["a10010"]);
+    }
+}
+
+#[test]
 fn an_added_track_does_not_disturb_the_other() {
     let mut interleaver = Interleaver::new(true, false);
     interleaver.handle(at(0), Kind::Video, begin(0, 0));

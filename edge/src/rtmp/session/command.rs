@@ -1,7 +1,7 @@
 //! The commands of NetConnection and NetStream (§7.2).
 
 use super::{
-    Connect, Error, Event, Session, State,
+    Connect, Error, Event, Session, State, codecs,
     play::Playing,
     reply::{CAPS_RECONNECT, status},
 };
@@ -118,6 +118,8 @@ impl Session {
             tc_url: text("tcUrl"),
             client: text("flashVer"),
             reconnects: number("capsEx") as u32 & CAPS_RECONNECT != 0,
+            enhanced: codecs::is_enhanced(object),
+            plays: codecs::playable(object),
         });
         let encoding = number("objectEncoding");
         self.reply_connect(transaction, encoding);

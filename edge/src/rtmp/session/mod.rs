@@ -1,6 +1,7 @@
 //! One RTMP connection: messages, commands and their replies.
 
 mod acknowledgement;
+mod codecs;
 mod command;
 mod io;
 mod play;
@@ -15,7 +16,7 @@ use super::{
     chunk::{self, Message},
     handshake::Handshake,
 };
-use crate::media::Kind;
+use crate::media::{Kind, VideoCodec};
 
 /// The chunk size for sending. All messages but large key frames fit one chunk.
 const CHUNK_SIZE: u32 = 60_000;
@@ -72,6 +73,10 @@ struct Connect {
     client: String,
     /// It understands `NetConnection.Connect.ReconnectRequest`.
     reconnects: bool,
+    /// It knows Enhanced RTMP.
+    enhanced: bool,
+    /// It can play these beside H.264.
+    plays: Vec<VideoCodec>,
 }
 
 impl Connect {
@@ -133,6 +138,12 @@ impl Session {
     /// Whether the client goes on at another server when it is asked to (Enhanced RTMP v2).
     pub fn can_reconnect(&self) -> bool {
         self.connected.as_ref().is_some_and(|it| it.reconnects)
+    }
+
+    /// Whether the client can play video in this codec.
+    pub fn plays(&self, codec: VideoCodec) -> bool {
+        let connected = self.connected.as_ref();
+        codec == VideoCodec::H264 || connected.is_some_and(|it| it.plays.contains(&codec))
     }
 
     /// The next output.

@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::{CHUNK_SIZE, Output, Session, WINDOW, chunk_stream, message_type};
+use super::{CHUNK_SIZE, Output, Session, WINDOW, chunk_stream, codecs, message_type};
 use crate::rtmp::{
     amf0::{self, Value},
     chunk::{self, Message},
@@ -100,24 +100,35 @@ impl Session {
         self.send_control(message_type::PEER_BANDWIDTH, &bandwidth);
         self.send_control(message_type::SET_CHUNK_SIZE, &CHUNK_SIZE.to_be_bytes());
         self.chunk_size = CHUNK_SIZE as usize;
-        let caps = if self.can_reconnect() {
+        let enhanced = self.connected.as_ref().is_some_and(|it| it.enhanced);
+        let mut caps = if self.can_reconnect() {
             CAPS_RECONNECT
         } else {
             0
         };
-        let properties = Value::object([
+        if enhanced {
+            caps |= CAPS_MULTITRACK | CAPS_MODIFIERS;
+        }
+        let mut properties = vec![
             // Clients derive the server's features from these: Flash Media Server 3.5.
-            ("fmsVer", Value::string("FMS/3,5,7,7009")),
-            ("capabilities", Value::Number(31.0)),
-            ("capsEx", Value::Number(f64::from(caps))),
-        ]);
+            ("fmsVer".to_owned(), Value::string("FMS/3,5,7,7009")),
+            ("capabilities".to_owned(), Value::Number(31.0)),
+            ("capsEx".to_owned(), Value::Number(f64::from(caps))),
+        ];
+        if enhanced {
+            properties.extend(codecs::announcement());
+        }
         let mut status = status(
             "status",
             "NetConnection.Connect.Success",
             "Connection succeeded.",
         );
         status.push(("objectEncoding".to_owned(), Value::Number(object_encoding)));
-        self.send_result(transaction, properties, Value::Object(status));
+        self.send_result(
+            transaction,
+            Value::Object(properties),
+            Value::Object(status),
+        );
     }
 
     /// Sends a user control message about a message stream (§7.1.7).
@@ -131,6 +142,9 @@ impl Session {
 
 /// In `capsEx` of `connect` and its answer: reconnect requests are understood (Enhanced RTMP v2).
 pub(super) const CAPS_RECONNECT: u32 = 1;
+/// The same for tags with several tracks, and with modifiers.
+const CAPS_MULTITRACK: u32 = 2;
+const CAPS_MODIFIERS: u32 = 4;
 
 /// User control event types (§7.1.7).
 pub(super) const STREAM_BEGIN: u16 = 0;

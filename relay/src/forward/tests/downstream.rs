@@ -9,7 +9,7 @@ use longspan_proto::{
 use longspan_topology::link::Event;
 
 use super::{
-    Input, PeerKey, StreamKey, TestCore, frame,
+    Input, LocalKey, Output, PeerKey, StreamKey, TestCore, frame,
     link_events::{WHY, between, link},
     nodes, track, with_upstream,
 };
@@ -421,4 +421,37 @@ fn a_peer_may_loosen_its_budget() {
     // A BUDGET for a subscription that has ended is ignored.
     core.receive(a, Message::Budget(Budget { id: 9, budget_ms }));
     assert_eq!(core.forwarder.stats().ignored, 1);
+}
+
+#[test]
+fn a_publisher_knows_whether_anybody_subscribes() {
+    let mut core = TestCore::new();
+    let a = core.peer(1, "a");
+    let demand = |core: &mut TestCore| {
+        let outputs = core.outputs().into_iter();
+        let demand = outputs.filter_map(|output| match output {
+            Output::Demand {
+                track: of,
+                subscribed,
+            } => {
+                assert_eq!(of, track("video"));
+                Some(subscribed)
+            }
+            _ => None,
+        });
+        demand.collect::<Vec<_>>()
+    };
+    core.publish("video");
+    assert!(demand(&mut core).is_empty());
+    core.peer_subscribes(a, 0, &[], &["a"]);
+    assert_eq!(demand(&mut core), [true]);
+    core.subscribe(7, "me");
+    core.peer_unsubscribes(a, 0);
+    assert!(demand(&mut core).is_empty());
+    core.input(Input::Unsubscribe { local: LocalKey(7) });
+    assert_eq!(demand(&mut core), [false]);
+    // The connection to the last subscriber breaks.
+    core.peer_subscribes(a, 1, &[], &["a"]);
+    core.input(Input::PeerDown { peer: a });
+    assert_eq!(demand(&mut core), [true, false]);
 }

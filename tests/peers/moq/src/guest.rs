@@ -32,6 +32,13 @@ pub enum Part {
         /// Its relay
         to: SocketAddr,
     },
+    /// Publisher and receiver of `longspan bench border`
+    Replay {
+        /// The publisher's relay
+        first: SocketAddr,
+        /// The receiver's
+        last: SocketAddr,
+    },
     /// A receiver; prints a line for each frame: µs since 1970, the frame's number
     Receive {
         /// Its relay
@@ -45,6 +52,9 @@ pub async fn run(part: &Part, relay: &Relay, load: &Load) -> Result<()> {
         Part::Publish { to } => {
             let (tell, _sent) = watch::channel(0);
             load::publish(relay.url(*to)?, load.clone(), Instant::now(), tell).await
+        }
+        Part::Replay { first, last } => {
+            crate::replay::run(relay.url(*first)?, relay.url(*last)?).await
         }
         Part::Receive { from } => receive(relay, *from).await,
     }

@@ -46,9 +46,9 @@ const FIRST: Duration = Duration::from_secs(30);
 const LATE: Duration = Duration::from_secs(5);
 /// How old a group may get before the peer gives it up. Nothing is dropped for its age, as in
 /// `longspan bench`.
-const MAX_AGE: Duration = Duration::from_secs(10);
+pub const MAX_AGE: Duration = Duration::from_secs(10);
 
-const BROADCAST: &str = "bench";
+pub const BROADCAST: &str = "bench";
 const TRACK: &str = "video";
 
 /// What all receivers saw of the measured frames.
@@ -73,7 +73,7 @@ impl Seen {
 }
 
 /// A client on an interface of its own choice, in the relay's family of addresses.
-fn client() -> Result<moq_tokio::Client> {
+pub fn client() -> Result<moq_tokio::Client> {
     let mut config = moq_tokio::connect::Config::default();
     // The relay's certificate is made for this run.
     config.tls.insecure = Some(true);
@@ -81,7 +81,7 @@ fn client() -> Result<moq_tokio::Client> {
     Ok(config.init(moq_tokio::quic::Config::default())?)
 }
 
-fn addresses(url: Url) -> Result<moq_tokio::connect::Addrs> {
+pub fn addresses(url: Url) -> Result<moq_tokio::connect::Addrs> {
     moq_tokio::connect::Addrs::collect([url]).context("an address")
 }
 

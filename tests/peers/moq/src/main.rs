@@ -6,6 +6,7 @@
 mod guest;
 mod load;
 mod relay;
+mod replay;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};

@@ -223,6 +223,8 @@ impl World {
                 if all[3 + end] == Some(next) {
                     self.next_media[end] = next + self.media[end].unwrap();
                     if !self.stopped[end] {
+                        let now = self.local(end);
+                        self.ends[end].handle(now, Input::Sent(now)).unwrap();
                         self.send(end, Packet::Media);
                     }
                 } else if all[1 + end] == Some(next) {

@@ -1,0 +1,110 @@
+//! The UDP socket that all sessions share.
+
+use std::{
+    io::{self, IoSliceMut},
+    net::{IpAddr, SocketAddr},
+};
+
+use quinn_udp::{RecvMeta, UdpSockRef, UdpSocketState};
+use tokio::{io::Interest, net::UdpSocket};
+
+use super::tcp::TcpSender;
+
+/// The socket's buffers in the kernel, in bytes: key frames of many viewers leave at once, and what does not fit is
+/// lost.
+const KERNEL_BUFFER: usize = 4 << 20;
+
+/// The most bytes that one read returns, of several datagrams.
+const READ_SIZE: usize = 64 * 1024;
+
+/// A datagram that has come.
+#[derive(Debug)]
+pub(super) struct Datagram {
+    pub(super) from: SocketAddr,
+    /// The address of this machine that it was sent to.
+    pub(super) to: Option<IpAddr>,
+    pub(super) bytes: Vec<u8>,
+    /// It came over this TCP connection.
+    pub(super) tcp: Option<TcpSender>,
+}
+
+/// Datagrams of one size to one address, after each other. The last one may be shorter.
+#[derive(Debug)]
+pub(super) struct Burst {
+    pub(super) to: SocketAddr,
+    /// The address of this machine to send from, where it has several.
+    pub(super) from: Option<IpAddr>,
+    pub(super) size: usize,
+    pub(super) bytes: Vec<u8>,
+}
+
+#[derive(Debug)]
+pub(super) struct Socket {
+    socket: UdpSocket,
+    state: UdpSocketState,
+    address: SocketAddr,
+}
+
+impl Socket {
+    pub(super) async fn bind(address: SocketAddr) -> io::Result<Socket> {
+        let socket = UdpSocket::bind(address).await?;
+        let state = UdpSocketState::new(UdpSockRef::from(&socket))?;
+        // The kernel's own limits may be lower.
+        let _ = state.set_send_buffer_size(UdpSockRef::from(&socket), KERNEL_BUFFER);
+        let _ = state.set_recv_buffer_size(UdpSockRef::from(&socket), KERNEL_BUFFER);
+        Ok(Socket {
+            address: socket.local_addr()?,
+            state,
+            socket,
+        })
+    }
+
+    pub(super) fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// How many datagrams a [`Burst`] may have.
+    pub(super) fn max_burst(&self) -> usize {
+        self.state.max_gso_segments()
+    }
+
+    /// Waits for datagrams. Cancel-safe.
+    pub(super) async fn receive(&self) -> io::Result<Vec<Datagram>> {
+        let mut buffer = vec![0; READ_SIZE];
+        let mut meta = [RecvMeta::default()];
+        let read = || {
+            let mut buffers = [IoSliceMut::new(&mut buffer)];
+            self.state
+                .recv(UdpSockRef::from(&self.socket), &mut buffers, &mut meta)
+        };
+        self.socket.async_io(Interest::READABLE, read).await?;
+        let [meta] = meta;
+        let datagrams = buffer[..meta.len].chunks(meta.stride.max(1));
+        Ok(datagrams
+            .map(|bytes| Datagram {
+                from: meta.addr,
+                to: meta.dst_ip,
+                bytes: bytes.to_vec(),
+                tcp: None,
+            })
+            .collect())
+    }
+
+    /// Waits while the kernel's buffer is full. Other errors lose the datagrams, as the network may.
+    pub(super) async fn send(&self, burst: &Burst) {
+        let transmit = quinn_udp::Transmit {
+            destination: burst.to,
+            ecn: None,
+            contents: &burst.bytes,
+            segment_size: (burst.bytes.len() > burst.size).then_some(burst.size),
+            src_ip: burst.from,
+        };
+        let send = || {
+            self.state
+                .try_send(UdpSockRef::from(&self.socket), &transmit)
+        };
+        if let Err(error) = self.socket.async_io(Interest::WRITABLE, send).await {
+            tracing::debug!(%error, to = %burst.to, "datagrams not sent");
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! The [`Repair`] of one connection, shared between its tasks and those that pass fragments to it.
+
+use std::sync::{
+    Mutex, MutexGuard, PoisonError,
+    atomic::{AtomicBool, Ordering},
+};
+
+use longspan_proto::time::Time;
+use tokio::sync::Notify;
+
+use crate::repair::{self, Measured, Repair, policy::Mode};
+
+pub(crate) struct Repairing {
+    core: Mutex<Repair>,
+    /// So that frames on a clean link take no lock.
+    is_used: AtomicBool,
+    /// The peer is of a release that takes datagrams.
+    pub is_understood: bool,
+    /// Names the connection in copies.
+    pub connection: [u8; 8],
+    /// The core may have datagrams.
+    pub outgoing: Notify,
+    /// The core may have events, though no datagram came over this connection.
+    pub incoming: Notify,
+}
+
+impl Repairing {
+    pub fn new(mut config: repair::Config, is_understood: bool, connection: [u8; 8]) -> Repairing {
+        if !is_understood {
+            config.forced = Some(Mode::Streams);
+        }
+        Repairing {
+            core: Mutex::new(Repair::new(config)),
+            is_used: AtomicBool::new(false),
+            is_understood,
+            connection,
+            outgoing: Notify::new(),
+            incoming: Notify::new(),
+        }
+    }
+
+    /// The forwarding core's lock may be held, but must not be taken while this one is.
+    pub fn lock(&self) -> MutexGuard<'_, Repair> {
+        self.core.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// `None`: everything goes in streams.
+    pub fn if_used(&self) -> Option<MutexGuard<'_, Repair>> {
+        self.is_used.load(Ordering::Relaxed).then(|| self.lock())
+    }
+
+    pub fn measure(&self, now: Time, measured: Measured) {
+        let mut core = self.lock();
+        core.measure(now, measured);
+        self.is_used.store(!core.is_unused(), Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,162 @@
+//! UDP sockets that share one port, one for each thread.
+//!
+//! The kernel's own choice among them cannot be predicted, but a node that dials must know where the answer will
+//! arrive. So a small program for the kernel chooses by the sender's address, as [`index_of`] does.
+
+use std::{
+    io,
+    net::{IpAddr, SocketAddr, UdpSocket},
+};
+
+use nix::{
+    libc::{
+        BPF_A, BPF_ABS, BPF_ADD, BPF_ALU, BPF_B, BPF_H, BPF_IND, BPF_JA, BPF_JGE, BPF_JMP, BPF_LD,
+        BPF_LDX, BPF_MISC, BPF_MOD, BPF_MSH, BPF_MUL, BPF_RET, BPF_RSH, BPF_TAX, BPF_W, BPF_X,
+        SKF_NET_OFF, sock_filter, sock_fprog,
+    },
+    sys::socket::{setsockopt, sockopt},
+};
+use socket2::{Domain, Protocol, Socket, Type};
+
+use super::buffers;
+
+/// 2^32 divided by the golden ratio: spreads addresses evenly that are in a row, or differ in one byte.
+const SPREAD: u32 = 0x9e37_79b9;
+
+/// Opens `count` sockets, or one where the kernel cannot choose among them.
+pub(super) fn open(address: SocketAddr, count: usize) -> io::Result<Vec<UdpSocket>> {
+    // Alone at first, so that a port in use is noticed.
+    let mut sockets = vec![bind(address, false)?];
+    if count > 1 {
+        match share(&sockets[0], count) {
+            Ok(others) => sockets.extend(others),
+            Err(error) => {
+                tracing::warn!(%error, "one thread forwards, not {count}: they cannot share the port");
+            }
+        }
+    }
+    Ok(sockets)
+}
+
+/// Which of `count` sockets gets the datagrams from this address.
+pub(super) fn index_of(from: SocketAddr, count: usize) -> usize {
+    let last_bits = match from.ip() {
+        IpAddr::V4(ip) => ip.to_bits(),
+        IpAddr::V6(ip) => ip.to_bits() as u32,
+    };
+    let sum = last_bits.wrapping_add(from.port().into());
+    (sum.wrapping_mul(SPREAD) >> 16) as usize % count
+}
+
+/// [`index_of`] in classic BPF (socket(7), `SO_ATTACH_REUSEPORT_CBPF`).
+fn program(count: usize) -> Vec<sock_filter> {
+    let op = |code: u32, k: u32| sock_filter {
+        code: code as u16,
+        jt: 0,
+        jf: 0,
+        k,
+    };
+    let ip_header = |offset: i32| (SKF_NET_OFF + offset) as u32;
+    let ipv6 = [
+        op(BPF_LD | BPF_H | BPF_ABS, ip_header(40)), // the port
+        op(BPF_MISC | BPF_TAX, 0),
+        op(BPF_LD | BPF_W | BPF_ABS, ip_header(20)), // the end of the address
+    ];
+    let ipv4 = [
+        op(BPF_LDX | BPF_B | BPF_MSH, ip_header(0)), // the header's length
+        op(BPF_LD | BPF_H | BPF_IND, ip_header(0)),  // the port, behind the header
+        op(BPF_MISC | BPF_TAX, 0),
+        op(BPF_LD | BPF_W | BPF_ABS, ip_header(12)), // the address
+        op(BPF_JMP | BPF_JA, ipv6.len() as u32),
+    ];
+    let by_version = [
+        op(BPF_LD | BPF_B | BPF_ABS, ip_header(0)),
+        sock_filter {
+            jt: ipv4.len() as u8,
+            ..op(BPF_JMP | BPF_JGE, 6 << 4)
+        },
+    ];
+    let index = [
+        op(BPF_ALU | BPF_ADD | BPF_X, 0),
+        op(BPF_ALU | BPF_MUL, SPREAD),
+        op(BPF_ALU | BPF_RSH, 16),
+        op(BPF_ALU | BPF_MOD, count as u32),
+        op(BPF_RET | BPF_A, 0),
+    ];
+    [&by_version[..], &ipv4, &ipv6, &index].concat()
+}
+
+/// The other sockets on the port of `first`.
+fn share(first: &UdpSocket, count: usize) -> io::Result<Vec<UdpSocket>> {
+    setsockopt(first, sockopt::ReusePort, &true)?;
+    let address = first.local_addr()?;
+    let others = (1..count).map(|_| bind(address, true));
+    let others = others.collect::<io::Result<_>>()?;
+    let mut program = program(count);
+    let program = sock_fprog {
+        len: program.len() as u16,
+        filter: program.as_mut_ptr(),
+    };
+    setsockopt(first, sockopt::AttachReusePortCbpf, &program)?;
+    Ok(others)
+}
+
+fn bind(address: SocketAddr, is_shared: bool) -> io::Result<UdpSocket> {
+    let socket = Socket::new(
+        Domain::for_address(address),
+        Type::DGRAM,
+        Some(Protocol::UDP),
+    )?;
+    if address.is_ipv6() {
+        socket.set_only_v6(false)?;
+    }
+    if is_shared {
+        setsockopt(&socket, sockopt::ReusePort, &true)?;
+    }
+    buffers::enlarge(&socket);
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    Ok(socket.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{collections::BTreeSet, time::Duration};
+
+    use super::*;
+
+    #[test]
+    fn datagrams_arrive_where_they_are_expected() {
+        let mut cases = vec![("127.0.0.1:0", "127.0.0.1:0")];
+        if UdpSocket::bind("[::1]:0").is_ok() {
+            cases.extend([("[::]:0", "[::1]:0"), ("[::]:0", "127.0.0.1:0")]);
+        }
+        for (listen, from) in cases {
+            let sockets = open(listen.parse().unwrap(), 3).unwrap();
+            let port = sockets[0].local_addr().unwrap().port();
+            let mut used = BTreeSet::new();
+            for _ in 0..100 {
+                let sender = UdpSocket::bind(from).unwrap();
+                let from = sender.local_addr().unwrap();
+                sender.send_to(b"here", (from.ip(), port)).unwrap();
+                let index = index_of(from, 3);
+                let socket = &sockets[index];
+                socket.set_nonblocking(false).unwrap();
+                socket
+                    .set_read_timeout(Some(Duration::from_secs(20)))
+                    .unwrap();
+                let (_, seen) = socket.recv_from(&mut [0; 8]).unwrap();
+                assert_eq!(index_of(seen, 3), index, "{from} as {seen}");
+                used.insert(index);
+            }
+            assert_eq!(used.len(), 3);
+        }
+    }
+
+    #[test]
+    fn a_second_node_cannot_share_the_port() {
+        let first = open("127.0.0.1:0".parse().unwrap(), 2).unwrap();
+        let second = open(first[0].local_addr().unwrap(), 2);
+        assert_eq!(second.unwrap_err().kind(), io::ErrorKind::AddrInUse);
+    }
+}

@@ -1,0 +1,49 @@
+//! A thread that runs QUIC's drivers and the forwarding of its connections, and nothing else.
+//!
+//! Its tasks run in the order in which they were woken. So a frame is written to its receivers, then their drivers make
+//! packets, then those leave together (`batch`), without a wake-up of another thread in between.
+
+use std::{io, net::UdpSocket, pin::Pin, sync::Arc, thread, time::Instant};
+
+use quinn::{AsyncTimer, AsyncUdpSocket, TokioRuntime};
+use tokio::runtime::{Builder, Handle};
+use tokio_util::sync::CancellationToken;
+
+/// Tasks that run between two looks at socket and timers: the drivers of a few batches.
+const TASKS_BETWEEN_EVENTS: u32 = 256;
+
+/// Starts a thread that runs until `end`. Its tasks are dropped then.
+pub(super) fn start(
+    index: usize,
+    end: CancellationToken,
+) -> io::Result<(Handle, thread::ThreadId)> {
+    let runtime = Builder::new_current_thread()
+        .enable_all()
+        .event_interval(TASKS_BETWEEN_EVENTS)
+        .build()?;
+    let handle = runtime.handle().clone();
+    let thread = thread::Builder::new()
+        .name(format!("forward-{index}"))
+        .spawn(move || runtime.block_on(end.cancelled()))?;
+    Ok((handle, thread.thread().id()))
+}
+
+/// Makes QUIC run its drivers on one runtime, from wherever a connection is made.
+#[derive(Debug)]
+pub(super) struct Pinned(pub Handle);
+
+impl quinn::Runtime for Pinned {
+    fn new_timer(&self, at: Instant) -> Pin<Box<dyn AsyncTimer>> {
+        let _inside = self.0.enter();
+        TokioRuntime.new_timer(at)
+    }
+
+    fn spawn(&self, driver: Pin<Box<dyn Future<Output = ()> + Send>>) {
+        self.0.spawn(driver);
+    }
+
+    fn wrap_udp_socket(&self, socket: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
+        let _inside = self.0.enter();
+        TokioRuntime.wrap_udp_socket(socket)
+    }
+}

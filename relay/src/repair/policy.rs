@@ -1,0 +1,333 @@
+//! Chooses how a frame crosses a link: [`choose`].
+
+use std::time::Duration;
+
+use longspan_proto::{ids::NodeId, wire::Priority};
+use longspan_topology::routes::{Path, Routes};
+use serde::{Deserialize, Serialize};
+
+use super::loss::Loss;
+
+/// Below this loss a link counts as clean: a third of what the open internet loses on a good day.
+const CLEAN: f64 = 0.001;
+/// Below this round trip sending again is quicker than gathering a block.
+const NEAR: Duration = Duration::from_millis(15);
+/// How long it takes to notice a loss: until the next frame of sound.
+const NOTICE: Duration = Duration::from_millis(25);
+/// Streams do if fewer packets than this share are still missing at the deadline.
+const STILL_MISSING: f64 = 1e-5;
+/// Kept free before the deadline, for jitter and timers.
+const MARGIN: Duration = Duration::from_millis(25);
+/// How long parity may hold up frames on a link that loses little, and where the deadline cannot be kept anyway.
+const SHORT_WAIT: Duration = Duration::from_millis(80);
+/// The same where much is lost: longer blocks need less parity.
+const LONG_WAIT: Duration = Duration::from_millis(180);
+/// The accepted share of blocks that fail, of sound and messages and of video. These and the shares of parity in
+/// [`protect`] gave the most frames on time for their bytes in `longspan bench border --sim`.
+const SMALL_RISK: f64 = 0.0003;
+const VIDEO_RISK: f64 = 0.01;
+/// Parity for each record of sound or messages, at most.
+const MAX_SMALL_PARITY: f64 = 5.0;
+/// The records in a block of one lesson's sound.
+const SOUND_BLOCK: usize = 5;
+
+/// What is known of a link.
+#[derive(Debug, Clone, Copy)]
+pub struct Link {
+    /// What it loses.
+    pub loss: Loss,
+    /// Its round trip.
+    pub rtt: Duration,
+    /// What it carries.
+    pub packets_per_s: f64,
+    /// How much more it could carry, as a multiple of its payload.
+    pub room: f64,
+    /// Another path to its far end.
+    pub second_path: Option<SecondPath>,
+    /// The share of the copies that are lost on that.
+    pub copy_loss: f64,
+}
+
+/// A path that avoids a link.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SecondPath {
+    /// Its links.
+    pub links: usize,
+    /// Its one-way delay.
+    pub delay: Duration,
+}
+
+impl SecondPath {
+    /// The best path of a table that leads to a neighbour over other relays.
+    pub fn find<'r>(routes: &'r Routes, to: &NodeId) -> Option<(SecondPath, &'r Path)> {
+        let path = routes
+            .paths
+            .get(to)?
+            .iter()
+            .find(|path| path.hops.len() > 1)?;
+        let delay = Duration::from_micros(path.cost_us);
+        Some((
+            SecondPath {
+                links: path.hops.len(),
+                delay,
+            },
+            path,
+        ))
+    }
+}
+
+/// What a frame needs.
+#[derive(Debug, Clone, Copy)]
+pub struct Need {
+    /// Its priority.
+    pub priority: Priority,
+    /// No other frame builds on it.
+    pub is_discardable: bool,
+    /// The age at which it should have arrived.
+    pub deadline: Duration,
+    /// Its age now.
+    pub age: Duration,
+    /// It may cross some countries only, and a second path could lead through others.
+    pub is_confined: bool,
+}
+
+/// How frames cross a link.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Mode {
+    /// QUIC sends lost packets again.
+    Streams,
+    /// Datagrams with parity.
+    Fragments,
+    /// The same, and a copy over a second path.
+    Duplicate,
+}
+
+impl Mode {
+    /// For operators.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Mode::Streams => "streams",
+            Mode::Fragments => "fragments",
+            Mode::Duplicate => "duplicate",
+        }
+    }
+}
+
+/// What [`choose`] chose.
+#[derive(Debug, Clone, Copy)]
+pub struct Choice {
+    /// For a new group. One that is in fragments stays so.
+    pub mode: Mode,
+    /// Why, for operators.
+    pub reason: &'static str,
+    /// How its fragments are protected.
+    pub protection: Protection,
+}
+
+/// How the block of a fragment is made.
+#[derive(Debug, Clone, Copy)]
+pub struct Protection {
+    /// Sound and messages have blocks of their own: parity is as long as the longest record.
+    pub is_small: bool,
+    /// How long the block takes further records.
+    pub gather: Duration,
+    /// Over how long its parity is spread after that.
+    pub spread: Duration,
+    /// What is sent within this time arrives by the deadline.
+    pub slack: Duration,
+    /// The accepted probability that too little of it arrives.
+    pub risk: f64,
+    /// Parity for each record before any loss is reported, at most.
+    pub max_parity: f64,
+}
+
+/// Streams wherever they are in time, since they cost least; else fragments, with a second path where that is cheaper
+/// than their parity.
+pub fn choose(link: &Link, need: &Need) -> Choice {
+    let protection = protect(link, need);
+    let room_needed = if protection.is_small {
+        0.0
+    } else {
+        2.0 * link.loss.share + 0.05
+    };
+    let (mode, reason) = if link.loss.share < CLEAN {
+        (Mode::Streams, "next to nothing is lost")
+    } else if is_resending_in_time(link, need) {
+        (Mode::Streams, "lost packets are sent again in time")
+    } else if link.room <= room_needed {
+        (Mode::Streams, "the link has no room for parity")
+    } else if is_second_path_cheaper(link, need, &protection) {
+        (
+            Mode::Duplicate,
+            "for sound and messages a second path costs less than parity",
+        )
+    } else {
+        (
+            Mode::Fragments,
+            "sending lost packets again would be too late",
+        )
+    };
+    Choice {
+        mode,
+        reason,
+        protection,
+    }
+}
+
+/// Whether streams are chosen for every frame.
+pub(super) fn is_good(link: &Link) -> bool {
+    link.loss.share < CLEAN || link.rtt < NEAR
+}
+
+fn is_resending_in_time(link: &Link, need: &Need) -> bool {
+    // Other links of the path need time, too.
+    let time = need.deadline.saturating_sub(link.rtt / 2) / 2;
+    let attempts = time.div_duration_f64(link.rtt + NOTICE).floor();
+    link.rtt < NEAR || link.loss.share.powf(attempts) < STILL_MISSING
+}
+
+/// Whether a copy of the frame may take the second path.
+pub(super) fn may_copy(link: &Link, need: &Need) -> bool {
+    let is_in_time = |path: SecondPath| need.age + path.delay <= need.deadline;
+    need.priority < Priority::VideoKey
+        && !need.is_confined
+        && link.second_path.is_some_and(is_in_time)
+}
+
+fn is_second_path_cheaper(link: &Link, need: &Need, protection: &Protection) -> bool {
+    let Some(path) = link.second_path.filter(|_| may_copy(link, need)) else {
+        return false;
+    };
+    let between = link.packets_per_s * (protection.gather + protection.spread).as_secs_f64();
+    link.loss.extra(SOUND_BLOCK, protection.risk, between) > SOUND_BLOCK * path.links
+}
+
+fn protect(link: &Link, need: &Need) -> Protection {
+    let loss = link.loss.share;
+    let slack = need
+        .deadline
+        .saturating_sub(need.age + link.rtt / 2 + MARGIN)
+        .max(SHORT_WAIT);
+    let wait = (SHORT_WAIT + Duration::from_secs_f64(loss))
+        .min(LONG_WAIT)
+        .min(slack);
+    if need.priority < Priority::VideoKey {
+        // Few bytes, so parity does it all. It is spread, or it would share packets and bursts.
+        return Protection {
+            is_small: true,
+            gather: wait / 2,
+            spread: wait / 2,
+            slack,
+            risk: SMALL_RISK,
+            max_parity: MAX_SMALL_PARITY,
+        };
+    }
+    let weight = match (need.priority, need.is_discardable) {
+        (Priority::VideoKey, _) => 1.25,
+        (_, false) => 1.0,
+        (_, true) => 0.5,
+    };
+    // Where there is time to ask, parity covers the usual losses, and only unlucky blocks get more.
+    let (gather, max_parity) = match slack.checked_sub(link.rtt + NOTICE) {
+        Some(left) => (left.clamp(SHORT_WAIT / 2, wait), 0.01 + 2.0 * loss),
+        None => (slack.min(LONG_WAIT), 0.02 + 6.0 * loss),
+    };
+    Protection {
+        is_small: false,
+        gather,
+        spread: Duration::ZERO,
+        slack,
+        risk: VIDEO_RISK / weight,
+        max_parity: (max_parity * weight).min(link.room / 2.0).min(1.0),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const VIDEO: Need = Need {
+        priority: Priority::VideoDelta,
+        is_discardable: false,
+        deadline: Duration::from_millis(400),
+        age: Duration::ZERO,
+        is_confined: false,
+    };
+    const SOUND: Need = Need {
+        priority: Priority::Realtime,
+        ..VIDEO
+    };
+
+    fn link(share: f64, rtt_ms: u64) -> Link {
+        Link {
+            loss: Loss { share, burst: 4.0 },
+            rtt: Duration::from_millis(rtt_ms),
+            packets_per_s: 500.0,
+            room: 50.0,
+            second_path: Some(SecondPath {
+                links: 2,
+                delay: Duration::from_millis(150),
+            }),
+            copy_loss: 0.0,
+        }
+    }
+
+    #[test]
+    fn each_mode_has_its_links() {
+        let patient = Need {
+            deadline: Duration::from_secs(4),
+            ..VIDEO
+        };
+        let old = Need {
+            age: Duration::from_millis(300),
+            ..SOUND
+        };
+        let full = Link {
+            room: 0.2,
+            ..link(0.1, 200)
+        };
+        let cases = [
+            (link(0.0009, 200), VIDEO, Mode::Streams),
+            (link(0.003, 200), VIDEO, Mode::Fragments),
+            (link(0.003, 60), VIDEO, Mode::Streams),
+            (link(0.15, 60), VIDEO, Mode::Fragments),
+            (link(0.4, 2), VIDEO, Mode::Streams),
+            (link(0.15, 200), patient, Mode::Streams),
+            (full, VIDEO, Mode::Streams),
+            (full, SOUND, Mode::Fragments),
+            (link(0.3, 200), SOUND, Mode::Duplicate),
+            (link(0.3, 200), VIDEO, Mode::Fragments),
+            (link(0.3, 200), old, Mode::Fragments),
+            (
+                link(0.3, 200),
+                Need {
+                    is_confined: true,
+                    ..SOUND
+                },
+                Mode::Fragments,
+            ),
+        ];
+        for (link, need, mode) in cases {
+            assert_eq!(choose(&link, &need).mode, mode, "{link:?} {need:?}");
+        }
+    }
+
+    #[test]
+    fn what_matters_more_gets_more_parity() {
+        let key = Need {
+            priority: Priority::VideoKey,
+            ..VIDEO
+        };
+        let needs = [
+            SOUND,
+            key,
+            VIDEO,
+            Need {
+                is_discardable: true,
+                ..VIDEO
+            },
+        ];
+        let parity = needs.map(|need| choose(&link(0.15, 200), &need).protection.max_parity);
+        assert!(parity.is_sorted_by(|a, b| a > b), "{parity:?}");
+    }
+}

@@ -1,0 +1,95 @@
+//! Programs that publish by WHIP: ffmpeg 8, GStreamer and aiortc. (Chromium is in [`super::webrtc`].)
+
+use std::{process::Command, time::Duration};
+
+use super::{
+    backbone::Backbone,
+    chromium::Browser,
+    media::{new_ffmpeg, program},
+    process::{Process, eventually},
+    turn,
+    webrtc::{every_player_hears, page, rejected, sees_and_hears, watch},
+};
+
+const BOUND: Duration = Duration::from_secs(60);
+
+fn ffmpeg(url: &str) -> Process {
+    let mut command = new_ffmpeg();
+    command
+        .args(["-loglevel", "error"])
+        .args(["-re", "-f", "lavfi", "-i", "testsrc2=size=320x180:rate=5"])
+        .args(["-f", "lavfi", "-i", "sine=frequency=440:sample_rate=48000"])
+        .args(["-c:v", "libx264", "-preset", "ultrafast"])
+        .args(["-tune", "zerolatency", "-g", "10", "-pix_fmt", "yuv420p"])
+        .args(["-c:a", "libopus", "-ac", "2"])
+        // By itself it gives up after 5 s, which a busy machine may take.
+        .args(["-f", "whip", "-handshake_timeout", "60000", url]);
+    Process::spawn("ffmpeg (WHIP)", &mut command)
+}
+
+fn aiortc(url: &str) -> Process {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/peers/whip.py");
+    let mut command = program("LONGSPAN_TEST_AIORTC", "dev/aiortc");
+    Process::spawn("aiortc (WHIP)", command.args([script, url]))
+}
+
+/// With a certificate of this kind. Its own is ECDSA from 1.28 on, and RSA before.
+fn gstreamer(url: &str, kind: &'static rcgen::SignatureAlgorithm) -> Process {
+    let key = rcgen::KeyPair::generate_for(kind).expect("a key");
+    let certificate = rcgen::CertificateParams::default().self_signed(&key);
+    let pem = certificate.expect("a certificate").pem() + &key.serialize_pem();
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/peers/whip_gstreamer.py");
+    // Debian's own Python has the bindings.
+    let mut command = Command::new("/usr/bin/python3");
+    Process::spawn("GStreamer (WHIP)", command.args([script, url, &pem]))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ffmpeg_publishes_to_every_kind_of_player() {
+    reaches_every_player(ffmpeg).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn aiortc_publishes_to_every_kind_of_player() {
+    reaches_every_player(aiortc).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gstreamer_publishes_to_every_kind_of_player() {
+    reaches_every_player(|url| gstreamer(url, &rcgen::PKCS_ECDSA_P256_SHA256)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gstreamer_with_an_rsa_certificate_is_refused_and_counted() {
+    let backbone = Backbone::start(&["--no-sample", "--regions", "sg"]);
+    let edge = backbone.region("sg");
+    let url = format!("{}/whip/math/anna", edge.http);
+    let _publisher = gstreamer(&url, &rcgen::PKCS_RSA_SHA256);
+    eventually("the handshake fails", BOUND, async || {
+        (rejected(&edge, "webrtc_handshake").await == 1).then_some(())
+    })
+    .await;
+}
+
+async fn reaches_every_player(publish: fn(&str) -> Process) {
+    let _turn = turn::take().await;
+    let backbone = Backbone::start(&["--no-sample", "--regions", "cn-beijing,sg"]);
+    let (beijing, singapore) = (backbone.region("cn-beijing"), backbone.region("sg"));
+    let browser = Browser::start().await;
+    let mut student = page(&browser, &singapore.http).await;
+    // After the browser, whose start would take the machine from the handshake.
+    let mut publisher = publish(&format!("{}/whip/math/anna", beijing.http));
+    let whep = format!("{}/whep/math/anna", singapore.http);
+    let answer = watch(&mut student, &whep).await;
+    assert_eq!(answer["status"], 201, "{answer}");
+    sees_and_hears(&mut student, "a picture and a sound by WHEP").await;
+    every_player_hears(&singapore, "math/anna").await;
+
+    assert!(publisher.is_running(), "the publisher goes on");
+    publisher.signal("INT");
+    eventually("the stream ends with its publisher", BOUND, async || {
+        let room = backbone.room("sg", "math").await;
+        room["streams"].as_array()?.is_empty().then_some(())
+    })
+    .await;
+}

@@ -1,0 +1,51 @@
+// Takes the place of hls.js's own requests, which know one edge only.
+/** Where hls.js believes the files to be, whichever edge has them. Nothing is requested there (RFC 6761 §6.4). */
+export const FOLDER = "https://edge.invalid/";
+/** The class of which hls.js makes one for each request. */
+export function loaderOf(edges) {
+    return class {
+        context = null;
+        stats = {
+            aborted: false, loaded: 0, retry: 0, total: 0, chunkCount: 0, bwEstimate: 0,
+            loading: { start: 0, first: 0, end: 0 }, parsing: { start: 0, end: 0 }, buffering: { start: 0, first: 0, end: 0 },
+        };
+        /** Null once hls.js has been told how it ended. */
+        callbacks = null;
+        request = new AbortController();
+        timer;
+        age = 0;
+        load(context, { loadPolicy }, callbacks) {
+            const { stats } = this;
+            this.context = context;
+            this.callbacks = callbacks;
+            stats.loading.start = performance.now();
+            this.timer = setTimeout(() => this.end()?.onTimeout(stats, context, null), loadPolicy.maxLoadTimeMs);
+            const fail = (code, text) => this.end()?.onError({ code, text }, context, null, stats);
+            edges.get(context.url.slice(FOLDER.length), this.request.signal).then(({ status, body, age }) => {
+                if (status !== 200)
+                    return fail(status, new TextDecoder().decode(body) || "no edge answers");
+                this.age = age;
+                stats.loading.first = stats.loading.end = performance.now();
+                stats.loaded = stats.total = body.byteLength;
+                const data = context.responseType === "arraybuffer" ? body : new TextDecoder().decode(body);
+                this.callbacks?.onProgress?.(stats, context, data, null);
+                this.end()?.onSuccess({ url: context.url, data, code: status }, stats, context, null);
+            }, (error) => fail(0, error.message));
+        }
+        getCacheAge() { return this.age; }
+        abort() {
+            if (!this.callbacks || !this.context)
+                return;
+            this.stats.aborted = true;
+            this.end()?.onAbort?.(this.stats, this.context, null);
+        }
+        destroy() { this.end(); }
+        end() {
+            const { callbacks } = this;
+            this.callbacks = null;
+            clearTimeout(this.timer);
+            this.request.abort();
+            return callbacks;
+        }
+    };
+}

@@ -1,0 +1,79 @@
+// One offer and its answer over HTTP: WHIP (RFC 9725) to publish, WHEP to watch. Pure but for `fetch`, an argument.
+/** Most edges that pass an offer on, one after the other. */
+const MAX_REDIRECTS = 3;
+const SDP = "application/sdp";
+const FRAGMENT = "application/trickle-ice-sdpfrag";
+/** The URL of a stream's sessions at an edge. */
+export const endpoint = (edge, protocol, room, stream) => `${edge.replace(/^ws/, "http").replace(/\/$/, "")}/${protocol}/${encodeURIComponent(room)}/${encodeURIComponent(stream)}`;
+export async function offer(fetch, url, sdp, token, signal) {
+    for (let redirects = 0;; redirects++) {
+        let response;
+        try {
+            response = await fetch(url, { method: "POST", headers: headers(SDP, token), body: sdp, signal });
+        }
+        catch (error) {
+            return { status: 0, code: "no_answer", message: `no answer (${error.message})` };
+        }
+        // Browsers follow a redirect to another host, but leave the token behind (Fetch §4.4, "HTTP-redirect fetch").
+        if (response.status === 401 && response.redirected && token && redirects < MAX_REDIRECTS) {
+            url = response.url;
+            continue;
+        }
+        if (!response.ok)
+            return refusal(response);
+        const location = response.headers.get("location");
+        if (!location)
+            return { status: response.status, code: "no_location", message: "the edge named no session" };
+        return { url: new URL(location, response.url || url).href, etag: response.headers.get("etag"), sdp: await response.text() };
+    }
+}
+/** Replaces the ICE credentials of a session (RFC 9725 §4.3.3). Returns the answer's fragment, and the new tag. */
+export async function restart(fetch, session, sdp, token, signal) {
+    try {
+        const response = await fetch(session.url, {
+            method: "PATCH", headers: { ...headers(FRAGMENT, token), "if-match": "*" }, body: fragmentOf(sdp), signal,
+        });
+        if (response.status !== 200)
+            return await refusal(response);
+        return { fragment: await response.text(), etag: response.headers.get("etag") };
+    }
+    catch (error) {
+        return { status: 0, code: "no_answer", message: `no answer (${error.message})` };
+    }
+}
+/** Ends a session; also while the page is being closed. */
+export function end(fetch, session, token) {
+    // An edge that does not answer ends it by itself.
+    void fetch(session.url, { method: "DELETE", headers: headers(null, token), keepalive: true }).catch(() => { });
+}
+/** The ICE part of a description (RFC 8840 §9): its credentials, under the first media section. */
+export function fragmentOf(sdp) {
+    const lines = sdp.split(/\r?\n/);
+    const first = (prefix) => lines.find((line) => line.startsWith(prefix));
+    const found = [first("a=group:BUNDLE"), first("m="), first("a=mid:"), first("a=ice-ufrag:"), first("a=ice-pwd:")];
+    return `${found.filter((line) => line !== undefined).join("\r\n")}\r\n`;
+}
+/** A description with the ICE credentials and candidates of a fragment. */
+export function withFragment(sdp, fragment) {
+    const lines = fragment.split(/\r?\n/);
+    const ice = lines.filter((line) => /^a=ice-(ufrag|pwd):/.test(line));
+    const candidates = [...new Set(lines.filter((line) => line.startsWith("a=candidate:")))];
+    const [head, ...sections] = sdp.split(/(?=^m=)/m);
+    const changed = sections.map((section) => {
+        const kept = section.split(/\r?\n/).filter((line) => line && !/^a=(ice-ufrag|ice-pwd):/.test(line) && !(candidates.length && line.startsWith("a=candidate:")));
+        return `${[...kept, ...ice, ...candidates].join("\r\n")}\r\n`;
+    });
+    return [head.split(/\r?\n/).filter((line) => line && !/^a=ice-(ufrag|pwd):/.test(line)).map((line) => `${line}\r\n`).join(""), ...changed].join("");
+}
+const headers = (type, token) => ({ ...(type && { "content-type": type }), ...(token && { authorization: `Bearer ${token}` }) });
+async function refusal(response) {
+    const { status } = response;
+    const body = await response.json().catch(() => ({}));
+    const seconds = Number(response.headers.get("retry-after") ?? NaN);
+    return {
+        status,
+        code: typeof body.error === "string" ? body.error : `http_${status}`,
+        message: typeof body.message === "string" ? body.message : `the edge answered ${status}`,
+        ...(seconds >= 0 && { retryMs: seconds * 1_000 }),
+    };
+}

@@ -1,0 +1,84 @@
+// Decides over which transport a stream is watched. Pure: time is an argument, in ms.
+//
+// Contract: report events, then make what runs equal to `running` and handle a timer at `due()`.
+//
+// The first transport of the list is wanted. If it shows nothing for a while, or gives up, the next one runs beside it,
+// until a better one shows something.
+/** How long a transport may take to show something before the next one runs beside it. What takes the same way through
+ * the network as the next one is given longer, since two of them are slower than one. */
+export const PATIENCE_MS = { webrtc: 3_000, mp4: 10_000, hls: 10_000 };
+/** When a transport that gave up is tried again. */
+export const RETRY_MS = 60_000;
+export class TransportChoice {
+    wanted = [];
+    since = new Map();
+    failed = new Map();
+    shown = null;
+    decided = -Infinity;
+    /** The transports that run now, the wanted one first. */
+    get running() { return this.wanted.filter((it) => this.since.has(it)); }
+    /** That whose pictures are seen. */
+    get showing() { return this.shown; }
+    /** The transports that may be used, best first. That in use stays until a better one shows something. */
+    want(now, transports) {
+        if (transports.join() === this.wanted.join())
+            return;
+        // That which is seen stays, as the last resort, even if it is not wanted any more.
+        this.wanted = this.shown && !transports.includes(this.shown) ? [...transports, this.shown] : [...transports];
+        for (const transport of [...this.since.keys()])
+            if (transport !== this.shown)
+                this.since.delete(transport);
+        this.decide(now);
+    }
+    show(now, transport) {
+        this.shown = transport;
+        this.failed.delete(transport);
+        this.decide(now);
+    }
+    /** It cannot play the stream, or nothing gets through. `forGood`: asking again is useless. */
+    fail(now, transport, forGood) {
+        this.since.delete(transport);
+        this.failed.set(transport, forGood ? Infinity : now + RETRY_MS);
+        if (this.shown === transport)
+            this.shown = null;
+        this.decide(now);
+    }
+    /** It shows nothing now, but goes on trying. */
+    hide(now, transport) {
+        if (this.shown === transport)
+            this.shown = null;
+        if (this.since.has(transport))
+            this.since.set(transport, now - PATIENCE_MS[transport]);
+        this.decide(now);
+    }
+    /** Another network: what was blocked may work. */
+    forgive(now) {
+        for (const [transport, until] of this.failed)
+            if (until < Infinity)
+                this.failed.delete(transport);
+        this.decide(now);
+    }
+    decide(now) {
+        this.decided = now;
+        for (const transport of this.wanted) {
+            if (transport === this.shown)
+                break;
+            if ((this.failed.get(transport) ?? 0) > now)
+                continue;
+            this.failed.delete(transport);
+            if (!this.since.has(transport))
+                this.since.set(transport, now);
+            if (now - this.since.get(transport) < PATIENCE_MS[transport])
+                break;
+        }
+        // What comes after the one that is seen is not needed.
+        const last = this.shown === null ? Infinity : this.wanted.indexOf(this.shown);
+        for (const transport of [...this.since.keys()])
+            if (this.wanted.indexOf(transport) > last)
+                this.since.delete(transport);
+    }
+    due() {
+        const times = [...[...this.since].filter(([it]) => it !== this.shown).map(([it, since]) => since + PATIENCE_MS[it]), ...this.failed.values()];
+        return Math.min(...times.filter((time) => time > this.decided), Infinity);
+    }
+}

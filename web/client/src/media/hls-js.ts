@@ -1,0 +1,80 @@
+// Low-latency HLS in a video element, played by hls.js.
+
+import type Hls from "hls.js";
+import type { HlsEdges } from "./hls-edges.js";
+import { FOLDER, loaderOf } from "./hls-loader.js";
+import type { Playback } from "./playback.js";
+import { StallDetector } from "./recovery.js";
+
+/** The speed at which it catches up: speech is still easy to follow. */
+const MAX_RATE = 1.2;
+/** How much further behind than the playlist recommends it may be before it skips ahead, in seconds. */
+const MAX_LAG = 2.5;
+/** How much further behind it stays after each stall, in seconds. */
+const STALL_MARGIN = 0.2;
+/** How much played media is kept, in seconds. By itself hls.js keeps the whole lesson. */
+const KEEP_BEHIND = 10;
+
+export class HlsJsPlayback implements Playback {
+  readonly hasPictures = true;
+  private readonly listening = new AbortController();
+  private readonly stall = new StallDetector();
+  private hls: Hls | null = null;
+  private hasNewMedia = false;
+
+  /** `load` gives the class `Hls`. `failed` is called at most once. */
+  constructor(private readonly video: HTMLVideoElement, load: () => Promise<unknown>, edges: HlsEdges, private readonly failed: (why: string) => void) {
+    const { signal } = this.listening;
+    video.addEventListener("error", () => this.fail(video.error?.message || "it could not decode the media"), { signal });
+    video.addEventListener("ended", () => this.fail("the stream ended"), { signal });
+    Promise.resolve().then(load)
+      .then((library) => { if (!signal.aborted) this.start(library as typeof Hls, edges); })
+      .catch((error: Error) => this.fail(error.message));
+  }
+
+  originTime(mediaS: number): number | null {
+    const playing = this.hls?.playingDate;
+    return playing ? playing.getTime() + (mediaS - this.video.currentTime) * 1_000 : null;
+  }
+
+  check(): void {
+    const { hls, video, hasNewMedia } = this;
+    this.hasNewMedia = false;
+    if (!hls || video.paused) return;
+    if (this.stall.check(video.currentTime, hasNewMedia)) return this.fail("the picture stood still");
+    const live = hls.liveSyncPosition;
+    if (live !== null && video.played.length > 0 && live - video.currentTime > MAX_LAG) video.currentTime = live;
+  }
+
+  close(): void {
+    this.listening.abort();
+    this.hls?.destroy();
+    this.hls = null;
+  }
+
+  private start(Library: typeof Hls, edges: HlsEdges): void {
+    const hls = this.hls = new Library({
+      loader: loaderOf(edges),
+      // Fragmented MP4 goes to the browser as it is: a worker would have nothing to do.
+      enableWorker: false,
+      maxLiveSyncPlaybackRate: MAX_RATE,
+      liveSyncOnStallIncrease: STALL_MARGIN,
+      backBufferLength: KEEP_BEHIND,
+    });
+    hls.on(Library.Events.BUFFER_APPENDED, () => { this.hasNewMedia = true; });
+    hls.on(Library.Events.ERROR, (_, { fatal, response, details }) => {
+      // Its own messages hold URLs, and so tokens.
+      if (fatal) this.fail(response?.code ? `HTTP ${response.code}` : details);
+    });
+    hls.loadSource(`${FOLDER}index.m3u8`);
+    hls.attachMedia(this.video);
+  }
+
+  /** The element keeps its last picture until `close`. */
+  private fail(why: string): void {
+    if (this.listening.signal.aborted) return;
+    this.listening.abort();
+    this.hls?.stopLoad();
+    this.failed(why);
+  }
+}

@@ -1,0 +1,76 @@
+// What a video element plays, as the screen sees it; and the two that the browser plays by itself: a WebRTC session, and HLS.
+
+/** Something that plays in a video element. */
+export interface Playback {
+  /** False: sound alone, so no picture is waited for. */
+  readonly hasPictures: boolean;
+  /** The origin's wall clock at a media time, in ms; null if unknown. */
+  originTime(mediaS: number): number | null;
+  /** Called once a second. */
+  check(): void;
+  /** Releases the video element, which keeps its last picture. */
+  close(): void;
+}
+
+/** How long a stream may have no picture before its sound is played alone: elements wait for a picture otherwise. */
+const PICTURE_MS = 1_500;
+
+/** A stream of tracks; `ended` is called when it is not shown any more. */
+export class StreamPlayback implements Playback {
+  private readonly timer: ReturnType<typeof setTimeout>;
+
+  constructor(private readonly video: HTMLVideoElement, private readonly stream: MediaStream, private readonly ended: () => void) {
+    video.srcObject = stream;
+    this.timer = setTimeout(() => {
+      const [picture] = stream.getVideoTracks();
+      if (!picture?.muted || video.readyState > 0 || stream.getAudioTracks().length === 0) return;
+      stream.removeTrack(picture);
+      picture.addEventListener("unmute", () => stream.addTrack(picture), { once: true });
+      // Loads it anew.
+      video.srcObject = stream;
+    }, PICTURE_MS);
+  }
+  get hasPictures(): boolean { return this.stream.getVideoTracks().length > 0; }
+  originTime(): null { return null; }
+  check(): void {}
+  close(): void {
+    clearTimeout(this.timer);
+    if (this.video.srcObject === this.stream) this.video.srcObject = null;
+    this.ended();
+  }
+}
+
+/** Whether the browser plays HLS without help, as iPhones do. */
+export const playsHls = () => document.createElement("video").canPlayType("application/vnd.apple.mpegurl") !== "";
+
+/** How far behind the newest media HLS may fall before it skips ahead, in seconds: after a phone's sleep. */
+const MAX_LAG = 15;
+
+export class HlsPlayback implements Playback {
+  readonly hasPictures = true;
+  private readonly listening = new AbortController();
+
+  constructor(private readonly video: HTMLVideoElement, private readonly url: string, failed: (why: string) => void) {
+    const { signal } = this.listening;
+    video.addEventListener("error", () => failed(video.error?.message || "the playlist cannot be played"), { signal });
+    video.addEventListener("ended", () => failed("the stream ended"), { signal });
+    video.src = url;
+  }
+
+  /** `getStartDate` is in Safari only (WHATWG HTML removed it): the wall clock of the playlist's dates. */
+  originTime(mediaS: number): number | null {
+    const start = (this.video as { getStartDate?: () => Date }).getStartDate?.().getTime();
+    return start ? start + mediaS * 1_000 : null;
+  }
+
+  check(): void {
+    const { seekable, currentTime } = this.video;
+    const live = seekable.length > 0 ? seekable.end(seekable.length - 1) : NaN;
+    if (live - currentTime > MAX_LAG) this.video.currentTime = live;
+  }
+
+  close(): void {
+    this.listening.abort();
+    if (this.video.src === this.url) this.video.removeAttribute("src");
+  }
+}

@@ -1,0 +1,186 @@
+// Two video elements on top of each other. Another stream, or the same one from another edge, is
+// prepared on the hidden one, and the last picture stays until the first new one is there. Playback
+// that failed is restarted in the same way.
+
+import type { Playback } from "./playback.js";
+import { Backoff } from "./recovery.js";
+
+const CHECK_MS = 1_000;
+/** After so many checks without a new picture the user is told. */
+const MAX_STILL = 3;
+
+/**
+ * Why nothing new is shown. `waiting`: nothing has come yet. `tap`: the browser plays nothing before the user touches the
+ * page. `unsupported`: it cannot play `detail`. `restarting`: it stopped playing. `stalled`: no new picture comes. `refused`: no edge sends it.
+ */
+export interface Problem { code: "waiting" | "tap" | "unsupported" | "restarting" | "stalled" | "refused"; detail: string }
+
+export interface ScreenEvents {
+  /** The first picture of something new is there, or its first sound. */
+  shown(): void;
+  /** A picture is shown; called at most four times a second. Its age since it was made, null if unknown, and how much media is buffered, in ms. */
+  delay(endToEndMs: number | null, bufferMs: number): void;
+  /** Null when something new is shown again. */
+  problem(problem: Problem | null): void;
+  /** The browser muted playback. */
+  silenced(): void;
+}
+
+/** Prepares playback in an element; `failed` restarts it. */
+export type Start = (video: HTMLVideoElement, failed: (why: string) => void) => Playback;
+
+export class Screen {
+  private front: HTMLVideoElement;
+  private back: HTMLVideoElement;
+  private current: Playback | null = null;
+  private next: Playback | null = null;
+  /** The newest playback; null if it cannot be played. */
+  private target: Playback | null = null;
+  private readonly backoff = new Backoff();
+  private restart: ReturnType<typeof setTimeout> | undefined;
+  private readonly checks: ReturnType<typeof setInterval>;
+  private readonly listening = new AbortController();
+  private isMuted = true;
+  private lastReport = 0;
+  /** Checks in a row without a new picture. */
+  private still = 0;
+
+  /** Fills `layer` with its elements. */
+  constructor(private readonly layer: HTMLElement, private readonly events: ScreenEvents) {
+    [this.front, this.back] = [videoIn(layer), videoIn(layer)];
+    this.raise();
+    const { signal } = this.listening;
+    for (const video of [this.front, this.back]) {
+      this.watchFrames(video);
+      video.addEventListener("timeupdate", () => this.played(video), { signal });
+    }
+    this.checks = setInterval(() => {
+      this.checkStill();
+      this.check();
+    }, CHECK_MS);
+    // Phones pause hidden videos, and some browsers play nothing before a click.
+    for (const event of ["visibilitychange", "click"]) document.addEventListener(event, () => this.check(), { signal });
+  }
+
+  /** Prepares something new, and shows it with its first picture. */
+  show(start: Start): void {
+    clearTimeout(this.restart);
+    this.next?.close();
+    const playback: Playback = start(this.back, (why) => {
+      // Errors of something that is being replaced do not matter.
+      if (playback !== this.target) return;
+      const pause = this.backoff.failed(performance.now());
+      if (pause > 0) this.events.problem({ code: "restarting", detail: why });
+      this.restart = setTimeout(() => this.show(start), pause);
+    });
+    this.next = this.target = playback;
+    this.play(this.back);
+  }
+
+  /** What was to be shown cannot be played. */
+  refuse(detail: string): void {
+    clearTimeout(this.restart);
+    this.next?.close();
+    this.next = this.target = null;
+    this.events.problem({ code: "unsupported", detail });
+  }
+
+  /** Ends playback and removes the elements. */
+  close(): void {
+    clearTimeout(this.restart);
+    clearInterval(this.checks);
+    this.listening.abort();
+    this.next?.close();
+    this.current?.close();
+    this.next = this.current = this.target = null;
+    this.layer.replaceChildren();
+  }
+
+  /** Applies to the element in front. */
+  get muted(): boolean { return this.isMuted; }
+  set muted(muted: boolean) { this.isMuted = this.front.muted = muted; }
+
+  private swap(): void {
+    this.back.muted = this.isMuted;
+    this.front.muted = true;
+    [this.front, this.back] = [this.back, this.front];
+    this.raise();
+    this.current?.close();
+    this.current = this.next;
+    this.next = null;
+    this.still = 0;
+    this.events.problem(null);
+    this.events.shown();
+  }
+
+  private raise(): void {
+    this.front.classList.add("front");
+    this.back.classList.remove("front");
+    this.front.style.zIndex = "1";
+    this.back.style.zIndex = "0";
+  }
+
+  /** Where no picture will be rendered, the first sound counts. */
+  private played(video: HTMLVideoElement): void {
+    const reportsFrames = "requestVideoFrameCallback" in video;
+    if (video !== this.back || !this.next || (this.next.hasPictures && !document.hidden && reportsFrames)) return;
+    if (!video.paused && video.readyState >= HTMLMediaElement.HAVE_FUTURE_DATA) this.swap();
+  }
+
+  private checkStill(): void {
+    // Hidden pages show nothing.
+    if (document.hidden || !this.current?.hasPictures || !("requestVideoFrameCallback" in this.front)) this.still = 0;
+    else if (++this.still === MAX_STILL) this.events.problem({ code: "stalled", detail: "" });
+  }
+
+  private check(): void {
+    if (document.hidden && this.isMuted) return;
+    if (this.current && this.front.paused) this.play(this.front);
+    if (this.next && this.back.paused) this.play(this.back);
+    this.target?.check();
+  }
+
+  private play(video: HTMLVideoElement): void {
+    video.play().catch((error: DOMException) => {
+      if (error.name !== "NotAllowedError") return;
+      if (video.muted) return this.events.problem({ code: "tap", detail: "" });
+      // Perhaps only sound needs a click.
+      this.muted = true;
+      this.events.silenced();
+      this.play(video);
+    });
+  }
+
+  private watchFrames(video: HTMLVideoElement): void {
+    const onFrame = (_: number, frame: VideoFrameCallbackMetadata) => {
+      if (video === this.back && this.next) this.swap();
+      if (video === this.front) {
+        if (this.still >= MAX_STILL) this.events.problem(null);
+        this.still = 0;
+        this.report(video, frame);
+      }
+      if (!this.listening.signal.aborted) video.requestVideoFrameCallback(onFrame);
+    };
+    video.requestVideoFrameCallback?.(onFrame);
+  }
+
+  private report(video: HTMLVideoElement, frame: VideoFrameCallbackMetadata): void {
+    const now = performance.now();
+    if (!this.current || now - this.lastReport <= 250) return;
+    this.lastReport = now;
+    const origin = this.current.originTime(frame.mediaTime);
+    const { buffered, currentTime } = video;
+    const end = buffered.length > 0 ? buffered.end(buffered.length - 1) : currentTime;
+    const at = performance.timeOrigin + frame.expectedDisplayTime;
+    this.events.delay(origin === null ? null : at - origin, Math.max(0, end - currentTime) * 1000);
+  }
+}
+
+function videoIn(layer: HTMLElement): HTMLVideoElement {
+  const video = document.createElement("video");
+  video.muted = video.autoplay = video.playsInline = true;
+  video.disableRemotePlayback = true;
+  video.style.cssText = "position:absolute;inset:0;width:100%;height:100%";
+  layer.append(video);
+  return video;
+}

@@ -1,0 +1,138 @@
+// A MediaSource in a video element, kept near the live edge.
+
+import type { MediaInfo, Stamp } from "./feed.js";
+import { join } from "./mp4.js";
+import type { Playback } from "./playback.js";
+import { StallDetector } from "./recovery.js";
+
+/** The distance from the newest media at which playback starts and is kept, in seconds. */
+const TARGET = 0.2;
+/** Above this lag playback speeds up slightly; above MAX_LAG it skips ahead. In seconds. */
+const SPEED_UP_LAG = 0.4;
+const MAX_LAG = 1.5;
+/** How much played media is kept, in seconds: the decoder may still need it. */
+const KEEP_BEHIND = 10;
+/** Most media that waits for the browser, in bytes. More makes the timeline fail. */
+const MAX_QUEUED = 64 << 20;
+
+/** iPhones have a source that also tells when it wants media; what comes at other times it takes too. */
+export const LiveSource: typeof MediaSource | undefined = globalThis.MediaSource ?? (globalThis as { ManagedMediaSource?: typeof MediaSource }).ManagedMediaSource;
+
+export class Timeline implements Playback {
+  private readonly source = new LiveSource!();
+  private readonly url = URL.createObjectURL(this.source);
+  private readonly listening = new AbortController();
+  private readonly stall = new StallDetector();
+  private buffer: SourceBuffer | null = null;
+  private queue: Uint8Array[];
+  private queued = 0;
+  private stamps: Stamp[] = [];
+  private hasNewMedia = false;
+  private hasEnded = false;
+
+  /** `failed` is called at most once. The timeline ignores media after it. */
+  constructor(private readonly video: HTMLVideoElement, readonly media: MediaInfo, private readonly failed: (why: string) => void) {
+    this.queue = [...media.init];
+    const { signal } = this.listening;
+    this.source.addEventListener("sourceopen", () => this.attempt(() => {
+      this.buffer = this.source.addSourceBuffer(`video/mp4; codecs="${media.codecs.join(",")}"`);
+      this.buffer.addEventListener("updateend", () => this.pump(), { signal });
+      this.buffer.addEventListener("error", () => this.fail("it refused the media"), { signal });
+      this.pump();
+    }), { once: true, signal });
+    video.addEventListener("error", () => this.fail(video.error?.message || "it could not decode the media"), { signal });
+    video.src = this.url;
+  }
+
+  get hasPictures(): boolean { return this.media.codecs.some((codec) => !codec.startsWith("mp4a")); }
+
+  append(data: Uint8Array): void {
+    if (this.hasEnded) return;
+    this.queue.push(data);
+    this.queued += data.length;
+    if (this.queued > MAX_QUEUED) return this.fail("it took no more media");
+    this.pump();
+  }
+
+  stamp(stamp: Stamp): void {
+    this.stamps.push(stamp);
+    if (this.stamps.length > 32) this.stamps.shift();
+  }
+
+  /** The origin's wall clock at a media time, in ms. */
+  originTime(mediaS: number): number | null {
+    let best: Stamp | null = null;
+    for (const stamp of this.stamps) if (stamp.mediaS <= mediaS + 0.001) best = stamp;
+    best ??= this.stamps[0] ?? null;
+    return best && best.wallMs + (mediaS - best.mediaS) * 1000;
+  }
+
+  /** Called once a second. Fails if playback is stuck. */
+  check(): void {
+    if (this.hasEnded) return;
+    this.attempt(() => this.keepNearLive());
+    const hasNewMedia = this.hasNewMedia && !this.video.paused;
+    this.hasNewMedia = false;
+    if (this.stall.check(this.video.currentTime, hasNewMedia)) this.fail("the picture stood still");
+  }
+
+  /** Releases the video element, which keeps its last picture. */
+  close(): void {
+    this.end();
+    if (this.video.src === this.url) this.video.removeAttribute("src");
+    URL.revokeObjectURL(this.url);
+  }
+
+  private end(): void {
+    this.hasEnded = true;
+    this.listening.abort();
+    this.queue = [];
+  }
+
+  private fail(why: string): void {
+    if (this.hasEnded) return;
+    this.end();
+    this.failed(why);
+  }
+
+  /** Some browser errors are exceptions: a full buffer, an element in error. */
+  private attempt(work: () => void): void {
+    try {
+      work();
+    } catch (error) {
+      this.fail((error as Error).message);
+    }
+  }
+
+  private pump(): void {
+    this.attempt(() => {
+      const buffer = this.buffer;
+      if (!buffer || buffer.updating || this.source.readyState !== "open") return;
+      this.keepNearLive();
+      const behind = this.video.currentTime - KEEP_BEHIND;
+      if (buffer.buffered.length > 0 && buffer.buffered.start(0) < behind - KEEP_BEHIND) {
+        buffer.remove(0, behind);
+        return;
+      }
+      if (this.queue.length === 0) return;
+      // One append for everything that waits: fewer events at high frame rates.
+      const data = join(this.queue);
+      this.queue = [];
+      this.queued = 0;
+      this.hasNewMedia = true;
+      buffer.appendBuffer(data as Uint8Array<ArrayBuffer>);
+    });
+  }
+
+  private keepNearLive(): void {
+    const { buffered } = this.video;
+    if (buffered.length === 0) return;
+    const last = buffered.length - 1;
+    const end = buffered.end(last);
+    const lag = end - this.video.currentTime;
+    if (this.video.currentTime < buffered.start(last) || lag > MAX_LAG) {
+      this.video.currentTime = Math.max(buffered.start(last), end - TARGET);
+    }
+    this.video.playbackRate = lag > SPEED_UP_LAG ? 1.08 : 1;
+  }
+}

@@ -1,0 +1,83 @@
+// Decides over which transport a stream is watched. Pure: time is an argument, in ms.
+//
+// Contract: report events, then make what runs equal to `running` and handle a timer at `due()`.
+//
+// The first transport of the list is wanted. If it shows nothing for a while, or gives up, the next one runs beside it,
+// until a better one shows something.
+
+/** `webrtc`: least delay. `mp4`: live MP4 through Media Source Extensions. `hls`: low-latency HLS, by hls.js or the browser itself. */
+export type Transport = "webrtc" | "mp4" | "hls";
+
+/** How long a transport may take to show something before the next one runs beside it. What takes the same way through
+ * the network as the next one is given longer, since two of them are slower than one. */
+export const PATIENCE_MS: Record<Transport, number> = { webrtc: 3_000, mp4: 10_000, hls: 10_000 };
+/** When a transport that gave up is tried again. */
+export const RETRY_MS = 60_000;
+
+export class TransportChoice {
+  private wanted: readonly Transport[] = [];
+  private readonly since = new Map<Transport, number>();
+  private readonly failed = new Map<Transport, number>();
+  private shown: Transport | null = null;
+  private decided = -Infinity;
+
+  /** The transports that run now, the wanted one first. */
+  get running(): Transport[] { return this.wanted.filter((it) => this.since.has(it)); }
+  /** That whose pictures are seen. */
+  get showing(): Transport | null { return this.shown; }
+
+  /** The transports that may be used, best first. That in use stays until a better one shows something. */
+  want(now: number, transports: readonly Transport[]): void {
+    if (transports.join() === this.wanted.join()) return;
+    // That which is seen stays, as the last resort, even if it is not wanted any more.
+    this.wanted = this.shown && !transports.includes(this.shown) ? [...transports, this.shown] : [...transports];
+    for (const transport of [...this.since.keys()]) if (transport !== this.shown) this.since.delete(transport);
+    this.decide(now);
+  }
+
+  show(now: number, transport: Transport): void {
+    this.shown = transport;
+    this.failed.delete(transport);
+    this.decide(now);
+  }
+
+  /** It cannot play the stream, or nothing gets through. `forGood`: asking again is useless. */
+  fail(now: number, transport: Transport, forGood: boolean): void {
+    this.since.delete(transport);
+    this.failed.set(transport, forGood ? Infinity : now + RETRY_MS);
+    if (this.shown === transport) this.shown = null;
+    this.decide(now);
+  }
+
+  /** It shows nothing now, but goes on trying. */
+  hide(now: number, transport: Transport): void {
+    if (this.shown === transport) this.shown = null;
+    if (this.since.has(transport)) this.since.set(transport, now - PATIENCE_MS[transport]);
+    this.decide(now);
+  }
+
+  /** Another network: what was blocked may work. */
+  forgive(now: number): void {
+    for (const [transport, until] of this.failed) if (until < Infinity) this.failed.delete(transport);
+    this.decide(now);
+  }
+
+  decide(now: number): void {
+    this.decided = now;
+    for (const transport of this.wanted) {
+      if (transport === this.shown) break;
+      if ((this.failed.get(transport) ?? 0) > now) continue;
+      this.failed.delete(transport);
+      if (!this.since.has(transport)) this.since.set(transport, now);
+      if (now - this.since.get(transport)! < PATIENCE_MS[transport]) break;
+    }
+    // What comes after the one that is seen is not needed.
+    const last = this.shown === null ? Infinity : this.wanted.indexOf(this.shown);
+    for (const transport of [...this.since.keys()]) if (this.wanted.indexOf(transport) > last) this.since.delete(transport);
+  }
+
+  due(): number {
+    const times = [...[...this.since].filter(([it]) => it !== this.shown).map(([it, since]) => since + PATIENCE_MS[it]), ...this.failed.values()];
+    return Math.min(...times.filter((time) => time > this.decided), Infinity);
+  }
+}

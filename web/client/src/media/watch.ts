@@ -1,0 +1,263 @@
+// `watch`: a stream in an element of a page, over WebRTC, live MP4 or HLS.
+
+import type { Token } from "./edge-sessions.js";
+import { EdgeSessions } from "./edge-sessions.js";
+import { Emitter } from "./emitter.js";
+import { LongspanError } from "../error.js";
+import { HlsEdges, httpOf } from "./hls-edges.js";
+import { HlsJsPlayback } from "./hls-js.js";
+import { HlsPlayback, playsHls, StreamPlayback } from "./playback.js";
+import { Player } from "./player.js";
+import { Screen, type Problem } from "./screen.js";
+import { LiveSource } from "./timeline.js";
+import { TransportChoice, type Transport } from "./transport-choice.js";
+
+export type { Problem } from "./screen.js";
+export type { Transport } from "./transport-choice.js";
+
+export interface WatchOptions {
+  /** The edges (`https://edge-1.example`), best first. When one is lost the next is used. */
+  urls: string[];
+  room: string;
+  stream: string;
+  /** The viewer's JWT, or a function that returns one, called before each connection. */
+  token?: Token;
+  /** The element that the picture fills. */
+  into: HTMLElement;
+  /** The transports that may be used, best first; all without it. */
+  transports?: Transport[];
+  /** Gives hls.js's class `Hls`, when HLS is about to be played. Without it only browsers that know HLS themselves play it. */
+  hlsJs?: () => Promise<unknown>;
+  /** Receives all events, in order. */
+  onEvent?: (event: WatchEvent) => void;
+}
+
+export type WatchEvent =
+  /** `error` says why a better transport is not used, or none. */
+  | { type: "status"; phase: "connecting" | "playing"; transport: Transport | null; url: string | null; error: LongspanError | null }
+  /** The stream comes from another edge now; `why` is empty for the first one, and if the caller chose it. */
+  | { type: "moved"; url: string; from: string | null; why: string }
+  /** The age of the picture since it was made, null if unknown, and how much of it is buffered here. Four times a second. */
+  | { type: "delay"; endToEndMs: number | null; bufferMs: number }
+  /** Why nothing new is shown; null when it is again. */
+  | { type: "problem"; problem: Problem | null }
+  /** The browser allows no sound before the user touches the page. */
+  | { type: "silenced" };
+
+/** Shows a stream. It goes on at another edge, and over another transport, by itself until it is closed. */
+export function watch(options: WatchOptions): Viewer { return new Viewer(options); }
+
+/** What brings the stream here. */
+interface Source { use(urls: readonly string[]): void; close(): void }
+interface Run { source: Source; screen: Screen; layer: HTMLElement }
+
+export class Viewer extends Emitter<WatchEvent> {
+  phase: "connecting" | "playing" = "connecting";
+  /** That whose pictures are seen, and the URL of its edge. */
+  transport: Transport | null = null;
+  url: string | null = null;
+  private urls: string[];
+  private readonly choice = new TransportChoice();
+  private readonly runs = new Map<Transport, Run>();
+  private readonly edges = new Map<Transport, string>();
+  private readonly listening = new AbortController();
+  private timer: ReturnType<typeof setTimeout> | undefined;
+  private error: LongspanError | null = null;
+  private isMuted = true;
+  /** The layers above each other: the newest one shown is on top. */
+  private layers = 0;
+
+  /** Use `watch`. */
+  constructor(private readonly options: WatchOptions) {
+    super(options.onEvent);
+    this.urls = [...options.urls];
+    if (getComputedStyle(options.into).position === "static") options.into.style.position = "relative";
+    addEventListener("online", () => this.decide(() => this.choice.forgive(performance.now())), { signal: this.listening.signal });
+    // The caller gets the viewer before the first event.
+    queueMicrotask(() => this.prefer(options.transports ?? ["webrtc", "mp4", "hls"]));
+  }
+
+  /** It begins muted, since browsers play nothing else by themselves. Unmute it when the user touches something. */
+  get muted(): boolean { return this.isMuted; }
+  set muted(muted: boolean) {
+    this.isMuted = muted;
+    for (const [transport, { screen }] of this.runs) screen.muted = muted || transport !== this.transport;
+  }
+
+  /** Changes the transports that may be used. The present one stays until a better one has a picture. */
+  prefer(transports: Transport[]): void {
+    const supported = transports.filter((transport) => this.supports(transport));
+    this.decide(() => this.choice.want(performance.now(), supported));
+    if (supported.length === 0) this.emit({ type: "problem", problem: { code: "unsupported", detail: transports.join(", ") } });
+  }
+
+  /** The edges there are now, best first. */
+  use(urls: string[]): void {
+    this.urls = [...urls];
+    for (const { source } of this.runs.values()) source.use(urls);
+  }
+
+  close(): void {
+    this.listening.abort();
+    clearTimeout(this.timer);
+    for (const transport of [...this.runs.keys()]) this.end(transport);
+  }
+
+  private supports(transport: Transport): boolean {
+    if (transport === "webrtc") return "RTCPeerConnection" in globalThis;
+    const hasMediaSource = LiveSource !== undefined;
+    return transport === "mp4" ? hasMediaSource : (hasMediaSource && this.options.hlsJs !== undefined) || playsHls();
+  }
+
+  private decide(event?: () => void): void {
+    if (this.listening.signal.aborted) return;
+    event ? event() : this.choice.decide(performance.now());
+    const { running } = this.choice;
+    for (const transport of [...this.runs.keys()]) if (!running.includes(transport)) this.end(transport);
+    for (const transport of running) if (!this.runs.has(transport)) this.start(transport);
+    clearTimeout(this.timer);
+    const due = this.choice.due();
+    if (due < Infinity) this.timer = setTimeout(() => this.decide(), Math.max(0, Math.ceil(due - performance.now())));
+  }
+
+  private start(transport: Transport): void {
+    const layer = document.createElement("div");
+    layer.style.cssText = "position:absolute;inset:0";
+    // Below the one that is seen.
+    this.options.into.append(layer);
+    layer.style.zIndex = "0";
+    const isSeen = () => this.transport === transport;
+    const screen = new Screen(layer, {
+      shown: () => this.shown(transport),
+      delay: (endToEndMs, bufferMs) => { if (isSeen()) this.emit({ type: "delay", endToEndMs, bufferMs }); },
+      problem: (problem) => {
+        if (isSeen() || (this.transport === null && transport === this.choice.running[0])) this.emit({ type: "problem", problem });
+        // What the publisher sends next may be playable.
+        if (problem?.code === "unsupported") this.lose(transport, new LongspanError("unsupported", `this browser cannot play ${problem.detail}`), "hide");
+      },
+      silenced: () => {
+        this.isMuted = true;
+        this.emit({ type: "silenced" });
+      },
+    });
+    screen.muted = true;
+    const source = { webrtc: () => this.webrtc(screen), mp4: () => this.mp4(screen), hls: () => this.hls(screen) }[transport]();
+    this.runs.set(transport, { source, screen, layer });
+    source.use(this.urls);
+  }
+
+  private end(transport: Transport): void {
+    const run = this.runs.get(transport);
+    this.runs.delete(transport);
+    run?.source.close();
+    run?.screen.close();
+    run?.layer.remove();
+  }
+
+  private shown(transport: Transport): void {
+    const isNew = this.transport !== transport;
+    this.transport = transport;
+    this.phase = "playing";
+    const run = this.runs.get(transport);
+    if (run) run.layer.style.zIndex = String(++this.layers);
+    // Ends the one that was seen before.
+    this.decide(() => this.choice.show(performance.now(), transport));
+    this.muted = this.isMuted;
+    if (isNew) this.moved(transport, this.edges.get(transport) ?? this.urls[0]!, "");
+    if (isNew) this.status();
+  }
+
+  /** A transport shows nothing any more: it goes on trying (`hide`), is tried again later, or never. */
+  private lose(transport: Transport, error: LongspanError, then: "hide" | "later" | "never"): void {
+    this.error = error;
+    if (this.transport === transport) [this.transport, this.phase] = [null, "connecting"];
+    // It may be the one that is calling this.
+    queueMicrotask(() => {
+      if (this.listening.signal.aborted) return;
+      const now = performance.now();
+      this.decide(() => then === "hide" ? this.choice.hide(now, transport) : this.choice.fail(now, transport, then === "never"));
+      this.status();
+      if (this.runs.size === 0) this.emit({ type: "problem", problem: { code: "refused", detail: error.message } });
+      else if (this.transport === null && this.runs.size === 1 && error.code !== "unsupported") this.emit({ type: "problem", problem: { code: "waiting", detail: error.message } });
+    });
+  }
+
+  private status(): void {
+    const { phase, transport, url, error } = this;
+    this.emit({ type: "status", phase, transport, url, error });
+  }
+
+  private moved(transport: Transport, url: string, why: string): void {
+    this.edges.set(transport, url);
+    if (this.transport !== null && this.transport !== transport) return;
+    const from = this.url;
+    this.url = url;
+    if (from !== url) this.emit({ type: "moved", url, from, why });
+  }
+
+  private webrtc(screen: Screen): Source {
+    const { room, stream, token } = this.options;
+    const sessions = new EdgeSessions({
+      protocol: "whep", room, stream, token,
+      prepare: (connection) => { for (const kind of ["audio", "video"]) connection.addTransceiver(kind, { direction: "recvonly" }); },
+      use: (peer, why) => {
+        screen.show((video) => new StreamPlayback(video, peer.received, () => peer.close()));
+        if (peer.edge) this.moved("webrtc", peer.edge, why);
+      },
+      // The screen closes it when the next picture is there.
+      retire: () => {},
+      tell: (phase, _, error) => {
+        if (!error) return;
+        const isReplaced = this.transport !== null && this.transport !== "webrtc";
+        this.lose("webrtc", new LongspanError(error.code, error.message), phase === "closed" ? "never" : isReplaced ? "later" : "hide");
+      },
+    });
+    return { use: (urls) => sessions.use(urls), close: () => sessions.close() };
+  }
+
+  private mp4(screen: Screen): Source {
+    const { room, stream } = this.options;
+    const player = new Player(screen, {
+      stream: (edge) => this.address(edge, `live/${encodeURIComponent(room)}/${encodeURIComponent(stream)}.mp4`),
+      health: (edge) => this.address(edge, `rooms/${encodeURIComponent(room)}`),
+    }, {
+      moved: (edge, _, why) => this.moved("mp4", edge, why),
+      waiting: (detail) => this.emit({ type: "problem", problem: { code: "waiting", detail } }),
+    });
+    return player;
+  }
+
+  private hls(screen: Screen): Source {
+    const { room, stream, token, hlsJs } = this.options;
+    const folder = `hls/${encodeURIComponent(room)}/${encodeURIComponent(stream)}`;
+    if (!hlsJs || !LiveSource) return this.nativeHls(screen, folder);
+    const edges = new HlsEdges(folder, token, (edge, why) => this.moved("hls", edge, why));
+    screen.show((video, failed) => new HlsJsPlayback(video, hlsJs, edges, failed));
+    // Requests end with the screen's playback.
+    return { use: (urls) => edges.use(urls), close: () => {} };
+  }
+
+  private nativeHls(screen: Screen, folder: string): Source {
+    let first: string | undefined;
+    const use = async (urls: readonly string[]) => {
+      // Players follow an edge that stops to another one; which one comes next matters when this one fails.
+      if (urls[0] === first) return;
+      first = urls[0];
+      const playlists = await Promise.all(urls.map((edge) => this.address(edge, `${folder}/index.m3u8`)));
+      if (this.runs.get("hls")?.screen !== screen || urls[0] !== first) return;
+      let tried = 0;
+      screen.show((video, failed) => {
+        const at = tried++ % urls.length;
+        this.moved("hls", urls[at]!, at > 0 ? "connection lost" : "");
+        return new HlsPlayback(video, playlists[at]!, failed);
+      });
+    };
+    return { use: (urls) => void use(urls), close: () => {} };
+  }
+
+  private async address(edge: string, path: string): Promise<string> {
+    const { token } = this.options;
+    const current = typeof token === "function" ? await token() : token;
+    return `${httpOf(edge)}/${path}${current ? `?token=${encodeURIComponent(current)}` : ""}`;
+  }
+}

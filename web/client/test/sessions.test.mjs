@@ -1,0 +1,214 @@
+// Which WebRTC session is used and when another one is opened, in virtual time.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { CONNECT_MS, NETWORK_MS, RECOVER_MS, RESTART_MS, SETTLE_MS, STAGGER_MS, Sessions } from "../dist/media/sessions.js";
+
+const [A, B, C] = ["https://a", "https://b", "https://c"];
+const DENIED = { status: 403, code: "forbidden", message: "no" };
+
+/** Edges in various states, and the sessions at them. */
+class Fixture {
+  now = 0;
+  /** up; silent: connects, sends nothing; deaf: answers, never connects; gone: refuses. `denies`: what it answers instead. */
+  edges = { [A]: "up", [B]: "up", [C]: "up" };
+  denies = {};
+  /** Whether ICE restarts succeed. */
+  restarts = true;
+  sessions = new Map();
+  used = null;
+  phases = [];
+  log = [];
+  #events = [];
+
+  constructor(options = {}) {
+    this.core = new Sessions({ worksWhen: "flowing", canRenewToken: false, ...options }, () => 0);
+  }
+
+  tell(input) {
+    this.core.handle(this.now, input);
+    for (let output = this.core.poll(); output !== null; output = this.core.poll()) this.#perform(output);
+    return this;
+  }
+
+  #later(ms, input) { this.#events.push({ at: this.now + ms, input }); }
+
+  #perform(output) {
+    const { session } = output;
+    if (output.do === "open") {
+      this.log.push(output.edge);
+      this.sessions.set(session, output.edge);
+      const state = this.edges[output.edge];
+      const denies = this.denies[output.edge];
+      if (denies) this.#later(20, { on: "ended", session, failure: denies });
+      else if (state === "gone") this.#later(20, { on: "ended", session, failure: { status: 0, code: "no_answer", message: "" } });
+      else if (state !== "deaf") {
+        this.#later(100, { on: "connected", session });
+        if (state === "up") this.#later(150, { on: "flowing", session });
+      }
+    }
+    if (output.do === "restart") {
+      this.log.push("restart");
+      if (this.restarts !== null) this.#later(50, { on: "restarted", session, done: this.restarts });
+      if (this.restarts && this.edges[this.sessions.get(session)] === "up") this.#later(100, { on: "flowing", session });
+    }
+    if (output.do === "use") this.used = session;
+    if (output.do === "close") this.sessions.delete(session);
+    if (output.do === "tell") this.phases.push(output.error ? `${output.phase} ${output.error.code}` : output.phase);
+  }
+
+  run(ms) {
+    const end = this.now + ms;
+    for (;;) {
+      const next = this.#events.filter(({ input }) => this.sessions.has(input.session)).sort((a, b) => a.at - b.at)[0];
+      const due = this.core.due();
+      const at = Math.min(next?.at ?? Infinity, due);
+      assert.ok(at > this.now || next?.at === at, `a timer at ${due} does nothing at ${this.now}`);
+      if (at > end) break;
+      this.now = at;
+      if (next?.at === at) this.#events.splice(this.#events.indexOf(next), 1);
+      this.tell(next?.at === at ? next.input : { on: "timer" });
+    }
+    this.now = end;
+    return this;
+  }
+
+  get edge() { return this.sessions.get(this.used); }
+}
+const start = (options, change = () => {}) => {
+  const it = new Fixture(options);
+  change(it);
+  return it.tell({ on: "edges", urls: [A, B, C] }).run(1_000);
+};
+
+test("the first edge is used, and one session is enough", () => {
+  const it = start();
+  assert.deepEqual([it.edge, it.log, it.phases, it.sessions.size], [A, [A], ["open"], 1]);
+});
+
+test("a killed edge: its restart is refused at once, and the next edge takes over", () => {
+  const it = start();
+  it.edges[A] = "gone";
+  it.restarts = false;
+  it.tell({ on: "silent", session: it.used }).run(300);
+  assert.deepEqual([it.edge, it.log, it.sessions.size], [B, [A, "restart", B], 1]);
+  assert.deepEqual(it.phases, ["open", "reconnecting", "open"]);
+});
+
+test("a frozen edge is replaced when its restart is not answered", () => {
+  const it = start();
+  it.edges[A] = "silent";
+  it.restarts = null;
+  it.tell({ on: "silent", session: it.used }).run(RESTART_MS.flowing - 1);
+  assert.deepEqual(it.log, [A, "restart"]);
+  it.run(200);
+  assert.equal(it.edge, B);
+});
+
+test("another network: the session goes on with new ICE credentials", () => {
+  const it = start();
+  const { used } = it;
+  it.tell({ on: "network" }).run(RECOVER_MS);
+  assert.deepEqual([it.used, it.log, it.phases.at(-1)], [used, [A, "restart"], "open"]);
+  // A slow one.
+  it.restarts = null;
+  it.log = [];
+  it.tell({ on: "network" }).run(NETWORK_MS - 100);
+  it.tell({ on: "restarted", session: used, done: true }).run(RECOVER_MS - 100);
+  it.tell({ on: "flowing", session: used });
+  assert.deepEqual([it.used, it.log, it.phases.at(-1)], [used, ["restart"], "open"]);
+});
+
+test("a publisher who pauses moves nobody", () => {
+  const it = start();
+  const { used } = it;
+  for (const edge of [A, B, C]) it.edges[edge] = "silent";
+  it.tell({ on: "silent", session: used }).run(RECOVER_MS + SETTLE_MS + 1_000);
+  const opened = it.log.length;
+  it.run(600_000);
+  assert.deepEqual([it.used, it.log.length, it.sessions.size, it.phases.at(-1)], [used, opened, 1, "open"]);
+});
+
+test("an edge that is drained is left only when another one works", () => {
+  const it = start();
+  const before = it.used;
+  it.tell({ on: "leaving", session: before });
+  assert.equal(it.used, before);
+  it.run(120);
+  assert.deepEqual([it.used, it.sessions.size], [before, 2], "connected, but without a picture yet");
+  it.run(100);
+  assert.deepEqual([it.edge, it.sessions.size, it.phases], [B, 1, ["open", "open"]]);
+});
+
+test("a new first edge is moved to; if it fails the session stays", () => {
+  const it = start();
+  it.tell({ on: "edges", urls: [C, A, B] }).run(1_000);
+  assert.equal(it.edge, C);
+  const { used } = it;
+  it.edges[A] = it.edges[B] = "gone";
+  it.tell({ on: "edges", urls: [B, C, A] }).run(60_000);
+  assert.deepEqual([it.used, it.sessions.size, it.phases], [used, 1, ["open", "open"]]);
+});
+
+test("an edge that does not connect is joined by the next one after a while, and given up", () => {
+  const it = start({}, (it) => { it.edges[A] = "deaf"; });
+  assert.deepEqual(it.log, [A]);
+  it.run(STAGGER_MS);
+  assert.deepEqual([it.edge, it.log, it.sessions.size], [B, [A, B], 1]);
+});
+
+test("where no media gets through it says so, and goes on trying with growing pauses", () => {
+  const it = start({}, (it) => { for (const edge of [A, B, C]) it.edges[edge] = "deaf"; });
+  it.run(CONNECT_MS * 3);
+  assert.ok(it.phases.includes("connecting blocked"), it.phases.join());
+  const before = it.log.length;
+  it.run(600_000);
+  assert.ok(it.log.length - before < 150, `${it.log.length - before} attempts in ten minutes`);
+  for (const edge of [A, B, C]) it.edges[edge] = "up";
+  it.run(20_000);
+  assert.equal(it.phases.at(-1), "open");
+});
+
+test("what no edge can take ends it with the reason; a refused token too, unless another one may come", () => {
+  for (const [status, code] of [[403, "forbidden"], [406, "b_frames"], [409, "taken"]]) {
+    const it = start({}, (it) => { it.denies[A] = { status, code, message: "" }; });
+    assert.deepEqual([it.phases, it.sessions.size], [[`closed ${code}`], 0]);
+  }
+  const it = start({ canRenewToken: true }, (it) => { it.denies[A] = DENIED; });
+  assert.equal(it.edge, B);
+});
+
+test("a full edge gives way to the next one, and is asked again when it wants to be", () => {
+  const full = { status: 503, code: "full", message: "", retryMs: 2_000 };
+  const it = start({}, (it) => { for (const edge of [A, B, C]) it.denies[edge] = full; });
+  assert.deepEqual(it.log, [A, B, C]);
+  it.denies = {};
+  it.run(2_000);
+  assert.deepEqual([it.edge, it.log], [A, [A, B, C, A]]);
+});
+
+test("sessions that end at once are not opened without a pause", () => {
+  const it = start();
+  for (let i = 0; i < 400; i++) {
+    if (it.sessions.has(it.used)) it.tell({ on: "ended", session: it.used, failure: { status: 0, code: "ended", message: "" } });
+    it.run(250);
+  }
+  assert.ok(it.log.length < 50, `${it.log.length} sessions in 100 s`);
+  it.run(20_000);
+  assert.equal(it.phases.at(-1), "open");
+});
+
+test("a publisher works as soon as it is connected", () => {
+  const it = start({ worksWhen: "connected" });
+  it.edges[A] = "gone";
+  it.edges[B] = "silent";
+  it.restarts = false;
+  it.tell({ on: "silent", session: it.used }).run(200);
+  assert.equal(it.edge, B);
+});
+
+test("after close nothing happens", () => {
+  const it = start();
+  it.tell({ on: "close" }).run(60_000);
+  assert.deepEqual([it.sessions.size, it.phases.at(-1), it.core.due()], [0, "closed", Infinity]);
+});

@@ -1,0 +1,24 @@
+// Over which transport somebody watches who is not on stage. Pure.
+
+import type { Transport } from "../../client/src/index";
+
+/** From this many members on a class watches by low-latency HLS: files that caches can carry, a second and a half later. */
+export const LARGE_CLASS = 200;
+/** It goes back to live MP4 only below this many, since each change repeats or skips a moment. */
+export const SMALL_CLASS = 100;
+
+export interface Seat {
+  /** The link's parameter `via`. */
+  via: string | null;
+  /** How many are in the room; 0: not known now. */
+  members: number;
+  /** A teacher answers those on stage, also when an encoder sends her picture. */
+  isTeacher: boolean;
+}
+
+export function audienceTransport({ via, members, isTeacher }: Seat, before: Transport): Transport {
+  if (via === "hls" || via === "mp4" || via === "webrtc") return via;
+  if (isTeacher) return "mp4";
+  if (members >= LARGE_CLASS) return "hls";
+  return members > 0 && members < SMALL_CLASS ? "mp4" : before;
+}

@@ -1,0 +1,18 @@
+// What a token lets its user do, as far as the page needs to know. The edges check it. Pure.
+
+interface Claims { video?: { canPublishData?: boolean }; messages?: { publish?: { topic?: unknown }[] } }
+
+/** Whether a token is a teacher's: it lets its user call others on stage. Null: it does not say. */
+export function canTeach(token: string): boolean | null {
+  let claims: Claims;
+  try {
+    const body = token.split(".")[1]!.replaceAll("-", "+").replaceAll("_", "/");
+    claims = JSON.parse(new TextDecoder().decode(Uint8Array.from(atob(body), (it) => it.charCodeAt(0)))) as Claims;
+  } catch {
+    return null;
+  }
+  if (claims.video?.canPublishData === false) return false;
+  const grants = claims.messages?.publish;
+  if (!Array.isArray(grants)) return null;
+  return grants.some(({ topic }) => typeof topic === "string" && (topic === "stage" || (topic.endsWith("*") && "stage".startsWith(topic.slice(0, -1)))));
+}

@@ -1,0 +1,85 @@
+// Which streams of a room are shown, in which order, and how each one comes here. Pure.
+
+import type { Transport } from "../../client/src/index";
+import { screenOf, streamOf, type Stage } from "../../client/src/classroom";
+
+/** Most pictures at once. */
+export const MAX_TILES = 12;
+/** Most pictures over HTTP/1.1 at once: browsers hold six connections to a host, and the page needs two. */
+const MAX_OVER_HTTP = 4;
+
+export interface Tile {
+  stream: string;
+  /** Whose it is; null for a programme, which comes from an encoder. */
+  member: string | null;
+  name: string;
+  isScreen: boolean;
+  /** Whether it is published now; else the member is still to come. */
+  isLive: boolean;
+  isMine: boolean;
+  /** How it is watched, best first. */
+  transports: Transport[];
+}
+
+export interface Situation {
+  /** The streams that are published. */
+  streams: readonly string[];
+  /** Members on stage, the first one first. */
+  stage: readonly { member: string; stage: Stage }[];
+  /** The programme that the user chose, if any. */
+  programme: string | null;
+  /** Whether a member is in the room. */
+  isHere(member: string): boolean;
+  /** The names of this page's member. */
+  me: readonly string[];
+  /** Whether this page publishes: then it hears the others with the least delay. */
+  isPublishing: boolean;
+  /** How it watches while it is not on stage. */
+  audience: Transport;
+  /** Whether all requests to an edge share one connection, as over HTTPS. */
+  isMultiplexed: boolean;
+  nameOf(member: string): string;
+}
+
+export function tilesOf({ streams, stage, programme, isHere, me, isPublishing, audience, isMultiplexed, nameOf }: Situation): Tile[] {
+  const programmes = programmesOf(streams, stage);
+  const shown = programmes.find((stream) => stream === programme) ?? programmes[0];
+  const tiles: Omit<Tile, "transports">[] = [];
+  // Screens come first: they hold text.
+  for (const { member, stage: { name } } of stage) {
+    if (streams.includes(screenOf(member))) tiles.push({ stream: screenOf(member), member, name: name ?? nameOf(member), isScreen: true, isLive: true, isMine: me.includes(member) });
+  }
+  if (shown !== undefined) tiles.push({ stream: shown, member: null, name: nameOf(shown), isScreen: false, isLive: true, isMine: false });
+  for (const { member, stage: { name } } of stage) {
+    const isLive = streams.includes(streamOf(member));
+    // Who was called and has left takes no place.
+    if (isLive || isHere(member)) tiles.push({ stream: streamOf(member), member, name: name ?? nameOf(member), isScreen: false, isLive, isMine: me.includes(member) });
+  }
+  // Who is called hears the question in time, before the camera is on.
+  const best = isPublishing || stage.some(({ member }) => me.includes(member)) ? "webrtc" : audience;
+  return tiles.slice(0, MAX_TILES).map((tile, i) => ({ ...tile, transports: transportsOf(i, best, isMultiplexed) }));
+}
+
+/** Streams that belong to nobody on stage: one of them is shown at a time. */
+export function programmesOf(streams: readonly string[], stage: Situation["stage"]): string[] {
+  const theirs = new Set(stage.flatMap(({ member }) => [streamOf(member), screenOf(member)]));
+  return streams.filter((stream) => !theirs.has(stream));
+}
+
+function transportsOf(at: number, best: Transport, isMultiplexed: boolean): Transport[] {
+  if (best === "webrtc") return ["webrtc", "mp4", "hls"];
+  // All of them if possible: an answer over WebRTC would be heard before its question over HLS.
+  if (best === "hls" && (isMultiplexed || at < MAX_OVER_HTTP)) return ["hls", "mp4", "webrtc"];
+  return at < MAX_OVER_HTTP ? ["mp4", "hls", "webrtc"] : ["webrtc"];
+}
+
+/** The largest width at which this many pictures of 16:9 fit beside and below each other, with a gap between them. */
+export function tileWidth(tiles: number, width: number, height: number, gap: number): number {
+  let best = 0;
+  for (let columns = 1; columns <= tiles; columns++) {
+    const rows = Math.ceil(tiles / columns);
+    const [byWidth, byHeight] = [(width - gap * (columns - 1)) / columns, (height - gap * (rows - 1)) / rows * 16 / 9];
+    best = Math.max(best, Math.min(byWidth, byHeight));
+  }
+  return Math.floor(best);
+}

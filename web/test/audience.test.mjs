@@ -1,0 +1,21 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { load } from "./module.mjs";
+
+const { audienceTransport, LARGE_CLASS, SMALL_CLASS } = await load("classroom/audience.ts");
+
+const choose = (seat, before = "mp4") => audienceTransport({ via: null, members: 1, isTeacher: false, ...seat }, before);
+
+test("a class changes to HLS when it is large, and back only when it is small", () => {
+  let transport = "mp4";
+  const sizes = [LARGE_CLASS - 1, LARGE_CLASS, 0, SMALL_CLASS, SMALL_CLASS - 1];
+  assert.deepEqual(sizes.map((members) => transport = choose({ members }, transport)), ["mp4", "hls", "hls", "hls", "mp4"]);
+  assert.equal(choose({ members: LARGE_CLASS, isTeacher: true }, "hls"), "mp4");
+});
+
+test("a link chooses for a class of any size", () => {
+  assert.equal(choose({ via: "hls" }), "hls");
+  assert.equal(choose({ via: "mp4", members: LARGE_CLASS }), "mp4");
+  assert.equal(choose({ via: "webrtc" }), "webrtc");
+  assert.equal(choose({ via: "pigeon" }), "mp4");
+});

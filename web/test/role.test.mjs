@@ -1,0 +1,19 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { load } from "./module.mjs";
+
+const { canTeach } = await load("classroom/role.ts");
+const token = (claims) => `x.${Buffer.from(JSON.stringify(claims)).toString("base64url")}.y`;
+
+test("a token that may call others on stage is a teacher's", () => {
+  const grants = (...topics) => token({ sub: "李老师", messages: { publish: topics.map((topic) => ({ topic })) } });
+  assert.equal(canTeach(grants("chat", "stage")), true);
+  assert.equal(canTeach(grants("*")), true);
+  assert.equal(canTeach(grants("st*")), true);
+  assert.equal(canTeach(grants("chat", "hand")), false);
+  assert.equal(canTeach(token({ video: { canPublishData: false } })), false);
+});
+
+test("other tokens do not say", () => {
+  for (const it of [token({ sub: "anna" }), "", "a.b.c", "no token", token({ messages: { publish: 5 } })]) assert.equal(canTeach(it), null);
+});
