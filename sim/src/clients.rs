@@ -245,7 +245,7 @@ impl World {
             let input = Input::PublishGroup {
                 track: track.clone(),
                 group,
-                timestamp: group * 1_000_000,
+                timestamp: self.now.as_micros(),
                 origin_time: self.now.as_micros(),
             };
             self.input(edge, input);
