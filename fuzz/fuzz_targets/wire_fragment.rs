@@ -47,6 +47,6 @@ fn frame(number: u64) -> Transmit {
         stream: StreamKey(0),
         frame: Frame { timestamp: 0, flags: Flags::default(), priority, payload: Bytes::from_static(b"frame") },
         age_us: 0,
-        delivery: Delivery { id: GroupId { subscription: 0, group: 0 }, frame: number, budget: None, is_confined: false },
+        delivery: Delivery { id: GroupId { subscription: 0, group: 0 }, frame: number, budget: None, deadline: Duration::ZERO, is_confined: false },
     }
 }

@@ -106,6 +106,7 @@ impl World {
             },
             frame: planned.index,
             budget: None,
+            deadline: Duration::ZERO,
             is_confined: false,
         };
         let mut send = |transmit| self.ends[0].take(self.now, &transmit);

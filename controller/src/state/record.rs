@@ -264,9 +264,15 @@ impl PathPolicy {
 
     /// The same for a signed ticket.
     pub fn terms(&self) -> Terms {
+        let mode = self.class.mode;
         Terms {
             policy: self.number,
             residency: self.class.countries().collect(),
+            // Rooms of the default mode have the nodes' deadline, with a policy or without one.
+            deadline_ms: match mode == Mode::default() {
+                true => 0,
+                false => mode.budget().as_millis() as u32,
+            },
         }
     }
 }

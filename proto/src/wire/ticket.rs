@@ -29,7 +29,7 @@ pub const PUBLISH: u8 = 2;
 /// Permission to call the relays that keep the room's log.
 pub const CALL: u8 = 4;
 
-/// Which paths a track may take.
+/// Which paths a track may take, and how long it may take.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Terms {
     /// The policy class whose paths it takes, below 64 (`MAX_CLASSES` in the crate
@@ -37,6 +37,8 @@ pub struct Terms {
     pub policy: u8,
     /// The countries whose relays may carry it (ISO 3166-1 alpha-2); empty for all.
     pub residency: Vec<[u8; 2]>,
+    /// The age in ms up to which its frames are on time; 0: as the nodes are configured.
+    pub deadline_ms: u32,
 }
 
 impl Terms {
@@ -49,6 +51,7 @@ impl Terms {
         out.put_u8(TERMS);
         out.put_u8(self.policy);
         put_countries(&mut out, &self.residency);
+        put_deadline(&mut out, self.deadline_ms);
         out.freeze()
     }
 
@@ -62,8 +65,12 @@ impl Terms {
             TERMS => Ok(Terms {
                 policy: r.u8("policy")?,
                 residency: countries(&mut r)?,
+                deadline_ms: deadline(&mut r)?,
             }),
-            VERSION => Ticket::read(&mut r).map(|ticket| ticket.terms),
+            VERSION => {
+                let body = r.take("ticket", r.remaining().saturating_sub(SIGNATURE_LEN))?;
+                Ticket::read(&mut Reader::new(body)).map(|ticket| ticket.terms)
+            }
             value => Err(Error::unknown("ticket version", value)),
         }
     }
@@ -85,6 +92,20 @@ fn put_countries(out: &mut BytesMut, countries: &[[u8; 2]]) {
 fn countries(r: &mut Reader) -> Result<Vec<[u8; 2]>, Error> {
     let count = r.varint_up_to("residency", MAX_COUNTRIES as u64)?;
     (0..count).map(|_| r.array("country")).collect()
+}
+
+/// It is the last field, and left out where it is 0: older nodes do not read that far.
+fn put_deadline(out: &mut BytesMut, deadline_ms: u32) {
+    if deadline_ms > 0 {
+        out.varint(deadline_ms.into());
+    }
+}
+
+fn deadline(r: &mut Reader) -> Result<u32, Error> {
+    match r.remaining() {
+        0 => Ok(0),
+        _ => Ok(r.varint_up_to("deadline", u32::MAX.into())? as u32),
+    }
 }
 
 /// A signed ticket.
@@ -113,6 +134,7 @@ impl Ticket {
         out.put_u8(self.terms.policy);
         out.prefixed(self.node.as_bytes());
         out.varint(self.expires);
+        put_deadline(&mut out, self.terms.deadline_ms);
         let signature = key.0.sign(&out);
         out.put_slice(signature.as_ref());
         debug_assert!(out.len() <= MAX_TICKET);
@@ -151,12 +173,17 @@ impl Ticket {
         let (room, verbs) = (get_room(r)?, r.u8("verbs")?);
         let residency = countries(r)?;
         let policy = r.u8("policy")?;
+        let (node, expires) = (r.name("node")?, r.varint("expiry")?);
         Ok(Ticket {
             room,
             verbs,
-            terms: Terms { policy, residency },
-            node: r.name("node")?,
-            expires: r.varint("expiry")?,
+            terms: Terms {
+                policy,
+                residency,
+                deadline_ms: deadline(r)?,
+            },
+            node,
+            expires,
         })
     }
 }
@@ -208,6 +235,7 @@ mod tests {
             terms: Terms {
                 policy: 2,
                 residency: vec![*b"CN", *b"HK"],
+                deadline_ms: 0,
             },
             node: NodeId::new("sg-edge-1").unwrap(),
             expires: 1_000_000,
@@ -234,6 +262,7 @@ mod tests {
         let terms = Terms {
             policy: 3,
             residency: vec![*b"CN", *b"HK"],
+            deadline_ms: 0,
         };
         assert_eq!(&terms.ticket()[..], b"\x00\x03\x02CNHK");
         assert_eq!(Terms::read(&terms.ticket()), Ok(terms.clone()));
@@ -246,6 +275,23 @@ mod tests {
         let places = [Some(*b"HK"), Some(*b"SG"), None];
         assert_eq!(places.map(|at| terms.allow(at)), [true, false, false]);
         assert_eq!(places.map(|at| Terms::default().allow(at)), [true; 3]);
+    }
+
+    #[test]
+    fn a_deadline_follows_all_that_older_nodes_read() {
+        let mut patient = ticket();
+        patient.terms.deadline_ms = 2_000;
+        let body = |signed: Bytes| signed.slice(..signed.len() - SIGNATURE_LEN);
+        let forms = [
+            (ticket().terms.ticket(), patient.terms.ticket()),
+            (body(ticket().sign(&key())), body(patient.sign(&key()))),
+        ];
+        for (without, with) in forms {
+            assert_eq!(with, [&without[..], b"\x47\xd0"].concat());
+        }
+        for ticket in [patient.terms.ticket(), patient.sign(&key())] {
+            assert_eq!(Terms::read(&ticket).as_ref(), Ok(&patient.terms));
+        }
     }
 
     #[test]
@@ -279,6 +325,7 @@ mod tests {
             terms: Terms {
                 policy: 63,
                 residency: vec![*b"CN"; MAX_COUNTRIES],
+                deadline_ms: u32::MAX,
             },
             node: NodeId::new(&"n".repeat(NodeId::MAX_LEN)).unwrap(),
             expires: super::super::MAX_VARINT,
@@ -293,10 +340,10 @@ mod tests {
         #[test]
         fn tickets_round_trip(
             room in "[A-Za-z0-9._~-]{1,128}", verbs: u8, residency in vec(any::<[u8; 2]>(), 0..=MAX_COUNTRIES),
-            policy: u8, node in "[a-z0-9-]{1,63}", expires in 0u64..1 << 62,
+            policy: u8, node in "[a-z0-9-]{1,63}", expires in 0u64..1 << 62, deadline_ms: u32,
         ) {
             let room = RoomName { tenant: Tenant::default_tenant(), room: Room::new(&room).unwrap() };
-            let ticket = Ticket { room, verbs, terms: Terms { policy, residency }, node: NodeId::new(&node).unwrap(), expires };
+            let ticket = Ticket { room, verbs, terms: Terms { policy, residency, deadline_ms }, node: NodeId::new(&node).unwrap(), expires };
             prop_assert_eq!(Ticket::verify(ticket.sign(&key()), &key().public_key()), Ok(ticket));
         }
 

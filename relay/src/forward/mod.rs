@@ -357,6 +357,8 @@ pub struct Delivery {
     pub frame: u64,
     /// The age from which the receiver has no use for it.
     pub budget: Option<Duration>,
+    /// The age up to which it is on time for its room; zero where the room does not say.
+    pub deadline: Duration,
     /// Its track may cross some countries only.
     pub is_confined: bool,
 }

@@ -455,6 +455,7 @@ impl Receiver {
             },
             frame,
             budget: self.budget,
+            deadline: Duration::from_millis(terms.deadline_ms.into()),
             is_confined: !terms.residency.is_empty(),
         }
     }

@@ -35,7 +35,8 @@ const AHEAD_WAITING: usize = 128 << 10;
 /// The same for all connections of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Config {
-    /// The age at which frames should have arrived, unless their subscription's budget is shorter.
+    /// The age at which frames should have arrived, unless their room's deadline is later, or their subscription's budget
+    /// shorter.
     pub deadline: Duration,
     /// A mode for all links, whatever they are like.
     pub forced: Option<Mode>,
@@ -374,11 +375,9 @@ impl Repair {
     }
 
     fn need(&self, priority: Priority, delivery: &Delivery) -> Need {
+        let deadline = self.config.deadline.max(delivery.deadline);
         Need {
-            deadline: self
-                .config
-                .deadline
-                .min(delivery.budget.unwrap_or(Duration::MAX)),
+            deadline: deadline.min(delivery.budget.unwrap_or(Duration::MAX)),
             is_confined: delivery.is_confined,
             ..self.usual_need(priority)
         }

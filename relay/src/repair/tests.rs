@@ -172,6 +172,7 @@ fn delivery(group: u64, frame: u64) -> Delivery {
         },
         frame,
         budget: None,
+        deadline: Duration::ZERO,
         is_confined: false,
     }
 }
@@ -266,6 +267,27 @@ fn a_group_leaves_its_stream_when_loss_begins_and_the_next_one_returns_when_it_e
         pair.received(),
         ["1: 900 bytes", "2: 900 bytes", "finished"]
     );
+}
+
+#[test]
+fn a_room_that_has_time_keeps_its_streams_unless_its_subscriber_has_none() {
+    let mut pair = Pair::new(CLEAN, 1);
+    pair.measure(20);
+    let mut taken = |group, deadline_ms, budget_ms: Option<u64>| {
+        pair.send(Transmit::Open {
+            stream: StreamKey(group),
+            header: header(group, 0),
+            class: Priority::VideoKey,
+            delivery: Delivery {
+                deadline: Duration::from_millis(deadline_ms),
+                budget: budget_ms.map(Duration::from_millis),
+                ..delivery(group, 0)
+            },
+        })
+    };
+    assert_eq!(taken(0, 0, None), Taken::Yes);
+    assert_eq!(taken(1, 2_000, None), Taken::No);
+    assert_eq!(taken(2, 2_000, Some(300)), Taken::Yes);
 }
 
 #[test]

@@ -66,6 +66,7 @@ fn path_policy_applies_from_the_next_claim_on() {
     let bound = Terms {
         policy: 1,
         residency: vec![*b"CN", *b"HK"],
+        deadline_ms: 0,
     };
     assert_eq!(terms(&world, edge), bound);
     // What is not named stays.
@@ -76,6 +77,7 @@ fn path_policy_applies_from_the_next_claim_on() {
     let view = request(&mut world, 0, "class", lecture).unwrap();
     let paths = view.policy.unwrap().paths.unwrap();
     assert_eq!((paths.number, paths.class.residency.len()), (2, 2));
+    assert_eq!(paths.terms().deadline_ms, 400);
     // The default class needs no policy.
     let any = PathPolicyChange {
         mode: Some(Mode::Interactive),

@@ -14,8 +14,12 @@ use super::{Input, PeerKey, TestCore, node, nodes, track};
 const IN_CHINA: [[u8; 2]; 2] = [*b"CN", *b"HK"];
 
 fn ticket(policy: u8) -> Bytes {
-    let residency = IN_CHINA.to_vec();
-    Terms { policy, residency }.ticket()
+    let terms = Terms {
+        policy,
+        residency: IN_CHINA.to_vec(),
+        deadline_ms: 0,
+    };
+    terms.ticket()
 }
 
 fn asks(core: &mut TestCore, peer: PeerKey, id: u64, ticket: Bytes) {
