@@ -130,7 +130,7 @@ fn a_build_without_features_links_no_bench() {
 }
 
 /// Folders and files that hold pure cores.
-const PURE: [&str; 42] = [
+const PURE: [&str; 43] = [
     "proto/src",
     "topology/src",
     "relay/src/backoff.rs",
@@ -139,6 +139,7 @@ const PURE: [&str; 42] = [
     "relay/src/forward",
     "relay/src/neighbours.rs",
     "relay/src/probe/monitor.rs",
+    "relay/src/repair",
     "relay/src/tables",
     "roomlog/src/group",
     "roomlog/src/host/edge_heartbeats.rs",

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::{Buf, Bytes};
 use longspan_proto::wire::{Flags, Frame, Priority};
 
 /// Its frames are not measured: the nodes learn what the link is like.
@@ -117,12 +118,11 @@ impl Planned {
 }
 
 impl Arrival {
-    /// Of a frame of [`Planned::frame`].
-    pub fn of(mut frame: Frame, now: Duration) -> Arrival {
-        use bytes::Buf;
-        let took = now - Duration::from_micros(frame.payload.get_u64());
+    /// Of the payload of a [`Planned::frame`].
+    pub fn of(mut payload: Bytes, now: Duration) -> Arrival {
+        let took = now - Duration::from_micros(payload.get_u64());
         Arrival {
-            number: frame.payload.get_u64() as usize,
+            number: payload.get_u64() as usize,
             took,
         }
     }

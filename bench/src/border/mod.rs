@@ -52,6 +52,9 @@ pub struct Args {
     /// Another system's program, for one more run (dev/peers border).
     #[arg(long, value_name = "COMMAND", conflicts_with = "sim")]
     guest: Option<String>,
+    /// Messages cross the link on a call, as they do on their way to the room's leader.
+    #[arg(long, conflicts_with_all = ["sim", "guest"])]
+    by_call: bool,
     /// For losses and jitter.
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -96,7 +99,7 @@ pub async fn run(args: &Args) -> Outcome<Value> {
         eprintln!("{name}: measures for {} s", args.seconds);
         let run = match args.sim {
             true => sim::run(&link, config, &plan),
-            false => relays::run(&link, config, &plan).await?,
+            false => relays::run(&link, config, &plan, args.by_call).await?,
         };
         modes[name] = figures::of(&plan, &run, deadline, args.seconds);
     }

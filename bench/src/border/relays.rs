@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use longspan_cli::{Failure, Outcome};
 use longspan_lab::world::Everywhere;
-use longspan_proto::ids::Region;
+use longspan_proto::ids::{NodeId, Region};
 use longspan_relay::{
     forward::LocalEvent,
-    node::Subscription,
+    node::{Call, CallError, CallOpen, Handle, Subscription, Verb},
     repair::{Config, policy::Mode},
 };
 use serde_json::Value;
@@ -18,7 +19,7 @@ use tokio::{
 };
 
 use super::{
-    lesson::{Arrival, KINDS, PATIENCE, Planned, Run, WARM_UP},
+    lesson::{Arrival, KINDS, MESSAGES, PATIENCE, Planned, Run, WARM_UP},
     link::Link,
 };
 use crate::{
@@ -33,7 +34,7 @@ const REGIONS: [&str; 3] = ["sg", "cn-beijing", "hk"];
 /// The link gets its losses only once the viewer has subscribed.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub async fn run(link: &Link, repair: Config, plan: &[Planned]) -> Outcome<Run> {
+pub async fn run(link: &Link, repair: Config, plan: &[Planned], by_call: bool) -> Outcome<Run> {
     let second_path = (repair.forced == Some(Mode::Duplicate)).then(|| link.second_path());
     let regions = REGIONS.map(|name| Region::new(name).expect("a name"));
     let emulation = EmulationOptions {
@@ -61,12 +62,14 @@ pub async fn run(link: &Link, repair: Config, plan: &[Planned]) -> Outcome<Run> 
             )));
         }
     }
+    let (mut caller, callee) = call(&origin.handle, &viewer.handle).await?;
     relays.set_first_link(&link.profile)?;
 
     let began = Instant::now();
     let (arrived, mut arrivals) = mpsc::unbounded_channel();
-    let _receivers =
+    let mut receivers =
         JoinSet::from_iter(subscriptions.map(|it| receive(it, began, arrived.clone())));
+    receivers.spawn(receive_call(callee, began, arrived));
     let used = || Outcome::Ok((sent_bytes(&relays.link_reports(0)), relays.cpu_us()?));
     let mut before = None;
     for (number, planned) in plan.iter().enumerate() {
@@ -75,6 +78,10 @@ pub async fn run(link: &Link, repair: Config, plan: &[Planned]) -> Outcome<Run> 
             before = Some(used()?);
         }
         let frame = planned.frame(number, began.elapsed());
+        if by_call && planned.kind == MESSAGES {
+            caller.send(frame.payload).await.map_err(Failure::failed)?;
+            continue;
+        }
         if planned.index == 0 {
             publishers[planned.kind].group(planned.group, frame.timestamp, load::wall_us());
         }
@@ -102,8 +109,35 @@ async fn receive(
 ) {
     while let Some(event) = subscription.next().await {
         if let LocalEvent::Frame { frame, .. } = event {
-            let _ = arrived.send(Arrival::of(frame, began.elapsed()));
+            let _ = arrived.send(Arrival::of(frame.payload, began.elapsed()));
         }
+    }
+}
+
+/// Both ends of a call.
+async fn call(from: &Handle, to: &Handle) -> Outcome<(Call, Call)> {
+    let track = load::track(KINDS[MESSAGES].name);
+    let open = CallOpen {
+        verb: Verb::Publish,
+        path: Vec::new(),
+        crossed: Vec::new(),
+        room: track.room,
+        generation: track.generation,
+        ticket: Bytes::new(),
+        group: 0,
+    };
+    let mut calls = to.serve(Verb::Publish);
+    let accept = async {
+        let stopped = || CallError::Broken("the viewer has stopped".into());
+        calls.recv().await.ok_or_else(stopped)?.accept().await
+    };
+    let callee = NodeId::new(VIEWER).expect("a name");
+    tokio::try_join!(from.call(&callee, open), accept).map_err(Failure::failed)
+}
+
+async fn receive_call(mut call: Call, began: Instant, arrived: mpsc::UnboundedSender<Arrival>) {
+    while let Ok(Some(message)) = call.recv().await {
+        let _ = arrived.send(Arrival::of(message, began.elapsed()));
     }
 }
 

@@ -155,7 +155,9 @@ impl World {
         self.ends[1].take_fragments();
         for event in self.ends[1].take_events() {
             if let Event::Frame(_, frame, _) = event {
-                self.run.arrivals.push(Arrival::of(frame, self.elapsed()));
+                self.run
+                    .arrivals
+                    .push(Arrival::of(frame.payload, self.elapsed()));
             }
         }
     }

@@ -16,6 +16,7 @@ pub const MAX_FRAGMENTS: usize = MAX_FRAME.div_ceil(FRAGMENT_LEN);
 const FRAGMENT: u64 = 2;
 const FINISH: u64 = 3;
 const RESET: u64 = 4;
+const PIECE: u64 = 5;
 
 /// A group on one connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,7 +50,7 @@ impl GroupId {
     }
 }
 
-/// A part of a group.
+/// A part of a group, or of another stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Record {
     /// The group begins.
@@ -60,6 +61,32 @@ pub enum Record {
     Finish(GroupId, u64),
     /// The rest of the group will not come.
     Reset(GroupId),
+    /// Bytes that a stream brings as well, later if it loses them.
+    Piece(StreamPiece),
+}
+
+/// Bytes of a call, or of the room log's packets.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StreamPiece {
+    /// The QUIC stream's id.
+    pub stream: u64,
+    /// Their place in the stream.
+    pub offset: u64,
+    /// At most [`FRAGMENT_LEN`].
+    pub data: Bytes,
+}
+
+impl StreamPiece {
+    /// The pieces of bytes that begin at `offset`.
+    pub fn split(stream: u64, offset: u64, data: &Bytes) -> impl Iterator<Item = StreamPiece> {
+        let starts = (offset..).step_by(FRAGMENT_LEN);
+        let pieces = starts.zip(data.chunks(FRAGMENT_LEN));
+        pieces.map(move |(offset, piece)| StreamPiece {
+            stream,
+            offset,
+            data: data.slice_ref(piece),
+        })
+    }
 }
 
 /// One fragment of a frame.
@@ -136,13 +163,14 @@ impl Fragment {
 }
 
 impl Record {
-    /// The group that it belongs to.
-    pub fn id(&self) -> GroupId {
+    /// The group that it belongs to, if any.
+    pub fn id(&self) -> Option<GroupId> {
         match self {
-            Record::Open(header) => GroupId::of(header),
+            Record::Open(header) => Some(GroupId::of(header)),
             Record::Fragment(Fragment { id, .. }) | Record::Finish(id, _) | Record::Reset(id) => {
-                *id
+                Some(*id)
             }
+            Record::Piece(_) => None,
         }
     }
 
@@ -167,6 +195,12 @@ impl Record {
                 out.varint(*end);
             }
             Record::Reset(id) => id.encode(RESET, &mut out),
+            Record::Piece(piece) => {
+                out.varint(PIECE);
+                out.varint(piece.stream);
+                out.varint(piece.offset);
+                out.prefixed(&piece.data);
+            }
         }
         out.freeze()
     }
@@ -179,6 +213,11 @@ impl Record {
             FRAGMENT => Record::Fragment(Fragment::decode(r)?),
             FINISH => Record::Finish(GroupId::decode(&mut r)?, r.varint("end")?),
             RESET => Record::Reset(GroupId::decode(&mut r)?),
+            PIECE => Record::Piece(StreamPiece {
+                stream: r.varint("stream")?,
+                offset: r.varint("offset")?,
+                data: r.bytes("piece", FRAGMENT_LEN)?,
+            }),
             value => return Err(Error::unknown("record type", value)),
         })
     }
@@ -215,7 +254,12 @@ mod tests {
             origin_time: 3,
             replay: true,
         };
-        let cases: [(Record, &[u8]); 5] = [
+        let piece = StreamPiece {
+            stream: 4,
+            offset: 64,
+            data: "hi".into(),
+        };
+        let cases: [(Record, &[u8]); 6] = [
             (Record::Open(header), b"\x01\x05\x40\x40\x01\x02\x03\x01"),
             (
                 Record::Fragment(split(0x41, b"key".into()).remove(0)),
@@ -227,6 +271,7 @@ mod tests {
             ),
             (Record::Finish(ID, 9), b"\x03\x05\x40\x40\x09"),
             (Record::Reset(ID), b"\x04\x05\x40\x40"),
+            (Record::Piece(piece), b"\x05\x04\x40\x40\x02hi"),
         ];
         for (record, bytes) in cases {
             assert_eq!(record.encode(), bytes);
@@ -270,7 +315,19 @@ mod tests {
         }
 
         #[test]
-        fn arbitrary_bytes_do_not_panic(kind in 0u8..6, bytes in vec(any::<u8>(), 0..1_200)) {
+        fn pieces_round_trip(stream in 0u64..1 << 62, offset in 0u64..1 << 61, data in vec(any::<u8>(), 0..4_000)) {
+            let (data, mut whole) = (Bytes::from(data), Vec::new());
+            for piece in StreamPiece::split(stream, offset, &data) {
+                prop_assert_eq!(piece.offset, offset + whole.len() as u64);
+                whole.extend_from_slice(&piece.data);
+                let record = Record::Piece(piece);
+                prop_assert_eq!(Record::decode(record.encode()), Ok(record));
+            }
+            prop_assert_eq!(whole, data);
+        }
+
+        #[test]
+        fn arbitrary_bytes_do_not_panic(kind in 0u8..7, bytes in vec(any::<u8>(), 0..1_200)) {
             let _ = Record::decode([&[kind], &bytes[..]].concat().into());
         }
     }

@@ -13,13 +13,14 @@ use tokio_util::task::TaskTracker;
 
 use super::{
     call::{Ends, FirstLink, IncomingCall},
-    dial::{open_stream, reachable},
+    dial::{open_stream, reachable, sender},
 };
 use crate::{
     peers::Peer,
     quic::{
         allowance::{Allowance, Counted},
         limits::{CALLS_AT_FIRST, stream},
+        protected::{Receiver, Sender},
         transport::bidi_streams,
     },
     shared::Shared,
@@ -50,24 +51,26 @@ async fn handle(
     shared: &Shared,
     peer: &Arc<Peer>,
     mut send: SendStream,
-    mut recv: RecvStream,
+    recv: RecvStream,
     counted: Arc<Counted>,
 ) {
+    let mut recv = Receiver::new(recv, peer.repair.clone(), 0);
     let opening = tokio::time::timeout(OPENING_TIMEOUT, read_opening(&mut recv));
     let (open, reader) = match opening.await {
         Ok(Ok(opening)) => opening,
         Ok(Err(code)) => {
             metrics::counter!("longspan_rejected_total", "reason" => "call").increment(1);
             let _ = send.reset(code.into());
-            let _ = recv.stop(code.into());
+            recv.stop(code);
             return;
         }
         Err(_) => {
             let _ = send.reset(stream::MALFORMED.into());
-            let _ = recv.stop(stream::MALFORMED.into());
+            recv.stop(stream::MALFORMED);
             return;
         }
     };
+    let send = sender(send, peer, open.verb);
     if let Err((status, message)) = check(shared, peer, &open) {
         return refuse(send, status, message).await;
     }
@@ -87,14 +90,14 @@ async fn handle(
 }
 
 /// Reads the stream's type and the opening. Error: the code to reset the stream with.
-async fn read_opening(recv: &mut RecvStream) -> Result<(Open, MessageReader), u32> {
+async fn read_opening(recv: &mut Receiver) -> Result<(Open, MessageReader), u32> {
     let mut front = BytesMut::new();
     let (kind, len) = loop {
         if let Some(kind) = peek_varint(&front) {
             break kind;
         }
-        match recv.read_chunk(CHUNK, true).await {
-            Ok(Some(chunk)) => front.extend_from_slice(&chunk.bytes),
+        match recv.read(CHUNK).await {
+            Ok(Some(chunk)) => front.extend_from_slice(&chunk),
             _ => return Err(stream::MALFORMED),
         }
     };
@@ -112,8 +115,8 @@ async fn read_opening(recv: &mut RecvStream) -> Result<(Open, MessageReader), u3
             Ok(None) => {}
             Err(_) => return Err(stream::MALFORMED),
         }
-        match recv.read_chunk(CHUNK, true).await {
-            Ok(Some(chunk)) => reader.push(&chunk.bytes),
+        match recv.read(CHUNK).await {
+            Ok(Some(chunk)) => reader.push(&chunk),
             _ => return Err(stream::MALFORMED),
         }
     }
@@ -136,14 +139,14 @@ fn check(shared: &Shared, peer: &Peer, open: &Open) -> Result<(), (Status, Strin
         .map_err(|why| (Status::Forbidden, why))
 }
 
-async fn refuse(mut send: SendStream, status: Status, message: String) {
+async fn refuse(mut send: Sender, status: Status, message: String) {
     let mut reply = BytesMut::new();
     Reply::Refused { status, message }.encode(&mut reply);
     let mut out = BytesMut::new();
     out.prefixed(&reply);
     // If this fails, the caller is gone.
-    if send.write_chunk(out.freeze()).await.is_ok() {
-        let _ = send.finish();
+    if send.write(out.freeze()).await.is_ok() {
+        send.finish();
     }
 }
 
@@ -152,7 +155,7 @@ async fn pass_on(
     shared: &Shared,
     from: &Arc<Peer>,
     mut open: Open,
-    (mut send, mut recv, mut reader): (SendStream, RecvStream, MessageReader),
+    (mut send, mut recv, mut reader): (Sender, Receiver, MessageReader),
 ) {
     let next = open.path.remove(0);
     open.crossed.push(shared.config.node.clone());
@@ -166,8 +169,8 @@ async fn pass_on(
         Err(why) => return refuse(send, Status::Unreachable, why).await,
     };
     let early = reader.take_rest();
-    if !early.is_empty() && up.write_chunk(early).await.is_err() {
-        let _ = send.reset(stream::UNWANTED.into());
+    if !early.is_empty() && up.write(early).await.is_err() {
+        send.reset(stream::UNWANTED);
         return;
     }
     let broken = {
@@ -188,49 +191,44 @@ async fn pass_on(
     if broken {
         // Tells both ends at once, so that they call again over another path.
         for stream in [&mut send, &mut up] {
-            let _ = stream.reset(stream::UNWANTED.into());
+            stream.reset(stream::UNWANTED);
         }
         for stream in [&mut recv, &mut down] {
-            let _ = stream.stop(stream::UNWANTED.into());
+            stream.stop(stream::UNWANTED);
         }
     }
 }
 
 /// Copies bytes until one side ends, and ends the other side alike: finished, reset or stopped with the same code.
-async fn copy(from: &mut RecvStream, to: &mut SendStream, links: &[FirstLink]) {
+async fn copy(from: &mut Receiver, to: &mut Sender, links: &[FirstLink]) {
     loop {
-        let stopped = to.stopped();
         let read = tokio::select! {
-            read = from.read_chunk(CHUNK, true) => read,
-            stopped = stopped => {
-                let code = stopped.ok().flatten().unwrap_or(stream::UNWANTED.into());
-                let _ = from.stop(code);
-                return;
-            }
+            read = from.read(CHUNK) => read,
+            code = to.stopped() => return from.stop(code.unwrap_or(stream::UNWANTED.into())),
         };
         links.iter().for_each(FirstLink::set_active);
         match read {
-            Ok(Some(chunk)) => match to.write_chunk(chunk.bytes).await {
+            Ok(Some(chunk)) => match to.write(chunk).await {
                 Ok(()) => {}
                 Err(WriteError::Stopped(code)) => {
-                    let _ = from.stop(code);
+                    from.stop(code);
                     return;
                 }
                 Err(_) => {
-                    let _ = from.stop(stream::UNWANTED.into());
+                    from.stop(stream::UNWANTED);
                     return;
                 }
             },
             Ok(None) => {
-                let _ = to.finish();
+                to.finish();
                 return;
             }
             Err(ReadError::Reset(code)) => {
-                let _ = to.reset(code);
+                to.reset(code);
                 return;
             }
             Err(_) => {
-                let _ = to.reset(stream::UNWANTED.into());
+                to.reset(stream::UNWANTED);
                 return;
             }
         }

@@ -10,13 +10,16 @@ use longspan_proto::{
         call::{MAX_CALL_MESSAGE, MessageReader, Open, Reply, Status},
     },
 };
-use quinn::{RecvStream, SendStream};
 use tokio::sync::mpsc;
 
 use crate::{
     engine::Clock,
     peers::Peer,
-    quic::{allowance::Counted, limits::stream},
+    quic::{
+        allowance::Counted,
+        limits::stream,
+        protected::{Receiver, Sender},
+    },
 };
 
 /// The reply comes within a few round trips, whatever the path.
@@ -129,12 +132,12 @@ impl CallSender {
         match &mut self.0 {
             Up::Quic(send, link) => {
                 link.set_active();
-                let write = send.write_chunk(framed(&message));
+                let write = send.write(framed(&message));
                 tokio::select! {
                     written = write => written.map_err(|e| CallError::Broken(e.to_string())),
                     () = link.down() => {
                         // Part of the message may have been sent.
-                        let _ = send.reset(stream::UNWANTED.into());
+                        send.reset(stream::UNWANTED);
                         Err(link_down())
                     }
                 }
@@ -150,8 +153,7 @@ impl CallSender {
     /// Ends this direction: the other end reads what was sent, then `None`.
     pub fn finish(&mut self) {
         if let Up::Quic(send, _) = &mut self.0 {
-            // Fails only if the other end is gone.
-            let _ = send.finish();
+            send.finish();
         }
         self.0 = Up::Finished;
     }
@@ -172,22 +174,22 @@ impl CallReceiver {
                 Ok(Some(message)) => return Ok(Some(message)),
                 Ok(None) => {}
                 Err(e) => {
-                    let _ = recv.stop(stream::MALFORMED.into());
+                    recv.stop(stream::MALFORMED);
                     return Err(CallError::Broken(e.to_string()));
                 }
             }
             let read = tokio::select! {
                 biased;
-                read = recv.read_chunk(usize::MAX, true) => read,
+                read = recv.read(usize::MAX) => read,
                 () = link.down() => {
-                    let _ = recv.stop(stream::UNWANTED.into());
+                    recv.stop(stream::UNWANTED);
                     return Err(link_down());
                 }
             };
             match read {
                 Ok(Some(chunk)) => {
                     link.set_active();
-                    reader.push(&chunk.bytes);
+                    reader.push(&chunk);
                 }
                 Ok(None) if reader.is_whole() => return Ok(None),
                 Ok(None) => return Err(CallError::Broken("it ended inside a message".into())),
@@ -240,13 +242,13 @@ impl FirstLink {
 }
 
 enum Up {
-    Quic(SendStream, FirstLink),
+    Quic(Sender, FirstLink),
     Local(mpsc::Sender<Bytes>),
     Finished,
 }
 
 enum Down {
-    Quic(RecvStream, MessageReader, FirstLink),
+    Quic(Receiver, MessageReader, FirstLink),
     Local(mpsc::Receiver<Bytes>),
 }
 
@@ -254,15 +256,15 @@ enum Down {
 pub(crate) struct Ends(Up, Down);
 
 impl Ends {
-    pub fn quic(send: SendStream, recv: RecvStream, link: FirstLink) -> Ends {
+    pub fn quic(send: Sender, recv: Receiver, link: FirstLink) -> Ends {
         let down = Down::Quic(recv, message_reader(), link.clone());
         Ends(Up::Quic(send, link), down)
     }
 
     /// After an opening was read; `opening` may hold later messages.
     pub fn resumed(
-        send: SendStream,
-        recv: RecvStream,
+        send: Sender,
+        recv: Receiver,
         mut opening: MessageReader,
         link: FirstLink,
     ) -> Ends {

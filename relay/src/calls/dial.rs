@@ -5,13 +5,17 @@ use std::{sync::Arc, time::Duration};
 use bytes::BytesMut;
 use longspan_proto::{
     ids::NodeId,
-    wire::call::{Open, Status},
+    wire::call::{Open, Status, Verb},
 };
 use longspan_topology::link::LinkState;
-use quinn::{RecvStream, SendStream};
+use quinn::SendStream;
 
 use super::call::{Call, CallError, Ends, FirstLink};
-use crate::{peers::Peer, shared::Shared};
+use crate::{
+    peers::Peer,
+    quic::protected::{Receiver, Sender},
+    shared::Shared,
+};
 
 /// A neighbour that allows no further stream for so long takes no more calls.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -85,10 +89,7 @@ fn suspected_last(shared: &Shared, mut paths: Vec<Vec<NodeId>>) -> Vec<Vec<NodeI
 }
 
 /// Opens a stream to a neighbour and sends the opening on it.
-pub(super) async fn open_stream(
-    peer: &Peer,
-    open: &Open,
-) -> Result<(SendStream, RecvStream), CallError> {
+pub(super) async fn open_stream(peer: &Peer, open: &Open) -> Result<(Sender, Receiver), CallError> {
     let broken = |e: &dyn std::fmt::Display| CallError::Broken(e.to_string());
     let opening = tokio::time::timeout(OPEN_TIMEOUT, peer.conn.open_bi());
     let opened = tokio::select! {
@@ -97,13 +98,17 @@ pub(super) async fn open_stream(
             return Err(CallError::Broken(format!("the link to {} is down", peer.node)));
         }
     };
-    let (mut send, recv) = opened
+    let (send, recv) = opened
         .map_err(|_| CallError::Broken(format!("{} takes no more calls at present", peer.node)))?
         .map_err(|e| broken(&e))?;
     let mut out = BytesMut::new();
     open.encode(&mut out);
-    send.write_chunk(out.freeze())
-        .await
-        .map_err(|e| broken(&e))?;
-    Ok((send, recv))
+    let mut send = sender(send, peer, open.verb);
+    send.write(out.freeze()).await.map_err(|e| broken(&e))?;
+    Ok((send, Receiver::new(recv, peer.repair.clone(), 0)))
+}
+
+/// Only members' messages are worth sending twice: other calls are short, or carry a whole room.
+pub(super) fn sender(stream: SendStream, peer: &Peer, verb: Verb) -> Sender {
+    Sender::new(stream, (verb == Verb::Publish).then(|| peer.repair.clone()))
 }

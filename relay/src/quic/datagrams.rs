@@ -100,15 +100,19 @@ async fn read(shared: &Shared, peer: &Peer) -> Result<(), Error> {
                 Some(datagram) => peer.repair.lock().receive(now, datagram)?,
             }
         }
-        let (events, fragments, total) = {
+        let (events, fragments, pieces, total) = {
             let mut repair = peer.repair.lock();
             (
                 repair.take_events(),
                 repair.take_fragments(),
+                repair.take_pieces(),
                 repair.stats().restored,
             )
         };
         restored.increment(total - std::mem::replace(&mut counted, total));
+        for piece in pieces {
+            peer.repair.streams.piece_arrived(piece);
+        }
         if !events.is_empty() || !fragments.is_empty() {
             peer.set_receiving(now);
             let age_us = |stamp| peer.age_us(now, stamp);

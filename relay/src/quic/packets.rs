@@ -9,11 +9,12 @@ use longspan_proto::wire::{
     call::MessageReader,
     room::{PACKET_STREAM, PACKETS_STREAM},
 };
-use quinn::{Connection, RecvStream, SendStream, WriteError};
+use quinn::{RecvStream, WriteError};
 
 use super::{
     limits::{self, stream},
     packet_queue::CHUNK,
+    protected::{Receiver, Sender},
 };
 use crate::{
     peers::Peer,
@@ -48,9 +49,9 @@ async fn write_small(peer: &Peer) -> Result<Never, WriteError> {
         };
         let stream = match &mut stream {
             Some(stream) => stream,
-            none => none.insert(open(&peer.conn, PACKETS_STREAM, SMALL_PRIORITY).await?),
+            none => none.insert(open(peer, PACKETS_STREAM, SMALL_PRIORITY).await?),
         };
-        stream.write_chunk(written).await?;
+        stream.write(written).await?;
     }
 }
 
@@ -60,10 +61,10 @@ async fn write_large(peer: &Peer) -> Result<Never, WriteError> {
             peer.packets.large.notified().await;
             continue;
         };
-        let mut stream = open(&peer.conn, PACKET_STREAM, LARGE_PRIORITY).await?;
+        let mut stream = open(peer, PACKET_STREAM, LARGE_PRIORITY).await?;
         while !packet.is_empty() {
             let chunk = packet.split_to(packet.len().min(CHUNK));
-            match stream.write_chunk(chunk).await {
+            match stream.write(chunk).await {
                 Ok(()) => {}
                 // The neighbour refuses this packet.
                 Err(WriteError::Stopped(_)) => {
@@ -73,25 +74,27 @@ async fn write_large(peer: &Peer) -> Result<Never, WriteError> {
                 Err(error) => return Err(error),
             }
         }
-        let _ = stream.finish();
+        stream.finish();
     }
 }
 
-async fn open(conn: &Connection, kind: u64, priority: i32) -> Result<SendStream, WriteError> {
-    let mut stream = conn.open_uni().await?;
+async fn open(peer: &Peer, kind: u64, priority: i32) -> Result<Sender, WriteError> {
+    let stream = peer.conn.open_uni().await?;
     let _ = stream.set_priority(priority);
+    let repair = (kind == PACKETS_STREAM).then(|| peer.repair.clone());
+    let mut stream = Sender::new(stream, repair);
     let mut head = BytesMut::new();
     head.varint(kind);
-    stream.write_chunk(head.freeze()).await?;
+    stream.write(head.freeze()).await?;
     Ok(stream)
 }
 
-/// Reads a stream of this type, of which `front` has arrived. Stops it if the type is unknown or this node hosts no room
+/// Reads a stream whose type and `front` have been read. Stops it if the type is unknown or this node hosts no room
 /// log.
 pub(super) async fn read(
     shared: &Shared,
     peer: &Peer,
-    kind: u64,
+    (kind, kind_len): (u64, usize),
     mut recv: RecvStream,
     front: Vec<Bytes>,
 ) {
@@ -108,12 +111,14 @@ pub(super) async fn read(
         return peer.disconnect("a second stream of small packets");
     }
     let mut reader = MessageReader::new("packet of a group", SMALL_PACKET);
+    let read = kind_len + front.iter().map(Bytes::len).sum::<usize>();
+    let mut recv = Receiver::new(recv, peer.repair.clone(), read as u64);
     let mut front = front.into_iter();
     loop {
         let chunk = match front.next() {
             Some(chunk) => chunk,
-            None => match recv.read_chunk(CHUNK, true).await {
-                Ok(Some(chunk)) => chunk.bytes,
+            None => match recv.read(CHUNK).await {
+                Ok(Some(chunk)) => chunk,
                 Ok(None) => return peer.disconnect("it ended the stream of small packets"),
                 // The connection is gone, which its own task handles.
                 Err(_) => return,

@@ -121,8 +121,9 @@ impl Reading {
         }
     }
 
-    /// Removes the stream's type and passes the rest to the reader. If the stream is no group, returns type and rest.
-    fn push(&mut self, mut chunk: Bytes) -> Result<(), (u64, Bytes)> {
+    /// Removes the stream's type and passes the rest to the reader. If the stream is no group, returns the type with
+    /// its length, and the rest.
+    fn push(&mut self, mut chunk: Bytes) -> Result<(), ((u64, usize), Bytes)> {
         if let Some(front) = &mut self.typed {
             front.extend_from_slice(&chunk);
             let Some((kind, len)) = peek_varint(front) else {
@@ -130,7 +131,7 @@ impl Reading {
             };
             chunk = Bytes::from(self.typed.take().unwrap_or_default()).split_off(len);
             if kind != GROUP_STREAM {
-                return Err((kind, chunk));
+                return Err(((kind, len), chunk));
             }
         }
         self.reader.push(chunk);

@@ -8,6 +8,7 @@ use std::sync::{
 use longspan_proto::time::Time;
 use tokio::sync::Notify;
 
+use super::protected::Streams;
 use crate::repair::{self, Measured, Repair, policy::Mode};
 
 pub(crate) struct Repairing {
@@ -22,6 +23,8 @@ pub(crate) struct Repairing {
     pub outgoing: Notify,
     /// The core may have events, though no datagram came over this connection.
     pub incoming: Notify,
+    /// The incoming streams that take pieces.
+    pub streams: Streams,
 }
 
 impl Repairing {
@@ -36,6 +39,7 @@ impl Repairing {
             connection,
             outgoing: Notify::new(),
             incoming: Notify::new(),
+            streams: Streams::default(),
         }
     }
 

@@ -88,7 +88,9 @@ struct Group {
 impl Assembly {
     pub fn record(&mut self, now: Time, record: Record) -> Result<(), Error> {
         self.expire(now);
-        let id = record.id();
+        let Some(id) = record.id() else {
+            return Ok(());
+        };
         let group = self.group(now, id)?;
         match record {
             Record::Open(header) => {
@@ -100,6 +102,7 @@ impl Assembly {
             Record::Fragment(fragment) => self.held += group.add(fragment)?,
             Record::Finish(_, end) => group.end = Some(end),
             Record::Reset(_) => group.is_reset = true,
+            Record::Piece(_) => {}
         }
         self.hand_out(id);
         Ok(())

@@ -5,12 +5,13 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use longspan_proto::{
     time::Time,
     wire::{
         Frame, GroupHeader, Priority, Stamp,
         datagram::{Datagram, Symbol},
-        fragment::{Fragment, GroupId, Record},
+        fragment::{FRAGMENT_LEN, Fragment, GroupId, Record, StreamPiece},
     },
 };
 use serde::{Deserialize, Serialize};
@@ -31,6 +32,8 @@ const MAX_AHEAD: usize = 4_096;
 const AHEAD_FOR: Duration = Duration::from_secs(2);
 /// None is sent ahead while so many bytes wait: on a full link the core must choose.
 const AHEAD_WAITING: usize = 128 << 10;
+/// A longer write to a stream is not sent in pieces: it is a backlog or a room's state, and late anyway.
+const MAX_IN_PIECES: usize = 4 * FRAGMENT_LEN;
 
 /// The same for all connections of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,7 +79,7 @@ pub struct Stats {
     pub copies: u64,
 }
 
-/// One end of a connection. After each input take the events, the new fragments, and while the connection has room the
+/// One end of a connection. After each input take the events, the new fragments and pieces, and while the connection has room the
 /// datagrams and copies; take datagrams again at [`Repair::poll_timeout`].
 #[derive(Debug)]
 pub struct Repair {
@@ -91,6 +94,7 @@ pub struct Repair {
     decoder: Decoder,
     assembly: Assembly,
     arrived: Vec<Fragment>,
+    pieces: Vec<StreamPiece>,
 }
 
 #[derive(Debug)]
@@ -115,6 +119,7 @@ impl Repair {
             decoder: Decoder::default(),
             assembly: Assembly::default(),
             arrived: Vec::new(),
+            pieces: Vec::new(),
         }
     }
 
@@ -181,6 +186,21 @@ impl Repair {
         }
     }
 
+    /// These bytes were written to a stream. Returns whether they go in records as well.
+    pub fn send_pieces(&mut self, stream: u64, offset: u64, data: &Bytes) -> bool {
+        let choice = self.choose(&self.usual_need(Priority::Realtime));
+        let is_sent = choice.mode != Mode::Streams
+            && policy::is_worth_pieces(&self.link)
+            && data.len() <= MAX_IN_PIECES
+            && self.waiting() < AHEAD_WAITING;
+        if is_sent {
+            for piece in StreamPiece::split(stream, offset, data) {
+                self.push(&Record::Piece(piece), choice);
+            }
+        }
+        is_sent
+    }
+
     /// The next datagram for the peer.
     pub fn poll_datagram(&mut self, now: Time) -> Option<Datagram> {
         let report = self.decoder.poll_report(now).map(Datagram::Report);
@@ -227,8 +247,10 @@ impl Repair {
         let Some(symbol) = symbol else { return Ok(()) };
         for record in self.decoder.symbol(now, symbol)? {
             let record = Record::decode(record)?;
-            if let Record::Fragment(fragment) = &record {
-                self.arrived.push(fragment.clone());
+            match &record {
+                Record::Fragment(fragment) => self.arrived.push(fragment.clone()),
+                Record::Piece(piece) => self.pieces.push(piece.clone()),
+                _ => {}
             }
             self.assembly.record(now, record)?;
         }
@@ -253,6 +275,11 @@ impl Repair {
     /// The fragments that are new, for [`Repair::send_ahead`] on other links.
     pub fn take_fragments(&mut self) -> Vec<Fragment> {
         std::mem::take(&mut self.arrived)
+    }
+
+    /// The pieces of streams that are new, for [`Merge`](super::Merge).
+    pub fn take_pieces(&mut self) -> Vec<StreamPiece> {
+        std::mem::take(&mut self.pieces)
     }
 
     /// The counters.

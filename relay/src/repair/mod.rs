@@ -8,6 +8,7 @@
 //!   measures the link.
 //! * Outgoing: `encoder` gathers records into blocks, and sends parity until each `block` has arrived.
 //! * Incoming: `decoder` restores records and reports; `assembly` makes groups of them.
+//! * [`Merge`]: calls and the room log's packets stay on their streams, and come in records as well.
 //! * `code`: the erasure code.
 
 mod assembly;
@@ -19,6 +20,7 @@ mod encoder;
 mod error;
 mod estimate;
 mod loss;
+mod merge;
 pub mod policy;
 #[cfg(test)]
 mod tests;
@@ -28,3 +30,4 @@ pub use connection::{Config, Repair, Stats, Taken};
 pub use error::Error;
 pub use estimate::Measured;
 pub use loss::Loss;
+pub use merge::Merge;

@@ -10,6 +10,8 @@ use super::loss::Loss;
 
 /// Below this loss a link counts as clean: a third of what the open internet loses on a good day.
 const CLEAN: f64 = 0.001;
+/// Below this loss calls and the room log rely on their streams alone: 99 of 100 messages lose no packet.
+const CLEAN_FOR_STREAMS: f64 = 0.01;
 /// Below this round trip sending again is quicker than gathering a block.
 const NEAR: Duration = Duration::from_millis(15);
 /// How long it takes to notice a loss: until the next frame of sound.
@@ -177,6 +179,11 @@ pub fn choose(link: &Link, need: &Need) -> Choice {
 /// Whether streams are chosen for every frame.
 pub(super) fn is_good(link: &Link) -> bool {
     link.loss.share < CLEAN || link.rtt < NEAR
+}
+
+/// Whether the link loses enough to send the bytes of a stream twice.
+pub(super) fn is_worth_pieces(link: &Link) -> bool {
+    link.loss.share >= CLEAN_FOR_STREAMS
 }
 
 fn is_resending_in_time(link: &Link, need: &Need) -> bool {

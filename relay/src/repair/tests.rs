@@ -320,6 +320,28 @@ fn fragments_that_went_ahead_are_not_sent_again() {
     assert_eq!(pair.received(), ["open 3", "0: 11000 bytes"]);
 }
 
+#[test]
+fn short_writes_to_a_stream_go_in_pieces_where_much_is_lost() {
+    let message = Bytes::from_static(b"message");
+    let mut pair = Pair::new(BORDER, 1);
+    pair.measure(5);
+    assert!(!pair.ends[0].send_pieces(4, 0, &message));
+    pair.measure(300);
+    assert!(!pair.ends[0].send_pieces(4, 0, &vec![0; 5_000].into()));
+    for n in 0..200 {
+        assert!(pair.ends[0].send_pieces(4, 7 * n, &message));
+        pair.run(50);
+    }
+    pair.run(5_000);
+    let mut merge = Merge::default();
+    merge.open(4, 0);
+    for piece in pair.ends[1].take_pieces() {
+        merge.piece(piece);
+    }
+    let read: Vec<Bytes> = std::iter::from_fn(|| merge.poll(4)).collect();
+    assert_eq!(read, vec![message; 200]);
+}
+
 fn symbol(floor: u64, block: u64, parity_of: Option<u16>, index: u16, data: Bytes) -> Datagram {
     Datagram::Data {
         serial: 0,

@@ -6,7 +6,7 @@ use longspan_relay::node::{CallError, CallOpen, CallStatus, Handle, Verb};
 
 use super::world::{World, eventually, id, room, soon};
 
-fn open(verb: Verb) -> CallOpen {
+pub fn open(verb: Verb) -> CallOpen {
     CallOpen {
         verb,
         path: vec![id("ignored")],
@@ -19,7 +19,7 @@ fn open(verb: Verb) -> CallOpen {
 }
 
 /// Serves calls by sending every message back twice.
-fn echo(handle: &Handle) {
+pub fn echo(handle: &Handle) {
     let mut calls = handle.serve(Verb::Publish);
     tokio::spawn(async move {
         while let Some(call) = calls.recv().await {

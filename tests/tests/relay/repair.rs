@@ -2,6 +2,7 @@
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use longspan_lab::{
     matrix::{Matrix, Split},
     shim::Shim,
@@ -14,14 +15,17 @@ use longspan_proto::{
 };
 use longspan_relay::{
     forward::LocalEvent,
-    node::{Publisher, Subscription},
+    node::{Publisher, Subscription, Verb},
     repair::policy::Mode,
 };
 use longspan_topology::routes::{Hop, Path};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::world::{World, eventually, frame, id, next, track};
+use super::{
+    calls,
+    world::{World, eventually, frame, id, next, soon, track},
+};
 
 /// Each in the region of its name.
 const NAMES: [&str; 3] = ["hk", "sg", "cn-beijing"];
@@ -200,4 +204,32 @@ async fn sound_takes_a_second_path_and_arrives_once() {
     let has_copies =
         |it: &Lesson| it.of("sg", "hk", "/delivery/copies_received").as_u64() > Some(100);
     lesson.until(Priority::Realtime, 160, has_copies).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_of_a_call_overtake_its_stream_and_arrive_once() {
+    let lesson = Lesson::begin(None).await;
+    calls::echo(lesson.world.handle("hk"));
+    let (caller, callee) = (lesson.world.handle("cn-beijing"), id("hk"));
+    let call = caller.call(&callee, calls::open(Verb::Publish));
+    let mut call = soon("the reply", call).await.unwrap();
+    lesson.lose(LOSSY);
+    let has_overtaken = |link: &[&str]| {
+        let early = |node, peer| lesson.of(node, peer, "/delivery/early_stream_bytes");
+        early(link[0], link[1]).as_u64() > Some(0) && early(link[1], link[0]).as_u64() > Some(0)
+    };
+    for _ in 0..MAX_BURSTS {
+        let messages = (0..BURST as u8).map(|n| Bytes::from(vec![n; 100 * usize::from(n)]));
+        for message in messages.clone() {
+            call.send(message).await.unwrap();
+        }
+        for message in messages {
+            let back = soon("the echo", call.recv()).await.unwrap().unwrap();
+            assert_eq!(back, message.repeat(2));
+        }
+        if NAMES.windows(2).all(has_overtaken) {
+            return;
+        }
+    }
+    panic!("no piece was first: {}", caller.debug()["peers"]);
 }
