@@ -209,6 +209,7 @@ mod tests {
         LocalEvent::Frame {
             group,
             index,
+            age_us: 0,
             frame: Frame {
                 timestamp: 0,
                 flags: Flags::default(),

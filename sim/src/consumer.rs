@@ -165,6 +165,7 @@ impl Consumer {
                 group,
                 index,
                 frame,
+                ..
             } => {
                 assert!(!self.path.is_empty(), "a frame before the path is known");
                 let seen = self.groups.get_mut(&group).expect("its group began");

@@ -11,7 +11,7 @@ use tokio::{sync::watch, time::Instant};
 
 use super::{
     key_frame,
-    source::{Selection, Source, SourceEvent, StartAt},
+    source::{Layers, Selection, Source, SourceEvent, StartAt},
 };
 use crate::{
     clock::sleep_until_some,
@@ -153,11 +153,16 @@ impl Follower {
         }
     }
 
-    /// Receives these smaller sizes of the current generation's video, too, and no others.
-    pub(super) fn set_layers(&mut self, names: &[Track]) {
+    /// Receives these sizes of the current generation's video, and no others.
+    pub(super) fn set_layers(&mut self, layers: &Layers) {
         if let Some(source) = &mut self.current {
-            source.set_layers(names);
+            source.set_layers(layers);
         }
+    }
+
+    /// See [`Source::review_video`].
+    pub(super) fn review_video(&mut self) -> bool {
+        self.current.as_mut().is_some_and(Source::review_video)
     }
 
     /// The stream's room.

@@ -8,7 +8,7 @@ use longspan_proto::{
 };
 use longspan_relay::{forward::LocalEvent, node::Handle};
 
-use super::subscription::TrackSubscription;
+use super::{lateness::Lateness, subscription::TrackSubscription};
 use crate::{
     media::{GroupStart, Kind, Reassembler, TrackEvent},
     rooms::Origin,
@@ -27,6 +27,7 @@ pub(super) enum MediaEvent {
 /// A subscription whose frames are put together.
 pub(super) struct MediaTrack {
     pub(super) subscription: TrackSubscription,
+    pub(super) lateness: Lateness,
     reassembler: Reassembler,
 }
 
@@ -42,6 +43,7 @@ impl MediaTrack {
     ) -> MediaTrack {
         MediaTrack {
             subscription: TrackSubscription::new(node, track, origin, start, budget),
+            lateness: Lateness::default(),
             reassembler: Reassembler::new(kind),
         }
     }
@@ -57,6 +59,11 @@ impl MediaTrack {
     }
 
     fn handle(&mut self, event: LocalEvent) -> Option<MediaEvent> {
+        if let LocalEvent::Frame { frame, age_us, .. } = &event
+            && !frame.flags.replay
+        {
+            self.lateness.frame(*age_us);
+        }
         let reassembler = &mut self.reassembler;
         let event = match event {
             LocalEvent::Path(path) => return Some(MediaEvent::Path(path)),
@@ -71,6 +78,7 @@ impl MediaTrack {
                 group,
                 index,
                 frame,
+                ..
             } => match reassembler.push(group, index, frame) {
                 Ok(Some((index, sample))) => TrackEvent::Sample {
                     group,

@@ -15,6 +15,8 @@ mod format;
 mod hls_feed;
 mod hub;
 pub(crate) mod key_frame;
+mod lateness;
+mod layer_choice;
 mod media_track;
 mod muxing;
 pub mod ring;
@@ -36,6 +38,7 @@ use metrics::gauge;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
+pub(crate) use self::layer_choice::LayerChoice;
 use self::{catalog_cache::CatalogCache, follower::Follower, hub::Hub, source::StartAt};
 pub use self::{
     format::{Format, Frame, Header},

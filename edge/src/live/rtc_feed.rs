@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use longspan_proto::ids::{NodeId, Track};
+use longspan_proto::ids::NodeId;
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, mpsc},
     time::{Instant, MissedTickBehavior, interval},
@@ -20,11 +20,13 @@ use tokio::{
 
 use super::{
     follower::{Event, Follower},
+    layer_choice::LayerChoice,
     rtc_frame::{Converter, RtcFrame},
+    source::Layers,
 };
 use crate::{media::Kind, metrics::rejected, rooms::CountGuard};
 
-/// How often a feed checks whether it has viewers.
+/// How often a feed checks whether it has viewers, and whether its video comes in time.
 const HOUSEKEEPING: Duration = Duration::from_secs(1);
 
 /// The shortest time between two requests for a key frame. Those in between wait.
@@ -45,6 +47,8 @@ pub type Frames = mpsc::Sender<(FeedId, Arc<RtcFrame>)>;
 pub struct RtcFeed {
     id: FeedId,
     viewers: AtomicUsize,
+    /// The largest layer that the backbone brings in time. It always comes, and no larger one.
+    largest: AtomicUsize,
     /// A viewer cannot decode until the next key frame.
     needs_key_frame: Notify,
     /// Viewers want other layers than before.
@@ -55,9 +59,9 @@ pub struct RtcFeed {
 #[derive(Debug, Default)]
 struct State {
     converter: Converter,
-    /// How many viewers want each layer after the first, which always comes.
+    /// How many viewers want or are shown each layer. The first is not counted.
     wanted: Vec<usize>,
-    /// Video of the first layer since its newest key frame.
+    /// Video of the largest layer since its newest key frame.
     recent: VecDeque<Arc<RtcFrame>>,
     recent_bytes: usize,
     listeners: Vec<Frames>,
@@ -72,6 +76,7 @@ impl RtcFeed {
         RtcFeed {
             id: FeedId(NEXT.fetch_add(1, Ordering::Relaxed)),
             viewers: AtomicUsize::new(0),
+            largest: AtomicUsize::new(0),
             needs_key_frame: Notify::new(),
             layers_changed: Notify::new(),
             state: Mutex::default(),
@@ -135,8 +140,16 @@ impl RtcFeed {
         self.lock().converter.rates()
     }
 
-    /// A viewer wants the layer `to`, and no longer `from`.
+    /// The largest layer that comes to this edge.
+    pub fn largest(&self) -> usize {
+        self.largest.load(Ordering::Relaxed)
+    }
+
+    /// A viewer needs the layer `to`, and no longer `from`.
     fn change_layer(&self, from: usize, to: usize) {
+        if from == to {
+            return;
+        }
         let mut state = self.lock();
         if state.wanted.len() <= from.max(to) {
             state.wanted.resize(from.max(to) + 1, 0);
@@ -157,27 +170,30 @@ impl RtcFeed {
         housekeeping.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last_needed = Instant::now();
         let mut next_request = last_needed;
+        let mut choice = LayerChoice::of_backbone();
         loop {
             tokio::select! {
                 event = follower.next() => {
                     let announce = event.changes_room_page();
                     let other_tracks = matches!(event, Event::Begin { .. } | Event::Catalog(_));
+                    if matches!(event, Event::Begin { .. }) {
+                        choice = LayerChoice::of_backbone();
+                    }
                     self.handle(event);
                     if other_tracks {
-                        follower.set_layers(&self.lock().wanted_tracks());
+                        self.subscribe(&mut follower, &choice);
                     }
                     if announce {
                         follower.room().changed();
                     }
                 }
-                () = self.layers_changed.notified() => {
-                    follower.set_layers(&self.lock().wanted_tracks());
-                }
+                () = self.layers_changed.notified() => self.subscribe(&mut follower, &choice),
                 () = self.needs_key_frame.notified(), if next_request <= Instant::now() => {
                     next_request = Instant::now() + KEY_FRAME_REQUESTS;
                     follower.request_key_frame();
                 }
-                _ = housekeeping.tick() => {
+                now = housekeeping.tick() => {
+                    self.review(&mut follower, &mut choice, now);
                     if self.viewers() > 0 {
                         last_needed = Instant::now();
                     }
@@ -187,6 +203,38 @@ impl RtcFeed {
                 }
             }
         }
+    }
+
+    /// Steps down to a smaller picture while the backbone brings this one late, and tries a larger one from time to time.
+    fn review(&self, follower: &mut Follower, choice: &mut LayerChoice, now: Instant) {
+        let (is_late, layers) = (follower.review_video(), self.lock().converter.layers());
+        let layer = choice.by_lateness(now.into_std(), is_late, layers);
+        if layer == self.largest() {
+            return;
+        }
+        let room = follower.room().name();
+        tracing::info!(%room, layer, is_late, "WebRTC viewers get another size of the picture");
+        if is_late {
+            self.need_key_frame();
+        }
+        self.subscribe(follower, choice);
+    }
+
+    /// Receives the largest layer that the backbone carries, and the smaller ones that viewers need.
+    fn subscribe(&self, follower: &mut Follower, choice: &LayerChoice) {
+        let mut state = self.lock();
+        let largest = choice.among(state.converter.layers());
+        if self.largest.swap(largest, Ordering::Relaxed) != largest {
+            state.recent.clear();
+        }
+        let is_needed = |layer: &usize| *layer == largest || state.wanted.get(*layer) > Some(&0);
+        let smaller = (largest.max(1)..state.converter.layers()).filter(is_needed);
+        follower.set_layers(&Layers {
+            first: largest == 0,
+            smaller: smaller
+                .filter_map(|layer| state.converter.track(layer).cloned())
+                .collect(),
+        });
     }
 
     /// Takes no more viewers.
@@ -203,11 +251,11 @@ impl RtcFeed {
             Event::Path(path) => state.path = Some(path),
             Event::Track(kind, event) => {
                 let frame = state.converter.convert(kind, event, now);
-                state.push(self.id, frame);
+                state.push(self.id, frame, self.largest());
             }
             Event::Layer(track, event) => {
                 let frame = state.converter.convert_layer(&track, event, now);
-                state.push(self.id, frame);
+                state.push(self.id, frame, self.largest());
             }
             Event::Ended => {}
         }
@@ -219,20 +267,11 @@ impl RtcFeed {
 }
 
 impl State {
-    /// The tracks of the layers that viewers want beside the first.
-    fn wanted_tracks(&self) -> Vec<Track> {
-        let wanted = self.wanted.iter().enumerate().skip(1);
-        wanted
-            .filter(|(_, viewers)| **viewers > 0)
-            .filter_map(|(layer, _)| self.converter.track(layer).cloned())
-            .collect()
-    }
-
-    fn push(&mut self, id: FeedId, frame: Option<RtcFrame>) {
+    fn push(&mut self, id: FeedId, frame: Option<RtcFrame>, largest: usize) {
         let Some(frame) = frame.map(Arc::new) else {
             return;
         };
-        if frame.kind == Kind::Video && frame.layer == 0 {
+        if frame.kind == Kind::Video && frame.layer == largest {
             if frame.key {
                 self.recent.clear();
                 self.recent_bytes = 0;
@@ -259,6 +298,8 @@ pub struct RtcViewer {
     feed: Arc<RtcFeed>,
     /// The size of the picture that it wants: 0 is the largest.
     layer: usize,
+    /// The size that it is sent. That goes on until the wanted one has a key frame.
+    shown: usize,
     _in_room: CountGuard,
     _permit: OwnedSemaphorePermit,
 }
@@ -273,6 +314,7 @@ impl RtcViewer {
         RtcViewer {
             feed,
             layer: 0,
+            shown: 0,
             _in_room: in_room,
             _permit: permit,
         }
@@ -289,6 +331,12 @@ impl RtcViewer {
         self.layer = layer;
     }
 
+    /// It is sent this layer now.
+    pub fn set_shown(&mut self, layer: usize) {
+        self.feed.change_layer(self.shown, layer);
+        self.shown = layer;
+    }
+
     /// The stream's frames.
     pub fn feed(&self) -> &Arc<RtcFeed> {
         &self.feed
@@ -298,6 +346,7 @@ impl RtcViewer {
 impl Drop for RtcViewer {
     fn drop(&mut self) {
         self.set_layer(0);
+        self.set_shown(0);
         self.feed.leave();
     }
 }

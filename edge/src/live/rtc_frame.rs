@@ -145,6 +145,11 @@ impl Converter {
         }
     }
 
+    /// How many layers there are.
+    pub(super) fn layers(&self) -> usize {
+        self.layers.len()
+    }
+
     /// The track of a layer after the first.
     pub(super) fn track(&self, layer: usize) -> Option<&Track> {
         self.layers.get(layer).map(|it| &it.track)

@@ -54,6 +54,15 @@ pub(super) struct Selection {
     pub(super) audio: AudioCodec,
 }
 
+/// The sizes of the video to receive.
+#[derive(Debug)]
+pub(super) struct Layers {
+    /// Whether the largest, the stream's first video track, is among them.
+    pub(super) first: bool,
+    /// The others, the largest first.
+    pub(super) smaller: Vec<Track>,
+}
+
 /// The tracks of a generation. Its first three are subscribed at once, which saves a round trip: audio and video
 /// wait in their subscriptions until the catalog is here.
 pub(super) struct Source {
@@ -67,8 +76,10 @@ pub(super) struct Source {
     catalog: Option<Arc<Catalog>>,
     /// Indexed by [`Kind`]. Only the catalog's tracks remain once it is here.
     media: [Option<MediaTrack>; 2],
-    /// Smaller sizes of the video.
+    /// Smaller sizes of the video, the largest first.
     layers: Vec<MediaTrack>,
+    /// Only these are wanted of the video.
+    without_first_layer: bool,
     /// A subscription broke, and nothing came since.
     lost: bool,
 }
@@ -106,6 +117,7 @@ impl Source {
             catalog: None,
             media,
             layers: Vec::new(),
+            without_first_layer: false,
             lost: false,
         }
     }
@@ -123,23 +135,29 @@ impl Source {
         self.lost
     }
 
-    /// Receives these smaller sizes of the video, too, and no others.
-    pub(super) fn set_layers(&mut self, names: &[Track]) {
-        self.layers
-            .retain(|known| names.contains(&known.subscription.id().track));
-        for name in names {
+    /// Receives these sizes of the video, and no others.
+    pub(super) fn set_layers(&mut self, layers: &Layers) {
+        let mut known = std::mem::take(&mut self.layers);
+        for name in &layers.smaller {
             let id = track_id(&self.room, &self.stream, &self.origin, name.clone());
-            if !self.layers.iter().any(|it| *it.subscription.id() == id) {
-                self.layers.push(MediaTrack::new(
-                    Kind::Video,
-                    &self.node,
-                    id,
-                    &self.origin,
-                    None,
-                    self.budget,
-                ));
-            }
+            let at = known.iter().position(|it| *it.subscription.id() == id);
+            self.layers.push(match at {
+                Some(at) => known.swap_remove(at),
+                None => self.media_track(Kind::Video, id),
+            });
         }
+        self.without_first_layer = !layers.first;
+        if let Some(catalog) = self.catalog.clone() {
+            self.subscribe_to(&catalog);
+        }
+    }
+
+    /// To be called once a second. Whether the largest size that is received is more than its path carries.
+    pub(super) fn review_video(&mut self) -> bool {
+        let tracks = self.media[Kind::Video as usize].iter_mut();
+        let tracks = tracks.chain(&mut self.layers);
+        let late: Vec<bool> = tracks.map(|it| it.lateness.review()).collect();
+        late.first() == Some(&true)
     }
 
     /// The next event. Cancel-safe.
@@ -179,7 +197,6 @@ impl Source {
         }
     }
 
-    /// Subscribes to the tracks that the catalog adds, and leaves those that it does not name.
     fn set_catalog(&mut self, payload: &[u8]) -> Option<SourceEvent> {
         let catalog = match Catalog::decode(payload) {
             Ok(catalog) => {
@@ -199,28 +216,31 @@ impl Source {
                 return None;
             }
         };
+        self.subscribe_to(&catalog);
+        self.catalog = Some(catalog.clone());
+        Some(SourceEvent::Catalog(catalog))
+    }
+
+    /// Subscribes to the tracks that the catalog adds, and leaves those that it does not name.
+    fn subscribe_to(&mut self, catalog: &Catalog) {
         for kind in Kind::ALL {
-            let track = &mut self.media[kind as usize];
             let audio = self.selection.audio;
             let name = match (kind, audio) {
                 (Kind::Audio, AudioCodec::Opus) => catalog.opus.map(|_| audio.track()),
+                (Kind::Video, _) if self.without_first_layer => None,
                 _ => catalog.track(kind).map(|named| named.name().clone()),
             };
-            let Some(name) = name else {
-                *track = None;
-                continue;
-            };
-            let id = track_id(&self.room, &self.stream, &self.origin, name);
-            if track
-                .as_ref()
-                .is_none_or(|track| *track.subscription.id() != id)
-            {
-                let (node, origin) = (&self.node, &self.origin);
-                *track = Some(MediaTrack::new(kind, node, id, origin, None, self.budget));
+            let id = name.map(|name| track_id(&self.room, &self.stream, &self.origin, name));
+            let known = self.media[kind as usize].as_ref();
+            if known.map(|track| track.subscription.id()) != id.as_ref() {
+                self.media[kind as usize] = id.map(|id| self.media_track(kind, id));
             }
         }
-        self.catalog = Some(catalog.clone());
-        Some(SourceEvent::Catalog(catalog))
+    }
+
+    /// From its newest group on.
+    fn media_track(&self, kind: Kind, id: TrackId) -> MediaTrack {
+        MediaTrack::new(kind, &self.node, id, &self.origin, None, self.budget)
     }
 
     /// A subscription ended: that of the catalog if `kind` is `None`.
@@ -273,7 +293,7 @@ async fn next_of(track: &mut Option<MediaTrack>) -> MediaEvent {
     }
 }
 
-/// Cancel-safe. A broken subscription is made again: until then these viewers get the first track.
+/// Cancel-safe. A broken subscription is made again: until then these viewers get another size.
 async fn next_layer(tracks: &mut [MediaTrack]) -> Option<SourceEvent> {
     if tracks.is_empty() {
         return std::future::pending().await;

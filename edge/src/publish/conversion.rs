@@ -146,6 +146,7 @@ impl Conversion {
                         group,
                         index,
                         frame,
+                        ..
                     }) => {
                         if let Ok(Some((_, sample))) = reassembler.push(group, index, frame) {
                             samples.push(sample);

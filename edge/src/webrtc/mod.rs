@@ -12,7 +12,6 @@
 mod candidates;
 mod fragment;
 mod key_frames;
-mod layer_choice;
 mod layers;
 mod offer;
 mod outbox;

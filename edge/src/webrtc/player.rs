@@ -11,9 +11,9 @@ use str0m::{
     media::{Frequency, MediaTime},
 };
 
-use super::{layer_choice::LayerChoice, offer::Line};
+use super::offer::Line;
 use crate::{
-    live::{RtcFrame, RtcViewer},
+    live::{LayerChoice, RtcFrame, RtcViewer},
     media::Kind,
 };
 
@@ -92,7 +92,7 @@ impl Player {
             video,
             audio,
             position: None,
-            choice: LayerChoice::default(),
+            choice: LayerChoice::of_viewer(),
             estimate: None,
             reviewed: None,
             desired: 0,
@@ -145,7 +145,7 @@ impl Player {
             rtc.bwe().set_bitrate(Bitrate::ZERO, Bitrate::from(largest));
         }
         let before = self.viewer.layer();
-        let layer = self.choice.choose(now, estimate, &rates);
+        let layer = self.choice.by_rate(now, estimate, &rates);
         if layer != before {
             tracing::debug!(
                 estimate,
@@ -169,13 +169,14 @@ impl Player {
         };
         let mut time = frame.time;
         if frame.kind == Kind::Video {
-            let wanted = self.viewer.layer();
+            let wanted = self.viewer.layer().max(self.viewer.feed().largest());
             match Position::after(self.position, frame, wanted) {
                 Some(after) => {
                     // The clocks of two layers may differ a little.
                     let last = self.position.map_or(0, |position| position.time);
                     time = time.max(last + 1);
                     self.position = Some(Position { time, ..after });
+                    self.viewer.set_shown(after.layer);
                 }
                 None => {
                     self.miss(frame);

@@ -326,6 +326,8 @@ pub enum LocalEvent {
         index: u64,
         /// The frame.
         frame: Frame,
+        /// How long ago it entered the backbone, in µs.
+        age_us: u64,
     },
     /// The group is complete.
     GroupEnd {

@@ -273,6 +273,7 @@ impl Forwarder {
                     group,
                     index,
                     frame,
+                    age_us,
                     ..
                 }) => {
                     self.stats.frames_local += 1;
@@ -280,6 +281,7 @@ impl Forwarder {
                         group,
                         index,
                         frame,
+                        age_us,
                     }
                 }
                 Some(Step::Finish { group, .. }) => LocalEvent::GroupEnd { group },

@@ -1,4 +1,4 @@
-//! A browser sends its picture in several sizes, and each viewer gets the one that its link carries.
+//! A browser sends its picture in several sizes, and each viewer gets the one that its link and the backbone carry.
 
 use std::time::{Duration, Instant};
 
@@ -64,7 +64,7 @@ async fn sees_width(page: &mut Page, width: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_viewer_on_a_slow_link_gets_a_smaller_picture() {
+async fn a_viewer_on_a_slow_link_or_behind_a_late_one_gets_a_smaller_picture() {
     let _turn = turn::take().await;
     let backbone = Backbone::start(&["--no-sample", "--regions", "cn-beijing,sg"]);
     let (beijing, singapore) = (backbone.region("cn-beijing"), backbone.region("sg"));
@@ -106,6 +106,19 @@ async fn a_viewer_on_a_slow_link_gets_a_smaller_picture() {
     eprintln!("the smaller picture came after {:.1?}", slowed.elapsed());
     link.set_bits_per_s(5_000_000);
     sees_width(&mut far, 640).await;
+
+    // To the viewers' edge this looks like a queue in the backbone, at whatever rate the browser encodes.
+    for (change, width) in [
+        (
+            &["degrade", "cn-beijing", "sg", "--delay", "700ms"][..],
+            320,
+        ),
+        (&["restore", "cn-beijing", "sg"], 640),
+    ] {
+        let (code, _, errors) = backbone.run(&[&["lab", "link"], change].concat());
+        assert_eq!(code, 0, "{errors}");
+        sees_width(&mut near, width).await;
+    }
 }
 
 /// Watches with a link in between.

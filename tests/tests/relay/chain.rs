@@ -37,6 +37,7 @@ async fn read_complete(subscription: &mut Subscription, groups: u64) {
                 group,
                 index,
                 frame: got,
+                ..
             } => {
                 assert_eq!(open[&group], Some(index));
                 let expected = frame(group, index, SIZES[index as usize]);

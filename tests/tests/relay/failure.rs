@@ -52,6 +52,7 @@ async fn a_relay_that_comes_back_carries_the_track_again() {
                 group: 1,
                 index,
                 frame: got,
+                ..
             } => {
                 assert_eq!((index, got.payload), (0, frame(1, 0, 1_000).payload));
                 break;

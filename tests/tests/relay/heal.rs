@@ -162,6 +162,7 @@ fn watch(node: &Running) -> (Arc<Mutex<Seen>>, JoinHandle<()>) {
                     group,
                     index,
                     frame: came,
+                    ..
                 } => {
                     assert_eq!(came.payload, frame(group, index, 1_000).payload);
                     let mut seen = told.lock().unwrap();

@@ -78,7 +78,7 @@ impl Hub {
             tokio::select! {
                 event = log.next() => match event {
                     // The leader no longer retains the message at this position.
-                    Some(LocalEvent::Frame { group, index, frame }) if frame.payload.is_empty() => {
+                    Some(LocalEvent::Frame { group, index, frame, .. }) if frame.payload.is_empty() => {
                         if group * MESSAGES_PER_GROUP + index + 1 > self.view(View::seq) {
                             self.load_state(leader).await?;
                         }
