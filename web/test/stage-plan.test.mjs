@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { load } from "./module.mjs";
 
-const { MAX_TILES, programmesOf, tilesOf, tileWidth } = await load("classroom/stage-plan.ts");
+const { LEAVING_MS, Leavers, MAX_TILES, programmesOf, tilesOf, tileWidth } = await load("classroom/stage-plan.ts");
 
 const on = (...members) => members.map((member) => ({ member, stage: { audio: true, video: true, name: member.toUpperCase() } }));
 const plan = (more) => tilesOf({ streams: [], stage: [], programme: null, me: ["me"], isPublishing: false, audience: "mp4", isMultiplexed: false, isHere: () => true, nameOf: (it) => it, ...more });
@@ -14,6 +14,13 @@ test("one programme at a time, then who is on stage, in the order they came", ()
   assert.deepEqual(streams(plan({ streams: all, stage: on("ben", "anna"), programme: "lesson-zh" })), ["lesson-zh", "ben", "anna"]);
   assert.deepEqual(streams(plan({ streams: all, programme: "gone" })), ["anna"]);
   assert.deepEqual(programmesOf(all, on("anna")), ["ben", "lesson", "lesson-zh"]);
+});
+
+test("the stream of a member who has just left the stage is no programme", () => {
+  const [leavers, all] = [new Leavers(), ["anna", "anna-screen", "lesson"]];
+  assert.deepEqual(leavers.without(0, all, on("anna")), all);
+  assert.deepEqual(leavers.without(LEAVING_MS - 1, all, []), ["lesson"]);
+  assert.deepEqual(leavers.without(LEAVING_MS, all, []), all, "one that goes on is");
 });
 
 test("a shared screen comes first, under its member's name", () => {

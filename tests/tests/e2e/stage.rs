@@ -1,6 +1,9 @@
 //! A lesson without an encoder: the teacher begins in the browser, and a student is called on stage.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use super::{
     backbone::Backbone,
@@ -40,7 +43,7 @@ async fn on_stage_and_back(query: &str, transport: &str) {
     // Nothing is sent before she says so.
     click(&mut teacher, "#teach").await;
     go_on_stage(&mut teacher).await;
-    plays(&mut student, 1).await;
+    plays(&mut student).await;
     is(
         &mut student,
         "the student's page is one of the audience",
@@ -59,14 +62,14 @@ async fn on_stage_and_back(query: &str, transport: &str) {
     click(&mut student, "#raise").await;
     click(&mut teacher, "#hands li[data-member] button").await;
     go_on_stage(&mut student).await;
-    plays(&mut teacher, 1).await;
+    plays(&mut teacher).await;
     is(
         &mut student,
         "who is on stage hears the others over WebRTC",
         "document.getElementById('transport').textContent === 'WebRTC'",
     )
     .await;
-    plays(&mut student, 1).await;
+    plays(&mut student).await;
 
     click(&mut teacher, "#stage li[data-member]:last-child button").await;
     is(
@@ -75,7 +78,7 @@ async fn on_stage_and_back(query: &str, transport: &str) {
         &format!("document.getElementById('leave').hidden && {watches}"),
     )
     .await;
-    plays(&mut student, 1).await;
+    plays(&mut student).await;
     is(
         &mut teacher,
         "the teacher is alone on stage",
@@ -94,7 +97,7 @@ async fn a_teachers_picture_goes_on_when_her_edge_is_killed() {
     let mut student = join(&backbone, &browser, "hk", "", PHONE).await;
     click(&mut teacher, "#teach").await;
     go_on_stage(&mut teacher).await;
-    plays(&mut student, 1).await;
+    plays(&mut student).await;
 
     let (code, _, errors) = backbone.run(&["lab", "node", "kill", "cn-shanghai-edge-1"]);
     assert_eq!(code, 0, "{errors}");
@@ -104,7 +107,7 @@ async fn a_teachers_picture_goes_on_when_her_edge_is_killed() {
         (origin != "cn-shanghai-edge-1").then_some(())
     })
     .await;
-    plays(&mut student, 1).await;
+    plays(&mut student).await;
 }
 
 async fn join(
@@ -141,26 +144,28 @@ async fn click(page: &mut Page, what: &str) {
     is(page, what, &expression).await;
 }
 
-/// Waits until so many pictures of others move.
-async fn plays(page: &mut Page, count: u32) {
-    const PICTURES: &str = "[...document.querySelectorAll('.tile video.front')].map((it) => it.getVideoPlaybackQuality().totalVideoFrames)";
-    let mut before = Vec::new();
-    eventually("pictures of others move", BOUND, async || {
-        let now: Vec<u64> = serde_json::from_value(page.eval(PICTURES).await).ok()?;
-        let moving = now
-            .iter()
-            .zip(&before)
-            .filter(|(now, before)| now > before && **now > STEADY);
-        let enough = moving.count() >= count as usize;
-        before = now;
-        enough.then_some(())
-    })
-    .await;
+/// Waits until the picture of another one moves.
+async fn plays(page: &mut Page) {
+    let moves = format!(
+        "(() => {{
+          const before = window.pictures ?? [];
+          window.pictures = [...document.querySelectorAll('.tile video.front')].map((it) => it.getVideoPlaybackQuality().totalVideoFrames);
+          return pictures.some((now, at) => now > before[at] && now > {STEADY});
+        }})()"
+    );
+    page.eval("window.pictures = []").await;
+    is(page, "the picture of another one moves", &moves).await;
 }
 
 async fn is(page: &mut Page, what: &str, expression: &str) {
-    eventually(what, BOUND, async || {
-        (page.eval(expression).await == true).then_some(())
-    })
-    .await;
+    const SHOWN: &str = "JSON.stringify([location.href, document.body.innerText, window.pictures, document.querySelector('#log').textContent])";
+    let deadline = Instant::now() + BOUND;
+    let mut tick = tokio::time::interval(Duration::from_millis(100));
+    while page.eval(expression).await != true {
+        if Instant::now() >= deadline {
+            let shown = page.eval(SHOWN).await;
+            panic!("not within {BOUND:?}: {what}; the page shows {shown}");
+        }
+        tick.tick().await;
+    }
 }

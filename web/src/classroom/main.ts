@@ -15,7 +15,7 @@ import { nameOf } from "./context";
 import { Edges } from "./edges";
 import { Lesson } from "./lesson";
 import { Stage } from "./stage";
-import { programmesOf, tilesOf } from "./stage-plan";
+import { Leavers, programmesOf, tilesOf } from "./stage-plan";
 import { Studio } from "./studio";
 import { t, translate } from "./text";
 
@@ -38,6 +38,7 @@ el<HTMLDetailsElement>("connection").open = onController;
 
 const edges = new Edges();
 const connection = new Connection(edges);
+const leavers = new Leavers();
 let room: api.RoomInfo | null = null;
 let audience: Transport = "mp4";
 
@@ -67,14 +68,13 @@ chooseLanguage(el<HTMLSelectElement>("language"), (language) => {
 
 /** The edge in use: that of the first picture. */
 const edgeInUse = () => edges.at(stage.url);
+const edgeName = (url: string) => edges.at(url)?.id ?? url;
 
 function receive(event: WatchEvent): void {
   if (event.type === "delay") connection.delay(event.endToEndMs, event.bufferMs);
-  if (event.type === "status") ui.transport.textContent = { webrtc: "WebRTC", mp4: "MP4", hls: "HLS" }[event.transport ?? "mp4"];
-  if (event.type !== "moved") return;
-  const name = (url: string) => edges.at(url)?.id ?? url;
-  ui.from.textContent = name(event.url);
-  if (event.from !== null && event.why) connection.journal.note(t("movedBecause", name(event.url), name(event.from), event.why));
+  if (event.type === "moved" && event.from !== null && event.why) {
+    connection.journal.note(t("movedBecause", edgeName(event.url), edgeName(event.from), event.why));
+  }
 }
 
 function fill(select: HTMLSelectElement, options: { value: string; text: string }[], wanted?: string | null): void {
@@ -161,8 +161,8 @@ async function checkEdge(): Promise<void> {
 
 function show(): void {
   const known = room?.room === ui.room.value ? room : null;
-  const streams = known?.streams.map(({ stream }) => stream) ?? [];
   const onStage = schema.stageOf(lesson.state);
+  const streams = leavers.without(performance.now(), known?.streams.map(({ stream }) => stream) ?? [], onStage);
   const { count, members, isWhole } = lesson.present;
   const isHere = (member: string) => !isWhole || members.includes(member);
   lesson.published(new Set(streams));
@@ -178,6 +178,8 @@ function show(): void {
   if (order.length === 0) return;
   studio.use(order);
   stage.show(ui.room.value, known ? tiles : [], order, studio.streams);
+  if (stage.url !== null) ui.from.textContent = edgeName(stage.url);
+  ui.transport.textContent = stage.transport === null ? "–" : { webrtc: "WebRTC", mp4: "MP4", hls: "HLS" }[stage.transport];
   const stream = known?.streams.find(({ stream }) => stream === stage.stream);
   if (!known || !stream) return connection.clear();
   // Only the edge in use knows the path of what is shown; until it reports, the last one stays.

@@ -7,6 +7,8 @@ import { screenOf, streamOf, type Stage } from "../../client/src/classroom";
 export const MAX_TILES = 12;
 /** Most pictures over HTTP/1.1 at once: browsers hold six connections to a host, and the page needs two. */
 const MAX_OVER_HTTP = 4;
+/** How long a stream may still be listed after its member has left the stage, in ms. */
+export const LEAVING_MS = 10_000;
 
 export interface Tile {
   stream: string;
@@ -62,8 +64,24 @@ export function tilesOf({ streams, stage, programme, isHere, me, isPublishing, a
 
 /** Streams that belong to nobody on stage: one of them is shown at a time. */
 export function programmesOf(streams: readonly string[], stage: Situation["stage"]): string[] {
-  const theirs = new Set(stage.flatMap(({ member }) => [streamOf(member), screenOf(member)]));
-  return streams.filter((stream) => !theirs.has(stream));
+  const theirs = streamsOf(stage);
+  return streams.filter((stream) => !theirs.includes(stream));
+}
+
+const streamsOf = (stage: Situation["stage"]) => stage.flatMap(({ member }) => [streamOf(member), screenOf(member)]);
+
+/** A stream ends a moment after its member has left the stage. Meanwhile it must not count as a programme, and replace the lesson. */
+export class Leavers {
+  /** When each stream last belonged to somebody on stage. */
+  private readonly seen = new Map<string, number>();
+
+  /** The streams but for those of members who have just left. */
+  without(now: number, streams: readonly string[], stage: Situation["stage"]): string[] {
+    const theirs = streamsOf(stage);
+    for (const stream of theirs) this.seen.set(stream, now);
+    for (const [stream, at] of this.seen) if (now - at >= LEAVING_MS) this.seen.delete(stream);
+    return streams.filter((stream) => theirs.includes(stream) || !this.seen.has(stream));
+  }
 }
 
 function transportsOf(at: number, best: Transport, isMultiplexed: boolean): Transport[] {

@@ -1,6 +1,6 @@
 // The stage: a tile for each stream, watched with `longspan-client`.
 
-import { watch, type Problem, type Viewer, type WatchEvent } from "../../client/src/index";
+import { watch, type Problem, type Transport, type Viewer, type WatchEvent } from "../../client/src/index";
 import { element, h } from "../shared/dom";
 import { userToken } from "./api";
 import { loadHlsJs } from "./hls-script";
@@ -52,6 +52,8 @@ export class Stage {
 
   /** The URL of the edge that the first tile comes from; null: nothing plays. */
   get url(): string | null { return this.first?.viewer?.url ?? null; }
+  /** How the first tile comes here; null: nothing plays. */
+  get transport(): Transport | null { return this.first?.viewer?.transport ?? null; }
   /** The stream of the first tile that is watched. */
   get stream(): string | null { return this.first?.tile.stream ?? null; }
 
