@@ -27,6 +27,12 @@ impl Lateness {
         self.late += u32::from(age_us - quickest > LATE_US);
     }
 
+    /// The rest of a group will not come: it was too old for its viewers, or got lost.
+    pub(super) fn dropped(&mut self) {
+        self.frames += 1;
+        self.late += 1;
+    }
+
     /// To be called once a second. Whether the track is more than its path carries.
     pub(super) fn review(&mut self) -> bool {
         self.quickest_us = self.quickest_us.map(|it| it + FORGET_US);
@@ -34,7 +40,7 @@ impl Lateness {
             std::mem::take(&mut self.frames),
             std::mem::take(&mut self.late),
         );
-        // Silence tells nothing: the picture may stand still, or its late frames were dropped.
+        // Silence tells nothing: the picture may stand still.
         if frames == 0 {
             return false;
         }
@@ -81,7 +87,8 @@ mod tests {
         let mut it = Lateness::default();
         assert!(!second(&mut it, 0, 0) && !second(&mut it, 28, 3_000));
         assert!(!it.review());
-        assert!(second(&mut it, 28, 3_000));
+        it.dropped();
+        assert!(it.review());
     }
 
     #[test]

@@ -99,6 +99,7 @@ impl MediaTrack {
                 TrackEvent::End { group }
             }
             LocalEvent::GroupDropped { group, .. } => {
+                self.lateness.dropped();
                 reassembler.end(group);
                 TrackEvent::Dropped { group }
             }

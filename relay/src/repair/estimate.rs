@@ -6,6 +6,7 @@ use longspan_proto::{time::Time, wire::datagram::Report};
 
 use super::{
     loss::Loss,
+    overload::Overload,
     policy::{Link, SecondPath},
 };
 
@@ -79,6 +80,8 @@ pub(super) struct Estimate {
     copies: Ratio,
     /// Gaps, skipped serial numbers and copies of the newest report.
     reported: [u64; 3],
+    overload: Overload,
+    is_full: bool,
 }
 
 impl Estimate {
@@ -94,6 +97,7 @@ impl Estimate {
         if (short - long).abs() > 0.03 + long / 2.0 {
             self.long = self.short;
         }
+        self.is_full = self.overload.measure(now, short);
         let since = self.measured_at.replace(now).unwrap_or(now);
         let seconds = now.saturating_since(since).as_secs_f64();
         let repair = repair_bytes - std::mem::replace(&mut self.repair_bytes, repair_bytes);
@@ -123,6 +127,7 @@ impl Estimate {
 
     pub fn link(&self) -> Link {
         let payload_bps = 8.0 * self.payload_rate.or(0.0, 0.1);
+        let limit_bps = if self.is_full { 0 } else { self.last.limit_bps };
         Link {
             loss: Loss {
                 share: self.long.or(self.last.probe_loss, PROBES).min(1.0),
@@ -130,7 +135,7 @@ impl Estimate {
             },
             rtt: self.last.rtt,
             packets_per_s: self.packet_rate.or(0.0, 0.1),
-            room: (USABLE * self.last.limit_bps as f64 / payload_bps.max(1.0) - 1.0).max(0.0),
+            room: (USABLE * limit_bps as f64 / payload_bps.max(1.0) - 1.0).max(0.0),
             second_path: self.last.second_path,
             copy_loss: 1.0 - self.copies.or(0.0, 1.0).min(1.0),
         }

@@ -1,6 +1,9 @@
 //! A browser sends its picture in several sizes, and each viewer gets the one that its link and the backbone carry.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use serde_json::Value;
 
@@ -63,35 +66,57 @@ async fn sees_width(page: &mut Page, width: u64) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_viewer_on_a_slow_link_or_behind_a_late_one_gets_a_smaller_picture() {
-    let _turn = turn::take().await;
-    let backbone = Backbone::start(&["--no-sample", "--regions", "cn-beijing,sg"]);
-    let (beijing, singapore) = (backbone.region("cn-beijing"), backbone.region("sg"));
-    let browser = Browser::start().await;
-    let mut teacher = page(&browser, &beijing.http).await;
-    let url = format!("{}/whip/math/anna", beijing.http);
-    assert_eq!(teacher.eval(&format!("({PUBLISH})({url:?})")).await, 201);
+/// A teacher in Beijing, and a viewer in Singapore who sees the larger size.
+struct Lesson {
+    backbone: Backbone,
+    browser: Arc<Browser>,
+    _teacher: Page,
+    viewer: Page,
+    whep: String,
+}
 
-    let mut near = page(&browser, &singapore.http).await;
-    let whep = format!("{}/whep/math/anna", singapore.http);
-    let answer = super::webrtc::watch(&mut near, &whep).await;
-    assert_eq!(answer["status"], 201, "{answer}");
-    sees_and_hears(&mut near, "a picture and a sound").await;
-    sees_width(&mut near, 640).await;
+impl Lesson {
+    async fn begin(env: &[(&str, &str)]) -> Lesson {
+        let backbone = Backbone::start_with(&["--no-sample", "--regions", "cn-beijing,sg"], env);
+        let (beijing, singapore) = (backbone.region("cn-beijing"), backbone.region("sg"));
+        let browser = Browser::start().await;
+        let mut teacher = page(&browser, &beijing.http).await;
+        let url = format!("{}/whip/math/anna", beijing.http);
+        assert_eq!(teacher.eval(&format!("({PUBLISH})({url:?})")).await, 201);
 
-    eventually(
-        "the smaller size is a track of its own",
-        BOUND,
-        async || {
+        let mut viewer = page(&browser, &singapore.http).await;
+        let whep = format!("{}/whep/math/anna", singapore.http);
+        let answer = super::webrtc::watch(&mut viewer, &whep).await;
+        assert_eq!(answer["status"], 201, "{answer}");
+        sees_and_hears(&mut viewer, "a picture and a sound").await;
+        sees_width(&mut viewer, 640).await;
+        eventually("the smaller size is a track", BOUND, async || {
             let room = backbone.room("sg", "math").await;
             (!room["streams"][0]["renditions"].as_array()?.is_empty()).then_some(())
-        },
-    )
-    .await;
+        })
+        .await;
+        Lesson {
+            backbone,
+            browser,
+            _teacher: teacher,
+            viewer,
+            whep,
+        }
+    }
 
-    let mut far = page(&browser, &singapore.http).await;
-    let link = watch_over(&mut far, &whep, 3_000_000).await;
+    fn change_link(&self, change: &[&str]) {
+        let (code, _, errors) = self.backbone.run(&[&["lab", "link"], change].concat());
+        assert_eq!(code, 0, "{errors}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_viewer_on_a_slow_link_gets_a_smaller_picture() {
+    let _turn = turn::take().await;
+    let mut lesson = Lesson::begin(&[]).await;
+    let near = &mut lesson.viewer;
+    let mut far = page(&lesson.browser, &lesson.backbone.region("sg").http).await;
+    let link = watch_over(&mut far, &lesson.whep, 3_000_000).await;
     sees_and_hears(&mut far, "a picture and a sound over the link").await;
     sees_width(&mut far, 640).await;
     // The fewer pictures a busy machine encodes, the slower a link still carries the larger size.
@@ -106,19 +131,19 @@ async fn a_viewer_on_a_slow_link_or_behind_a_late_one_gets_a_smaller_picture() {
     eprintln!("the smaller picture came after {:.1?}", slowed.elapsed());
     link.set_bits_per_s(5_000_000);
     sees_width(&mut far, 640).await;
+}
 
-    // To the viewers' edge this looks like a queue in the backbone, at whatever rate the browser encodes.
-    for (change, width) in [
-        (
-            &["degrade", "cn-beijing", "sg", "--delay", "700ms"][..],
-            320,
-        ),
-        (&["restore", "cn-beijing", "sg"], 640),
-    ] {
-        let (code, _, errors) = backbone.run(&[&["lab", "link"], change].concat());
-        assert_eq!(code, 0, "{errors}");
-        sees_width(&mut near, width).await;
-    }
+#[tokio::test(flavor = "multi_thread")]
+async fn viewers_behind_a_backbone_that_falls_behind_get_a_smaller_picture() {
+    let _turn = turn::take().await;
+    // Without parity, loss makes frames late at whatever rate a busy machine encodes them.
+    let mut lesson = Lesson::begin(&[("LONGSPAN_QUIC_REPAIR", "false")]).await;
+    let degraded = Instant::now();
+    lesson.change_link(&["degrade", "cn-beijing", "sg", "--one-way", "--loss", "30%"]);
+    sees_width(&mut lesson.viewer, 320).await;
+    eprintln!("the smaller picture came after {:.1?}", degraded.elapsed());
+    lesson.change_link(&["restore", "cn-beijing", "sg"]);
+    sees_width(&mut lesson.viewer, 640).await;
 }
 
 /// Watches with a link in between.
