@@ -62,14 +62,14 @@ pub async fn run(link: &Link, repair: Config, plan: &[Planned], by_call: bool) -
             )));
         }
     }
-    let (mut caller, callee) = call(&origin.handle, &viewer.handle).await?;
+    let (at_viewer, mut at_origin) = call(&viewer.handle, &origin.handle).await?;
     relays.set_first_link(&link.profile)?;
 
     let began = Instant::now();
     let (arrived, mut arrivals) = mpsc::unbounded_channel();
     let mut receivers =
         JoinSet::from_iter(subscriptions.map(|it| receive(it, began, arrived.clone())));
-    receivers.spawn(receive_call(callee, began, arrived));
+    receivers.spawn(receive_call(at_viewer, began, arrived));
     let used = || Outcome::Ok((sent_bytes(&relays.link_reports(0)), relays.cpu_us()?));
     let mut before = None;
     for (number, planned) in plan.iter().enumerate() {
@@ -79,7 +79,10 @@ pub async fn run(link: &Link, repair: Config, plan: &[Planned], by_call: bool) -
         }
         let frame = planned.frame(number, began.elapsed());
         if by_call && planned.kind == MESSAGES {
-            caller.send(frame.payload).await.map_err(Failure::failed)?;
+            at_origin
+                .send(frame.payload)
+                .await
+                .map_err(Failure::failed)?;
             continue;
         }
         if planned.index == 0 {
@@ -114,7 +117,7 @@ async fn receive(
     }
 }
 
-/// Both ends of a call.
+/// Both ends of a call to the origin: tables lead there only. Its two directions are protected alike.
 async fn call(from: &Handle, to: &Handle) -> Outcome<(Call, Call)> {
     let track = load::track(KINDS[MESSAGES].name);
     let open = CallOpen {
@@ -128,10 +131,10 @@ async fn call(from: &Handle, to: &Handle) -> Outcome<(Call, Call)> {
     };
     let mut calls = to.serve(Verb::Publish);
     let accept = async {
-        let stopped = || CallError::Broken("the viewer has stopped".into());
+        let stopped = || CallError::Broken("the origin has stopped".into());
         calls.recv().await.ok_or_else(stopped)?.accept().await
     };
-    let callee = NodeId::new(VIEWER).expect("a name");
+    let callee = NodeId::new(ORIGIN).expect("a name");
     tokio::try_join!(from.call(&callee, open), accept).map_err(Failure::failed)
 }
 
