@@ -8,7 +8,7 @@ use longspan_proto::{time::Time, wire::datagram::Symbol};
 use super::{
     code,
     loss::Loss,
-    policy::{Link, Protection},
+    policy::{Link, MAX_SMALL_PARITY, Protection, SOUND_BLOCK},
 };
 
 /// The longest time over which an answer to a report is spread, to outlast a burst.
@@ -91,6 +91,7 @@ impl Block {
             spread,
             risk,
             is_small,
+            max_parity,
             ..
         } = self.protection;
         let records = self.records.len();
@@ -109,9 +110,14 @@ impl Block {
             // Twice, as parity is lost, too.
             needed = needed.min(2 * on_both.extra(records, risk, between));
         }
+        let least_allowance = match is_small {
+            // A message on its own has to outlast the same bursts as a block of sound.
+            true => (SOUND_BLOCK as f64 * max_parity).min(MAX_SMALL_PARITY),
+            false => 0.0,
+        };
         Repairs {
             at_once: 0,
-            later: needed.min(self.allowance.round() as usize),
+            later: needed.min(self.allowance.max(least_allowance).round() as usize),
             spread,
         }
     }

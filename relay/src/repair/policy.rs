@@ -24,14 +24,14 @@ const MARGIN: Duration = Duration::from_millis(25);
 const SHORT_WAIT: Duration = Duration::from_millis(80);
 /// The same where much is lost: longer blocks need less parity.
 const LONG_WAIT: Duration = Duration::from_millis(180);
-/// The accepted share of blocks that fail, of sound and messages and of video. These and the shares of parity in
-/// [`protect`] gave the most frames on time for their bytes in `longspan bench border --sim`.
+/// The accepted share of blocks that fail: of sound and messages, and of video where little and where much is lost. These
+/// and the shares of parity in [`protect`] gave the most frames on time for their bytes in `longspan bench border --sim`.
 const SMALL_RISK: f64 = 0.0003;
-const VIDEO_RISK: f64 = 0.01;
+const VIDEO_RISK: (f64, f64) = (0.003, 0.01);
 /// Parity for each record of sound or messages, at most.
-const MAX_SMALL_PARITY: f64 = 5.0;
+pub(super) const MAX_SMALL_PARITY: f64 = 5.0;
 /// The records in a block of one lesson's sound.
-const SOUND_BLOCK: usize = 5;
+pub(super) const SOUND_BLOCK: usize = 5;
 
 /// What is known of a link.
 #[derive(Debug, Clone, Copy)]
@@ -218,15 +218,20 @@ fn protect(link: &Link, need: &Need) -> Protection {
     let wait = (SHORT_WAIT + Duration::from_secs_f64(loss))
         .min(LONG_WAIT)
         .min(slack);
+    // Where there is time to ask, parity covers the usual losses, and only unlucky blocks get more.
+    let after_asking = slack.checked_sub(link.rtt + NOTICE);
     if need.priority < Priority::VideoKey {
-        // Few bytes, so parity does it all. It is spread, or it would share packets and bursts.
+        // Few bytes, so parity does nearly all. It is spread, or it would share packets and bursts.
         return Protection {
             is_small: true,
             gather: wait / 2,
             spread: wait / 2,
             slack,
             risk: SMALL_RISK,
-            max_parity: MAX_SMALL_PARITY,
+            max_parity: match after_asking {
+                Some(_) => (0.3 + 10.0 * loss).min(MAX_SMALL_PARITY),
+                None => MAX_SMALL_PARITY,
+            },
         };
     }
     let weight = match (need.priority, need.is_discardable) {
@@ -234,9 +239,9 @@ fn protect(link: &Link, need: &Need) -> Protection {
         (_, false) => 1.0,
         (_, true) => 0.5,
     };
-    // Where there is time to ask, parity covers the usual losses, and only unlucky blocks get more.
-    let (gather, max_parity) = match slack.checked_sub(link.rtt + NOTICE) {
-        Some(left) => (left.clamp(SHORT_WAIT / 2, wait), 0.01 + 2.0 * loss),
+    let (gather, max_parity) = match after_asking {
+        // A few symbols bridge no burst, so a link that loses little gets next to none.
+        Some(left) => (left.clamp(SHORT_WAIT / 2, wait), 14.0 * loss * loss),
         None => (slack.min(LONG_WAIT), 0.02 + 6.0 * loss),
     };
     Protection {
@@ -244,7 +249,7 @@ fn protect(link: &Link, need: &Need) -> Protection {
         gather,
         spread: Duration::ZERO,
         slack,
-        risk: VIDEO_RISK / weight,
+        risk: (loss / 15.0).clamp(VIDEO_RISK.0, VIDEO_RISK.1) / weight,
         max_parity: (max_parity * weight).min(link.room / 2.0).min(1.0),
     }
 }
