@@ -12,8 +12,8 @@ const REVIEWS: u32 = 2;
 #[derive(Debug, Default)]
 pub(super) struct Lateness {
     quickest_us: Option<u64>,
-    frames: u32,
-    late: u32,
+    frames: u64,
+    late: u64,
     /// Reviews in a row that found a quarter of the frames late.
     bad_reviews: u32,
 }
@@ -24,7 +24,7 @@ impl Lateness {
         let quickest = self.quickest_us.map_or(age_us, |it| it.min(age_us));
         self.quickest_us = Some(quickest);
         self.frames += 1;
-        self.late += u32::from(age_us - quickest > LATE_US);
+        self.late += u64::from(age_us - quickest > LATE_US);
     }
 
     /// The rest of a group will not come: it was too old for its viewers, or got lost.

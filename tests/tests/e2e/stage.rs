@@ -53,8 +53,8 @@ async fn on_stage_and_back(query: &str, transport: &str) {
     is(
         &mut student,
         "the way of the picture is told in words",
-        // On a busy machine the page may have gone on at another edge.
-        "/^Beijing( → [A-Za-z ]+)*, \\d+ ms$/.test(document.getElementById('route').textContent)",
+        // On a busy machine either page may have gone on at another edge.
+        "/^((Beijing|Hong Kong|Singapore)( → )?)+, \\d+ ms$/.test(document.getElementById('route').textContent)",
     )
     .await;
     let opened = student.eval("performance.timeOrigin").await;
