@@ -328,7 +328,7 @@ impl Handle {
                         "parity_bytes": repair.repair_bytes,
                         "restored": repair.restored,
                         "copies_received": repair.copies,
-                        "early_stream_bytes": peer.repair.streams.early_bytes(),
+                        "early_stream_bytes": peer.repair.pieces.early_bytes(),
                     },
                     "quic": {
                         "rtt_us": path.rtt.as_micros() as u64,

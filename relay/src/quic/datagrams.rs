@@ -111,7 +111,7 @@ async fn read(shared: &Shared, peer: &Peer) -> Result<(), Error> {
         };
         restored.increment(total - std::mem::replace(&mut counted, total));
         for piece in pieces {
-            peer.repair.streams.piece_arrived(piece);
+            peer.repair.pieces.arrived(piece);
         }
         if !events.is_empty() || !fragments.is_empty() {
             peer.set_receiving(now);

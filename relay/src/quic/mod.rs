@@ -8,7 +8,8 @@
 //! * `peer`: runs one connection; `read`: its incoming groups; `allowance`: how many streams a neighbour may open.
 //! * `writers`: serves the connections that are `ready`; `write`: one of them; `streams`: its outgoing groups;
 //!   `waiting`: what QUIC has not accepted.
-//! * `datagrams`: fragments on a lossy link; `repairing`: their state; `protected`: streams that use them, too.
+//! * `datagrams`: fragments on a lossy link; `repairing`: their state; `protected`: streams that use them, too;
+//!   `pieces`: what has come of those that way.
 //! * `packets`: packets of the room log; `packet_queue`: those that wait.
 
 mod accept;
@@ -24,6 +25,7 @@ pub mod limits;
 pub(crate) mod packet_queue;
 mod packets;
 mod peer;
+mod pieces;
 pub(crate) mod protected;
 mod read;
 mod ready;

@@ -8,7 +8,7 @@ use std::sync::{
 use longspan_proto::time::Time;
 use tokio::sync::Notify;
 
-use super::protected::Streams;
+use super::pieces::Pieces;
 use crate::repair::{self, Measured, Repair, policy::Mode};
 
 pub(crate) struct Repairing {
@@ -23,8 +23,8 @@ pub(crate) struct Repairing {
     pub outgoing: Notify,
     /// The core may have events, though no datagram came over this connection.
     pub incoming: Notify,
-    /// The incoming streams that take pieces.
-    pub streams: Streams,
+    /// What came in records of calls and of the room log's packets.
+    pub pieces: Pieces,
 }
 
 impl Repairing {
@@ -39,7 +39,7 @@ impl Repairing {
             connection,
             outgoing: Notify::new(),
             incoming: Notify::new(),
-            streams: Streams::default(),
+            pieces: Pieces::default(),
         }
     }
 

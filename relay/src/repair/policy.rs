@@ -229,7 +229,7 @@ fn protect(link: &Link, need: &Need) -> Protection {
             slack,
             risk: SMALL_RISK,
             max_parity: match after_asking {
-                Some(_) => (0.3 + 10.0 * loss).min(MAX_SMALL_PARITY),
+                Some(_) => (0.4 + 220.0 * loss * loss).min(MAX_SMALL_PARITY),
                 None => MAX_SMALL_PARITY,
             },
         };
