@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use longspan_cli::{Failure, Outcome};
+use longspan_command::{Failure, Outcome};
 use longspan_tls::explain;
 use tonic::{
     Status,

@@ -2,7 +2,7 @@
 
 use std::io::IsTerminal;
 
-use longspan_cli::{Failure, Outcome};
+use longspan_command::{Failure, Outcome};
 use tracing_subscriber::{
     EnvFilter, Layer, Registry, fmt, layer::SubscriberExt, reload, util::SubscriberInitExt,
 };

@@ -6,7 +6,7 @@ use std::{
 };
 
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
-use longspan_cli::{Failure, Outcome, failure::hint, jwt_keys};
+use longspan_command::{Failure, Outcome, failure::hint, jwt_keys};
 use serde_json::json;
 
 /// The permissions of a token.

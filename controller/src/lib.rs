@@ -3,7 +3,6 @@
 //! * [`Controller`]: `bind` with a [`Config`], then `run` until shutdown.
 //! * [`state`]: the pure core; [`store`]: the store of records. The simulation drives both.
 
-mod backoff;
 mod clock;
 mod config;
 mod controller;

@@ -12,15 +12,11 @@
 //! connecting (for HLS at each request). When it expires its holder leaves a room's messages, and with
 //! `auth.streams_end` publishing and playing end, too. Pure: the time is an argument.
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    sync::{PoisonError, RwLock, RwLockReadGuard},
-    time::Duration,
-};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
 use jsonwebtoken::{Algorithm, DecodingKey, Validation, dangerous, errors::ErrorKind};
 use longspan_proto::ids::{Room, RoomName, Tenant};
+use parking_lot::{RwLock, RwLockReadGuard};
 use serde::Deserialize;
 
 use crate::grants::Grants;
@@ -210,12 +206,12 @@ impl Auth {
     /// refused.
     pub fn change(&self, config: &Config) -> Result<(), ConfigError> {
         let keys = Keys::new(config)?;
-        *self.keys.write().unwrap_or_else(PoisonError::into_inner) = keys;
+        *self.keys.write() = keys;
         Ok(())
     }
 
     fn keys(&self) -> RwLockReadGuard<'_, Keys> {
-        self.keys.read().unwrap_or_else(PoisonError::into_inner)
+        self.keys.read()
     }
 
     /// Checks whether the bearer of `token` may do `verb` in `room`; `now` is in seconds since the

@@ -4,7 +4,7 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU32, Ordering},
     },
     time::{Duration, Instant},
@@ -16,6 +16,7 @@ use longspan_proto::{
     ids::{Generation, NodeId, RoomName, Stream},
 };
 use longspan_relay::node::{Handle, RoomWatch};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// The edge serves as many rooms as it may.
@@ -75,7 +76,7 @@ impl Rooms {
 
     /// The room of this name. From now on its state is followed.
     pub fn get(&self, name: &RoomName) -> Result<Arc<Room>, TooMany> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         if let Some(entry) = open.get_mut(name) {
             entry.idle = None;
             return Ok(entry.room.clone());
@@ -100,7 +101,7 @@ impl Rooms {
 
     /// Removes rooms that have been unused for long enough. Called every second.
     pub(crate) fn sweep(&self, now: Instant) {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         open.retain(|_, entry| {
             if Arc::strong_count(&entry.room) > 1 {
                 entry.idle = None;

@@ -8,11 +8,12 @@ use std::{
     future::poll_fn,
     io::{self, ErrorKind, IoSlice},
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, ready},
 };
 
 use bytes::{Buf, Bytes};
+use parking_lot::{Mutex, MutexGuard};
 use rustix::net::{SendFlags, Shutdown, send, shutdown};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -67,9 +68,7 @@ impl OwnedSocket {
 
 impl SharedSocket {
     fn write_state(&self) -> MutexGuard<'_, WriteState> {
-        self.write_state
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.write_state.lock()
     }
 
     /// For the owner, when nothing it wrote is incomplete: lets others write until its next write.

@@ -4,6 +4,7 @@
 //! * [`join_token`]: with which a machine joins a backbone.
 //! * [`stream_key`]: with which an encoder publishes.
 //! * [`wire`]: the binary format between nodes; `proto/WIRE.md` is normative.
+//! * [`backoff`]: pauses between retries.
 //! * [`hash`]: hashes that are the same in every version.
 //! * [`text`]: decoding of text files that people write.
 //! * [`time`]: clock values, which pure cores take as arguments.
@@ -11,6 +12,7 @@
 //!
 //! Nothing here opens a socket or reads a clock.
 
+pub mod backoff;
 pub mod hash;
 pub mod ids;
 pub mod join_token;

@@ -52,3 +52,34 @@ impl fmt::Debug for Time {
         write!(f, "{}.{:06}s", self.0 / 1_000_000, self.0 % 1_000_000)
     }
 }
+
+/// A wall clock time in ms since the Unix epoch. Displays as RFC 3339 in UTC; `{:#}` adds the milliseconds.
+#[derive(Debug, Clone, Copy)]
+pub struct Utc(pub u64);
+
+impl fmt::Display for Utc {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // RFC 3339 has no year after 9999.
+        const LATEST_MS: u64 = 253_402_300_799_999;
+        let time = std::time::UNIX_EPOCH + Duration::from_millis(self.0.min(LATEST_MS));
+        match f.alternate() {
+            true => humantime::format_rfc3339_millis(time).fmt(f),
+            false => humantime::format_rfc3339_seconds(time).fmt(f),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Utc;
+
+    #[test]
+    fn wall_clock_times_are_rfc_3339() {
+        assert_eq!(Utc(951_782_400_999).to_string(), "2000-02-29T00:00:00Z");
+        assert_eq!(
+            format!("{:#}", Utc(1_795_527_420_250)),
+            "2026-11-24T13:37:00.250Z"
+        );
+        assert_eq!(format!("{:#}", Utc(u64::MAX)), "9999-12-31T23:59:59.999Z");
+    }
+}

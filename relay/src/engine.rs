@@ -3,7 +3,7 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     task::Waker,
@@ -15,6 +15,7 @@ use longspan_proto::{
     time::Time,
     wire::{EndReason, Message, fragment::Fragment},
 };
+use parking_lot::{Mutex, MutexGuard};
 use rustc_hash::FxHashMap;
 use tokio::sync::{Notify, mpsc, watch};
 
@@ -112,7 +113,7 @@ impl Engine {
     fn lock(&self) -> MutexGuard<'_, State> {
         // A panic inside the core is a bug. The other tasks of the node go on with its state, which serves users
         // better than a crash.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Runs `f` on the core, then delivers all outputs.

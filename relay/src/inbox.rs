@@ -1,12 +1,10 @@
 //! The queue of events for one subscription inside this node. A subscriber that lags loses whole groups, the oldest
 //! first, and is told of each.
 
-use std::{
-    collections::{BTreeSet, VecDeque},
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::{BTreeSet, VecDeque};
 
 use longspan_proto::wire::EndReason;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::forward::LocalEvent;
@@ -38,7 +36,7 @@ pub(crate) struct Inbox {
 
 impl Inbox {
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 
     pub fn push(&self, event: LocalEvent) {

@@ -18,7 +18,6 @@
 //! * `engine`: runs the forwarding core; `shared`: the state that the tasks of a node share.
 //! * [`tls`] holds the certificates.
 
-mod backoff;
 mod calls;
 mod config;
 pub mod congestion;

@@ -4,7 +4,9 @@ use std::{collections::BTreeSet, time::Duration};
 
 use longspan_proto::{ids::NodeId, wire::Role};
 
-use crate::{backoff::Backoff, directory::NodeInfo, quic::limits};
+use longspan_proto::backoff::Backoff;
+
+use crate::{directory::NodeInfo, quic::limits};
 
 /// Which end dials: an edge always; of two relays the lower name.
 pub fn dials(me: (&NodeId, Role), peer: (&NodeId, Role)) -> bool {
@@ -34,7 +36,7 @@ impl Redial {
             true => limits::REDIAL_BESIDE_MAX,
             false => limits::REDIAL_MAX,
         };
-        self.0.next(limits::REDIAL_FIRST, max, random)
+        self.0.next(limits::REDIAL_FIRST..=max, random)
     }
 }
 

@@ -1,12 +1,10 @@
 //! Nodes whose certificates operators have revoked, as the controller tells them.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_proto::{control, ids::NodeId, text::hex};
 use longspan_tls::PeerCertificate;
+use parking_lot::{Mutex, MutexGuard};
 
 /// The revoked nodes. Kept with the directory while no controller can be reached.
 #[derive(Debug, Default)]
@@ -37,7 +35,7 @@ pub(crate) struct Revoked {
 
 impl Revocations {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Takes the list of a new directory.

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -12,6 +12,7 @@ use longspan_proto::{
     ids::{Generation, Room, RoomName, Tenant},
     wire::transfer::TransferTarget,
 };
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 /// The state of a room; `None` until a controller has sent it.
@@ -54,7 +55,7 @@ pub(crate) enum Change {
 
 impl Rooms {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn mark_dirty(&self, state: &mut State, room: &RoomName) {

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, OnceLock, PoisonError, atomic::Ordering},
+    sync::{Arc, OnceLock, atomic::Ordering},
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -13,6 +13,7 @@ use longspan_proto::{
     wire::Role,
 };
 use longspan_topology::routes::Routes;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -68,7 +69,7 @@ pub(crate) struct Shared {
 impl Shared {
     /// Derives the core's routes from table, directory and connections as they are now.
     pub fn update_routes(&self) {
-        let mut deriving = self.deriving.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut deriving = self.deriving.lock();
         let connected = self.connected_relays().into_iter().map(|peer| {
             let rtt_us = peer.link.baseline().map_or(0, |base| base.rtt_us);
             (peer.node.clone(), rtt_us)

@@ -1,16 +1,14 @@
 //! Lets edges into rooms: what an edge asks of a relay carries a ticket that a controller signed (WIRE.md, "Tickets").
 //! Relays trust each other: the first one that an edge asks has checked its ticket.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use bytes::Bytes;
 use longspan_proto::{
     ids::{NodeId, RoomName},
     wire::ticket::Ticket,
 };
+use parking_lot::{Mutex, MutexGuard};
 
 /// How many tickets are remembered with their signature checked: one is used for all tracks of a room, and again at each
 /// reroute.
@@ -95,7 +93,7 @@ impl Tickets {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Bytes, Checked>> {
-        self.checked.lock().unwrap_or_else(PoisonError::into_inner)
+        self.checked.lock()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use longspan_cli::{Context, Failure, Outcome, Role, output};
+use longspan_command::{Context, Failure, Outcome, Role, output};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use longspan_cli::{
+use longspan_command::{
     Context, Failure, Format, Outcome, block_on, jwt_keys, local::data_dir, output,
 };
 use longspan_proto::ids::{Room, Tenant};

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use longspan_cli::{Context, Failure, Format, Outcome, Watch, failure::hint, http::escape, output};
+use longspan_command::{
+    Context, Failure, Format, Outcome, Watch, failure::hint, http::escape, output,
+};
 use serde_json::Value;
 
 use super::{

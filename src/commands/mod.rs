@@ -18,7 +18,7 @@ use std::{env, ffi::OsString, path::PathBuf, process::exit};
 
 use clap::{CommandFactory, Parser, Subcommand, error::ErrorKind};
 use clap_complete::Shell;
-use longspan_cli::{Context, Failure, Outcome, Role, block_on, output};
+use longspan_command::{Context, Failure, Outcome, Role, block_on, output};
 
 use crate::{join, netcheck, role, top, up};
 

@@ -3,7 +3,7 @@
 use std::{env, time::Duration};
 
 use clap::{Args, Subcommand};
-use longspan_cli::{Context, Format, Outcome, Watch, output};
+use longspan_command::{Context, Format, Outcome, Watch, output};
 use serde_json::{Value, json};
 
 /// The options for the audit record of a change.

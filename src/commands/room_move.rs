@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use longspan_cli::{Failure, Format, Outcome, failure::Kind, http::Api, output};
+use longspan_command::{Failure, Format, Outcome, failure::Kind, http::Api, output};
 use serde_json::Value;
 
 use super::{overrides::Reason, rooms::Name};

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use clap::{ArgGroup, Args};
-use longspan_cli::{
+use longspan_command::{
     Failure, Format, Outcome, Watch,
     failure::Kind,
     http::{Api, escape},

@@ -1,7 +1,7 @@
 //! `longspan route …`
 
 use clap::Subcommand;
-use longspan_cli::{Context, Format, Outcome, Watch, http::escape, output};
+use longspan_command::{Context, Format, Outcome, Watch, http::escape, output};
 use serde_json::{Value, json};
 
 use super::{

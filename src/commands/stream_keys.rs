@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Subcommand;
-use longspan_cli::{Context, Format, Outcome, http::escape, output};
+use longspan_command::{Context, Format, Outcome, http::escape, output};
 use longspan_proto::ids::{Room, Stream, Tenant};
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! `longspan token …`: with which machines join.
 
 use clap::{Subcommand, ValueEnum};
-use longspan_cli::{Context, Format, Outcome, http::escape, output};
+use longspan_command::{Context, Format, Outcome, http::escape, output};
 use longspan_proto::join_token::Role;
 use serde_json::{Value, json};
 

@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use longspan_cli::{Failure, Outcome, Role, failure::hint};
+use longspan_command::{Failure, Outcome, Role, failure::hint};
 use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 

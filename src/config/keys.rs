@@ -1,6 +1,6 @@
 //! The list of all configuration keys.
 
-use longspan_cli::Role;
+use longspan_command::Role;
 
 /// The type of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

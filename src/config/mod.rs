@@ -322,7 +322,7 @@ pub struct PublicTls {
 pub struct Auth {
     /// Users need no token.
     pub open: bool,
-    /// The file with the keys of users' tokens ([`longspan_cli::jwt_keys`]).
+    /// The file with the keys of users' tokens ([`longspan_command::jwt_keys`]).
     pub jwt_keys: Option<PathBuf>,
     /// The controllers keep that file up to date.
     pub renew: bool,

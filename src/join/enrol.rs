@@ -1,6 +1,6 @@
 //! Brings the token and a request for a certificate to the controller that leads.
 
-use longspan_cli::{Failure, Outcome};
+use longspan_command::{Failure, Outcome};
 use longspan_proto::{
     LEADER_METADATA,
     control::{EnrolReply, EnrolRequest, enrolment_client::EnrolmentClient},

@@ -9,7 +9,7 @@ use std::{
     time::UNIX_EPOCH,
 };
 
-use longspan_cli::{
+use longspan_command::{
     Failure, Outcome, Role,
     installed::{self, CONFIG},
     jwt_keys::write_private,

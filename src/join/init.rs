@@ -6,7 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use longspan_cli::{
+use longspan_command::{
     Context, Failure, Outcome, Role, installed,
     jwt_keys::{self, write_private},
     output,

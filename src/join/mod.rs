@@ -18,7 +18,7 @@ mod user_tls;
 
 use std::{env, net::SocketAddr, path::PathBuf};
 
-use longspan_cli::{Context, Failure, Outcome, Role, installed, output};
+use longspan_command::{Context, Failure, Outcome, Role, installed, output};
 use longspan_proto::{
     ids::NodeId,
     join_token::{self, JoinToken},

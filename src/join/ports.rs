@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr, TcpListener};
 
-use longspan_cli::{Failure, Outcome};
+use longspan_command::{Failure, Outcome};
 
 /// Ports that are tried.
 const TRIES: u16 = 50;

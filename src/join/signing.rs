@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use longspan_cli::{Failure, Outcome, Role};
+use longspan_command::{Failure, Outcome, Role};
 use longspan_files::Readers;
 use longspan_tls::{Role as CertifiedRole, authority};
 

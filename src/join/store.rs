@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use longspan_cli::{Failure, Outcome, jwt_keys::write_private, local::files::section};
+use longspan_command::{Failure, Outcome, jwt_keys::write_private, local::files::section};
 use longspan_controller::store::etcd::{self, Fault};
 use longspan_proto::control::ControllerSecrets;
 use tokio::runtime::Runtime;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyper::Method;
-use longspan_cli::{Failure, Outcome, Role, http, local::child::Child};
+use longspan_command::{Failure, Outcome, Role, http, local::child::Child};
 use serde_json::Value;
 use tokio::{
     runtime::Runtime,

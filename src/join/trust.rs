@@ -4,14 +4,15 @@ use std::{
     fmt,
     io::{ErrorKind, Write},
     net::{TcpStream, ToSocketAddrs},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use hyper::http::uri::Authority;
-use longspan_cli::{Failure, Outcome};
+use longspan_command::{Failure, Outcome};
 use longspan_tls::authority::hash;
+use parking_lot::Mutex;
 use rustls::{
     CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, Error, RootCertStore,
     SignatureScheme, StreamOwned,
@@ -100,11 +101,7 @@ pub fn find_ca(address: &Address, hash: &[u8; 32]) -> Outcome<String> {
             None => format!("no controller answers at port {port}: {error}"),
         }));
     }
-    let found = verifier
-        .found
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .take();
+    let found = verifier.found.lock().take();
     found
         .map(|ca| pem(&ca))
         .ok_or_else(|| failed(&"it showed no certificate"))
@@ -193,7 +190,7 @@ impl ServerCertVerifier for ByHash {
             ocsp_response,
             now,
         )?;
-        let mut found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut found = self.found.lock();
         *found = Some(ca.clone().into_owned());
         Ok(verified)
     }

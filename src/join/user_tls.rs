@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use longspan_cli::{Failure, Outcome, Role, local::files::section};
+use longspan_command::{Failure, Outcome, Role, local::files::section};
 use longspan_relay::tls::{read_certificates, read_key};
 use longspan_tls::Certificate;
 use toml::{Table, Value};

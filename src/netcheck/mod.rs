@@ -8,7 +8,7 @@ mod udp;
 
 use std::{collections::BTreeSet, path::PathBuf};
 
-use longspan_cli::{Context, Failure, Outcome, output};
+use longspan_command::{Context, Failure, Outcome, output};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 

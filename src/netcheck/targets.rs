@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, path::Path, time::Duration};
 
-use longspan_cli::{Context, Failure, Outcome, Role};
+use longspan_command::{Context, Failure, Outcome, Role};
 use longspan_proto::control::{PingReply, PingRequest, nodes_client::NodesClient};
 use longspan_relay::tls::{read_certificates, read_key};
 use serde_json::Value;

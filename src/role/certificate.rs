@@ -8,7 +8,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use longspan_cli::{Failure, Outcome};
+use longspan_command::{Failure, Outcome};
 use longspan_files::Readers;
 use longspan_proto::control::{RenewRequest, enrolment_client::EnrolmentClient};
 use longspan_relay::tls::{read_certificates, read_key};

@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use longspan_cli::{Failure, Outcome, Role};
+use longspan_command::{Failure, Outcome, Role};
 use longspan_edge::auth::Auth;
 use longspan_lab::world::World;
 use longspan_proto::wire;

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use longspan_cli::{Failure, Outcome};
+use longspan_command::{Failure, Outcome};
 use longspan_controller::{self as controller, EnrolmentConfig, Limits, StoreConfig, Tls};
 use longspan_relay::tls;
 use longspan_routing::Capacities;

@@ -1,19 +1,15 @@
 //! Starts an edge from its configuration, and the sample lesson if there is one.
 
-use std::{
-    net::SocketAddr,
-    ops::RangeInclusive,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{net::SocketAddr, ops::RangeInclusive, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use longspan_cli::{Failure, Outcome, jwt_keys, open_files};
+use longspan_command::{Failure, Outcome, jwt_keys, open_files};
 use longspan_edge::{Config, Edge, Handle, Limits, Tls, WebRtc, auth, sample, webhook};
 use longspan_proto::{
     ids::{RoomName, Tenant},
     wire,
 };
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::{BoundRole, node, public_tls::PublicTls, user_keys};
@@ -22,8 +18,8 @@ use crate::config;
 /// Where browsers publish and watch, unless the configuration says otherwise.
 const WEBRTC_PORT: u16 = 8189;
 
-/// The sample lesson: H.264 and AAC, a loop of 16 s (assets/README.md).
-const SAMPLE_LESSON: &[u8] = include_bytes!("../../assets/sample-lesson.flv");
+/// The sample lesson: H.264 and AAC, a loop of 16 s (lab/sample/README.md).
+const SAMPLE_LESSON: &[u8] = include_bytes!("../../lab/sample/sample-lesson.flv");
 
 pub async fn bind(
     config: config::Edge,
@@ -76,7 +72,7 @@ pub async fn bind(
             reloaded
                 .change_auth(&auth, webhook)
                 .map_err(Failure::failed)?;
-            *current.lock().unwrap_or_else(PoisonError::into_inner) = config.auth;
+            *current.lock() = config.auth;
             Ok(())
         }),
         certificate: Some(Box::new(move || {
@@ -104,7 +100,7 @@ fn keep_user_keys(
     let keep = async move {
         let node = edge.node().clone();
         let apply = || {
-            let config = current.lock().unwrap_or_else(PoisonError::into_inner);
+            let config = current.lock();
             let auth = auth(&config)?;
             let webhook = webhook(&config)?;
             edge.change_auth(&auth, webhook).map_err(Failure::failed)

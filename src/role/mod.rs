@@ -17,7 +17,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use longspan_cli::{
+use longspan_command::{
     Failure, Outcome, Role, open_files,
     signals::{Signal, Signals},
     text_file,

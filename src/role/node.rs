@@ -2,7 +2,7 @@
 
 use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
-use longspan_cli::{Failure, Outcome};
+use longspan_command::{Failure, Outcome};
 use longspan_lab::{shim::Shim, world::LiveWorld};
 use longspan_proto::{ids::Zone, wire};
 use longspan_relay::{

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use longspan_cli::{Failure, Outcome};
+use longspan_command::{Failure, Outcome};
 use longspan_relay::tls;
 use longspan_tls::Certificate;
 

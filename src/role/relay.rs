@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use longspan_cli::{Failure, Outcome};
+use longspan_command::{Failure, Outcome};
 use longspan_proto::wire;
 use longspan_relay::node::Node;
 use tokio_util::sync::CancellationToken;

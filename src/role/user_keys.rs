@@ -7,7 +7,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use longspan_cli::{Failure, Outcome, jwt_keys::write_private};
+use longspan_command::{Failure, Outcome, jwt_keys::write_private};
 use longspan_proto::control::UserKeys;
 use longspan_relay::node::Handle;
 
@@ -54,7 +54,7 @@ fn take(file: &Path, keys: &UserKeys) -> Outcome<bool> {
 
 #[cfg(test)]
 mod tests {
-    use longspan_cli::jwt_keys::read;
+    use longspan_command::jwt_keys::read;
 
     use super::*;
 

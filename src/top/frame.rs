@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use longspan_cli::output;
+use longspan_command::output;
 use serde_json::Value;
 
 /// What comes first.

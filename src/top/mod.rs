@@ -5,7 +5,7 @@ mod terminal;
 
 use std::{io::IsTerminal, time::Duration};
 
-use longspan_cli::{Context, Format, Outcome, http::Api, output, signals::Signals};
+use longspan_command::{Context, Format, Outcome, http::Api, output, signals::Signals};
 use serde_json::json;
 use tokio::time::{MissedTickBehavior, interval};
 

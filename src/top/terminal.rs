@@ -2,7 +2,7 @@
 
 use std::io::{Read, stdin, stdout};
 
-use longspan_cli::{Outcome, output};
+use longspan_command::{Outcome, output};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use tokio::sync::mpsc;
 

@@ -1,7 +1,7 @@
 //! What the store knows of the nodes of an earlier run. They are all gone, and those of this run have certificates of a
 //! new authority.
 
-use longspan_cli::{Outcome, failure::Kind, http::Api, local::data_dir::RunningUp, output};
+use longspan_command::{Outcome, failure::Kind, http::Api, local::data_dir::RunningUp, output};
 use longspan_proto::ids::NodeId;
 use serde_json::json;
 

@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use longspan_cli::{
+use longspan_command::{
     Context, Failure, Format, Outcome, Role,
     local::{
         control::{self, Action, EmulatedNetwork, WorldFile},
@@ -232,7 +232,7 @@ fn users_address(listen: IpAddr) -> IpAddr {
 
 #[cfg(test)]
 mod tests {
-    use longspan_cli::jwt_keys;
+    use longspan_command::jwt_keys;
     use longspan_lab::{matrix::Matrix, wan::Profile, world::Everywhere};
 
     use super::*;

@@ -6,7 +6,7 @@ use std::{
     path::Path,
 };
 
-use longspan_cli::{
+use longspan_command::{
     Failure, Outcome,
     local::{
         data_dir::RunningUp,

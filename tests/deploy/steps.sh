@@ -97,7 +97,7 @@ teach() {
   local token
   token=$(ctl key token --room math --identity ms-li --publish)
   # shellcheck disable=SC2046 # one word an edge
-  on "$1" teacher python3 "$top/tests/deploy/publisher.py" "$top/assets/sample-lesson.flv" math/teacher "$token" $(edges "$1" 1935)
+  on "$1" teacher python3 "$top/tests/deploy/publisher.py" "$top/lab/sample/sample-lesson.flv" math/teacher "$token" $(edges "$1" 1935)
 }
 
 # attend HOST OTHERS: watches the lesson from there, and chats with others (names with commas).

@@ -1,4 +1,4 @@
-//! What no single crate can show, in real time. In virtual time: `sim/`.
+//! What no single crate can show, in real time. In virtual time: `lab/sim/`.
 //!
 //! * `bench`: each verb of `longspan bench` once.
 //! * `lab`: unmodified programs between hosts of an emulated network; needs /dev/net/tun.

@@ -1,4 +1,4 @@
-//! The files in monitoring/: promtool's tests of the alerts, and a real Prometheus that finds and asks a whole backbone.
+//! The files in packaging/monitoring/: promtool's tests of the alerts, and a real Prometheus that finds and asks a whole backbone.
 
 use std::{
     collections::BTreeSet,
@@ -25,7 +25,7 @@ use crate::{
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn folder() -> PathBuf {
-    root().join("monitoring/prometheus")
+    root().join("packaging/monitoring/prometheus")
 }
 
 fn read(file: &Path) -> String {
@@ -33,7 +33,7 @@ fn read(file: &Path) -> String {
 }
 
 fn dashboard() -> Value {
-    let text = read(&root().join("monitoring/grafana/longspan.json"));
+    let text = read(&root().join("packaging/monitoring/grafana/longspan.json"));
     serde_json::from_str(&text).expect("JSON")
 }
 

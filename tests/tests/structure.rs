@@ -65,11 +65,11 @@ fn crates_point_only_where_the_architecture_says() {
             "sim",
             vec!["proto", "topology", "relay", "routing", "controller", "lab"],
         ),
-        ("cli", vec!["proto", "files", "tls", "roomlog", "lab"]),
+        ("command", vec!["proto", "files", "tls", "roomlog", "lab"]),
         (
             "bench",
             vec![
-                "proto", "topology", "relay", "edge", "routing", "lab", "sim", "cli",
+                "proto", "topology", "relay", "edge", "routing", "lab", "sim", "command",
             ],
         ),
         (
@@ -85,7 +85,7 @@ fn crates_point_only_where_the_architecture_says() {
                 "routing",
                 "controller",
                 "lab",
-                "cli",
+                "command",
                 "bench",
             ],
         ),
@@ -130,10 +130,9 @@ fn a_build_without_features_links_no_bench() {
 }
 
 /// Folders and files that hold pure cores.
-const PURE: [&str; 43] = [
+const PURE: &[&str] = &[
     "proto/src",
     "topology/src",
-    "relay/src/backoff.rs",
     "relay/src/congestion",
     "relay/src/control/rotation.rs",
     "relay/src/forward",
@@ -165,15 +164,15 @@ const PURE: [&str; 43] = [
     "edge/src/live/ring.rs",
     "controller/src/grpc/parse.rs",
     "controller/src/state",
-    "routing/src",
-    "lab/src/history",
-    "lab/src/matrix.rs",
-    "lab/src/matrix",
-    "lab/src/wan",
-    "lab/src/world/change.rs",
-    "lab/src/world/link.rs",
-    "lab/src/world/schedule.rs",
-    "sim/src",
+    "controller/routing/src",
+    "lab/network/src/history",
+    "lab/network/src/matrix.rs",
+    "lab/network/src/matrix",
+    "lab/network/src/wan",
+    "lab/network/src/world/change.rs",
+    "lab/network/src/world/link.rs",
+    "lab/network/src/world/schedule.rs",
+    "lab/sim/src",
 ];
 
 /// What a pure core may not name outside its tests.

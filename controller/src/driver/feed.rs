@@ -1,10 +1,8 @@
 //! The events that operators follow: the latest ones, and those to come.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::VecDeque, sync::Arc};
 
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use tokio::sync::broadcast;
 
@@ -63,7 +61,7 @@ impl Feed {
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<Arc<Value>>> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent.lock()
     }
 }
 

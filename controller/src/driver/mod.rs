@@ -19,6 +19,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use longspan_proto::backoff::Backoff;
 use longspan_proto::{
     control::UserKeys,
     ids::{Generation, RoomName, Stream},
@@ -32,7 +33,6 @@ pub use election::Candidate;
 pub use metrics::show_certificate;
 
 use crate::{
-    backoff::Backoff,
     limits::Limits,
     state::{
         Claim, ClaimError, CloseReason, Conn, Event, Granted, Join, MembershipRequest, MoveRequest,
@@ -280,7 +280,7 @@ impl Driver {
                         .send_replace(Leadership::Unknown(why.into()));
                     tokio::select! {
                         () = shutdown.cancelled() => return,
-                        () = tokio::time::sleep(backoff.next()) => {}
+                        () = tokio::time::sleep(backoff.next(crate::store::RETRY_PAUSE, rand::random())) => {}
                     }
                 }
             }

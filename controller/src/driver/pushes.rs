@@ -4,11 +4,12 @@
 //! earlier ones. All sessions share one directory, which is copied when a session sends it, not in the loop.
 
 use std::{
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
 };
 
 use longspan_proto::control::{Directory, ToNode, to_node};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 /// A queue that holds up to `limit` messages.
@@ -45,7 +46,7 @@ struct WaitingDirectory(Arc<Mutex<Option<Arc<Directory>>>>);
 
 impl WaitingDirectory {
     fn replace(&self, by: Option<Arc<Directory>>) -> Option<Arc<Directory>> {
-        let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.0.lock();
         std::mem::replace(&mut *waiting, by)
     }
 }

@@ -9,6 +9,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
+use longspan_proto::backoff::Backoff;
 use longspan_proto::time::Time;
 use serde_json::Value;
 use tokio::{
@@ -24,7 +25,6 @@ use super::{
     renewals::Renewals,
 };
 use crate::{
-    backoff::Backoff,
     clock::unix_ms,
     state::{
         CallId, ClaimError, Conn, Granted, Input, MoveStarted, Now, PolicyView, RequestError,
@@ -266,7 +266,10 @@ impl Term<'_> {
         let (store, candidate) = (self.driver.store.clone(), self.driver.candidate.clone());
         let (ttl, election) = (self.driver.limits.election_ttl, self.election);
         // Recovery also renews the election's lease, which must not expire before.
-        let first_pause = self.backoff.next().min(ttl / 3);
+        let first_pause = self
+            .backoff
+            .next(crate::store::RETRY_PAUSE, rand::random())
+            .min(ttl / 3);
         self.recovery = Some(Box::pin(async move {
             tokio::time::sleep(first_pause).await;
             let mut backoff = Backoff::default();
@@ -278,7 +281,7 @@ impl Term<'_> {
                         lost.send_replace(Some(why.reason().into()));
                     }
                 }
-                tokio::time::sleep(backoff.next()).await;
+                tokio::time::sleep(backoff.next(crate::store::RETRY_PAUSE, rand::random())).await;
             }
         }));
     }

@@ -15,6 +15,10 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
+/// Pauses between retries. The longest is how soon a recovered store is noticed.
+pub(crate) const RETRY_PAUSE: std::ops::RangeInclusive<Duration> =
+    Duration::from_millis(100)..=Duration::from_secs(3);
+
 /// A point in the store's history. Each commit or expiry that changes anything creates the next one, which
 /// all its changes share.
 pub type Revision = u64;

@@ -8,7 +8,6 @@
 //! playlist, which describes it: players that begin with `index.m3u8` save a round trip.
 
 mod audio;
-mod date;
 mod directives;
 mod entry;
 mod group;

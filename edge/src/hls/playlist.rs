@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::{Name, Segment, Window, date::Date, entry::Entry, part::PART_TARGET};
+use super::{Name, Segment, Window, entry::Entry, part::PART_TARGET};
 
 /// How far behind the newest part players should play, in part targets. Three are the least (RFC 8216bis
 /// §4.4.3.8). One more is for a part that comes late.
@@ -175,8 +175,8 @@ impl Writer<'_> {
         if discontinuities > 0 || init_before != Some(init) {
             let _ = writeln!(self.out, "#EXT-X-MAP:URI=\"{init}{query}\"");
         }
-        let date = Date::from_micros(segment.origin_time);
-        let _ = writeln!(self.out, "#EXT-X-PROGRAM-DATE-TIME:{date}");
+        let date = longspan_proto::time::Utc(segment.origin_time / 1_000);
+        let _ = writeln!(self.out, "#EXT-X-PROGRAM-DATE-TIME:{date:#}");
     }
 
     fn put_parts(&mut self, entry: &Entry) {

@@ -1,16 +1,13 @@
 //! Catalogs of streams that nobody watches at this edge.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use longspan_proto::{
     ids::{Generation, RoomName, Stream, Track, TrackId},
     wire::Start,
 };
 use longspan_relay::{forward::LocalEvent, node::Handle};
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use crate::{media::Catalog, rooms::Origin};
@@ -68,8 +65,8 @@ impl CatalogCache {
         catalog
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<(RoomName, Stream), Entry>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, HashMap<(RoomName, Stream), Entry>> {
+        self.entries.lock()
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -16,6 +16,7 @@ use longspan_proto::{
     ids::{NodeId, Track},
     time::Time,
 };
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     sync::{Semaphore, SemaphorePermit, watch},
     time::{MissedTickBehavior, interval, timeout},
@@ -289,10 +290,7 @@ impl HlsFeed {
 
     /// The media's path, from the publisher's edge to this node, once it is known.
     pub fn path(&self) -> Option<Vec<NodeId>> {
-        self.path
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.path.lock().clone()
     }
 
     /// Makes segments until no request has come for `linger`. After the stream has ended, the playlist says so
@@ -318,7 +316,7 @@ impl HlsFeed {
                     }
                     Event::Layer(..) => {} // asked for by nobody here
                     Event::Path(path) => {
-                        *self.path.lock().unwrap_or_else(PoisonError::into_inner) = Some(path);
+                        *self.path.lock() = Some(path);
                         follower.room().changed();
                     }
                     Event::Catalog(catalog) => {
@@ -379,6 +377,6 @@ impl HlsFeed {
     }
 
     fn lock(&self) -> MutexGuard<'_, Content> {
-        self.content.lock().unwrap_or_else(PoisonError::into_inner)
+        self.content.lock()
     }
 }

@@ -27,14 +27,12 @@ mod source;
 mod subscription;
 mod viewer;
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use longspan_proto::ids::{NodeId, RoomName, Stream, Track};
 use longspan_relay::node::Handle;
 use metrics::gauge;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -475,5 +473,5 @@ pub struct Watched {
 }
 
 fn lock<K, T>(table: &Mutex<HashMap<K, T>>) -> MutexGuard<'_, HashMap<K, T>> {
-    table.lock().unwrap_or_else(PoisonError::into_inner)
+    table.lock()
 }

@@ -5,14 +5,12 @@ mod follow;
 mod forward;
 mod state;
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use longspan_proto::{ids::RoomName, time::Time, wire::room::Request};
 use longspan_relay::node::{Handle, RoomView};
 use longspan_roomlog::Retention;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     sync::{Notify, mpsc, watch},
     task::yield_now,
@@ -128,7 +126,7 @@ impl Hub {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub fn join(

@@ -2,12 +2,10 @@
 //! the room's hub, which writes a new message to all members in one loop. Waking ten thousand tasks
 //! costs more than what they would write.
 
-use std::{
-    hint::black_box,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{hint::black_box, sync::Arc};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::{view::Cursor, wire::Encoding};
@@ -54,9 +52,7 @@ impl MemberWriter {
     }
 
     fn lock(&self) -> MutexGuard<'_, HubWrites> {
-        self.hub_writes
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.hub_writes.lock()
     }
 
     /// For the member's task: waits until the hub has left something to it.

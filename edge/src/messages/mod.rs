@@ -30,7 +30,7 @@ mod tests;
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -39,6 +39,7 @@ use std::{
 use futures_util::future::BoxFuture;
 use longspan_proto::ids::{Room, RoomName};
 use longspan_relay::node::Handle;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
@@ -219,7 +220,7 @@ impl Messages {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<RoomName, Arc<Hub>>> {
-        self.hubs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.hubs.lock()
     }
 
     /// Admits a member and registers it at the room's hub, which is started if there is none.

@@ -3,11 +3,12 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use longspan_proto::ids::{Generation, RoomName, Stream};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::{Refused, conversion::Slots};
@@ -88,11 +89,11 @@ impl Publications {
     }
 
     fn newest(&self) -> MutexGuard<'_, HashMap<Key, watch::Sender<Generation>>> {
-        self.newest.lock().unwrap_or_else(PoisonError::into_inner)
+        self.newest.lock()
     }
 
     fn numbers(&self) -> MutexGuard<'_, HashMap<Key, StoredNumbers>> {
-        self.numbers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.numbers.lock()
     }
 }
 

@@ -1,11 +1,8 @@
 //! Answers that are kept for players that come back, and for each segment of HLS.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::Question;
@@ -26,14 +23,14 @@ pub(super) struct Answers(Mutex<HashMap<Question, (Instant, Answer)>>);
 
 impl Answers {
     pub(super) fn get(&self, question: &Question, now: Instant) -> Option<Answer> {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.0.lock();
         let (ends, answer) = kept.get(question)?;
         (now < *ends).then(|| answer.clone())
     }
 
     /// Where there are too many, those that ended are dropped, or else all: the next ones are asked for again.
     pub(super) fn keep(&self, question: Question, answer: Answer, now: Instant) {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.0.lock();
         if kept.len() >= MOST {
             kept.retain(|_, (ends, _)| now < *ends);
         }

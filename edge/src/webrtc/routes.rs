@@ -3,10 +3,10 @@
 use std::{
     collections::HashMap,
     net::SocketAddr,
-    sync::{PoisonError, RwLock},
     time::{Duration, Instant},
 };
 
+use parking_lot::RwLock;
 use str0m::ice::StunMessage;
 
 use super::SessionId;
@@ -38,13 +38,13 @@ impl Routes {
         if let Some(name) = named_by(datagram) {
             return self.find_by_name(&name);
         }
-        let tables = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let tables = self.0.read();
         tables.by_address.get(&from).map(|route| route.session)
     }
 
     /// The session whose client uses this name in STUN messages.
     pub(super) fn find_by_name(&self, name: &str) -> Option<SessionId> {
-        let tables = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let tables = self.0.read();
         tables.by_name.get(name).copied()
     }
 
@@ -79,7 +79,7 @@ impl Routes {
     }
 
     fn write(&self) -> std::sync::RwLockWriteGuard<'_, Tables> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
+        self.0.write()
     }
 }
 

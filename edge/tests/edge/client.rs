@@ -15,7 +15,10 @@ use super::backbone::{Backbone, PATIENCE, POLL};
 
 pub const SECRET: &str = "0123456789abcdef0123456789abcdef";
 
-pub const LESSON: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../assets/sample-lesson.flv");
+pub const LESSON: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../lab/sample/sample-lesson.flv"
+);
 
 /// A token for the room `math` that is valid for a minute.
 pub fn token(identity: &str, grants: Value) -> String {

@@ -154,7 +154,7 @@ fn each_segment_decodes_alone() {
 
 #[test]
 fn ingest_reads_the_sample_lesson() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../assets/sample-lesson.flv");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../lab/sample/sample-lesson.flv");
     let file = fs::read(&path).unwrap();
     let mut reader = flv::Reader::new();
     reader.push(&file);

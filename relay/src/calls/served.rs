@@ -1,14 +1,12 @@
 //! Servers of calls inside this node.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, PoisonError},
-};
+use std::collections::HashMap;
 
 use longspan_proto::{
     ids::NodeId,
     wire::call::{Open, Status, Verb},
 };
+use parking_lot::Mutex;
 use tokio::sync::mpsc::{self, error::TrySendError};
 
 use super::call::{Call, CallError, Ends, IncomingCall};
@@ -41,22 +39,14 @@ impl Served {
     /// Registers a server. It replaces an earlier one of the same verb.
     pub fn serve(&self, verb: Verb) -> mpsc::Receiver<IncomingCall> {
         let (sender, receiver) = mpsc::channel(self.queue);
-        self.by_verb
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(verb, sender);
+        self.by_verb.lock().insert(verb, sender);
         receiver
     }
 
     /// Passes a call to its server.
     pub(super) fn dispatch(&self, call: IncomingCall) -> Result<(), Unserved> {
         let verb = call.open().verb;
-        let server = self
-            .by_verb
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&verb)
-            .cloned();
+        let server = self.by_verb.lock().get(&verb).cloned();
         let Some(server) = server else {
             return Err(Unserved {
                 call: Box::new(call),

@@ -1,10 +1,6 @@
 //! What the node asks of the controllers: streams that are published here are claimed and released.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use longspan_proto::{
     control::{
@@ -14,6 +10,7 @@ use longspan_proto::{
     ids::{Generation, RoomName, Stream},
 };
 use longspan_topology::routes::Version;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tonic::{Code, transport::Channel};
 
@@ -65,7 +62,7 @@ impl Client {
     }
 
     fn claimed(&self) -> MutexGuard<'_, BTreeMap<(RoomName, Stream), HeldStream>> {
-        self.claimed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.claimed.lock()
     }
 
     pub fn last_good(&self) -> &LastGood {

@@ -1,14 +1,10 @@
 //! TCP, TLS and HTTP/2 to the controllers.
 
-use std::{
-    io,
-    pin::Pin,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{io, pin::Pin, time::Duration};
 
 use hyper_util::rt::TokioIo;
 use longspan_tls::explain;
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tonic::transport::{self, Certificate, Channel, ClientTlsConfig, Endpoint, Uri};
 use tower::service_fn;
@@ -64,12 +60,12 @@ impl Controllers {
         let usable = urls.iter();
         let usable = usable.filter(|url| is_secure(url) == self.identity.is_some());
         let usable = usable.cloned().collect();
-        *self.told.lock().unwrap_or_else(PoisonError::into_inner) = usable;
+        *self.told.lock() = usable;
     }
 
     /// The URLs of the operator's list, then others that a controller named.
     pub fn all(&self) -> Vec<String> {
-        let told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        let told = self.told.lock();
         let told = told.iter().filter(|url| !self.urls.contains(url));
         self.urls.iter().chain(told).cloned().collect()
     }

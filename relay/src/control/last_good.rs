@@ -4,13 +4,14 @@ use std::{
     collections::{HashMap, HashSet},
     fs, io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use longspan_files::Readers;
 use longspan_proto::control;
 use longspan_topology::{encoding, routes::Routes};
+use parking_lot::Mutex;
 use prost::Message;
 
 /// Two files in the data directory; without one nothing is kept.
@@ -80,27 +81,15 @@ impl LastGood {
     fn write(&self, name: &'static str, bytes: Vec<u8>) {
         let Some(dir) = self.dir.clone() else { return };
         let pending = self.pending.clone();
-        let newest = |pending: &Pending| {
-            pending
-                .newest
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .remove(name)
-        };
-        let mut before = pending
-            .newest
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let newest = |pending: &Pending| pending.newest.lock().remove(name);
+        let mut before = pending.newest.lock();
         if before.insert(name, bytes).is_some() {
             return;
         }
         drop(before);
         tokio::task::spawn_blocking(move || {
             // One write at a time.
-            let mut failing = pending
-                .failing
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
+            let mut failing = pending.failing.lock();
             let Some(bytes) = newest(&pending) else {
                 return;
             };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::backoff::Backoff;
+use longspan_proto::backoff::Backoff;
 
 /// The first pause after a controller was not reached; doubled each time.
 const PAUSE_FIRST: Duration = Duration::from_millis(200);
@@ -68,7 +68,7 @@ impl<L> Rotation<L> {
         self.leader = leader.filter(|_| !self.was_named);
         match self.leader {
             Some(_) => Duration::ZERO,
-            None => self.backoff.next(PAUSE_FIRST, PAUSE_MAX, random),
+            None => self.backoff.next(PAUSE_FIRST..=PAUSE_MAX, random),
         }
     }
 }

@@ -1,9 +1,6 @@
 //! One connection's monitor, shared between the tasks of its connection and the socket.
 
-use std::sync::{
-    Mutex, MutexGuard, PoisonError,
-    atomic::{AtomicU64, Ordering},
-};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use longspan_proto::{
@@ -18,6 +15,7 @@ use longspan_topology::{
     graph::Metrics,
     link::{Baseline, LinkState, LinkUse, ProbeIntervals},
 };
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 use super::monitor::{Monitor, Update};
@@ -56,7 +54,7 @@ impl Link {
     }
 
     fn lock(&self) -> MutexGuard<'_, Monitor> {
-        self.monitor.lock().unwrap_or_else(PoisonError::into_inner)
+        self.monitor.lock()
     }
 
     /// A probe arrived from the peer's address.

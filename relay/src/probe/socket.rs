@@ -5,11 +5,12 @@ use std::{
     io::IoSliceMut,
     net::SocketAddr,
     pin::Pin,
-    sync::{Arc, PoisonError, RwLock},
+    sync::Arc,
     task::{Context, Poll, ready},
 };
 
 use longspan_proto::wire::probe::is_probe;
+use parking_lot::RwLock;
 use quinn::{
     AsyncUdpSocket, UdpPoller,
     udp::{RecvMeta, Transmit},
@@ -43,7 +44,6 @@ impl Socket {
         let address = peer.address;
         self.links
             .write()
-            .unwrap_or_else(PoisonError::into_inner)
             .entry(address)
             .or_default()
             .push((peer.conn.stable_id(), peer.link.clone()));
@@ -51,7 +51,7 @@ impl Socket {
 
     pub fn remove(&self, peer: &Peer) {
         let address = peer.address;
-        let mut links = self.links.write().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.links.write();
         if let Some(held) = links.get_mut(&address) {
             held.retain(|(id, _)| *id != peer.conn.stable_id());
             if held.is_empty() {
@@ -75,7 +75,7 @@ impl Socket {
 
     fn probe_arrived(&self, from: SocketAddr, datagram: &[u8]) {
         let now = self.clock.now();
-        let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
+        let links = self.links.read();
         let known = links.get(&from).is_some_and(|links| {
             links
                 .iter()
@@ -88,7 +88,7 @@ impl Socket {
 
     /// Another datagram than a probe arrived from there.
     fn packet_arrived(&self, from: SocketAddr) {
-        let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
+        let links = self.links.read();
         for (_, link) in links.get(&from).into_iter().flatten() {
             link.packet_received(self.clock.now());
         }
@@ -96,7 +96,7 @@ impl Socket {
 
     /// A packet of QUIC has left for there.
     fn packet_sent(&self, to: SocketAddr) {
-        let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
+        let links = self.links.read();
         for (_, link) in links.get(&to).into_iter().flatten() {
             link.packet_sent(self.clock.now());
         }

@@ -6,7 +6,7 @@ use std::{
     ops::Range,
     os::fd::RawFd,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, Waker, ready},
     thread::{self, ThreadId},
 };
@@ -18,6 +18,7 @@ use nix::{
         sendmmsg,
     },
 };
+use parking_lot::{Mutex, MutexGuard};
 use quinn::{
     AsyncUdpSocket, UdpPoller,
     udp::{EcnCodepoint, RecvMeta, Transmit},
@@ -87,7 +88,7 @@ impl Batching {
     }
 
     fn lock(&self) -> MutexGuard<'_, Batch> {
-        self.batch.lock().unwrap_or_else(PoisonError::into_inner)
+        self.batch.lock()
     }
 
     fn send(&self, batch: &mut Batch, transmit: &Transmit<'_>) -> io::Result<()> {

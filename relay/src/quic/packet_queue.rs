@@ -2,11 +2,12 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicBool},
+    sync::{Arc, atomic::AtomicBool},
 };
 
 use bytes::{Bytes, BytesMut};
 use longspan_proto::wire::Writer;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, Semaphore};
 
 use super::limits;
@@ -52,7 +53,7 @@ impl Default for PacketQueue {
 
 impl PacketQueue {
     fn outgoing(&self) -> MutexGuard<'_, Outgoing> {
-        self.outgoing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.outgoing.lock()
     }
 
     /// Queues a packet. If too many small ones wait it is lost; a large one replaces one that still waits.

@@ -1,12 +1,10 @@
 //! The [`Merge`] of one connection, shared between the task that reads its datagrams and those that read its streams.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use bytes::Bytes;
 use longspan_proto::wire::fragment::StreamPiece;
+use parking_lot::{Mutex, MutexGuard};
 use quinn::Chunk;
 use tokio::sync::Notify;
 
@@ -65,6 +63,6 @@ impl Pieces {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -1,11 +1,9 @@
 //! The [`Repair`] of one connection, shared between its tasks and those that pass fragments to it.
 
-use std::sync::{
-    Mutex, MutexGuard, PoisonError,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use longspan_proto::time::Time;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::pieces::Pieces;
@@ -45,7 +43,7 @@ impl Repairing {
 
     /// The forwarding core's lock may be held, but must not be taken while this one is.
     pub fn lock(&self) -> MutexGuard<'_, Repair> {
-        self.core.lock().unwrap_or_else(PoisonError::into_inner)
+        self.core.lock()
     }
 
     /// `None`: everything goes in streams.

@@ -3,10 +3,11 @@
 
 use std::{
     future::poll_fn,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, Waker},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use rustc_hash::FxHashMap;
 
 use super::{batch::BATCH, ready::ReadyQueue, write::Writer};
@@ -71,6 +72,6 @@ impl Writers {
     }
 
     fn lock(&self) -> MutexGuard<'_, FxHashMap<PeerKey, Writer>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+        self.all.lock()
     }
 }

@@ -3,7 +3,7 @@
 use std::{
     collections::HashMap,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
+    sync::Arc,
 };
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use longspan_proto::{
     },
 };
 use longspan_relay::node::{RoomLog, RoomLogStatus, count_lost_packet};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot, watch};
 
 use super::{
@@ -187,7 +188,7 @@ pub(super) struct HostStart {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 impl HostHandle {
@@ -231,12 +232,12 @@ impl HostHandle {
     }
 
     fn is_member(&self, node: &NodeId, group: u64, member: MemberId) -> bool {
-        let members = self.members.read().unwrap_or_else(PoisonError::into_inner);
+        let members = self.members.read();
         members.get(&(group, member)) == Some(node)
     }
 
     pub(super) fn set_members(&self, members: HashMap<(u64, MemberId), NodeId>) {
-        *self.members.write().unwrap_or_else(PoisonError::into_inner) = members;
+        *self.members.write() = members;
     }
 
     pub(super) fn set_status(&self, status: RoomLogStatus) {

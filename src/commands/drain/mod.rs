@@ -5,7 +5,7 @@ mod text;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use longspan_cli::{
+use longspan_command::{
     Context, Failure, Format, Outcome,
     http::{Api, escape},
     output,
@@ -111,7 +111,7 @@ async fn wait(api: &Api, path: &str, drain: &Drain, format: Format) -> Outcome {
                 }
             }
             // Another controller may be taking over. The drain is in the store.
-            Err(why) if why.kind == longspan_cli::failure::Kind::Failed => why.to_string(),
+            Err(why) if why.kind == longspan_command::failure::Kind::Failed => why.to_string(),
             Err(why) => return Err(why),
         };
         if late {

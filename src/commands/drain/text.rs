@@ -1,6 +1,6 @@
 //! Describes what a drain would do and what remains to be done.
 
-use longspan_cli::{Format, Outcome, output};
+use longspan_command::{Format, Outcome, output};
 use serde_json::{Value, json};
 
 /// Describes what remains at an edge.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, fs, path::Path};
 
-use longspan_cli::{Failure, Outcome, text_file};
+use longspan_command::{Failure, Outcome, text_file};
 use longspan_proto::text;
 use toml::{
     Table,

@@ -1,6 +1,6 @@
 use std::fs;
 
-use longspan_cli::failure;
+use longspan_command::failure;
 
 use super::*;
 use crate::config;

@@ -3,11 +3,12 @@
 use std::{
     net::SocketAddr,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
 
+use parking_lot::Mutex;
 use tokio::{net::UdpSocket, task::JoinHandle};
 
 /// Longer than any QUIC datagram between nodes.
@@ -43,9 +44,8 @@ impl Wire {
             tokio::spawn(async move {
                 let mut datagram = vec![0; DATAGRAM];
                 while let Ok((len, from)) = near.recv_from(&mut datagram).await {
-                    *state.dialer.lock().unwrap_or_else(PoisonError::into_inner) = Some(from);
-                    *state.newest.lock().unwrap_or_else(PoisonError::into_inner) =
-                        datagram[..len].to_vec();
+                    *state.dialer.lock() = Some(from);
+                    *state.newest.lock() = datagram[..len].to_vec();
                     if !state.cut[0].load(Ordering::Relaxed) {
                         // A full buffer loses the datagram, like a network.
                         let _ = far.try_send_to(&datagram[..len], dialed);
@@ -58,7 +58,7 @@ impl Wire {
             tokio::spawn(async move {
                 let mut datagram = vec![0; DATAGRAM];
                 while let Ok((len, _)) = far.recv_from(&mut datagram).await {
-                    let dialer = *state.dialer.lock().unwrap_or_else(PoisonError::into_inner);
+                    let dialer = *state.dialer.lock();
                     if let Some(dialer) = dialer
                         && !state.cut[1].load(Ordering::Relaxed)
                     {
@@ -81,10 +81,7 @@ impl Wire {
     /// The last datagram towards the dialed node.
     pub fn newest(&self) -> Vec<u8> {
         let newest = &self.state.newest;
-        newest
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        newest.lock().clone()
     }
 
     /// Cuts the link towards the dialed node, and back.

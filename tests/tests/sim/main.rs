@@ -1,4 +1,4 @@
-//! A whole backbone in virtual time (`sim/`): exact scenarios, and plans drawn from seeds.
+//! A whole backbone in virtual time (`lab/sim/`): exact scenarios, and plans drawn from seeds.
 //!
 //! A plan that fails is shortened and printed with the command that plays it again.
 

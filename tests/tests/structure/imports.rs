@@ -11,7 +11,7 @@ use super::{root, sources};
 /// Files that import each other, by crate. These numbers may only shrink; other crates have none.
 const IN_CIRCLES: [(&str, usize); 7] = [
     ("bench", 3),
-    ("cli", 2),
+    ("command", 2),
     ("edge", 2),
     ("relay", 7),
     ("roomlog", 5),

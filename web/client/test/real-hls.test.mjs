@@ -10,7 +10,7 @@ import { Backbone, within } from "./backbone.mjs";
 import { Page } from "./chromium.mjs";
 import { WebSocket } from "./socket.mjs";
 
-const LESSON = fileURLToPath(new URL("../../../assets/sample-lesson.flv", import.meta.url));
+const LESSON = fileURLToPath(new URL("../../../lab/sample/sample-lesson.flv", import.meta.url));
 const LARGE_CLASS = 200;
 /** Six seconds of the lesson: more than the player holds. */
 const PICTURES = 150;

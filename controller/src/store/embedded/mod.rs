@@ -21,6 +21,7 @@ use std::{
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
+use longspan_proto::backoff::Backoff;
 use longspan_proto::time::Time;
 use tokio::{
     sync::{mpsc, oneshot},
@@ -29,7 +30,6 @@ use tokio::{
 };
 
 use super::{Batch, Error, LeaseId, Revision, Snapshot, Store, Txn, Watch};
-use crate::backoff::Backoff;
 use disk::Disk;
 pub(crate) use engine::Engine;
 use engine::{Change, Page};

@@ -70,7 +70,8 @@ impl Task {
         };
         let kept = failed.as_ref().map(|open| open.disk.file());
         loop {
-            let wait = tokio::time::sleep(self.backoff.next());
+            let wait =
+                tokio::time::sleep(self.backoff.next(crate::store::RETRY_PAUSE, rand::random()));
             self.refuse(queue, &why, wait).await?;
             let (path, backend, now) = (self.path.clone(), self.backend.clone(), self.now());
             let (begun, failed, kept) = (Instant::now(), failed.take(), kept.clone());

@@ -1,11 +1,10 @@
 //! Sends calls to the members: to another one where one fails, and with new certificates and passwords where an
 //! operator has replaced them.
 
-use std::{
-    sync::{Arc, PoisonError, RwLock},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use longspan_proto::backoff::Backoff;
+use parking_lot::RwLock;
 use tokio::time::Instant;
 
 use super::{
@@ -14,7 +13,7 @@ use super::{
     members::{Member, Members},
     settings::EtcdConfig,
 };
-use crate::{backoff::Backoff, store::Error};
+use crate::store::Error;
 
 /// How often a call goes to each member before it fails. A connection that broke earlier fails once more before
 /// it is opened again, so one failure does not show that a member is down.
@@ -42,7 +41,7 @@ impl Calls {
     }
 
     fn members(&self) -> Arc<Members> {
-        let members = self.members.read().unwrap_or_else(PoisonError::into_inner);
+        let members = self.members.read();
         members.clone()
     }
 
@@ -54,7 +53,7 @@ impl Calls {
         }
         let new = Members::new(&self.config.endpoints, access).await;
         let new = Arc::new(new.map_err(|error| error.to_string())?);
-        let mut members = self.members.write().unwrap_or_else(PoisonError::into_inner);
+        let mut members = self.members.write();
         // A concurrent call may have done this already.
         if Arc::ptr_eq(&members, old) {
             *members = new;
@@ -111,7 +110,7 @@ impl Calls {
             // Only an election among the members is worth waiting for until the deadline.
             failed += usize::from(outcome != Outcome::NoLeader);
             let wait = match asked % members.len() {
-                0 => backoff.next(),
+                0 => backoff.next(crate::store::RETRY_PAUSE, rand::random()),
                 _ => Duration::ZERO,
             };
             let is_last = failed == ROUNDS * members.len() || Instant::now() + wait >= deadline;

@@ -1,6 +1,7 @@
 //! Watches of etcd that survive its outages.
 
 use etcd_client::{EventType, GetOptions, WatchOptions, WatchResponse, WatchStream};
+use longspan_proto::backoff::Backoff;
 use tokio::sync::mpsc;
 
 use super::{
@@ -8,10 +9,7 @@ use super::{
     convert::{Keys, range_end},
     members::Member,
 };
-use crate::{
-    backoff::Backoff,
-    store::{Batch, Error, Event, Revision},
-};
+use crate::store::{Batch, Error, Event, Revision};
 
 /// After this many failures in a row at the same revision, about 15 s, a warning is logged.
 const WARN_AFTER: u32 = 10;
@@ -52,7 +50,7 @@ impl Watcher {
             if self.next != before {
                 backoff.reset();
             }
-            tokio::time::sleep(backoff.next()).await;
+            tokio::time::sleep(backoff.next(crate::store::RETRY_PAUSE, rand::random())).await;
         }
     }
 

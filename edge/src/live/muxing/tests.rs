@@ -9,7 +9,7 @@ use crate::{
     media::{GroupStart, Grouper, GrouperOutput, TrackInfo, VideoCodec, black_frame},
 };
 
-const LESSON: &[u8] = include_bytes!("../../../../assets/sample-lesson.flv");
+const LESSON: &[u8] = include_bytes!("../../../../lab/sample/sample-lesson.flv");
 
 /// The sample lesson as a viewer's edge receives it.
 fn lesson() -> (Arc<Catalog>, Vec<Sample>) {

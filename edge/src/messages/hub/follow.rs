@@ -2,6 +2,7 @@
 
 use std::{convert::Infallible, time::Duration};
 
+use longspan_proto::backoff::Backoff;
 use longspan_proto::wire::{envelope::Envelope, room::Answer, roster};
 use longspan_relay::{forward::LocalEvent, node::RoomView};
 use longspan_roomlog::MESSAGES_PER_GROUP;
@@ -48,15 +49,15 @@ impl Hub {
         };
         let lost = tokio::select! {
             Ok(()) = leaders.changed() => {
-                *backoff = Backoff::default();
+                backoff.reset();
                 return;
             }
             Err(lost) = self.follow_leader(messages, &leader, backoff) => lost,
         };
         tracing::debug!(room = %self.room(), leader = %leader.node, %lost, "the log is followed anew");
         tokio::select! {
-            Ok(()) = leaders.changed() => *backoff = Backoff::default(),
-            () = backoff.wait() => {}
+            Ok(()) = leaders.changed() => backoff.reset(),
+            () = sleep(backoff.next(FIRST_PAUSE..=LONGEST_PAUSE, rand::random())) => {}
         }
     }
 
@@ -88,7 +89,7 @@ impl Hub {
                         if self.apply(messages, message) == Applied::Gap {
                             self.load_state(leader).await?;
                         } else {
-                            *backoff = Backoff::default();
+                            backoff.reset();
                         }
                     }
                     Some(LocalEvent::GroupDropped { .. }) => {
@@ -156,20 +157,4 @@ fn check_end(track: &'static str, event: Option<LocalEvent>) -> Result<(), Leade
         Some(_) => return Ok(()),
     };
     Err(LeaderError::TrackEnded { track, why })
-}
-
-/// The pause before the next attempt.
-struct Backoff(Duration);
-
-impl Default for Backoff {
-    fn default() -> Backoff {
-        Backoff(FIRST_PAUSE)
-    }
-}
-
-impl Backoff {
-    async fn wait(&mut self) {
-        sleep(self.0.mul_f64(rand::random_range(0.5..=1.0))).await;
-        self.0 = (self.0 * 2).min(LONGEST_PAUSE);
-    }
 }

@@ -1,5 +1,5 @@
 //! One publisher that stamps its frames, receivers that count them and measure their age: as
-//! `bench/src/load.rs` does for our own relay.
+//! `lab/bench/src/load.rs` does for our own relay.
 
 use std::{
     collections::HashSet,

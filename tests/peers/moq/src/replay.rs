@@ -1,5 +1,5 @@
 //! Publishes the frames that standard input lists and says when each arrives, for `longspan bench border --guest`
-//! (`bench/src/border/guest.rs` has the formats).
+//! (`lab/bench/src/border/guest.rs` has the formats).
 
 use std::{io, time::Duration};
 

@@ -1,0 +1,138 @@
+//! What users notice when their edge fails: a viewer that knows two edges, or all viewers when the publisher
+//! reconnects to another edge.
+//!
+//! Relays, edges and users have hosts of their own in an emulated network (`testbed`). An edge is killed, or all
+//! packets to and from its host are dropped.
+//!
+//! * `edges`: the testbed and its faults.
+//! * `viewer`, `publisher`: clients over HTTP-FLV and RTMP.
+//! * `viewer_trials`, `publisher_trials`: the two kinds of runs.
+
+mod edges;
+mod publisher;
+mod publisher_trials;
+mod viewer;
+mod viewer_trials;
+
+use std::time::Duration;
+
+use longspan_command::{Failure, Outcome, output};
+use serde_json::{Value, json};
+
+use self::edges::{ACCESS_DELAY, Edges};
+use super::{
+    in_lab,
+    report::{self, Distribution},
+};
+
+#[derive(Debug, Clone, clap::Args)]
+pub struct Args {
+    /// What happens to the edge
+    #[arg(long, value_enum, default_value_t = Fault::Kill)]
+    fault: Fault,
+    /// The publisher's edge, and the publisher comes back at another one; without it a viewer's
+    #[arg(long)]
+    publisher: bool,
+    /// Times
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    trials: u32,
+    /// A relay, an edge and users in each, who are 15 ms (one way) from their provider. The lesson is published in the first. A viewer is in the last,
+    /// and its other edge in the one before. A publisher goes between the edges of the first two, and is
+    /// watched in the others
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "cn-beijing,cn-guangzhou,hk,sg"
+    )]
+    regions: Vec<String>,
+    /// What is laid over all links beside their delay
+    #[arg(long, default_value = "internet")]
+    profile: String,
+    /// Somebody else watches at the viewer's other edge already
+    #[arg(long, conflicts_with = "publisher")]
+    warm: bool,
+    /// When the publisher tries another edge if its connection does not break: nothing tells it that its edge
+    /// is behind a blackhole
+    #[arg(long, default_value = "5s", value_parser = output::duration, requires = "publisher")]
+    gives_up: Duration,
+    /// For the moments of the faults, losses and jitter
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+}
+
+/// The values of `--fault`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Fault {
+    /// Its process is killed: connections are reset
+    Kill,
+    /// All packets from and to it vanish: nothing is answered, nothing is closed
+    Blackhole,
+}
+
+/// The published stream.
+const ROOM: &str = "class";
+const STREAM: &str = "teacher";
+const PATH: &str = "/live/class/teacher.flv";
+/// Time limit for each step. After it the run fails.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The publisher's region and those of two more edges.
+const MIN_REGIONS: usize = 3;
+
+/// Call this before there are threads, as it enters network namespaces.
+pub fn run(args: &Args) -> Outcome<Value> {
+    if args.regions.len() < MIN_REGIONS {
+        let named = args.regions.len();
+        return Err(Failure::usage(format!(
+            "--regions names {named}; it takes {MIN_REGIONS} at least"
+        )));
+    }
+    in_lab(run_on_testbed(args))
+}
+
+async fn run_on_testbed(args: &Args) -> Outcome<Value> {
+    let mut edges = Edges::start(args).await?;
+    let figures = match args.publisher {
+        false => viewer_trials::run(args, &mut edges).await?,
+        true => publisher_trials::run(args, &mut edges).await?,
+    };
+    let mut all = json!({
+        "fault": match args.fault { Fault::Kill => "kill", Fault::Blackhole => "blackhole" },
+        "regions": args.regions,
+        "profile": args.profile,
+        "access_ms": ACCESS_DELAY.as_millis() as u64,
+        "trials": args.trials,
+        "lab_faulty": edges.lab_errors()?,
+    });
+    if let (Value::Object(all), Value::Object(figures)) = (&mut all, figures) {
+        all.extend(figures);
+    }
+    Ok(report::report(args.seed, all))
+}
+
+/// Time from the start of a trial to its fault. The golden ratio spreads faults evenly over a group of pictures.
+fn fault_time(seed: u64, trial: u32) -> Duration {
+    /// The sample lesson has a key frame every two seconds.
+    const GROUP: f64 = 2.0;
+    let n = seed.wrapping_add(u64::from(trial)) % 1_000_000;
+    Duration::from_secs_f64(1.0 + GROUP * (n as f64 * 0.618_033_988_75).fract())
+}
+
+fn record(distribution: &mut Distribution, took: Duration) {
+    distribution.record_us(took.as_micros() as u64);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn faults_are_spread_over_a_group() {
+        let mut moments: Vec<_> = (0..20).map(|trial| fault_time(7, trial)).collect();
+        moments.sort();
+        assert!(moments[0] >= Duration::from_secs(1));
+        assert!(moments[19] < Duration::from_secs(3));
+        let widest = moments.windows(2).map(|pair| pair[1] - pair[0]).max();
+        assert!(widest < Some(Duration::from_millis(250)), "{widest:?}");
+    }
+}

@@ -1,0 +1,289 @@
+//! A viewer over HTTP-FLV that knows several edges and switches to another one if its edge is silent.
+
+use std::time::Duration;
+
+use longspan_command::{Failure, Outcome};
+use longspan_edge::{flv, media::Kind};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+    sync::mpsc,
+    task::{AbortHandle, JoinSet},
+    time::{Instant, timeout},
+};
+
+use crate::testbed::HostRuntime;
+
+/// After this time without data the viewer connects to the next edge, like our page (`web/src/failover.ts`).
+pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_millis(450);
+/// If the next edge delivers nothing either for this long, another one is tried in addition.
+const NEXT_EDGE_DELAY: Duration = Duration::from_millis(500);
+/// If a TCP connection takes this long, a second one is opened, as browsers do (Chromium's
+/// `kMaxConnectRetryIntervalMs`, Firefox's `network.http.connection-retry-timeout`): the system would repeat a
+/// lost SYN only after a second.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// Time limit for a TCP connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// Delay before an edge is tried again after an error.
+const ERROR_DELAY: Duration = Duration::from_millis(200);
+const EVENT_QUEUE: usize = 1_024;
+
+/// An FLV tag that the viewer shows.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ShownTag {
+    pub(super) at: Instant,
+    /// Index of the edge that sent it.
+    pub(super) edge: usize,
+    pub(super) picture: bool,
+    /// The first picture after a decoder configuration: a new publisher connection begins here.
+    pub(super) new_stream: bool,
+    /// In ms.
+    pub(super) timestamp: u32,
+}
+
+enum Event {
+    Tag(Instant, flv::Tag),
+    Closed,
+}
+
+struct Connection {
+    edge: usize,
+    since: Instant,
+    task: AbortHandle,
+}
+
+pub(super) struct Viewer {
+    /// In the network of the viewer's host.
+    runtime: tokio::runtime::Handle,
+    hosts: Vec<String>,
+    path: String,
+    connections: JoinSet<()>,
+    open_connections: Vec<Connection>,
+    sender: mpsc::Sender<(usize, Event)>,
+    events: mpsc::Receiver<(usize, Event)>,
+    at: usize,
+    last_received: Instant,
+    /// Timestamp of the last tag that was shown, for audio and video.
+    last_timestamps: [Option<u32>; 2],
+    /// By edge: whether a decoder configuration has arrived, and no picture since.
+    config_received: Vec<bool>,
+    /// Pictures after a decoder configuration that are no key frames: a decoder cannot show them.
+    pub(super) not_at_key: u64,
+}
+
+impl Viewer {
+    /// Plays `path` (`/live/…`) from the first of the edges `hosts` (`HOST:PORT`).
+    pub(super) fn new(users: &HostRuntime, hosts: &[String], path: &str) -> Viewer {
+        let (sender, events) = mpsc::channel(EVENT_QUEUE);
+        let mut viewer = Viewer {
+            runtime: users.handle().clone(),
+            hosts: hosts.to_vec(),
+            path: path.to_owned(),
+            connections: JoinSet::new(),
+            open_connections: Vec::new(),
+            sender,
+            events,
+            at: 0,
+            last_received: Instant::now(),
+            last_timestamps: [None; 2],
+            config_received: vec![false; hosts.len()],
+            not_at_key: 0,
+        };
+        viewer.connect(0);
+        viewer
+    }
+
+    /// Returns the next tag to show. After a switch of edges, older tags than the last one are skipped.
+    pub(super) async fn next(&mut self) -> ShownTag {
+        loop {
+            let newest = self
+                .open_connections
+                .iter()
+                .map(|connection| connection.since)
+                .max();
+            let due = match self.open_connections.as_slice() {
+                [one] => self.last_received.max(one.since) + SILENCE_TIMEOUT,
+                _ => newest.unwrap_or(self.last_received) + NEXT_EDGE_DELAY,
+            };
+            tokio::select! {
+                event = self.events.recv() => {
+                    // We own a sender, so the channel never closes.
+                    let Some((edge, event)) = event else { continue };
+                    match event {
+                        Event::Closed => self.closed(edge),
+                        Event::Tag(at, tag) => if let Some(shown) = self.show(edge, at, &tag) {
+                            return shown;
+                        },
+                    }
+                }
+                () = tokio::time::sleep_until(due) => self.connect_next(),
+            }
+        }
+    }
+
+    /// Fails if there is no tag to show within `bound`.
+    pub(super) async fn next_within(&mut self, bound: Duration) -> Outcome<ShownTag> {
+        let shown = timeout(bound, self.next()).await;
+        shown.map_err(|_| Failure::failed(format!("{}: no tag within {bound:?}", self.path)))
+    }
+
+    fn show(&mut self, edge: usize, at: Instant, tag: &flv::Tag) -> Option<ShownTag> {
+        if self
+            .open_connections
+            .iter()
+            .all(|connection| connection.edge != edge)
+        {
+            // From a connection that was closed.
+            return None;
+        }
+        let kind = match tag.tag_type {
+            8 => Kind::Audio,
+            9 => Kind::Video,
+            _ => return None,
+        };
+        if edge == self.at {
+            self.last_received = at;
+        }
+        if flv::is_config(kind, &tag.body) {
+            self.config_received[edge] |= kind == Kind::Video;
+            return None;
+        }
+        let picture = kind == Kind::Video;
+        let new_stream = picture && std::mem::take(&mut self.config_received[edge]);
+        self.not_at_key += u64::from(new_stream && !flv::is_key(&tag.body));
+        let last = self.last_timestamps[kind as usize];
+        if edge != self.at {
+            // An edge sends new viewers the newest group from its start: this part was shown already.
+            if last.is_some_and(|last| tag.timestamp <= last) {
+                return None;
+            }
+            self.at = edge;
+            self.last_received = at;
+            self.close(|connection| connection.edge != edge);
+        }
+        self.last_timestamps[kind as usize] = Some(tag.timestamp);
+        Some(ShownTag {
+            at,
+            edge,
+            picture,
+            new_stream,
+            timestamp: tag.timestamp,
+        })
+    }
+
+    /// If the connection in use closed, the next edge is tried at once.
+    fn closed(&mut self, edge: usize) {
+        self.close(|connection| connection.edge == edge);
+        if edge == self.at || self.open_connections.is_empty() {
+            self.connect_next();
+        }
+    }
+
+    fn close(&mut self, mut which: impl FnMut(&Connection) -> bool) {
+        for connection in self
+            .open_connections
+            .extract_if(.., |connection| which(connection))
+        {
+            connection.task.abort();
+        }
+    }
+
+    fn connect_next(&mut self) {
+        let from = self
+            .open_connections
+            .last()
+            .map_or(self.at, |connection| connection.edge);
+        let candidates = (1..=self.hosts.len()).map(|step| (from + step) % self.hosts.len());
+        let mut free = candidates.filter(|edge| {
+            self.open_connections
+                .iter()
+                .all(|connection| connection.edge != *edge)
+        });
+        match free.next() {
+            Some(edge) => self.connect(edge),
+            // All edges are being tried: give them more time.
+            None => self
+                .open_connections
+                .iter_mut()
+                .for_each(|connection| connection.since = Instant::now()),
+        }
+    }
+
+    fn connect(&mut self, edge: usize) {
+        let (host, path) = (self.hosts[edge].clone(), self.path.clone());
+        let sender = self.sender.clone();
+        let watching = async move {
+            let mut delivered = false;
+            // The viewer does the same for all errors.
+            let _ = read(&host, &path, edge, &sender, &mut delivered).await;
+            if !delivered {
+                tokio::time::sleep(ERROR_DELAY).await;
+            }
+            // The viewer may be gone.
+            let _ = sender.send((edge, Event::Closed)).await;
+        };
+        let task = self.connections.spawn_on(watching, &self.runtime);
+        let since = Instant::now();
+        self.open_connections.push(Connection { edge, since, task });
+    }
+}
+
+async fn connected(host: &str) -> std::io::Result<TcpStream> {
+    let again = async {
+        tokio::time::sleep(RETRY_DELAY).await;
+        TcpStream::connect(host).await
+    };
+    tokio::select! {
+        first = TcpStream::connect(host) => first,
+        second = again => second,
+    }
+}
+
+/// Reads a stream to its end. Sets `delivered` at the first tag.
+async fn read(
+    host: &str,
+    path: &str,
+    edge: usize,
+    sender: &mpsc::Sender<(usize, Event)>,
+    delivered: &mut bool,
+) -> std::io::Result<()> {
+    let mut tcp = timeout(CONNECT_TIMEOUT, connected(host)).await??;
+    tcp.set_nodelay(true)?;
+    // The answer to an HTTP/1.0 request is not chunked: the FLV file follows the head.
+    let request = format!("GET {path} HTTP/1.0\r\nHost: {host}\r\n\r\n");
+    tcp.write_all(request.as_bytes()).await?;
+    let mut head = Vec::new();
+    let mut reader = None;
+    let mut bytes = vec![0; 64 * 1024];
+    loop {
+        let read = tcp.read(&mut bytes).await?;
+        if read == 0 {
+            return Ok(());
+        }
+        let at = Instant::now();
+        let reader = match &mut reader {
+            Some(reader) => {
+                flv::Reader::push(reader, &bytes[..read]);
+                reader
+            }
+            None => {
+                head.extend_from_slice(&bytes[..read]);
+                let Some(end) = head.windows(4).position(|four| four == b"\r\n\r\n") else {
+                    continue;
+                };
+                if head.get(9..12) != Some(b"200") {
+                    return Err(std::io::Error::other("refused"));
+                }
+                let fresh = reader.insert(flv::Reader::new());
+                fresh.push(&head[end + 4..]);
+                fresh
+            }
+        };
+        while let Some(tag) = reader.next_tag().map_err(std::io::Error::other)? {
+            *delivered = true;
+            if sender.send((edge, Event::Tag(at, tag))).await.is_err() {
+                return Ok(());
+            }
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! Chat during all trials: one member publishes at one edge, another counts at another edge.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use futures_util::{SinkExt, StreamExt};
+use longspan_command::{Failure, Outcome};
+use rand::{Rng, seq::IteratorRandom};
+use serde_json::{Value, json};
+use tokio::{net::TcpStream, sync::watch, task::JoinHandle};
+use tokio_tungstenite::{
+    MaybeTlsStream, WebSocketStream, connect_async,
+    tungstenite::{Message, client::IntoClientRequest},
+};
+
+use crate::testbed::Testbed;
+
+const ROOM: &str = "failover-chat";
+/// Messages a second.
+const RATE: u32 = 20;
+/// Messages per tick while refused ones are sent again.
+const MAX_PER_TICK: usize = 3;
+/// Time limit for the last messages to arrive.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time limit until a member has joined.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
+
+type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
+
+/// The running chat. Call [`Chat::end`] for its result.
+pub struct Chat {
+    sent: Arc<AtomicU64>,
+    stop: watch::Sender<bool>,
+    received: watch::Receiver<Received>,
+    tasks: [JoinHandle<()>; 2],
+}
+
+/// What the reading member received.
+#[derive(Debug, Clone, Copy, Default)]
+struct Received {
+    /// Different messages.
+    count: u64,
+    newest: u64,
+    repeated: u64,
+    out_of_order: u64,
+    /// The edge closed.
+    closed: bool,
+}
+
+/// What happened to all messages.
+#[derive(Debug)]
+pub struct ChatResult {
+    pub sent: u64,
+    pub lost: u64,
+    pub repeated: u64,
+    pub out_of_order: u64,
+}
+
+impl Chat {
+    /// Joins with both members and starts to publish.
+    pub async fn start(testbed: &Testbed, rng: &mut impl Rng) -> Outcome<Chat> {
+        let sites = testbed.sites.iter().sample(rng, 2);
+        let (writer, reader) = (sites[0], sites[1]);
+        let join = |at: usize| {
+            let url = format!("ws://{}/rooms/{ROOM}/messages", sites[at].area.edge.http);
+            async move { join(&url, at as u64 + 1).await }
+        };
+        let writer_socket = writer.run(join(0)).await??;
+        let reader_socket = reader.run(join(1)).await??;
+        let sent = Arc::new(AtomicU64::new(0));
+        let (stop, stopped) = watch::channel(false);
+        let (update, received) = watch::channel(Received::default());
+        let publishing = tokio::spawn(publish(writer_socket, sent.clone(), stopped));
+        let receiving = tokio::spawn(receive(reader_socket, update));
+        Ok(Chat {
+            sent,
+            stop,
+            received,
+            tasks: [publishing, receiving],
+        })
+    }
+
+    /// Stops publishing and waits for messages in flight.
+    pub async fn end(mut self) -> Outcome<ChatResult> {
+        self.stop.send_replace(true);
+        let sent = &self.sent;
+        let done =
+            |received: &Received| received.count >= sent.load(Ordering::Relaxed) || received.closed;
+        // Messages that are missing after the time-out count as lost.
+        let _ = tokio::time::timeout(DELIVERY_TIMEOUT, self.received.wait_for(done)).await;
+        let received = *self.received.borrow();
+        self.tasks.iter().for_each(JoinHandle::abort);
+        let sent = sent.load(Ordering::Relaxed);
+        Ok(ChatResult {
+            sent,
+            lost: sent.saturating_sub(received.count),
+            repeated: received.repeated,
+            out_of_order: received.out_of_order,
+        })
+    }
+}
+
+async fn join(url: &str, session: u64) -> Outcome<Socket> {
+    let failed = |why: &dyn std::fmt::Display| Failure::failed(format!("{url}: {why}"));
+    let joined = async {
+        loop {
+            let mut request = url.into_client_request().map_err(|e| failed(&e))?;
+            let protocol = "longspan.v1+json".parse().map_err(|e| failed(&e))?;
+            request
+                .headers_mut()
+                .insert("sec-websocket-protocol", protocol);
+            let hello = json!({ "t": "hello", "session": format!("{session:032x}") });
+            if let Ok((mut socket, _)) = connect_async(request).await
+                && socket.send(Message::text(hello.to_string())).await.is_ok()
+                && let Some(Ok(Message::Text(text))) = socket.next().await
+                && serde_json::from_str::<Value>(&text).is_ok_and(|m| m["t"] == "welcome")
+            {
+                return Ok(socket);
+            }
+            // The edge or the room may not be ready yet.
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    };
+    tokio::time::timeout(JOIN_TIMEOUT, joined)
+        .await
+        .unwrap_or_else(|_| Err(failed(&format!("not welcomed within {JOIN_TIMEOUT:?}"))))
+}
+
+/// Publishes a message per tick. A refused message is sent again under the same number, followed by all later
+/// ones, as clients do: a room without a leader refuses messages.
+async fn publish(mut socket: Socket, sent: Arc<AtomicU64>, mut stopped: watch::Receiver<bool>) {
+    let mut tick = tokio::time::interval(Duration::from_secs(1) / RATE);
+    let (mut due, mut next) = (0, 1);
+    loop {
+        tick.tick().await;
+        due += u64::from(!*stopped.borrow_and_update());
+        // Reads all answers, so that they do not fill the connection.
+        while let Some(Some(Ok(answer))) = futures_util::FutureExt::now_or_never(socket.next()) {
+            if let Message::Text(text) = answer
+                && let Some(n) = refused(&text)
+            {
+                next = next.min(n);
+            }
+        }
+        for n in (next..=due).take(MAX_PER_TICK) {
+            let message = json!({ "t": "pub", "n": n, "class": "log", "topic": "chat", "body": n });
+            if socket
+                .send(Message::text(message.to_string()))
+                .await
+                .is_err()
+            {
+                return;
+            }
+            sent.fetch_max(n, Ordering::Relaxed);
+            next = n + 1;
+        }
+    }
+}
+
+/// The number of a message that was refused.
+fn refused(answer: &str) -> Option<u64> {
+    let message: Value = serde_json::from_str(answer).ok()?;
+    (message["t"] == "err").then(|| message["n"].as_u64())?
+}
+
+async fn receive(mut socket: Socket, update: watch::Sender<Received>) {
+    let mut seen = std::collections::HashSet::new();
+    while let Some(Ok(message)) = socket.next().await {
+        let Message::Text(text) = message else {
+            continue;
+        };
+        let Ok(message) = serde_json::from_str::<Value>(&text) else {
+            continue;
+        };
+        let events = match message["t"].as_str() {
+            Some("ev") => vec![message],
+            Some("evs") => message["evs"].as_array().cloned().unwrap_or_default(),
+            _ => continue,
+        };
+        for n in events.iter().filter_map(|event| event["body"].as_u64()) {
+            update.send_modify(|received| {
+                if !seen.insert(n) {
+                    received.repeated += 1;
+                } else {
+                    received.count += 1;
+                    received.out_of_order += u64::from(n < received.newest);
+                    received.newest = received.newest.max(n);
+                }
+            });
+        }
+    }
+    update.send_modify(|received| received.closed = true);
+}

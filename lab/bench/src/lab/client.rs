@@ -1,0 +1,52 @@
+//! The control listener of a lab or of `longspan up`, as `longspan lab` reaches it.
+
+use std::{env, path::PathBuf};
+
+use longspan_command::{Context, Failure, Outcome, http::Api, local::data_dir};
+
+use super::run::{SOCKET, folder, socket};
+
+/// The API of a running lab or of `longspan up`: the lab in which this process runs, `longspan up` with this data
+/// directory, or a lab with this data directory.
+pub fn control(context: &Context) -> Outcome<Api> {
+    if env::var_os(SOCKET).is_some() {
+        return lab(context);
+    }
+    let dir = context.data_dir()?;
+    match data_dir::running(&dir)? {
+        Some(running) => Ok(Api {
+            base: running.control,
+            socket: None,
+            token: Some(running.admin_token),
+            hint: "is longspan up still running?",
+        }),
+        None => lab(context).map_err(|_| {
+            Failure::failed(format!(
+                "no longspan up (a trial backbone) runs in {}; start one, or name its --data-dir",
+                dir.display()
+            ))
+        }),
+    }
+}
+
+/// The API of the lab in which this process runs, or of the one with this data directory.
+pub fn lab(context: &Context) -> Outcome<Api> {
+    let folder = folder(context)?;
+    let socket = match env::var_os(SOCKET) {
+        Some(path) => PathBuf::from(path),
+        None => socket(&folder),
+    };
+    if !socket.exists() {
+        return Err(Failure::failed(format!(
+            "no longspan lab runs in {}; start one (longspan lab run), or name its --data-dir",
+            folder.display()
+        )));
+    }
+    Ok(Api {
+        // Ignored with a Unix socket.
+        base: "http://lab".to_owned(),
+        socket: Some(socket),
+        token: None,
+        hint: "is the lab still running?",
+    })
+}

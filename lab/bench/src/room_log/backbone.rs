@@ -1,0 +1,228 @@
+//! A backbone in one region of this machine: a controller with an embedded store, three relays, and edges, each a
+//! process of its own. There are no delays between them.
+
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    path::Path,
+    time::Duration,
+};
+
+use hyper::Method;
+use longspan_command::{
+    Failure, Outcome, Role, http,
+    local::{
+        child::State,
+        data_dir::DataDir,
+        files::{self, BackboneOptions},
+        nodes::{Nodes, Spec},
+        plan::{Area, Controller, Edge, Plan, Relay},
+        ports::{Ports, Purpose},
+    },
+};
+use longspan_lab::matrix::Matrix;
+use longspan_proto::ids::{NodeId, Region};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::super::usage::Usage;
+
+/// The size of a placement group.
+const RELAYS: usize = 3;
+/// Any region would do.
+const REGION: &str = "cn-beijing";
+const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+/// Time limit for a request to an admin listener.
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The running processes. Dropping it ends them.
+pub struct LocalBackbone {
+    nodes: Nodes,
+    /// HTTP address of each edge.
+    pub edges: Vec<String>,
+    /// Keeps the ports reserved.
+    _ports: Ports,
+    _dir: DataDir,
+    _folder: TempDir,
+}
+
+impl LocalBackbone {
+    /// Starts all nodes. Their data is in a temporary folder in `parent`.
+    pub async fn start(edges: usize, parent: &Path) -> Outcome<LocalBackbone> {
+        let folder = tempfile::tempdir_in(parent).map_err(|error| {
+            let dir = parent.display();
+            Failure::failed(format!("cannot make a folder in {dir}: {error}"))
+        })?;
+        let dir = DataDir::take(folder.path())?;
+        let matrix = Matrix::bundled();
+        let mut ports = Ports::auto()?;
+        let plan = plan(edges, &matrix, &mut ports)?;
+        files::write(
+            &dir,
+            &BackboneOptions {
+                plan: &plan,
+                matrix: &matrix,
+                everywhere: None,
+                etcd: None,
+                open: true,
+                sample: false,
+                presence: true,
+                users: LOOPBACK,
+            },
+        )?;
+        let nodes = Nodes::new("longspan".to_owned());
+        let specs = |role: Role, count: usize| -> Vec<Spec> {
+            let of_role = plan.nodes().into_iter().filter(|node| node.1 == role);
+            let specs = of_role.take(count).map(|(id, role, region, admin)| Spec {
+                folder: dir.node(&id),
+                id,
+                role,
+                region,
+                admin,
+            });
+            specs.collect()
+        };
+        nodes
+            .start("controller", specs(Role::Controller, 1))
+            .await?;
+        nodes.start("relays", specs(Role::Relay, RELAYS)).await?;
+        nodes.start("edges", specs(Role::Edge, edges)).await?;
+        let http = plan.regions.iter().take(edges);
+        Ok(LocalBackbone {
+            nodes,
+            edges: http.map(|area| area.edge.http.to_string()).collect(),
+            _ports: ports,
+            _dir: dir,
+            _folder: folder,
+        })
+    }
+
+    /// The relay that leads the placement group of the room, according to itself. If several say so, the one with
+    /// the newest generation.
+    pub async fn leader(&self) -> Option<String> {
+        let mut found = None;
+        for (spec, _, _) in self.nodes.list() {
+            if spec.role != Role::Relay {
+                continue;
+            }
+            let url = format!("http://{}/debug/state", spec.admin);
+            let answer = http::request(Method::GET, &url, None, None, ADMIN_TIMEOUT).await;
+            let Ok(answer) = answer else { continue };
+            let state: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+            let led = leading_generation(&state["state"]);
+            found = found.max(led.map(|generation| (generation, spec.id.to_string())));
+        }
+        found.map(|(_, id)| id)
+    }
+
+    /// Kills a node.
+    pub async fn kill(&self, id: &str) -> Outcome {
+        self.nodes.kill(id).await
+    }
+
+    /// Restarts a killed node and waits until it is ready.
+    pub async fn restart(&self, id: &str) -> Outcome {
+        self.nodes.restart(id).await
+    }
+
+    /// CPU time and memory of all nodes of a role together.
+    pub fn usage(&self, role: Role) -> Outcome<Usage> {
+        let mut sum = Usage {
+            cpu_us: 0,
+            rss_bytes: 0,
+        };
+        for (spec, _, state) in self.nodes.list() {
+            if spec.role != role {
+                continue;
+            }
+            let usage = match state {
+                State::Running { pid } => Usage::of(pid),
+                _ => None,
+            };
+            let usage = usage
+                .ok_or_else(|| Failure::failed(format!("{} ended during the run", spec.id)))?;
+            sum.cpu_us += usage.cpu_us;
+            sum.rss_bytes += usage.rss_bytes;
+        }
+        Ok(sum)
+    }
+
+    /// Stops all nodes in order.
+    pub async fn end(self) -> Outcome {
+        self.nodes.stop().await
+    }
+}
+
+/// The generation (era, term) under which a relay leads a group that has a room, from its `/debug/state`.
+pub fn leading_generation(state: &Value) -> Option<(u64, u64)> {
+    let groups = state["groups"].as_array().into_iter().flatten();
+    let led = groups.filter(|group| group["rooms"].as_u64() > Some(0));
+    let led = led.filter(|group| group["leader"] == group["member"]);
+    led.map(|group| generation(&group["generation"])).max()
+}
+
+/// Parses `ERA.TERM`.
+pub fn generation(value: &Value) -> (u64, u64) {
+    let parts = value.as_str().and_then(|text| text.split_once('.'));
+    let number = |text: &str| text.parse().unwrap_or(0);
+    parts.map_or((0, 0), |(era, term)| (number(era), number(term)))
+}
+
+/// A plan with as many regions as there are relays or edges, whichever are more. The surplus nodes are not
+/// started.
+fn plan(edges: usize, matrix: &Matrix, ports: &mut Ports) -> Outcome<Plan> {
+    let region = Region::new(REGION).map_err(Failure::failed)?;
+    let id = |name: String| NodeId::new(&name).map_err(Failure::failed);
+    let controller = Controller {
+        id: id("controller-1".to_owned())?,
+        grpc: ports.take(Purpose::Grpc, 0, LOOPBACK)?,
+        http: ports.take(Purpose::Dashboard, 0, LOOPBACK)?,
+        admin: ports.take(Purpose::ControllerAdmin, 0, LOOPBACK)?,
+    };
+    let control = ports.take(Purpose::Control, 0, LOOPBACK)?;
+    let areas = (0..edges.max(RELAYS)).map(|index| {
+        let mut take = |what| ports.take(what, index, LOOPBACK);
+        Ok(Area {
+            region: region.clone(),
+            place: matrix.places()[&region].clone(),
+            relay: Relay {
+                id: id(format!("relay-{}", index + 1))?,
+                quic: take(Purpose::RelayQuic)?,
+                admin: take(Purpose::RelayAdmin)?,
+            },
+            edge: Edge {
+                id: id(format!("edge-{}", index + 1))?,
+                quic: take(Purpose::EdgeQuic)?,
+                http: take(Purpose::EdgeHttp)?,
+                rtmp: take(Purpose::EdgeRtmp)?,
+                webrtc: take(Purpose::EdgeWebRtc)?,
+                admin: take(Purpose::EdgeAdmin)?,
+            },
+        })
+    });
+    Ok(Plan {
+        regions: areas.collect::<Outcome<_>>()?,
+        controller,
+        control,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_generation_of_a_leader_is_read() {
+        let group = |rooms, leader, generation| json!({ "rooms": rooms, "member": 2, "leader": leader, "generation": generation });
+        let state =
+            json!({ "groups": [group(0, 2, "1.9"), group(1, 1, "1.8"), group(1, 2, "1.10")] });
+        assert_eq!(leading_generation(&state), Some((1, 10)));
+        assert_eq!(
+            leading_generation(&json!({ "groups": [group(1, 3, "1.4")] })),
+            None
+        );
+        assert_eq!(leading_generation(&Value::Null), None);
+        assert!(generation(&"1.10".into()) > generation(&"1.9".into()));
+    }
+}

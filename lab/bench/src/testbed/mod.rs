@@ -1,0 +1,409 @@
+//! A whole backbone in an emulated network (`longspan_lab::tun`): etcd, a controller, and a relay and an edge for each
+//! region, each a process of its own.
+//!
+//! * `start`: starts and restarts the processes.
+//! * `site`: one region with its relay and its edges.
+//! * `host_runtime`: runs the bench's own tasks in the network of an emulated host.
+
+mod host_runtime;
+mod site;
+mod start;
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use hyper::Method;
+use longspan_command::{
+    Failure, Outcome, http,
+    local::{data_dir::DataDir, plan::Area},
+};
+use longspan_lab::{
+    matrix::{Matrix, Split},
+    tun::{Lab, Process},
+    world::{Change, Everywhere},
+};
+use longspan_proto::ids::{NodeId, Region};
+use longspan_relay::node::Handle;
+use rand::{Rng, seq::IteratorRandom};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+pub use self::{
+    host_runtime::HostRuntime,
+    site::{Site, bench_edge},
+};
+
+/// The host of etcd and the controller, in the first region.
+const CONTROL: &str = "control";
+/// Time limit for all relays to be connected again after a fault: they wait up to 5 s between two attempts, and an
+/// attempt can fail by packet loss.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+/// Route tables count as stable once unchanged for this long: reports arrive every second, and a path is kept for at
+/// least 5 s.
+const STABLE_FOR: Duration = Duration::from_secs(3);
+/// Measurements begin after this time even if route tables still change.
+const STABLE_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Time limit for a request to the operator API.
+const API_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The delay of a path in the emulated network, without jitter.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct PathDelay {
+    /// Of a frame without packet loss.
+    pub one_way: Duration,
+    /// Added by one retransmission: 9/8 of the longest link's round trip, after which the sender declares a packet
+    /// lost (RFC 9002 §6.1.2).
+    pub retransmission: Duration,
+}
+
+/// The running processes and their emulated network. Dropping it ends them.
+pub struct Testbed {
+    /// One for each region, in the order of `TestbedConfig::regions`.
+    pub sites: Vec<Site>,
+    /// etcd, if it is installed, then the controller.
+    control: Vec<Process>,
+    etcd_url: Option<String>,
+    store: &'static str,
+    api: String,
+    token: String,
+    config: TestbedConfig,
+    lab: Lab,
+    dir: DataDir,
+    _folder: TempDir,
+}
+
+/// What a testbed consists of.
+#[derive(Debug, Clone)]
+pub struct TestbedConfig {
+    /// Round-trip times between regions.
+    pub matrix: Matrix,
+    /// How a round trip is divided into its two directions.
+    pub split: Split,
+    /// Loss and jitter of all links.
+    pub everywhere: Everywhere,
+    /// Each has one relay.
+    pub regions: Vec<Region>,
+    pub edges: EdgePlacement,
+    /// How far each relay's clock is ahead; relays that are missing here have the machine's clock.
+    pub clocks: BTreeMap<Region, Duration>,
+    /// Of losses and jitter.
+    pub seed: u64,
+}
+
+/// Which edges there are, and on which hosts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EdgePlacement {
+    None,
+    /// An edge on each relay's host, and an edge inside the bench process.
+    RelayHost,
+    /// In each region an edge on a host of its own, and another host for its users.
+    OwnHost {
+        /// One-way delay of the users' access network. It is added to the delay of the links.
+        access: Duration,
+    },
+}
+
+/// The host of a region's edge with `EdgePlacement::OwnHost`.
+fn edge_host(region: &Region) -> String {
+    format!("{region}-edge")
+}
+
+/// The host of a region's users with `EdgePlacement::OwnHost`.
+fn user_host(region: &Region) -> String {
+    format!("{region}-users")
+}
+
+/// Chooses `count` random regions of a matrix, sorted by name.
+pub fn choose_regions(matrix: &Matrix, count: u32, rng: &mut impl Rng) -> Vec<Region> {
+    let all = matrix.places().keys().cloned();
+    let mut regions: Vec<Region> = all.sample(rng, count as usize);
+    regions.sort();
+    let names: Vec<&str> = regions.iter().map(Region::as_str).collect();
+    eprintln!("regions: {}", names.join(", "));
+    regions
+}
+
+impl Testbed {
+    /// All regions.
+    pub fn regions(&self) -> &[Region] {
+        &self.config.regions
+    }
+
+    /// The kind of the controller's store, as the report names it.
+    pub fn store(&self) -> &'static str {
+        self.store
+    }
+
+    /// Kills etcd or starts it again. Returns false if the controller has an embedded store.
+    pub fn set_store_running(&mut self, running: bool) -> Outcome<bool> {
+        let Some(url) = &self.etcd_url else {
+            return Ok(false);
+        };
+        if running {
+            let control = self.lab.host(CONTROL).map_err(Failure::failed)?;
+            self.control[0] = self.start_etcd(control, url)?;
+        } else {
+            self.control[0].kill().map_err(Failure::failed)?;
+        }
+        Ok(true)
+    }
+
+    /// Kills the controller and its store.
+    pub fn stop_control(&mut self) {
+        self.control.clear();
+    }
+
+    /// Waits until every relay is connected to all others and has measured the links.
+    pub async fn wait_connected(&self, bound: Duration) -> Outcome {
+        let expected = self.sites.len() - 1;
+        self.until(bound, "all relays are connected", async || {
+            for site in &self.sites {
+                let Some(state) = site.debug().await else {
+                    return Err(format!("{} does not answer", site.area.relay.id));
+                };
+                let peers = state["state"]["peers"].as_array().into_iter().flatten();
+                let up = peers.filter(|p| p["role"] == "relay" && p["life"] == "up");
+                let up = up.count();
+                if up < expected {
+                    return Err(format!("{} has {up} of {expected}", site.area.relay.id));
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Drops all packets to and from an edge's host, or stops doing so.
+    pub fn isolate_edge(&self, site: &Site, isolated: bool) -> Outcome {
+        let host = edge_host(&site.area.region);
+        for region in &self.config.regions {
+            self.change(&match isolated {
+                true => Change::cut(&host, region),
+                false => Change::restore(&host, region),
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Waits until all edges are attached to a relay, and the bench's edges have a path to each other.
+    async fn wait_attached(&self, bound: Duration) -> Outcome {
+        self.until(bound, "all edges are attached", async || {
+            for site in &self.sites {
+                if site.edge.is_some() && !site.edge_is_ready().await {
+                    return Err(format!("{} is not ready", site.area.edge.id));
+                }
+                let Ok(node) = site.node() else { continue };
+                let name = bench_edge(&site.area.region);
+                node.ready().map_err(|why| format!("{name}: {why}"))?;
+                for other in &self.sites {
+                    let origin = NodeId::new(&bench_edge(&other.area.region))
+                        .map_err(|why| why.to_string())?;
+                    if other.area.region != site.area.region && node.paths(&origin).is_empty() {
+                        return Err(format!("{name} knows no way to {origin}"));
+                    }
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Waits until all relays are connected again after a fault.
+    pub async fn wait_repaired(&self) -> Outcome {
+        self.wait_connected(RECONNECT_TIMEOUT).await
+    }
+
+    /// Polls `check` until it succeeds. Its error says what is still missing.
+    pub async fn until(
+        &self,
+        bound: Duration,
+        what: &str,
+        mut check: impl AsyncFnMut() -> Result<(), String>,
+    ) -> Outcome {
+        let deadline = Instant::now() + bound;
+        loop {
+            let Err(why) = check().await else {
+                return Ok(());
+            };
+            if Instant::now() > deadline {
+                return Err(Failure::failed(format!(
+                    "not within {bound:?}: {what}: {why}"
+                )));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Changes a link of the emulated network.
+    pub fn change(&self, change: &Change) -> Outcome {
+        self.lab.apply(change).map_err(Failure::failed)
+    }
+
+    /// Bytes sent so far on each link between two regions' relays.
+    pub fn link_bytes(&self) -> BTreeMap<(Region, Region), u64> {
+        let region = |host: &NodeId| {
+            let mut sites = self.sites.iter().map(|site| &site.area.region);
+            sites
+                .find(|region| region.as_str() == host.as_str())
+                .cloned()
+        };
+        let links = self.lab.links().into_iter();
+        links
+            .filter_map(|link| Some(((region(&link.from)?, region(&link.to)?), link.counts.bytes)))
+            .collect()
+    }
+
+    /// The site of a relay, an edge or a bench edge.
+    pub fn site_of(&self, node: &str) -> Option<&Site> {
+        self.sites.iter().find(|site| site.has(node))
+    }
+
+    /// The site of a region.
+    pub fn site_in(&self, region: &Region) -> Outcome<&Site> {
+        let site = self.sites.iter().find(|site| site.area.region == *region);
+        site.ok_or_else(|| Failure::failed(format!("no site in {region}")))
+    }
+
+    /// The site of a relay, an edge or a bench edge.
+    pub fn site_mut(&mut self, node: &str) -> Option<&mut Site> {
+        self.sites.iter_mut().find(|site| site.has(node))
+    }
+
+    /// The round-trip time along a path, without jitter.
+    pub fn rtt(&self, nodes: &[NodeId]) -> Duration {
+        let region = |node: &NodeId| self.site_of(node).map(|site| &site.area.region);
+        nodes
+            .windows(2)
+            .filter_map(|pair| self.config.matrix.rtt(region(&pair[0])?, region(&pair[1])?))
+            .sum()
+    }
+
+    /// The shortest one-way delay between two nodes' relays over a third relay, without jitter.
+    pub fn detour(&self, from: &NodeId, to: &NodeId) -> Option<Duration> {
+        let (from, to) = (self.site_of(from)?, self.site_of(to)?);
+        let others = self.sites.iter().map(|site| &site.area);
+        let others = others.filter(|a| ![&from.area.region, &to.area.region].contains(&&a.region));
+        let over = |area: &Area| {
+            self.one_way(&[
+                from.area.relay.id.clone(),
+                area.relay.id.clone(),
+                to.area.relay.id.clone(),
+            ])
+        };
+        others.map(over).min()
+    }
+
+    /// The round-trip time between two regions, without jitter. Larger than any real one if the matrix has none.
+    pub fn rtt_between(&self, one: &Region, other: &Region) -> Duration {
+        let rtt = self.config.matrix.rtt(one, other);
+        rtt.unwrap_or(Duration::MAX / 4)
+    }
+
+    /// The one-way delay of a path, publisher first, without jitter.
+    pub fn one_way(&self, nodes: &[NodeId]) -> Duration {
+        let region = |node: &NodeId| self.site_of(node).map(|site| &site.area.region);
+        let TestbedConfig { matrix, split, .. } = &self.config;
+        nodes
+            .windows(2)
+            .filter_map(|pair| matrix.one_way(region(&pair[0])?, region(&pair[1])?, *split))
+            .sum()
+    }
+
+    /// The delay of a path, publisher first. Losses are repaired by each link.
+    pub fn path_delay(&self, nodes: &[NodeId]) -> PathDelay {
+        let longest = nodes.windows(2).map(|link| self.rtt(link)).max();
+        PathDelay {
+            one_way: self.one_way(nodes),
+            retransmission: longest.unwrap_or_default() * 9 / 8,
+        }
+    }
+
+    /// Calls the operator API for a node: `drain` or `undrain`.
+    pub async fn operate(&self, node: &NodeId, action: &str) -> Outcome {
+        let body = json!({ "reason": "longspan bench", "owner": "bench" });
+        let path = format!("/nodes/{node}/{action}");
+        self.api_request(Method::POST, &path, Some(body))
+            .await
+            .map(drop)
+    }
+
+    /// A node's state according to the controller; empty while the controller does not answer.
+    pub async fn state_in_controller(&self, node: &NodeId) -> String {
+        let path = format!("/nodes/{node}");
+        let answer = self.api_request(Method::GET, &path, None).await;
+        let state = answer
+            .ok()
+            .and_then(|node| Some(node["state"].as_str()?.to_owned()));
+        state.unwrap_or_default()
+    }
+
+    /// What still uses a relay, according to the controller and to the relay, for error messages.
+    pub async fn remaining_work(&self, node: &NodeId) -> String {
+        let path = format!("/nodes/{node}");
+        let answer = self.api_request(Method::GET, &path, None).await;
+        let node_status = answer.unwrap_or_default();
+        let site = self.site_of(node);
+        let debug = match site {
+            Some(site) => site.debug().await.unwrap_or_default(),
+            None => Value::Null,
+        };
+        let tracks = debug["state"]["tracks"].as_array().into_iter().flatten();
+        let tracks: Vec<String> = tracks
+            .filter(|track| track["receivers"].as_u64() > Some(0))
+            .map(|track| format!("{} {}", track["track"], track["chain"]))
+            .collect();
+        format!(
+            "status {}, edges {}, groups {}, tracks {}",
+            node_status["status"],
+            node_status["edges"],
+            node_status["groups"],
+            tracks.join(", ")
+        )
+    }
+
+    /// Waits until no edge's path has changed for a while. Gives up silently, as varying delays may move paths for ever.
+    pub async fn wait_settled(&self) {
+        let (began, mut since) = (Instant::now(), Instant::now());
+        let mut before = None;
+        while since.elapsed() < STABLE_FOR && began.elapsed() < STABLE_TIMEOUT {
+            let paths = self.best_paths();
+            if before.as_ref() != Some(&paths) {
+                (before, since) = (Some(paths), Instant::now());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// The best path from each bench edge to each other.
+    fn best_paths(&self) -> Vec<Option<Vec<NodeId>>> {
+        let edges = self.sites.iter().filter_map(|site| site.node().ok());
+        let edges: Vec<&Handle> = edges.collect();
+        let all = edges
+            .iter()
+            .flat_map(|from| edges.iter().map(|to| from.paths(to.id())));
+        all.map(|paths| paths.into_iter().next()).collect()
+    }
+
+    async fn api_request(&self, method: Method, path: &str, body: Option<Value>) -> Outcome<Value> {
+        let (url, token) = (format!("{}{path}", self.api), self.token.clone());
+        let request = {
+            let url = url.clone();
+            async move { http::request(method, &url, Some(&token), body.as_ref(), API_TIMEOUT).await }
+        };
+        let answer = self.sites[0].run(request).await??;
+        let text = String::from_utf8_lossy(&answer.body);
+        if !answer.status.is_success() {
+            return Err(Failure::failed(format!("{url}: {}: {text}", answer.status)));
+        }
+        serde_json::from_str(&text).map_err(|why| Failure::failed(format!("{url}: {why}")))
+    }
+
+    /// Packets that the emulated network lost by itself, because the machine was too slow. All zero in a valid run.
+    pub fn lab_errors(&self) -> Outcome<Value> {
+        let errors = self.lab.faulty().map_err(Failure::failed)?;
+        serde_json::to_value(errors).map_err(Failure::failed)
+    }
+}
