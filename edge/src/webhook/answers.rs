@@ -87,6 +87,6 @@ mod tests {
         let later = now + DENIED;
         answers.keep(question("ben"), Ok(()), later);
         assert_eq!(answers.get(&question("anna"), later), Some(Ok(())));
-        assert_eq!(answers.0.lock().unwrap().len(), 2);
+        assert_eq!(answers.0.lock().len(), 2);
     }
 }

@@ -78,7 +78,7 @@ impl Routes {
             .retain(|_, route| route.session != session);
     }
 
-    fn write(&self) -> std::sync::RwLockWriteGuard<'_, Tables> {
+    fn write(&self) -> parking_lot::RwLockWriteGuard<'_, Tables> {
         self.0.write()
     }
 }

@@ -18,12 +18,13 @@ mod metrics;
 use std::{
     collections::BTreeSet,
     pin::Pin,
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use longspan_proto::{ids::NodeId, wire::Role};
 use longspan_topology::{graph, routes::Routes};
+use parking_lot::Mutex;
 use tokio::{
     sync::watch,
     time::{interval, timeout},
