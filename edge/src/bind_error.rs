@@ -3,15 +3,15 @@
 use std::{io, net::SocketAddr};
 
 use longspan_relay::node;
-
-use crate::{auth, webhook};
+use longspan_streams::{auth, webhook};
 
 /// Why an edge cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
     /// A listener's address is taken.
     #[error(
-        "cannot listen for {what} on {address}/tcp: the port is in use; stop its owner or set another {key}"
+        "cannot listen for {what} on {address}/tcp: the port is in use; stop the process that uses \
+         it or change {key}"
     )]
     InUse {
         /// `http`, `rtmp`, `https` or `rtmps`.

@@ -1,16 +1,9 @@
 //! The configuration of an edge.
 
-use std::{
-    net::{IpAddr, SocketAddr},
-    num::NonZero,
-    sync::Arc,
-    thread::available_parallelism,
-    time::Duration,
-};
+use std::{net::SocketAddr, sync::Arc};
 
+use longspan_streams::{auth, webhook};
 use longspan_tls::Certificate;
-
-use crate::{auth, live::ring, messages, webhook};
 
 /// The configuration of an edge.
 pub struct Config {
@@ -24,10 +17,10 @@ pub struct Config {
     /// The same with TLS, for users.
     pub tls: Option<Tls>,
     /// WebRTC; `None`: not offered.
-    pub webrtc: Option<WebRtc>,
+    pub webrtc: Option<longspan_webrtc::Config>,
     /// Who may connect.
     pub auth: auth::Config,
-    /// Who is asked afterwards.
+    /// The application's webhook, which decides after the token was checked.
     pub webhook: Option<webhook::Config>,
     /// See [`Limits`].
     pub limits: Limits,
@@ -43,96 +36,29 @@ pub struct Tls {
     pub rtmp: Option<SocketAddr>,
 }
 
-/// WebRTC, for browsers.
-#[derive(Debug, Clone)]
-pub struct WebRtc {
-    /// The address of the UDP port for all sessions.
-    pub listen: SocketAddr,
-    /// Whether an edge without that port is of no use. Otherwise it runs without WebRTC.
-    pub required: bool,
-    /// The addresses at which clients reach it; if there is none, those of the machine.
-    pub addresses: Vec<IpAddr>,
-}
-
-/// Limits and timeouts of an edge. What exceeds a limit is refused with an error that names it, and
-/// counted in `longspan_rejected_total`.
+/// Limits and timeouts of an edge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Viewers over FLV, MP4 and RTMP together.
-    pub viewers: usize,
-    /// Streams watched here at once, whatever the number of their viewers.
-    pub streams: usize,
-    /// Rooms in use here, or requested lately.
-    pub rooms: usize,
-    /// Streams published here at once.
-    pub publishers: usize,
-    /// Streams published here whose audio is converted at once, for viewers that do not take what the publisher sends.
-    /// Those of further streams have no sound until another conversion ends.
-    pub transcodes: usize,
-    /// TCP connections to the HTTP listeners together; one over it is closed unanswered.
+    /// Of publishers and viewers.
+    pub streams: longspan_streams::Limits,
+    /// Of members and their messages.
+    pub messages: longspan_messages::Limits,
+    /// TCP connections to all HTTP listeners; further ones are closed without a response.
     pub http_connections: usize,
-    /// TCP connections to the RTMP listeners together; one over it is closed unanswered.
+    /// TCP connections to all RTMP listeners; further ones are closed without a response.
     pub rtmp_connections: usize,
-    /// WebRTC sessions whose clients have not connected yet; further offers are refused.
+    /// WebRTC sessions whose clients have not connected yet; further offers are rejected.
     pub webrtc_connecting: usize,
-    /// The buffer that the viewers of a stream share, for each format in use.
-    pub ring: ring::Limits,
-    /// Limits of members and their messages.
-    pub messages: messages::Limits,
-    /// A frame older than this is dropped by the backbone instead of delivered.
-    pub budget: Duration,
-    /// How long an unused room or stream is kept.
-    pub linger: Duration,
-    /// How long viewers stay connected while their stream has no publisher.
-    pub publisher_grace: Duration,
-    /// A connection that accepts no data for this long is closed.
-    pub stall: Duration,
-    /// How long an RTMP client may take to send its play or publish command, and an HTTP client to
-    /// send its headers.
-    pub setup: Duration,
-    /// A publisher that sends nothing for this long is closed.
-    pub publisher_idle: Duration,
-    /// How often the stream key of a running publication is checked again.
-    pub stream_key_check: Duration,
-    /// How long a request waits for the state of a room that was not in use.
-    pub room_wait: Duration,
-    /// How long a viewer waits for the first picture of a published stream.
-    pub first_picture: Duration,
-    /// How long the first request for a playlist waits for the first segment.
-    pub first_segment: Duration,
-    /// How long HLS segments of a stream are made after the last request for one.
-    pub hls_linger: Duration,
 }
 
 impl Default for Limits {
     fn default() -> Limits {
         Limits {
-            viewers: 10_000,
-            streams: 1_000,
-            rooms: 2_000,
-            publishers: 500,
-            // About half of the machine: Opus to AAC takes up to a tenth of a core.
-            transcodes: 5 * available_parallelism().map_or(1, NonZero::get),
+            streams: longspan_streams::Limits::default(),
+            messages: longspan_messages::Limits::default(),
             http_connections: 20_000,
             rtmp_connections: 5_000,
             webrtc_connecting: 1_000,
-            ring: ring::Limits::default(),
-            messages: messages::Limits::default(),
-            // For lectures, which are not interactive: a late picture is better than none, until it
-            // is so late that the next group is of more use.
-            budget: Duration::from_secs(4),
-            linger: Duration::from_secs(10),
-            publisher_grace: Duration::from_secs(30),
-            stall: Duration::from_secs(30),
-            setup: Duration::from_secs(10),
-            publisher_idle: Duration::from_secs(30),
-            stream_key_check: Duration::from_secs(20),
-            room_wait: Duration::from_secs(2),
-            // Longer than the usual longest interval between key frames, 10 s.
-            first_picture: Duration::from_secs(15),
-            first_segment: Duration::from_secs(15),
-            // Longer than the pause between two requests of a player with a full buffer.
-            hls_linger: Duration::from_secs(60),
         }
     }
 }

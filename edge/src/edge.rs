@@ -1,45 +1,37 @@
-//! The edge: the node inside it, its listeners, and the order in which they start and stop.
+//! The edge: its node, its protocols, and the order in which they start and stop.
 
-use std::{sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use futures_util::FutureExt;
+use longspan_messages::Messages;
 use longspan_relay::node::{self, Node};
+use longspan_streams::{
+    Streams,
+    auth::{self, Auth},
+    webhook::{self, Webhook},
+};
 use longspan_tls::Certificate;
-use metrics::gauge;
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use metrics::{Unit, describe_gauge, gauge};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use crate::{
-    auth::{self, Auth, Verb},
     bind_error::BindError,
-    config::Config,
-    drain::Admission,
+    config::{Config, Limits},
     http,
+    listener::Accepted,
     listeners::{Addresses, Listeners},
-    live::Live,
-    messages::{self, Messages},
-    metrics::describe,
-    publish::Publications,
-    rooms::Rooms,
-    rtmp_server,
-    shared::{Shared, Visit},
-    webhook::{self, Webhook},
-    webrtc, webrtc_server,
+    shared::Shared,
 };
 
-/// How often unused rooms are removed, and the certificate's age is measured.
-const SWEEP: Duration = Duration::from_secs(1);
+/// How often the time until the certificate expires is measured.
+const CERTIFICATE_CHECK: Duration = Duration::from_secs(1);
 
-/// How long sessions may take to end, and publishers to release their streams, before the node is
-/// stopped.
+/// How long sessions may take to end, and publishers to release their streams, before the node is stopped.
 const SESSION_END: Duration = Duration::from_secs(2);
-
-/// How long viewers have to ask again after their stream has ended. They are told where it goes on.
-const REDIRECTS: Duration = Duration::from_secs(1);
 
 /// Access to a running edge from the same process.
 #[derive(Clone)]
-pub struct Handle(Arc<Shared>);
+pub struct Handle(Arc<Streams>);
 
 impl Handle {
     /// The embedded node.
@@ -47,9 +39,9 @@ impl Handle {
         &self.0.node
     }
 
-    /// The edge's rooms.
-    pub fn rooms(&self) -> &Arc<Rooms> {
-        &self.0.rooms
+    /// The edge's streams.
+    pub fn streams(&self) -> &Arc<Streams> {
+        &self.0
     }
 
     /// Replaces who may connect from now on. An error changes nothing.
@@ -62,15 +54,6 @@ impl Handle {
         self.0.webhook.change(webhook)?;
         Ok(self.0.auth.change(auth)?)
     }
-
-    /// The streams watched at this edge.
-    pub fn live(&self) -> &Arc<Live> {
-        &self.0.live
-    }
-
-    pub(crate) fn shared(&self) -> &Arc<Shared> {
-        &self.0
-    }
 }
 
 /// An edge whose addresses are bound.
@@ -79,14 +62,19 @@ pub struct Edge {
     node: Node,
     listeners: Listeners,
     addresses: Addresses,
-    /// What users with TLS see.
+    limits: Limits,
+    /// The certificate that users see.
     certificate: Option<Arc<Certificate>>,
 }
 
 impl Edge {
     /// Binds the addresses; nothing is served yet.
     pub async fn bind(config: Config) -> Result<Edge, BindError> {
-        describe();
+        describe_gauge!(
+            "longspan_public_cert_expiry_seconds",
+            Unit::Seconds,
+            "Time until the edge's public TLS certificate expires"
+        );
         let Config {
             mut node,
             http,
@@ -112,56 +100,32 @@ impl Edge {
         let (http_url, rtmp_url) = (node.http_url.clone(), node.rtmp_url.clone());
         let region = node.region.clone();
         let node = Node::bind(node).await?;
-        let tasks = TaskTracker::new();
-        let stop = CancellationToken::new();
-        let webrtc = match webrtc {
-            Some(config) => {
-                let http = addresses.https.unwrap_or(addresses.http);
-                webrtc::Server::bind(config, http, limits.webrtc_connecting, &tasks, &stop).await?
-            }
-            None => None,
-        };
-        addresses.webrtc = webrtc.as_ref().map(webrtc::Server::address);
-        let rooms = Arc::new(Rooms::new(node.handle(), limits.rooms, limits.linger));
-        let admission = Arc::new(Admission::new(node.handle()));
-        let live = Live::new(
-            node.handle(),
-            rooms.clone(),
-            limits,
-            admission.clone(),
-            tasks.clone(),
-            stop.clone(),
-        );
-        let shared = Shared {
-            node: node.handle(),
+        let streams = Arc::new(Streams::new(node.handle(), auth, webhook, limits.streams));
+        let http = addresses.https.unwrap_or(addresses.http);
+        let webrtc = bind_webrtc(&streams, webrtc, http, limits.webrtc_connecting).await?;
+        addresses.webrtc = webrtc.as_ref().map(|server| server.address());
+        let shared = Arc::new(Shared {
+            messages: Arc::new(Messages::new(streams.clone(), limits.messages)),
+            streams,
+            webrtc,
             region,
             session_url: is_known.then(|| http_url.clone()),
             http_url,
             rtmp_url,
-            auth,
-            webhook,
-            limits,
-            rooms,
-            live: Arc::new(live),
-            publications: Arc::new(Publications::new(limits.publishers, limits.transcodes)),
-            admission,
-            webrtc,
-            tasks,
-            movable: TaskTracker::new(),
-            stop,
-        };
+        });
         Ok(Edge {
-            shared: Arc::new(shared),
+            shared,
             node,
             listeners,
             addresses,
+            limits,
             certificate,
         })
     }
 
     /// Access to the edge from the same process.
     pub fn handle(&self) -> Handle {
-        Handle(self.shared.clone())
+        Handle(self.shared.streams.clone())
     }
 
     /// The addresses it listens on.
@@ -169,104 +133,98 @@ impl Edge {
         self.addresses
     }
 
-    /// Serves until `shutdown`. Then it admits nobody, hands its users to other edges, ends the
-    /// sessions that are left, releases its streams, and stops the node last.
+    /// Serves until `shutdown`. Then it admits nobody, hands its users over to other edges, ends the remaining
+    /// sessions, releases its streams, and stops the node last.
     pub async fn run(self, shutdown: CancellationToken) {
         let Edge {
             shared,
             node,
             listeners,
+            limits,
             certificate,
             ..
         } = self;
+        let Shared {
+            streams,
+            messages,
+            webrtc,
+            ..
+        } = &*shared;
+        let tasks = &streams.tasks;
         let node_stop = CancellationToken::new();
         let node = tokio::spawn(node.run(node_stop.clone()));
-        let tasks = shared.tasks.clone();
-        let messages = messages(&shared);
-        let router = http::router(shared.clone(), messages::router(messages.clone()));
+        tasks.spawn(streams.clone().run());
+        let router = http::router(shared.clone());
         for listener in listeners.http {
-            tasks.spawn(http::serve(shared.clone(), listener, router.clone()));
+            let (shared, router) = (shared.clone(), router.clone());
+            let serve = move |accepted| http::serve(shared.clone(), accepted, router.clone());
+            tasks.spawn(listener.serve(streams.clone(), serve));
         }
         for listener in listeners.rtmp {
-            tasks.spawn(rtmp_server::serve(shared.clone(), listener));
+            let shared = streams.clone();
+            let serve = move |accepted| serve_rtmp(shared.clone(), accepted);
+            tasks.spawn(listener.serve(streams.clone(), serve));
         }
-        tasks.spawn(webrtc_server::serve(shared.clone()));
-        tasks.spawn(sweep(shared.clone(), certificate));
-        let (admission, members) = (shared.admission.clone(), messages.clone());
+        if let Some(webrtc) = webrtc {
+            tasks.spawn(webrtc.clone().run());
+        }
         tokio::select! {
-            () = admission.follow_directory() => {}
-            () = members.follow_admission() => {}
+            () = messages.follow_admission() => {}
+            () = report_expiry(certificate) => {}
             () = shutdown.cancelled() => {}
         }
-        admission.stop();
-        tokio::join!(messages.send_members_away(), hand_over(&shared));
-        shared.stop.cancel();
+        streams.admission.stop();
+        tokio::join!(
+            messages.send_members_away(),
+            streams.hand_over(limits.messages.goaway)
+        );
+        streams.stop.cancel();
         tasks.close();
         if timeout(SESSION_END, tasks.wait()).await.is_err() {
             tracing::warn!(left = tasks.len(), "some sessions did not end in time");
         }
         node_stop.cancel();
         if let Err(error) = node.await {
-            tracing::error!(%error, "the node did not stop well");
+            tracing::error!(%error, "the node did not stop cleanly");
         }
     }
 }
 
-/// Waits until viewers, and the publishers whose encoders can do that, have gone on to other edges; at most as long
-/// as members have. Other publishers lose their connection last, so that they find this edge again soon.
-async fn hand_over(shared: &Shared) {
-    if !shared.admission.hands_over() {
-        return;
-    }
-    let is_watched = shared.live.viewers() > 0;
-    shared.movable.close();
-    let gone = async { tokio::join!(shared.live.viewers_gone(), shared.movable.wait()) };
-    let time = shared.limits.messages.goaway;
-    let _ = timeout(time, gone).await;
-    if is_watched {
-        sleep(REDIRECTS.min(time)).await;
+async fn serve_rtmp(streams: Arc<Streams>, accepted: Accepted) {
+    let peer = accepted.peer;
+    if let Some((socket, _permit)) = accepted.open().await {
+        longspan_rtmp::serve(streams, socket, peer).await;
     }
 }
 
-/// The messages of all rooms.
-fn messages(shared: &Arc<Shared>) -> Arc<Messages> {
-    let auth = shared.clone();
-    Arc::new(Messages::new(
-        shared.node.clone(),
-        shared.rooms.clone(),
-        shared.limits.messages,
-        Arc::new(move |caller, room| {
-            let shared = auth.clone();
-            let joins = async move {
-                let visit = Visit {
-                    verb: Verb::Join,
-                    stream: None,
-                    protocol: "ws",
-                    address: caller.address(),
-                };
-                shared.admit(caller.token(), &room, visit).await
-            };
-            joins.boxed()
-        }),
-        shared.admission.clone(),
-        shared.tasks.clone(),
-        shared.stop.clone(),
-    ))
-}
-
-async fn sweep(shared: Arc<Shared>, certificate: Option<Arc<Certificate>>) {
-    let mut ticks = interval(SWEEP);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while shared
-        .stop
-        .run_until_cancelled(ticks.tick())
-        .await
-        .is_some()
-    {
-        shared.rooms.sweep(std::time::Instant::now());
-        if let Some(certificate) = &certificate {
-            let left = certificate.remaining().as_secs_f64();
-            gauge!("longspan_public_cert_expiry_seconds").set(left);
+/// `None` if WebRTC is off, or its port is optional and not free.
+async fn bind_webrtc(
+    streams: &Arc<Streams>,
+    config: Option<longspan_webrtc::Config>,
+    http: SocketAddr,
+    max_connecting: usize,
+) -> Result<Option<Arc<longspan_webrtc::Server>>, BindError> {
+    let Some(config) = config else {
+        return Ok(None);
+    };
+    let address = config.listen;
+    match longspan_webrtc::Server::bind(streams.clone(), &config, http, max_connecting).await {
+        Ok(server) => Ok(Some(Arc::new(server))),
+        Err(source) if config.required => Err(BindError::WebRtc { address, source }),
+        Err(error) => {
+            tracing::warn!(%address, %error, "WebRTC is off: its UDP port is not free; set webrtc.listen");
+            Ok(None)
         }
+    }
+}
+
+/// Never returns.
+async fn report_expiry(certificate: Option<Arc<Certificate>>) {
+    let Some(certificate) = certificate else {
+        return std::future::pending().await;
+    };
+    loop {
+        gauge!("longspan_public_cert_expiry_seconds").set(certificate.remaining());
+        sleep(CERTIFICATE_CHECK).await;
     }
 }

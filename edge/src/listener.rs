@@ -2,6 +2,7 @@
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
+use longspan_streams::{Streams, metrics::rejected};
 use longspan_tls::Acceptor;
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -9,8 +10,6 @@ use tokio::{
     time::timeout,
 };
 use tokio_util::{either::Either, sync::CancellationToken};
-
-use crate::metrics::rejected;
 
 /// The pause after a failed accept, usually because the process is out of file descriptors: some
 /// will be closed.
@@ -74,7 +73,7 @@ impl Accepted {
                 Ok(tls) => Either::Right(tls),
                 Err(error) => {
                     rejected("tls_handshake");
-                    tracing::debug!(peer = %self.peer, %error, "a TLS handshake failed");
+                    tracing::debug!(peer = %self.peer, %error, "TLS handshake failed");
                     return None;
                 }
             },
@@ -100,9 +99,19 @@ impl Listener {
         self.tcp.local_addr()
     }
 
-    /// The next connection; `None` once `stop` is cancelled. One over the limit is closed
-    /// unanswered: an answer would cost what the limit protects.
-    pub(crate) async fn accept(&self, stop: &CancellationToken) -> Option<Accepted> {
+    /// Serves each connection in a task, until the edge stops.
+    pub(crate) async fn serve<F>(self, streams: Arc<Streams>, serve: impl Fn(Accepted) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        while let Some(accepted) = self.accept(&streams.stop).await {
+            streams.tasks.spawn(serve(accepted));
+        }
+    }
+
+    /// The next connection; `None` once `stop` is cancelled. One over the limit is closed without a response, which
+    /// would cost what the limit protects.
+    async fn accept(&self, stop: &CancellationToken) -> Option<Accepted> {
         loop {
             let accepted = stop.run_until_cancelled(self.tcp.accept()).await?;
             let (tcp, peer) = match accepted {

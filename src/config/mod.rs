@@ -7,6 +7,7 @@ pub mod document;
 pub mod keys;
 
 use std::{
+    collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
 };
@@ -53,6 +54,9 @@ pub struct Edge {
     pub auth: Auth,
     #[serde(default)]
     pub messages: Messages,
+    /// `[limits]`, by key.
+    #[serde(default)]
+    pub limits: BTreeMap<String, f64>,
     /// A lesson that the edge publishes itself.
     pub sample: Option<Sample>,
 }

@@ -43,7 +43,7 @@ pub async fn check(document: &Document) -> Outcome<Vec<String>> {
             warnings.extend(edge::lacks_url(&config));
             Auth::new(&edge::auth(&config.auth)?).map_err(Failure::failed)?;
             edge::webhook(&config.auth)?;
-            edge::limits(&config.messages)?;
+            super::edge_limits::limits(&config)?;
             PublicTls::open(&config)?;
             if let Some(file) = config.sample.and_then(|sample| sample.file) {
                 readable("sample.file", &file)?;

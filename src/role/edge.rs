@@ -4,7 +4,7 @@ use std::{net::SocketAddr, ops::RangeInclusive, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use longspan_command::{Failure, Outcome, jwt_keys, open_files};
-use longspan_edge::{Config, Edge, Handle, Limits, Tls, WebRtc, auth, sample, webhook};
+use longspan_edge::{Config, Edge, Handle, Tls, WebRtc, auth, sample, webhook};
 use longspan_proto::{
     ids::{RoomName, Tenant},
     wire,
@@ -12,7 +12,7 @@ use longspan_proto::{
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use super::{BoundRole, node, public_tls::PublicTls, user_keys};
+use super::{BoundRole, edge_limits::limits, node, public_tls::PublicTls, user_keys};
 use crate::config;
 
 /// Where browsers publish and watch, unless the configuration says otherwise.
@@ -27,11 +27,11 @@ pub async fn bind(
     shutdown: CancellationToken,
 ) -> Outcome<BoundRole> {
     let public = PublicTls::open(&config)?;
+    let limits = limits(&config)?;
     let warnings = lacks_url(&config);
     let mut node = node::prepare(config.relay, wire::Role::Edge, admin_url)?;
     node.http_url = config.http.public_url.unwrap_or_default();
     node.rtmp_url = config.rtmp.public_url.unwrap_or_default();
-    let limits = limits(&config.messages)?;
     if let Some(why) = open_files::shortfall(limits.http_connections + limits.rtmp_connections) {
         tracing::warn!("{why}");
     }
@@ -64,7 +64,11 @@ pub async fn bind(
     Ok(BoundRole {
         run: Box::pin(edge.run(shutdown)),
         ready: node::ready(ready.node().clone(), warnings),
-        debug: Box::new(move || state.node().debug()),
+        debug: Box::new(move || {
+            let mut debug = state.node().debug();
+            debug["usage"] = serde_json::json!(state.streams().rooms.usage());
+            debug
+        }),
         reload: Box::new(move |document| {
             let config: config::Edge = document.parse()?;
             let auth = auth(&config.auth)?;
@@ -121,7 +125,7 @@ pub fn lacks_url(config: &config::Edge) -> Vec<String> {
     unknown
         .map(|(name, public)| {
             format!(
-                "{name}.public_url is not set: users who are sent to this edge are told {name}://{}, which leads nowhere",
+                "{name}.public_url is not set: users are redirected to this edge as {name}://{}, which is unreachable",
                 public.listen
             )
         })
@@ -135,17 +139,6 @@ fn webrtc(config: &config::WebRtc) -> WebRtc {
         required: config.listen.is_some(),
         addresses: config.addresses.clone(),
     }
-}
-
-pub fn limits(messages: &config::Messages) -> Outcome<Limits> {
-    let seconds = messages.goaway_seconds;
-    let goaway = Duration::try_from_secs_f64(seconds).map_err(|error| {
-        Failure::failed(format!("messages.goaway_seconds = {seconds}: {error}"))
-    })?;
-    let mut limits = Limits::default();
-    limits.messages.presence = messages.presence;
-    limits.messages.goaway = goaway;
-    Ok(limits)
 }
 
 pub fn auth(auth: &config::Auth) -> Outcome<auth::Config> {
@@ -201,7 +194,7 @@ async fn play_sample(
     };
     tokio::spawn(async move {
         if let Err(error) = sample::run(handle, room, lesson.stream, flv, shutdown).await {
-            tracing::error!(%error, "the sample cannot be played");
+            tracing::error!(%error, "cannot play the sample");
         }
     });
     Ok(())

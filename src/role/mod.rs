@@ -4,6 +4,7 @@ mod certificate;
 mod check;
 mod controller;
 mod edge;
+mod edge_limits;
 pub mod etcd;
 mod node;
 mod public_tls;

@@ -3,7 +3,7 @@
 mod imports;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
     process::Command,
@@ -16,8 +16,16 @@ pub fn root() -> PathBuf {
         .into()
 }
 
-/// Workspace crate → the workspace crates it depends on (not for its tests).
-fn arrows() -> BTreeMap<String, BTreeSet<String>> {
+/// A crate of the workspace.
+struct Crate {
+    /// Without `longspan-`; `root` for the binary.
+    name: String,
+    src: PathBuf,
+    /// The workspace crates it depends on, but not for its tests.
+    dependencies: BTreeSet<String>,
+}
+
+fn crates() -> Vec<Crate> {
     let output = Command::new(env!("CARGO"))
         .args(["metadata", "--format-version=1", "--no-deps", "--offline"])
         .current_dir(root())
@@ -36,14 +44,19 @@ fn arrows() -> BTreeMap<String, BTreeSet<String>> {
         .iter()
         .map(|package| {
             let name = package["name"].as_str().expect("a name");
-            let to = package["dependencies"]
+            let dependencies = package["dependencies"]
                 .as_array()
                 .expect("dependencies")
                 .iter()
                 .filter(|dependency| dependency["kind"].is_null())
                 .filter_map(|dependency| short(dependency["name"].as_str()?))
                 .collect();
-            (short(name).unwrap_or_else(|| "root".into()), to)
+            Crate {
+                name: short(name).unwrap_or_else(|| "root".into()),
+                src: Path::new(package["manifest_path"].as_str().expect("a path"))
+                    .with_file_name("src"),
+                dependencies,
+            }
         })
         .collect()
 }
@@ -57,7 +70,18 @@ fn crates_point_only_where_the_architecture_says() {
         ("tls", vec![]),
         ("relay", vec!["proto", "files", "tls", "topology"]),
         ("roomlog", vec!["proto", "relay"]),
-        ("edge", vec!["proto", "tls", "topology", "relay", "roomlog"]),
+        ("media", vec!["proto"]),
+        ("transcode", vec!["media"]),
+        ("streams", vec!["proto", "relay", "media", "transcode"]),
+        ("rtmp", vec!["proto", "media", "streams"]),
+        ("webrtc", vec!["proto", "media", "streams"]),
+        ("messages", vec!["proto", "relay", "roomlog", "streams"]),
+        (
+            "edge",
+            vec![
+                "proto", "tls", "relay", "media", "streams", "rtmp", "webrtc", "messages",
+            ],
+        ),
         ("routing", vec!["proto", "topology"]),
         ("controller", vec!["proto", "topology", "routing", "tls"]),
         ("lab", vec!["proto", "files"]),
@@ -69,7 +93,16 @@ fn crates_point_only_where_the_architecture_says() {
         (
             "bench",
             vec![
-                "proto", "topology", "relay", "edge", "routing", "lab", "sim", "command",
+                "proto",
+                "topology",
+                "relay",
+                "media",
+                "transcode",
+                "rtmp",
+                "routing",
+                "lab",
+                "sim",
+                "command",
             ],
         ),
         (
@@ -91,16 +124,14 @@ fn crates_point_only_where_the_architecture_says() {
         ),
         ("tests", vec![]),
     ];
-    let arrows = arrows();
-    let known: BTreeSet<&str> = allowed.iter().map(|(name, _)| *name).collect();
-    for name in arrows.keys() {
-        assert!(
-            known.contains(name.as_str()),
-            "crate {name} stands in no architecture"
-        );
-    }
-    for (name, allowed) in allowed {
-        for to in arrows.get(name).into_iter().flatten() {
+    for Crate {
+        name, dependencies, ..
+    } in crates()
+    {
+        let listed = allowed.iter().find(|(listed, _)| *listed == name);
+        let (_, allowed) =
+            listed.unwrap_or_else(|| panic!("crate {name} is not in the architecture"));
+        for to in dependencies {
             assert!(
                 allowed.contains(&to.as_str()),
                 "{name} must not depend on {to}"
@@ -149,19 +180,31 @@ const PURE: &[&str] = &[
     "roomlog/src/room_transfer",
     "roomlog/src/room_transfer.rs",
     "roomlog/src/state_machine",
-    "edge/src/auth.rs",
-    "edge/src/media",
-    "edge/src/messages/leader_discovery.rs",
-    "edge/src/messages/member.rs",
-    "edge/src/messages/outbox.rs",
-    "edge/src/messages/rate.rs",
-    "edge/src/messages/view.rs",
-    "edge/src/messages/wire",
-    "edge/src/rtmp",
-    "edge/src/flv",
-    "edge/src/fmp4",
-    "edge/src/hls",
-    "edge/src/live/ring.rs",
+    "edge/media/src",
+    "edge/transcode/src",
+    "edge/streams/src/auth.rs",
+    "edge/streams/src/grants.rs",
+    "edge/streams/src/drain/admission.rs",
+    "edge/streams/src/drain/alternatives.rs",
+    "edge/streams/src/muxed/format.rs",
+    "edge/streams/src/muxed/ring.rs",
+    "edge/rtmp/src/chunk.rs",
+    "edge/rtmp/src/handshake.rs",
+    "edge/rtmp/src/session",
+    "edge/rtmp/src/target.rs",
+    "edge/webrtc/src/frame.rs",
+    "edge/webrtc/src/layer_choice.rs",
+    "edge/webrtc/src/session.rs",
+    "edge/webrtc/src/track_clock.rs",
+    "edge/messages/src/batching.rs",
+    "edge/messages/src/leader_discovery.rs",
+    "edge/messages/src/member.rs",
+    "edge/messages/src/outbox.rs",
+    "edge/messages/src/presence.rs",
+    "edge/messages/src/rate.rs",
+    "edge/messages/src/view.rs",
+    "edge/messages/src/wire",
+    "controller/src/placement",
     "controller/src/grpc/parse.rs",
     "controller/src/state",
     "controller/routing/src",
@@ -171,6 +214,7 @@ const PURE: &[&str] = &[
     "lab/network/src/wan",
     "lab/network/src/world/change.rs",
     "lab/network/src/world/link.rs",
+    "lab/network/src/world/mod.rs",
     "lab/network/src/world/schedule.rs",
     "lab/sim/src",
 ];
@@ -226,12 +270,8 @@ fn pure_cores_read_no_clock_and_open_no_socket() {
 #[test]
 fn etcd_is_named_in_the_store_only() {
     let mut files = Vec::new();
-    for name in arrows().keys() {
-        let place = match name.as_str() {
-            "root" => root(),
-            name => root().join(name),
-        };
-        sources(&place.join("src"), &mut files);
+    for Crate { src, .. } in crates() {
+        sources(&src, &mut files);
     }
     for file in files {
         if file.starts_with(root().join("controller/src/store")) {

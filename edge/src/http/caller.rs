@@ -6,6 +6,7 @@ use axum::{
     extract::{ConnectInfo, FromRequestParts},
     http::{HeaderMap, header, request::Parts},
 };
+use longspan_streams::{Credential, Protocol};
 
 /// The credentials and options in a request.
 pub(crate) struct Caller {
@@ -63,9 +64,13 @@ impl Caller {
             .find(|(name, _)| matches!(*name, "token" | "jwt"))
     }
 
-    /// Where the connection comes from.
-    pub(crate) fn address(&self) -> IpAddr {
-        self.address
+    /// The token or stream key, with the client's address.
+    pub(crate) fn credential(&self, protocol: Protocol) -> Credential<'_> {
+        Credential {
+            secret: self.token(),
+            address: self.address,
+            protocol,
+        }
     }
 
     fn pairs(&self) -> impl Iterator<Item = &str> {

@@ -27,31 +27,35 @@ use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
 };
+use longspan_messages::shared_socket::{OwnedSocket, SharedSocket};
+use longspan_webrtc::is_webrtc;
 use tokio::time::{sleep, timeout};
 use tokio_util::{either::Either, task::TaskTracker};
 
-use super::{SHUTDOWN_TIMEOUT, WRITE_BUFFER, write_timeout::WriteTimeout};
-use crate::{
-    listener::Accepted,
-    shared::Shared,
-    shared_socket::{OwnedSocket, SharedSocket},
-    webrtc::is_webrtc,
-};
+use super::write_timeout::WriteTimeout;
+use crate::{listener::Accepted, shared::Shared};
+
+/// The most output that hyper buffers for a connection, in bytes, beside one piece of a stream. What a client has
+/// not received beyond that stays in the stream's shared buffer.
+const WRITE_BUFFER: usize = 64 * 1024;
+
+/// How long connections may take to end when the edge stops, or they are idle.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves it until it ends or the edge stops.
-pub(super) async fn serve(shared: Arc<Shared>, accepted: Accepted, router: Router) {
+pub(crate) async fn serve(shared: Arc<Shared>, accepted: Accepted, router: Router) {
     let peer = accepted.peer;
     if let Some(webrtc) = &shared.webrtc
-        && let Some(first) = accepted.first_byte(shared.limits.setup).await
+        && let Some(first) = accepted.first_byte(shared.streams.limits.setup).await
         && is_webrtc(first)
     {
         let (tcp, _permit) = accepted.into_tcp();
-        return webrtc.serve_tcp(tcp, &shared.stop).await;
+        return webrtc.serve_tcp(tcp).await;
     }
     let Some((socket, _permit)) = accepted.open().await else {
         return;
     };
-    let stall = shared.limits.stall;
+    let stall = shared.streams.limits.stall;
     match socket {
         Either::Left(tcp) => {
             let owned = OwnedSocket::new(tcp);
@@ -112,13 +116,13 @@ fn service(
 fn http1(shared: &Shared) -> http1::Builder {
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new())
-        .header_read_timeout(shared.limits.setup)
+        .header_read_timeout(shared.streams.limits.setup)
         .max_buf_size(WRITE_BUFFER);
     http
 }
 
 fn http2(shared: &Shared) -> http2::Builder<Tasks> {
-    let mut http = http2::Builder::new(Tasks(shared.tasks.clone()));
+    let mut http = http2::Builder::new(Tasks(shared.streams.tasks.clone()));
     http.timer(TokioTimer::new())
         .max_send_buf_size(WRITE_BUFFER)
         // WebSockets (RFC 8441).
@@ -137,7 +141,7 @@ async fn run<C: Future<Output = hyper::Result<()>>>(
     let mut connection = pin!(connection);
     let ended = tokio::select! {
         result = connection.as_mut() => Some(result),
-        () = shared.stop.cancelled() => None,
+        () = shared.streams.stop.cancelled() => None,
         () = idle => None,
     };
     let result = match ended {
@@ -152,7 +156,7 @@ async fn run<C: Future<Output = hyper::Result<()>>>(
     };
     if let Err(error) = result {
         // Clients often leave by just closing the connection.
-        tracing::debug!(%peer, %error, "HTTP connection broke");
+        tracing::debug!(%peer, %error, "HTTP connection failed");
     }
 }
 

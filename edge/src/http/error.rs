@@ -1,4 +1,4 @@
-//! The JSON form of errors:
+//! The JSON form of errors.
 
 use axum::{
     Json,
@@ -7,12 +7,12 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use longspan_proto::ids::NameError;
-use serde_json::json;
-
-use crate::{
-    auth::Denied, drain::GoingAway, live::WatchError, metrics::rejected, publish::Refused,
-    rooms::TooMany,
+use longspan_streams::{
+    auth::Denied, drain::GoingAway, metrics::rejected, publish::Refused, rooms::TooMany,
+    subscribe::WatchError,
 };
+use serde::Serialize;
+use utoipa::{IntoResponses, ToSchema};
 
 /// After how many seconds a client may ask again: an edge that restarts is back, or others know that it is gone.
 const RETRY_AFTER_S: &str = "2";
@@ -22,14 +22,33 @@ const RETRY_AFTER_S: &str = "2";
 pub(super) struct Elsewhere(pub(super) String);
 
 /// An error response. Counted by its slug when it is sent.
-#[derive(Debug)]
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Error, description = "An error.")]
 pub(crate) struct ApiError {
+    #[serde(skip)]
     status: StatusCode,
+    /// A stable code for programs.
     error: &'static str,
+    /// An explanation for people.
     message: String,
+    /// The limit that was exceeded.
+    #[serde(skip_serializing_if = "Option::is_none")]
     limit: Option<usize>,
-    /// URLs of other edges to use instead.
+    /// URLs of other edges to use instead, the nearest first.
+    #[serde(skip_serializing_if = "Option::is_none")]
     alternatives: Option<Vec<String>>,
+}
+
+/// The error responses of an operation in the OpenAPI document.
+#[derive(IntoResponses)]
+#[expect(dead_code, reason = "only describes responses")]
+pub(super) enum Errors {
+    /// The request, its token or its stream key is rejected
+    #[response(status = "4XX")]
+    Client(ApiError),
+    /// The edge is full or draining, or the stream or a controller does not respond
+    #[response(status = "5XX")]
+    Server(ApiError),
 }
 
 impl ApiError {
@@ -54,15 +73,8 @@ impl ApiError {
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         rejected(self.error);
-        let mut body = json!({ "error": self.error, "message": self.message });
-        if let Some(limit) = self.limit {
-            body["limit"] = limit.into();
-        }
         let nearest = self.alternatives.iter().flatten().next().cloned();
-        if let Some(alternatives) = self.alternatives {
-            body["alternatives"] = alternatives.into();
-        }
-        let mut response = (self.status, Json(body)).into_response();
+        let mut response = (self.status, Json(&self)).into_response();
         let headers = response.headers_mut();
         // A retry must not get a cached error.
         let no_store = HeaderValue::from_static("no-store");
@@ -96,9 +108,13 @@ impl From<PathRejection> for ApiError {
 impl From<Denied> for ApiError {
     fn from(denied: Denied) -> ApiError {
         let status = match denied {
-            Denied::Missing | Denied::Invalid(_) => StatusCode::UNAUTHORIZED,
-            Denied::Forbidden(_) | Denied::Refused(_) => StatusCode::FORBIDDEN,
-            Denied::Unanswered => StatusCode::SERVICE_UNAVAILABLE,
+            Denied::Missing | Denied::Invalid(_) | Denied::KeyInvalid(_) => {
+                StatusCode::UNAUTHORIZED
+            }
+            Denied::Forbidden(_) | Denied::Refused(_) | Denied::KeyMismatch { .. } => {
+                StatusCode::FORBIDDEN
+            }
+            Denied::Unanswered | Denied::KeyUnchecked(_) => StatusCode::SERVICE_UNAVAILABLE,
         };
         ApiError::new(status, denied.slug(), denied.to_string())
     }
@@ -125,7 +141,9 @@ impl From<Refused> for ApiError {
     fn from(refused: Refused) -> ApiError {
         let status = match &refused {
             Refused::Held(_) => StatusCode::CONFLICT,
-            Refused::Refused(_) | Refused::Reserved(_) => StatusCode::FORBIDDEN,
+            Refused::Refused(_) | Refused::Reserved(_) | Refused::Denied(_) => {
+                StatusCode::FORBIDDEN
+            }
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
         match refused {
@@ -145,6 +163,7 @@ impl From<WatchError> for ApiError {
             WatchError::UnknownStream { .. } | WatchError::UnknownTrack { .. } => {
                 (StatusCode::NOT_FOUND, None)
             }
+            WatchError::Denied(_) => (StatusCode::FORBIDDEN, None),
             WatchError::Silent { .. } => (StatusCode::GATEWAY_TIMEOUT, None),
             WatchError::Unavailable { .. } | WatchError::Stopping | WatchError::GoingAway(_) => {
                 (StatusCode::SERVICE_UNAVAILABLE, None)

@@ -1,5 +1,10 @@
 //! `/hls/ROOM/STREAM/…`: playlists, segments and parts.
 
+#![expect(
+    unused_qualifications,
+    reason = "utoipa qualifies the types in `params`"
+)]
+
 use std::sync::Arc;
 
 use axum::{
@@ -8,23 +13,54 @@ use axum::{
     http::{HeaderMap, Method, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use longspan_proto::ids::{RoomName, Stream, Track};
-
-use super::{ApiError, App, Caller, admit_viewer, stream_name};
-use crate::{
-    gzip::SharedText,
-    hls::{DirectiveError, Directives, Name},
-    live::{PlaylistError, WatchError},
-    metrics::sent,
-    shared::Shared,
+use longspan_media::hls::{DirectiveError, Directives, Name};
+use longspan_proto::ids::{Room, Stream, Track};
+use longspan_streams::{
+    Action, Permit, Protocol, Streams, gzip::SharedText, hls::PlaylistError, subscribe::WatchError,
 };
+use utoipa::IntoParams;
+
+use super::{
+    caller::Caller,
+    error::{ApiError, Errors},
+};
+use crate::shared::Shared;
 
 /// For how many seconds shared caches may answer with the same playlist where the request names no segment: less than
 /// the shortest segment lasts.
 const PLAYLIST_LIFETIME: u64 = 1;
 
+/// The delivery directives of low-latency HLS (RFC 8216bis §6.2.5).
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+#[expect(dead_code, reason = "only describes what `Directives` parses")]
+struct LowLatency {
+    /// Wait until the playlist has this media sequence number
+    #[param(rename = "_HLS_msn")]
+    sequence: Option<u64>,
+    /// Wait until it has this part of that segment
+    #[param(rename = "_HLS_part")]
+    part: Option<u64>,
+    /// `YES`: a delta update
+    #[param(rename = "_HLS_skip")]
+    skip: Option<String>,
+}
+
+/// Get an HLS playlist, segment or part
+#[utoipa::path(get, path = "/hls/{room}/{stream}/{file}", operation_id = "get_hls", tag = "media",
+    params(
+        ("room" = String, Path, description = "Room name"),
+        ("stream" = String, Path, description = "Stream name"),
+        ("file" = String, Path, description = "`master.m3u8`, `index.m3u8`, or a name from a playlist"),
+        LowLatency,
+    ),
+    responses(
+        (status = OK, description = "The playlist, segment or part",
+            content((String = "application/vnd.apple.mpegurl"), (Vec<u8> = "video/mp4"))),
+        Errors,
+    ))]
 pub(super) async fn file(
-    State(shared): App,
+    State(shared): State<Arc<Shared>>,
     path: Result<Path<(String, String, String)>, PathRejection>,
     method: Method,
     request: HeaderMap,
@@ -32,7 +68,7 @@ pub(super) async fn file(
 ) -> Result<Response, ApiError> {
     let Path((room, stream, file)) = path?;
     answer(
-        &shared,
+        &shared.streams,
         [&room, &stream, &file],
         None,
         &method,
@@ -42,9 +78,22 @@ pub(super) async fn file(
     .await
 }
 
-/// The same of a rendition in place of the first tracks.
+/// Get an HLS playlist, segment or part of a rendition
+#[utoipa::path(get, path = "/hls/{room}/{stream}/{track}/{file}", operation_id = "get_hls_rendition", tag = "media",
+    params(
+        ("room" = String, Path, description = "Room name"),
+        ("stream" = String, Path, description = "Stream name"),
+        ("track" = String, Path, description = "Rendition name"),
+        ("file" = String, Path, description = "`master.m3u8`, `index.m3u8`, or a name from a playlist"),
+        LowLatency,
+    ),
+    responses(
+        (status = OK, description = "The playlist, segment or part",
+            content((String = "application/vnd.apple.mpegurl"), (Vec<u8> = "video/mp4"))),
+        Errors,
+    ))]
 pub(super) async fn rendition(
-    State(shared): App,
+    State(shared): State<Arc<Shared>>,
     path: Result<Path<(String, String, String, String)>, PathRejection>,
     method: Method,
     request: HeaderMap,
@@ -53,19 +102,30 @@ pub(super) async fn rendition(
     let Path((room, stream, track, file)) = path?;
     let track = Track::new(&track)?;
     let names = [&room, &stream, &file].map(String::as_str);
-    answer(&shared, names, Some(&track), &method, &request, &caller).await
+    answer(
+        &shared.streams,
+        names,
+        Some(track),
+        &method,
+        &request,
+        &caller,
+    )
+    .await
 }
 
 async fn answer(
-    shared: &Shared,
+    streams: &Arc<Streams>,
     [room, stream, file]: [&str; 3],
-    track: Option<&Track>,
+    track: Option<Track>,
     method: &Method,
     request: &HeaderMap,
     caller: &Caller,
 ) -> Result<Response, ApiError> {
-    let stream = stream_name(stream)?;
-    let access = admit_viewer(shared, caller, room, Some(&stream), "hls").await?;
+    let stream = Stream::new(stream)?;
+    let action = Action::Watch(Room::new(room)?, stream.clone());
+    let permit = streams
+        .authorize(caller.credential(Protocol::http("hls")), action)
+        .await?;
     let name = Name::parse(file).ok_or_else(|| {
         ApiError::new(
             StatusCode::NOT_FOUND,
@@ -75,23 +135,22 @@ async fn answer(
     })?;
     let ((encoding, content), caching) = match name {
         Name::Playlist | Name::Multivariant => {
-            let (text, caching) =
-                playlist(shared, &access.room, &stream, track, name, caller).await?;
+            let (text, caching) = playlist(streams, &permit, &stream, track, name, caller).await?;
             (text.answer(request), caching)
         }
         name => {
             // An edge that hands its viewers over still has what its last playlist lists.
-            let feed = match shared.live.running_hls_feed(&access.room, &stream, track) {
+            let feed = match streams.running_hls(&permit, track.clone()) {
                 Some(running) => running,
-                None => shared.live.hls_feed(&access.room, &stream, track).await?,
+                None => streams.hls(&permit, track).await?,
             };
             let content = feed.get(&name).await;
-            let content = content.map_err(|error| refusal(error, shared, &stream))?;
+            let content = content.map_err(|error| refusal(error, streams, &stream))?;
             let content = content.ok_or_else(|| {
                 ApiError::new(
                     StatusCode::NOT_FOUND,
                     "unknown_segment",
-                    format!("{file:?} is not held: it is too old, or does not exist"),
+                    format!("{file:?} is not available: it has expired or does not exist"),
                 )
             })?;
             // The content of a name never changes.
@@ -115,29 +174,29 @@ async fn answer(
     if *method == Method::HEAD {
         return Ok((headers, encoding, Body::empty()).into_response());
     }
-    sent("hls", content.len());
+    streams.meter(&permit)?.sent(content.len());
     Ok((headers, encoding, Body::from(content)).into_response())
 }
 
 /// A playlist, and for how long caches may keep it.
 async fn playlist(
-    shared: &Shared,
-    room: &RoomName,
+    streams: &Arc<Streams>,
+    permit: &Permit,
     stream: &Stream,
-    track: Option<&Track>,
+    track: Option<Track>,
     name: Name,
     caller: &Caller,
 ) -> Result<(Arc<SharedText>, String), ApiError> {
     let directives = Directives::parse(caller.query())?;
-    let feed = shared.live.hls_feed(room, stream, track).await?;
+    let feed = streams.hls(permit, track).await?;
     // Players request segments without the playlist's query, so the URIs have to repeat a token from it.
     let token = caller.query_token();
     let query = token.map_or_else(String::new, |(name, token)| format!("{name}={token}"));
-    let wait = shared.limits.first_segment;
-    let refusal = |error| refusal(error, shared, stream);
+    let wait = streams.limits.first_frame;
+    let refusal = |error| refusal(error, streams, stream);
     let (content, lifetime) = if name == Name::Multivariant {
         let bit_rate = |track: &Track| {
-            let rendition = shared.live.running_hls_feed(room, stream, Some(track));
+            let rendition = streams.running_hls(permit, Some(track.clone()));
             rendition?.bit_rate()
         };
         let content = feed.multivariant(&query, wait, bit_rate).await;
@@ -156,13 +215,13 @@ async fn playlist(
     Ok((content, caching))
 }
 
-fn refusal(error: PlaylistError, shared: &Shared, stream: &Stream) -> ApiError {
+fn refusal(error: PlaylistError, streams: &Arc<Streams>, stream: &Stream) -> ApiError {
     let unavailable = StatusCode::SERVICE_UNAVAILABLE;
     let message = error.to_string();
     match error {
         PlaylistError::Silent => ApiError::from(WatchError::Silent {
             stream: stream.to_string(),
-            seconds: shared.limits.first_segment.as_secs(),
+            seconds: streams.limits.first_frame.as_secs(),
         }),
         PlaylistError::TooFar => ApiError::new(StatusCode::BAD_REQUEST, "too_far_ahead", message),
         PlaylistError::NothingNew { .. } => ApiError::new(unavailable, "nothing_new", message),

@@ -1,6 +1,6 @@
 //! `/live/ROOM/STREAM.flv` and `.mp4`: endless files.
 
-use std::{convert::Infallible, pin::pin};
+use std::{convert::Infallible, pin::pin, sync::Arc};
 
 use axum::{
     body::Body,
@@ -10,20 +10,34 @@ use axum::{
 };
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
-use longspan_proto::ids::Track;
+use longspan_proto::ids::{self, Room, Track};
+use longspan_streams::{
+    Action, Protocol,
+    metrics::rejected,
+    muxed::{Format, Viewer},
+};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::{ApiError, App, Caller, admit_viewer, stream_name};
-use crate::{
-    clock::expired,
-    live::{Format, Viewer},
-    metrics::rejected,
-    shared::Shared,
+use super::{
+    caller::Caller,
+    error::{ApiError, Errors},
 };
+use crate::shared::Shared;
 
+/// Play a stream as an endless FLV or MP4 file
+#[utoipa::path(get, path = "/live/{room}/{file}", operation_id = "play_live", tag = "media",
+    params(
+        ("room" = String, Path, description = "Room name"),
+        ("file" = String, Path, description = "`STREAM.flv` or `STREAM.mp4`"),
+        ("track" = Option<String>, Query, description = "A rendition to play instead of the first track of its kind"),
+    ),
+    responses(
+        (status = OK, description = "The stream, until it ends", content((Vec<u8> = "video/x-flv"), (Vec<u8> = "video/mp4"))),
+        Errors,
+    ))]
 pub(super) async fn file(
-    State(shared): App,
+    State(shared): State<Arc<Shared>>,
     path: Result<Path<(String, String)>, PathRejection>,
     method: Method,
     version: Version,
@@ -31,20 +45,19 @@ pub(super) async fn file(
 ) -> Result<Response, ApiError> {
     let Path((room, file)) = path?;
     let (stream, format, content_type) = split(&file)?;
-    let stream = stream_name(stream)?;
-    let chosen = caller.track().map(Track::new).transpose()?;
-    let access = admit_viewer(&shared, &caller, &room, Some(&stream), format.name()).await?;
+    let action = Action::Watch(Room::new(&room)?, ids::Stream::new(stream)?);
+    let rendition = caller.track().map(Track::new).transpose()?;
+    let streams = &shared.streams;
+    let permit = streams
+        .authorize(caller.credential(Protocol::http(format.name())), action)
+        .await?;
     let body = if method == Method::HEAD {
-        shared.live.find(&access.room, &stream).await?;
+        streams.check_published(&permit.select(None)?).await?;
         // An empty body would set `Content-Length: 0`.
         Body::from_stream(stream::empty::<Result<Bytes, Infallible>>())
     } else {
-        let viewer = shared
-            .live
-            .watch(&access.room, &stream, chosen.as_ref(), format)
-            .await?;
-        let viewer = viewer.begin(shared.limits.first_picture, &stream).await?;
-        let pieces = pieces(viewer, expired(&access));
+        let viewer = streams.watch(&permit, rendition, format).await?;
+        let pieces = pieces(viewer, permit.expired());
         match version {
             Version::HTTP_2 => pumped(&shared, pieces),
             _ => Body::from_stream(pieces),
@@ -67,7 +80,7 @@ fn split(file: &str) -> Result<(&str, Format, &'static str), ApiError> {
     Err(ApiError::new(
         StatusCode::NOT_FOUND,
         "unknown_format",
-        format!("{file:?} ends in no format this edge serves live: .flv and .mp4"),
+        format!("{file:?} has an unsupported extension; live streams are served as .flv and .mp4"),
     ))
 }
 
@@ -90,12 +103,12 @@ fn pieces(
     pieces.take_until(Box::pin(expired))
 }
 
-/// The same for HTTP/2, where a client can stop to read one response and go on with others: the connection's write
+/// The same for HTTP/2, where a client can stop to read one response and continue with others: the connection's write
 /// timeout does not notice that, and the response is not asked for more. So a task of its own gives the viewer up.
 fn pumped(shared: &Shared, pieces: impl Stream<Item = Piece> + Send + 'static) -> Body {
     let (sender, receiver) = mpsc::channel(1);
-    let stall = shared.limits.stall;
-    shared.tasks.spawn(async move {
+    let stall = shared.streams.limits.stall;
+    shared.streams.tasks.spawn(async move {
         let mut pieces = pin!(pieces);
         loop {
             let piece = tokio::select! {

@@ -7,12 +7,9 @@ use axum::{
 };
 use bytes::Bytes;
 use longspan_proto::ids::Room;
+use longspan_streams::gzip::SharedText;
 
-use super::ApiError;
-use crate::gzip::SharedText;
-
-/// As `web/build.mjs` tells it to the page. Another version has another path, so browsers may keep it.
-pub(super) const HLS_JS_PATH: &str = "/scripts/hls-1.7.5.js";
+use super::error::{ApiError, Errors};
 
 static HLS_JS: File = File {
     content: SharedText::new(Bytes::from_static(include_bytes!(
@@ -30,6 +27,10 @@ static PAGE: File = File {
     caching: "no-cache",
 };
 
+/// Get the classroom page
+#[utoipa::path(get, path = "/classroom/{room}", operation_id = "get_classroom", tag = "pages", security(()),
+    params(("room" = String, Path, description = "Room name")),
+    responses((status = OK, description = "The page", body = String, content_type = "text/html"), Errors))]
 pub(super) async fn classroom(
     path: Result<Path<String>, PathRejection>,
     request: HeaderMap,
@@ -39,6 +40,10 @@ pub(super) async fn classroom(
     Ok(PAGE.answer(&request))
 }
 
+/// Get hls.js, which the classroom page loads
+// The path is the one in `web/build.mjs`. It names the version, so browsers may cache the file.
+#[utoipa::path(get, path = "/scripts/hls-1.7.5.js", operation_id = "get_hls_js", tag = "pages", security(()),
+    responses((status = OK, description = "The script", body = String, content_type = "text/javascript")))]
 pub(super) async fn hls_js(request: HeaderMap) -> Response {
     HLS_JS.answer(&request)
 }

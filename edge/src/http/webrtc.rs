@@ -3,41 +3,43 @@
 use std::sync::Arc;
 
 use axum::{
-    Router,
-    extract::{DefaultBodyLimit, Path, State, rejection::PathRejection},
+    extract::{Path, State, rejection::PathRejection},
     http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
-    routing::{patch, post},
+};
+use longspan_proto::ids::{Room, Stream};
+use longspan_streams::Action;
+use longspan_webrtc::{
+    ChangeError, Credentials, MAX_FRAGMENT, OfferError, OpenError, Opened, Server, WHEP, WHIP,
+    fragment_of,
 };
 
-use super::{ApiError, App, Caller, admit, stream_name};
-use crate::{
-    auth::Verb,
-    media::Catalog,
-    rooms::origin,
-    shared::Shared,
-    webrtc::{self, ChangeError, Credentials, MAX_FRAGMENT, MAX_OFFER, OfferError, Opened, Server},
-    webrtc_server,
+use super::{
+    caller::Caller,
+    error::{ApiError, Errors},
 };
+use crate::shared::Shared;
 
 const SDP: &str = "application/sdp";
 const FRAGMENT: &str = "application/trickle-ice-sdpfrag";
 const ACCEPT_PATCH: HeaderName = HeaderName::from_static("accept-patch");
 
-pub(super) fn router() -> Router<Arc<Shared>> {
-    let session = || patch(change).delete(end);
-    Router::new()
-        .route("/whip/{room}/{stream}", post(publish))
-        .route("/whep/{room}/{stream}", post(play))
-        .route("/whip/{room}/{stream}/{session}", session())
-        .route("/whep/{room}/{stream}/{session}", session())
-        // The handlers refuse less, and say why.
-        .layer(DefaultBodyLimit::max(2 * MAX_OFFER))
-}
-
+type App = State<Arc<Shared>>;
 type Names = Result<Path<(String, String)>, PathRejection>;
+type SessionPath = Path<(String, String, String)>;
 
-async fn publish(
+/// Publish a stream by WHIP
+///
+/// Accepts a stream key in place of a token.
+#[utoipa::path(post, path = "/whip/{room}/{stream}", operation_id = "publish_whip", tag = "webrtc",
+    params(("room" = String, Path, description = "Room name"), ("stream" = String, Path, description = "Stream name")),
+    request_body(description = "The SDP offer", content = String, content_type = "application/sdp"),
+    responses(
+        (status = CREATED, description = "The SDP answer", body = String, content_type = "application/sdp",
+            headers(("Location" = String, description = "The session's URL"), ("ETag" = String, description = "Its version"))),
+        Errors,
+    ))]
+pub(super) async fn publish(
     State(shared): App,
     path: Names,
     caller: Caller,
@@ -45,30 +47,29 @@ async fn publish(
     body: String,
 ) -> Result<Response, ApiError> {
     let Path((room, stream)) = path?;
-    let stream = stream_name(&stream)?;
-    let access = admit(
-        &shared,
-        &caller,
-        &room,
-        Verb::Publish,
-        Some(&stream),
-        "whip",
-    )
-    .await?;
+    let action = Action::Publish(Some((Room::new(&room)?, Stream::new(&stream)?)));
+    let permit = shared
+        .streams
+        .authorize(caller.credential(WHIP), action)
+        .await?;
     check_type(&headers, SDP)?;
-    shared.admission.admit_http()?;
-    let server = server(&shared)?;
-    let path = format!("/whip/{}/{stream}", access.room.room);
-    let name = (access.room.clone(), stream.clone());
-    let (opened, incoming) = server.publish(body, name).await?;
-    // Dropping `incoming` ends the session.
-    let publication = shared.claim(&access, stream, "whip").await?;
-    let publishing = webrtc_server::publish(shared.clone(), publication, incoming, access);
-    shared.tasks.spawn(publishing);
-    Ok(created(&shared, &path, opened))
+    shared.streams.admission.admit(WHIP)?;
+    let opened = server(&shared)?.publish(permit, body).await?;
+    Ok(created(&shared, &format!("/whip/{room}/{stream}"), opened))
 }
 
-async fn play(
+/// Play a stream by WHEP
+///
+/// The stream need not be published yet.
+#[utoipa::path(post, path = "/whep/{room}/{stream}", operation_id = "play_whep", tag = "webrtc",
+    params(("room" = String, Path, description = "Room name"), ("stream" = String, Path, description = "Stream name")),
+    request_body(description = "The SDP offer", content = String, content_type = "application/sdp"),
+    responses(
+        (status = CREATED, description = "The SDP answer", body = String, content_type = "application/sdp",
+            headers(("Location" = String, description = "The session's URL"), ("ETag" = String, description = "Its version"))),
+        Errors,
+    ))]
+pub(super) async fn play(
     State(shared): App,
     path: Names,
     caller: Caller,
@@ -76,52 +77,58 @@ async fn play(
     body: String,
 ) -> Result<Response, ApiError> {
     let Path((room, stream)) = path?;
-    let stream = stream_name(&stream)?;
-    let access = admit(&shared, &caller, &room, Verb::Watch, Some(&stream), "whep").await?;
+    let action = Action::Watch(Room::new(&room)?, Stream::new(&stream)?);
+    let permit = shared
+        .streams
+        .authorize(caller.credential(WHEP), action)
+        .await?;
     check_type(&headers, SDP)?;
-    let server = server(&shared)?;
-    let viewer = shared.live.watch_rtc(&access.room, &stream)?;
-    // Who is early learns later whether the stream suits.
-    let room = shared
-        .rooms
-        .get(&access.room)
-        .map_err(crate::live::WatchError::from)?;
-    if let Some(state) = room.known(shared.limits.room_wait).await
-        && let Some(origin) = origin(&state, &stream)
-        && let Some(catalog) = shared.live.catalog(&access.room, &stream, &origin).await
-    {
-        check_playable(&catalog)?;
-    }
-    let opened = server.play(body, viewer).await?;
-    Ok(created(
-        &shared,
-        &format!("/whep/{}/{stream}", access.room.room),
-        opened,
-    ))
+    let opened = server(&shared)?.play(permit, body).await?;
+    Ok(created(&shared, &format!("/whep/{room}/{stream}"), opened))
 }
 
-/// Refuses what WebRTC players cannot show.
-fn check_playable(catalog: &Catalog) -> Result<(), ApiError> {
-    let why = match catalog.video() {
-        Some(video) if !video.codec.starts_with("avc1") => format!(
-            "the stream's video is {}, and WebRTC has H.264 here; watch it by HLS or MP4",
-            video.codec
-        ),
-        Some(video) if video.b_frames => {
-            "the stream has B-frames, which WebRTC cannot show: set B-frames \
-             (bframes, bf) to 0 in the encoder, or its tune to zerolatency, or watch by HLS or MP4"
-                .to_owned()
+/// Declares the operations on a session's URL, which are the same for WHIP and WHEP. The URL is the credential.
+macro_rules! session_operations {
+    ($path:literal, $change:ident, $end:ident) => {
+        /// Restart ICE, or trickle candidates
+        #[utoipa::path(patch, path = $path, tag = "webrtc", security(()),
+            params(
+                ("room" = String, Path, description = "Room name"),
+                ("stream" = String, Path, description = "Stream name"),
+                ("session" = String, Path, description = "From the `Location` header"),
+                ("If-Match" = String, Header, description = "The session's ETag, or `*` to restart ICE"),
+            ),
+            request_body(description = "An SDP fragment", content = String, content_type = "application/trickle-ice-sdpfrag"),
+            responses(
+                (status = OK, description = "ICE is restarted", body = String, content_type = "application/trickle-ice-sdpfrag"),
+                (status = NO_CONTENT, description = "The candidates are accepted"),
+                Errors,
+            ))]
+        pub(super) async fn $change(app: App, path: SessionPath, headers: HeaderMap, body: String) -> Result<Response, ApiError> {
+            change(app, path, headers, body).await
         }
-        _ => return Ok(()),
+
+        /// End a session
+        #[utoipa::path(delete, path = $path, tag = "webrtc", security(()),
+            params(
+                ("room" = String, Path, description = "Room name"),
+                ("stream" = String, Path, description = "Stream name"),
+                ("session" = String, Path, description = "From the `Location` header"),
+            ),
+            responses((status = OK, description = "The session has ended"), Errors))]
+        pub(super) async fn $end(app: App, path: SessionPath) -> Result<StatusCode, ApiError> {
+            end(app, path).await
+        }
     };
-    let status = StatusCode::NOT_ACCEPTABLE;
-    Err(ApiError::new(status, "unsupported_by_webrtc", why))
 }
+
+session_operations!("/whip/{room}/{stream}/{session}", change_whip, end_whip);
+session_operations!("/whep/{room}/{stream}/{session}", change_whep, end_whep);
 
 /// Trickles candidates, which an edge does not need, or restarts ICE.
 async fn change(
     State(shared): App,
-    Path((_, _, session)): Path<(String, String, String)>,
+    Path((_, _, session)): SessionPath,
     headers: HeaderMap,
     body: String,
 ) -> Result<Response, ApiError> {
@@ -154,12 +161,12 @@ async fn change(
         (header::CONTENT_TYPE, FRAGMENT.to_owned()),
         (header::ETAG, etag(&version)),
     ];
-    Ok((headers, webrtc::fragment_of(&answer)).into_response())
+    Ok((headers, fragment_of(&answer)).into_response())
 }
 
 async fn end(
     State(shared): App,
-    Path((_, _, session)): Path<(String, String, String)>,
+    Path((_, _, session)): SessionPath,
 ) -> Result<StatusCode, ApiError> {
     match server(&shared)?.close(&session).await {
         true => Ok(StatusCode::OK),
@@ -191,7 +198,7 @@ fn check_type(headers: &HeaderMap, wanted: &str) -> Result<(), ApiError> {
     if essence.eq_ignore_ascii_case(wanted) {
         return Ok(());
     }
-    let why = format!("the request has the type {given:?}; it must be {wanted}");
+    let why = format!("the Content-Type is {given:?}; it must be {wanted}");
     Err(ApiError::new(
         StatusCode::UNSUPPORTED_MEDIA_TYPE,
         "unsupported_type",
@@ -202,13 +209,26 @@ fn check_type(headers: &HeaderMap, wanted: &str) -> Result<(), ApiError> {
 fn server(shared: &Shared) -> Result<&Server, ApiError> {
     let unavailable =
         |error, why: &str| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, error, why.to_owned());
-    let server = shared.webrtc.as_ref();
+    let server = shared.webrtc.as_deref();
     server.ok_or_else(|| {
         unavailable(
             "webrtc_off",
             "this edge has no UDP port for WebRTC: see webrtc.listen",
         )
     })
+}
+
+impl From<OpenError> for ApiError {
+    fn from(error: OpenError) -> ApiError {
+        match error {
+            OpenError::Offer(error) => error.into(),
+            OpenError::Publish(error) => error.into(),
+            OpenError::Watch(error) => error.into(),
+            OpenError::Unplayable(why) => {
+                ApiError::new(StatusCode::NOT_ACCEPTABLE, "unsupported_by_webrtc", why)
+            }
+        }
+    }
 }
 
 impl From<OfferError> for ApiError {

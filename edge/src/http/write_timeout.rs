@@ -61,8 +61,8 @@ impl<S> WriteTimeout<S> {
         match self.timer.as_mut().poll(context) {
             Poll::Pending => Poll::Pending,
             Poll::Ready(()) => {
-                crate::metrics::rejected("stalled");
-                let why = format!("the client took nothing for {:?}", self.limit);
+                longspan_streams::metrics::rejected("stalled");
+                let why = format!("the client accepted no data for {:?}", self.limit);
                 Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, why)))
             }
         }

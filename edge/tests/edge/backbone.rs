@@ -42,6 +42,8 @@ struct State {
     sessions: Vec<mpsc::Sender<Result<ToNode, Status>>>,
     generation: u64,
     revision: u64,
+    /// While claims fail: how many did.
+    failed_claims: Option<usize>,
     /// Streams by room and name, with their publishers' identities.
     streams: HashMap<(String, String), (StreamState, String)>,
     /// What each key opens.
@@ -85,7 +87,25 @@ impl Controller {
         state.send_room(room);
     }
 
-    /// Makes a stream key for `math/teacher`.
+    /// Loses the streams of the room `math`, and fails claims as during an outage until [`recover`](Self::recover).
+    pub fn fail(&self) {
+        let mut state = self.0.lock().unwrap();
+        state.failed_claims = Some(0);
+        state.streams.clear();
+        state.send_room("math");
+    }
+
+    /// How many claims have failed since [`fail`](Self::fail).
+    pub fn failed_claims(&self) -> usize {
+        self.0.lock().unwrap().failed_claims.unwrap_or(0)
+    }
+
+    /// Accepts claims again.
+    pub fn recover(&self) {
+        self.0.lock().unwrap().failed_claims = None;
+    }
+
+    /// Creates a stream key for `math/teacher`.
     pub fn add_stream_key(&self, key: &str) {
         let opens = StreamKeyReply {
             tenant: "default".to_owned(),
@@ -173,6 +193,10 @@ impl Nodes for Controller {
     async fn claim(&self, request: Request<ClaimRequest>) -> Result<Response<ClaimReply>, Status> {
         let request = request.into_inner();
         let mut state = self.0.lock().unwrap();
+        if let Some(failed) = &mut state.failed_claims {
+            *failed += 1;
+            return Err(Status::unavailable("the store is down"));
+        }
         let key = (request.room.clone(), request.stream.clone());
         if let Some((_, holder)) = state.streams.get(&key)
             && *holder != request.identity

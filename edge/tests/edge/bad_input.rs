@@ -41,7 +41,7 @@ async fn http_errors_name_the_reason() {
     let unknown = get(&backbone, "/live/math/nobody.flv").await.json();
     assert_eq!(
         unknown["message"],
-        r#"nobody publishes the stream "nobody" in the room "math""#
+        r#"the stream "nobody" is not published in the room "math""#
     );
     let post = request(&backbone, "POST", "/rooms/math", "Content-Length: 0\r\n").await;
     assert_eq!(
@@ -80,19 +80,17 @@ async fn a_closed_edge_asks_for_tokens() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn errors_name_the_limit() {
-    let limits = Limits {
-        viewers: 0,
-        rooms: 1,
-        publishers: 0,
-        ..Limits::default()
-    };
+    let mut limits = Limits::default();
+    limits.streams.viewers = 0;
+    limits.streams.rooms = 1;
+    limits.streams.publishers = 0;
     let backbone = Backbone::with(true, limits).await;
     let full = get(&backbone, "/live/math/teacher.flv").await;
     assert_eq!(full.status, 503);
     assert_eq!(
         full.json(),
         json!({"error": "too_many_viewers", "limit": 0,
-               "message": "this edge has 0 viewers already, which is its limit"})
+               "message": "this edge has reached its limit of 0 viewers (limits.viewers)"})
     );
     assert_eq!(get(&backbone, "/rooms/math").await.status, 200);
     let rooms = get(&backbone, "/rooms/physics").await;
@@ -101,10 +99,7 @@ async fn errors_name_the_limit() {
         (503, Some(1))
     );
     let output = last_words(publish(&backbone.rtmp("math/teacher"))).await;
-    assert!(
-        output.contains("0 streams are published at this edge already"),
-        "{output}"
-    );
+    assert!(output.contains("its limit of 0 publishers"), "{output}");
 }
 
 /// Sends bytes to the RTMP port, and waits until the edge closes.
@@ -146,18 +141,13 @@ async fn rtmp_garbage_closes() {
     assert_eq!(packets(&backbone.rtmp("math/teacher"), 10).await.len(), 10);
     let (content, _, output) =
         super::client::run(&["-i", &backbone.rtmp("math/nobody"), "-f", "null", "-"]).await;
-    assert!(
-        !content && output.contains("nobody publishes the stream"),
-        "{output}"
-    );
+    assert!(!content && output.contains("is not published"), "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rtmp_silence_closes() {
-    let limits = Limits {
-        setup: Duration::from_millis(300),
-        ..Limits::default()
-    };
+    let mut limits = Limits::default();
+    limits.streams.setup = Duration::from_millis(300);
     let backbone = Backbone::with(true, limits).await;
     assert!(is_closed_after(&backbone, &[]).await.is_empty());
 }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use longspan_edge::{Limits, flv};
+use longspan_edge::Limits;
+use longspan_media::flv;
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
@@ -38,7 +39,7 @@ async fn each_reason_has_the_status_code_that_encoders_show() {
     for (key, code, why) in [
         ("teacher".to_owned(), BAD_NAME, "does not name a stream"),
         ("ma th/teacher".to_owned(), BAD_NAME, "holds ' '"),
-        ("math/teacher".to_owned(), DENIED, "a token is needed"),
+        ("math/teacher".to_owned(), DENIED, "a token is required"),
         (key(&sign(&expired)), DENIED, "expired"),
         (
             key(&token("anna", json!({"canPublish": false}))),
@@ -73,13 +74,11 @@ async fn each_reason_has_the_status_code_that_encoders_show() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_draining_or_isolated_edge_rejects_with_the_reason() {
-    let full = Limits {
-        publishers: 0,
-        ..Limits::default()
-    };
+    let mut full = Limits::default();
+    full.streams.publishers = 0;
     let edge = Backbone::with(true, full).await;
     let status = publish_status(&edge, "math/teacher").await;
-    assert_status(&status, REJECTED, "which is its limit");
+    assert_status(&status, REJECTED, "limits.publishers");
     let edge = Backbone::open().await;
     edge.controller.drain(Some(Duration::from_secs(600)));
     get_until(&edge, "/live/math/teacher.flv", |answer| {
@@ -95,7 +94,7 @@ async fn a_full_draining_or_isolated_edge_rejects_with_the_reason() {
     let edge = Backbone::open().await;
     edge.stop_controller();
     let status = publish_status(&edge, "math/teacher").await;
-    assert_status(&status, REJECTED, "no controller answers");
+    assert_status(&status, REJECTED, "no controller responds");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,7 +12,7 @@ use super::{
 };
 
 /// A token whose session ends in this many seconds.
-fn ending_in(seconds: u64) -> String {
+pub fn ending_in(seconds: u64) -> String {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     let mut claims = claims("anna");
     // With a fraction, as Python's time.time() gives it.

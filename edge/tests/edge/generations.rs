@@ -1,10 +1,8 @@
 //! Viewers of a stream whose publisher's edge is lost: the old generation does not end, it only falls silent.
 
 use bytes::Bytes;
-use longspan_edge::{
-    Handle, flv,
-    media::{AudioTrack, Catalog, Kind, Sample, TrackInfo, VideoTrack},
-};
+use longspan_edge::Handle;
+use longspan_media::{AudioTrack, Catalog, Kind, Sample, TrackInfo, VideoTrack, flv};
 use longspan_proto::{
     ids::{Generation, Room, RoomName, Stream, Tenant, Track, TrackId},
     wire::Frame,

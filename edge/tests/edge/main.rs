@@ -2,6 +2,7 @@
 //! roles do together is tested in the workspace's `tests`.
 
 mod application;
+mod audio;
 mod backbone;
 mod bad_input;
 mod client;
@@ -17,13 +18,12 @@ mod grants;
 mod leaders;
 mod logs;
 mod moves;
-mod offers;
 mod presence;
 mod publishers;
 mod refused;
 mod rtmp;
 mod secure;
 mod skipping;
-mod sound;
 mod stream_keys;
 mod viewers;
+mod webrtc;

@@ -22,7 +22,7 @@ async fn a_publisher_with_the_same_identity_takes_over_and_viewers_stay() {
     get_until(&backbone, "/rooms/math", watched).await;
     let _second = publish(&backbone.rtmp("math/teacher"));
     let errors = last_words(first).await;
-    assert!(errors.contains("published anew"), "{errors}");
+    assert!(errors.contains("took over the stream"), "{errors}");
     assert_eq!(viewer.await.unwrap().len(), 100);
     let room = get(&backbone, "/rooms/math").await.json();
     assert_eq!(room["streams"][0]["generation"], "0.2");
@@ -49,7 +49,7 @@ async fn another_identity_is_refused_while_the_stream_is_held() {
     .await;
     assert!(errors.contains("canPublish is false"), "{errors}");
     let errors = last_words(publish(&backbone.rtmp("math/teacher"))).await;
-    assert!(errors.contains("a token is needed"), "{errors}");
+    assert!(errors.contains("a token is required"), "{errors}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -100,7 +100,7 @@ async fn without_a_controller_streams_continue_and_new_ones_are_refused() {
         60
     );
     let errors = last_words(publish(&backbone.rtmp("math/student"))).await;
-    assert!(errors.contains("no controller answers"), "{errors}");
+    assert!(errors.contains("no controller responds"), "{errors}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

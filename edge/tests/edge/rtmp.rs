@@ -1,10 +1,8 @@
 //! An RTMP client for tests.
 
 use bytes::Bytes;
-use longspan_edge::rtmp::{
-    amf0::{self, Value},
-    chunk::{self, Message},
-};
+use longspan_media::flv::amf0::{self, Value};
+use longspan_rtmp::chunk::{self, Message};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,

@@ -253,11 +253,9 @@ async fn secure_websockets_work_over_http_1_and_http_2() {
 #[tokio::test(flavor = "multi_thread")]
 async fn silent_connections_are_closed() {
     let identity = identity();
-    let limits = Limits {
-        setup: Duration::from_millis(200),
-        stall: Duration::from_millis(200),
-        ..Limits::default()
-    };
+    let mut limits = Limits::default();
+    limits.streams.setup = Duration::from_millis(200);
+    limits.streams.stall = Duration::from_millis(200);
     let (edge, _folder) = edge_with(&identity, limits).await;
     let mut plain = TcpStream::connect(edge.addresses.http).await.unwrap();
     let closed = timeout(PATIENCE, plain.read_to_end(&mut Vec::new())).await;

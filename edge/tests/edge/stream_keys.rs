@@ -10,16 +10,14 @@ use super::{
     rtmp::Client,
 };
 
-const KEY: &str = "lsk-05afms-y38d-jqw1-6bgn-tz49";
+pub const KEY: &str = "lsk-05afms-y38d-jqw1-6bgn-tz49";
 const DENIED: &str = "NetStream.Publish.Denied";
 const START: &str = "NetStream.Publish.Start";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_key_opens_its_stream_until_it_is_revoked() {
-    let limits = Limits {
-        stream_key_check: Duration::from_millis(50),
-        ..Limits::default()
-    };
+    let mut limits = Limits::default();
+    limits.streams.stream_key_check = Duration::from_millis(50);
     let edge = Backbone::with(false, limits).await;
     let status = async |key: &str| Client::publish(&edge, "live", key).await.status().await;
     let (code, why) = status(KEY).await;

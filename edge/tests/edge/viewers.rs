@@ -3,11 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use longspan_edge::{
-    Handle, Limits,
-    media::{Catalog, Kind, Sample, TrackInfo, VideoTrack},
-    sample,
-};
+use longspan_edge::{Handle, Limits, sample};
+use longspan_media::{Catalog, Kind, Sample, TrackInfo, VideoTrack};
 use longspan_proto::{
     ids::{Room, RoomName, Stream, Tenant, Track, TrackId},
     wire::Frame,
@@ -126,10 +123,8 @@ async fn a_head_request_for_a_live_file_has_no_content_length() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_viewer_that_does_not_read_is_closed_and_others_continue() {
-    let limits = Limits {
-        stall: Duration::from_secs(1),
-        ..Limits::default()
-    };
+    let mut limits = Limits::default();
+    limits.streams.stall = Duration::from_secs(1);
     let backbone = Backbone::with(true, limits).await;
     let _flood = tokio::spawn(flood(backbone.edge.clone(), teacher()));
     get_once_there(&backbone, "/hls/math/teacher/index.m3u8").await;

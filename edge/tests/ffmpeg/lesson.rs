@@ -2,10 +2,11 @@
 
 use std::{fs, path::PathBuf};
 
-use longspan_edge::{
-    flv::{Ingest, Ingested, Reader, Tag},
-    media::{Catalog, GroupStart, Grouper, GrouperOutput, Interleaver, Kind, Sample, TrackEvent},
-    rtmp::amf0,
+use bytes::Bytes;
+use longspan_media::{
+    Catalog, GroupStart, Grouper, GrouperOutput, Ingest, Ingested, Interleaver, Kind, Sample,
+    TrackEvent,
+    flv::{Demuxer, Reader, Tag, amf0},
 };
 use longspan_proto::time::Time;
 
@@ -125,8 +126,18 @@ pub fn ingest(ingest: &mut Ingest, tag: &Tag) -> Vec<Ingested> {
             return Vec::new();
         }
     };
-    let body = tag.body.clone();
-    ingest.media(kind, tag.timestamp, body, 0).unwrap()
+    ingest_body(ingest, kind, tag.timestamp, tag.body.clone())
+}
+
+/// For timestamps that do not wrap.
+pub fn ingest_body(ingest: &mut Ingest, kind: Kind, timestamp: u32, body: Bytes) -> Vec<Ingested> {
+    let packets = Demuxer::default()
+        .demux(kind, timestamp, body)
+        .unwrap()
+        .into_iter();
+    packets
+        .flat_map(|packet| ingest.push(packet, 0).unwrap())
+        .collect()
 }
 
 /// The catalog and groups of a stream whose catalog does not change.

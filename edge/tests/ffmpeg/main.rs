@@ -6,10 +6,9 @@ mod rtmp;
 
 use std::{fs, path::Path};
 
-use longspan_edge::{
-    flv, fmp4,
+use longspan_media::{
+    Kind, VideoCodec, flv, fmp4,
     hls::{Segmenter, SegmenterOutput, Window},
-    media::{Kind, VideoCodec},
 };
 use longspan_proto::{ids::Generation, time::Time};
 
@@ -99,8 +98,8 @@ fn hls() {
     assert_same_within(1, &mp4_packets(&playlist), &original);
 }
 
-fn name_of(file: &str) -> longspan_edge::hls::Name {
-    longspan_edge::hls::Name::parse(file).unwrap_or_else(|| panic!("{file} is no HLS file name"))
+fn name_of(file: &str) -> longspan_media::hls::Name {
+    longspan_media::hls::Name::parse(file).unwrap_or_else(|| panic!("{file} is no HLS file name"))
 }
 
 /// The lesson as segments, and their number.
@@ -159,7 +158,7 @@ fn ingest_reads_the_sample_lesson() {
     let mut reader = flv::Reader::new();
     reader.push(&file);
     let mut samples = 0;
-    let mut ingest = flv::Ingest::new();
+    let mut ingest = longspan_media::Ingest::new();
     while let Some(tag) = reader.next_tag().unwrap() {
         samples += lesson::ingest(&mut ingest, &tag).len();
     }

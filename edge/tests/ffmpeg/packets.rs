@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, path::Path, process::Command};
 
-use longspan_edge::media::Kind;
+use longspan_media::Kind;
 
 /// A packet in the output of ffmpeg's `framemd5`.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -8,11 +8,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use longspan_edge::{
-    flv::{self, Ingest},
-    media::{Kind, VideoCodec},
-    rtmp::{Event, Input, Output, Session, Target},
-};
+use longspan_media::{Ingest, Kind, VideoCodec, flv};
+use longspan_rtmp::{Event, Input, Output, Session, Target};
 
 use crate::{
     assert_same,
@@ -84,7 +81,7 @@ fn publish() {
                 kind,
                 timestamp,
                 body,
-            } => ingested.extend(ingest.media(kind, timestamp, body, 0).unwrap()),
+            } => ingested.extend(lesson::ingest_body(&mut ingest, kind, timestamp, body)),
             _ => {}
         }
     }
@@ -92,7 +89,7 @@ fn publish() {
     assert!(catalog.encoder.is_some_and(|e| e.starts_with("Lavf")));
     let mut file = flv::header(&lesson.catalog).to_vec();
     for it in ingested {
-        if let flv::Ingested::Sample(sample) = it {
+        if let longspan_media::Ingested::Sample(sample) = it {
             file.extend_from_slice(&flv::sample_tag(VideoCodec::H264, &sample));
         }
     }

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use longspan_command::{Failure, Outcome};
-use longspan_edge::{
-    flv::{Ingest, Ingested, Loop},
-    media::{AudioCodec, Kind, Sample},
-    transcode::Converter,
+use longspan_media::{
+    AudioCodec, Ingest, Ingested, Kind, Sample,
+    flv::{Demuxer, Loop},
 };
+use longspan_transcode::Converter;
 use serde_json::{Value, json};
 
 use super::{report, usage::Usage};
@@ -40,7 +40,7 @@ pub fn run(args: &Args) -> Outcome<Value> {
 /// The sound of the sample lesson.
 fn lesson(seconds: u32) -> Outcome<Vec<Sample>> {
     let mut tags = Loop::new(LESSON, None).map_err(Failure::failed)?;
-    let mut ingest = Ingest::new();
+    let (mut demuxer, mut ingest) = (Demuxer::default(), Ingest::new());
     let mut config: Option<Bytes> = None;
     let mut samples: Vec<Sample> = Vec::new();
     loop {
@@ -52,8 +52,11 @@ fn lesson(seconds: u32) -> Outcome<Vec<Sample>> {
             continue;
         }
         let at = due.as_micros() as u64;
-        let media = ingest.media(Kind::Audio, tag.timestamp, tag.body, at);
-        for item in media.map_err(Failure::failed)? {
+        let packets = demuxer.demux(Kind::Audio, tag.timestamp, tag.body);
+        let Some(packet) = packets.map_err(Failure::failed)?.pop() else {
+            continue;
+        };
+        for item in ingest.push(packet, at).map_err(Failure::failed)? {
             match item {
                 Ingested::Catalog(catalog) => {
                     config = catalog.audio().map(|audio| audio.config.clone());

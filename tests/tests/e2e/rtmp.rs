@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use longspan_edge::rtmp::{
-    amf0::{self, Value},
-    chunk::{self, Message},
-};
+use longspan_media::flv::amf0::{self, Value};
+use longspan_rtmp::chunk::{self, Message};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{

@@ -88,7 +88,7 @@ async fn viewers_go_on_with_the_next_generation() {
         );
         assert!(!viewer.is_over(), "the viewer stays connected");
     }
-    assert!(second.last_words().contains("published anew"));
+    assert!(second.last_words().contains("took over the stream"));
 }
 
 /// A backbone whose edges ask for tokens, and the key that signs them.
@@ -220,7 +220,7 @@ async fn one_identity_takes_over_and_another_is_refused() {
         (!first.process.is_running()).then_some(())
     })
     .await;
-    assert!(first.last_words().contains("published anew"));
+    assert!(first.last_words().contains("took over the stream"));
     let next = eventually("the next generation", BOUND, async || {
         let now = school.generation("sg", &watcher).await;
         now.filter(|now| *now != before)

@@ -6,13 +6,12 @@ use std::{
     path::Path,
 };
 
-use super::{root, sources};
+use super::{Crate, crates, sources};
 
 /// Files that import each other, by crate. These numbers may only shrink; other crates have none.
-const IN_CIRCLES: [(&str, usize); 7] = [
+const IN_CIRCLES: [(&str, usize); 6] = [
     ("bench", 3),
     ("command", 2),
-    ("edge", 2),
     ("relay", 7),
     ("roomlog", 5),
     ("root", 2),
@@ -26,17 +25,8 @@ type Imports = BTreeMap<String, BTreeMap<String, BTreeSet<String>>>;
 #[test]
 fn circles_of_imports_only_disappear() {
     let mut too_many = Vec::new();
-    let folders = fs::read_dir(root()).expect("a readable folder");
-    let folders = folders.map(|entry| entry.expect("a readable folder").path());
-    for folder in folders.chain([root()]) {
-        let name = match folder == root() {
-            true => "root".into(),
-            false => folder.file_name().expect("a name").to_string_lossy(),
-        };
-        if !folder.join("Cargo.toml").exists() {
-            continue;
-        }
-        let imports = imports(&folder.join("src"));
+    for Crate { name, src, .. } in crates() {
+        let imports = imports(&src);
         let circles = circles(&imports);
         for circle in &circles {
             println!("{name}: {} files import each other", circle.len());
@@ -47,7 +37,7 @@ fn circles_of_imports_only_disappear() {
             }
         }
         let count = circles.iter().map(BTreeSet::len).sum::<usize>();
-        let limit = IN_CIRCLES.iter().find(|(known, _)| *known == name);
+        let limit = IN_CIRCLES.iter().find(|(known, _)| *known == name.as_str());
         let limit = limit.map_or(0, |(_, limit)| *limit);
         println!("{name}: {count} files in circles; the limit is {limit}");
         if count > limit {

@@ -2,14 +2,14 @@
 
 use bytes::{Bytes, BytesMut};
 use longspan_command::{Failure, Outcome};
-use longspan_edge::{
-    flv,
-    media::Kind,
-    rtmp::{
+use longspan_media::{
+    Kind,
+    flv::{
+        self,
         amf0::{self, Value},
-        chunk::{self, Message},
     },
 };
+use longspan_rtmp::chunk::{self, Message};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,

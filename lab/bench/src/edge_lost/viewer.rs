@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use longspan_command::{Failure, Outcome};
-use longspan_edge::{flv, media::Kind};
+use longspan_media::{Kind, flv};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,

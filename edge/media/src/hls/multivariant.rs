@@ -1,0 +1,176 @@
+//! The multivariant playlist (RFC 8216bis §4.4.6).
+
+use std::fmt::Write;
+
+use longspan_proto::ids::Track;
+
+use super::{BitRate, Name};
+use crate::{Catalog, Rendition, TrackInfo};
+
+/// Lists the first tracks, the smaller resolution, and the audio tracks to choose. Other frames are not listed:
+/// players would change to them as the network changes.
+///
+/// `own` is the bitrate of the first tracks, `bit_rate` that of a rendition, if it is known. `query` is appended to
+/// each URI, as in [`PlaylistOptions`](super::PlaylistOptions).
+pub fn multivariant(
+    catalog: &Catalog,
+    own: BitRate,
+    bit_rate: impl Fn(&Track) -> Option<BitRate>,
+    query: &str,
+) -> String {
+    let query = match query {
+        "" => String::new(),
+        query => format!("?{query}"),
+    };
+    let uri = |track: &Track| format!("{track}/{}{query}", Name::Playlist);
+    let mut out = String::from("#EXTM3U\n#EXT-X-INDEPENDENT-SEGMENTS\n");
+    let renditions = || catalog.renditions.iter();
+    let sounds = renditions().filter(|it| matches!(it.track, TrackInfo::Audio(_)));
+    let mut group = "";
+    for (number, sound) in (2..).zip(sounds) {
+        if group.is_empty() {
+            group = ",AUDIO=\"sound\"";
+            // The first one has no URI: it is in the segments with the video.
+            out += "#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"sound\",NAME=\"1\",DEFAULT=YES,AUTOSELECT=YES\n";
+        }
+        put_sound(&mut out, number, sound, &uri(sound.track.name()));
+    }
+    let playlist = format!("{}{query}", Name::Playlist);
+    put_variant(&mut out, catalog, own, group, &playlist);
+    for size in renditions().filter(|it| it.layer) {
+        let name = size.track.name();
+        if let Some(chosen) = catalog.choose(name) {
+            let rate = bit_rate(name).unwrap_or_else(|| estimate(catalog, own, &chosen));
+            put_variant(&mut out, &chosen, rate, group, &uri(name));
+        }
+    }
+    out
+}
+
+fn put_sound(out: &mut String, number: usize, sound: &Rendition, uri: &str) {
+    let label = sound.label.as_deref().unwrap_or_default();
+    // Names have to differ.
+    let name = quotable(format!("{number} {label}").trim());
+    // Writing to a `String` cannot fail.
+    let _ = write!(
+        out,
+        "#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"sound\",NAME=\"{name}\""
+    );
+    if let Some(language) = &sound.language {
+        let _ = write!(out, ",LANGUAGE=\"{}\"", quotable(language));
+    }
+    let _ = writeln!(out, ",AUTOSELECT=YES,URI=\"{uri}\"");
+}
+
+fn put_variant(out: &mut String, catalog: &Catalog, rate: BitRate, group: &str, uri: &str) {
+    let BitRate { peak, average } = rate;
+    let codecs = catalog.codecs();
+    let _ = write!(
+        out,
+        "#EXT-X-STREAM-INF:BANDWIDTH={peak},AVERAGE-BANDWIDTH={average},CODECS=\"{codecs}\""
+    );
+    if let Some(video) = catalog.video() {
+        let _ = write!(out, ",RESOLUTION={}x{}", video.width, video.height);
+        if let Some(rate) = video.framerate.filter(|rate| *rate > 0.0) {
+            let _ = write!(out, ",FRAME-RATE={rate:.3}");
+        }
+    }
+    let _ = write!(out, "{group}\n{uri}\n");
+}
+
+/// The bitrate of a size that nobody plays, by its number of pixels.
+fn estimate(first: &Catalog, own: BitRate, size: &Catalog) -> BitRate {
+    let pixels = |catalog: &Catalog| {
+        let video = catalog.video();
+        video
+            .map_or(1, |it| u64::from(it.width) * u64::from(it.height))
+            .max(1)
+    };
+    let (all, part) = (pixels(first), pixels(size).min(pixels(first)));
+    BitRate {
+        peak: own.peak * part / all,
+        average: own.average * part / all,
+    }
+}
+
+/// Without what ends a quoted string (RFC 8216bis §4.2).
+fn quotable(text: &str) -> String {
+    text.chars()
+        .map(|it| match it {
+            '"' => '\'',
+            it if it.is_control() => ' ',
+            it => it,
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{AudioTrack, VideoTrack, testing};
+
+    const OWN: BitRate = BitRate {
+        peak: 900_000,
+        average: 800_000,
+    };
+
+    #[test]
+    fn one_variant() {
+        assert_eq!(
+            multivariant(&testing::catalog(), OWN, |_| None, "token=T"),
+            "#EXTM3U\n\
+             #EXT-X-INDEPENDENT-SEGMENTS\n\
+             #EXT-X-STREAM-INF:BANDWIDTH=900000,AVERAGE-BANDWIDTH=800000,\
+             CODECS=\"avc1.64001e,mp4a.40.2\",RESOLUTION=640x360,FRAME-RATE=25.000\n\
+             index.m3u8?token=T\n"
+        );
+    }
+
+    #[test]
+    fn sizes_and_sounds() {
+        let mut catalog = testing::catalog();
+        let (video, audio) = (catalog.video().unwrap(), catalog.audio().unwrap());
+        let track = |name| Track::new(name).unwrap();
+        let small = VideoTrack {
+            name: track("video-1"),
+            width: 320,
+            height: 180,
+            ..video.clone()
+        };
+        let second = AudioTrack {
+            name: track("audio-1"),
+            ..audio.clone()
+        };
+        let rendition = |track, layer: bool| Rendition {
+            track,
+            language: (!layer).then(|| "zh".to_owned()),
+            label: (!layer).then(|| "\"中文\"\n".to_owned()),
+            layer,
+        };
+        catalog.renditions = vec![
+            rendition(TrackInfo::Video(small), true),
+            rendition(TrackInfo::Audio(second), false),
+        ];
+        let playlist = multivariant(&catalog, OWN, |_| None, "");
+        let lines: Vec<&str> = playlist.lines().skip(2).collect();
+        let codecs = "CODECS=\"avc1.64001e,mp4a.40.2\"";
+        assert_eq!(
+            lines,
+            [
+                "#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"sound\",NAME=\"1\",DEFAULT=YES,AUTOSELECT=YES",
+                "#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"sound\",NAME=\"2 '中文'\",LANGUAGE=\"zh\",AUTOSELECT=YES,\
+                 URI=\"audio-1/index.m3u8\"",
+                &format!(
+                    "#EXT-X-STREAM-INF:BANDWIDTH=900000,AVERAGE-BANDWIDTH=800000,{codecs},\
+                     RESOLUTION=640x360,FRAME-RATE=25.000,AUDIO=\"sound\""
+                ),
+                "index.m3u8",
+                &format!(
+                    "#EXT-X-STREAM-INF:BANDWIDTH=225000,AVERAGE-BANDWIDTH=200000,{codecs},\
+                     RESOLUTION=320x180,FRAME-RATE=25.000,AUDIO=\"sound\""
+                ),
+                "video-1/index.m3u8",
+            ]
+        );
+    }
+}

@@ -1,0 +1,348 @@
+//! Converts a publisher's packets to samples on one timeline, and describes them in a catalog.
+
+mod audio_clock;
+mod description;
+mod error;
+mod frame_repeater;
+mod renditions;
+mod timestamps;
+
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use longspan_proto::ids::Track;
+use serde_json::{Map, Value as Json};
+
+pub use self::error::IngestError;
+use self::{
+    audio_clock::AudioClock,
+    description::{aac_track, video_track},
+    frame_repeater::FrameRepeater,
+    renditions::{Renditions, Taken},
+    timestamps::Timestamps,
+};
+use crate::{
+    Adts, AudioCodec, Catalog, Codec, Content, Kind, OpusTrack, Packet, Sample, TrackInfo,
+    VideoCodec, VideoConfig, aac, converted, opus,
+};
+
+/// How long the first samples wait for a decoder config, in ms of media time: one that the metadata
+/// announces, or any if there is no metadata. A track whose config comes later is added then.
+const MAX_HOLD_MS: u64 = 250;
+
+/// The most samples that wait for a decoder config.
+const MAX_HELD: usize = 256;
+
+/// The most bytes of NAL units that wait for their frame's slices. Beyond it they are dropped.
+const MAX_PREFIX: usize = 64 << 10;
+
+/// The result of a packet.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Ingested {
+    /// The stream's catalog: before the first sample, and when a decoder config or the metadata has changed.
+    /// The publisher's edge sets its `hls_base`.
+    Catalog(Catalog),
+    /// A sample, without its decoder config.
+    Sample(Sample),
+    /// A sample of the rendition with this name, with its decoder config.
+    Rendition(Track, Sample),
+}
+
+/// The publisher's audio.
+#[derive(Debug)]
+enum Audio {
+    Aac(Bytes, aac::Config),
+    Opus,
+}
+
+/// Converts one publisher's packets.
+#[derive(Debug, Default)]
+pub struct Ingest {
+    metadata: Option<Map<String, Json>>,
+    video: Option<(Bytes, Arc<dyn VideoConfig>)>,
+    audio: Option<Audio>,
+    renditions: Renditions,
+    /// The first catalog was returned.
+    has_catalog: bool,
+    /// The catalog has changed since it was returned.
+    changed: bool,
+    /// Samples before the first catalog.
+    held: Vec<Sample>,
+    timestamps: Timestamps,
+    audio_clock: AudioClock,
+    repeater: FrameRepeater,
+    /// The earliest timestamp of the next video frame, in µs: after the last repeated one.
+    next_video_from: u64,
+    /// NAL units that came in a packet without slices. They belong to the next frame.
+    prefix: BytesMut,
+}
+
+impl Ingest {
+    /// For a new publisher.
+    pub fn new() -> Ingest {
+        Ingest::default()
+    }
+
+    /// The video tracks after the first are its simulcast layers, at lower resolutions.
+    pub fn set_simulcast(&mut self) {
+        self.renditions.simulcast = true;
+    }
+
+    /// Takes the publisher's `onMetaData`. The next sample comes with a catalog if it has changed.
+    pub fn metadata(&mut self, metadata: Map<String, Json>) {
+        self.changed |= self.has_catalog && self.metadata.as_ref() != Some(&metadata);
+        self.metadata = Some(metadata);
+    }
+
+    /// Takes a packet of any track. `wall` is the wall clock in µs.
+    pub fn push(&mut self, packet: Packet, wall: u64) -> Result<Vec<Ingested>, IngestError> {
+        if packet.track == 0 {
+            return self.first_track(packet, wall);
+        }
+        let timestamp = self
+            .timestamps
+            .follow(packet.codec.kind(), packet.timestamp);
+        match self.renditions.take(packet, timestamp)? {
+            Taken::Changed => self.changed = self.has_catalog,
+            Taken::Sample(name, sample) => return Ok(vec![Ingested::Rendition(name, sample)]),
+            Taken::Nothing => {}
+        }
+        Ok(Vec::new())
+    }
+
+    fn first_track(&mut self, packet: Packet, wall: u64) -> Result<Vec<Ingested>, IngestError> {
+        let (key, composition, data) = match packet.content {
+            Content::Config(config) => {
+                match packet.codec {
+                    Codec::Video(codec) => self.set_video_config(codec, config)?,
+                    Codec::Audio(AudioCodec::Aac) => self.set_aac_config(config)?,
+                    Codec::Audio(AudioCodec::Opus) => opus::check_id_header(&config)?,
+                }
+                return Ok(Vec::new());
+            }
+            Content::Media {
+                key,
+                composition,
+                data,
+            } => (key, composition, data),
+        };
+        let timestamp = self
+            .timestamps
+            .map(packet.codec.kind(), packet.timestamp, wall);
+        let sample = match packet.codec {
+            Codec::Video(_) => self.video_sample(timestamp, key, composition, data, wall),
+            Codec::Audio(AudioCodec::Aac) => match Adts::parse(data.clone()) {
+                Some(adts) => return self.adts(timestamp, adts, wall),
+                None => self.audio_sample(timestamp, data, wall),
+            },
+            Codec::Audio(AudioCodec::Opus) => {
+                self.set_opus();
+                self.audio_sample(timestamp, data, wall)
+            }
+        };
+        Ok(sample.map_or_else(Vec::new, |sample| self.output(sample)))
+    }
+
+    /// When to call [`repeat_video`](Ingest::repeat_video) if no packet comes before, by the wall clock in µs.
+    pub fn repeat_at(&self) -> Option<u64> {
+        self.repeater.due().filter(|_| self.has_catalog)
+    }
+
+    /// Repeats the last key frame if the camera is off.
+    pub fn repeat_video(&mut self, wall: u64) -> Option<Sample> {
+        self.repeat_at().filter(|due| *due <= wall)?;
+        let has_audio = self.repeater.has_recent_audio(wall);
+        let timestamp = self.timestamps.insert(has_audio, wall);
+        let timestamp = timestamp.max(self.next_video_from);
+        self.next_video_from = timestamp + 1_000;
+        let frame = self.repeater.repeat(wall, timestamp)?;
+        let (_, config) = self.video.as_ref()?;
+        Some(Sample {
+            data: config.spliced(frame.data),
+            ..frame
+        })
+    }
+
+    fn set_video_config(&mut self, codec: VideoCodec, config: Bytes) -> Result<(), IngestError> {
+        let current = self.video.as_ref().map(|(bytes, _)| bytes);
+        // Encoders repeat it. ffmpeg sends an empty one for AV1 before it knows the real one.
+        if current != Some(&config) && !config.is_empty() {
+            let parsed = codec.parse_config(&config)?;
+            self.video = Some((config, parsed));
+            self.changed = self.has_catalog;
+        }
+        Ok(())
+    }
+
+    fn set_aac_config(&mut self, config: Bytes) -> Result<(), IngestError> {
+        let is_current = matches!(&self.audio, Some(Audio::Aac(bytes, _)) if *bytes == config);
+        // Encoders repeat it. OBS without audio sends an empty one.
+        if !is_current && !config.is_empty() {
+            let parsed = aac::Config::parse(&config)?;
+            self.audio = Some(Audio::Aac(config, parsed));
+            self.changed = self.has_catalog;
+        }
+        Ok(())
+    }
+
+    fn set_opus(&mut self) {
+        if !matches!(self.audio, Some(Audio::Opus)) {
+            self.audio = Some(Audio::Opus);
+            self.changed = self.has_catalog;
+        }
+    }
+
+    /// Takes AAC frames with ADTS headers.
+    fn adts(
+        &mut self,
+        timestamp: u64,
+        adts: Adts,
+        wall: u64,
+    ) -> Result<Vec<Ingested>, IngestError> {
+        let implied = aac::Config::parse(&adts.config)?;
+        // A config from the encoder itself may be more precise (SBR).
+        let is_known = matches!(&self.audio, Some(Audio::Aac(_, config)) if config.core_rate == implied.core_rate);
+        if !is_known {
+            self.set_aac_config(adts.config)?;
+        }
+        let mut ingested = Vec::new();
+        for (n, frame) in (0..).zip(adts.frames) {
+            let timestamp = timestamp + n * implied.frame_duration();
+            if let Some(sample) = self.audio_sample(timestamp, frame, wall) {
+                ingested.extend(self.output(sample));
+            }
+        }
+        Ok(ingested)
+    }
+
+    /// `None` without a decoder config, and where viewers could not decode the frame.
+    fn video_sample(
+        &mut self,
+        mut timestamp: u64,
+        key: bool,
+        composition: i64,
+        data: Bytes,
+        wall: u64,
+    ) -> Option<Sample> {
+        let (_, config) = self.video.as_ref()?;
+        if !config.has_picture(&data) {
+            // Drones send SEI in a tag of its own, but players expect complete frames.
+            if self.prefix.len() + data.len() <= MAX_PREFIX {
+                self.prefix.extend_from_slice(&data);
+            }
+            return None;
+        }
+        let data = if self.prefix.is_empty() {
+            data
+        } else {
+            self.prefix.extend_from_slice(&data);
+            self.prefix.split().freeze()
+        };
+        let mut data = config.for_container(data);
+        if key && self.repeater.is_repeating() {
+            data = config.spliced(data);
+        }
+        if timestamp < self.next_video_from {
+            timestamp = self.next_video_from;
+            self.next_video_from += 1_000;
+        }
+        let sample = Sample {
+            kind: Kind::Video,
+            timestamp,
+            composition,
+            key,
+            discardable: !key && config.is_discardable(&data),
+            config: None,
+            group_start: None,
+            data,
+        };
+        self.repeater.video(&sample, wall).then_some(sample)
+    }
+
+    /// `None` without a decoder config.
+    fn audio_sample(&mut self, timestamp: u64, data: Bytes, wall: u64) -> Option<Sample> {
+        let timestamp = match self.audio.as_ref()? {
+            Audio::Aac(_, config) => self.audio_clock.map(config, timestamp / 1_000),
+            Audio::Opus => timestamp,
+        };
+        self.repeater.audio(wall);
+        Some(Sample::audio(timestamp, data))
+    }
+
+    /// Returns the sample, after a catalog if that has changed. Holds the first samples until the decoder
+    /// configs are known.
+    fn output(&mut self, sample: Sample) -> Vec<Ingested> {
+        if self.has_catalog {
+            let catalog = std::mem::take(&mut self.changed).then(|| self.catalog());
+            let catalog = catalog.map(Ingested::Catalog);
+            return catalog
+                .into_iter()
+                .chain([Ingested::Sample(sample)])
+                .collect();
+        }
+        let newest = sample.timestamp;
+        self.held.push(sample);
+        if !self.is_ready(newest) {
+            return Vec::new();
+        }
+        self.has_catalog = true;
+        let held = std::mem::take(&mut self.held);
+        [Ingested::Catalog(self.catalog())]
+            .into_iter()
+            .chain(held.into_iter().map(Ingested::Sample))
+            .collect()
+    }
+
+    /// Whether all expected decoder configs have come, or the samples have waited long enough.
+    fn is_ready(&self, newest: u64) -> bool {
+        let expected = |codec: &str| match &self.metadata {
+            None => true,
+            Some(metadata) => match metadata.get(codec) {
+                None | Some(Json::Null) => false,
+                Some(codec) => codec.as_f64() != Some(0.0),
+            },
+        };
+        let complete = (self.video.is_some() || !expected("videocodecid"))
+            && (self.audio.is_some() || !expected("audiocodecid"));
+        let waited = self
+            .held
+            .first()
+            .map_or(0, |first| newest.saturating_sub(first.timestamp));
+        complete || waited >= MAX_HOLD_MS * 1_000 || self.held.len() >= MAX_HELD
+    }
+
+    fn catalog(&self) -> Catalog {
+        let metadata = self.metadata.clone().unwrap_or_default();
+        let mut tracks = Vec::new();
+        if let Some((bytes, config)) = &self.video {
+            let track = video_track(Kind::Video.track(), bytes.clone(), &**config, &metadata);
+            tracks.push(TrackInfo::Video(track));
+        }
+        let mut opus = None;
+        match &self.audio {
+            Some(Audio::Aac(bytes, config)) => {
+                let track = aac_track(Kind::Audio.track(), bytes.clone(), config, &metadata);
+                tracks.push(TrackInfo::Audio(track));
+            }
+            Some(Audio::Opus) => {
+                opus = Some(OpusTrack { published: true });
+                tracks.push(TrackInfo::Audio(converted::aac_track()));
+            }
+            None => {}
+        }
+        Catalog {
+            tracks,
+            encoder: metadata
+                .get("encoder")
+                .and_then(Json::as_str)
+                .map(str::to_owned),
+            renditions: self.renditions.describe(&metadata),
+            metadata,
+            opus,
+            ..Catalog::default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,300 @@
+//! One room at this edge: follows the room's log, forwards members' requests to its leader and
+//! hands them the answers. The driver of [`View`], the outbox and the presence reporter.
+
+mod follow;
+mod forward;
+mod state;
+
+use std::{sync::Arc, time::Duration};
+
+use longspan_proto::{ids::RoomName, time::Time, wire::room::Request};
+use longspan_relay::node::{Handle, RoomView};
+use longspan_roomlog::Retention;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::{
+    sync::{Notify, mpsc, watch},
+    task::yield_now,
+    time::{MissedTickBehavior, interval, sleep},
+};
+
+pub(super) use self::state::LeaderResponse;
+use longspan_streams::rooms::{self, Room};
+
+use self::state::{LocalMember, SessionProgress, State};
+use super::{
+    batching::Batching,
+    leader::Leader,
+    member,
+    member_writer::{MemberWriter, NextFrame},
+    outbox::MemberKey,
+    view::{Cursor, Next, View},
+    wire::{self, Encoding},
+};
+use crate::{
+    context::{Context, MemberSlot},
+    limits::Limits,
+};
+
+/// How often timeouts are checked. Requests time out this much late at most.
+const TICK: Duration = Duration::from_millis(250);
+
+/// Responses queued for a member. A member may have fewer requests in flight.
+const RESPONSE_QUEUE: usize = 256;
+
+/// Members written to before the hub yields to its other work: about a millisecond.
+const WRITE_CHUNK: usize = 64;
+
+/// See the [module](self).
+pub(super) struct Hub {
+    node: Handle,
+    room: Arc<Room>,
+    limits: Limits,
+    state: Mutex<State>,
+    /// The view has something new for the members.
+    view_changed: Notify,
+    /// The leader of the room's placement group that was found last.
+    leader: watch::Sender<Option<Leader>>,
+    /// Something waits to be sent to the leader.
+    has_requests: Notify,
+    /// The leader has not answered for too long: call it again.
+    call_stalled: Notify,
+}
+
+/// Why a request was not queued for the room's leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum NotQueued {
+    /// The queue is full.
+    Busy { limit: usize },
+    /// The room's members at this edge publish more than this many messages a second.
+    RateLimited { limit: u32 },
+}
+
+/// A member's registration at a hub; ends when dropped.
+pub(super) struct Membership {
+    pub hub: Arc<Hub>,
+    pub key: MemberKey,
+    /// The name under which presence reports the member.
+    reported_name: Option<Arc<str>>,
+    pub responses: mpsc::Receiver<LeaderResponse>,
+    pub writer: Arc<MemberWriter>,
+    slot: MemberSlot,
+    _in_room: rooms::CountGuard,
+}
+
+impl Drop for Membership {
+    fn drop(&mut self) {
+        let mut state = self.hub.lock();
+        state.leave(self.key);
+        if let Some(name) = &self.reported_name {
+            let now = self.slot.0.clock.now();
+            state.presence.leave(now, name);
+            self.hub.has_requests.notify_one();
+        }
+        state
+            .sessions
+            .retain(|_, progress| progress.member != self.key);
+    }
+}
+
+impl Membership {
+    /// Reports the member as present from now on.
+    pub fn report_presence(&mut self, name: &Arc<str>) {
+        if self.reported_name.is_none() {
+            self.reported_name = Some(name.clone());
+            self.hub.lock().presence.join(name.clone());
+            self.hub.has_requests.notify_one();
+        }
+    }
+}
+
+impl Hub {
+    pub fn new(node: Handle, room: Arc<Room>, limits: Limits) -> Hub {
+        Hub {
+            node,
+            room,
+            limits,
+            state: Mutex::new(State::new(&limits)),
+            view_changed: Notify::new(),
+            leader: watch::Sender::new(None),
+            has_requests: Notify::new(),
+            call_stalled: Notify::new(),
+        }
+    }
+
+    pub fn room(&self) -> &RoomName {
+        self.room.name()
+    }
+
+    pub fn members(&self) -> usize {
+        self.lock().local_members()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
+    }
+
+    pub fn join(
+        self: &Arc<Self>,
+        key: MemberKey,
+        slot: MemberSlot,
+        writer: MemberWriter,
+    ) -> Membership {
+        let (sender, responses) = mpsc::channel(RESPONSE_QUEUE);
+        let writer = Arc::new(writer);
+        let member = LocalMember {
+            responses: sender,
+            writer: writer.clone(),
+        };
+        self.lock().join(key, member);
+        Membership {
+            hub: self.clone(),
+            key,
+            reported_name: None,
+            responses,
+            writer,
+            slot,
+            _in_room: self.room.member(),
+        }
+    }
+
+    /// Calls `read` with the room's view, under the hub's lock.
+    pub fn view<T>(&self, read: impl FnOnce(&View) -> T) -> T {
+        read(&self.lock().view)
+    }
+
+    /// Queues a member's request for the leader, after `preceding`, which has no answer.
+    pub fn ask_leader(
+        &self,
+        now: Time,
+        key: MemberKey,
+        preceding: Option<Request>,
+        request: &Request,
+    ) -> Result<(), NotQueued> {
+        let mut state = self.lock();
+        if matches!(request, Request::Publish(_)) && !state.rate.allows(now) {
+            let limit = self.limits.room_rate;
+            return Err(NotQueued::RateLimited { limit });
+        }
+        let pushed = state.outbox.push(now, key, preceding, request);
+        pushed.map_err(|full| NotQueued::Busy { limit: full.limit })?;
+        let session = match request {
+            Request::Publish(message) => message.session,
+            Request::QueryHeld { session } | Request::Skip { session, .. } => *session,
+            // Sent by the hub itself, never for a member.
+            Request::Roster(_) | Request::Heartbeat { .. } => return Ok(()),
+        };
+        let progress = state.sessions.entry(session).or_insert(SessionProgress {
+            member: key,
+            n: 0,
+            is_ephemeral: false,
+        });
+        progress.member = key;
+        drop(state);
+        self.has_requests.notify_one();
+        Ok(())
+    }
+
+    /// Serves the room until it has had no members for [`Limits::linger`], and `remove_if_empty` succeeds.
+    pub async fn run(&self, context: &Context, remove_if_empty: impl Fn() -> bool) {
+        let room = self.room.state();
+        tokio::select! {
+            () = self.apply_retention(room.clone()) => {}
+            () = self.follow_log(context, room.clone()) => {}
+            () = self.forward_requests(context, room) => {}
+            () = self.check_timeouts(context, remove_if_empty) => {}
+            () = self.write_to_members(context) => {}
+            () = context.streams.stop.cancelled() => {}
+        }
+    }
+
+    /// Applies the operators' retention policy to members that resume.
+    async fn apply_retention(&self, mut room: RoomView) {
+        loop {
+            let policy = room.borrow_and_update().as_ref().and_then(|room| room.keep);
+            let retention = policy
+                .as_ref()
+                .map_or(Retention::ALL, Retention::from_control);
+            self.lock().view.set_retention(retention);
+            if room.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+    }
+
+    /// Times out requests and stalled calls. Returns when the room has been empty for long enough.
+    async fn check_timeouts(&self, context: &Context, remove_if_empty: impl Fn() -> bool) {
+        let mut idle = Duration::ZERO;
+        let mut ticks = interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            let now = context.clock.now();
+            let mut state = self.lock();
+            let is_stalled = state.outbox.is_stalled(now);
+            for request in state.outbox.expire(now) {
+                let (n, why) = (request.n, state.why_no_leader());
+                state.respond(request.member, LeaderResponse::Unavailable { n, why });
+            }
+            let is_empty = state.local_members() == 0;
+            drop(state);
+            if is_stalled {
+                self.call_stalled.notify_one();
+            }
+            idle = if is_empty {
+                idle + TICK
+            } else {
+                Duration::ZERO
+            };
+            if idle >= context.linger() && remove_if_empty() {
+                return;
+            }
+        }
+    }
+
+    /// Writes new messages to the members, in batches where they are frequent.
+    async fn write_to_members(&self, context: &Context) {
+        let mut batching = Batching::default();
+        loop {
+            self.view_changed.notified().await;
+            let now = context.clock.now();
+            let (here, in_room) = {
+                let state = self.lock();
+                (state.local_members(), state.room_members())
+            };
+            let wait = batching.schedule(now, here, in_room).saturating_since(now);
+            if !wait.is_zero() {
+                sleep(wait).await;
+            }
+            let writers = self.lock().writers();
+            for chunk in writers.chunks(WRITE_CHUNK) {
+                chunk.iter().for_each(|writer| writer.prefetch());
+                // Most members are at the same cursor and get the same frame. Made anew for each
+                // chunk: new messages may have come since.
+                let mut frames: Vec<((Cursor, Encoding), NextFrame)> = Vec::new();
+                for writer in chunk {
+                    writer.write_next(|cursor, encoding| {
+                        let key = (cursor, encoding);
+                        if let Some((_, frame)) = frames.iter().find(|(of, _)| *of == key) {
+                            return frame.clone();
+                        }
+                        let frame = self.next_frame(cursor, encoding);
+                        frames.push((key, frame.clone()));
+                        frame
+                    });
+                }
+                yield_now().await;
+            }
+        }
+    }
+
+    fn next_frame(&self, mut cursor: Cursor, encoding: Encoding) -> NextFrame {
+        match self.view(|view| member::next_batch(view, &mut cursor)) {
+            Next::Nothing => NextFrame::Nothing,
+            Next::Gap { .. } => NextFrame::ForTask,
+            Next::Events(batch) => {
+                let encoded = wire::encode_batch(encoding, &batch.events, batch.skipped);
+                NextFrame::Frame(cursor, wire::websocket_frame(encoding, &encoded))
+            }
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! The room's messages at the edge: a WebSocket for each member, `GET /rooms/ROOM/messages`
+//! (docs/messages.md).
+//!
+//! Pure: [`wire`] (the protocol with members, in JSON and CBOR), [`member`] (the protocol state of
+//! one member), [`view`] (state and recent messages of a room), [`outbox`] (requests that the
+//! leader of the room's log has not answered), [`leader_discovery`] (which relay of a placement
+//! group to try next), [`presence`] (which members are here, and when to report them),
+//! [`batching`] (when new messages are written to the members), [`goaway`] (the notice to members
+//! of an edge that drains or stops).
+//! Around them `hub` connects a room to the leader of its log, and `socket` a member to its room.
+//! `member_writer` lets both write to the same connection.
+
+pub mod batching;
+mod context;
+pub mod goaway;
+mod hub;
+mod leader;
+pub mod leader_discovery;
+mod limits;
+pub mod member;
+mod member_writer;
+mod messages;
+pub mod outbox;
+pub mod presence;
+mod rate;
+pub mod shared_socket;
+mod socket;
+pub mod view;
+pub mod wire;
+
+#[cfg(test)]
+mod tests;
+
+pub use limits::Limits;
+pub use messages::{JoinRefused, Messages, WEBSOCKET};

@@ -1,0 +1,628 @@
+//! The protocol state of one member's connection. Pure.
+//!
+//! Contract: call [`Member::receive`] for each message of the member, [`Member::answer`] for each
+//! answer of the leader, [`Member::poll`] when the room may have something new, and
+//! [`Member::handle_timeout`] at [`Member::poll_timeout`]. Perform the returned [`Action`]s in
+//! order.
+
+mod limits;
+
+use std::sync::Arc;
+
+use longspan_proto::{
+    ids::{RoomName, SessionId},
+    time::Time,
+    wire::{
+        envelope::{Envelope, MAX_BODY},
+        room::{Answer, Request},
+    },
+};
+
+pub use self::limits::Limits;
+use longspan_streams::{grants::Grants, metrics::rejected};
+
+use super::{
+    goaway::GoAway,
+    rate::Rate,
+    view::{Batch, Cursor, Next, View},
+    wire::{self, Incoming, Invalid, Outgoing, Publish, Resume},
+};
+
+/// Most messages in one batch, ordered and ephemeral ones together.
+const BATCH: usize = 128;
+/// Approximate bytes in one batch.
+const BATCH_BYTES: usize = 16 << 10;
+/// Approximate bytes in one part of the state.
+const STATE_BYTES: usize = 16 << 10;
+
+/// What to do for a member.
+#[derive(Debug)]
+pub enum Action {
+    /// Send this message to the member.
+    Send(Outgoing),
+    /// Send these messages of the room to the member.
+    Deliver(Batch),
+    /// Send a request to the leader of the room's log.
+    AskLeader {
+        /// A request to send before it, which has no answer.
+        preceding: Option<Request>,
+        /// The request.
+        request: Box<Request>,
+    },
+    /// Send a WebSocket ping.
+    Ping,
+    /// Count a gap: the member missed messages.
+    CountGap,
+    /// Close the connection, after sending what came before.
+    Close {
+        /// The WebSocket close code (RFC 6455 §7.4.1).
+        code: u16,
+        /// The error's slug, for programs.
+        slug: &'static str,
+        /// The error, for people.
+        message: String,
+    },
+}
+
+/// A policy was violated (RFC 6455 §7.4.1).
+pub const CLOSE_POLICY: u16 = 1008;
+/// The edge is going away (RFC 6455 §7.4.1).
+pub const CLOSE_AWAY: u16 = 1001;
+
+/// See the [module](self).
+#[derive(Debug)]
+pub struct Member {
+    name: Arc<str>,
+    room: RoomName,
+    grants: Grants,
+    limits: Limits,
+    phase: Phase,
+    connected_at: Time,
+    last_received: Time,
+    last_ping: Time,
+    rate: Rate,
+    unanswered: usize,
+    errors: u32,
+    gaps: Vec<Time>,
+    /// See [`Cursor::skipping`].
+    skips: bool,
+    /// The highest message number that was forwarded to the leader.
+    last_forwarded: u64,
+    /// Numbers after it that this edge refused: the first and the last.
+    refused_range: Option<(u64, u64)>,
+    /// Both before the last message was forwarded, in case the hub cannot queue it.
+    before_last: (u64, Option<(u64, u64)>),
+}
+
+#[derive(Debug)]
+enum Phase {
+    /// Waiting for the member's hello.
+    New,
+    /// Waiting for the leader to say which messages of the session it holds.
+    Resuming(Hello),
+    /// Waiting for the room's state.
+    Joining(Hello),
+    Joined {
+        session: SessionId,
+        cursor: Cursor,
+    },
+    Closed,
+}
+
+#[derive(Debug, Clone)]
+struct Hello {
+    session: SessionId,
+    resume: Option<Resume>,
+    since: Time,
+    /// The highest number of the session that the leader holds.
+    acknowledged: u64,
+    /// The member was told that the room is not available yet.
+    is_reported: bool,
+}
+
+impl Hello {
+    /// Whether the member has seen newer messages of the same log than this edge.
+    fn is_ahead_of(&self, view: &View) -> bool {
+        self.resume.as_ref().is_some_and(|resume| {
+            let same = resume
+                .log
+                .as_ref()
+                .is_none_or(|log| *log == view.log_name());
+            same && resume.seq > view.seq()
+        })
+    }
+}
+
+impl Member {
+    /// A new connection of the member `name`.
+    pub fn new(
+        now: Time,
+        limits: Limits,
+        room: RoomName,
+        name: Arc<str>,
+        grants: Grants,
+    ) -> Member {
+        Member {
+            name,
+            room,
+            grants,
+            phase: Phase::New,
+            connected_at: now,
+            last_received: now,
+            last_ping: now,
+            rate: Rate::new(limits.rate, limits.burst),
+            unanswered: 0,
+            errors: 0,
+            gaps: Vec::new(),
+            skips: false,
+            last_forwarded: 0,
+            refused_range: None,
+            before_last: (0, None),
+            limits,
+        }
+    }
+
+    /// Whether the member accepts that repeated state is left out while it lags
+    /// ([`Cursor::skipping`]).
+    pub fn skipping(self, skips: bool) -> Member {
+        Member { skips, ..self }
+    }
+
+    /// The member's name, once it has joined.
+    pub fn joined_name(&self) -> Option<&Arc<str>> {
+        matches!(self.phase, Phase::Joined { .. }).then_some(&self.name)
+    }
+
+    /// The member's position in the room, once it has joined.
+    pub fn cursor(&self) -> Option<Cursor> {
+        match &self.phase {
+            Phase::Joined { cursor, .. } => Some(*cursor),
+            _ => None,
+        }
+    }
+
+    /// The hub has sent the member everything up to this position.
+    pub fn set_cursor(&mut self, to: Cursor) {
+        if let Phase::Joined { cursor, .. } = &mut self.phase {
+            *cursor = to;
+        }
+    }
+
+    /// The connection is alive: a ping or pong frame arrived.
+    pub fn keep_alive(&mut self, now: Time) {
+        self.last_received = now;
+    }
+
+    /// Handles a message of the member.
+    pub fn receive(&mut self, now: Time, message: Result<Incoming, Invalid>) -> Vec<Action> {
+        self.last_received = now;
+        match message {
+            Err(invalid) => self.refuse(invalid.n, invalid.slug, invalid.message, invalid.limit),
+            Ok(Incoming::Ping) if self.rate.allows(now) => vec![Action::Send(Outgoing::Pong)],
+            Ok(Incoming::Ping) => self.rate_limited(None),
+            Ok(Incoming::Hello { session, resume }) => self.hello(now, session, resume),
+            Ok(Incoming::Publish(publish)) => self.publish(now, publish),
+        }
+    }
+
+    fn hello(&mut self, now: Time, session: SessionId, resume: Option<Resume>) -> Vec<Action> {
+        if !matches!(self.phase, Phase::New) {
+            return self.refuse(
+                None,
+                "hello_again",
+                "send hello only once, at the start of a connection".into(),
+                None,
+            );
+        }
+        let hello = Hello {
+            session,
+            resume,
+            since: now,
+            acknowledged: 0,
+            is_reported: false,
+        };
+        if hello.resume.is_none() {
+            // A member that has seen nothing of the room has no unacknowledged messages in it
+            // either.
+            self.phase = Phase::Joining(hello);
+            return Vec::new();
+        }
+        self.phase = Phase::Resuming(hello);
+        vec![Action::AskLeader {
+            preceding: None,
+            request: Box::new(Request::QueryHeld { session }),
+        }]
+    }
+
+    fn publish(&mut self, now: Time, publish: Publish) -> Vec<Action> {
+        let n = publish.n;
+        let Phase::Joined { session, .. } = self.phase else {
+            let why = "send hello and wait for the welcome first".into();
+            return self.refuse(None, "not_joined", why, None);
+        };
+        let key = publish.key.as_deref();
+        if let Err(forbidden) = self.grants.check(publish.class, &publish.topic, key) {
+            return self.refuse(Some(n), forbidden.slug(), forbidden.to_string(), None);
+        }
+        if !self.rate.allows(now) {
+            return self.rate_limited(Some(n));
+        }
+        if self.unanswered >= self.limits.unanswered {
+            let limit = self.limits.unanswered;
+            let why =
+                format!("the limit of {limit} unacknowledged messages is reached; retry later");
+            return self.refuse(Some(n), "too_many_unanswered", why, Some(limit as u64));
+        }
+        self.unanswered += 1;
+        self.before_last = (self.last_forwarded, self.refused_range);
+        Vec::from([Action::AskLeader {
+            preceding: self.pass_over(session, n),
+            request: Box::new(Request::Publish(Envelope {
+                room: self.room.clone(),
+                session,
+                n,
+                class: publish.class,
+                topic: publish.topic,
+                key: publish.key,
+                expected: publish.expected,
+                revision: 0,
+                from: self.name.to_string(),
+                recipient: None,
+                at: 0,
+                seq: 0,
+                body: publish.body,
+            })),
+        }])
+    }
+
+    /// Gives up the numbers below `n` that were refused here. The leader has to know before it gets
+    /// `n`, or it would wait for them.
+    fn pass_over(&mut self, session: SessionId, n: u64) -> Option<Request> {
+        self.last_forwarded = self.last_forwarded.max(n);
+        let (first, last) = self.refused_range.take()?;
+        // Higher ones may still be sent again.
+        self.refused_range = (last > n).then_some((first.max(n + 1), last));
+        let last = last.min(n.saturating_sub(1));
+        (first <= last).then_some(Request::Skip {
+            session,
+            first,
+            last,
+        })
+    }
+
+    fn rate_limited(&mut self, n: Option<u64>) -> Vec<Action> {
+        let Limits { rate, burst, .. } = self.limits;
+        let why =
+            format!("rate limit exceeded: {rate} messages per second, with bursts of {burst}");
+        self.refuse(n, "rate_limited", why, Some(rate.into()))
+    }
+
+    fn refuse(
+        &mut self,
+        n: Option<u64>,
+        slug: &'static str,
+        message: String,
+        limit: Option<u64>,
+    ) -> Vec<Action> {
+        if let Some(n) = n {
+            let next = self
+                .refused_range
+                .map_or(self.last_forwarded, |(_, last)| last)
+                + 1;
+            if n == next {
+                let first = self.refused_range.map_or(n, |(first, _)| first);
+                self.refused_range = Some((first, n));
+            }
+        }
+        rejected(slug);
+        let mut actions = vec![Action::Send(Outgoing::Err {
+            n,
+            error: slug.into(),
+            message,
+            limit,
+        })];
+        self.errors += 1;
+        if self.errors > self.limits.errors {
+            let limit = self.limits.errors;
+            actions.push(self.close(
+                CLOSE_POLICY,
+                "too_many_errors",
+                format!("{limit} consecutive messages were rejected"),
+            ));
+        }
+        actions
+    }
+
+    fn close(&mut self, code: u16, slug: &'static str, message: String) -> Action {
+        self.phase = Phase::Closed;
+        Action::Close {
+            code,
+            slug,
+            message,
+        }
+    }
+
+    /// Handles the leader's answer to a request of this member.
+    pub fn answer(&mut self, answer: Answer) -> Vec<Action> {
+        let send = match answer {
+            Answer::Acked { n, seq, .. } => {
+                self.answered();
+                self.errors = 0;
+                Outgoing::Ack {
+                    n,
+                    seq: (seq > 0).then_some(seq),
+                }
+            }
+            Answer::Refused { n: 0, .. } => {
+                self.resume_from(0);
+                Outgoing::Err {
+                    n: None,
+                    error: "session_expired".into(),
+                    message: "the session has expired; create a new one".into(),
+                    limit: None,
+                }
+            }
+            Answer::Refused {
+                n,
+                slug,
+                message,
+                limit,
+                ..
+            } => {
+                self.answered();
+                Outgoing::Err {
+                    n: Some(n),
+                    error: slug,
+                    message,
+                    limit,
+                }
+            }
+            Answer::Held { n, .. } => {
+                self.resume_from(n);
+                return Vec::new();
+            }
+            // Answers the presence reporter, not a member.
+            Answer::RosterHeld { .. } => return Vec::new(),
+        };
+        vec![Action::Send(send)]
+    }
+
+    /// No leader answered in time; `why`, if it is known.
+    pub fn unavailable(&mut self, n: u64, why: Option<String>) -> Vec<Action> {
+        if n == 0 {
+            // The number in the welcome is only a hint: the leader recognises repeated messages by
+            // itself.
+            self.resume_from(0);
+            return Vec::new();
+        }
+        self.answered();
+        rejected("unavailable");
+        let why = match why {
+            Some(why) => format!("the room's message log has no leader ({why})"),
+            None => "the leader of the room's message log does not respond".into(),
+        };
+        vec![Action::Send(Outgoing::Err {
+            n: Some(n),
+            error: "unavailable".into(),
+            message: format!("{why}; retry with the same n"),
+            limit: None,
+        })]
+    }
+
+    /// The hub's queue for the leader is full: message `n`, which was to be forwarded last, was
+    /// not, nor was the request before it.
+    pub fn busy(&mut self, n: u64, limit: usize) -> Vec<Action> {
+        let why = "the queue to the room's leader is full; retry with the same n";
+        self.not_queued(n, "busy", why.into(), limit as u64)
+    }
+
+    /// The same, because the room's members at this edge exceed their common rate limit.
+    pub fn room_rate_limited(&mut self, n: u64, limit: u32) -> Vec<Action> {
+        let why = format!(
+            "the room's rate limit of {limit} messages per second at this edge is exceeded; retry \
+             later with the same n"
+        );
+        self.not_queued(n, "room_rate_limited", why, limit.into())
+    }
+
+    fn not_queued(&mut self, n: u64, slug: &'static str, why: String, limit: u64) -> Vec<Action> {
+        self.answered();
+        (self.last_forwarded, self.refused_range) = self.before_last;
+        self.refuse(Some(n), slug, why, Some(limit))
+    }
+
+    fn answered(&mut self) {
+        self.unanswered = self.unanswered.saturating_sub(1);
+    }
+
+    fn resume_from(&mut self, n: u64) {
+        if let Phase::Resuming(hello) = &mut self.phase {
+            hello.acknowledged = n;
+            self.last_forwarded = n;
+            self.phase = Phase::Joining(hello.clone());
+        }
+    }
+
+    /// What the room has for the member now, at most one batch. Call it again until it returns
+    /// nothing.
+    pub fn poll(&mut self, now: Time, view: &View) -> Vec<Action> {
+        match &mut self.phase {
+            Phase::Joining(hello) if view.is_loaded() => {
+                let late = now.saturating_since(hello.since) >= self.limits.join;
+                if hello.is_ahead_of(view) && !late {
+                    // The member may come from an edge that was ahead of this one.
+                    return Vec::new();
+                }
+                let hello = hello.clone();
+                self.join(view, hello)
+            }
+            Phase::Joining(hello)
+                if !hello.is_reported && now.saturating_since(hello.since) >= self.limits.join =>
+            {
+                hello.is_reported = true;
+                vec![Action::Send(Outgoing::Err {
+                    n: None,
+                    error: "unavailable".into(),
+                    message: "the leader of the room's message log does not respond; the welcome follows when it does"
+                        .into(),
+                    limit: None,
+                })]
+            }
+            Phase::Joined { cursor, .. } => match next_batch(view, cursor) {
+                Next::Nothing => Vec::new(),
+                Next::Events(batch) => vec![Action::Deliver(batch)],
+                Next::Gap { from, to } => self.gap(now, view, from, to),
+            },
+            _ => Vec::new(),
+        }
+    }
+
+    fn join(&mut self, view: &View, hello: Hello) -> Vec<Action> {
+        let log = view.log_name();
+        let ahead = hello.is_ahead_of(view);
+        let (cursor, state) = match &hello.resume {
+            None => (view.latest(), view.state(STATE_BYTES)),
+            Some(resume) if ahead || resume.log.as_ref().is_some_and(|resumed| *resumed != log) => {
+                (view.resume_other_log(resume.seq), Vec::new())
+            }
+            Some(resume) => (view.resume(resume.seq), Vec::new()),
+        };
+        let mut actions = Vec::new();
+        if ahead {
+            let newest = view.seq();
+            actions.push(Action::Send(Outgoing::Err {
+                n: None,
+                error: "resume_ahead".into(),
+                message: format!("the newest message is {newest}; the state follows"),
+                limit: Some(newest),
+            }));
+        }
+        self.phase = Phase::Joined {
+            session: hello.session,
+            cursor: cursor.skipping(self.skips),
+        };
+        let seq = hello.resume.map_or(view.seq(), |resume| resume.seq);
+        let mut parts = state.into_iter();
+        let first = parts.next();
+        let welcome = Outgoing::Welcome {
+            member: self.name.clone(),
+            log: log.clone(),
+            seq,
+            n: hello.acknowledged,
+            state: first,
+            more: parts.len() > 0,
+            limits: wire::Limits {
+                body: MAX_BODY,
+                rate: self.limits.rate,
+                burst: self.limits.burst,
+                unanswered: self.limits.unanswered,
+            },
+        };
+        actions.push(Action::Send(welcome));
+        push_state(&mut actions, &log, view.seq(), parts);
+        actions
+    }
+
+    fn gap(&mut self, now: Time, view: &View, from: u64, to: u64) -> Vec<Action> {
+        let window = self.limits.gap_window;
+        self.gaps.retain(|at| now.saturating_since(*at) < window);
+        self.gaps.push(now);
+        if self.gaps.len() > self.limits.gaps as usize {
+            let message = format!(
+                "this connection fell behind the room's messages {} times within {} s",
+                self.gaps.len(),
+                window.as_secs()
+            );
+            return vec![
+                Action::CountGap,
+                self.close(CLOSE_POLICY, "too_slow", message),
+            ];
+        }
+        let log = view.log_name();
+        let mut actions = vec![
+            Action::CountGap,
+            Action::Send(Outgoing::Gap {
+                from,
+                to,
+                log: log.clone(),
+            }),
+        ];
+        push_state(
+            &mut actions,
+            &log,
+            view.seq(),
+            view.state(STATE_BYTES).into_iter(),
+        );
+        actions
+    }
+
+    /// This edge drains or stops.
+    pub fn goaway(&mut self, goaway: &GoAway) -> Vec<Action> {
+        match goaway {
+            GoAway::Notice {
+                deadline,
+                alternatives,
+            } => vec![Action::Send(Outgoing::Goaway {
+                deadline_ms: u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX),
+                alternatives: alternatives.clone(),
+            })],
+            GoAway::Close => {
+                let why = "this edge is draining, and the deadline has passed".into();
+                vec![self.close(CLOSE_AWAY, "going_away", why)]
+            }
+        }
+    }
+
+    /// When to call [`Member::handle_timeout`] and [`Member::poll`].
+    pub fn poll_timeout(&self) -> Time {
+        let last_contact = self.last_received.max(self.last_ping) + self.limits.keepalive;
+        let next = last_contact.min(self.last_received + self.limits.idle);
+        match &self.phase {
+            Phase::New => next.min(self.connected_at + self.limits.hello),
+            Phase::Joining(hello) if !hello.is_reported => next.min(hello.since + self.limits.join),
+            _ => next,
+        }
+    }
+
+    /// Handles timeouts and keepalive.
+    pub fn handle_timeout(&mut self, now: Time) -> Vec<Action> {
+        let silent = now.saturating_since(self.last_received);
+        if matches!(self.phase, Phase::New)
+            && now.saturating_since(self.connected_at) >= self.limits.hello
+        {
+            let message = format!("no hello within {} s", self.limits.hello.as_secs());
+            return vec![self.close(CLOSE_POLICY, "hello_timeout", message)];
+        }
+        if silent >= self.limits.idle {
+            let message = format!("no data received for {} s", self.limits.idle.as_secs());
+            return vec![self.close(CLOSE_POLICY, "idle", message)];
+        }
+        let last = self.last_received.max(self.last_ping);
+        if now.saturating_since(last) >= self.limits.keepalive {
+            self.last_ping = now;
+            return vec![Action::Ping];
+        }
+        Vec::new()
+    }
+}
+
+/// The next batch at `cursor`.
+pub(super) fn next_batch(view: &View, cursor: &mut Cursor) -> Next {
+    view.next(cursor, BATCH, BATCH_BYTES)
+}
+
+fn push_state(
+    actions: &mut Vec<Action>,
+    log: &str,
+    seq: u64,
+    mut parts: impl ExactSizeIterator<Item = std::collections::BTreeMap<String, wire::StateEntry>>,
+) {
+    while let Some(state) = parts.next() {
+        actions.push(Action::Send(Outgoing::State {
+            log: log.to_owned(),
+            seq,
+            state,
+            more: parts.len() > 0,
+        }));
+    }
+}

@@ -1,0 +1,245 @@
+//! Admits members to their rooms, and sends them elsewhere when the edge goes away.
+
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use axum::{extract::ws::WebSocketUpgrade, response::Response};
+use longspan_proto::{ids::RoomName, wire::envelope::MAX_MEMBER};
+use longspan_streams::{
+    Permit, Protocol, Streams,
+    auth::Access,
+    drain::{AdmissionState, GoingAway},
+    metrics::Session,
+    rooms::{Room, TooMany},
+};
+use metrics::{Unit, describe_counter, describe_histogram};
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+
+use crate::{
+    context::{Context, MemberSlot},
+    goaway::GoAway,
+    hub::{Hub, Membership},
+    limits::Limits,
+    member::Member,
+    member_writer::MemberWriter,
+    outbox::MemberKey,
+    shared_socket::SharedSocket,
+    socket::{self, Connection},
+    wire::Encoding,
+};
+
+/// The protocol of members.
+pub const WEBSOCKET: Protocol = Protocol::http("ws");
+
+/// How often an edge that stops checks whether its members are gone.
+const MEMBER_CHECK: Duration = Duration::from_millis(20);
+
+/// The shortest notice that members of a drained edge get. Not [`Limits::goaway`], which may be
+/// zero: unlike a stopping process, a drain does not make anybody wait.
+const MIN_DRAIN_NOTICE: Duration = Duration::from_secs(5);
+
+/// The messages of all rooms at one edge.
+pub struct Messages {
+    context: Arc<Context>,
+    hubs: Mutex<HashMap<RoomName, Arc<Hub>>>,
+    next_key: AtomicU64,
+}
+
+/// Why a member cannot connect here.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum JoinRefused {
+    /// The limit on members is reached.
+    #[error("this edge has reached its limit of {limit} members (limits.members); try another")]
+    TooManyMembers {
+        /// The limit.
+        limit: usize,
+    },
+    /// The identity is too long for a member's name.
+    #[error("the token's subject has {len} bytes; the limit for members is {limit}")]
+    NameTooLong {
+        /// Its length in bytes.
+        len: usize,
+        /// The limit.
+        limit: usize,
+    },
+    /// The client offers only unknown subprotocols.
+    #[error("none of the subprotocols {0:?} is supported; use one of: {known}", known = Encoding::PROTOCOLS.join(", "))]
+    UnknownSubprotocol(String),
+    /// The edge is draining or stopping.
+    #[error(transparent)]
+    GoingAway(#[from] GoingAway),
+    /// The limit on rooms is reached.
+    #[error(transparent)]
+    TooManyRooms(#[from] TooMany),
+}
+
+impl Messages {
+    /// Its tasks end when the edge stops.
+    pub fn new(streams: Arc<Streams>, limits: Limits) -> Messages {
+        describe_histogram!(
+            "longspan_log_ack_seconds",
+            Unit::Seconds,
+            "Time from a member's message reaching its edge to the acknowledgement by the room's leader"
+        );
+        describe_counter!(
+            "longspan_log_gaps_total",
+            Unit::Count,
+            "Gaps in a room's message log reported to members"
+        );
+        Messages {
+            context: Arc::new(Context::new(streams, limits)),
+            hubs: Mutex::default(),
+            next_key: AtomicU64::new(1),
+        }
+    }
+
+    /// Admits a member and serves its WebSocket. `socket`: the connection, if the room's hub may write to it
+    /// directly. `skips`: state that was overwritten since may be left out.
+    pub fn accept(
+        self: &Arc<Self>,
+        permit: Permit,
+        upgrade: WebSocketUpgrade,
+        socket: Option<Arc<SharedSocket>>,
+        skips: bool,
+    ) -> Result<Response, JoinRefused> {
+        let (context, access) = (self.context.clone(), &permit.access);
+        let (upgrade, encoding) =
+            socket::negotiate(upgrade).map_err(JoinRefused::UnknownSubprotocol)?;
+        let name = name(access)?;
+        context.streams.admission.admit(WEBSOCKET)?;
+        let limit = context.limits.members;
+        let slot = context
+            .slot()
+            .ok_or(JoinRefused::TooManyMembers { limit })?;
+        let room = context.streams.rooms.get(&access.room)?;
+        let membership = self.join(room.clone(), slot, MemberWriter::new(socket, encoding));
+        let tasks = context.streams.tasks.clone();
+        Ok(upgrade.on_upgrade(move |socket| {
+            tasks.track_future(async move {
+                let Access {
+                    room: room_name,
+                    grants,
+                    hidden,
+                    ..
+                } = permit.access.clone();
+                let member = Member::new(
+                    context.clock.now(),
+                    context.limits.member,
+                    room_name,
+                    name,
+                    grants,
+                );
+                let connection = Connection {
+                    context: &context,
+                    session: Session::new(WEBSOCKET, room),
+                    socket,
+                    encoding,
+                    member: member.skipping(skips),
+                    membership,
+                    hidden,
+                };
+                connection.run(permit.expired()).await;
+            })
+        }))
+    }
+
+    /// Registers a member at the room's hub, which is started if there is none.
+    fn join(
+        self: &Arc<Self>,
+        room: Arc<Room>,
+        slot: MemberSlot,
+        writer: MemberWriter,
+    ) -> Membership {
+        let Context {
+            streams, limits, ..
+        } = &*self.context;
+        let mut hubs = self.hubs.lock();
+        let hub = hubs.entry(room.name().clone()).or_insert_with(|| {
+            let hub = Arc::new(Hub::new(streams.node.clone(), room, *limits));
+            let (messages, running) = (self.clone(), hub.clone());
+            streams.tasks.spawn(async move {
+                let remove_if_empty = || messages.remove_if_empty(&running);
+                running.run(&messages.context, remove_if_empty).await;
+            });
+            hub
+        });
+        // Under the lock, because a hub without members may be removed at any time.
+        let key = MemberKey(self.next_key.fetch_add(1, Ordering::Relaxed));
+        hub.join(key, slot, writer)
+    }
+
+    /// Removes a hub unless it has members; whether it was removed.
+    fn remove_if_empty(&self, hub: &Hub) -> bool {
+        let mut hubs = self.hubs.lock();
+        let is_empty = hub.members() == 0;
+        if is_empty {
+            hubs.remove(hub.room());
+        }
+        is_empty
+    }
+
+    /// Sends members to other edges while this one is drained. Never returns.
+    pub async fn follow_admission(&self) {
+        let mut admission = self.context.streams.admission.watch();
+        loop {
+            let state = *admission.borrow_and_update();
+            let goaway = match state {
+                AdmissionState::Open => None,
+                AdmissionState::Draining => {
+                    let least = self.context.limits.goaway.max(MIN_DRAIN_NOTICE);
+                    Some(self.notice(least, self.context.streams.admission.time_left()))
+                }
+                AdmissionState::DrainExpired => Some(GoAway::Close),
+                // `send_members_away` takes over.
+                AdmissionState::Stopping => return std::future::pending().await,
+            };
+            self.context.goaway.send_replace(goaway);
+            let _ = admission.changed().await;
+        }
+    }
+
+    /// For an edge that stops: sends members to other edges, and returns when all are gone or the
+    /// deadline has passed.
+    pub async fn send_members_away(&self) {
+        let notice = self.notice(self.context.limits.goaway, Duration::MAX);
+        let deadline = notice.deadline();
+        self.context.goaway.send_replace(Some(notice));
+        let all_gone = async {
+            while self.context.members() > 0 {
+                sleep(MEMBER_CHECK).await;
+            }
+        };
+        let _ = timeout(deadline, all_gone).await;
+    }
+
+    fn notice(&self, least: Duration, most: Duration) -> GoAway {
+        let members = self.context.members();
+        let notice = GoAway::notice(
+            self.context.streams.admission.alternatives(),
+            members,
+            least,
+            most,
+        );
+        tracing::info!(members, leaving = ?notice, "asking members to reconnect to another edge");
+        notice
+    }
+}
+
+/// The member's name: the token's subject, or a random one.
+fn name(access: &Access) -> Result<Arc<str>, JoinRefused> {
+    match access.identity.len() {
+        0 => Ok(format!("m-{:016x}", rand::random::<u64>()).into()),
+        1..=MAX_MEMBER => Ok(access.identity.as_str().into()),
+        len => Err(JoinRefused::NameTooLong {
+            len,
+            limit: MAX_MEMBER,
+        }),
+    }
+}

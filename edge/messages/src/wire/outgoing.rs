@@ -1,0 +1,267 @@
+//! Messages from the edge to members.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
+
+use bytes::{BufMut, Bytes, BytesMut};
+use longspan_proto::wire::envelope::{Class, Envelope};
+use serde::Serialize;
+
+use super::{Body, Encoding};
+
+/// A message to a member.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+#[serde(tag = "t", rename_all = "lowercase")]
+pub enum Outgoing {
+    /// The answer to the hello.
+    Welcome {
+        /// The member's name: the `from` of its messages.
+        member: Arc<str>,
+        /// The log that `seq` is from; changes only if the leader of the room's log was lost for
+        /// good.
+        log: String,
+        /// The messages after this one follow.
+        seq: u64,
+        /// The highest message number of the session that the room holds.
+        n: u64,
+        /// The state at `seq`; absent after a resume: the member has it.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        state: Option<BTreeMap<String, StateEntry>>,
+        /// Whether more of the state follows in `state` messages.
+        more: bool,
+        /// What this edge allows.
+        limits: Limits,
+    },
+    /// The state, or another part of it. After a `gap` the first part replaces what the member has.
+    State {
+        /// The log that `seq` is from.
+        log: String,
+        /// The newest message included in this state.
+        seq: u64,
+        /// By key.
+        state: BTreeMap<String, StateEntry>,
+        /// Whether more of the state follows.
+        more: bool,
+    },
+    /// A message is committed, or, if it is ephemeral, accepted.
+    Ack {
+        /// The message's number.
+        n: u64,
+        /// Its position in the log; absent for an ephemeral message.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        seq: Option<u64>,
+    },
+    /// Messages `from..=to` will not be sent; the state follows. If the log has changed, `from` is
+    /// from the old one and `to` from the new one.
+    Gap {
+        /// The first missing message.
+        from: u64,
+        /// The last missing message.
+        to: u64,
+        /// The log that follows.
+        log: String,
+    },
+    /// A message was refused, or something else went wrong.
+    Err {
+        /// The message's number, if it could be read.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        n: Option<u64>,
+        /// The error's slug, for programs.
+        error: String,
+        /// The error, for people.
+        message: String,
+        /// The limit, if one was exceeded.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        limit: Option<u64>,
+    },
+    /// This edge stops or is drained: the member is to resume at another one.
+    Goaway {
+        /// The connection is closed after this time.
+        deadline_ms: u64,
+        /// Other edges' URLs, the nearest first.
+        alternatives: Vec<String>,
+    },
+    /// The answer to a ping.
+    Pong,
+}
+
+/// The limits that an edge applies to a member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct Limits {
+    /// Bytes of a body, measured as CBOR.
+    pub body: usize,
+    /// Messages a second in the long run.
+    pub rate: u32,
+    /// Messages at once.
+    pub burst: u32,
+    /// Messages without an answer yet.
+    pub unanswered: usize,
+}
+
+/// The newest message of a key.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct StateEntry {
+    /// The `seq` of the message that wrote it, for `if`.
+    pub revision: u64,
+    /// The member that wrote it.
+    pub from: String,
+    /// The time it was written, in ms since the Unix epoch.
+    pub at: u64,
+    /// The topic.
+    pub topic: String,
+    /// The value.
+    pub body: Body,
+}
+
+impl From<&Envelope> for StateEntry {
+    fn from(message: &Envelope) -> StateEntry {
+        StateEntry {
+            revision: message.revision,
+            from: message.from.clone(),
+            at: message.at,
+            topic: message.topic.clone(),
+            body: Body::from_bytes(&message.body),
+        }
+    }
+}
+
+/// A message of the room, encoded at most once per encoding however many members receive it.
+#[derive(Debug)]
+pub struct Event {
+    message: Envelope,
+    json: OnceLock<Bytes>,
+    cbor: OnceLock<Bytes>,
+}
+
+#[derive(Serialize)]
+struct Ev<'a> {
+    t: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    seq: Option<u64>,
+    from: &'a str,
+    at: u64,
+    class: &'static str,
+    topic: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<&'a str>,
+    body: Body,
+}
+
+impl Event {
+    /// A message from the leader of the room's log.
+    pub fn new(message: Envelope) -> Event {
+        Event {
+            message,
+            json: OnceLock::new(),
+            cbor: OnceLock::new(),
+        }
+    }
+
+    /// The message.
+    pub fn message(&self) -> &Envelope {
+        &self.message
+    }
+
+    /// Its approximate memory in bytes: the message, and both encodings.
+    pub fn cost(&self) -> usize {
+        512 + 3 * self.message.body.len()
+    }
+
+    /// The message as members receive it.
+    pub fn encoded(&self, encoding: Encoding) -> &Bytes {
+        let encoded = match encoding {
+            Encoding::Json => &self.json,
+            Encoding::Cbor => &self.cbor,
+        };
+        encoded.get_or_init(|| {
+            let message = &self.message;
+            encoding.encode(&Ev {
+                t: "ev",
+                seq: (message.class != Class::Ephemeral).then_some(message.seq),
+                from: &message.from,
+                at: message.at,
+                class: message.class.name(),
+                topic: &message.topic,
+                key: message.key.as_deref(),
+                body: Body::from_bytes(&message.body),
+            })
+        })
+    }
+}
+
+impl Outgoing {
+    /// Encodes the message.
+    pub fn encode(&self, encoding: Encoding) -> Bytes {
+        encoding.encode(self)
+    }
+}
+
+/// Encodes several events as one `evs` message, with the number of messages that were left out
+/// among them; a single event as itself.
+pub fn encode_batch(encoding: Encoding, events: &[Arc<Event>], skipped: u64) -> Bytes {
+    if let ([event], 0) = (events, skipped) {
+        return event.encoded(encoding).clone();
+    }
+    let size: usize = events.iter().map(|e| e.encoded(encoding).len() + 1).sum();
+    let mut out = BytesMut::with_capacity(size + 64);
+    match encoding {
+        Encoding::Json => {
+            out.extend_from_slice(br#"{"t":"evs","#);
+            if skipped > 0 {
+                out.extend_from_slice(format!(r#""skipped":{skipped},"#).as_bytes());
+            }
+            out.extend_from_slice(br#""evs":["#);
+            for (index, event) in events.iter().enumerate() {
+                if index > 0 {
+                    out.extend_from_slice(b",");
+                }
+                out.extend_from_slice(event.encoded(encoding));
+            }
+            out.extend_from_slice(b"]}");
+        }
+        Encoding::Cbor => {
+            // RFC 8949 §3: a map of two or three, text "t": text "evs", text "skipped": a number of
+            // eight bytes, text "evs": an array that ends by a break (§3.2.1).
+            match skipped {
+                0 => out.extend_from_slice(b"\xa2\x61t\x63evs"),
+                skipped => {
+                    out.extend_from_slice(b"\xa3\x61t\x63evs\x67skipped\x1b");
+                    out.put_u64(skipped);
+                }
+            }
+            out.extend_from_slice(b"\x63evs\x9f");
+            for event in events {
+                out.extend_from_slice(event.encoded(encoding));
+            }
+            out.extend_from_slice(b"\xff");
+        }
+    }
+    out.freeze()
+}
+
+/// An encoded message as a complete WebSocket frame from a server, which is not masked (RFC 6455
+/// §5.2).
+pub(crate) fn websocket_frame(encoding: Encoding, encoded: &[u8]) -> Bytes {
+    const FIN: u8 = 0x80;
+    let opcode = match encoding {
+        Encoding::Json => 1,
+        Encoding::Cbor => 2,
+    };
+    let mut out = BytesMut::with_capacity(encoded.len() + 10);
+    out.put_u8(FIN | opcode);
+    match encoded.len() {
+        len @ 0..126 => out.put_u8(len as u8),
+        len @ 126..65_536 => {
+            out.put_u8(126);
+            out.put_u16(len as u16);
+        }
+        len => {
+            out.put_u8(127);
+            out.put_u64(len as u64);
+        }
+    }
+    out.extend_from_slice(encoded);
+    out.freeze()
+}

@@ -1,0 +1,211 @@
+//! One RTMP connection: its socket, its session, and its first request.
+
+use std::{fmt::Display, io, net::SocketAddr, sync::Arc};
+
+use bytes::BytesMut;
+use longspan_proto::ids::{Room, Stream};
+use longspan_streams::{
+    Action, Credential, Permit, Protocol, Streams, auth::Denied, metrics::rejected,
+};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
+    time::timeout,
+};
+use tokio_util::task::task_tracker::TaskTrackerToken;
+
+use super::closed::Closed;
+use crate::{Error, Event, Input, Output, Session, Target, TargetError};
+
+pub(super) const RTMP: Protocol = Protocol {
+    name: "rtmp",
+    sessions: "rtmp",
+    bytes: "rtmp",
+    url: |edge| &edge.rtmp_url,
+};
+
+/// The most bytes read at a time.
+const READ_SIZE: usize = 64 * 1024;
+
+/// TCP, with TLS or without.
+pub(super) trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
+
+pub(super) enum Request {
+    Publish(Target),
+    Play(Target),
+}
+
+pub(super) struct Connection {
+    pub(super) streams: Arc<Streams>,
+    pub(super) session: Session,
+    pub(super) peer: SocketAddr,
+    socket: Box<dyn Socket>,
+    input: BytesMut,
+    output: BytesMut,
+    /// An ignored message was logged.
+    logged_ignored: bool,
+    /// Counts a client that can continue at another edge.
+    _movable: Option<TaskTrackerToken>,
+}
+
+impl Connection {
+    pub(super) fn new(
+        streams: Arc<Streams>,
+        socket: Box<dyn Socket>,
+        peer: SocketAddr,
+    ) -> Connection {
+        Connection {
+            streams,
+            session: Session::new(rand::random()),
+            peer,
+            socket,
+            input: BytesMut::new(),
+            output: BytesMut::new(),
+            logged_ignored: false,
+            _movable: None,
+        }
+    }
+
+    /// Waits for the client's `publish` or `play`; `None` if it leaves before.
+    pub(super) async fn request(&mut self) -> Result<Option<Request>, Closed> {
+        loop {
+            while let Some(event) = self.next_event() {
+                match event {
+                    Event::Publish(target) => return Ok(Some(Request::Publish(target))),
+                    Event::Play(target) => return Ok(Some(Request::Play(target))),
+                    Event::Closed => return Ok(None),
+                    Event::Metadata(_) | Event::Media { .. } | Event::Ignored(_) => {}
+                }
+            }
+            self.flush().await?;
+            if self.read().await? == 0 {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// The room and the stream that the client names. Rejects it with `code` if it names none.
+    pub(super) fn names(
+        &mut self,
+        target: &Target,
+        code: &'static str,
+    ) -> Result<(Room, Stream), Closed> {
+        target.names().map_err(|error| {
+            let slug = match &error {
+                TargetError::Name(_) => "invalid_name",
+                TargetError::App(_) | TargetError::Shape(_) => "invalid_target",
+            };
+            self.reject(code, slug, error)
+        })
+    }
+
+    pub(super) async fn authorize(
+        &mut self,
+        secret: Option<String>,
+        protocol: Protocol,
+        action: Action,
+    ) -> Result<Permit, Denied> {
+        let credential = Credential {
+            secret: secret.as_deref(),
+            address: self.peer.ip().to_canonical(),
+            protocol,
+        };
+        self.streams.authorize(credential, action).await
+    }
+
+    /// Sends the client the reason for which it is disconnected.
+    pub(super) fn reject(
+        &mut self,
+        code: &'static str,
+        slug: &'static str,
+        why: impl Display,
+    ) -> Closed {
+        let message = why.to_string();
+        let description = message.clone();
+        // Only received bytes can be invalid.
+        let _ = self.session.handle(Input::Reject { code, description });
+        Closed::Rejected { slug, message }
+    }
+
+    /// Waits until the client should continue at another edge. Returns that one's URL, and never if the client cannot
+    /// do that.
+    pub(super) fn elsewhere(&mut self) -> impl Future<Output = String> + use<> {
+        let (streams, can_reconnect) = (self.streams.clone(), self.session.can_reconnect());
+        self._movable = can_reconnect.then(|| streams.movable.token());
+        async move {
+            match can_reconnect {
+                true => streams.admission.wait_for_alternative(RTMP).await,
+                false => std::future::pending().await,
+            }
+        }
+    }
+
+    /// Asks the client to continue at another edge. It leaves by itself.
+    pub(super) fn redirect(&mut self, server: String) {
+        // Only received bytes can be invalid.
+        let _ = self.session.handle(Input::Reconnect { server });
+    }
+
+    /// The session's next event. Its bytes are queued for [`flush`](Connection::flush).
+    pub(super) fn next_event(&mut self) -> Option<Event> {
+        loop {
+            match self.session.poll_output()? {
+                Output::Send(bytes) => self.output.extend_from_slice(&bytes),
+                Output::Event(Event::Ignored(why)) => self.count_ignored(&why),
+                Output::Event(event) => return Some(event),
+            }
+        }
+    }
+
+    /// Counts an ignored message. Only the first one is logged.
+    fn count_ignored(&mut self, why: &Error) {
+        rejected("rtmp_ignored");
+        if !std::mem::replace(&mut self.logged_ignored, true) {
+            tracing::info!(peer = %self.peer, %why, "RTMP message ignored");
+        }
+    }
+
+    /// Reads some bytes and passes them to the session. Returns how many; 0 at the end. Cancel-safe.
+    pub(super) async fn read(&mut self) -> Result<usize, Closed> {
+        self.input.reserve(READ_SIZE);
+        let read = self.socket.read_buf(&mut self.input).await?;
+        self.session
+            .handle(Input::Bytes(self.input.split().freeze()))?;
+        Ok(read)
+    }
+
+    /// The number of queued bytes.
+    pub(super) fn queued(&self) -> usize {
+        self.output.len()
+    }
+
+    /// Sends the queued bytes.
+    pub(super) async fn flush(&mut self) -> Result<(), Closed> {
+        let stall = self.streams.limits.stall;
+        while !self.output.is_empty() {
+            match timeout(stall, self.socket.write_buf(&mut self.output)).await {
+                Err(_) => return Err(Closed::Stalled(stall)),
+                Ok(Ok(0)) => return Err(Closed::Io(io::ErrorKind::WriteZero.into())),
+                Ok(written) => drop(written?),
+            }
+        }
+        // TLS holds back what the socket did not take.
+        match timeout(stall, self.socket.flush()).await {
+            Err(_) => Err(Closed::Stalled(stall)),
+            Ok(flushed) => Ok(flushed?),
+        }
+    }
+
+    /// Sends the queued bytes, and waits until the client has closed the connection. Ignores what it sends.
+    pub(super) async fn close(&mut self) -> Result<(), Closed> {
+        while self.next_event().is_some() {}
+        self.flush().await?;
+        self.socket.shutdown().await?;
+        self.input.reserve(READ_SIZE);
+        while self.socket.read_buf(&mut self.input).await? > 0 {
+            self.input.clear();
+        }
+        Ok(())
+    }
+}

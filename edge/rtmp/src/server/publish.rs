@@ -1,0 +1,118 @@
+//! A client that publishes a stream.
+
+use std::pin::pin;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use longspan_media::{Kind, flv::Demuxer};
+use longspan_streams::{
+    Action, Protocol,
+    auth::Denied,
+    metrics::rejected,
+    publish::{End, MediaError, Options, Publisher, Refused},
+};
+
+use super::{
+    closed::Closed,
+    connection::{Connection, RTMP},
+    missing_config::MissingConfigDetector,
+    status_code::{BAD_NAME, DENIED, REJECTED},
+};
+use crate::{Event, Input, Target};
+
+const RTMP_PUBLISH: Protocol = Protocol {
+    sessions: "rtmp_publish",
+    ..RTMP
+};
+
+impl Connection {
+    pub(super) async fn publish(&mut self, target: Target) -> Result<(), Closed> {
+        let key = target.stream_key();
+        let named = match key {
+            Some(_) => target.names().ok(),
+            None => Some(self.names(&target, BAD_NAME)?),
+        };
+        let secret = key.or_else(|| target.token());
+        let permit = self
+            .authorize(secret, RTMP_PUBLISH, Action::Publish(named))
+            .await;
+        let permit = permit.map_err(|denied| {
+            // Encoders do not retry after `DENIED`.
+            let code = if let Denied::KeyUnchecked(_) = denied {
+                REJECTED
+            } else {
+                DENIED
+            };
+            self.reject(code, denied.slug(), denied)
+        })?;
+        let publisher = self.streams.publish(permit, Options::default()).await;
+        let mut publisher =
+            publisher.map_err(|refused| self.reject_publisher(End::Refused(refused)))?;
+        tracing::info!(peer = %self.peer, client = %target.client,
+            generation = %publisher.generation(), "RTMP publisher");
+        let _ = self.session.handle(Input::Accept);
+        let result = self.publish_media(&mut publisher).await;
+        publisher.close().await;
+        result
+    }
+
+    /// Publishes the client's media until the client leaves or must leave.
+    async fn publish_media(&mut self, publisher: &mut Publisher) -> Result<(), Closed> {
+        let mut elsewhere = pin!(self.elsewhere().fuse());
+        let mut demuxer = Demuxer::default();
+        let mut missing_config = MissingConfigDetector::default();
+        loop {
+            while let Some(event) = self.next_event() {
+                match event {
+                    Event::Closed => return Ok(()),
+                    Event::Metadata(metadata) => publisher.metadata(metadata),
+                    Event::Media {
+                        kind,
+                        timestamp,
+                        body,
+                    } => {
+                        if missing_config.is_overdue(kind, timestamp, &body) {
+                            rejected("no_decoder_config");
+                            tracing::warn!(peer = %self.peer, %kind, "the publisher sends no decoder \
+                                config: nobody can decode this track");
+                        }
+                        let written = write(publisher, &mut demuxer, kind, timestamp, body);
+                        written.map_err(|error| self.reject_publisher(error.into()))?;
+                    }
+                    Event::Publish(_) | Event::Play(_) | Event::Ignored(_) => {}
+                }
+            }
+            self.flush().await?;
+            tokio::select! {
+                read = self.read() => match read? {
+                    0 => return Ok(()),
+                    bytes => publisher.received(bytes),
+                },
+                end = publisher.ended() => return Err(self.reject_publisher(end)),
+                server = &mut elsewhere => self.redirect(server),
+            }
+        }
+    }
+
+    fn reject_publisher(&mut self, end: End) -> Closed {
+        let code = match end {
+            End::Superseded { .. } | End::Refused(Refused::Held(_) | Refused::Reserved(_)) => {
+                BAD_NAME
+            }
+            End::Expired | End::Revoked(_) => DENIED,
+            End::Refused(_) | End::Idle(_) | End::Media(_) | End::Stopping => REJECTED,
+        };
+        self.reject(code, end.slug(), end)
+    }
+}
+
+fn write(
+    publisher: &mut Publisher,
+    demuxer: &mut Demuxer,
+    kind: Kind,
+    timestamp: u32,
+    body: Bytes,
+) -> Result<(), MediaError> {
+    let mut packets = demuxer.demux(kind, timestamp, body)?.into_iter();
+    packets.try_for_each(|packet| publisher.write(packet))
+}

@@ -1,0 +1,168 @@
+//! The JSON of rooms and edges.
+
+use futures_util::future::join_all;
+use longspan_media::{Rendition, TrackInfo};
+use longspan_proto::{
+    control::{RoomState, StreamState},
+    ids::{Generation, NodeId, Stream},
+};
+use longspan_relay::node::NodeInfo;
+use longspan_streams::{registry::Watched, rooms::Room};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::shared::Shared;
+
+/// A room as one edge sees it.
+#[derive(Debug, PartialEq, Serialize, ToSchema)]
+pub(super) struct RoomInfo {
+    /// Room name.
+    room: String,
+    /// The room's tenant.
+    tenant: String,
+    /// ID of the responding edge.
+    edge: String,
+    /// Its region.
+    region: String,
+    /// The streams that are published, at any edge.
+    streams: Vec<StreamInfo>,
+    /// Viewers at this edge, without HLS viewers.
+    viewers: u32,
+    /// Members of the room's messages at this edge.
+    members: u32,
+}
+
+/// A published stream.
+#[derive(Debug, PartialEq, Serialize, ToSchema)]
+struct StreamInfo {
+    /// Stream name.
+    stream: String,
+    /// ID of the publisher's edge.
+    origin: String,
+    /// Increases each time the stream is published.
+    generation: String,
+    /// The HLS media sequence number at which this generation starts.
+    hls_base: u64,
+    /// The first video and audio tracks. Empty until they are known.
+    tracks: Vec<TrackInfo>,
+    /// Further tracks that viewers can select.
+    renditions: Vec<Rendition>,
+    /// Viewers at this edge, without HLS viewers.
+    viewers: usize,
+    /// The nodes from the publisher's edge to this one; null while nobody watches here.
+    #[schema(required)]
+    path: Option<Vec<Hop>>,
+    /// Where to play it at this edge.
+    urls: Urls,
+}
+
+/// A node on a path.
+#[derive(Debug, PartialEq, Serialize, ToSchema)]
+struct Hop {
+    /// Node ID.
+    node: String,
+    /// Its region, if known.
+    #[schema(required)]
+    region: Option<String>,
+}
+
+/// Playback URLs, without a token.
+#[derive(Debug, PartialEq, Serialize, ToSchema)]
+struct Urls {
+    /// HTTP-FLV.
+    flv: String,
+    /// Live fragmented MP4.
+    mp4: String,
+    /// HLS media playlist.
+    hls: String,
+    /// RTMP.
+    rtmp: String,
+}
+
+/// An edge that admits users.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct EdgeInfo {
+    /// Node ID.
+    id: String,
+    /// Its region.
+    region: String,
+    /// ISO 3166-1 alpha-2 code; empty if not configured.
+    country: String,
+    /// City; empty if not configured.
+    city: String,
+    /// Latitude in degrees north.
+    lat: f64,
+    /// Longitude in degrees east.
+    lon: f64,
+    /// Base URL of its HTTP routes.
+    http: String,
+    /// Base URL of its RTMP server.
+    rtmp: String,
+}
+
+impl RoomInfo {
+    pub(super) async fn new(shared: &Shared, room: &Room, state: &RoomState) -> RoomInfo {
+        let streams = state.streams.iter();
+        let streams = join_all(streams.map(|stream| StreamInfo::new(shared, room, stream))).await;
+        RoomInfo {
+            room: room.name().room.to_string(),
+            tenant: room.name().tenant.to_string(),
+            edge: shared.streams.node.id().to_string(),
+            region: shared.region.to_string(),
+            streams: streams.into_iter().flatten().collect(),
+            viewers: room.viewers(),
+            members: room.members(),
+        }
+    }
+}
+
+impl StreamInfo {
+    /// If nobody watches the stream here, its tracks are requested from the publisher's edge.
+    async fn new(shared: &Shared, room: &Room, published: &StreamState) -> Option<StreamInfo> {
+        let stream = Stream::new(&published.stream).ok()?;
+        let Watched { viewers, status } = shared.streams.watched(room.name(), &stream);
+        let catalog = match status.catalog {
+            Some(catalog) => Some(catalog),
+            None => shared.streams.catalog(room, &stream).await,
+        };
+        let catalog = catalog.as_deref();
+        let directory = shared.streams.node.directory().borrow().clone();
+        let hop = |node: &NodeId| Hop {
+            region: directory.get(node).map(|info| info.region.to_string()),
+            node: node.to_string(),
+        };
+        let name = format!("{}/{stream}", room.name().room);
+        let (http, rtmp) = (&shared.http_url, &shared.rtmp_url);
+        Some(StreamInfo {
+            stream: stream.to_string(),
+            origin: published.origin.clone(),
+            generation: Generation(published.generation).to_string(),
+            hls_base: catalog.map_or(published.hls_base, |catalog| catalog.hls_base),
+            tracks: catalog.map(|it| it.tracks.clone()).unwrap_or_default(),
+            renditions: catalog.map(|it| it.renditions.clone()).unwrap_or_default(),
+            viewers,
+            path: status.path.map(|path| path.iter().map(hop).collect()),
+            urls: Urls {
+                flv: format!("{http}/live/{name}.flv"),
+                mp4: format!("{http}/live/{name}.mp4"),
+                hls: format!("{http}/hls/{name}/index.m3u8"),
+                rtmp: format!("{rtmp}/live/{name}"),
+            },
+        })
+    }
+}
+
+impl From<&NodeInfo> for EdgeInfo {
+    fn from(node: &NodeInfo) -> EdgeInfo {
+        EdgeInfo {
+            id: node.id.to_string(),
+            region: node.region.to_string(),
+            country: node.country.clone(),
+            city: node.city.clone(),
+            lat: node.lat,
+            lon: node.lon,
+            http: node.http_url.clone(),
+            rtmp: node.rtmp_url.clone(),
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! All routes, and the OpenAPI document that is generated from them.
+
+use std::sync::Arc;
+
+use axum::{
+    Json, Router,
+    extract::{DefaultBodyLimit, Request},
+    http::{Extensions, HeaderMap, Method, StatusCode, Uri, Version, header},
+    middleware::from_fn,
+    routing::connect,
+};
+use longspan_webrtc::MAX_OFFER;
+use tower_http::compression::CompressionLayer;
+use utoipa::{
+    OpenApi,
+    openapi::security::{ApiKey, ApiKeyValue, Http, HttpAuthScheme, SecurityScheme},
+};
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+use super::{cors, error::ApiError, hls, live, messages, page, redirect, room, webrtc};
+use crate::shared::Shared;
+
+#[derive(OpenApi)]
+#[openapi(
+    info(
+        title = "Longspan edge API",
+        description = "What players, browsers and applications request from an edge. Send a token as \
+            `Authorization: Bearer` or `?token=`; an open edge requires none. A draining edge redirects media \
+            requests to another edge with 307, unless the token is in a header.",
+    ),
+    components(schemas(ApiError)),
+    security(("bearer" = []), ("query" = []), ()),
+)]
+struct Document;
+
+fn routes() -> OpenApiRouter<Arc<Shared>> {
+    let gzip = CompressionLayer::new().compress_when(is_text);
+    let hls = OpenApiRouter::new()
+        .routes(routes!(hls::file))
+        .routes(routes!(hls::rendition));
+    let webrtc = OpenApiRouter::new()
+        .routes(routes!(webrtc::publish))
+        .routes(routes!(webrtc::play))
+        .routes(routes!(webrtc::change_whip, webrtc::end_whip))
+        .routes(routes!(webrtc::change_whep, webrtc::end_whep))
+        // The handlers have a lower limit, and name it.
+        .layer(DefaultBodyLimit::max(2 * MAX_OFFER));
+    let elsewhere = || from_fn(redirect::to_other_edge);
+    OpenApiRouter::with_openapi(Document::openapi())
+        .merge(hls.layer(elsewhere()))
+        .routes(routes!(room::show))
+        .routes(routes!(room::edges))
+        .routes(routes!(page::classroom))
+        .routes(routes!(page::hls_js))
+        .routes(routes!(document))
+        .route_layer(gzip)
+        .merge(webrtc.routes(routes!(live::file)).layer(elsewhere()))
+        .routes(routes!(room::events))
+        .routes(routes!(messages::open))
+        // Over HTTP/2 a WebSocket begins with CONNECT (RFC 8441).
+        .route("/rooms/{room}/messages", connect(messages::open))
+}
+
+pub(crate) fn router(shared: Arc<Shared>) -> Router {
+    Router::from(routes().with_state(shared))
+        .fallback(unknown_path)
+        .method_not_allowed_fallback(unknown_method)
+        .layer(from_fn(cors::allow_any_origin))
+}
+
+/// The OpenAPI document of an edge's HTTP routes.
+pub fn openapi() -> utoipa::openapi::OpenApi {
+    let mut document = routes().into_openapi();
+    let components = document.components.get_or_insert_default();
+    let query = ApiKey::Query(ApiKeyValue::new("token"));
+    components.add_security_scheme(
+        "bearer",
+        SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer)),
+    );
+    components.add_security_scheme("query", SecurityScheme::ApiKey(query));
+    document
+}
+
+/// Get this document
+#[utoipa::path(get, path = "/openapi.json", operation_id = "get_openapi", tag = "edge", security(()),
+    responses((status = OK, description = "The OpenAPI document", body = Object)))]
+async fn document() -> Json<utoipa::openapi::OpenApi> {
+    Json(openapi())
+}
+
+/// Whether to compress a response: media is compressed already.
+fn is_text(_: StatusCode, _: Version, headers: &HeaderMap, _: &Extensions) -> bool {
+    let content_type = headers.get(header::CONTENT_TYPE);
+    let content_type = content_type.and_then(|value| value.to_str().ok());
+    content_type.is_some_and(|it| {
+        it.starts_with("text/") || it.ends_with("/json") || it.ends_with("mpegurl")
+    })
+}
+
+async fn unknown_path(request: Request) -> ApiError {
+    let message = format!(
+        "no route matches {:?}; see /live/ROOM/STREAM.flv, /hls/ROOM/STREAM/index.m3u8, /whip/ROOM/STREAM, \
+         /whep/ROOM/STREAM, /rooms/ROOM, /classroom/ROOM, or /openapi.json for all routes",
+        request.uri().path()
+    );
+    ApiError::new(StatusCode::NOT_FOUND, "unknown_path", message)
+}
+
+async fn unknown_method(method: Method, uri: Uri) -> ApiError {
+    let allowed = match webrtc::accept_post(uri.path()) {
+        Some(_) => "POST to publish or watch, and PATCH or DELETE on the session's URL",
+        None => "GET, HEAD or OPTIONS",
+    };
+    let message = format!("the method {method} is not allowed here; use {allowed}");
+    ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "unknown_method", message)
+}

@@ -1,0 +1,432 @@
+//! Access control with JSON Web Tokens (RFC 7519), HS256, with LiveKit's grants.
+//!
+//! ```json
+//! {"sub":"teacher-7","exp":1800000000,"tenant":"school-3",
+//!  "video":{"room":"math","roomJoin":true,"canPublish":true,"canSubscribe":true,"canPublishData":true},
+//!  "messages":{"publish":[{"topic":"chat","class":["log"]}]}}
+//! ```
+//!
+//! As in LiveKit, a grant that is absent is given: `roomJoin` alone allows everything in the room.
+//! The claim `messages` narrows which messages may be published ([`crate::grants`]). The header's
+//! `kid` or the claim `iss` selects the key; without either all are tried. A token is checked on
+//! connecting (for HLS at each request). When it expires its holder leaves a room's messages, and with
+//! `auth.streams_end` publishing and playing end, too. Pure: the time is an argument.
+
+use std::{collections::BTreeMap, fmt, time::Duration};
+
+use jsonwebtoken::{Algorithm, DecodingKey, Validation, dangerous, errors::ErrorKind};
+use longspan_proto::ids::{Room, RoomName, Tenant};
+use parking_lot::RwLock;
+use serde::Deserialize;
+
+use crate::grants::Grants;
+
+/// The shortest secret: the hash's own length (RFC 7518 §3.2).
+pub const MIN_SECRET: usize = 32;
+
+/// The longest token that is accepted, in bytes.
+pub const MAX_TOKEN: usize = 8 * 1024;
+
+/// The longest `sub`, in bytes: it is stored with each stream that the identity publishes.
+pub const MAX_IDENTITY: usize = 256;
+
+/// How far the clocks of this edge and of the issuer of tokens may differ, in seconds.
+pub const LEEWAY: u64 = 10;
+
+/// Whose tokens an edge accepts, and whether it requires one.
+#[derive(Clone, Default)]
+pub struct Config {
+    /// Without a token everything is allowed, as the anonymous identity of the tenant `default`. A
+    /// token that is sent is checked nevertheless.
+    pub open: bool,
+    /// Secrets by key id, each at least [`MIN_SECRET`] bytes.
+    pub jwt_keys: BTreeMap<String, String>,
+    /// Who publishes or plays must leave when the token expires, as members of a room's messages always must.
+    pub streams_end: bool,
+}
+
+impl fmt::Debug for Config {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ids: Vec<&str> = self.jwt_keys.keys().map(String::as_str).collect();
+        f.debug_struct("Config")
+            .field("open", &self.open)
+            .field("jwt_keys", &ids)
+            .field("streams_end", &self.streams_end)
+            .finish()
+    }
+}
+
+/// Why a configuration is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ConfigError {
+    /// Too short to be safe.
+    #[error(
+        "auth: the secret of key {id:?} has {len} bytes; HS256 needs at least {MIN_SECRET} (RFC 7518 §3.2)"
+    )]
+    ShortSecret {
+        /// The key's id.
+        id: String,
+        /// The secret's length.
+        len: usize,
+    },
+    /// Nobody could ever connect.
+    #[error("auth: nobody can connect to this edge; set auth.open or auth.jwt_keys")]
+    NobodyEnters,
+}
+
+/// What a user wants to do in a room.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verb {
+    /// Publish a stream.
+    Publish,
+    /// Watch streams, and see which there are.
+    Watch,
+    /// Join the room's messages ([`Access::grants`] says which may be published).
+    Join,
+}
+
+/// A user's identity, and what it may do.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Access {
+    /// The room, in the token's tenant.
+    pub room: RoomName,
+    /// The token's subject; empty for the anonymous identity of an open edge.
+    pub identity: String,
+    /// Which messages may be published.
+    pub grants: Grants,
+    /// Whether presence leaves this user out.
+    pub hidden: bool,
+    /// When the token expires, in seconds since the Unix epoch; never for the anonymous identity.
+    pub expires: Option<u64>,
+}
+
+/// Why access is denied.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Denied {
+    /// There is no token, and the edge requires one.
+    #[error("a token is required: send it as Authorization: Bearer, ?token= or ?jwt=")]
+    Missing,
+    /// The token is not valid.
+    #[error("the token is not valid: {0}")]
+    Invalid(String),
+    /// The token is valid, but does not allow this.
+    #[error("the token does not allow it: {0}")]
+    Forbidden(String),
+    /// The application does not allow it; with its reason.
+    #[error("the application denied access: {0}")]
+    Refused(String),
+    /// The application does not say whether it allows it.
+    #[error("the application's authorization webhook does not respond; try again")]
+    Unanswered,
+    /// The stream key is malformed, unknown, expired or revoked.
+    #[error("{0}")]
+    KeyInvalid(String),
+    /// The stream key is for another stream.
+    #[error("the stream key is for {own}, not for {requested}")]
+    KeyMismatch {
+        /// The key's `ROOM/STREAM`.
+        own: String,
+        /// The one that the client named.
+        requested: String,
+    },
+    /// No controller can check the stream key.
+    #[error("cannot check the stream key because no controller responds: {0}")]
+    KeyUnchecked(String),
+}
+
+impl Access {
+    /// For a publisher or viewer that sends no messages.
+    pub(crate) fn without_grants(room: RoomName, identity: String, expires: Option<u64>) -> Access {
+        Access {
+            room,
+            identity,
+            grants: Grants::Nothing,
+            hidden: false,
+            expires,
+        }
+    }
+
+    /// How long after `now` its session may last; both clocks count from the Unix epoch. `None`: for good.
+    pub fn time_left(&self, now: Duration) -> Option<Duration> {
+        let end = Duration::from_secs(self.expires?.saturating_add(LEEWAY));
+        Some(end.saturating_sub(now))
+    }
+}
+
+impl Denied {
+    /// The error's slug, also for metrics.
+    pub fn slug(&self) -> &'static str {
+        match self {
+            Denied::Missing => "token_missing",
+            Denied::Invalid(_) => "token_invalid",
+            Denied::Forbidden(_) | Denied::KeyMismatch { .. } => "forbidden",
+            Denied::KeyInvalid(_) => "stream_key_invalid",
+            Denied::KeyUnchecked(_) => "unavailable",
+            Denied::Refused(_) => "webhook_denied",
+            Denied::Unanswered => "webhook_unanswered",
+        }
+    }
+}
+
+/// Checks tokens.
+pub struct Auth {
+    keys: RwLock<Keys>,
+    validation: Validation,
+}
+
+/// The part of the configuration that can be reloaded.
+struct Keys {
+    is_open: bool,
+    streams_end: bool,
+    by_id: Vec<(String, DecodingKey)>,
+}
+
+impl fmt::Debug for Auth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Auth")
+            .field("open", &self.keys.read().is_open)
+            .finish()
+    }
+}
+
+#[derive(Deserialize)]
+struct Claims {
+    sub: Option<String>,
+    iss: Option<String>,
+    /// Numbers with or without a fraction (RFC 7519 §2, NumericDate).
+    exp: Option<f64>,
+    nbf: Option<f64>,
+    tenant: Option<String>,
+    #[serde(default)]
+    video: VideoGrants,
+    /// Parsed after the signature is checked, so that errors in it can be reported.
+    messages: Option<serde_json::Value>,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(rename_all = "camelCase", default)]
+struct VideoGrants {
+    room: Option<String>,
+    room_join: bool,
+    can_publish: Option<bool>,
+    can_subscribe: Option<bool>,
+    can_publish_data: Option<bool>,
+    hidden: Option<bool>,
+}
+
+impl Auth {
+    /// Fails if the configuration is not safe or allows nobody.
+    pub fn new(config: &Config) -> Result<Auth, ConfigError> {
+        let mut validation = Validation::new(Algorithm::HS256);
+        // `exp` and `nbf` are checked here, against an argument. The audience is the room, not
+        // `aud`.
+        validation.required_spec_claims.clear();
+        validation.validate_exp = false;
+        validation.validate_aud = false;
+        Ok(Auth {
+            keys: RwLock::new(Keys::new(config)?),
+            validation,
+        })
+    }
+
+    /// Replaces the configuration for later connections; keeps the old one if the new one is
+    /// refused.
+    pub fn change(&self, config: &Config) -> Result<(), ConfigError> {
+        let keys = Keys::new(config)?;
+        *self.keys.write() = keys;
+        Ok(())
+    }
+
+    /// Checks whether the bearer of `token` may do `verb` in `room`; `now` is in seconds since the
+    /// Unix epoch.
+    pub fn admit(
+        &self,
+        token: Option<&str>,
+        room: &Room,
+        verb: Verb,
+        now: u64,
+    ) -> Result<Access, Denied> {
+        let Some(token) = token.filter(|token| !token.is_empty()) else {
+            return if self.keys.read().is_open {
+                Ok(anonymous(room))
+            } else {
+                Err(Denied::Missing)
+            };
+        };
+        let claims = self.verify(token)?;
+        let expires = check_times(&claims, now)?;
+        let video = &claims.video;
+        if !video.room_join {
+            return Err(forbidden("it has no grant video.roomJoin"));
+        }
+        match &video.room {
+            Some(granted) if granted == room.as_str() => {}
+            Some(granted) => {
+                return Err(Denied::Forbidden(format!("it is for the room {granted:?}")));
+            }
+            None => return Err(forbidden("it names no room in video.room")),
+        }
+        let (allowed, grant) = match verb {
+            Verb::Publish => (video.can_publish, "canPublish"),
+            Verb::Watch => (video.can_subscribe, "canSubscribe"),
+            Verb::Join => (None, "roomJoin"),
+        };
+        if allowed == Some(false) {
+            return Err(Denied::Forbidden(format!("video.{grant} is false")));
+        }
+        let tenant = match &claims.tenant {
+            None => Tenant::default_tenant(),
+            Some(tenant) => Tenant::new(tenant).map_err(|e| Denied::Invalid(e.to_string()))?,
+        };
+        let identity = claims.sub.unwrap_or_default();
+        if identity.is_empty() || identity.len() > MAX_IDENTITY {
+            return Err(Denied::Invalid(format!(
+                "its subject has {} bytes; 1 to {MAX_IDENTITY} are allowed",
+                identity.len()
+            )));
+        }
+        let grants = match (claims.messages, video.can_publish_data) {
+            (Some(claim), allowed) => {
+                let read = Grants::read(claim, &identity).map_err(Denied::Invalid)?;
+                match allowed {
+                    Some(false) => Grants::Nothing,
+                    _ => read,
+                }
+            }
+            (None, Some(false)) => Grants::Nothing,
+            (None, _) => Grants::All,
+        };
+        Ok(Access {
+            room: RoomName {
+                tenant,
+                room: room.clone(),
+            },
+            identity,
+            grants,
+            hidden: claims.video.hidden == Some(true),
+            expires: Some(expires),
+        })
+    }
+
+    /// See [`Config::streams_end`].
+    pub(crate) fn streams_end(&self) -> bool {
+        self.keys.read().streams_end
+    }
+
+    fn verify(&self, token: &str) -> Result<Claims, Denied> {
+        if token.len() > MAX_TOKEN {
+            return Err(Denied::Invalid(format!(
+                "it has {} bytes; the limit is {MAX_TOKEN}",
+                token.len()
+            )));
+        }
+        let header = jsonwebtoken::decode_header(token).map_err(unreadable)?;
+        if header.alg != Algorithm::HS256 {
+            return Err(Denied::Invalid(format!(
+                "its algorithm is {:?}; HS256 is accepted",
+                header.alg
+            )));
+        }
+        let id = match header.kid {
+            Some(kid) => Some(kid),
+            // Not trusted: it only selects the key that the signature is checked with.
+            None => {
+                dangerous::insecure_decode_claims::<Claims>(token)
+                    .map_err(unreadable)?
+                    .iss
+            }
+        };
+        let keys = self.keys.read();
+        let mut candidates = keys
+            .by_id
+            .iter()
+            .filter(|(known, _)| id.as_ref().is_none_or(|id| id == known))
+            .peekable();
+        if candidates.peek().is_none() {
+            return Err(invalid("its key ID (kid or iss) is unknown"));
+        }
+        for (_, key) in candidates {
+            match jsonwebtoken::decode::<Claims>(token, key, &self.validation) {
+                Ok(data) => return Ok(data.claims),
+                Err(error) if *error.kind() == ErrorKind::InvalidSignature => {}
+                // The signature is right, and a claim has the wrong type.
+                Err(error) => return Err(unreadable(error)),
+            }
+        }
+        Err(invalid("its signature is invalid"))
+    }
+}
+
+impl Keys {
+    fn new(config: &Config) -> Result<Keys, ConfigError> {
+        if !config.open && config.jwt_keys.is_empty() {
+            return Err(ConfigError::NobodyEnters);
+        }
+        let mut by_id = Vec::with_capacity(config.jwt_keys.len());
+        for (id, secret) in &config.jwt_keys {
+            if secret.len() < MIN_SECRET {
+                return Err(ConfigError::ShortSecret {
+                    id: id.clone(),
+                    len: secret.len(),
+                });
+            }
+            by_id.push((id.clone(), DecodingKey::from_secret(secret.as_bytes())));
+        }
+        Ok(Keys {
+            is_open: config.open,
+            streams_end: config.streams_end,
+            by_id,
+        })
+    }
+}
+
+fn anonymous(room: &Room) -> Access {
+    Access {
+        room: RoomName {
+            tenant: Tenant::default_tenant(),
+            room: room.clone(),
+        },
+        identity: String::new(),
+        grants: Grants::All,
+        hidden: false,
+        expires: None,
+    }
+}
+
+fn check_times(claims: &Claims, now: u64) -> Result<u64, Denied> {
+    // Rounded in the bearer's favour; a negative number becomes 0.
+    let expires = claims
+        .exp
+        .ok_or_else(|| invalid("it has no expiry time (exp)"))?
+        .ceil() as u64;
+    if expires.saturating_add(LEEWAY) <= now {
+        return Err(Denied::Invalid(format!(
+            "it expired {} s ago",
+            now - expires
+        )));
+    }
+    if let Some(from) = claims.nbf.map(|from| from as u64)
+        && from > now.saturating_add(LEEWAY)
+    {
+        return Err(Denied::Invalid(format!(
+            "it becomes valid in {} s",
+            from - now
+        )));
+    }
+    Ok(expires)
+}
+
+fn unreadable(error: jsonwebtoken::errors::Error) -> Denied {
+    Denied::Invalid(format!("it cannot be parsed ({error})"))
+}
+
+fn invalid(why: &str) -> Denied {
+    Denied::Invalid(why.to_owned())
+}
+
+fn forbidden(why: &str) -> Denied {
+    Denied::Forbidden(why.to_owned())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,192 @@
+//! Whether this edge admits users, and how long those connected may stay: until an operator drains
+//! it, or it stops.
+//!
+//! Pure: [`AdmissionPolicy`] (the state that follows from the directory and the time),
+//! [`alternatives`] (which other edges to name). Around them `Admission` admits or refuses users
+//! and announces changes.
+
+mod admission;
+pub mod alternatives;
+
+use std::time::Duration;
+
+use longspan_proto::time::Time;
+use longspan_relay::node::{Handle, NodeInfo};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use crate::protocol::Protocol;
+
+pub use self::admission::{AdmissionPolicy, AdmissionState};
+use crate::clock::{Clock, sleep_until_some};
+
+/// The edge admits nobody: an operator drains it, or it stops.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("this edge is draining or stopping; {}", try_these(alternatives))]
+pub struct GoingAway {
+    /// URLs of other edges, the nearest first; empty if none is known.
+    pub alternatives: Vec<String>,
+}
+
+/// For the log.
+fn description(state: AdmissionState) -> &'static str {
+    match state {
+        AdmissionState::Open => "this edge accepts new users again",
+        AdmissionState::Draining => "this edge is draining: it accepts no new users",
+        AdmissionState::DrainExpired => {
+            "the drain deadline has passed: disconnecting members and viewers"
+        }
+        AdmissionState::Stopping => "this edge is stopping: it accepts no new users",
+    }
+}
+
+fn try_these(alternatives: &[String]) -> String {
+    match alternatives {
+        [] => "no other edge is available".to_owned(),
+        some => format!("try {}", some.join(", ")),
+    }
+}
+
+/// See the [module](self).
+pub struct Admission {
+    node: Handle,
+    clock: Clock,
+    policy: Mutex<AdmissionPolicy>,
+    state: watch::Sender<AdmissionState>,
+}
+
+impl Admission {
+    pub(crate) fn new(node: Handle) -> Admission {
+        Admission {
+            node,
+            clock: Clock::default(),
+            policy: Mutex::default(),
+            state: watch::Sender::new(AdmissionState::Open),
+        }
+    }
+
+    /// Follows what the directory says of this edge. Never returns.
+    pub(crate) async fn follow_directory(&self) {
+        let mut directory = self.node.directory();
+        directory.mark_changed();
+        loop {
+            let due = self.update(|now, policy| policy.handle_timeout(now));
+            tokio::select! {
+                Ok(()) = directory.changed() => {
+                    let known = directory.borrow_and_update().clone();
+                    if let Some(this_edge) = known.get(self.node.id()) {
+                        self.update(|now, policy| {
+                            policy.set_drain(now, this_edge.draining.then_some(this_edge.drain_left));
+                        });
+                    }
+                }
+                () = sleep_until_some(due.map(|due| self.clock.instant(due))) => {}
+            }
+        }
+    }
+
+    /// The edge stops: from now on nobody is admitted, whatever the directory says.
+    pub fn stop(&self) {
+        self.update(|_, policy| policy.stop());
+    }
+
+    fn update(&self, input: impl FnOnce(Time, &mut AdmissionPolicy)) -> Option<Time> {
+        let now = self.clock.now();
+        let mut policy = self.policy.lock();
+        input(now, &mut policy);
+        let state = policy.state();
+        // Announced under the lock, so that states arrive in order.
+        self.state.send_if_modified(|announced| {
+            let is_new = *announced != state;
+            *announced = state;
+            if is_new {
+                tracing::info!("{}", description(state));
+            }
+            is_new
+        });
+        policy.poll_timeout()
+    }
+
+    /// While the edge is drained: how long those connected may stay.
+    pub fn time_left(&self) -> Duration {
+        let now = self.clock.now();
+        let policy = self.policy.lock();
+        policy
+            .poll_timeout()
+            .map_or(Duration::ZERO, |until| until.saturating_since(now))
+    }
+
+    /// Admits a user, or names other edges for its protocol.
+    pub fn admit(&self, protocol: Protocol) -> Result<(), GoingAway> {
+        if self.is_open() {
+            return Ok(());
+        }
+        let alternatives = self.urls(protocol.url);
+        Err(GoingAway { alternatives })
+    }
+
+    /// HTTP URLs of other edges, the nearest first.
+    pub fn alternatives(&self) -> Vec<String> {
+        self.urls(|edge| &edge.http_url)
+    }
+
+    /// Waits until the edge admits nobody. Returns the URL of the nearest other one; never if none is known.
+    pub async fn wait_for_alternative(&self, protocol: Protocol) -> String {
+        self.wait_until_closed().await;
+        let nearest = self.urls(protocol.url).into_iter().next();
+        match nearest {
+            Some(url) => url,
+            None => std::future::pending().await,
+        }
+    }
+
+    fn urls(&self, url: fn(&NodeInfo) -> &String) -> Vec<String> {
+        let directory = self.node.directory();
+        alternatives::urls(&directory.borrow(), self.node.id(), url)
+    }
+
+    /// Whether the edge admits users.
+    pub fn is_open(&self) -> bool {
+        *self.state.borrow() == AdmissionState::Open
+    }
+
+    /// Follows the state.
+    pub fn watch(&self) -> watch::Receiver<AdmissionState> {
+        self.state.subscribe()
+    }
+
+    /// Whether the edge stops while others are there for its users.
+    pub fn hands_over(&self) -> bool {
+        *self.state.borrow() == AdmissionState::Stopping && !self.alternatives().is_empty()
+    }
+
+    /// Waits until [`hands_over`](Admission::hands_over) is true.
+    pub async fn wait_for_handover(&self) {
+        self.wait_for(|state| *state == AdmissionState::Stopping)
+            .await;
+        if !self.hands_over() {
+            std::future::pending().await
+        }
+    }
+
+    /// Waits until the edge admits users.
+    pub async fn wait_until_open(&self) {
+        self.wait_for(|state| *state == AdmissionState::Open).await;
+    }
+
+    /// Waits until the edge admits nobody.
+    pub async fn wait_until_closed(&self) {
+        self.wait_for(|state| *state != AdmissionState::Open).await;
+    }
+
+    /// Waits until the deadline of a drain has passed.
+    pub async fn wait_until_drain_expired(&self) {
+        self.wait_for(|state| *state == AdmissionState::DrainExpired)
+            .await;
+    }
+
+    async fn wait_for(&self, is: impl FnMut(&AdmissionState) -> bool) {
+        // The sender is here.
+        let _ = self.state.subscribe().wait_for(is).await;
+    }
+}

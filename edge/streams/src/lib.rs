@@ -1,0 +1,44 @@
+//! The one way into and out of an edge. Every protocol is built on [`Streams`]:
+//!
+//! ```text
+//! authorize(credential, action) ─► Permit ─┬─► publish ─► Publisher ═══► backbone
+//!                                          └─► watch, feed ◄─ Feed ◄─ Reader ◄─ subscribe ◄═ backbone
+//! ```
+//!
+//! * [`Streams::authorize`] checks a token or a stream key, and calls the application's webhook.
+//! * [`Streams::publish`] claims a stream. Its [`Publisher`](publish::Publisher) handles expiry, revocation, takeover
+//!   and lost claims, so a protocol only writes packets until it is told to stop.
+//! * [`Streams::subscribe`] receives a stream across generations and path changes.
+//! * [`Streams::feed`] shares one subscription, converted once, between all viewers of a format. [`muxed`] (FLV, MP4,
+//!   RTMP) and [`hls`] are such feeds; WebRTC brings its own.
+//!
+//! Bytes are counted by protocol, tenant and room in [`metrics::Meter`].
+
+pub mod auth;
+mod authorize;
+pub mod clock;
+pub mod drain;
+pub mod grants;
+pub mod gzip;
+pub mod hls;
+mod key_frame;
+mod limits;
+pub mod metrics;
+pub mod muxed;
+mod permit;
+mod protocol;
+pub mod publish;
+pub mod registry;
+pub mod rooms;
+mod stream_key;
+mod streams;
+pub mod subscribe;
+mod watch;
+pub mod webhook;
+
+pub use authorize::{Action, Credential};
+pub use limits::Limits;
+pub use permit::Permit;
+pub use protocol::Protocol;
+pub use streams::Streams;
+pub use watch::Seat;

@@ -1,0 +1,119 @@
+//! The edge's metrics. Rooms and streams are never labels: their number is not bounded.
+
+use std::{
+    ops::Deref,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use metrics::{
+    Counter, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
+};
+
+use crate::{protocol::Protocol, rooms::Room};
+
+/// Registers the descriptions of the edge's metrics. Called once, at start.
+pub(crate) fn describe() {
+    describe_gauge!(
+        "longspan_sessions",
+        "Open user sessions, by protocol (flv, mp4, rtmp, rtmp_publish, sample, whep, whip, ws)"
+    );
+    describe_counter!(
+        "longspan_rejected_total",
+        "Rejected requests and connections, by error code"
+    );
+    describe_histogram!(
+        "longspan_join_first_frame_seconds",
+        Unit::Seconds,
+        "Time from a viewer's request to its first frame, by protocol"
+    );
+    describe_counter!(
+        "longspan_edge_bytes_total",
+        Unit::Bytes,
+        "Bytes sent to users, by protocol"
+    );
+    describe_counter!(
+        "longspan_frames_dropped_total",
+        "Frames not delivered, by reason (viewer_lag: a viewer fell behind; payload: unreadable)"
+    );
+    describe_gauge!(
+        "longspan_transcodes",
+        "Streams whose audio is being transcoded at this edge, by codec (from, to: aac, opus)"
+    );
+    describe_gauge!(
+        "longspan_live_streams",
+        "Streams that are being watched at this edge"
+    );
+}
+
+/// Counts a refusal; `reason` is the error's slug.
+pub fn rejected(reason: &'static str) {
+    counter!("longspan_rejected_total", "reason" => reason).increment(1);
+}
+
+/// Counts one user's bytes: by protocol in the metrics, and by tenant and room in [`Usage`](crate::rooms::Usage).
+pub struct Meter {
+    bytes: Counter,
+    room: Arc<Room>,
+}
+
+impl Meter {
+    pub(crate) fn new(protocol: Protocol, room: Arc<Room>) -> Meter {
+        let bytes = counter!("longspan_edge_bytes_total", "protocol" => protocol.bytes);
+        Meter { bytes, room }
+    }
+
+    /// Counts bytes to the user.
+    pub fn sent(&self, bytes: usize) {
+        self.bytes.increment(bytes as u64);
+        self.room.sent.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// Counts bytes from the user.
+    pub fn received(&self, bytes: usize) {
+        self.room
+            .received
+            .fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+}
+
+/// The [`Meter`] of a user session, which is counted in `longspan_sessions` until dropped.
+pub struct Session {
+    protocol: &'static str,
+    meter: Meter,
+}
+
+impl Session {
+    /// Starts counting a session in `room`.
+    pub fn new(protocol: Protocol, room: Arc<Room>) -> Session {
+        gauge!("longspan_sessions", "protocol" => protocol.sessions).increment(1);
+        Session {
+            protocol: protocol.sessions,
+            meter: Meter::new(protocol, room),
+        }
+    }
+
+    pub(crate) fn skipped(&self, frames: u64) {
+        if frames > 0 {
+            counter!("longspan_frames_dropped_total", "reason" => "viewer_lag").increment(frames);
+        }
+    }
+
+    pub(crate) fn first_frame(&self, after: Duration) {
+        histogram!("longspan_join_first_frame_seconds", "protocol" => self.protocol).record(after);
+    }
+}
+
+impl Deref for Session {
+    type Target = Meter;
+
+    fn deref(&self) -> &Meter {
+        &self.meter
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        gauge!("longspan_sessions", "protocol" => self.protocol).decrement(1);
+    }
+}

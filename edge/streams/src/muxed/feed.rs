@@ -1,0 +1,105 @@
+//! The feed that muxes a stream for its FLV, MP4 and RTMP viewers.
+
+use std::{pin::pin, sync::Arc, time::Duration};
+
+use futures_util::FutureExt;
+use longspan_media::{Interleaver, Kind};
+use parking_lot::Mutex;
+use tokio::time::{MissedTickBehavior, interval};
+
+use super::{format::Format, muxing::Muxing, shared_ring::SharedRing};
+use crate::{
+    clock::{Clock, sleep_until_some},
+    registry::Feed,
+    streams::Streams,
+    subscribe::{Event, Reader},
+};
+
+/// How often formats without viewers are removed.
+const PRUNE: Duration = Duration::from_secs(1);
+
+pub(super) struct MuxedFeed {
+    clock: Clock,
+    /// `None` once the feed is closed.
+    muxing: Mutex<Option<Muxing>>,
+    streams: Arc<Streams>,
+}
+
+impl MuxedFeed {
+    pub(super) fn new(streams: &Arc<Streams>) -> MuxedFeed {
+        MuxedFeed {
+            clock: streams.clock,
+            muxing: Mutex::new(Some(Muxing::new(streams.limits.ring))),
+            streams: streams.clone(),
+        }
+    }
+
+    /// The frames of a format. `None` if the feed is closed.
+    pub(super) fn ring(&self, format: Format) -> Option<Arc<SharedRing>> {
+        self.with(|muxing| muxing.subscribe(self.clock.now(), format))
+    }
+
+    fn apply(&self, event: Event, interleaver: &mut Interleaver) {
+        match event {
+            Event::Begin { catalog, .. } => {
+                *interleaver = Interleaver::new(catalog.has(Kind::Video), catalog.has(Kind::Audio));
+                self.with(|muxing| muxing.begin(catalog));
+            }
+            Event::Catalog(catalog) => {
+                interleaver.set_tracks(catalog.has(Kind::Video), catalog.has(Kind::Audio));
+                self.with(|muxing| muxing.set_catalog(catalog));
+            }
+            Event::Track(kind, event) => interleaver.handle(self.clock.now(), kind, event),
+            Event::Layer(..) => {}
+        }
+    }
+
+    /// Muxes all samples that need not wait any longer.
+    fn mux(&self, interleaver: &mut Interleaver) {
+        let now = self.clock.now();
+        let Some(first) = interleaver.poll(now) else {
+            return;
+        };
+        self.with(|muxing| {
+            muxing.push(now, first);
+            while let Some(next) = interleaver.poll(now) {
+                muxing.push(now, next);
+            }
+            muxing.wake();
+        });
+    }
+
+    fn with<T>(&self, work: impl FnOnce(&mut Muxing) -> T) -> Option<T> {
+        self.muxing.lock().as_mut().map(work)
+    }
+}
+
+impl Feed for MuxedFeed {
+    /// In a handover the stream ends before its next key frame, with which another edge starts for these viewers.
+    async fn run(&self, mut reader: Reader) {
+        let mut handover = pin!(self.streams.admission.wait_for_handover().fuse());
+        let mut prune = interval(PRUNE);
+        prune.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut interleaver = Interleaver::new(true, true);
+        loop {
+            let due = interleaver.poll_timeout().map(|at| self.clock.instant(at));
+            tokio::select! {
+                event = reader.next() => match event {
+                    Some(event) => self.apply(event, &mut interleaver),
+                    None => return,
+                },
+                () = &mut handover => self.with(Muxing::end_with_group).unwrap_or(()),
+                () = sleep_until_some(due) => {}
+                _ = prune.tick() => self.with(Muxing::prune).unwrap_or(()),
+            }
+            self.mux(&mut interleaver);
+        }
+    }
+
+    /// Viewers end when they have read the rest.
+    fn close(&self) {
+        if let Some(mut muxing) = self.muxing.lock().take() {
+            muxing.close();
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! One stream's samples for all viewers at this edge: on one timeline, with video and audio in any case,
+//! and muxed once for each format that somebody watches. Does no I/O and reads no clock.
+
+use std::sync::Arc;
+
+use longspan_media::{Catalog, GapFiller, Kind, Sample, Timeline, keep_audio_config};
+use longspan_proto::time::Time;
+
+use super::{
+    format::{Format, Frame, Muxer},
+    ring::Limits,
+    shared_ring::SharedRing,
+};
+
+/// The state of a stream, through all its generations.
+#[derive(Debug)]
+pub(super) struct Muxing {
+    limits: Limits,
+    /// The publisher's catalog.
+    published: Option<Arc<Catalog>>,
+    /// The viewers' catalog, since the last video key frame.
+    viewed: Option<Arc<Catalog>>,
+    gap_filler: GapFiller,
+    timeline: Timeline,
+    /// The generation's first video key frame has come.
+    started: bool,
+    /// No further group of pictures is muxed.
+    last_group: bool,
+    gop: GopCache,
+    outputs: Vec<Output>,
+}
+
+/// The frames of one format.
+#[derive(Debug)]
+struct Output {
+    format: Format,
+    /// Made with the first sample.
+    muxer: Option<Muxer>,
+    ring: Arc<SharedRing>,
+}
+
+impl Muxing {
+    pub(super) fn new(limits: Limits) -> Muxing {
+        Muxing {
+            limits,
+            published: None,
+            viewed: None,
+            gap_filler: GapFiller::new(&Catalog::default()),
+            timeline: Timeline::new(),
+            started: false,
+            last_group: false,
+            gop: GopCache::default(),
+            outputs: Vec::new(),
+        }
+    }
+
+    /// Begins another generation. Viewers get it from its first video key frame on. [`Timeline`] places
+    /// it after what they have.
+    pub(super) fn begin(&mut self, catalog: Arc<Catalog>) {
+        self.timeline.splice();
+        self.gap_filler = GapFiller::new(&catalog);
+        self.published = Some(catalog);
+        self.started = false;
+    }
+
+    /// Sets the publisher's catalog. Viewers get it with the next video key frame.
+    pub(super) fn set_catalog(&mut self, catalog: Arc<Catalog>) {
+        if let Some(before) = &self.published {
+            self.gap_filler.catalog_changed(before, &catalog);
+        }
+        self.published = Some(catalog);
+    }
+
+    /// Ends the stream before its next video key frame: another edge begins with that one for its viewers.
+    pub(super) fn end_with_group(&mut self) {
+        self.last_group = true;
+    }
+
+    /// Takes the publisher's next sample.
+    pub(super) fn push(&mut self, now: Time, sample: Sample) {
+        match sample.kind {
+            Kind::Video => {
+                let timestamp = sample.timestamp;
+                self.mux(now, sample);
+                if self.started {
+                    for silence in self.gap_filler.silence_until_video(timestamp) {
+                        self.mux(now, silence);
+                    }
+                }
+            }
+            Kind::Audio => {
+                let published = self.published.as_ref();
+                let black = published.and_then(|it| self.gap_filler.black_frame(&sample, it));
+                if let Some(black) = black {
+                    self.mux(now, black);
+                }
+                if self.gap_filler.accepts_audio(&sample) {
+                    self.mux(now, sample);
+                }
+            }
+        }
+    }
+
+    /// Muxes a sample into all formats.
+    fn mux(&mut self, now: Time, mut sample: Sample) {
+        if sample.is_video_key() {
+            if self.last_group {
+                return self.close();
+            }
+            self.started = true;
+            self.update_viewed(&sample);
+        }
+        let Some(catalog) = self.viewed.as_ref().filter(|_| self.started) else {
+            return;
+        };
+        let published_at = sample.timestamp;
+        sample.timestamp = self.timeline.map(published_at);
+        if let Some(start) = &mut sample.group_start {
+            let offset = sample.timestamp.wrapping_sub(published_at);
+            start.timestamp = start.timestamp.wrapping_add(offset);
+        }
+        for output in &mut self.outputs {
+            output.push(now, catalog, &sample);
+        }
+        self.gop.push(sample, self.limits.max_bytes);
+    }
+
+    /// Sets the viewers' catalog from this video key frame on. A decoder config that comes with the media
+    /// is newer than the publisher's catalog, which comes on another track.
+    fn update_viewed(&mut self, key_frame: &Sample) {
+        let Some(published) = &self.published else {
+            return;
+        };
+        let mut next = self.gap_filler.viewer_catalog(published);
+        if let Some(config) = &key_frame.config {
+            next.set_config(Kind::Video, config);
+        }
+        if let Some(viewed) = &self.viewed {
+            keep_audio_config(&mut next, viewed);
+        }
+        if let Some(audio) = next.audio() {
+            self.gap_filler.set_audio_config(&audio.config);
+        }
+        // Players have a decoder for one codec. Their connections end, and those who come back get the new one.
+        let codec = self.viewed.as_ref().map(|viewed| viewed.video_codec());
+        if codec.is_some_and(|codec| codec != next.video_codec()) {
+            self.close();
+        }
+        if self.viewed.as_deref() != Some(&next) {
+            self.viewed = Some(Arc::new(next));
+        }
+    }
+
+    /// The frames of a format. A format that nobody watched begins with the current group of pictures.
+    pub(super) fn subscribe(&mut self, now: Time, format: Format) -> Arc<SharedRing> {
+        let known = self.outputs.iter().find(|output| output.format == format);
+        if let Some(output) = known {
+            return output.ring.clone();
+        }
+        let mut output = Output {
+            format,
+            muxer: None,
+            ring: Arc::new(SharedRing::new(self.limits)),
+        };
+        if let Some(catalog) = &self.viewed {
+            for sample in &self.gop.samples {
+                output.push(now, catalog, sample);
+            }
+        }
+        let ring = output.ring.clone();
+        self.outputs.push(output);
+        ring
+    }
+
+    /// Wakes viewers that wait for the pushed samples.
+    pub(super) fn wake(&self) {
+        self.outputs.iter().for_each(|output| output.ring.wake());
+    }
+
+    /// Removes the formats that nobody watches.
+    pub(super) fn prune(&mut self) {
+        self.outputs
+            .retain(|output| Arc::strong_count(&output.ring) > 1);
+    }
+
+    /// The stream has ended. Viewers end when they have read the rest.
+    pub(super) fn close(&mut self) {
+        self.outputs
+            .drain(..)
+            .for_each(|output| output.ring.close());
+    }
+}
+
+impl Output {
+    fn push(&mut self, now: Time, catalog: &Arc<Catalog>, sample: &Sample) {
+        let muxer = self
+            .muxer
+            .get_or_insert_with(|| Muxer::new(self.format, catalog));
+        muxer.set_catalog(catalog);
+        self.ring.push(muxer.mux(now, sample));
+    }
+}
+
+/// The samples since the last video key frame, with which another format can begin at once. They all
+/// belong to one catalog.
+#[derive(Debug, Default)]
+struct GopCache {
+    samples: Vec<Sample>,
+    bytes: usize,
+}
+
+impl GopCache {
+    /// Beyond `max_bytes` the cache stays empty until the next key frame.
+    fn push(&mut self, sample: Sample, max_bytes: usize) {
+        if sample.is_video_key() {
+            self.samples.clear();
+            self.bytes = 0;
+        } else if self.samples.is_empty() {
+            return;
+        }
+        self.bytes += sample.data.len() + Frame::OVERHEAD;
+        self.samples.push(sample);
+        if self.bytes > max_bytes {
+            self.samples = Vec::new();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

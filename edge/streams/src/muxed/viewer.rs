@@ -1,0 +1,149 @@
+//! One viewer of a stream: a cursor into the frames that its feed shares.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use bytes::Bytes;
+use longspan_proto::ids::Track;
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
+
+use super::{
+    feed::MuxedFeed,
+    format::{Format, Frame, Header},
+    ring::Cursor,
+    shared_ring::{SharedRing, Tail},
+};
+use crate::{
+    clock::Clock, permit::Permit, registry::FeedRef, streams::Streams, subscribe::WatchError,
+    watch::Seat,
+};
+
+/// How many bytes a viewer takes from the ring at a time. They stay in memory while the viewer stalls.
+const BATCH: usize = 128 * 1024;
+
+/// One viewer, counted until dropped.
+pub struct Viewer {
+    clock: Clock,
+    ring: Arc<SharedRing>,
+    cursor: Cursor,
+    tail: watch::Receiver<Tail>,
+    /// Read from the ring, not sent yet.
+    frames: VecDeque<Frame>,
+    /// The last header that [`next_bytes`](Viewer::next_bytes) returned.
+    header: Option<Arc<Header>>,
+    seat: Seat,
+    /// Until the first frame was sent.
+    joined: Option<Instant>,
+    _feed: FeedRef<MuxedFeed>,
+}
+
+impl Streams {
+    /// Joins the permitted stream, or one of its renditions, and waits for the first frame.
+    pub async fn watch(
+        self: &Arc<Self>,
+        permit: &Permit,
+        rendition: Option<Track>,
+        format: Format,
+    ) -> Result<Viewer, WatchError> {
+        let selection = permit.select(rendition)?;
+        let seat = self.admit_viewer(permit)?;
+        self.check_published(&selection).await?;
+        let (feed, ring) = loop {
+            let feed = self.feed(&selection, self.limits.linger, || MuxedFeed::new(self))?;
+            // A feed that has just closed is no longer in the registry.
+            if let Some(ring) = feed.ring(format) {
+                break (feed, ring);
+            }
+        };
+        let mut viewer = Viewer {
+            clock: self.clock,
+            cursor: ring.newcomer(),
+            tail: ring.tail(),
+            ring,
+            frames: VecDeque::new(),
+            header: None,
+            seat,
+            joined: Some(Instant::now()),
+            _feed: feed,
+        };
+        match timeout(self.limits.first_frame, viewer.wait()).await {
+            Ok(true) => Ok(viewer),
+            Ok(false) => Err(WatchError::unknown_stream(&selection)),
+            Err(_) => Err(WatchError::Silent {
+                stream: selection.stream.to_string(),
+                seconds: self.limits.first_frame.as_secs(),
+            }),
+        }
+    }
+}
+
+impl Viewer {
+    /// The next frame; `None` when the stream has ended. The caller sends the frame's header first if the
+    /// viewer does not have it.
+    pub async fn next(&mut self) -> Option<Frame> {
+        self.wait().await;
+        self.pop()
+    }
+
+    /// The next frame if it is here already.
+    pub fn try_next(&mut self) -> Option<Frame> {
+        self.read();
+        self.pop()
+    }
+
+    /// The next bytes of an endless file: a header or a frame. `None` when the stream has ended.
+    pub async fn next_bytes(&mut self) -> Option<Bytes> {
+        self.wait().await;
+        let next = &self.frames.front()?.header;
+        match &self.header {
+            Some(header) if Arc::ptr_eq(header, next) => self.pop().map(|frame| frame.bytes),
+            known => {
+                let bytes = match known {
+                    None => next.file_start.clone(),
+                    Some(_) => next.update.clone(),
+                };
+                self.header = Some(next.clone());
+                Some(bytes)
+            }
+        }
+    }
+
+    /// Counts bytes that were sent.
+    pub fn sent(&self, bytes: usize) {
+        self.seat.session.sent(bytes);
+    }
+
+    fn pop(&mut self) -> Option<Frame> {
+        let frame = self.frames.pop_front()?;
+        if let Some(joined) = self.joined.take() {
+            self.seat.session.first_frame(joined.elapsed());
+        }
+        Some(frame)
+    }
+
+    /// Waits for a frame. Returns `false` if the stream has ended.
+    async fn wait(&mut self) -> bool {
+        loop {
+            let closed = self.tail.borrow_and_update().closed;
+            self.read();
+            if !self.frames.is_empty() {
+                return true;
+            }
+            if closed || self.tail.changed().await.is_err() {
+                return false;
+            }
+        }
+    }
+
+    fn read(&mut self) {
+        if self.frames.is_empty() {
+            let now = self.clock.now();
+            let skipped = self
+                .ring
+                .read(&mut self.cursor, now, BATCH, &mut self.frames);
+            self.seat.session.skipped(skipped);
+        }
+    }
+}

@@ -1,0 +1,255 @@
+//! One generation of a stream that is published at this edge: its claim, its numbers and its tracks.
+
+use std::{sync::Arc, time::Duration};
+
+use longspan_media::{AudioCodec, Catalog, CatalogError, Grouper, GrouperOutput, Kind, Sample};
+use longspan_proto::{
+    ids::{Generation, RoomName, Stream, Track, TrackId},
+    wire::{Flags, Frame, Priority},
+};
+use longspan_relay::node::{ClaimError, Handle, Publisher};
+use tokio::time::timeout;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::{
+    conversion::{Conversion, Slots, Target},
+    error::{MediaError, Refused},
+    publications::{HlsNumbers, Publications, Registration},
+    renditions::Renditions,
+};
+
+/// How long a controller may take to answer a claim. The node tries the others meanwhile.
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Publishes one generation's tracks.
+pub(super) struct PublishedGeneration {
+    pub(super) generation: Generation,
+    pub(super) registration: Registration,
+    node: Handle,
+    conversions: Slots,
+    /// Of its first group.
+    hls_numbers: HlsNumbers,
+    grouper: Grouper,
+    catalog: Option<Catalog>,
+    catalog_track: Publisher,
+    /// The number of the next group of `catalog_track`.
+    next_catalog_group: u64,
+    /// These are published at once, so that edges can subscribe to them together with the catalog, and save a round
+    /// trip.
+    video_track: Publisher,
+    /// `None`: a [`Conversion`] has it, which makes it of the other one.
+    aac_track: Option<Publisher>,
+    opus_track: Option<Publisher>,
+    /// Tells the conversion that the generation has ended.
+    conversion: Option<DropGuard>,
+    renditions: Renditions,
+}
+
+impl PublishedGeneration {
+    /// Claims the stream with a controller.
+    pub(super) async fn claim(
+        node: &Handle,
+        publications: &Arc<Publications>,
+        room: &RoomName,
+        stream: &Stream,
+        identity: &str,
+    ) -> Result<PublishedGeneration, Refused> {
+        if stream.is_reserved() {
+            return Err(Refused::Reserved(stream.to_string()));
+        }
+        let slot = publications.reserve()?;
+        let claim = node.claim(room, stream, identity);
+        let claim = match timeout(CLAIM_TIMEOUT, claim).await {
+            Ok(Ok(claim)) => claim,
+            Ok(Err(ClaimError::Held { message })) => return Err(Refused::Held(message)),
+            Ok(Err(ClaimError::Refused { message })) => return Err(Refused::Refused(message)),
+            Ok(Err(ClaimError::Unavailable(why))) => return Err(Refused::Unavailable(why)),
+            Err(_) => {
+                let why = format!("timed out after {} s", CLAIM_TIMEOUT.as_secs());
+                return Err(Refused::Unavailable(why));
+            }
+        };
+        let generation = claim.generation;
+        let registration = slot.register(room.clone(), stream.clone(), generation);
+        let publish = |track| {
+            node.publish(TrackId {
+                room: room.clone(),
+                stream: stream.clone(),
+                track,
+                generation,
+            })
+        };
+        let catalog_track = publish(Track::new("catalog").expect("a constant of letters"));
+        Ok(PublishedGeneration {
+            renditions: Renditions::new(node.clone(), catalog_track.id().clone()),
+            generation,
+            hls_numbers: registration.continued_numbers().unwrap_or(HlsNumbers {
+                sequence: claim.hls_base,
+                discontinuity: None,
+            }),
+            registration,
+            grouper: Grouper::new(),
+            catalog: None,
+            catalog_track,
+            next_catalog_group: 0,
+            video_track: publish(Kind::Video.track()),
+            aac_track: Some(publish(AudioCodec::Aac.track())),
+            opus_track: Some(publish(AudioCodec::Opus.track())),
+            conversion: None,
+            node: node.clone(),
+            conversions: publications.conversions.clone(),
+        })
+    }
+
+    pub(super) fn catalog(&self) -> Option<&Catalog> {
+        self.catalog.as_ref()
+    }
+
+    /// Publishes a new catalog. Sets its HLS fields. `wall` is the wall clock in µs since the Unix epoch.
+    pub(super) fn set_catalog(
+        &mut self,
+        mut catalog: Catalog,
+        wall: u64,
+    ) -> Result<(), CatalogError> {
+        catalog.hls_base = self.hls_numbers.sequence;
+        catalog.hls_discontinuity = self.hls_numbers.discontinuity;
+        catalog.hls_breaks = Vec::new();
+        if let Some(before) = &mut self.catalog {
+            catalog.hls_discontinuity = before.hls_discontinuity;
+            catalog.hls_breaks = std::mem::take(&mut before.hls_breaks);
+        }
+        if catalog.opus.is_none() {
+            let audio = catalog.audio();
+            catalog.opus = audio.and_then(|audio| longspan_transcode::opus_track(&audio.config));
+        }
+        self.convert_audio(&catalog);
+        self.grouper.set_configs(&catalog);
+        self.renditions.set_catalog(&catalog);
+        self.publish_catalog(&catalog, wall)?;
+        self.catalog = Some(catalog);
+        Ok(())
+    }
+
+    /// Starts to make the audio track that the publisher does not send. Once: a publisher keeps its codec.
+    fn convert_audio(&mut self, catalog: &Catalog) {
+        if catalog.audio().is_none() || catalog.opus.is_none() {
+            return;
+        }
+        let (source, target, to) = match catalog.published_audio() {
+            AudioCodec::Aac => (&self.aac_track, &mut self.opus_track, AudioCodec::Opus),
+            AudioCodec::Opus => (&self.opus_track, &mut self.aac_track, AudioCodec::Aac),
+        };
+        let Some(source) = source.as_ref().map(|source| source.id().clone()) else {
+            return;
+        };
+        let Some(target) = target.take() else {
+            return;
+        };
+        let ended = CancellationToken::new();
+        self.conversion = Some(ended.clone().drop_guard());
+        let conversion = Conversion {
+            node: self.node.clone(),
+            source,
+            to,
+            target: Target::new(target, to),
+            slots: self.conversions.clone(),
+            ended,
+        };
+        tokio::spawn(conversion.run());
+    }
+
+    fn publish_catalog(&mut self, catalog: &Catalog, wall: u64) -> Result<(), CatalogError> {
+        let payload = catalog.encode()?;
+        self.catalog_track.group(self.next_catalog_group, 0, wall);
+        self.next_catalog_group += 1;
+        let flags = Flags {
+            key: true,
+            ..Flags::default()
+        };
+        self.catalog_track.frame(Frame {
+            timestamp: 0,
+            flags,
+            priority: Priority::State,
+            payload,
+        });
+        Ok(())
+    }
+
+    /// Publishes a sample. `wall` is the wall clock in µs since the Unix epoch.
+    pub(super) fn publish(&mut self, sample: Sample, wall: u64) -> Result<(), MediaError> {
+        // The newer generation continues with the next HLS number.
+        if self.registration.is_superseded() {
+            return Ok(());
+        }
+        let (kind, timestamp) = (sample.kind, sample.timestamp);
+        for output in self.grouper.push(sample, wall)? {
+            match output {
+                GrouperOutput::Group {
+                    kind,
+                    group,
+                    timestamp,
+                    origin_time,
+                    config_changed,
+                } => {
+                    self.count_group(group, config_changed, wall)?;
+                    if let Some(track) = self.track(kind) {
+                        track.group(group, timestamp, origin_time);
+                    }
+                    self.renditions.group_began(kind, group, timestamp);
+                }
+                GrouperOutput::Frame { kind, frame } => {
+                    if let Some(track) = self.track(kind) {
+                        track.frame(frame);
+                    }
+                }
+            }
+        }
+        Ok(self.renditions.advance(kind, timestamp, wall)?)
+    }
+
+    /// Publishes a sample of a rendition that the catalog names, with its decoder config.
+    pub(super) fn publish_rendition(
+        &mut self,
+        name: &Track,
+        sample: Sample,
+        wall: u64,
+    ) -> Result<(), MediaError> {
+        if self.registration.is_superseded() {
+            return Ok(());
+        }
+        Ok(self.renditions.publish(name, sample, wall)?)
+    }
+
+    /// The track of what the publisher sends.
+    fn track(&self, kind: Kind) -> Option<&Publisher> {
+        let audio = self.catalog.as_ref().map(Catalog::published_audio);
+        match (kind, audio) {
+            (Kind::Video, _) => Some(&self.video_track),
+            (Kind::Audio, Some(AudioCodec::Opus)) => self.opus_track.as_ref(),
+            (Kind::Audio, _) => self.aac_track.as_ref(),
+        }
+    }
+
+    /// Publishes a discontinuity if a decoder config changed, and stores the HLS numbers that follow this
+    /// group.
+    fn count_group(
+        &mut self,
+        group: u64,
+        config_changed: bool,
+        wall: u64,
+    ) -> Result<(), CatalogError> {
+        let Some(mut catalog) = self.catalog.take() else {
+            return Ok(());
+        };
+        if config_changed {
+            catalog.add_break(group);
+            self.publish_catalog(&catalog, wall)?;
+        }
+        self.registration.store_next_numbers(HlsNumbers {
+            sequence: catalog.hls_base + group + 1,
+            discontinuity: Some(catalog.discontinuity(group) + 1),
+        });
+        self.catalog = Some(catalog);
+        Ok(())
+    }
+}

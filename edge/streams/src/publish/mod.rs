@@ -1,0 +1,15 @@
+//! The way into an edge: claims a stream with a controller, and publishes its groups on the embedded node.
+
+mod claim;
+mod conversion;
+mod error;
+mod generation;
+mod publications;
+mod publisher;
+mod renditions;
+
+pub(crate) use self::publications::Publications;
+pub use self::{
+    error::{End, MediaError, Refused},
+    publisher::{Options, Publisher},
+};

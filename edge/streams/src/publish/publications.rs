@@ -1,0 +1,272 @@
+//! The streams published at this edge. A publisher that reconnects here replaces its old connection at once,
+//! without waiting for the controllers.
+
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use longspan_proto::ids::{Generation, RoomName, Stream};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
+
+use super::{conversion::Slots, error::Refused};
+
+type Key = (RoomName, Stream);
+
+/// How long the HLS numbers of an ended stream are stored: as long as players may wait for it.
+const NUMBERS_KEPT: Duration = Duration::from_secs(600);
+
+/// The most streams whose HLS numbers are stored. When full, the next generation of a further stream begins
+/// with the controller's numbers.
+const MAX_NUMBERS: usize = 4_096;
+
+/// The streams published at this edge.
+#[derive(Debug)]
+pub(crate) struct Publications {
+    limit: usize,
+    permits: Arc<Semaphore>,
+    pub(super) conversions: Slots,
+    published: Mutex<HashMap<Key, Published>>,
+    numbers: Mutex<HashMap<Key, StoredNumbers>>,
+}
+
+/// What the generations of one stream share.
+#[derive(Debug)]
+struct Published {
+    newest: watch::Sender<Generation>,
+    key_frame_requests: Arc<Notify>,
+}
+
+/// The HLS numbers of a generation's first group. A playlist's numbers must not fall (RFC 8216 §6.2.2), even
+/// when the publisher reconnects.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct HlsNumbers {
+    pub(super) sequence: u64,
+    /// `None`: derived from the sequence number.
+    pub(super) discontinuity: Option<u32>,
+}
+
+/// The HLS numbers that follow a generation.
+#[derive(Debug)]
+struct StoredNumbers {
+    generation: Generation,
+    next: HlsNumbers,
+    at: Instant,
+}
+
+/// A place for one publisher within the limit.
+#[derive(Debug)]
+pub(super) struct Slot {
+    publications: Arc<Publications>,
+    permit: OwnedSemaphorePermit,
+}
+
+/// One generation of a stream that is published at this edge, until dropped.
+#[derive(Debug)]
+pub(super) struct Registration {
+    publications: Arc<Publications>,
+    key: Key,
+    generation: Generation,
+    newest: watch::Receiver<Generation>,
+    key_frame_requests: Arc<Notify>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Publications {
+    /// For at most `limit` streams. The audio of at most `conversions` is converted at once.
+    pub(crate) fn new(limit: usize, conversions: usize) -> Publications {
+        Publications {
+            limit,
+            permits: Arc::new(Semaphore::new(limit)),
+            conversions: Slots::new(conversions),
+            published: Mutex::default(),
+            numbers: Mutex::default(),
+        }
+    }
+
+    pub(super) fn reserve(self: &Arc<Publications>) -> Result<Slot, Refused> {
+        let limit = self.limit;
+        let permit = self.permits.clone().try_acquire_owned();
+        Ok(Slot {
+            publications: self.clone(),
+            permit: permit.map_err(|_| Refused::TooMany { limit })?,
+        })
+    }
+
+    /// Passes a viewer's request on to the stream's publisher, if that is at this edge.
+    pub(crate) fn request_key_frame(&self, stream: &Key) {
+        if let Some(published) = self.published.lock().get(stream) {
+            published.key_frame_requests.notify_one();
+        }
+    }
+}
+
+impl Slot {
+    /// Registers a generation, and notifies older ones of the same stream.
+    pub(super) fn register(
+        self,
+        room: RoomName,
+        stream: Stream,
+        generation: Generation,
+    ) -> Registration {
+        let key = (room, stream);
+        let mut table = self.publications.published.lock();
+        let Published {
+            newest,
+            key_frame_requests,
+        } = table.entry(key.clone()).or_insert_with(|| Published {
+            newest: watch::Sender::new(generation),
+            key_frame_requests: Arc::default(),
+        });
+        newest.send_if_modified(|newest| {
+            let newer = *newest < generation;
+            *newest = generation.max(*newest);
+            newer
+        });
+        let (newest, key_frame_requests) = (newest.subscribe(), key_frame_requests.clone());
+        drop(table);
+        Registration {
+            publications: self.publications,
+            key,
+            generation,
+            newest,
+            key_frame_requests,
+            _permit: self.permit,
+        }
+    }
+}
+
+impl Registration {
+    pub(super) fn key_frame_requests(&self) -> Arc<Notify> {
+        self.key_frame_requests.clone()
+    }
+
+    /// Whether a newer generation is published at this edge.
+    pub(super) fn is_superseded(&self) -> bool {
+        *self.newest.borrow() > self.generation
+    }
+
+    /// Waits until a newer generation is published at this edge, and returns it.
+    pub(super) async fn superseded(&mut self) -> Generation {
+        let own = self.generation;
+        let newer = self.newest.wait_for(|newest| *newest > own).await;
+        match newer.map(|newest| *newest) {
+            Ok(newest) => newest,
+            // The sender stays in the table while there are receivers.
+            Err(_) => std::future::pending().await,
+        }
+    }
+
+    /// The HLS numbers that follow the previous generation, if that was published at this edge recently.
+    /// (After a generation at another edge the stored numbers would be too low.)
+    pub(super) fn continued_numbers(&self) -> Option<HlsNumbers> {
+        let numbers = self.publications.numbers.lock();
+        let stored = numbers.get(&self.key)?;
+        let follows = stored.generation.0 + 1 == self.generation.0;
+        (follows && stored.at.elapsed() < NUMBERS_KEPT).then_some(stored.next)
+    }
+
+    /// Stores the HLS numbers with which the next generation begins.
+    pub(super) fn store_next_numbers(&self, next: HlsNumbers) {
+        let mut numbers = self.publications.numbers.lock();
+        if numbers.len() >= MAX_NUMBERS && !numbers.contains_key(&self.key) {
+            numbers.retain(|_, stored| stored.at.elapsed() < NUMBERS_KEPT);
+            if numbers.len() >= MAX_NUMBERS {
+                return;
+            }
+        }
+        let stored = StoredNumbers {
+            generation: self.generation,
+            next,
+            at: Instant::now(),
+        };
+        numbers.insert(self.key.clone(), stored);
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        let mut table = self.publications.published.lock();
+        if let Some(published) = table.get(&self.key)
+            && published.newest.receiver_count() <= 1
+        {
+            table.remove(&self.key);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use longspan_proto::ids::{Room, Tenant};
+
+    use super::*;
+
+    fn register(publications: &Arc<Publications>, generation: u64) -> Registration {
+        let room = RoomName {
+            tenant: Tenant::default_tenant(),
+            room: Room::new("math").unwrap(),
+        };
+        let slot = publications.reserve().unwrap();
+        slot.register(
+            room,
+            Stream::new("teacher").unwrap(),
+            Generation(generation),
+        )
+    }
+
+    #[tokio::test]
+    async fn only_older_generations_are_superseded() {
+        let publications = Arc::new(Publications::new(9, 9));
+        let mut old = register(&publications, 1);
+        let mut new = register(&publications, 2);
+        assert_eq!(old.superseded().await, Generation(2));
+        assert_eq!(new.superseded().now_or_never(), None);
+        drop((old, new));
+        assert!(publications.published.lock().is_empty());
+    }
+
+    #[tokio::test]
+    async fn an_old_claim_that_was_answered_late_is_superseded_at_once() {
+        let publications = Arc::new(Publications::new(9, 9));
+        let _new = register(&publications, 2);
+        assert_eq!(register(&publications, 1).superseded().await, Generation(2));
+    }
+
+    #[tokio::test]
+    async fn the_next_generation_continues_the_hls_numbers() {
+        let publications = Arc::new(Publications::new(9, 9));
+        let old = register(&publications, 1);
+        assert_eq!(
+            (old.continued_numbers(), old.is_superseded()),
+            (None, false)
+        );
+        let next = HlsNumbers {
+            sequence: 12,
+            discontinuity: Some(3),
+        };
+        old.store_next_numbers(next);
+        let new = register(&publications, 2);
+        assert_eq!(
+            (new.continued_numbers(), old.is_superseded()),
+            (Some(next), true)
+        );
+        new.store_next_numbers(next);
+        drop((old, new));
+        // Generation 3 was published at another edge.
+        assert_eq!(register(&publications, 4).continued_numbers(), None);
+        assert_eq!(register(&publications, 3).continued_numbers(), Some(next));
+    }
+
+    #[test]
+    fn slots_are_limited_and_reusable() {
+        let publications = Arc::new(Publications::new(1, 1));
+        let first = publications.reserve().unwrap();
+        let refused = publications.reserve().unwrap_err();
+        assert_eq!(refused, Refused::TooMany { limit: 1 });
+        drop(first);
+        assert!(publications.reserve().is_ok());
+    }
+}

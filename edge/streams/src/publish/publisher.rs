@@ -1,0 +1,188 @@
+//! The lifecycle of a publisher, for all protocols.
+
+use std::{pin::Pin, sync::Arc, time::Duration};
+
+use futures_util::{FutureExt, future::BoxFuture};
+use longspan_media::{Ingest, Ingested, Packet};
+use longspan_proto::ids::Generation;
+use tokio::{
+    sync::Notify,
+    time::{Instant, Sleep, sleep},
+};
+
+use super::{
+    claim::Claim,
+    error::{End, MediaError, Refused},
+};
+use crate::{
+    auth::Verb,
+    clock::{sleep_until_some, wall_micros},
+    metrics::Session,
+    permit::Permit,
+    stream_key,
+    streams::Streams,
+};
+
+/// What differs between publishers.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Options {
+    /// Its video tracks after the first are simulcast layers.
+    pub simulcast: bool,
+    /// How long it continues after a publisher at another edge has taken over. Viewers see this one until the other
+    /// one's first key frame arrives.
+    pub overlap: Duration,
+}
+
+/// Publishes a stream until it is dropped.
+///
+/// A protocol reports [received](Publisher::received) bytes, [writes](Publisher::write) packets, and waits for
+/// [`ended`](Publisher::ended) whenever it waits for its client.
+pub struct Publisher {
+    claim: Claim,
+    ingest: Ingest,
+    overlap: Duration,
+    /// Once it is superseded: when it ends, and why.
+    leaving: Option<(Instant, Generation)>,
+    /// Expiry, revocation, or the edge's shutdown.
+    withdrawn: BoxFuture<'static, End>,
+    idle_limit: Duration,
+    last_received: Instant,
+    /// Lags behind `last_received`, so that a packet need not reset a timer.
+    idle: Pin<Box<Sleep>>,
+    session: Session,
+}
+
+impl Streams {
+    /// Claims the permitted stream. Replaces a publisher of the same identity, at any edge.
+    pub async fn publish(
+        self: &Arc<Self>,
+        permit: Permit,
+        options: Options,
+    ) -> Result<Publisher, Refused> {
+        let (stream, protocol) = (permit.stream(Verb::Publish)?, permit.protocol);
+        self.admission.admit(protocol)?;
+        let room = self.rooms.get(&permit.access.room)?;
+        let identity = permit.access.identity.clone();
+        let claim = Claim::new(self.clone(), &room, stream.clone(), identity).await;
+        let claim = claim.inspect_err(|refused| {
+            tracing::info!(%refused, protocol = protocol.sessions, "publisher rejected");
+        })?;
+        tracing::info!(room = %room.name(), %stream, generation = %claim.current.generation,
+            protocol = protocol.sessions, "publishing");
+        let mut ingest = Ingest::new();
+        if options.simulcast {
+            ingest.set_simulcast();
+        }
+        Ok(Publisher {
+            claim,
+            ingest,
+            overlap: options.overlap,
+            leaving: None,
+            withdrawn: withdrawn(self.clone(), permit).boxed(),
+            idle_limit: self.limits.publisher_idle,
+            last_received: Instant::now(),
+            idle: Box::pin(sleep(self.limits.publisher_idle)),
+            session: Session::new(protocol, room),
+        })
+    }
+}
+
+async fn withdrawn(streams: Arc<Streams>, permit: Permit) -> End {
+    let revoked = async {
+        let key = permit.key.as_ref()?;
+        Some(stream_key::revoked(&streams.node, key, streams.limits.stream_key_check).await)
+    };
+    tokio::select! {
+        () = permit.expired() => End::Expired,
+        Some(why) = revoked => End::Revoked(why),
+        () = streams.stop.cancelled() => End::Stopping,
+    }
+}
+
+impl Publisher {
+    /// The current generation.
+    pub fn generation(&self) -> Generation {
+        self.claim.current.generation
+    }
+
+    /// Notified when a viewer, at any edge, needs a key frame.
+    pub fn key_frame_requests(&self) -> Arc<Notify> {
+        self.claim.current.registration.key_frame_requests()
+    }
+
+    /// Counts bytes from the client. A publisher that sends none is idle.
+    pub fn received(&mut self, bytes: usize) {
+        self.last_received = Instant::now();
+        self.session.received(bytes);
+    }
+
+    /// Sets the encoder's description of the stream, as in FLV's `onMetaData`.
+    pub fn metadata(&mut self, metadata: serde_json::Map<String, serde_json::Value>) {
+        self.ingest.metadata(metadata);
+    }
+
+    /// Publishes a packet. After an error the client must be disconnected.
+    pub fn write(&mut self, packet: Packet) -> Result<(), MediaError> {
+        let (wall, current) = (wall_micros(), &mut self.claim.current);
+        for ingested in self.ingest.push(packet, wall)? {
+            match ingested {
+                Ingested::Catalog(catalog) => current.set_catalog(catalog, wall)?,
+                Ingested::Sample(sample) => current.publish(sample, wall)?,
+                Ingested::Rendition(name, sample) => {
+                    current.publish_rendition(&name, sample, wall)?
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until the client must be disconnected. Meanwhile keeps the claim, and repeats the last key frame of a
+    /// camera that is off. Cancel-safe; must not be called again after it has returned.
+    pub async fn ended(&mut self) -> End {
+        loop {
+            let repeat_in = self
+                .ingest
+                .repeat_at()
+                .map(|at| at.saturating_sub(wall_micros()));
+            let repeat_at = repeat_in.map(|micros| Instant::now() + Duration::from_micros(micros));
+            let own = self.generation();
+            tokio::select! {
+                end = &mut self.withdrawn => return end,
+                end = self.claim.keep(), if self.leaving.is_none() => match end {
+                    End::Superseded { newer, .. } if !self.claim.current.registration.is_superseded() => {
+                        self.leaving = Some((Instant::now() + self.overlap, newer));
+                    }
+                    end => return end,
+                },
+                () = sleep_until_some(self.leaving.map(|(at, _)| at)) => {
+                    let newer = self.leaving.map_or(own, |(_, newer)| newer);
+                    return End::Superseded { own, newer };
+                }
+                () = &mut self.idle => {
+                    let deadline = self.last_received + self.idle_limit;
+                    if deadline <= Instant::now() {
+                        return End::Idle(self.idle_limit);
+                    }
+                    self.idle.as_mut().reset(deadline);
+                }
+                () = sleep_until_some(repeat_at) => self.repeat_video(),
+            }
+        }
+    }
+
+    fn repeat_video(&mut self) {
+        let wall = wall_micros();
+        if let Some(frame) = self.ingest.repeat_video(wall)
+            && let Err(error) = self.claim.current.publish(frame, wall)
+        {
+            tracing::warn!(%error, "could not repeat the last key frame");
+        }
+    }
+
+    /// Like dropping it, but waits until the stream is free for other identities.
+    pub async fn close(mut self) {
+        if let Some(released) = self.claim.release() {
+            let _ = released.await;
+        }
+    }
+}

@@ -1,0 +1,268 @@
+//! The rooms in use at this edge: their state as the controllers report it, and their viewers and
+//! members here.
+
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, AtomicU64, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use longspan_proto::{
+    control::RoomState,
+    ids::{Generation, NodeId, RoomName, Stream},
+};
+use longspan_relay::node::{Handle, RoomWatch};
+use parking_lot::Mutex;
+use serde::Serialize;
+use tokio::sync::watch;
+
+/// The edge serves as many rooms as it may.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("this edge has reached its limit of {limit} rooms (limits.rooms)")]
+pub struct TooMany {
+    /// The limit.
+    pub limit: usize,
+}
+
+/// All rooms of this edge.
+pub struct Rooms {
+    node: Handle,
+    limit: usize,
+    linger: Duration,
+    open: Mutex<HashMap<RoomName, Entry>>,
+}
+
+struct Entry {
+    room: Arc<Room>,
+    /// Since when the room is unused.
+    idle: Option<Instant>,
+}
+
+/// One room, while it is in use and a little longer.
+pub struct Room {
+    name: RoomName,
+    watch: RoomWatch,
+    viewers: AtomicU32,
+    members: AtomicU32,
+    /// Bytes to its users.
+    pub(crate) sent: AtomicU64,
+    /// Bytes from its users.
+    pub(crate) received: AtomicU64,
+    /// Counts changes of the paths on which its streams arrive.
+    changes: watch::Sender<u64>,
+}
+
+/// The traffic between a room's users and this edge, since the room came into use here.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Usage {
+    /// The room's tenant.
+    pub tenant: String,
+    /// The room.
+    pub room: String,
+    /// To users.
+    pub sent_bytes: u64,
+    /// From users.
+    pub received_bytes: u64,
+}
+
+/// Where a stream enters the backbone.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Origin {
+    /// The publisher's edge.
+    pub node: NodeId,
+    /// The publisher's fencing number.
+    pub generation: Generation,
+    /// The HLS media sequence number of its group 0.
+    pub hls_base: u64,
+    /// The ticket that a subscription to its tracks needs.
+    pub ticket: Bytes,
+}
+
+impl Rooms {
+    pub(crate) fn new(node: Handle, limit: usize, linger: Duration) -> Rooms {
+        Rooms {
+            node,
+            limit,
+            linger,
+            open: Mutex::default(),
+        }
+    }
+
+    /// The room of this name. From now on its state is followed.
+    pub fn get(&self, name: &RoomName) -> Result<Arc<Room>, TooMany> {
+        let mut open = self.open.lock();
+        if let Some(entry) = open.get_mut(name) {
+            entry.idle = None;
+            return Ok(entry.room.clone());
+        }
+        if open.len() >= self.limit {
+            return Err(TooMany { limit: self.limit });
+        }
+        let room = Arc::new(Room {
+            name: name.clone(),
+            watch: self.node.watch_room(name.clone()),
+            viewers: AtomicU32::new(0),
+            members: AtomicU32::new(0),
+            sent: AtomicU64::new(0),
+            received: AtomicU64::new(0),
+            changes: watch::Sender::new(0),
+        });
+        let entry = Entry {
+            room: room.clone(),
+            idle: None,
+        };
+        open.insert(name.clone(), entry);
+        Ok(room)
+    }
+
+    /// Removes rooms that have been unused for long enough. Called every second.
+    pub(crate) fn sweep(&self, now: Instant) {
+        let mut open = self.open.lock();
+        open.retain(|_, entry| {
+            if Arc::strong_count(&entry.room) > 1 {
+                entry.idle = None;
+                return true;
+            }
+            let is_kept = now.duration_since(*entry.idle.get_or_insert(now)) < self.linger;
+            if !is_kept {
+                entry.room.log_usage();
+            }
+            is_kept
+        });
+    }
+
+    /// The traffic of each room in use.
+    pub fn usage(&self) -> Vec<Usage> {
+        self.open
+            .lock()
+            .values()
+            .map(|entry| entry.room.usage())
+            .collect()
+    }
+}
+
+impl Room {
+    /// Its name.
+    pub fn name(&self) -> &RoomName {
+        &self.name
+    }
+
+    /// Its state as the controllers report it; `None` until the first report.
+    pub fn state(&self) -> watch::Receiver<Option<Arc<RoomState>>> {
+        self.watch.state()
+    }
+
+    /// Its state; waits at most `wait` for the first report.
+    pub async fn known(&self, wait: Duration) -> Option<Arc<RoomState>> {
+        let mut state = self.state();
+        let known = tokio::time::timeout(wait, state.wait_for(Option::is_some)).await;
+        known.ok()?.ok()?.clone()
+    }
+
+    /// Notifies when a stream arrives on another path or in another generation.
+    pub fn changes(&self) -> watch::Receiver<u64> {
+        self.changes.subscribe()
+    }
+
+    /// Notifies the receivers of [`Room::changes`].
+    pub(crate) fn changed(&self) {
+        self.changes.send_modify(|changes| *changes += 1);
+    }
+
+    fn usage(&self) -> Usage {
+        Usage {
+            tenant: self.name.tenant.to_string(),
+            room: self.name.room.to_string(),
+            sent_bytes: self.sent.load(Ordering::Relaxed),
+            received_bytes: self.received.load(Ordering::Relaxed),
+        }
+    }
+
+    fn log_usage(&self) {
+        let Usage {
+            tenant,
+            room,
+            sent_bytes,
+            received_bytes,
+        } = self.usage();
+        if sent_bytes + received_bytes > 0 {
+            tracing::info!(
+                tenant,
+                room,
+                sent_bytes,
+                received_bytes,
+                "room is no longer in use at this edge"
+            );
+        }
+    }
+
+    /// Viewers at this edge.
+    pub fn viewers(&self) -> u32 {
+        self.viewers.load(Ordering::Relaxed)
+    }
+
+    /// Members of the room's messages at this edge.
+    pub fn members(&self) -> u32 {
+        self.members.load(Ordering::Relaxed)
+    }
+
+    /// Counts a viewer until the guard is dropped.
+    pub(crate) fn viewer(self: &Arc<Room>) -> CountGuard {
+        CountGuard::new(self.clone(), |room| &room.viewers)
+    }
+
+    /// Counts a member of the room's messages until the guard is dropped.
+    pub fn member(self: &Arc<Room>) -> CountGuard {
+        CountGuard::new(self.clone(), |room| &room.members)
+    }
+}
+
+/// Counts a viewer or member in a room until dropped.
+pub struct CountGuard {
+    room: Arc<Room>,
+    counter: fn(&Room) -> &AtomicU32,
+}
+
+impl CountGuard {
+    fn new(room: Arc<Room>, counter: fn(&Room) -> &AtomicU32) -> CountGuard {
+        counter(&room).fetch_add(1, Ordering::Relaxed);
+        let counted = CountGuard { room, counter };
+        counted.report();
+        counted
+    }
+
+    /// The room.
+    pub fn room(&self) -> &Arc<Room> {
+        &self.room
+    }
+
+    fn report(&self) {
+        let Room { watch, .. } = &*self.room;
+        watch.set_counts(self.room.viewers(), self.room.members());
+    }
+}
+
+impl Drop for CountGuard {
+    fn drop(&mut self) {
+        (self.counter)(&self.room).fetch_sub(1, Ordering::Relaxed);
+        self.report();
+    }
+}
+
+/// Where a stream enters the backbone, according to the state of its room.
+pub fn origin(state: &RoomState, stream: &Stream) -> Option<Origin> {
+    let found = state.streams.iter().find(|s| s.stream == stream.as_str())?;
+    let node = NodeId::new(&found.origin)
+        .inspect_err(|error| tracing::warn!(%error, %stream, "invalid origin in the room's state"))
+        .ok()?;
+    Some(Origin {
+        node,
+        generation: Generation(found.generation),
+        hls_base: found.hls_base,
+        ticket: found.ticket.clone(),
+    })
+}

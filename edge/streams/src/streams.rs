@@ -1,0 +1,114 @@
+//! The state that all protocols of an edge share, and its background work.
+
+use std::{sync::Arc, time::Duration};
+
+use longspan_relay::node::{Handle, Verb};
+use tokio::{
+    sync::Semaphore,
+    time::{Instant, sleep, timeout},
+};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use crate::{
+    auth::Auth, clock::Clock, drain::Admission, key_frame, limits::Limits, publish::Publications,
+    registry::Registry, rooms::Rooms, subscribe::CatalogCache, webhook::Webhook,
+};
+
+/// How often unused rooms are removed.
+const SWEEP: Duration = Duration::from_secs(1);
+
+/// How long another edge may take to name the stream in a key frame request.
+const KEY_FRAME_CALL: Duration = Duration::from_secs(2);
+
+/// How long viewers have to request again after a handover has ended their stream. They are redirected then.
+const REDIRECTS: Duration = Duration::from_secs(1);
+
+/// The streams of one edge. See the [crate](crate).
+pub struct Streams {
+    /// The embedded forwarding node.
+    pub node: Handle,
+    /// Checks tokens.
+    pub auth: Auth,
+    /// Calls the application.
+    pub webhook: Webhook,
+    /// Limits and timeouts.
+    pub limits: Limits,
+    /// The rooms in use.
+    pub rooms: Rooms,
+    /// Whether the edge is draining or stopping.
+    pub admission: Admission,
+    /// All tasks that the edge waits for before it stops its node.
+    pub tasks: TaskTracker,
+    /// Clients that reconnect to another edge on request. A handover waits for their tokens to be dropped.
+    pub movable: TaskTracker,
+    /// Cancelled when the edge stops.
+    pub stop: CancellationToken,
+    pub(crate) clock: Clock,
+    pub(crate) publications: Arc<Publications>,
+    pub(crate) registry: Registry,
+    pub(crate) catalogs: CatalogCache,
+    /// One permit for each viewer.
+    pub(crate) viewers: Arc<Semaphore>,
+}
+
+impl Streams {
+    /// Nothing happens in the background until [`run`](Streams::run).
+    pub fn new(node: Handle, auth: Auth, webhook: Webhook, limits: Limits) -> Streams {
+        crate::metrics::describe();
+        Streams {
+            auth,
+            webhook,
+            limits,
+            rooms: Rooms::new(node.clone(), limits.rooms, limits.linger),
+            admission: Admission::new(node.clone()),
+            tasks: TaskTracker::new(),
+            movable: TaskTracker::new(),
+            stop: CancellationToken::new(),
+            clock: Clock::default(),
+            publications: Arc::new(Publications::new(limits.publishers, limits.transcodes)),
+            registry: Registry::new(limits.streams),
+            catalogs: CatalogCache::default(),
+            viewers: Arc::new(Semaphore::new(limits.viewers)),
+            node,
+        }
+    }
+
+    /// Follows drains, removes unused rooms and forwards key frame requests to publishers, until the edge stops.
+    pub async fn run(self: Arc<Self>) {
+        let sweep = async {
+            loop {
+                sleep(SWEEP).await;
+                self.rooms.sweep(Instant::now().into_std());
+            }
+        };
+        let key_frames = async {
+            let mut calls = self.node.serve(Verb::KeyFrame);
+            while let Some(call) = calls.recv().await {
+                if let Ok(Some(stream)) = timeout(KEY_FRAME_CALL, key_frame::accept(call)).await {
+                    self.publications.request_key_frame(&stream);
+                }
+            }
+        };
+        let all = async { tokio::join!(self.admission.follow_directory(), sweep, key_frames) };
+        self.stop.run_until_cancelled(all).await;
+    }
+
+    /// For an edge that stops: waits at most `limit` until viewers, and publishers that can, have moved to other
+    /// edges. Other publishers are disconnected last, so that their outage is short.
+    pub async fn hand_over(&self, limit: Duration) {
+        if !self.admission.hands_over() {
+            return;
+        }
+        let is_watched = self.viewers.available_permits() < self.limits.viewers;
+        let all = u32::try_from(self.limits.viewers).unwrap_or(u32::MAX);
+        let viewers_gone = async { drop(self.viewers.acquire_many(all).await) };
+        self.movable.close();
+        let _ = timeout(limit, async {
+            tokio::join!(viewers_gone, self.movable.wait())
+        })
+        .await;
+        if is_watched {
+            sleep(REDIRECTS.min(limit)).await;
+        }
+    }
+}

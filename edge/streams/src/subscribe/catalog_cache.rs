@@ -1,0 +1,91 @@
+//! Catalogs of streams that nobody watches at this edge.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use longspan_media::Catalog;
+use longspan_proto::{
+    ids::{Generation, RoomName, Stream, Track, TrackId},
+    wire::Start,
+};
+use longspan_relay::{forward::LocalEvent, node::Handle};
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout};
+
+use crate::rooms::Origin;
+
+/// How long to wait for a catalog: enough for the longest path and a lost packet.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long an entry is valid. A catalog rarely changes within a generation.
+const MAX_AGE: Duration = Duration::from_secs(10);
+
+/// The most entries. When full, all are removed.
+const MAX_ENTRIES: usize = 4_096;
+
+#[derive(Debug, Default)]
+pub(crate) struct CatalogCache {
+    entries: Mutex<HashMap<(RoomName, Stream), Entry>>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    generation: Generation,
+    /// `None` if it did not come in time.
+    catalog: Option<Arc<Catalog>>,
+    at: Instant,
+}
+
+impl CatalogCache {
+    /// The catalog, asked of the publisher's edge unless there is a valid entry.
+    pub(crate) async fn get(
+        &self,
+        node: &Handle,
+        room: &RoomName,
+        stream: &Stream,
+        origin: &Origin,
+    ) -> Option<Arc<Catalog>> {
+        let key = (room.clone(), stream.clone());
+        if let Some(entry) = self.entries.lock().get(&key)
+            && entry.generation == origin.generation
+            && entry.at.elapsed() < MAX_AGE
+        {
+            return entry.catalog.clone();
+        }
+        let catalog = timeout(TIMEOUT, fetch(node, room, stream, origin)).await;
+        let catalog = catalog.ok().flatten().map(Arc::new);
+        let mut entries = self.entries.lock();
+        if entries.len() >= MAX_ENTRIES {
+            entries.clear();
+        }
+        let entry = Entry {
+            generation: origin.generation,
+            catalog: catalog.clone(),
+            at: Instant::now(),
+        };
+        entries.insert(key, entry);
+        catalog
+    }
+}
+
+async fn fetch(
+    node: &Handle,
+    room: &RoomName,
+    stream: &Stream,
+    origin: &Origin,
+) -> Option<Catalog> {
+    let track = TrackId {
+        room: room.clone(),
+        stream: stream.clone(),
+        track: Track::new("catalog").ok()?,
+        generation: origin.generation,
+    };
+    let (edge, ticket) = (origin.node.clone(), origin.ticket.clone());
+    let mut subscription = node.subscribe_with(track, edge, Start::Latest, Duration::ZERO, ticket);
+    loop {
+        match subscription.next().await? {
+            LocalEvent::Frame { frame, .. } => return Catalog::decode(&frame.payload).ok(),
+            LocalEvent::End { .. } => return None,
+            _ => {}
+        }
+    }
+}

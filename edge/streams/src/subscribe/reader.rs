@@ -1,0 +1,330 @@
+//! Follows a stream from one generation to the next, never back.
+
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+
+use longspan_media::{Catalog, Kind, TrackEvent};
+use longspan_proto::{
+    control::RoomState,
+    ids::{Generation, NodeId, Track},
+};
+use longspan_relay::node::Handle;
+use parking_lot::Mutex;
+use tokio::{sync::watch, time::Instant};
+
+use super::{
+    selection::{Layers, Selection, StartAt},
+    source::{Source, SourceEvent},
+};
+use crate::{
+    clock::sleep_until_some,
+    key_frame,
+    rooms::{Room, origin},
+};
+
+/// How many events of a newer generation are held until its first key frame. When full, the switch happens
+/// without one; viewers still get the generation from its first key frame on.
+const MAX_HELD: usize = 1_024;
+
+/// How long to wait for a stream whose publisher left before any media came.
+const GRACE_WITHOUT_MEDIA: Duration = Duration::from_millis(500);
+
+/// An event of the stream.
+#[derive(Debug)]
+pub enum Event {
+    /// A generation begins. All later events belong to it.
+    Begin {
+        /// Higher than the generations before.
+        generation: Generation,
+        /// The generation's catalog.
+        catalog: Arc<Catalog>,
+    },
+    /// The catalog changed.
+    Catalog(Arc<Catalog>),
+    /// An event of a media track.
+    Track(Kind, TrackEvent),
+    /// An event of a lower [simulcast layer](Reader::set_layers).
+    Layer(Track, TrackEvent),
+}
+
+/// What a reader has learned about its stream.
+#[derive(Debug, Clone, Default)]
+pub struct Status {
+    /// The media's path, from the publisher's edge to this node.
+    pub path: Option<Vec<NodeId>>,
+    /// The publisher's catalog.
+    pub catalog: Option<Arc<Catalog>>,
+}
+
+/// Receives a stream. A newer generation is received beside the current one until its first key frame is
+/// here; then it replaces the current one.
+pub struct Reader {
+    node: Handle,
+    room: Arc<Room>,
+    state: watch::Receiver<Option<Arc<RoomState>>>,
+    selection: Selection,
+    status: Arc<Mutex<Status>>,
+    start_at: StartAt,
+    budget: Duration,
+    /// How long to wait for another publisher.
+    grace: Duration,
+    current: Option<Source>,
+    next: Option<Source>,
+    /// The path of `next`.
+    next_path: Option<Vec<NodeId>>,
+    /// Events of `next`.
+    held: VecDeque<Event>,
+    /// The highest generation ever received.
+    newest: Option<Generation>,
+    /// A generation has begun.
+    begun: bool,
+    /// The controllers name a publisher's edge.
+    published: bool,
+    /// Since when no media comes.
+    waiting: Option<Instant>,
+    /// The first events of a generation that has just begun.
+    ready: VecDeque<Event>,
+}
+
+impl Reader {
+    pub(crate) fn new(
+        node: Handle,
+        room: Arc<Room>,
+        selection: Selection,
+        start_at: StartAt,
+        budget: Duration,
+        grace: Duration,
+    ) -> Reader {
+        let mut state = room.state();
+        state.mark_changed();
+        Reader {
+            node,
+            room,
+            state,
+            selection,
+            status: Arc::default(),
+            next_path: None,
+            start_at,
+            budget,
+            grace,
+            current: None,
+            next: None,
+            held: VecDeque::new(),
+            newest: None,
+            begun: false,
+            published: true,
+            waiting: Some(Instant::now()),
+            ready: VecDeque::new(),
+        }
+    }
+
+    /// Requests a key frame from the publisher's edge, without waiting for one.
+    pub fn request_key_frame(&self) {
+        if let Some(source) = &self.current {
+            let (node, room) = (self.node.clone(), self.room.name().clone());
+            let (stream, origin) = (self.selection.stream.clone(), source.origin().clone());
+            tokio::spawn(async move {
+                if let Err(error) = key_frame::request(&node, &room, &stream, &origin).await {
+                    tracing::debug!(%error, %stream, "key frame request failed");
+                }
+            });
+        }
+    }
+
+    /// Receives these simulcast layers of the current generation, and no others.
+    pub fn set_layers(&mut self, layers: &Layers) {
+        if let Some(source) = &mut self.current {
+            source.set_layers(layers);
+        }
+    }
+
+    /// To be called once a second. Whether the highest layer that is received exceeds the capacity of its path.
+    pub fn review_video(&mut self) -> bool {
+        self.current.as_mut().is_some_and(Source::review_video)
+    }
+
+    /// What it receives.
+    pub fn selection(&self) -> &Selection {
+        &self.selection
+    }
+
+    /// Updated while it is read.
+    pub(crate) fn status(&self) -> Arc<Mutex<Status>> {
+        self.status.clone()
+    }
+
+    /// The next event; `None` once nobody has published for longer than the grace period. Cancel-safe.
+    pub async fn next(&mut self) -> Option<Event> {
+        loop {
+            if let Some(event) = self.ready.pop_front() {
+                return Some(event);
+            }
+            let grace = if self.begun || self.published {
+                self.grace
+            } else {
+                GRACE_WITHOUT_MEDIA
+            };
+            let waiting = self.waiting.filter(|_| !self.selection.waits);
+            let deadline = waiting.map(|since| since + grace);
+            tokio::select! {
+                changed = self.state.changed() => match changed {
+                    Ok(()) => self.room_changed(),
+                    // The node stops.
+                    Err(_) => break,
+                },
+                event = next_of(&mut self.current) => {
+                    if let Some(event) = self.current_event(event) {
+                        return Some(event);
+                    }
+                }
+                event = next_of(&mut self.next) => self.next_event(event),
+                () = sleep_until_some(deadline) => break,
+            }
+        }
+        *self.status.lock() = Status::default();
+        None
+    }
+
+    /// The controllers' state of the room changed.
+    fn room_changed(&mut self) {
+        let state = self.state.borrow_and_update().clone();
+        let named = state.and_then(|state| origin(&state, &self.selection.stream));
+        self.published = named.is_some();
+        if let Some(named) = &named
+            && self.should_receive(named.generation)
+        {
+            tracing::info!(stream = %self.selection.stream, room = %self.room.name(),
+                generation = %named.generation, origin = %named.node, "subscribing to a stream");
+            self.newest = Some(named.generation);
+            self.held.clear();
+            self.next_path = None;
+            self.next = Some(Source::new(
+                self.node.clone(),
+                named.clone(),
+                self.selection.clone(),
+                self.start_at,
+                self.budget,
+            ));
+        }
+        self.drop_lost_sources();
+    }
+
+    /// Never an older generation. The newest one again only if it was dropped because the controllers did not
+    /// name it for a while.
+    fn should_receive(&self, generation: Generation) -> bool {
+        let idle = self.current.is_none() && self.next.is_none();
+        self.newest
+            .is_none_or(|newest| newest < generation || (idle && newest == generation))
+    }
+
+    /// Broken subscriptions are made again only while the controllers name the generation.
+    fn drop_lost_sources(&mut self) {
+        let state = self.state.borrow().clone();
+        let named = state.and_then(|state| origin(&state, &self.selection.stream));
+        let gone = |source: &Option<Source>| {
+            source
+                .as_ref()
+                .is_some_and(|source| source.is_lost() && named.as_ref() != Some(source.origin()))
+        };
+        if gone(&self.next) {
+            self.next = None;
+        }
+        if gone(&self.current) {
+            self.current = None;
+        }
+        if self.current.is_none() {
+            self.waiting.get_or_insert_with(Instant::now);
+        }
+    }
+
+    /// Handles an event of the current generation. Returns what is passed on.
+    fn current_event(&mut self, event: SourceEvent) -> Option<Event> {
+        match event {
+            SourceEvent::Lost => {
+                self.waiting.get_or_insert_with(Instant::now);
+                self.drop_lost_sources();
+                None
+            }
+            SourceEvent::Finished => {
+                self.current = None;
+                self.waiting = Some(Instant::now());
+                None
+            }
+            SourceEvent::Catalog(catalog) => {
+                self.status.lock().catalog = Some(catalog.clone());
+                Some(Event::Catalog(catalog))
+            }
+            SourceEvent::Path(path) => {
+                self.status.lock().path = Some(path);
+                self.room.changed();
+                None
+            }
+            SourceEvent::Layer(track, event) => Some(Event::Layer(track, event)),
+            SourceEvent::Track(kind, event) => {
+                self.waiting = None;
+                Some(Event::Track(kind, event))
+            }
+        }
+    }
+
+    /// Handles an event of the next generation.
+    fn next_event(&mut self, event: SourceEvent) {
+        match event {
+            SourceEvent::Lost => self.drop_lost_sources(),
+            SourceEvent::Finished => self.next = None,
+            // `advance` takes it from the source.
+            SourceEvent::Catalog(_) => {}
+            // Asked for only of the current generation.
+            SourceEvent::Layer(..) => {}
+            SourceEvent::Path(path) => self.next_path = Some(path),
+            SourceEvent::Track(kind, event) => {
+                let begins = self.can_begin(kind, &event) || self.held.len() >= MAX_HELD;
+                self.held.push_back(Event::Track(kind, event));
+                if begins {
+                    self.advance();
+                }
+            }
+        }
+    }
+
+    /// Whether a viewer can start at this event of the next generation.
+    fn can_begin(&self, kind: Kind, event: &TrackEvent) -> bool {
+        let catalog = self.next.as_ref().and_then(Source::catalog);
+        let is_leading = match kind {
+            Kind::Video => true,
+            Kind::Audio => catalog.is_some_and(|catalog| !catalog.has(Kind::Video)),
+        };
+        is_leading && matches!(event, TrackEvent::Sample { sample, .. } if sample.key)
+    }
+
+    /// Replaces the current generation by the next one.
+    fn advance(&mut self) {
+        let catalog = self.next.as_ref().and_then(Source::catalog).cloned();
+        let Some(catalog) = catalog else {
+            return;
+        };
+        let Some(next) = self.next.take() else {
+            return;
+        };
+        let generation = next.origin().generation;
+        *self.status.lock() = Status {
+            path: self.next_path.take(),
+            catalog: Some(catalog.clone()),
+        };
+        self.room.changed();
+        self.ready.push_back(Event::Begin {
+            generation,
+            catalog,
+        });
+        self.ready.append(&mut self.held);
+        self.current = Some(next);
+        self.begun = true;
+        self.waiting = None;
+    }
+}
+
+async fn next_of(source: &mut Option<Source>) -> SourceEvent {
+    match source {
+        Some(source) => source.next().await,
+        None => std::future::pending().await,
+    }
+}

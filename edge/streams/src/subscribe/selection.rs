@@ -1,0 +1,53 @@
+//! What a reader receives of a stream.
+
+use longspan_media::AudioCodec;
+use longspan_proto::ids::{RoomName, Stream, Track};
+
+/// A stream, and which of its tracks to receive.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Selection {
+    /// The stream's room.
+    pub room: RoomName,
+    /// The stream.
+    pub stream: Stream,
+    /// Replaces the first track of its kind, if the publisher has it.
+    pub rendition: Option<Track>,
+    /// An audio rendition comes without video.
+    pub audio_alone: bool,
+    /// The audio codec. The publisher's edge transcodes if necessary.
+    pub audio: AudioCodec,
+    /// Wait for a publisher indefinitely, instead of ending without one.
+    pub waits: bool,
+}
+
+impl Selection {
+    /// The first video track and AAC audio, for as long as the stream is published.
+    pub fn new(room: RoomName, stream: Stream) -> Selection {
+        Selection {
+            room,
+            stream,
+            rendition: None,
+            audio_alone: false,
+            audio: AudioCodec::Aac,
+            waits: false,
+        }
+    }
+}
+
+/// Where a reader starts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StartAt {
+    /// At the newest group.
+    Newest,
+    /// At the oldest group in the nearest cache: some seconds ago.
+    Oldest,
+}
+
+/// The simulcast layers to receive.
+#[derive(Debug)]
+pub struct Layers {
+    /// Whether the highest, the stream's first video track, is among them.
+    pub first: bool,
+    /// The others, the highest resolution first.
+    pub smaller: Vec<Track>,
+}

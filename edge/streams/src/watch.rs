@@ -1,0 +1,152 @@
+//! The way out of an edge: subscriptions, the feeds that share them, and the admission of viewers.
+
+use std::{sync::Arc, time::Duration};
+
+use longspan_media::Catalog;
+use longspan_proto::ids::{RoomName, Stream, Track};
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::{
+    auth::Verb,
+    metrics::{Meter, Session},
+    permit::Permit,
+    registry::{Feed, FeedRef, Watched},
+    rooms::{CountGuard, Room, origin},
+    streams::Streams,
+    subscribe::{Reader, Selection, StartAt, WatchError},
+};
+
+/// An admitted viewer. It counts towards the edge's limit and in its room until dropped.
+pub struct Seat {
+    /// Counts its bytes.
+    pub session: Session,
+    _in_room: CountGuard,
+    _slot: OwnedSemaphorePermit,
+}
+
+impl Permit {
+    /// Selects the permitted stream, or one of its renditions.
+    pub fn select(&self, rendition: Option<Track>) -> Result<Selection, WatchError> {
+        let stream = self.stream(Verb::Watch)?.clone();
+        Ok(Selection {
+            rendition,
+            ..Selection::new(self.access.room.clone(), stream)
+        })
+    }
+}
+
+impl Streams {
+    /// Receives a stream from the backbone. Viewers share a subscription through a [`feed`](Streams::feed).
+    pub fn subscribe(&self, selection: Selection, start: StartAt) -> Result<Reader, WatchError> {
+        if self.stop.is_cancelled() {
+            return Err(WatchError::Stopping);
+        }
+        let room = self.rooms.get(&selection.room)?;
+        let (budget, grace) = (self.limits.budget, self.limits.publisher_grace);
+        Ok(Reader::new(
+            self.node.clone(),
+            room,
+            selection,
+            start,
+            budget,
+            grace,
+        ))
+    }
+
+    /// The feed of this type for `selection`. If none runs, `create` makes one, which runs until its stream ends, it
+    /// has been unused for `linger`, the deadline of a drain passes, or the edge stops.
+    pub fn feed<F: Feed>(
+        self: &Arc<Self>,
+        selection: &Selection,
+        linger: Duration,
+        create: impl FnOnce() -> F,
+    ) -> Result<FeedRef<F>, WatchError> {
+        let create = || Ok((create(), self.subscribe(selection.clone(), F::START)?));
+        let (shared, reader) = self.registry.get_or_insert(selection, create)?;
+        if let Some(reader) = reader {
+            let (streams, (feed, entry)) = (self.clone(), shared.parts());
+            self.tasks.spawn(async move {
+                tokio::select! {
+                    () = feed.run(reader) => {}
+                    () = streams.registry.remove_when_unused(&entry, linger) => {}
+                    () = streams.admission.wait_until_drain_expired() => {}
+                    () = streams.stop.cancelled() => {}
+                }
+                streams.registry.remove(&entry);
+                feed.close();
+            });
+        }
+        Ok(shared)
+    }
+
+    /// Admits a viewer, unless the edge is full or going away.
+    pub fn admit_viewer(&self, permit: &Permit) -> Result<Seat, WatchError> {
+        self.admission.admit(permit.protocol)?;
+        let limit = self.limits.viewers;
+        let slot = self.viewers.clone().try_acquire_owned();
+        let slot = slot.map_err(|_| WatchError::TooManyViewers { limit })?;
+        let room = self.rooms.get(&permit.access.room)?;
+        Ok(Seat {
+            _in_room: room.viewer(),
+            session: Session::new(permit.protocol, room),
+            _slot: slot,
+        })
+    }
+
+    /// Counts the bytes of a user that has no session of its own.
+    pub fn meter(&self, permit: &Permit) -> Result<Meter, WatchError> {
+        Ok(Meter::new(
+            permit.protocol,
+            self.rooms.get(&permit.access.room)?,
+        ))
+    }
+
+    /// Checks that the selected stream is published, with the selected rendition. Any rendition is accepted while
+    /// the catalog does not arrive: viewers get it as soon as it exists.
+    pub async fn check_published(&self, selection: &Selection) -> Result<(), WatchError> {
+        let Selection {
+            room: name, stream, ..
+        } = selection;
+        let room = self.rooms.get(name)?;
+        let Some(state) = room.known(self.limits.room_wait).await else {
+            let room = name.room.to_string();
+            return Err(WatchError::Unavailable { room });
+        };
+        if origin(&state, stream).is_none() {
+            return Err(WatchError::unknown_stream(selection));
+        }
+        let Some(chosen) = &selection.rendition else {
+            return Ok(());
+        };
+        let Some(catalog) = self.catalog(&room, stream).await else {
+            return Ok(());
+        };
+        let renditions = catalog.renditions.iter();
+        let names: Vec<&str> = renditions.map(|it| it.track.name().as_str()).collect();
+        if names.contains(&chosen.as_str()) {
+            return Ok(());
+        }
+        Err(WatchError::UnknownTrack {
+            stream: stream.to_string(),
+            track: chosen.to_string(),
+            known: match &names[..] {
+                [] => "none".to_owned(),
+                names => names.join(", "),
+            },
+        })
+    }
+
+    /// A stream's catalog, from its publisher's edge. `None` if it is not published, or does not arrive in time.
+    pub async fn catalog(&self, room: &Room, stream: &Stream) -> Option<Arc<Catalog>> {
+        let state = room.known(self.limits.room_wait).await?;
+        let origin = origin(&state, stream)?;
+        self.catalogs
+            .get(&self.node, room.name(), stream, &origin)
+            .await
+    }
+
+    /// What this edge knows about a stream from its viewers.
+    pub fn watched(&self, room: &RoomName, stream: &Stream) -> Watched {
+        self.registry.watched(room, stream)
+    }
+}

@@ -1,0 +1,214 @@
+//! Viewers that do not take the audio that the publisher sends: it is converted for them.
+
+use std::{path::Path, time::Duration};
+
+use longspan_media::{
+    AudioCodec, Codec, Content, Kind, Packet, Sample,
+    flv::{Demuxer, Loop},
+};
+use longspan_proto::{
+    ids::{Generation, Room, RoomName, Stream, Tenant, Track, TrackId},
+    wire::Start,
+};
+use longspan_relay::{forward::LocalEvent, node::Subscription};
+use longspan_streams::{
+    Permit, Protocol,
+    auth::Verb,
+    publish::{Options, Publisher},
+};
+use opus_pure::{Application, MAX_PACKET_BYTES, MAX_PACKET_SAMPLES, OpusDecoder, OpusEncoder};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{
+    backbone::{Backbone, PATIENCE},
+    client::{LESSON, run, spawn},
+};
+
+/// The type of FLV tags with video.
+const VIDEO: u8 = 9;
+
+fn room() -> RoomName {
+    RoomName {
+        tenant: Tenant::default_tenant(),
+        room: Room::new("math").unwrap(),
+    }
+}
+
+fn stream() -> Stream {
+    Stream::new("teacher").unwrap()
+}
+
+/// The next sample of a track, with the number of its group.
+async fn next_sample(track: &mut Subscription) -> Option<(u64, Sample)> {
+    loop {
+        match timeout(PATIENCE, track.next()).await.expect("an event")? {
+            LocalEvent::Frame { group, frame, .. } => {
+                return Some((group, Sample::from_frame(Kind::Audio, &frame).unwrap()));
+            }
+            LocalEvent::End { .. } => return None,
+            _ => {}
+        }
+    }
+}
+
+/// A track of the first generation and its first sample, once it is published.
+async fn subscribe(edge: &Backbone, name: &str) -> (Subscription, (u64, Sample)) {
+    let node = edge.edge.node();
+    let id = TrackId {
+        room: room(),
+        stream: stream(),
+        track: Track::new(name).unwrap(),
+        generation: Generation::new(0, 1),
+    };
+    let published = async {
+        loop {
+            let mut track =
+                node.subscribe(id.clone(), node.id().clone(), Start::Latest, Duration::ZERO);
+            if let Some(first) = next_sample(&mut track).await {
+                return (track, first);
+            }
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(PATIENCE, published).await.expect("a sample")
+}
+
+/// The pitch of a tone in Hz, by how often it crosses zero.
+fn pitch(audio: &[f32]) -> usize {
+    let crosses = |pair: &&[f32]| pair[0] < 0.0 && pair[1] >= 0.0;
+    audio.windows(2).filter(crosses).count() * 48_000 / audio.len()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn browsers_hear_encoders_that_send_aac() {
+    let edge = Backbone::open().await;
+    let url = edge.rtmp("math/teacher");
+    let tone = "sine=frequency=440:sample_rate=44100";
+    let _encoder = spawn(&[
+        "-re", "-f", "lavfi", "-i", tone, "-c:a", "aac", "-f", "flv", &url,
+    ]);
+    let (mut aac, first) = subscribe(&edge, "audio").await;
+    let (mut opus, mut next) = subscribe(&edge, "opus").await;
+    let mut decoder = OpusDecoder::new(48_000, 1).unwrap();
+    let mut buffer = vec![0.0; MAX_PACKET_SAMPLES];
+    let (mut heard, mut groups) = (Vec::new(), Vec::new());
+    while heard.len() < 3 * 48_000 {
+        let (group, sample) = next;
+        if groups.last().is_none_or(|(last, _)| *last != group) {
+            groups.push((group, sample.timestamp));
+        }
+        let frames = decoder.decode(&sample.data, buffer.len(), &mut buffer);
+        heard.extend_from_slice(&buffer[..frames.unwrap()]);
+        next = next_sample(&mut opus).await.expect("the stream goes on");
+    }
+    let pitch = pitch(&heard[48_000..]);
+    assert!((437..=443).contains(&pitch), "{pitch} Hz");
+    // The groups are those of the source.
+    let mut source = vec![(first.0, first.1.timestamp)];
+    while source.last().unwrap().0 < groups.last().unwrap().0 {
+        let (group, sample) = next_sample(&mut aac).await.expect("the stream goes on");
+        if source.last().unwrap().0 != group {
+            source.push((group, sample.timestamp));
+        }
+    }
+    for (group, begin) in &groups[1..] {
+        let (_, expected) = source.iter().find(|(number, _)| number == group).unwrap();
+        assert!(begin.abs_diff(*expected) <= 20_000, "{groups:?} {source:?}");
+    }
+}
+
+/// Publishes the frames of the sample lesson, and a tone of 440 Hz in Opus.
+async fn publish_opus(mut publisher: Publisher) {
+    let mut tags = Loop::new(&std::fs::read(LESSON).unwrap(), None).unwrap();
+    let mut encoder = OpusEncoder::new(48_000, 1, Application::Audio).unwrap();
+    let started = Instant::now();
+    let mut demuxer = Demuxer::default();
+    let mut packets = 0;
+    loop {
+        let (due, tag) = tags.next_tag();
+        sleep_until(started + due).await;
+        while Duration::from_millis(20 * packets) <= due {
+            let tone = |n: u64| (n as f32 * 440.0 * std::f32::consts::TAU / 48_000.0).sin() / 2.0;
+            let frame: Vec<f32> = (packets * 960..(packets + 1) * 960).map(tone).collect();
+            let mut packet = vec![0; MAX_PACKET_BYTES];
+            let length = encoder.encode(&frame, 960, &mut packet).unwrap();
+            packet.truncate(length);
+            let packet = Packet {
+                track: 0,
+                timestamp: packets as i64 * 20_000,
+                codec: Codec::Audio(AudioCodec::Opus),
+                content: Content::Media {
+                    key: true,
+                    composition: 0,
+                    data: packet.into(),
+                },
+            };
+            publisher.write(packet).unwrap();
+            packets += 1;
+        }
+        if tag.tag_type == VIDEO {
+            for packet in demuxer.demux(Kind::Video, tag.timestamp, tag.body).unwrap() {
+                publisher.write(packet).unwrap();
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn players_hear_browsers_that_send_opus() {
+    let edge = Backbone::open().await;
+    let permit = Permit::internal(Protocol::http("whip"), Verb::Publish, room(), stream(), "");
+    let publisher = edge
+        .edge
+        .streams()
+        .publish(permit, Options::default())
+        .await;
+    let _publisher = AbortOnDropHandle::new(tokio::spawn(publish_opus(publisher.unwrap())));
+    let folder = tempfile::tempdir().unwrap();
+    for (n, url) in [
+        edge.http("/live/math/teacher.flv"),
+        edge.rtmp("math/teacher"),
+        edge.http("/hls/math/teacher/index.m3u8"),
+    ]
+    .iter()
+    .enumerate()
+    {
+        let file = folder.path().join(n.to_string());
+        // Audio that a busy machine converts too late is replaced by silence, as it should be.
+        let deadline = Instant::now() + 2 * PATIENCE;
+        loop {
+            listen(url, &file).await;
+            let pitches = pitches(&file);
+            // The first viewer may come before the first audio.
+            if pitches.len() > 12 && pitches[8..].iter().all(|hertz| (430..450).contains(hertz)) {
+                break;
+            }
+            assert!(Instant::now() < deadline, "{url}: {pitches:?}");
+        }
+    }
+}
+
+/// Of each quarter of a second in a file.
+fn pitches(file: &Path) -> Vec<usize> {
+    let heard: Vec<f32> = std::fs::read(file)
+        .unwrap()
+        .chunks_exact(4)
+        .map(|sample| f32::from_le_bytes(sample.try_into().unwrap()))
+        .collect();
+    heard.chunks_exact(12_000).map(pitch).collect()
+}
+
+/// Writes four seconds of a stream's audio to a file.
+async fn listen(url: &str, file: &Path) {
+    let file = file.to_str().unwrap();
+    let format = ["-ac", "1", "-ar", "48000", "-f", "f32le", "-y", file];
+    // The segments that a first request finds are older than its audio.
+    let newest: &[_] = match url.ends_with(".m3u8") {
+        true => &["-live_start_index", "-1"],
+        false => &[],
+    };
+    let input = ["-i", url, "-map", "0:a", "-t", "4"];
+    let (played, _, complaints) = run(&[newest, &input, &format].concat()).await;
+    assert!(played, "{url}: {complaints}");
+}

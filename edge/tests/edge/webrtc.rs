@@ -1,0 +1,164 @@
+//! WHIP and WHEP share authorization, limits and the lifecycle of publishers with the other protocols.
+
+use std::{process::Stdio, time::Duration};
+
+use longspan_edge::Limits;
+use serde_json::json;
+use tokio::process::{Child, Command};
+
+use super::{
+    backbone::{Backbone, eventually},
+    client::{Answer, get_once_there, get_until, packets, post, token},
+    expiry::ending_in,
+    stream_keys::KEY,
+};
+
+/// A browser's, shortened.
+const OFFER: &str = "v=0\r\no=- 1 2 IN IP4 127.0.0.1\r\ns=-\r\nt=0 0\r\na=group:BUNDLE 0\r\n\
+    m=video 9 UDP/TLS/RTP/SAVPF 96\r\nc=IN IP4 0.0.0.0\r\na=mid:0\r\na=recvonly\r\na=rtcp-mux\r\n\
+    a=ice-ufrag:EsAw\r\na=ice-pwd:P2uYro0UCOQ4zxjKXaWCBui1\r\na=setup:actpass\r\n\
+    a=fingerprint:sha-256 AB:AB:AB:AB:AB:AB:AB:AB:AB:AB:AB:AB:AB:AB:AB:AB:\
+    AB:AB:AB:AB:AB:AB:AB:AB:AB:AB:AB:AB:AB:AB:AB:AB\r\n\
+    a=rtpmap:96 H264/90000\r\n\
+    a=fmtp:96 level-asymmetry-allowed=1;packetization-mode=1;profile-level-id=42e01f\r\n";
+
+async fn offer(edge: &Backbone) -> Answer {
+    post(edge, "/whep/math/anna", "application/sdp", OFFER).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_offer_above_the_limit_is_told_to_come_again() {
+    let limits = Limits {
+        webrtc_connecting: 2,
+        ..Limits::default()
+    };
+    let edge = Backbone::with(true, limits).await;
+    assert_eq!(offer(&edge).await.status, 201);
+    assert_eq!(offer(&edge).await.status, 201);
+    let refused = offer(&edge).await;
+    assert_eq!(refused.status, 503);
+    assert_eq!(refused.json()["error"], "too_many_connecting");
+    assert!(
+        refused.headers.contains("retry-after"),
+        "{}",
+        refused.headers
+    );
+}
+
+/// ffmpeg, which publishes `math/teacher` by WHIP with a bearer token.
+fn publish(edge: &Backbone, secret: &str) -> Child {
+    let ffmpeg = std::env::var("LONGSPAN_TEST_FFMPEG");
+    Command::new(ffmpeg.expect("LONGSPAN_TEST_FFMPEG is set: dev/ffmpeg prints its value"))
+        .args(["-nostdin", "-loglevel", "error", "-re"])
+        .args(["-f", "lavfi", "-i", "testsrc2=size=160x90:rate=10"])
+        .args(["-f", "lavfi", "-i", "sine=sample_rate=48000"])
+        .args([
+            "-c:v",
+            "libx264",
+            "-preset",
+            "ultrafast",
+            "-tune",
+            "zerolatency",
+        ])
+        .args([
+            "-g", "10", "-pix_fmt", "yuv420p", "-c:a", "libopus", "-ac", "2",
+        ])
+        .args([
+            "-f",
+            "whip",
+            "-handshake_timeout",
+            "60000",
+            "-authorization",
+            secret,
+        ])
+        .arg(edge.http("/whip/math/teacher"))
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn whip_accepts_a_stream_key_until_it_is_revoked() {
+    let mut limits = Limits::default();
+    limits.streams.stream_key_check = Duration::from_millis(50);
+    let edge = Backbone::with(false, limits).await;
+    edge.controller.add_stream_key(KEY);
+    for (path, key, status, error) in [
+        ("whip/math/teacher", &KEY[..25], 401, "stream_key_invalid"),
+        (
+            "whip/math/teacher",
+            &KEY.replace('9', "8"),
+            401,
+            "stream_key_invalid",
+        ),
+        ("whip/physics/board", KEY, 403, "forbidden"),
+        ("whep/math/teacher", KEY, 401, "token_invalid"),
+    ] {
+        let answer = post(
+            &edge,
+            &format!("/{path}?token={key}"),
+            "application/sdp",
+            OFFER,
+        )
+        .await;
+        assert_eq!(
+            (answer.status, &answer.json()["error"]),
+            (status, &json!(error)),
+            "{path} {key}"
+        );
+    }
+
+    let _publisher = publish(&edge, KEY);
+    let student = token("anna", json!({}));
+    get_once_there(
+        &edge,
+        &format!("/hls/math/teacher/index.m3u8?token={student}"),
+    )
+    .await;
+    edge.controller.revoke_stream_keys();
+    let is_gone = |room: &Answer| room.json()["streams"] == json!([]);
+    get_until(&edge, &format!("/rooms/math?token={student}"), is_gone).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn whip_keeps_its_publisher_while_no_controller_accepts_its_claim() {
+    let edge = Backbone::open().await;
+    let _publisher = publish(&edge, &token("ms-li", json!({})));
+    get_once_there(&edge, "/hls/math/teacher/index.m3u8").await;
+    edge.controller.fail();
+    eventually("a second attempt", || edge.controller.failed_claims() >= 2).await;
+    edge.controller.recover();
+    let is_back = |room: &Answer| room.json()["streams"][0]["generation"] == "0.2";
+    get_until(&edge, "/rooms/math", is_back).await;
+    let played = packets(&edge.http("/live/math/teacher.flv"), 30).await;
+    assert_eq!(played.len(), 30);
+
+    let usage = edge.edge.streams().rooms.usage();
+    let [usage] = &usage[..] else {
+        panic!("one room is in use: {usage:?}");
+    };
+    assert_eq!((&*usage.tenant, &*usage.room), ("default", "math"));
+    assert!(
+        usage.sent_bytes > 10_000 && usage.received_bytes > 10_000,
+        "{usage:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_whep_session_ends_with_its_token() {
+    let edge = Backbone::with(false, Limits::default()).await;
+    let open = async |token: String| {
+        let path = format!("/whep/math/teacher?token={token}");
+        assert_eq!(
+            post(&edge, &path, "application/sdp", OFFER).await.status,
+            201
+        );
+    };
+    // Neither client connects. If that ended the sessions, the first one would end first.
+    let lasting = token("ben", json!({}));
+    open(lasting.clone()).await;
+    open(ending_in(3)).await;
+    let path = format!("/rooms/math?token={lasting}");
+    get_until(&edge, &path, |room| room.json()["viewers"] == 1).await;
+}

@@ -1,0 +1,106 @@
+//! PCM to coded audio.
+
+use bytes::Bytes;
+use longspan_media::AudioCodec;
+use opus_pure::{Application, MAX_PACKET_BYTES, OpusEncoder};
+use rusty_aac::{AacEncoder, AacEncoderConfig};
+
+use super::{AAC_BITRATE, CHANNELS, OPUS_BITRATE, RATE};
+
+/// Samples of an Opus packet: 20 ms, as browsers send it.
+const OPUS_FRAME: usize = 960;
+
+/// Samples of an AAC frame.
+const AAC_FRAME: usize = 1_024;
+
+/// Encodes one track.
+pub(super) enum Encoder {
+    Opus(Box<OpusEncoder>),
+    Aac(AacWindow),
+}
+
+impl Encoder {
+    pub(super) fn new(codec: AudioCodec) -> Encoder {
+        match codec {
+            AudioCodec::Opus => {
+                let encoder = OpusEncoder::new(RATE as i32, CHANNELS, Application::Audio);
+                let mut encoder = encoder.expect("a rate and channels of Opus");
+                encoder.bitrate_bps = OPUS_BITRATE;
+                Encoder::Opus(Box::new(encoder))
+            }
+            AudioCodec::Aac => Encoder::Aac(AacWindow::default()),
+        }
+    }
+
+    /// How many samples of each channel a packet has.
+    pub(super) fn frame(&self) -> usize {
+        match self {
+            Encoder::Opus(_) => OPUS_FRAME,
+            Encoder::Aac(_) => AAC_FRAME,
+        }
+    }
+
+    /// By how many samples the decoded audio is later than what was encoded.
+    pub(super) fn delay(&self) -> usize {
+        match self {
+            Encoder::Opus(encoder) => encoder.lookahead(),
+            Encoder::Aac(_) => AAC_FRAME,
+        }
+    }
+
+    /// Takes the next [`frame`](Encoder::frame) in interleaved stereo. Returns the packets that are ready, in order.
+    pub(super) fn encode(&mut self, frame: &[f32]) -> Vec<Bytes> {
+        match self {
+            Encoder::Opus(encoder) => {
+                let mut packet = vec![0; MAX_PACKET_BYTES];
+                let length = encoder.encode(frame, OPUS_FRAME, &mut packet);
+                // It fails only for frames of another length.
+                packet.truncate(length.unwrap_or(0));
+                vec![packet.into()]
+            }
+            Encoder::Aac(window) => window.encode(frame),
+        }
+    }
+}
+
+/// Frames that are encoded at once.
+const BATCH: usize = 3;
+
+/// Frames before them that the encoder needs: the overlap of its transform, and how loud it was before.
+const BEFORE: usize = 2;
+
+/// Frames behind them that it needs: the frame before an attack is encoded differently.
+const BEHIND: usize = 1;
+
+/// An AAC encoder for streams without an end. `rusty_aac` encodes only a whole recording, but each frame of it by
+/// itself: what a frame becomes depends on the audio next to it alone. So it gets some frames at a time, with those
+/// next to them, whose packets are dropped.
+#[derive(Default)]
+pub(super) struct AacWindow {
+    /// Interleaved: `BEFORE` frames that are encoded already, then those that are not.
+    samples: Vec<f32>,
+}
+
+impl AacWindow {
+    fn encode(&mut self, frame: &[f32]) -> Vec<Bytes> {
+        const LEN: usize = AAC_FRAME * CHANNELS;
+        if self.samples.is_empty() {
+            self.samples.resize(BEFORE * LEN, 0.0);
+        }
+        self.samples.extend_from_slice(frame);
+        if self.samples.len() < (BEFORE + BATCH + BEHIND) * LEN {
+            return Vec::new();
+        }
+        let mut encoder = AacEncoder::new(AacEncoderConfig {
+            bitrate_bps: AAC_BITRATE,
+            ..AacEncoderConfig::default()
+        });
+        // It fails only for other rates and channels.
+        let _ = encoder.push_pcm(&self.samples, CHANNELS as u16, RATE);
+        encoder.finish();
+        self.samples.drain(..BATCH * LEN);
+        let packets = std::iter::from_fn(|| encoder.next_packet().ok());
+        let packets = packets.skip(BEFORE).take(BATCH);
+        packets.map(|packet| packet.data.into()).collect()
+    }
+}

@@ -1,0 +1,300 @@
+//! One stream as WebRTC needs it: Annex B video and Opus, each frame as soon as it is here.
+//!
+//! Unlike the muxed formats it holds no frames back to order the tracks, and fills no gaps: WebRTC players do both.
+
+use std::{
+    collections::VecDeque,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use longspan_media::Kind;
+use longspan_streams::{
+    Seat,
+    metrics::rejected,
+    registry::{Feed, FeedRef},
+    subscribe::{Event, Layers, Reader},
+};
+use parking_lot::Mutex;
+use tokio::{
+    sync::{Notify, mpsc},
+    time::{Instant, MissedTickBehavior, interval},
+};
+
+use super::{
+    frame::{Converter, RtcFrame},
+    layer_choice::LayerChoice,
+};
+
+/// How often a feed checks whether its video arrives in time.
+const REVIEW: Duration = Duration::from_secs(1);
+
+/// The shortest time between two requests for a key frame. Those in between wait.
+const KEY_FRAME_REQUESTS: Duration = Duration::from_secs(1);
+
+/// The most bytes since the newest key frame that are kept for new viewers. Beyond it they wait for the next one.
+const MAX_RECENT: usize = 16 << 20;
+
+/// Identifies a feed in its listeners' queues.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct FeedId(u64);
+
+/// Where a listener gets frames. Frames that do not fit are lost to it.
+pub type Frames = mpsc::Sender<(FeedId, Arc<RtcFrame>)>;
+
+/// Shared by a stream's viewers and its task.
+#[derive(Debug)]
+pub struct RtcFeed {
+    id: FeedId,
+    /// The largest layer that the backbone brings in time. It always comes, and no larger one.
+    largest: AtomicUsize,
+    /// A viewer cannot decode until the next key frame.
+    needs_key_frame: Notify,
+    /// Viewers want other layers than before.
+    layers_changed: Notify,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    converter: Converter,
+    /// How many viewers want or are shown each layer. The first is not counted.
+    wanted: Vec<usize>,
+    /// Video of the largest layer since its newest key frame.
+    recent: VecDeque<Arc<RtcFrame>>,
+    recent_bytes: usize,
+    listeners: Vec<Frames>,
+}
+
+impl RtcFeed {
+    pub(super) fn new() -> RtcFeed {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        RtcFeed {
+            id: FeedId(NEXT.fetch_add(1, Ordering::Relaxed)),
+            largest: AtomicUsize::new(0),
+            needs_key_frame: Notify::new(),
+            layers_changed: Notify::new(),
+            state: Mutex::default(),
+        }
+    }
+
+    /// Identifies its frames.
+    pub fn id(&self) -> FeedId {
+        self.id
+    }
+
+    /// Sends all frames from now on to `frames`, as long as that is open.
+    pub fn listen(&self, frames: &Frames) {
+        let mut state = self.state.lock();
+        if !state
+            .listeners
+            .iter()
+            .any(|known| known.same_channel(frames))
+        {
+            state.listeners.push(frames.clone());
+        }
+    }
+
+    /// Ends [`listen`](RtcFeed::listen).
+    pub fn ignore(&self, frames: &Frames) {
+        self.state
+            .lock()
+            .listeners
+            .retain(|known| !known.same_channel(frames));
+    }
+
+    /// Asks the publisher for a key frame. Requests of several viewers are one.
+    pub fn need_key_frame(&self) {
+        self.needs_key_frame.notify_one();
+    }
+
+    /// The bits per second of the video's layers, the largest first. Empty while they are not known.
+    pub fn rates(&self) -> Vec<u64> {
+        self.state.lock().converter.rates()
+    }
+
+    /// The largest layer that comes to this edge.
+    pub fn largest(&self) -> usize {
+        self.largest.load(Ordering::Relaxed)
+    }
+
+    /// A viewer needs the layer `to`, and no longer `from`.
+    fn change_layer(&self, from: usize, to: usize) {
+        if from == to {
+            return;
+        }
+        let mut state = self.state.lock();
+        if state.wanted.len() <= from.max(to) {
+            state.wanted.resize(from.max(to) + 1, 0);
+        }
+        state.wanted[to] += 1;
+        state.wanted[from] = state.wanted[from].saturating_sub(1);
+        self.layers_changed.notify_one();
+    }
+
+    /// The video since the newest key frame: what a new viewer needs first.
+    pub fn recent(&self) -> Vec<Arc<RtcFrame>> {
+        self.state.lock().recent.iter().cloned().collect()
+    }
+
+    /// Switches to a lower layer while the backbone delivers this one late, and tries a higher one from time to time.
+    fn review(&self, reader: &mut Reader, choice: &mut LayerChoice, now: Instant) {
+        let (is_late, layers) = (reader.review_video(), self.state.lock().converter.layers());
+        let layer = choice.by_lateness(now.into_std(), is_late, layers);
+        if layer == self.largest() {
+            return;
+        }
+        let room = &reader.selection().room;
+        tracing::info!(%room, layer, is_late, "WebRTC viewers switch to another simulcast layer");
+        if is_late {
+            self.need_key_frame();
+        }
+        self.subscribe(reader, choice);
+    }
+
+    /// Receives the largest layer that the backbone carries, and the smaller ones that viewers need.
+    fn subscribe(&self, reader: &mut Reader, choice: &LayerChoice) {
+        let mut state = self.state.lock();
+        let largest = choice.among(state.converter.layers());
+        if self.largest.swap(largest, Ordering::Relaxed) != largest {
+            state.recent.clear();
+        }
+        let is_needed = |layer: &usize| *layer == largest || state.wanted.get(*layer) > Some(&0);
+        let smaller = (largest.max(1)..state.converter.layers()).filter(is_needed);
+        reader.set_layers(&Layers {
+            first: largest == 0,
+            smaller: smaller
+                .filter_map(|layer| state.converter.track(layer).cloned())
+                .collect(),
+        });
+    }
+
+    fn handle(&self, event: Event) {
+        let now = std::time::Instant::now();
+        let mut state = self.state.lock();
+        match event {
+            Event::Begin { catalog, .. } => state.converter.begin(&catalog),
+            Event::Catalog(catalog) => state.converter.set_catalog(&catalog),
+            Event::Track(kind, event) => {
+                let frame = state.converter.convert(kind, event, now);
+                state.push(self.id, frame, self.largest());
+            }
+            Event::Layer(track, event) => {
+                let frame = state.converter.convert_layer(&track, event, now);
+                state.push(self.id, frame, self.largest());
+            }
+        }
+    }
+}
+
+impl Feed for RtcFeed {
+    async fn run(&self, mut reader: Reader) {
+        let mut review = interval(REVIEW);
+        review.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut next_request = Instant::now();
+        let mut choice = LayerChoice::of_backbone();
+        loop {
+            tokio::select! {
+                event = reader.next() => {
+                    let Some(event) = event else {
+                        return;
+                    };
+                    let other_tracks = matches!(event, Event::Begin { .. } | Event::Catalog(_));
+                    if matches!(event, Event::Begin { .. }) {
+                        choice = LayerChoice::of_backbone();
+                    }
+                    self.handle(event);
+                    if other_tracks {
+                        self.subscribe(&mut reader, &choice);
+                    }
+                }
+                () = self.layers_changed.notified() => self.subscribe(&mut reader, &choice),
+                () = self.needs_key_frame.notified(), if next_request <= Instant::now() => {
+                    next_request = Instant::now() + KEY_FRAME_REQUESTS;
+                    reader.request_key_frame();
+                }
+                now = review.tick() => self.review(&mut reader, &mut choice, now),
+            }
+        }
+    }
+}
+
+impl State {
+    fn push(&mut self, id: FeedId, frame: Option<RtcFrame>, largest: usize) {
+        let Some(frame) = frame.map(Arc::new) else {
+            return;
+        };
+        if frame.kind == Kind::Video && frame.layer == largest {
+            if frame.key {
+                self.recent.clear();
+                self.recent_bytes = 0;
+            }
+            self.recent_bytes += frame.data.len();
+            if self.recent_bytes > MAX_RECENT {
+                self.recent.clear();
+            } else if frame.key || !self.recent.is_empty() {
+                self.recent.push_back(frame.clone());
+            }
+        }
+        self.listeners.retain(|listener| {
+            let sent = listener.try_send((id, frame.clone()));
+            if matches!(sent, Err(mpsc::error::TrySendError::Full(_))) {
+                rejected("webrtc_overload");
+            }
+            !matches!(sent, Err(mpsc::error::TrySendError::Closed(_)))
+        });
+    }
+}
+
+/// A WebRTC viewer of a stream. Counted until it is dropped.
+pub struct RtcViewer {
+    feed: FeedRef<RtcFeed>,
+    /// The layer that it wants: 0 is the highest.
+    layer: usize,
+    /// The layer that it is sent, until the wanted one has a key frame.
+    shown: usize,
+    _seat: Seat,
+}
+
+impl RtcViewer {
+    pub(super) fn new(feed: FeedRef<RtcFeed>, seat: Seat) -> RtcViewer {
+        RtcViewer {
+            feed,
+            layer: 0,
+            shown: 0,
+            _seat: seat,
+        }
+    }
+
+    /// The layer that it wants.
+    pub fn layer(&self) -> usize {
+        self.layer
+    }
+
+    /// Asks for another layer.
+    pub fn set_layer(&mut self, layer: usize) {
+        self.feed.change_layer(self.layer, layer);
+        self.layer = layer;
+    }
+
+    /// It is sent this layer now.
+    pub fn set_shown(&mut self, layer: usize) {
+        self.feed.change_layer(self.shown, layer);
+        self.shown = layer;
+    }
+
+    /// The stream's frames.
+    pub fn feed(&self) -> &RtcFeed {
+        &self.feed
+    }
+}
+
+impl Drop for RtcViewer {
+    fn drop(&mut self) {
+        self.set_layer(0);
+        self.set_shown(0);
+    }
+}

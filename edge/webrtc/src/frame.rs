@@ -1,0 +1,266 @@
+//! Makes frames for RTP out of samples. Pure.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use longspan_media::{Catalog, Kind, Sample, Timeline, TrackEvent, TrackInfo, h264};
+use longspan_proto::ids::Track;
+
+/// Audio that comes this soon after the first is from a cache, and old. Browsers would play it, and stay late.
+const CACHED_AUDIO: Duration = Duration::from_millis(200);
+
+/// Over how much of the video its bitrate is measured, in µs: as long as most groups, since key frames are large.
+const RATE_SPAN: u64 = 2_000_000;
+
+/// The most resolution that viewers get. Browsers send three.
+const MAX_LAYERS: usize = 4;
+
+/// A frame to send by RTP.
+#[derive(Debug)]
+pub struct RtcFrame {
+    /// Rises by one from each video frame to the next of its layer, and by more where one is missing. 0 for audio.
+    pub number: u64,
+    /// Video or audio.
+    pub kind: Kind,
+    /// The resolution: 0 is the largest.
+    pub layer: usize,
+    /// Counts the generations. A new one begins with its largest layer.
+    pub generation: u64,
+    /// Decodable without earlier frames.
+    pub key: bool,
+    /// When to present it, in µs. Continuous over all generations.
+    pub time: u64,
+    /// The same on this process's clock.
+    pub at: Instant,
+    /// When it came.
+    pub arrived: Instant,
+    /// An Annex B stream with its parameter sets, or an Opus packet.
+    pub data: Arc<[u8]>,
+}
+
+/// Makes the frames of one stream.
+#[derive(Debug, Default)]
+pub(super) struct Converter {
+    /// The largest first.
+    layers: Vec<Layer>,
+    timeline: Timeline,
+    /// This process's clock when `time` is 0, by the frame that took the least time to come: µs since `epoch`.
+    offset: Option<i64>,
+    epoch: Option<Instant>,
+    /// When the first audio came.
+    first_audio: Option<Instant>,
+    generation: u64,
+    /// How many layers there have been.
+    begun: u64,
+}
+
+/// The video in one size.
+#[derive(Debug)]
+struct Layer {
+    track: Track,
+    /// Width times height.
+    pixels: u64,
+    record: Bytes,
+    config: Option<h264::Config>,
+    number: u64,
+    /// The group and index of the next sample, unless some are missing.
+    expected: Option<(u64, u64)>,
+    rate: Rate,
+}
+
+impl Layer {
+    fn set_config(&mut self, record: &Bytes) {
+        if self.record != *record {
+            self.record = record.clone();
+            self.config = h264::Config::parse(record).ok();
+        }
+    }
+}
+
+/// The bitrate of a layer, by the times of its frames: cached ones come at once.
+#[derive(Debug, Default)]
+struct Rate {
+    since: Option<u64>,
+    bytes: u64,
+    bits_per_s: Option<u64>,
+}
+
+impl Rate {
+    fn add(&mut self, time: u64, bytes: usize) {
+        let since = *self.since.get_or_insert(time);
+        let span = time.saturating_sub(since);
+        if span >= RATE_SPAN {
+            self.bits_per_s = Some(self.bytes * 8_000_000 / span);
+            self.since = Some(time);
+            self.bytes = 0;
+        }
+        self.bytes += bytes as u64;
+    }
+}
+
+impl Converter {
+    pub(super) fn begin(&mut self, catalog: &Catalog) {
+        self.timeline.splice();
+        self.generation += 1;
+        self.layers.iter_mut().for_each(|it| it.expected = None);
+        self.set_catalog(catalog);
+    }
+
+    pub(super) fn set_catalog(&mut self, catalog: &Catalog) {
+        let Some(first) = catalog.video() else {
+            return;
+        };
+        let renditions = catalog.renditions.iter().filter(|it| it.layer);
+        let mut smaller: Vec<_> = renditions
+            .filter_map(|it| match &it.track {
+                TrackInfo::Video(video) if !video.b_frames => Some(video),
+                _ => None,
+            })
+            .collect();
+        let pixels = |it: &longspan_media::VideoTrack| u64::from(it.width) * u64::from(it.height);
+        smaller.sort_by_key(|it| std::cmp::Reverse(pixels(it)));
+        let mut known = std::mem::take(&mut self.layers);
+        for video in std::iter::once(first).chain(smaller).take(MAX_LAYERS) {
+            let at = known.iter().position(|it| it.track == video.name);
+            let mut layer = at.map(|at| known.swap_remove(at)).unwrap_or_else(|| {
+                self.begun += 1;
+                Layer {
+                    track: video.name.clone(),
+                    pixels: 0,
+                    record: Bytes::new(),
+                    config: None,
+                    // No viewer takes it for the next frame of another layer.
+                    number: self.begun << 32,
+                    expected: None,
+                    rate: Rate::default(),
+                }
+            });
+            layer.pixels = pixels(video);
+            layer.set_config(&video.config);
+            self.layers.push(layer);
+        }
+    }
+
+    /// How many layers there are.
+    pub(super) fn layers(&self) -> usize {
+        self.layers.len()
+    }
+
+    /// The track of a layer after the first.
+    pub(super) fn track(&self, layer: usize) -> Option<&Track> {
+        self.layers.get(layer).map(|it| &it.track)
+    }
+
+    /// The bits per second of each layer. Empty before the first one's is known. Those that nobody watches are estimated
+    /// from their size.
+    pub(super) fn rates(&self) -> Vec<u64> {
+        let first = self.layers.first();
+        let Some((first, rate)) = first.and_then(|it| Some((it, it.rate.bits_per_s?))) else {
+            return Vec::new();
+        };
+        let estimate = |layer: &Layer| {
+            let share = layer.pixels.min(first.pixels) as f64 / first.pixels.max(1) as f64;
+            (rate as f64 * share) as u64
+        };
+        let rates = self.layers.iter();
+        rates
+            .map(|it| it.rate.bits_per_s.unwrap_or_else(|| estimate(it)))
+            .collect()
+    }
+
+    /// Takes an event of the stream's first video or audio track.
+    pub(super) fn convert(
+        &mut self,
+        kind: Kind,
+        event: TrackEvent,
+        now: Instant,
+    ) -> Option<RtcFrame> {
+        match kind {
+            Kind::Video => self.convert_video(0, event, now),
+            Kind::Audio => self.convert_audio(event, now),
+        }
+    }
+
+    /// Takes an event of another layer.
+    pub(super) fn convert_layer(
+        &mut self,
+        track: &Track,
+        event: TrackEvent,
+        now: Instant,
+    ) -> Option<RtcFrame> {
+        let layer = self.layers.iter().position(|it| it.track == *track)?;
+        self.convert_video(layer, event, now)
+    }
+
+    fn convert_video(&mut self, at: usize, event: TrackEvent, now: Instant) -> Option<RtcFrame> {
+        let TrackEvent::Sample {
+            group,
+            index,
+            sample,
+        } = event
+        else {
+            return None;
+        };
+        let layer = self.layers.get_mut(at)?;
+        // Each group begins with a key frame, and frames build on the one before.
+        let is_next = index == 0 || layer.expected == Some((group, index));
+        layer.expected = Some((group, index + 1));
+        layer.number += if is_next { 1 } else { 2 };
+        if let Some(record) = &sample.config {
+            layer.set_config(record);
+        }
+        let config = layer.config.as_ref()?;
+        let data = config.to_annex_b(sample.key, &sample.data)?;
+        layer.rate.add(sample.timestamp, data.len());
+        let number = layer.number;
+        Some(self.frame(at, number, &sample, data.into(), now))
+    }
+
+    fn convert_audio(&mut self, event: TrackEvent, now: Instant) -> Option<RtcFrame> {
+        let TrackEvent::Sample { sample, .. } = event else {
+            return None;
+        };
+        let first = *self.first_audio.get_or_insert(now);
+        let is_cached = now.duration_since(first) < CACHED_AUDIO;
+        (!is_cached).then(|| self.frame(0, 0, &sample, Arc::from(&sample.data[..]), now))
+    }
+
+    fn frame(
+        &mut self,
+        layer: usize,
+        number: u64,
+        sample: &Sample,
+        data: Arc<[u8]>,
+        now: Instant,
+    ) -> RtcFrame {
+        let decoded = self.timeline.map(sample.timestamp);
+        let time = decoded.saturating_add_signed(sample.composition);
+        RtcFrame {
+            number,
+            kind: sample.kind,
+            layer,
+            generation: self.generation,
+            key: sample.key,
+            time,
+            at: self.at(time, now),
+            arrived: now,
+            data,
+        }
+    }
+
+    /// When to present a frame, on this process's clock. Cached frames come at once, so the latest arrival, compared
+    /// with its time, tells most.
+    fn at(&mut self, time: u64, now: Instant) -> Instant {
+        let epoch = *self.epoch.get_or_insert(now);
+        let arrived = now.duration_since(epoch).as_micros() as i64 - time as i64;
+        let offset = self.offset.map_or(arrived, |offset| offset.min(arrived));
+        self.offset = Some(offset);
+        let since = time as i64 + offset;
+        let moved = Duration::from_micros(since.unsigned_abs());
+        let earlier = epoch.checked_sub(moved).unwrap_or(epoch);
+        if since < 0 { earlier } else { epoch + moved }
+    }
+}

@@ -1,0 +1,41 @@
+//! WebRTC: browsers publish by WHIP (RFC 9725) and watch by WHEP.
+//!
+//! ```text
+//! WHIP, WHEP ─► Server ─► Session (str0m)  ◄─► Worker ◄─► UDP socket
+//!                            │     ▲
+//!                 Publisher ◄┘     └ RtcFeed
+//! ```
+//!
+//! All sessions share one UDP port; where UDP is blocked, browsers connect to the HTTP port over TCP. Each session
+//! belongs to one worker, which sends a frame to all its viewers before it does anything else. A `Session` is pure:
+//! time and datagrams are its arguments.
+
+mod candidates;
+mod feed;
+mod fragment;
+mod frame;
+mod key_frames;
+mod layer_choice;
+mod layers;
+mod offer;
+mod outbox;
+mod player;
+mod receiver;
+mod routes;
+mod server;
+mod session;
+mod socket;
+mod tcp;
+mod track_clock;
+mod whep;
+mod whip;
+mod worker;
+
+pub use self::{
+    fragment::{Credentials, MAX_FRAGMENT, of_answer as fragment_of},
+    offer::{MAX_OFFER, OfferError},
+    server::{ChangeError, Config, OpenError, Opened, Server},
+    tcp::is_webrtc,
+    whep::WHEP,
+    whip::WHIP,
+};

@@ -1,0 +1,96 @@
+//! What one publisher sends, on its way from its session to its publication.
+
+use std::time::Instant;
+
+use longspan_media::{Kind, h264};
+use longspan_streams::metrics::rejected;
+use str0m::{
+    Rtc,
+    media::{KeyframeRequestKind, MediaData},
+};
+use tokio::sync::mpsc;
+
+use super::{
+    key_frames::KeyFrameRequests,
+    layers::{Layers, Place},
+    offer::Line,
+};
+
+/// How many frames may wait for their publication. Beyond it they are lost, as on a network.
+pub(super) const MAX_WAITING: usize = 256;
+
+/// A frame, and where to publish it.
+pub(crate) struct Received {
+    pub(crate) kind: Kind,
+    pub(crate) place: Place,
+    pub(crate) data: MediaData,
+}
+
+/// Hands a publisher's frames over, and asks it for key frames.
+pub(super) struct Receiver {
+    video: Option<Line>,
+    media: mpsc::Sender<Received>,
+    key_frames: KeyFrameRequests,
+    layers: Layers,
+}
+
+impl Receiver {
+    pub(super) fn new(video: Option<Line>, media: mpsc::Sender<Received>) -> Receiver {
+        Receiver {
+            video,
+            media,
+            key_frames: KeyFrameRequests::default(),
+            layers: Layers::default(),
+        }
+    }
+
+    /// The publication has ended.
+    pub(super) fn is_unwanted(&self) -> bool {
+        self.media.is_closed()
+    }
+
+    /// Takes a frame.
+    pub(super) fn receive(&mut self, now: Instant, data: MediaData) {
+        let is_video = self.video.is_some_and(|video| video.mid == data.mid);
+        let kind = if is_video { Kind::Video } else { Kind::Audio };
+        let mut place = Some(Place::FIRST);
+        if is_video {
+            let key = data.is_keyframe();
+            let pixels = key.then(|| h264::picture_size(&data.data)).flatten();
+            let pixels = pixels.map(|(width, height)| u64::from(width) * u64::from(height));
+            place = self.layers.place(now, data.rid, key, pixels);
+            if place.is_some_and(|place| place.is_first) {
+                self.key_frames.frame(now, key, data.contiguous);
+            } else if !data.contiguous {
+                self.key_frames.need();
+            }
+        }
+        if let Some(place) = place
+            && let Err(mpsc::error::TrySendError::Full(_)) =
+                self.media.try_send(Received { kind, place, data })
+        {
+            rejected("webrtc_overload");
+            self.key_frames.need();
+        }
+    }
+
+    /// A viewer needs a key frame.
+    pub(super) fn need_key_frame(&mut self) {
+        self.key_frames.need();
+    }
+
+    /// Asks the browser for a key frame if it is time.
+    pub(super) fn request_key_frame(&mut self, rtc: &mut Rtc, now: Instant) {
+        if let Some(video) = self.video
+            && self.key_frames.poll(now)
+        {
+            // Fails before the first packet has come; the next frame asks again.
+            let layers = self.layers.names().map(Some);
+            for layer in layers.chain(self.layers.is_empty().then_some(None)) {
+                if let Some(mut writer) = rtc.writer(video.mid) {
+                    let _ = writer.request_keyframe(layer, KeyframeRequestKind::Pli);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,358 @@
+//! The sessions of an edge: opens them, finds them again by their URL, and hands them datagrams.
+
+use std::{
+    collections::HashMap,
+    io,
+    net::{IpAddr, SocketAddr},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use longspan_streams::{Permit, Streams, metrics, publish::Refused, subscribe::WatchError};
+use parking_lot::Mutex;
+use rand::distr::{Alphanumeric, SampleString};
+use str0m::{Candidate, IceCreds};
+use tokio::{
+    net::TcpStream,
+    sync::{Semaphore, mpsc, oneshot},
+    time::sleep,
+};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::{
+    candidates::candidates,
+    offer::{Direction, Line, OfferError, accept},
+    routes::{Routes, SessionId, named_by},
+    session::{Session, Side},
+    socket::{Datagram, Socket},
+    tcp::{self, TcpSender},
+    worker::{Command, Entry, MAX_COMMANDS, Worker},
+};
+
+/// The most workers: more cores do not help one UDP port.
+const MAX_WORKERS: usize = 8;
+
+/// The length of a session's name in its URL, which nobody can guess: 190 bits.
+const NAME: usize = 32;
+
+/// How long clients have to leave an edge that stops before their sessions are closed.
+const LEAVE: Duration = Duration::from_secs(3);
+
+/// Where WebRTC is served.
+#[derive(Debug, Clone)]
+pub struct Config {
+    /// The address of the UDP port for all sessions.
+    pub listen: SocketAddr,
+    /// Whether the edge fails to start without that port. Otherwise it runs without WebRTC.
+    pub required: bool,
+    /// The addresses at which clients reach it; if empty, those of the machine.
+    pub addresses: Vec<IpAddr>,
+}
+
+/// All sessions of an edge.
+pub struct Server {
+    pub(crate) streams: Arc<Streams>,
+    socket: Arc<Socket>,
+    routes: Arc<Routes>,
+    workers: Vec<mpsc::Sender<Command>>,
+    candidates: Vec<Candidate>,
+    sessions: Arc<Sessions>,
+    /// For clients that have not connected yet.
+    connecting: Arc<Semaphore>,
+    max_connecting: usize,
+    next: AtomicU64,
+}
+
+/// An accepted offer.
+pub struct Opened {
+    /// SDP.
+    pub answer: String,
+    /// The session's name in its URL.
+    pub name: String,
+    /// Of the credentials, for `ETag` (RFC 9725 §4.3.1).
+    pub version: String,
+}
+
+/// Controls an open session from another task.
+pub(crate) struct Remote {
+    id: SessionId,
+    worker: mpsc::Sender<Command>,
+    ended: CancellationToken,
+}
+
+impl Remote {
+    pub(crate) fn request_key_frame(&self) {
+        let _ = self.worker.try_send(Command::NeedKeyFrame(self.id));
+    }
+
+    pub(crate) async fn close(&self) {
+        let _ = self.worker.send(Command::Close(self.id)).await;
+    }
+
+    pub(crate) async fn ended(&self) {
+        self.ended.cancelled().await;
+    }
+}
+
+/// Why a session cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// The offer is not acceptable.
+    #[error(transparent)]
+    Offer(#[from] OfferError),
+    /// The stream cannot be published.
+    #[error(transparent)]
+    Publish(#[from] Refused),
+    /// The stream cannot be watched.
+    #[error(transparent)]
+    Watch(#[from] WatchError),
+    /// WebRTC players cannot decode the stream.
+    #[error("{0}")]
+    Unplayable(String),
+}
+
+/// Why a session cannot be changed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ChangeError {
+    /// It has ended, or never was.
+    #[error("session not found: it has ended, or belongs to another edge")]
+    Unknown,
+    /// The client names another version than the current one.
+    #[error("the session has changed: its ETag is {0:?}")]
+    Version(String),
+    /// The new credentials are not acceptable.
+    #[error(transparent)]
+    Offer(#[from] OfferError),
+}
+
+/// Sessions by their names.
+type Sessions = Mutex<HashMap<String, Known>>;
+
+struct Known {
+    id: SessionId,
+    offer: String,
+    version: String,
+}
+
+/// Forgets a session when it ends.
+struct Guard {
+    sessions: Arc<Sessions>,
+    name: String,
+    _ended: DropGuard,
+}
+
+impl Drop for Guard {
+    fn drop(&mut self) {
+        self.sessions.lock().remove(&self.name);
+    }
+}
+
+impl Server {
+    /// Binds the UDP port. `http`: the TCP port for clients without UDP. `max_connecting`: the most sessions whose
+    /// clients have not connected yet.
+    pub async fn bind(
+        streams: Arc<Streams>,
+        config: &Config,
+        http: SocketAddr,
+        max_connecting: usize,
+    ) -> io::Result<Server> {
+        let socket = Arc::new(Socket::bind(config.listen).await?);
+        let routes = Arc::new(Routes::default());
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let workers = (0..cores.min(MAX_WORKERS)).map(|_| {
+            let (commands, queue) = mpsc::channel(MAX_COMMANDS);
+            let (socket, routes, stop) = (socket.clone(), routes.clone(), streams.stop.clone());
+            streams
+                .tasks
+                .spawn(Worker::run(socket, routes, queue, stop));
+            commands
+        });
+        Ok(Server {
+            workers: workers.collect(),
+            candidates: candidates(socket.address(), http, &config.addresses),
+            socket,
+            routes,
+            sessions: Arc::default(),
+            connecting: Arc::new(Semaphore::new(max_connecting)),
+            max_connecting,
+            next: AtomicU64::new(0),
+            streams,
+        })
+    }
+
+    /// The UDP port that all sessions share.
+    pub fn address(&self) -> SocketAddr {
+        self.socket.address()
+    }
+
+    /// Serves all sessions until the edge stops.
+    pub async fn run(self: Arc<Self>) {
+        // WebRTC has no redirect: clients move when their session is closed.
+        let hand_over = async {
+            self.streams.admission.wait_for_handover().await;
+            sleep(LEAVE).await;
+            for worker in &self.workers {
+                let _ = worker.send(Command::CloseAll).await;
+            }
+        };
+        let all = async { tokio::join!(self.receive(), hand_over) };
+        self.streams.stop.run_until_cancelled(all).await;
+    }
+
+    /// Hands datagrams to the workers. Never returns.
+    async fn receive(&self) {
+        loop {
+            let datagrams = match self.socket.receive().await {
+                Ok(datagrams) => datagrams,
+                Err(error) => {
+                    // Such as an ICMP message about an earlier datagram.
+                    tracing::debug!(%error, "error on the WebRTC socket");
+                    continue;
+                }
+            };
+            for datagram in datagrams {
+                match self.routes.find(datagram.from, &datagram.bytes) {
+                    Some(id) => {
+                        let _ = self.worker(id).try_send(Command::Datagram(id, datagram));
+                    }
+                    None => metrics::rejected("webrtc_unknown_sender"),
+                }
+            }
+        }
+    }
+
+    /// Serves a client that has connected over TCP, until it leaves or the edge stops.
+    pub async fn serve_tcp(&self, tcp: TcpStream) {
+        let to = tcp.local_addr().ok().map(|local| local.ip().to_canonical());
+        let mut session = None;
+        let receive = |from, bytes: Vec<u8>, sender: &TcpSender| {
+            if let Some(name) = named_by(&bytes) {
+                session = self.routes.find_by_name(&name);
+            }
+            let Some(id) = session else {
+                metrics::rejected("webrtc_unknown_sender");
+                return false;
+            };
+            let datagram = Datagram {
+                from,
+                to,
+                bytes,
+                tcp: Some(sender.clone()),
+            };
+            let _ = self.worker(id).try_send(Command::Datagram(id, datagram));
+            true
+        };
+        let served = self
+            .streams
+            .stop
+            .run_until_cancelled(tcp::serve(tcp, receive))
+            .await;
+        if let Some(Err(error)) = served {
+            tracing::debug!(%error, "WebRTC connection over TCP failed");
+        }
+    }
+
+    /// Accepts an offer.
+    pub(crate) async fn open(
+        &self,
+        permit: &Permit,
+        offer: String,
+        direction: Direction,
+        side: impl FnOnce(Option<Line>, Option<Line>) -> Side,
+    ) -> Result<(Opened, Remote), OpenError> {
+        let meter = self.streams.meter(permit)?;
+        let connecting = self.connecting.clone().try_acquire_owned();
+        let connecting = connecting.map_err(|_| OfferError::Busy(self.max_connecting))?;
+        let now = Instant::now();
+        let credentials = credentials();
+        let stun_name = credentials.ufrag.clone();
+        let negotiated = accept(&offer, direction, credentials, &self.candidates, now)?;
+        let id = SessionId(self.next.fetch_add(1, Ordering::Relaxed));
+        let name = Alphanumeric.sample_string(&mut rand::rng(), NAME);
+        let known = Known {
+            id,
+            offer,
+            version: stun_name.clone(),
+        };
+        self.sessions.lock().insert(name.clone(), known);
+        let ended = CancellationToken::new();
+        let guard = Guard {
+            sessions: self.sessions.clone(),
+            name: name.clone(),
+            _ended: ended.clone().drop_guard(),
+        };
+        let side = side(negotiated.video, negotiated.audio);
+        let entry = Entry {
+            session: Session::new(negotiated.rtc, side, self.candidates.clone(), now),
+            connecting: Some(connecting),
+            meter,
+            guard: Box::new(guard),
+        };
+        self.routes.add_name(stun_name.clone(), id);
+        let worker = self.worker(id).clone();
+        let _ = worker.send(Command::Open(id, Box::new(entry))).await;
+        let opened = Opened {
+            answer: negotiated.answer,
+            name,
+            version: stun_name,
+        };
+        Ok((opened, Remote { id, worker, ended }))
+    }
+
+    /// Ends a session. `false` if there is none of this name.
+    pub async fn close(&self, name: &str) -> bool {
+        let id = self.sessions.lock().get(name).map(|known| known.id);
+        if let Some(id) = id {
+            let _ = self.worker(id).send(Command::Close(id)).await;
+        }
+        id.is_some()
+    }
+
+    /// The current version of a session, for `If-Match`.
+    pub fn version(&self, name: &str) -> Option<String> {
+        let sessions = self.sessions.lock();
+        sessions.get(name).map(|known| known.version.clone())
+    }
+
+    /// Restarts ICE with the client's new credentials. Returns the answer as SDP, and the new version.
+    pub async fn restart(
+        &self,
+        name: &str,
+        change: impl FnOnce(&str) -> String,
+    ) -> Result<(String, String), ChangeError> {
+        let (id, offer) = {
+            let mut sessions = self.sessions.lock();
+            let known = sessions.get_mut(name).ok_or(ChangeError::Unknown)?;
+            known.offer = change(&known.offer);
+            (known.id, known.offer.clone())
+        };
+        let (answer, answered) = oneshot::channel();
+        let restart = Command::Restart {
+            session: id,
+            offer,
+            answer,
+        };
+        let _ = self.worker(id).send(restart).await;
+        let (answer, version) = answered.await.map_err(|_| ChangeError::Unknown)??;
+        if let Some(known) = self.sessions.lock().get_mut(name) {
+            known.version.clone_from(&version);
+        }
+        Ok((answer, version))
+    }
+
+    fn worker(&self, id: SessionId) -> &mpsc::Sender<Command> {
+        &self.workers[id.0 as usize % self.workers.len()]
+    }
+}
+
+/// At least 24 bits for the name and 128 for the password (RFC 8445 §5.3). The name also finds the session.
+fn credentials() -> IceCreds {
+    let text = |len| Alphanumeric.sample_string(&mut rand::rng(), len);
+    IceCreds {
+        ufrag: text(16),
+        pass: text(32),
+    }
+}

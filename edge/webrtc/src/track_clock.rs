@@ -1,0 +1,107 @@
+//! The times of what a browser sends. Each track, and each simulcast layer, has its own clock with an arbitrary start
+//! (RFC 3550 §5.1); sender reports say which of their times belong together. Pure. All times are in µs.
+
+use longspan_media::Kind;
+
+/// How far a frame moves with each frame towards its place beside the audio: not visible.
+const STEP: i64 = 1_000;
+
+/// A larger difference is no measurement: the browser's wall clock was set.
+const MAX_CORRECTION: i64 = 1_000_000;
+
+/// Identifies a clock: 0 for the audio, then each layer of the video.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct ClockId(usize);
+
+impl ClockId {
+    pub(super) fn new(kind: Kind, layer: u8) -> ClockId {
+        match kind {
+            Kind::Audio => ClockId(0),
+            Kind::Video => ClockId(1 + usize::from(layer)),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Clock {
+    /// What to add to its time.
+    offset: Option<i64>,
+    /// The browser's wall clock at its time 0.
+    wall: Option<i64>,
+}
+
+/// Maps all clocks to one timeline, which begins with the session.
+#[derive(Debug, Default)]
+pub(super) struct TrackClocks(Vec<Clock>);
+
+impl TrackClocks {
+    /// A sender report: the browser's wall clock at a time of the track.
+    pub(super) fn report(&mut self, id: ClockId, wall: u64, time: u64) {
+        self.clock(id).wall = Some(wall as i64 - time as i64);
+    }
+
+    /// Maps the time of a frame that arrived at `arrived`.
+    pub(super) fn map(&mut self, id: ClockId, time: u64, arrived: u64) -> u64 {
+        let first = arrived as i64 - time as i64;
+        let mut offset = *self.clock(id).offset.get_or_insert(first);
+        if let Some(error) = self.error(id) {
+            offset += error.clamp(-STEP, STEP);
+            self.clock(id).offset = Some(offset);
+        }
+        (time as i64 + offset).max(0) as u64
+    }
+
+    fn clock(&mut self, ClockId(at): ClockId) -> &mut Clock {
+        if self.0.len() <= at {
+            self.0.resize(at + 1, Clock::default());
+        }
+        &mut self.0[at]
+    }
+
+    /// How much later a track has to be to fit the first one that has a report: the audio, if there is any.
+    fn error(&self, ClockId(at): ClockId) -> Option<i64> {
+        let place = |clock: &Clock| Some(clock.offset? - clock.wall?);
+        let reference = self.0.iter().position(|clock| place(clock).is_some())?;
+        let difference = place(&self.0[reference])? - place(&self.0[at])?;
+        (reference != at && difference.abs() < MAX_CORRECTION).then_some(difference)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn video_moves_to_its_place_beside_the_audio() {
+        let mut clocks = TrackClocks::default();
+        let [audio, video] = [Kind::Audio, Kind::Video].map(|kind| ClockId::new(kind, 0));
+        // Captured at the same time, but the video took 30 ms longer to encode.
+        let (audio_start, video_start) = (7_000_000, 900_000_000);
+        assert_eq!(clocks.map(audio, audio_start, 50_000), 50_000);
+        assert_eq!(clocks.map(video, video_start, 80_000), 80_000);
+        clocks.report(audio, 1_700_000_000_000_000, audio_start);
+        clocks.report(video, 1_700_000_000_000_000, video_start);
+        let mut before = 80_000;
+        for frame in 1..100 {
+            let time = clocks.map(video, video_start + frame * 40_000, 0);
+            assert!((39_000..=41_000).contains(&(time - before)));
+            before = time;
+        }
+        assert_eq!(before, 50_000 + 99 * 40_000);
+        // A wall clock that was set says nothing.
+        clocks.report(video, 1_700_000_100_000_000, video_start);
+        assert_eq!(clocks.map(video, video_start + 4_000_000, 0), 4_050_000);
+    }
+
+    #[test]
+    fn layers_move_to_one_another_without_sound() {
+        let mut clocks = TrackClocks::default();
+        let [large, small] = [0, 1].map(|layer| ClockId::new(Kind::Video, layer));
+        assert_eq!(clocks.map(large, 500, 1_000), 1_000);
+        assert_eq!(clocks.map(small, 80_500, 1_400), 1_400);
+        clocks.report(large, 2_000_000, 500);
+        clocks.report(small, 2_000_000, 80_500);
+        assert_eq!(clocks.map(small, 120_500, 0), 41_000);
+        assert_eq!(clocks.map(large, 40_500, 0), 41_000);
+    }
+}

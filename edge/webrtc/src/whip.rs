@@ -1,0 +1,124 @@
+//! Publishes what a WebRTC client sends.
+
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use bytes::Bytes;
+use longspan_media::{AudioCodec, Codec, Content, Kind, Packet, VideoCodec, h264::AccessUnit};
+use longspan_streams::{
+    Permit, Protocol,
+    metrics::rejected,
+    publish::{End, Options, Publisher},
+};
+use str0m::media::MediaTime;
+use tokio::sync::mpsc;
+
+use crate::{
+    offer::Direction,
+    receiver::{MAX_WAITING, Received, Receiver},
+    server::{OpenError, Opened, Remote, Server},
+    session::Side,
+    track_clock::{ClockId, TrackClocks},
+};
+
+/// Publishing by WebRTC.
+pub const WHIP: Protocol = Protocol {
+    bytes: "webrtc",
+    ..Protocol::http("whip")
+};
+
+const OPTIONS: Options = Options {
+    simulcast: true,
+    // A WebRTC client claims its stream before it has connected. A page that moves ends its old session itself.
+    overlap: Duration::from_secs(5),
+};
+
+impl Server {
+    /// Accepts a publisher's offer.
+    pub async fn publish(&self, permit: Permit, offer: String) -> Result<Opened, OpenError> {
+        // An invalid offer must not take the stream over, so it is checked before the claim.
+        let (frames, media) = mpsc::channel(MAX_WAITING);
+        let side = |video, _| Side::Publisher(Receiver::new(video, frames));
+        let (opened, session) = self.open(&permit, offer, Direction::In, side).await?;
+        // Dropping `media` ends the session.
+        let publisher = self.streams.publish(permit, OPTIONS).await?;
+        self.streams.tasks.spawn(run(publisher, media, session));
+        Ok(opened)
+    }
+}
+
+/// Publishes until the client leaves or must leave.
+async fn run(mut publisher: Publisher, mut media: mpsc::Receiver<Received>, session: Remote) {
+    let key_frame_requests = publisher.key_frame_requests();
+    let (started, mut clocks) = (Instant::now(), TrackClocks::default());
+    let end = loop {
+        tokio::select! {
+            received = media.recv() => {
+                let Some(received) = received else {
+                    break None;
+                };
+                publisher.received(received.data.data.len());
+                let timestamp = timestamp(&mut clocks, started, &received);
+                let mut packets = packets(&received, timestamp).into_iter();
+                if let Err(error) = packets.try_for_each(|packet| publisher.write(packet)) {
+                    break Some(End::Media(error));
+                }
+            }
+            () = key_frame_requests.notified() => session.request_key_frame(),
+            end = publisher.ended() => break Some(end),
+        }
+    };
+    if let Some(end) = end {
+        rejected(end.slug());
+        tracing::info!(reason = %end, "WHIP publisher disconnected");
+    }
+    publisher.close().await;
+    session.close().await;
+}
+
+/// A frame's time in µs since the session `started`.
+fn timestamp(clocks: &mut TrackClocks, started: Instant, received: &Received) -> i64 {
+    let Received { kind, place, data } = received;
+    let source = ClockId::new(*kind, place.layer);
+    if let Some(report) = &data.last_sender_info {
+        let wall = report.ntp_time.duration_since(UNIX_EPOCH);
+        let wall = wall.map_or(0, |wall| wall.as_micros() as u64);
+        clocks.report(source, wall, micros(report.rtp_time));
+    }
+    let arrived = data.network_time.saturating_duration_since(started);
+    clocks.map(source, micros(data.time), arrived.as_micros() as u64) as i64
+}
+
+/// A simulcast layer may belong to two tracks: the stream's first one, and its own.
+fn packets(received: &Received, timestamp: i64) -> Vec<Packet> {
+    let Received { kind, place, data } = received;
+    let packet = |track, codec, content| Packet {
+        track,
+        timestamp,
+        codec,
+        content,
+    };
+    let media = |key, data| Content::Media {
+        key,
+        composition: 0,
+        data,
+    };
+    if *kind == Kind::Audio {
+        let content = media(true, Bytes::copy_from_slice(&data.data));
+        return vec![packet(0, Codec::Audio(AudioCodec::Opus), content)];
+    }
+    let unit = AccessUnit::parse(&data.data);
+    let frame = (!unit.data.is_empty()).then(|| media(data.is_keyframe(), unit.data));
+    let contents = [unit.config.map(Content::Config), frame];
+    let first = place.is_first.then_some(0);
+    let own = place.is_smaller.then_some(place.layer + 1);
+    let mut packets = Vec::new();
+    for track in first.into_iter().chain(own) {
+        let contents = contents.iter().flatten().cloned();
+        packets.extend(contents.map(|it| packet(track, Codec::Video(VideoCodec::H264), it)));
+    }
+    packets
+}
+
+fn micros(time: MediaTime) -> u64 {
+    (u128::from(time.numer()) * 1_000_000 / u128::from(time.denom())) as u64
+}

@@ -1,0 +1,325 @@
+//! Runs sessions: takes in what has come, sends each frame to all its viewers, then everything to the network.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use longspan_streams::{
+    clock::sleep_until_some,
+    metrics::{Meter, rejected},
+};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    offer::OfferError,
+    outbox::Outbox,
+    routes::{Routes, SessionId},
+    session::{Session, Side},
+    socket::{Datagram, Socket},
+};
+use crate::{
+    feed::{FeedId, Frames},
+    frame::RtcFrame,
+};
+
+/// How many datagrams and orders may wait for a worker. Beyond it datagrams are lost, as on a network.
+pub(super) const MAX_COMMANDS: usize = 4_096;
+
+/// How many frames may wait for a worker: some seconds of 20 streams.
+const MAX_FRAMES: usize = 4_096;
+
+/// A frame that waits longer for its turn is lost: viewers would be later and later.
+const LATE: Duration = Duration::from_millis(500);
+
+/// str0m gives a frame's packets one by one, each a microsecond after the last one. A timer would take a millisecond for
+/// each, and the packets would not leave together.
+const SOON: Duration = Duration::from_micros(100);
+
+/// How many timeouts of a session are handled at once.
+const MAX_TIMEOUTS: usize = 16;
+
+/// How much is taken in before it is sent.
+const BATCH: usize = 64;
+
+/// What a worker is to do.
+pub(super) enum Command {
+    Open(SessionId, Box<Entry>),
+    Datagram(SessionId, Datagram),
+    NeedKeyFrame(SessionId),
+    /// Answered with the answer, and the name under which STUN messages now come.
+    Restart {
+        session: SessionId,
+        offer: String,
+        answer: oneshot::Sender<Result<(String, String), OfferError>>,
+    },
+    Close(SessionId),
+    /// The edge hands its users over to others.
+    CloseAll,
+}
+
+/// A session, and what ends with it.
+pub(super) struct Entry {
+    pub(super) session: Session,
+    /// Until the client has connected.
+    pub(super) connecting: Option<OwnedSemaphorePermit>,
+    pub(super) meter: Meter,
+    /// Dropped with the session.
+    pub(super) guard: Box<dyn Send>,
+}
+
+/// See the [module](self).
+pub(super) struct Worker {
+    socket: Arc<Socket>,
+    routes: Arc<Routes>,
+    sessions: HashMap<SessionId, Running>,
+    feeds: HashMap<FeedId, Feed>,
+    timeouts: BTreeSet<(Instant, SessionId)>,
+    frames: Frames,
+    outbox: Outbox,
+}
+
+struct Running {
+    session: Session,
+    /// Its entry in `timeouts`.
+    timeout: Instant,
+    connecting: Option<OwnedSemaphorePermit>,
+    meter: Meter,
+    _guard: Box<dyn Send>,
+}
+
+#[derive(Default)]
+struct Feed {
+    viewers: Vec<SessionId>,
+}
+
+impl Worker {
+    /// Runs until `stop`.
+    pub(super) async fn run(
+        socket: Arc<Socket>,
+        routes: Arc<Routes>,
+        mut commands: mpsc::Receiver<Command>,
+        stop: CancellationToken,
+    ) {
+        let (frames, mut new_frames) = mpsc::channel(MAX_FRAMES);
+        let mut worker = Worker {
+            outbox: Outbox::new(socket.max_burst()),
+            socket,
+            routes,
+            sessions: HashMap::new(),
+            feeds: HashMap::new(),
+            timeouts: BTreeSet::new(),
+            frames,
+        };
+        loop {
+            let timeout = worker.timeouts.first().map(|(at, _)| *at);
+            tokio::select! {
+                command = commands.recv() => match command {
+                    Some(command) => worker.command(command),
+                    None => break,
+                },
+                Some((feed, frame)) = new_frames.recv() => worker.frame(feed, &frame),
+                () = sleep_until_some(timeout.map(Into::into)) => {}
+                () = stop.cancelled() => break,
+            }
+            for _ in 0..BATCH {
+                match (commands.try_recv(), new_frames.try_recv()) {
+                    (Err(_), Err(_)) => break,
+                    (command, frame) => {
+                        command.into_iter().for_each(|it| worker.command(it));
+                        frame
+                            .iter()
+                            .for_each(|(feed, frame)| worker.frame(*feed, frame));
+                    }
+                }
+            }
+            worker.handle_timeouts();
+            worker.flush().await;
+        }
+        worker.close_all();
+        worker.flush().await;
+    }
+
+    fn command(&mut self, command: Command) {
+        let now = Instant::now();
+        match command {
+            Command::Open(id, entry) => self.open(id, *entry, now),
+            Command::Datagram(id, datagram) => {
+                let had_connected = self.has_connected(id);
+                self.with(id, |session, outbox| {
+                    session.receive(now, &datagram, outbox)
+                });
+                if !had_connected && self.has_connected(id) {
+                    self.connected(id, now);
+                }
+            }
+            Command::NeedKeyFrame(id) => {
+                self.with(id, |session, outbox| session.need_key_frame(now, outbox));
+            }
+            Command::Restart {
+                session,
+                offer,
+                answer,
+            } => {
+                let restarted = self.with(session, |session, outbox| {
+                    session.restart(&offer, now, outbox)
+                });
+                let Some(restarted) = restarted else {
+                    return; // the session has ended; dropping `answer` says so
+                };
+                if let Ok((_, name)) = &restarted {
+                    self.routes.add_name(name.clone(), session);
+                }
+                let _ = answer.send(restarted);
+            }
+            Command::Close(id) => {
+                self.with(id, |session, outbox| session.close(now, outbox));
+            }
+            Command::CloseAll => self.close_all(),
+        }
+    }
+
+    fn open(&mut self, id: SessionId, entry: Entry, now: Instant) {
+        if let Side::Viewer(player) = entry.session.side() {
+            let feed = player.viewer().feed();
+            feed.listen(&self.frames);
+            self.feeds.entry(feed.id()).or_default().viewers.push(id);
+        }
+        let running = Running {
+            session: entry.session,
+            timeout: now,
+            connecting: entry.connecting,
+            meter: entry.meter,
+            _guard: entry.guard,
+        };
+        self.timeouts.insert((now, id));
+        self.sessions.insert(id, running);
+    }
+
+    /// A viewer gets the frames since the newest key frame at once.
+    fn connected(&mut self, id: SessionId, now: Instant) {
+        let Some(Running {
+            session,
+            connecting,
+            ..
+        }) = self.sessions.get_mut(&id)
+        else {
+            return;
+        };
+        *connecting = None;
+        let Side::Viewer(player) = session.side() else {
+            return;
+        };
+        for frame in player.catch_up() {
+            self.with(id, |session, outbox| session.write(&frame, now, outbox));
+        }
+    }
+
+    fn has_connected(&self, id: SessionId) -> bool {
+        let running = self.sessions.get(&id);
+        running.is_some_and(|running| running.session.has_connected())
+    }
+
+    fn frame(&mut self, feed: FeedId, frame: &RtcFrame) {
+        let Some(feed) = self.feeds.get(&feed) else {
+            return;
+        };
+        let now = Instant::now();
+        if now.duration_since(frame.arrived) > LATE {
+            return rejected("webrtc_overload");
+        }
+        // A session that fails leaves the list.
+        for viewer in feed.viewers.clone() {
+            self.with(viewer, |session, outbox| session.write(frame, now, outbox));
+        }
+    }
+
+    fn handle_timeouts(&mut self) {
+        let now = Instant::now();
+        // Each session as often as a frame has packets, so that none holds up the others.
+        for _ in 0..MAX_TIMEOUTS * self.sessions.len() {
+            match self.timeouts.first().copied() {
+                Some((at, id)) if at <= now + SOON => {
+                    let now = now.max(at);
+                    self.with(id, |session, outbox| session.handle_timeout(now, outbox));
+                }
+                _ => break,
+            }
+        }
+    }
+
+    /// Works on a session, and removes it if that ended it.
+    fn with<T>(
+        &mut self,
+        id: SessionId,
+        work: impl FnOnce(&mut Session, &mut Outbox) -> T,
+    ) -> Option<T> {
+        let running = self.sessions.get_mut(&id)?;
+        let result = work(&mut running.session, &mut self.outbox);
+        if let sent @ 1.. = running.session.take_sent() {
+            running.meter.sent(sent);
+        }
+        if running.session.take_key_frame_request()
+            && let Side::Viewer(player) = running.session.side()
+        {
+            player.viewer().feed().need_key_frame();
+        }
+        if let Some(address) = running.session.take_client_address() {
+            self.routes.confirm(address, id, Instant::now());
+        }
+        let timeout = running.session.poll_timeout();
+        if running.session.is_over() {
+            self.remove(id);
+        } else if timeout != running.timeout {
+            self.timeouts.remove(&(running.timeout, id));
+            self.timeouts.insert((timeout, id));
+            running.timeout = timeout;
+        }
+        Some(result)
+    }
+
+    fn remove(&mut self, id: SessionId) {
+        let Some(running) = self.sessions.remove(&id) else {
+            return;
+        };
+        self.timeouts.remove(&(running.timeout, id));
+        self.routes.remove(id);
+        if !running.session.has_connected() {
+            if running.session.failed_handshake() {
+                rejected("webrtc_handshake");
+                tracing::info!(
+                    "DTLS handshake with a WebRTC client failed; its certificate must be ECDSA, not \
+                     RSA (RFC 8827, section 6.5; the default in GStreamer 1.28 and later)"
+                );
+            } else {
+                rejected("webrtc_never_connected");
+            }
+        }
+        if let Side::Viewer(player) = running.session.side() {
+            let feed = player.viewer().feed();
+            let Some(known) = self.feeds.get_mut(&feed.id()) else {
+                return;
+            };
+            known.viewers.retain(|viewer| *viewer != id);
+            if known.viewers.is_empty() {
+                feed.ignore(&self.frames);
+                self.feeds.remove(&feed.id());
+            }
+        }
+    }
+
+    fn close_all(&mut self) {
+        let now = Instant::now();
+        for id in self.sessions.keys().copied().collect::<Vec<_>>() {
+            self.with(id, |session, outbox| session.close(now, outbox));
+        }
+    }
+
+    async fn flush(&mut self) {
+        for burst in self.outbox.take() {
+            self.socket.send(&burst).await;
+        }
+    }
+}
