@@ -55,7 +55,7 @@ impl Admin {
     pub async fn bind(address: SocketAddr, role: Role) -> Outcome<Admin> {
         let listener = TcpListener::bind(address).await.map_err(|error| {
             Failure::failed(format!(
-                "cannot listen on {address} (admin): {error}; stop its owner or set another admin.listen"
+                "cannot listen on {address} (admin): {error}; stop the process that uses it, or change admin.listen"
             ))
         })?;
         let address = listener.local_addr().map_err(Failure::failed)?;
@@ -65,14 +65,14 @@ impl Admin {
             .map_err(|error| Failure::failed(format!("cannot record metrics: {error}")))?;
         metrics::describe_gauge!(
             "longspan_build_info",
-            "1, labelled with the program's version"
+            "Always 1; labelled with the version and role of the process."
         );
         metrics::gauge!("longspan_build_info", "version" => env!("CARGO_PKG_VERSION"), "role" => role.to_string())
             .set(1.0);
         metrics::describe_gauge!(
             "longspan_start_time_seconds",
             metrics::Unit::Seconds,
-            "when the process started, since the Unix epoch"
+            "Start time of the process, since the Unix epoch."
         );
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
@@ -118,7 +118,7 @@ impl Admin {
             .with_graceful_shutdown(shutdown.cancelled_owned())
             .await;
         if let Err(error) = serve {
-            tracing::error!(%error, "the admin listener ended");
+            tracing::error!(%error, "admin listener failed");
         }
     }
 }
@@ -158,7 +158,7 @@ async fn state(State(shared): State<Arc<Shared>>) -> Json<Value> {
 }
 
 async fn unknown() -> impl IntoResponse {
-    let message = "there are /healthz, /readyz, /metrics and /debug/state";
+    let message = "available routes: /healthz, /readyz, /metrics and /debug/state";
     (
         StatusCode::NOT_FOUND,
         Json(json!({ "error": "not_found", "message": message })),

@@ -41,7 +41,7 @@ impl Filter {
 pub fn parse(level: &str) -> Outcome<EnvFilter> {
     EnvFilter::try_new(level).map_err(|error| {
         Failure::usage(format!(
-            "log.level {level:?}: {error}; write info, or longspan_relay=debug,info"
+            "log.level {level:?}: {error}; use a filter such as info or longspan_relay=debug,info"
         ))
     })
 }

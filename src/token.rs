@@ -30,13 +30,13 @@ pub fn mint(keys: &Path, id: Option<&str>, grant: &Grant<'_>) -> Outcome<String>
         Some(id) => known.get_key_value(id).ok_or_else(|| {
             let suggestion = hint(id, known.keys().map(String::as_str));
             Failure::not_found(format!(
-                "{} holds no key {id:?}{suggestion}",
+                "{} contains no key {id:?}{suggestion}",
                 keys.display()
             ))
         })?,
         None => known.first_key_value().ok_or_else(|| {
             Failure::not_found(format!(
-                "{} holds no key; make one: longspan key create --file {}",
+                "{} contains no key; create one with longspan key create --file {}",
                 keys.display(),
                 keys.display()
             ))

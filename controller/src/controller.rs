@@ -38,11 +38,11 @@ pub enum BindError {
     },
     /// gRPC without certificates on an address that other machines reach.
     #[error(
-        "gRPC on {0} needs certificates (ca, cert, key): without them it listens on loopback only"
+        "gRPC on {0} requires certificates (ca, cert, key); without them it can only listen on loopback"
     )]
     NeedsTls(SocketAddr),
     /// The admin token is too short.
-    #[error("the admin token is {0} bytes long; at least {MIN_ADMIN_TOKEN} are needed")]
+    #[error("the admin token is {0} bytes long; the minimum is {MIN_ADMIN_TOKEN}")]
     WeakToken(usize),
     /// The store cannot be opened.
     #[error("{0}")]
@@ -80,7 +80,7 @@ impl Ready {
     pub fn check(&self) -> Result<(), String> {
         match &*self.leadership.borrow() {
             Leadership::Own => match &*self.store_lost.borrow() {
-                Some(why) => Err(format!("the store is not available: {why}")),
+                Some(why) => Err(format!("the store is unavailable: {why}")),
                 None => Ok(()),
             },
             Leadership::Other(_) => Ok(()),
@@ -223,12 +223,12 @@ impl Controller {
             let tls = self.secure.map(|secure| secure.server);
             let served = grpc::serve(self.grpc, tls, services, shutdown.clone()).await;
             if let Err(why) = served {
-                tracing::error!(%why, "the gRPC listener broke");
+                tracing::error!(%why, "gRPC listener failed");
             }
         };
         let operators = async {
             if let Err(why) = http::serve(app, self.http).await {
-                tracing::error!(%why, "the HTTP listener broke");
+                tracing::error!(%why, "HTTP listener failed");
             }
         };
         let all = async { tokio::join!(leading, nodes, operators) };
@@ -238,7 +238,7 @@ impl Controller {
         };
         tokio::select! {
             _ = all => {}
-            () = timeout => tracing::warn!("connections that did not end in time are cut"),
+            () = timeout => tracing::warn!("shutdown timed out; closing the remaining connections"),
         }
     }
 }
@@ -269,7 +269,7 @@ struct Secure {
 
 impl Secure {
     fn new(tls: &Tls) -> Result<Secure, BindError> {
-        let unusable = |why: String| BindError::Tls(format!("the certificates for gRPC: {why}"));
+        let unusable = |why: String| BindError::Tls(format!("invalid gRPC certificates: {why}"));
         let own = Certificate::new(&tls.chain(), &tls.key).map_err(|e| unusable(e.to_string()))?;
         let server = grpc::server_config(tls, own.clone()).map_err(unusable)?;
         Ok(Secure { server, own })

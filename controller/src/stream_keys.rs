@@ -62,19 +62,19 @@ pub struct NewKey {
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// Never made, or revoked.
-    #[error("this stream key is not known; it was revoked, or never made")]
+    #[error("unknown stream key; it was revoked or never created")]
     Unknown,
     /// The id is right, the secret is not.
-    #[error("this stream key is wrong; copy it again")]
+    #[error("invalid stream key; copy it again")]
     Secret,
     /// Its time is over.
-    #[error("this stream key has ended; ask for a new one")]
+    #[error("this stream key has expired; request a new one")]
     Ended,
     /// There are too many.
-    #[error("there are {MAX_KEYS} stream keys, the limit; revoke some")]
+    #[error("the limit of {MAX_KEYS} stream keys is reached; revoke unused ones")]
     TooMany,
     /// The system gives no random numbers.
-    #[error("the system gives no random numbers")]
+    #[error("the system's random number generator failed")]
     Random,
     /// The store did not do it.
     #[error(transparent)]

@@ -31,7 +31,7 @@ pub enum NameError {
         limit: usize,
     },
     /// The name has a forbidden character.
-    #[error("{what} {name:?} holds {found:?}; allowed are {allowed}")]
+    #[error("{what} {name:?} contains {found:?}; allowed characters: {allowed}")]
     Character {
         /// What kind of name it is.
         what: &'static str,

@@ -55,13 +55,13 @@ pub struct JoinToken {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// It begins with something else.
-    #[error("a token begins with {PREFIX}relay-, {PREFIX}edge- or {PREFIX}controller-")]
+    #[error("a token must start with {PREFIX}relay-, {PREFIX}edge- or {PREFIX}controller-")]
     Prefix,
     /// Digits are missing, or there are too many.
-    #[error("the token ends with {0} characters instead of {DIGITS}; copy it whole")]
+    #[error("the token ends with {0} characters instead of {DIGITS}; copy the complete token")]
     Length(usize),
     /// A character is wrong, or two are swapped.
-    #[error("the token is damaged; copy it again")]
+    #[error("the token is malformed; copy it again")]
     Damaged,
 }
 

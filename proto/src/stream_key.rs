@@ -31,10 +31,10 @@ pub struct StreamKey {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// It is something else.
-    #[error("a stream key begins with {PREFIX}")]
+    #[error("a stream key must start with {PREFIX}")]
     Prefix,
     /// Characters are missing, too many or impossible.
-    #[error("the stream key is damaged; copy the whole of it, {PREFIX} included")]
+    #[error("the stream key is malformed; copy the complete key, including {PREFIX}")]
     Damaged,
 }
 

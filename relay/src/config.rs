@@ -248,7 +248,7 @@ pub enum BindError {
     #[error(transparent)]
     Tls(#[from] tls::Error),
     /// The address of a controller is invalid.
-    #[error("controller {url:?} is not a URL like http://host:7440: {why}")]
+    #[error("invalid controller URL {url:?} (expected http://host:7440): {why}")]
     Controller {
         /// What was given.
         url: String,

@@ -51,7 +51,7 @@ impl Directory {
             match NodeInfo::from_control(node) {
                 Ok(Some(node)) => drop(nodes.insert(node.id.clone(), node)),
                 Ok(None) => {}
-                Err(why) => tracing::warn!(node = id, why, "the directory names an odd node"),
+                Err(why) => tracing::warn!(node = id, why, "invalid node in the directory"),
             }
         }
         Directory {

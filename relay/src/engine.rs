@@ -346,7 +346,9 @@ impl PeerOutputs {
         match self.control.try_send(message) {
             Ok(()) => {}
             Err(mpsc::error::TrySendError::Full(_)) => {
-                self.close(format!("{CONTROL_QUEUE} control messages wait for it"));
+                self.close(format!(
+                    "the peer is not reading: {CONTROL_QUEUE} control messages are queued"
+                ));
             }
             // The connection is gone, which its own task handles.
             Err(mpsc::error::TrySendError::Closed(_)) => {}

@@ -170,7 +170,7 @@ impl Queue {
             self.events.push_back(LocalEvent::End {
                 reason: EndReason::Limit,
                 message: format!(
-                    "the consumer did not read; {END_AFTER} events wait, {} groups were dropped",
+                    "the consumer is not reading; {END_AFTER} events are queued, {} groups were dropped",
                     self.lost_groups
                 ),
             });

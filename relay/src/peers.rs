@@ -116,7 +116,7 @@ impl Peer {
         tracing::warn!(
             peer = %self.node,
             address = %self.conn.remote_address(),
-            "broke the protocol: {reason}"
+            "protocol violation: {reason}"
         );
         metrics::counter!("longspan_rejected_total", "reason" => "protocol").increment(1);
         self.conn
@@ -200,7 +200,7 @@ impl Peers {
             }
             old.conn.close(
                 limits::close::DUPLICATE.into(),
-                b"a newer connection took over",
+                b"replaced by a newer connection",
             );
         } else if state.peers.len() >= self.limit {
             return Err(Refused::TooMany);

@@ -94,7 +94,7 @@ impl Rooms {
             tracing::warn!(
                 told.tenant = new.tenant,
                 told.room = new.room,
-                "the controller names an odd room"
+                "invalid room name from the controller"
             );
             return;
         };
@@ -295,7 +295,7 @@ pub enum ClaimError {
         message: String,
     },
     /// No controller answers. Running streams go on.
-    #[error("the control plane is not reachable: {0}")]
+    #[error("the control plane is unreachable: {0}")]
     Unavailable(String),
 }
 

@@ -114,7 +114,7 @@ impl Shared {
         if let Err(why) = &permitted {
             metrics::counter!("longspan_rejected_total", "reason" => "ticket").increment(1);
             if !peer.is_refused.swap(true, Ordering::Relaxed) {
-                tracing::warn!(edge = %peer.node, address = %peer.conn.remote_address(), "refused: {why}");
+                tracing::warn!(edge = %peer.node, address = %peer.conn.remote_address(), "access denied: {why}");
             }
         }
         permitted

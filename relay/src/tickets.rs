@@ -47,7 +47,7 @@ impl Tickets {
         }
         let ticket = self.verify(keys, request.ticket)?;
         if ticket.node != **edge {
-            return Err(format!("the ticket was given to {}", ticket.node));
+            return Err(format!("the ticket was issued to {}", ticket.node));
         }
         if ticket.room != **room {
             return Err(format!(
@@ -89,7 +89,7 @@ impl Tickets {
                 Err(error) => why = error.to_string(),
             }
         }
-        Err(format!("the ticket is not valid: {why}"))
+        Err(format!("invalid ticket: {why}"))
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Bytes, Checked>> {
@@ -153,17 +153,20 @@ mod tests {
             (ask(&edge, &math, SUBSCRIBE, &good, 107, false), "7 s ago"),
             (
                 ask(&thief, &math, SUBSCRIBE, &good, 99, true),
-                "given to edge",
+                "issued to edge",
             ),
             (
                 ask(&edge, &art, SUBSCRIBE, &good, 99, true),
                 "for room default/math",
             ),
             (ask(&edge, &math, CALL, &good, 99, true), "does not allow"),
-            (ask(&edge, &math, SUBSCRIBE, &forged, 99, true), "not valid"),
+            (
+                ask(&edge, &math, SUBSCRIBE, &forged, 99, true),
+                "invalid ticket",
+            ),
             (
                 ask(&edge, &math, SUBSCRIBE, &unsigned, 99, true),
-                "not valid",
+                "invalid ticket",
             ),
             (
                 ask(&edge, &math, SUBSCRIBE, &Bytes::new(), 99, true),
@@ -182,6 +185,6 @@ mod tests {
             continues: true,
         };
         let why = tickets.check(&[other.public_key()], &request, 99);
-        assert!(why.unwrap_err().contains("not valid"));
+        assert!(why.unwrap_err().contains("invalid ticket"));
     }
 }

@@ -70,7 +70,7 @@ pub enum Error {
         source: io::Error,
     },
     /// A file does not hold what it should.
-    #[error("the {what} {} is not usable: {why}", path.display())]
+    #[error("invalid {what} {}: {why}", path.display())]
     File {
         /// What it should hold.
         what: &'static str,
@@ -80,7 +80,7 @@ pub enum Error {
         why: String,
     },
     /// The data is not what it should be.
-    #[error("the {what} is not usable: {why}")]
+    #[error("invalid {what}: {why}")]
     Parse {
         /// What it should hold.
         what: &'static str,
@@ -131,7 +131,7 @@ fn certificates(what: &'static str, pem: &[u8]) -> Result<Vec<CertificateDer<'st
     if found.is_empty() {
         return Err(Error::Parse {
             what,
-            why: "it holds no certificate".into(),
+            why: "it contains no certificate".into(),
         });
     }
     Ok(found)

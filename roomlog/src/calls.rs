@@ -236,7 +236,7 @@ pub(super) async fn reject(call: IncomingCall, rejection: Rejection) -> Result<(
             (Status::Elsewhere, leader)
         }
         Rejection::NoLeader(_) => {
-            let why = format!("group {group} has no leader now");
+            let why = format!("group {group} currently has no leader");
             (Status::Unavailable, why)
         }
         Rejection::Transferring(_) => (Status::Unavailable, "the room is being moved".into()),

@@ -88,7 +88,7 @@ impl Disk {
         drop_page_cache(path)?;
         let db = Database::builder().set_cache_size(CACHE).open(path)?;
         if read_id(&db)? != Some(id) {
-            return Err(io::Error::other("another file has taken its place").into());
+            return Err(io::Error::other("the file was replaced").into());
         }
         let txn = db.begin_write()?;
         txn.open_table(ENTRIES)?
@@ -328,7 +328,7 @@ mod tests {
         assert_eq!(disk.load(FREE_SPACE_KEY.0).unwrap(), StoredLog::default());
         drop(disk);
         let error = Disk::reopen(&path, 8).map(drop).unwrap_err();
-        assert!(error.to_string().contains("another file"), "{error}");
+        assert!(error.to_string().contains("was replaced"), "{error}");
     }
 
     #[test]

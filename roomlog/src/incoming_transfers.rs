@@ -47,7 +47,7 @@ impl RoomCalls {
         let other = find_non_relay(&open, &directory.borrow()).cloned();
         if let Some(other) = other {
             counter!("longspan_rejected_total", "reason" => "room_move").increment(1);
-            let why = format!("{other} is no relay: rooms are moved by relays only");
+            let why = format!("{other} is not a relay; only relays may move rooms");
             call.refuse(Status::Forbidden, &why).await;
             return Ok(());
         }

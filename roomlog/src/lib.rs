@@ -101,21 +101,21 @@ fn describe_metrics() {
     describe_counter!(
         "longspan_log_halted_total",
         Unit::Count,
-        "Members of placement groups on this node that could go no further."
+        "Placement group members on this node that halted after an error."
     );
     describe_gauge!(
         "longspan_log_disk_up",
         Unit::Count,
-        "1 while the file of this relay's room log takes what is written, else 0."
+        "1 if this relay's room log file is writable, otherwise 0."
     );
     describe_counter!(
         "longspan_log_messages_total",
         Unit::Count,
-        "Messages given their place at this node, the leader of a room's group, by class."
+        "Messages sequenced by this node as the leader of a room's group, by class."
     );
     describe_counter!(
         "longspan_log_duplicates_total",
         Unit::Count,
-        "Messages sent again and answered with their first place."
+        "Resent messages that were acknowledged with their original sequence number."
     );
 }

@@ -4,7 +4,7 @@ use longspan_proto::{ids::SessionId, wire::room::Answer};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// Numbers before this one are missing.
-    #[error("n jumps to {n}; the next one expected is {expected}")]
+    #[error("n jumps to {n}; expected {expected}")]
     Jumped {
         /// The message's number.
         n: u64,
@@ -12,7 +12,7 @@ pub enum Refusal {
         expected: u64,
     },
     /// The number is not above the highest one held, and its answer is no longer remembered.
-    #[error("n goes back to {n}; the highest held is {held}")]
+    #[error("n goes back to {n}; the highest accepted is {held}")]
     WentBack {
         /// The message's number.
         n: u64,
@@ -20,7 +20,7 @@ pub enum Refusal {
         held: u64,
     },
     /// The number belongs to another message.
-    #[error("n {n} was another message before, acked as seq {seq}")]
+    #[error("n {n} was already used for a different message, acked as seq {seq}")]
     Reused {
         /// The number.
         n: u64,
@@ -28,7 +28,7 @@ pub enum Refusal {
         seq: u64,
     },
     /// The session expired.
-    #[error("the session is not known any more; begin a new one with n 1")]
+    #[error("the session has expired; start a new one with n 1")]
     SessionExpired,
     /// A part of the message is too long.
     #[error("{what} has {len} bytes; the limit is {limit}")]
@@ -44,7 +44,7 @@ pub enum Refusal {
     #[error("{0}")]
     WrongClass(&'static str),
     /// The key does not have the expected revision.
-    #[error("{key:?} is at revision {held}, not {expected} (0: there is no such key)")]
+    #[error("{key:?} is at revision {held}, not {expected} (0 means that the key does not exist)")]
     Conflict {
         /// The key.
         key: String,
@@ -54,7 +54,7 @@ pub enum Refusal {
         expected: u64,
     },
     /// A limit of the room is reached.
-    #[error("the room holds {limit} {what}; no more are taken")]
+    #[error("the room has reached its limit of {limit} {what}")]
     Full {
         /// What the limit counts.
         what: &'static str,
@@ -62,7 +62,7 @@ pub enum Refusal {
         limit: usize,
     },
     /// A limit of the member is reached.
-    #[error("{member:?} holds {limit} {what}; no more are taken of it")]
+    #[error("{member:?} has reached the limit of {limit} {what} per member")]
     MemberFull {
         /// The member.
         member: String,
@@ -75,7 +75,7 @@ pub enum Refusal {
     #[error("{0}")]
     NotMoved(String),
     /// The group has no space for another room.
-    #[error("this node holds {limit} rooms; no more are taken")]
+    #[error("this node has reached its limit of {limit} rooms")]
     TooManyRooms {
         /// The limit.
         limit: usize,

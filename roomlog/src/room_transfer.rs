@@ -290,16 +290,16 @@ impl TransferManager {
                 let call = connection.call;
                 self.outputs.push_back(Output::Disconnect { call });
             }
-            transfer.disconnected(now, None, "it does not answer".to_owned());
+            transfer.disconnected(now, None, "it is not responding".to_owned());
         }
         let (name, transfer_id) = (room.clone(), transfer.to.transfer_id);
         match transfer.phase {
             Phase::Connect if elapsed >= CONNECT_TIMEOUT => {
                 let why = match transfer.is_connected() {
-                    true => "as many rooms move from this group as may".to_owned(),
+                    true => "this group has reached its limit of concurrent room moves".to_owned(),
                     false => {
                         let (group, why) = (transfer.to.group, &transfer.last_error);
-                        format!("group {group} was not reached: {why}")
+                        format!("group {group} is unreachable: {why}")
                     }
                 };
                 self.cancel(now, room, transfer, why);
@@ -315,7 +315,7 @@ impl TransferManager {
             }
             Phase::Copy if elapsed >= CLOSED_TIMEOUT => {
                 let why = format!(
-                    "it took longer than {CLOSED_TIMEOUT:?}: {}",
+                    "timed out after {CLOSED_TIMEOUT:?}: {}",
                     transfer.last_error
                 );
                 self.cancel(now, room, transfer, why);
@@ -362,11 +362,11 @@ impl TransferManager {
                 return self.propose(now, transfer, Direction::Forward, release);
             }
             Some(TransferStatus::Refused(why)) => {
-                let why = format!("group {group} does not take it: {why}");
+                let why = format!("group {group} rejected the room: {why}");
                 return self.cancel(now, room, transfer, why);
             }
             Some(TransferStatus::Open) => {
-                let why = format!("group {group} knows of a later move");
+                let why = format!("group {group} has seen a later move");
                 return self.cancel(now, room, transfer, why);
             }
             _ => {}

@@ -34,12 +34,12 @@ pub(crate) async fn run(node: Handle, host: Option<Arc<HostHandle>>) {
         let directory = directory.clone();
         tasks.spawn(async move {
             let Ok(_permit) = permit else {
-                let why = format!("{MAX_CALLS} calls are served here, the limit");
+                let why = format!("the limit of {MAX_CALLS} concurrent calls is reached");
                 return call.refuse(Status::Busy, &why).await;
             };
             let Some(calls) = calls else {
                 let group = call.open().group;
-                let why = format!("this node has no part in group {group}");
+                let why = format!("this node is not a member of group {group}");
                 return call.refuse(Status::Unavailable, &why).await;
             };
             let serve = async {
@@ -51,7 +51,7 @@ pub(crate) async fn run(node: Handle, host: Option<Arc<HostHandle>>) {
             tokio::select! {
                 () = stopping.cancelled() => {}
                 served = serve => if let Err(error) = served {
-                    tracing::debug!(%error, "a room call ended");
+                    tracing::debug!(%error, "room call ended");
                 }
             }
         });

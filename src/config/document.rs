@@ -165,7 +165,7 @@ impl Document {
     fn apply_flag(&mut self, flag: &str) -> Outcome {
         let Some((path, text)) = flag.split_once('=') else {
             return Err(Failure::usage(format!(
-                "--set {flag:?}: write it as section.key=value"
+                "--set {flag:?}: expected section.key=value"
             )));
         };
         let Some(key) = keys::of(self.role).find(|key| key.path == path) else {
@@ -199,7 +199,7 @@ impl Document {
             }
             if self.get(key.path).is_none() {
                 return Err(self.failure(format!(
-                    "{} is missing ({}); set it there or as {}",
+                    "{} is missing ({}); set it in this file or as {}",
                     key.path,
                     key.doc,
                     key.variable()
@@ -243,7 +243,7 @@ impl Document {
             hint(path, sections)
         };
         let why = format!(
-            "unknown key {path}{hint}; `longspan config schema --role {}` lists all",
+            "unknown key {path}{hint}; `longspan config schema --role {}` lists all keys",
             self.role
         );
         self.failure_at(path, why)

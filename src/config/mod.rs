@@ -106,7 +106,7 @@ fn country<'d, D: Deserializer<'d>>(from: D) -> Result<String, D::Error> {
     match longspan_topology::graph::country(&capital) {
         Some(_) => Ok(capital),
         None => Err(D::Error::custom(format!(
-            "country {country:?} is not two letters (ISO 3166-1), such as CN"
+            "country {country:?} must be a two-letter code (ISO 3166-1), such as CN"
         ))),
     }
 }

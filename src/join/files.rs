@@ -168,7 +168,7 @@ fn address(told: Option<&str>, seen: &str) -> Outcome<IpAddr> {
     let Some(told) = told else {
         return seen.parse().map_err(|_| {
             Failure::usage(
-                "the controller does not see this machine's address; name it with --advertise",
+                "the controller cannot detect this machine's address; set it with --advertise",
             )
         });
     };
@@ -181,7 +181,7 @@ fn address(told: Option<&str>, seen: &str) -> Outcome<IpAddr> {
         .and_then(|mut found| found.next());
     let found = found.ok_or_else(|| {
         Failure::usage(format!(
-            "--advertise {told}: the name is not found; name an IP address"
+            "--advertise {told}: cannot resolve the name; use an IP address"
         ))
     })?;
     Ok(found.ip())
@@ -331,7 +331,7 @@ pub fn admin(told: Option<SocketAddr>) -> Outcome<SocketAddr> {
         None => free(Ipv4Addr::LOCALHOST.into(), ADMIN, is_free),
         Some(at) if is_free(at) => Ok(at),
         Some(at) => Err(Failure::usage(format!(
-            "--admin-listen {at}: this machine cannot listen there; is the address its own, and the port free?"
+            "--admin-listen {at}: cannot listen on this address; check that it is local and that the port is free"
         ))),
     }
 }

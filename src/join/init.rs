@@ -29,21 +29,21 @@ const KEY_ID: &str = "app";
 /// How long the controller's own certificate is valid.
 const LIFETIME: Duration = Duration::from_secs(365 * 24 * 3_600);
 
-/// Makes the first controller of a backbone: its CA, its keys and its configuration
+/// Initialize the first controller of a backbone: its CA, keys and configuration
 #[derive(Debug, Clone, clap::Args)]
 pub struct Init {
-    /// The host name or address at which all other machines reach this one
+    /// Host name or IP address at which all other machines reach this one
     #[arg(long, value_name = "HOST")]
     advertise: String,
-    /// The controller's name
+    /// Controller name
     #[arg(long, value_name = "NAME", default_value = "controller-1")]
     name: NodeId,
-    /// Where monitoring reaches this controller's metrics, such as 10.0.0.7:9090; on loopback if it is not told
+    /// Listen address for metrics and health checks, such as 10.0.0.7:9090 (default: loopback)
     #[arg(long, value_name = "IP:PORT")]
     admin_listen: Option<SocketAddr>,
     #[command(flatten)]
     etcd: Etcd,
-    /// A folder with the certificate authority that you have, ca.pem and ca.key; without it a new one is made
+    /// Directory with an existing certificate authority, ca.pem and ca.key (default: create a new CA)
     #[arg(long, value_name = "DIR")]
     ca_dir: Option<PathBuf>,
 }
@@ -63,13 +63,13 @@ pub fn run(init: &Init, context: &Context) -> Outcome {
     let host = init.advertise.trim();
     if host.is_empty() || host.contains(['/', ' ']) || host.contains("://") {
         return Err(Failure::usage(format!(
-            "--advertise {host:?} is not a host, such as ctl.example.org or 203.0.113.5"
+            "--advertise {host:?} is not a valid host, such as ctl.example.org or 203.0.113.5"
         )));
     }
     let folder = Folder::open(context.given_data_dir(), Role::Controller)?;
     if let Some(node) = folder.node(Role::Controller)? {
         return Err(Failure::refused(format!(
-            "{} lives in {} already; start it with longspan controller --config {}, or name another --data-dir",
+            "{} already exists in {}; start it with longspan controller --config {}, or use another --data-dir",
             node.id,
             folder.path().display(),
             node.config.display()
@@ -103,12 +103,13 @@ pub fn run(init: &Init, context: &Context) -> Outcome {
     let table = files::controller(&init.name, host, store, init.admin_listen, true)?;
     let config = folder.write_config(Role::Controller, &table)?;
     output::print(&format!(
-        "{id} is made; its files are in {folder}.\n\n\
+        "Created {id}; its files are in {folder}.\n\n\
          Start it:\n    {start}\n\n\
-         Then, for each further machine, run here and copy what it prints:\n    \
+         Then, for each machine to add, run one of these here and run its output on that machine:\n    \
          longspan token create --role relay --region REGION\n    \
          longspan token create --role edge --region REGION\n\n\
-         Nodes must reach TCP port {port} of {host}. Keep a copy of {ca_key}: whoever has it can make nodes.\n",
+         Nodes must be able to reach TCP port {port} of {host}. Back up {ca_key} and keep it secret: anyone who \
+         has it can add nodes.\n",
         id = init.name,
         folder = folder.path().display(),
         start = installed::start_command(Role::Controller, &config),

@@ -27,38 +27,38 @@ use longspan_proto::{
 use self::{files::Folder, user_tls::UserTls};
 use crate::role;
 
-/// Makes this machine a node of a backbone, with a token from `longspan token create`
+/// Join this machine to a backbone, with a token from `longspan token create`
 #[derive(Debug, Clone, clap::Args)]
 pub struct Join {
-    /// A controller, https://HOST:7440
+    /// Controller URL, https://HOST:7440
     // Not `controller`, which is the name of an option that all commands have.
     #[arg(value_name = "CONTROLLER")]
     address: String,
-    /// What `longspan token create` printed
+    /// Join token from `longspan token create`
     #[arg(long, env = "LONGSPAN_JOIN_TOKEN", hide_env_values = true)]
     token: JoinToken,
-    /// The node's name; the next free one such as sg-relay-2 if it is not told
+    /// Node name (default: the next unused name, such as sg-relay-2)
     #[arg(long, value_name = "NAME")]
     name: Option<NodeId>,
-    /// The address or host name at which other machines reach this one; what the controller sees if it is not told
+    /// IP address or host name at which other machines reach this one (default: the address that the controller sees)
     #[arg(long, value_name = "ADDR")]
     advertise: Option<String>,
-    /// What users write to reach this edge, such as https://HOST
+    /// Public URL of this edge, such as https://HOST
     #[arg(long, value_name = "URL")]
     public_url: Option<String>,
-    /// The certificate that users of this edge see (PEM, with its chain): it serves HTTPS and RTMPS, too
+    /// Public certificate chain of this edge (PEM); enables HTTPS and RTMPS
     #[arg(long, value_name = "FILE", requires = "tls_key")]
     tls_cert: Option<PathBuf>,
-    /// Its private key (PEM)
+    /// Private key of --tls-cert (PEM)
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     tls_key: Option<PathBuf>,
-    /// Where monitoring reaches this machine's metrics, such as 10.0.0.7:9090; on loopback if it is not told
+    /// Listen address for metrics and health checks, such as 10.0.0.7:9090 (default: loopback)
     #[arg(long, value_name = "IP:PORT")]
     admin_listen: Option<SocketAddr>,
-    /// Has the node's certificate signed elsewhere: writes a request for it (PEM) to this file
+    /// Write a certificate signing request (PEM) to this file, for signing by an external CA
     #[arg(long, value_name = "FILE")]
     csr: Option<PathBuf>,
-    /// Goes on running here instead of leaving that to a service
+    /// Keep running in the foreground after joining, instead of as a service
     #[arg(long)]
     run: bool,
 }
@@ -72,7 +72,7 @@ pub fn run(join: &Join, context: &Context) -> Outcome {
     };
     if role == Role::Controller && join.csr.is_some() {
         return Err(Failure::usage(
-            "--csr is for relays and edges: a controller that joins signs certificates itself",
+            "--csr is only for relays and edges: a joining controller signs certificates itself",
         ));
     }
     UserTls::open(join, role)?;
@@ -90,7 +90,7 @@ pub fn run(join: &Join, context: &Context) -> Outcome {
     trial::run(&node, &folder)?;
     let start = installed::start_command(node.role, &node.config);
     if join.run {
-        eprintln!("longspan: it runs here now; elsewhere start it with: {start}");
+        eprintln!("longspan: running in the foreground; to start it separately, run: {start}");
         let mut options = role::Options::new(node.config);
         // For a node the same variable is data.dir, and its files are where the trial kept them.
         if node.role != Role::Controller && env::var_os("LONGSPAN_DATA_DIR").is_some() {
@@ -99,7 +99,7 @@ pub fn run(join: &Join, context: &Context) -> Outcome {
         }
         return role::run(node.role, &options);
     }
-    eprintln!("longspan: everything works; start it with:");
+    eprintln!("longspan: all checks passed; start it with:");
     output::print(&format!("{start}\n"))
 }
 
@@ -114,14 +114,14 @@ fn enrol(join: &Join, folder: &Folder) -> Outcome<Node> {
     check_clock(reply.unix_ms)?;
     if reply.certificate.is_empty() && join.csr.is_none() {
         return Err(Failure::failed(
-            "the controllers sign no certificates: add --csr FILE to the same command, and have that file signed",
+            "the controllers do not sign certificates: rerun the command with --csr FILE, and have that file signed",
         ));
     }
     let node = files::write(folder, &reply, join)?;
     let place = [&*reply.region, &*reply.city, &*reply.country];
     let place: Vec<&str> = place.into_iter().filter(|text| !text.is_empty()).collect();
     eprintln!(
-        "longspan: this machine is {} now, in {}; its files are in {}",
+        "longspan: this machine joined as {} in {}; its files are in {}",
         node.id,
         place.join(", "),
         folder.path().display()
@@ -151,7 +151,7 @@ fn check_clock(controllers_ms: u64) -> Outcome {
     }
     let side = if ahead_s > 0 { "ahead of" } else { "behind" };
     Err(Failure::failed(format!(
-        "this machine's clock is {} s {side} the controller's; set one of them right (timedatectl set-ntp \
+        "this machine's clock is {} s {side} the controller's; synchronize the clocks (timedatectl set-ntp \
          true), then run the same command again",
         ahead_s.abs()
     )))

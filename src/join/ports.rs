@@ -17,7 +17,7 @@ pub fn free(ip: IpAddr, first: u16, is_free: impl Fn(SocketAddr) -> bool) -> Out
     let mut ports = (first..first + TRIES).map(|port| SocketAddr::new(ip, port));
     ports.find(|at| is_free(*at)).ok_or_else(|| {
         Failure::failed(format!(
-            "no port is free from {first} to {}",
+            "no free port between {first} and {}",
             first + TRIES - 1
         ))
     })

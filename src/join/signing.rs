@@ -23,8 +23,8 @@ pub fn request(file: &Path, node: &Node, folder: &Folder) -> Outcome {
     longspan_files::replace(file, request.as_bytes(), Readers::Usual)
         .map_err(|error| Failure::failed(format!("cannot write {}: {error}", file.display())))?;
     eprintln!(
-        "longspan: have {} signed with the names and usages that it asks for, save the certificate as {}, then run the \
-         same command again",
+        "longspan: have {} signed with the names and key usages that it requests, save the certificate as {}, \
+         then run the same command again",
         file.display(),
         folder.file(CERTIFICATE).display()
     );

@@ -16,29 +16,29 @@ use crate::{config, role};
 /// How long etcd is waited for.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// The operator's etcd, and what opens it.
+/// How to connect to an external etcd.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Etcd {
-    /// A member of your etcd, http://HOST:2379 or https://HOST:2379 (may be given more than once); without it the
-    /// controller keeps its own store, and there can be no second controller
+    /// URL of an etcd member, http://HOST:2379 or https://HOST:2379; repeatable (default: the embedded store, which
+    /// supports only one controller)
     #[arg(long, value_name = "URL")]
     etcd: Vec<String>,
-    /// Who signs the certificates of etcd's members (PEM)
+    /// CA certificate of the etcd members (PEM)
     #[arg(long, value_name = "FILE", requires = "etcd")]
     etcd_ca: Option<PathBuf>,
-    /// The certificate that etcd's members are shown (PEM)
+    /// Client certificate for etcd (PEM)
     #[arg(long, value_name = "FILE", requires = "etcd_key")]
     etcd_cert: Option<PathBuf>,
-    /// Its private key (PEM)
+    /// Private key of --etcd-cert (PEM)
     #[arg(long, value_name = "FILE", requires = "etcd_cert")]
     etcd_key: Option<PathBuf>,
-    /// The user, where etcd has authentication
+    /// etcd user name, if authentication is enabled
     #[arg(long, value_name = "NAME", requires = "etcd_password_file")]
     etcd_user: Option<String>,
-    /// A file with the user's password
+    /// File with the password of the etcd user
     #[arg(long, value_name = "FILE", requires = "etcd_user")]
     etcd_password_file: Option<PathBuf>,
-    /// Stands before all keys in etcd, for one that others share
+    /// Prefix for all etcd keys, for a shared etcd cluster
     #[arg(long, value_name = "PREFIX", requires = "etcd")]
     etcd_prefix: Option<String>,
 }

@@ -41,7 +41,7 @@ async fn works(node: &Node, child: &Child, admin: &str) -> Outcome {
     loop {
         if !child.state().is_alive() {
             return Err(Failure::failed(format!(
-                "{} does not start: {}",
+                "{} failed to start: {}",
                 node.id,
                 child.last_log_line()
             )));
@@ -55,7 +55,7 @@ async fn works(node: &Node, child: &Child, admin: &str) -> Outcome {
         };
         if began.elapsed() > PATIENCE {
             return Err(Failure::failed(format!(
-                "{} does not work after {} s: {why_not}; its log is {}",
+                "{} is not ready after {} s: {why_not}; its log is {}",
                 node.id,
                 PATIENCE.as_secs(),
                 child.log.display()
@@ -90,7 +90,7 @@ fn missing(role: Role, state: &Value) -> Option<String> {
     let count = |list: &Value| list.as_array().map_or(0, Vec::len);
     // The first relay has nobody to be connected to.
     (count(&state["peers"]) == 0 && count(&table["neighbours"]) > 0).then(|| {
-        "no relay answers: UDP is blocked between them; let the relays' UDP ports (7443) through in both directions"
+        "no relay responds: UDP is blocked; allow the relays' UDP ports (7443) in both directions"
             .to_owned()
     })
 }

@@ -43,7 +43,7 @@ impl Address {
     pub fn parse(text: &str) -> Outcome<Address> {
         let wrong = || {
             Failure::usage(format!(
-                "{text:?} is not the address of a controller, such as https://ctl.example.org:7440"
+                "{text:?} is not a controller URL, such as https://ctl.example.org:7440"
             ))
         };
         let rest = match text.trim().split_once("://") {
@@ -98,20 +98,20 @@ pub fn find_ca(address: &Address, hash: &[u8; 32]) -> Outcome<String> {
             .and_then(|inner| inner.downcast_ref::<Error>());
         return Err(failed(&match tls {
             Some(error) => explain(error, host),
-            None => format!("no controller answers at port {port}: {error}"),
+            None => format!("no controller responds on port {port}: {error}"),
         }));
     }
     let found = verifier.found.lock().take();
     found
         .map(|ca| pem(&ca))
-        .ok_or_else(|| failed(&"it showed no certificate"))
+        .ok_or_else(|| failed(&"it presented no certificate"))
 }
 
 fn connect(address: &Address) -> Outcome<TcpStream> {
     let Address { url, host, port } = address;
-    let addresses = (host.as_str(), *port).to_socket_addrs().map_err(|error| {
-        Failure::failed(format!("{url}: the name {host} is not found: {error}"))
-    })?;
+    let addresses = (host.as_str(), *port)
+        .to_socket_addrs()
+        .map_err(|error| Failure::failed(format!("{url}: cannot resolve {host}: {error}")))?;
     let mut last = None;
     for address in addresses {
         match TcpStream::connect_timeout(&address, TIMEOUT) {
@@ -124,13 +124,13 @@ fn connect(address: &Address) -> Outcome<TcpStream> {
         }
     }
     Err(Failure::failed(match last {
-        None => format!("{url}: the name {host} has no address"),
+        None => format!("{url}: {host} resolves to no address"),
         Some((at, error)) if error.kind() == ErrorKind::ConnectionRefused => format!(
-            "{url}: nothing listens on TCP port {port} of {}; does the controller run?",
+            "{url}: nothing is listening on TCP port {port} of {}; is the controller running?",
             at.ip()
         ),
         Some((at, error)) => format!(
-            "{url}: {} is not reached: {error}; a firewall must let TCP port {port} through",
+            "{url}: cannot reach {}: {error}; allow TCP port {port} in the firewall",
             at.ip()
         ),
     }))
@@ -139,20 +139,20 @@ fn connect(address: &Address) -> Outcome<TcpStream> {
 fn explain(error: &Error, host: &str) -> String {
     match error {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
-            "this is a controller of another backbone than the token; copy the command again"
+            "this controller and the token belong to different backbones; copy the command again"
                 .to_owned()
         }
         Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
         ) => format!(
-            "the controller's certificate is not for {host}; use the address that the token came with"
+            "the controller's certificate is not valid for {host}; use the address that was printed with the token"
         ),
         Error::InvalidCertificate(
             CertificateError::NotValidYet
             | CertificateError::NotValidYetContext { .. }
             | CertificateError::Expired
             | CertificateError::ExpiredContext { .. },
-        ) => format!("{error}; is this machine's clock right?"),
+        ) => format!("{error}; check this machine's clock"),
         error => error.to_string(),
     }
 }

@@ -32,7 +32,7 @@ impl UserTls {
             return Ok(None);
         };
         if role != Role::Edge {
-            return Err(Failure::usage("--tls-cert is for edges"));
+            return Err(Failure::usage("--tls-cert is only for edges"));
         }
         let chain = read_certificates("certificate", cert).map_err(Failure::usage)?;
         let secret = read_key(key).map_err(Failure::usage)?;
@@ -40,7 +40,7 @@ impl UserTls {
             .map_err(|why| Failure::usage(format!("--tls-cert {}: {why}", cert.display())))?;
         if own.host().is_none() && join.public_url.is_none() {
             return Err(Failure::usage(format!(
-                "{} is for no single host name; tell what users write: --public-url https://HOST",
+                "{} is not for a single host name; set the public URL with --public-url https://HOST",
                 cert.display()
             )));
         }

@@ -8,7 +8,7 @@ mod udp;
 
 use std::{collections::BTreeSet, path::PathBuf};
 
-use longspan_command::{Context, Failure, Outcome, output};
+use longspan_command::{Context, Failure, Format, Outcome, output};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
@@ -20,14 +20,14 @@ use self::{
 /// A clock that is further off than this confuses certificates and tokens.
 const CLOCK_MS: f64 = 30_000.0;
 
-/// Checks from this machine that relays are reached by UDP and controllers by TCP
+/// Check connectivity from this machine to relays (UDP) and controllers (TCP)
 ///
-/// For each relay: round trip, loss and the largest packet that comes through. Exits with 1 if something is
-/// blocked, and says what to open.
+/// Reports round-trip time, packet loss and path MTU for each relay. If anything is blocked, lists the ports to open
+/// and exits with 1.
 #[derive(Debug, clap::Args)]
 pub struct Netcheck {
-    /// Asks the controllers as the relay or edge with this configuration, which need not run; without it the
-    /// operator's API names them
+    /// Query the controllers as the relay or edge with this configuration, which need not be running (default: use the
+    /// operator API)
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 }
@@ -52,13 +52,20 @@ pub async fn run(netcheck: &Netcheck, context: &Context) -> Outcome {
         ("NODE", "/node"),
         ("REGION", "/region"),
         ("ADDRESS", "/address"),
-        ("OVER", "/over"),
+        ("PROTOCOL", "/over"),
         ("STATE", "/state"),
         ("RTT MS", "/rtt_ms"),
-        ("LOSS", "/loss"),
+        ("LOSS %", "/loss"),
         ("MTU", "/mtu"),
-        ("CLOCK MS", "/clock_ms"),
+        ("CLOCK OFFSET MS", "/clock_ms"),
     ];
+    if context.format != Format::Json {
+        for row in &mut rows {
+            if let Some(loss) = row["loss"].as_f64() {
+                row["loss"] = format!("{:.1}", 100.0 * loss).into();
+            }
+        }
+    }
     output::list(context.format, &rows, &columns)?;
     problems.outcome(rows.len())
 }
@@ -100,7 +107,7 @@ fn controller_row(controller: &Controller, problems: &mut Problems) -> Value {
     if let Some(ahead) = clock_ms.filter(|ahead| ahead.abs() > CLOCK_MS) {
         let side = if ahead < 0.0 { "ahead of" } else { "behind" };
         problems.others.push(format!(
-            "this machine's clock is {:.0} s {side} that of {url}: timedatectl set-ntp true",
+            "this machine's clock is {:.0} s {side} that of {url}; run timedatectl set-ntp true",
             ahead.abs() / 1_000.0
         ));
     }
@@ -133,7 +140,7 @@ fn relay_rows(
     }
     if relay.addresses.is_empty() {
         problems.others.push(format!(
-            "{} tells no address: set its quic.advertise",
+            "{} advertises no address: set its quic.advertise",
             relay.id
         ));
         return vec![row(None, "no address")];
@@ -153,9 +160,10 @@ fn relay_rows(
             }
             Ok(Found::Refused) => {
                 if !is_reached {
-                    problems
-                        .others
-                        .push(format!("nothing listens on UDP {address} ({})", relay.id));
+                    problems.others.push(format!(
+                        "nothing is listening on UDP {address} ({})",
+                        relay.id
+                    ));
                 }
                 row(shown, "refused")
             }
@@ -195,12 +203,12 @@ struct Problems {
 impl Problems {
     fn outcome(mut self, rows: usize) -> Outcome {
         if rows == 0 {
-            return Err(Failure::failed("no controller names a node or itself"));
+            return Err(Failure::failed("found no controller or node to check"));
         }
         if !self.blocked.is_empty() {
             let addresses: Vec<String> = self.blocked.into_iter().collect();
             self.others.push(format!(
-                "UDP is blocked to {}: open these ports in the firewalls of both sides, in both directions",
+                "UDP is blocked to {}: open these ports in the firewalls on both sides, in both directions",
                 addresses.join(", ")
             ));
         }
@@ -256,7 +264,7 @@ mod tests {
         let why = problems.outcome(2).expect_err("blocked").to_string();
         for part in [
             "blocked to 203.0.113.1:7443:",
-            "nothing listens on UDP 198.51.100.1:7443",
+            "nothing is listening on UDP 198.51.100.1:7443",
         ] {
             assert!(why.contains(part), "{why}");
         }

@@ -93,7 +93,7 @@ async fn open(url: &str) -> Result<Duration, String> {
     match timeout(TIMEOUT, TcpStream::connect((host, port))).await {
         Ok(Ok(_)) => Ok(began.elapsed()),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no answer within {} s", TIMEOUT.as_secs())),
+        Err(_) => Err(format!("no response within {} s", TIMEOUT.as_secs())),
     }
 }
 
@@ -102,7 +102,7 @@ pub async fn from_node(file: &Path) -> Outcome<Targets> {
     let document = Document::load(file, None, &[])?;
     if document.role() == Role::Controller {
         return Err(Failure::usage(format!(
-            "{} is a controller's: --config takes that of a relay or an edge",
+            "{} is a controller configuration; --config requires that of a relay or an edge",
             file.display()
         )));
     }

@@ -59,8 +59,10 @@ pub async fn watch(watched: Arc<Watched>) {
 
 fn report(file: &Path, reread: Outcome) {
     match reread {
-        Ok(()) => tracing::info!(file = %file.display(), "a new certificate is in use"),
-        Err(failure) => tracing::error!(%failure, "the old certificate stays in use"),
+        Ok(()) => tracing::info!(file = %file.display(), "certificate reloaded"),
+        Err(failure) => {
+            tracing::error!(%failure, "cannot reload the certificate; keeping the current one")
+        }
     }
 }
 
@@ -80,7 +82,7 @@ pub async fn keep(files: config::Tls, renewal: Option<Renewal>, reread: Arc<Rere
     let mut known = contents(&files);
     // They may have changed since the start.
     if let Err(failure) = reread() {
-        tracing::error!(%failure, "the old certificate stays in use");
+        tracing::error!(%failure, "cannot reload the certificate; keeping the current one");
     }
     let mut due = Instant::now();
     loop {
@@ -89,12 +91,12 @@ pub async fn keep(files: config::Tls, renewal: Option<Renewal>, reread: Arc<Rere
         {
             let pause = match renew(&files, renewal).await {
                 Ok(()) => {
-                    tracing::debug!("the certificate is renewed");
+                    tracing::debug!("certificate renewed");
                     remaining(&files) / PART
                 }
                 Err(failure) => {
                     let left = remaining(&files);
-                    tracing::warn!(%failure, left_s = left.as_secs(), "the certificate is not renewed yet");
+                    tracing::warn!(%failure, left_s = left.as_secs(), "certificate renewal failed; retrying");
                     (left / RETRY_PART).clamp(RETRY_MIN, RETRY_MAX)
                 }
             };
@@ -144,7 +146,7 @@ async fn renew(files: &config::Tls, renewal: &Renewal) -> Outcome {
         node: renewal.node.clone(),
         certificate_request: request.der().to_vec().into(),
     };
-    let mut last = Failure::failed("there is no controller");
+    let mut last = Failure::failed("no controller is available");
     for url in &(renewal.controllers)() {
         let identity = Identity::from_pem(&cert, &key);
         let asked = async {

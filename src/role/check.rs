@@ -75,7 +75,7 @@ pub async fn check(document: &Document) -> Outcome<Vec<String>> {
                 if let Some(folder) = folder {
                     let folder = folder.display();
                     return Err(Failure::failed(format!(
-                        "store.path: there is no folder {folder}"
+                        "store.path: directory {folder} does not exist"
                     )));
                 }
             }
@@ -107,7 +107,7 @@ fn tcp(listeners: &[(&str, SocketAddr)]) -> Outcome {
         TcpListener::bind((listen.ip(), 0)).map_err(|error| no_address(key, *listen, &error))?;
         if let Some(other) = taken.insert(*listen, key).filter(|_| listen.port() != 0) {
             return Err(Failure::usage(format!(
-                "{key} = {listen} is also {other}: each listener needs its own port"
+                "{key} = {listen} conflicts with {other}: each listener needs its own port"
             )));
         }
     }
@@ -116,7 +116,7 @@ fn tcp(listeners: &[(&str, SocketAddr)]) -> Outcome {
 
 fn no_address(key: &str, listen: SocketAddr, error: &std::io::Error) -> Failure {
     Failure::failed(format!(
-        "{key} = {listen}: this machine cannot listen there: {error}"
+        "{key} = {listen}: cannot listen on this address: {error}"
     ))
 }
 
@@ -125,7 +125,7 @@ fn readable(key: &str, file: &Path) -> Outcome {
     match opened {
         Ok(found) if found.is_file() => Ok(()),
         Ok(_) => Err(Failure::failed(format!(
-            "{key} {}: it is no file",
+            "{key} {}: not a file",
             file.display()
         ))),
         Err(error) => Err(Failure::failed(format!(
@@ -147,7 +147,7 @@ fn writable(key: &str, folder: &Path) -> Outcome {
         .map_err(|error| failed(&error))?
         .is_dir()
     {
-        return Err(failed(&format!("{} is no folder", found.display())));
+        return Err(failed(&format!("{} is not a directory", found.display())));
     }
     access(found, Access::WRITE_OK | Access::EXEC_OK)
         .map_err(|error| failed(&format!("{}: {error}", found.display())))

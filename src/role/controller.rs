@@ -136,10 +136,7 @@ fn own(tls: &Tls, files: &config::Tls) -> Outcome<Arc<Certificate>> {
 }
 
 fn unusable(files: &config::Tls, why: &dyn fmt::Display) -> String {
-    format!(
-        "the certificate {} is not usable: {why}",
-        files.cert.display()
-    )
+    format!("invalid certificate {}: {why}", files.cert.display())
 }
 
 /// Nodes refuse a certificate that has ended.
@@ -172,7 +169,7 @@ pub fn check(config: config::Controller) -> Outcome<Vec<String>> {
     let wrong = own.check_name(host).err().filter(|_| !host.is_empty());
     let wrong = wrong.map(|why| {
         format!(
-            "nodes that use controller.grpc_url refuse the certificate {}, as it is not for {host}: {why}",
+            "nodes that use controller.grpc_url will reject the certificate {}, which is not valid for {host}: {why}",
             files.cert.display()
         )
     });
@@ -192,8 +189,8 @@ fn lacks_url(config: &config::Controller) -> Option<String> {
     let is_unknown = grpc_url.is_none() && grpc_listen.ip().is_unspecified();
     (is_one_of_several && is_unknown).then(|| {
         format!(
-            "controller.grpc_url is not set: while this controller leads, others send nodes to {grpc_listen}, which \
-             leads nowhere"
+            "controller.grpc_url is not set: while this controller is the leader, followers redirect nodes to \
+             {grpc_listen}, which is unreachable"
         )
     })
 }

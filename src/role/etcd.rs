@@ -24,7 +24,7 @@ fn access(etcd: &config::Etcd) -> Result<Access, String> {
         ca: etcd
             .ca
             .as_deref()
-            .map(|file| pem("CA certificate of etcd", file))
+            .map(|file| pem("etcd CA certificate", file))
             .transpose()?,
         identity: identity(etcd)?,
         user: user(etcd)?,
@@ -46,11 +46,11 @@ fn identity(etcd: &config::Etcd) -> Result<Option<(Pem, String)>, String> {
         (Some(_), None) => return Err("store.cert is set, but not store.key".to_owned()),
         (None, Some(_)) => return Err("store.key is set, but not store.cert".to_owned()),
     };
-    let chain = pem("certificate for etcd", cert)?;
+    let chain = pem("etcd client certificate", cert)?;
     let private = read_key(key).map_err(|error| error.to_string())?;
     Certificate::new(chain.text.as_bytes(), &private).map_err(|why| {
         let (cert, key) = (cert.display(), key.display());
-        format!("the certificate {cert} does not go with the key {key}: {why}")
+        format!("the certificate {cert} does not match the key {key}: {why}")
     })?;
     Ok(Some((
         chain,
@@ -73,7 +73,7 @@ fn user(etcd: &config::Etcd) -> Result<Option<(String, String)>, String> {
         (Some(_), None) => {
             Err("store.user is set, but neither store.password_file nor store.password".to_owned())
         }
-        (None, Some(_)) => Err("a password for etcd is set, but not store.user".to_owned()),
+        (None, Some(_)) => Err("an etcd password is set, but not store.user".to_owned()),
     }
 }
 
@@ -87,7 +87,7 @@ fn password(file: &Path) -> Result<String, String> {
             file.display()
         )),
         password if password.contains('\n') => Err(format!(
-            "{} holds several lines; leave only the password",
+            "{} contains several lines; keep only the password",
             file.display()
         )),
         password => Ok(password.to_owned()),
@@ -128,13 +128,13 @@ mod tests {
             ),
             (
                 format!("user = \"ann\"\npassword_file = \"{two}\""),
-                "two holds several lines",
+                "two contains several lines",
             ),
             (
                 "user = \"ann\"\npassword_file = \"/no/such/file\"".to_owned(),
                 "/no/such/file",
             ),
-            (format!("ca = \"{right}\""), "password is not usable"),
+            (format!("ca = \"{right}\""), "invalid etcd CA certificate"),
             (format!("cert = \"{right}\""), "not store.key"),
             (format!("key = \"{right}\""), "not store.cert"),
         ] {

@@ -38,13 +38,13 @@ pub use check::{check, check_values};
 /// The options of all roles.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
-    /// The configuration (TOML); `longspan config schema` lists its keys
+    /// Configuration file (TOML); `longspan config schema` lists its keys
     #[arg(long, value_name = "FILE")]
     pub config: PathBuf,
-    /// Sets one key, over file and environment
+    /// Set a configuration key, overriding the file and the environment
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
-    /// Stops when its standard input ends: how `up`'s nodes die with it, whatever kills it
+    /// Exit when standard input closes, so that the nodes of `up` never outlive it
     #[arg(long, hide = true)]
     pub with_parent: bool,
 }
@@ -144,11 +144,11 @@ async fn serve(document: Document, options: &Options) -> Outcome {
                     let own = certificate.as_ref().map(|reread| reread());
                     let public = public.as_ref().map(|public| (public.reread)());
                     for failure in [own, public].into_iter().flatten().filter_map(Result::err) {
-                        tracing::error!(%failure, "the old certificate stays in use");
+                        tracing::error!(%failure, "cannot reload the certificate; keeping the current one");
                     }
                 }
                 Signal::Stop if shutdown.is_cancelled() => {
-                    return Err(Failure::failed("stopped at once, at the second signal"));
+                    return Err(Failure::failed("received a second signal; exiting immediately"));
                 }
                 Signal::Stop => {
                     tracing::info!("stopping");
@@ -163,9 +163,9 @@ async fn serve(document: Document, options: &Options) -> Outcome {
     match stopped {
         Ok(()) if shutdown.is_cancelled() => Ok(()),
         Ok(()) => Err(Failure::failed(format!(
-            "the {role} ended by itself; its log says why"
+            "the {role} exited unexpectedly; see its log"
         ))),
-        Err(error) => Err(Failure::failed(format!("the {role} broke: {error}"))),
+        Err(error) => Err(Failure::failed(format!("the {role} failed: {error}"))),
     }
 }
 
@@ -174,7 +174,10 @@ fn reload(current: &mut Document, options: &Options, filter: &Filter, apply: &Re
     let changed = || -> Outcome<Document> {
         let new = Document::load(&options.config, Some(current.role()), &options.set)?;
         for key in current.changes(&new).iter().filter(|key| !key.reloads) {
-            tracing::warn!(key = key.path, "changed; it takes a restart");
+            tracing::warn!(
+                key = key.path,
+                "configuration key changed; restart required"
+            );
         }
         // If the role refuses the configuration, the log filter stays as well.
         apply(&new)?;
@@ -187,7 +190,7 @@ fn reload(current: &mut Document, options: &Options, filter: &Filter, apply: &Re
             tracing::info!(file = %options.config.display(), "configuration reloaded");
         }
         Err(failure) => {
-            tracing::error!(%failure, "reload refused: keeping the last good configuration");
+            tracing::error!(%failure, "reload failed; keeping the last valid configuration");
         }
     }
 }

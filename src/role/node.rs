@@ -44,7 +44,7 @@ pub fn prepare(config: config::Relay, role: wire::Role, admin_url: String) -> Ou
     };
     if let Some(dir) = &config.data_dir {
         std::fs::create_dir_all(dir).map_err(|error| {
-            Failure::failed(format!("cannot make data.dir {}: {error}", dir.display()))
+            Failure::failed(format!("cannot create data.dir {}: {error}", dir.display()))
         })?;
     }
     Ok(Config { hooks, ..config })

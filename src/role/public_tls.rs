@@ -24,12 +24,12 @@ impl PublicTls {
             (None, false) => return Ok(None),
             (Some(_), false) => {
                 return Err(Failure::usage(
-                    "[public_tls] is for http.tls_listen and rtmp.tls_listen; set one of them",
+                    "[public_tls] requires http.tls_listen or rtmp.tls_listen; set one of them",
                 ));
             }
             (None, true) => {
                 return Err(Failure::usage(
-                    "http.tls_listen and rtmp.tls_listen need a certificate: set public_tls.cert and public_tls.key",
+                    "http.tls_listen and rtmp.tls_listen require a certificate: set public_tls.cert and public_tls.key",
                 ));
             }
         };

@@ -41,7 +41,7 @@ pub async fn bind(
 /// What a relay without a data directory does not do. It carries media all the same, so it is ready.
 pub fn lacks_disk(data_dir: Option<&Path>) -> Option<String> {
     data_dir.is_none().then(|| {
-        "data.dir is not set: this relay keeps no messages, and without a relay that does, rooms have no chat"
+        "data.dir is not set: this relay stores no messages, and rooms have no chat unless another relay does"
             .to_owned()
     })
 }

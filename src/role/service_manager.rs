@@ -55,11 +55,11 @@ pub async fn report(ready: Ready) {
 /// The process hands over its work, then ends.
 pub fn stopping() {
     send(NotifyState::Stopping);
-    send(NotifyState::Status("hands over its work, then ends"));
+    send(NotifyState::Status("draining before shutdown"));
 }
 
 fn send(state: NotifyState) {
     if let Err(error) = notify(&[state]) {
-        tracing::warn!(%error, "systemd cannot be told the state");
+        tracing::warn!(%error, "cannot notify systemd");
     }
 }

@@ -19,12 +19,13 @@ pub async fn keep(node: Handle, file: &Path, apply: impl Fn() -> Outcome) {
         let taken = keys.map_or(Ok(false), |keys| take(file, &keys));
         let applied = match taken {
             Ok(false) => Ok(()),
-            Ok(true) => apply()
-                .inspect(|()| tracing::info!(file = %file.display(), "users' keys are up to date")),
+            Ok(true) => {
+                apply().inspect(|()| tracing::info!(file = %file.display(), "JWT keys updated"))
+            }
             Err(failure) => Err(failure),
         };
         if let Err(failure) = applied {
-            tracing::error!(%failure, "the old keys of users stay in use");
+            tracing::error!(%failure, "cannot update the JWT keys; keeping the current ones");
         }
         if sent.changed().await.is_err() {
             return;
@@ -35,15 +36,19 @@ pub async fn keep(node: Handle, file: &Path, apply: impl Fn() -> Outcome) {
 /// Whether the keys are newer than the file; then it holds them. Its time is that of the controller's file.
 fn take(file: &Path, keys: &UserKeys) -> Outcome<bool> {
     let failed = |error: &dyn std::fmt::Display| {
-        Failure::failed(format!("cannot keep {}: {error}", file.display()))
+        Failure::failed(format!("cannot save {}: {error}", file.display()))
     };
     let changed = UNIX_EPOCH + Duration::from_millis(keys.changed_ms);
     let held = fs::metadata(file).and_then(|held| held.modified());
     if held.is_ok_and(|held| held >= changed) {
         return Ok(false);
     }
-    toml::from_str::<BTreeMap<String, String>>(&keys.file)
-        .map_err(|error| failed(&format!("the controller's keys: {}", error.message())))?;
+    toml::from_str::<BTreeMap<String, String>>(&keys.file).map_err(|error| {
+        failed(&format!(
+            "invalid JWT keys from the controller: {}",
+            error.message()
+        ))
+    })?;
     write_private(file, keys.file.as_bytes())?;
     let written = File::options().write(true).open(file);
     written

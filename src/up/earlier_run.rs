@@ -11,9 +11,9 @@ pub async fn forget(running: &RunningUp, nodes: &[NodeId]) -> Outcome {
         base: format!("{}api/v1", running.dashboard),
         socket: None,
         token: Some(running.admin_token.clone()),
-        hint: "its log says why",
+        hint: "see its log",
     };
-    let reason = json!({ "reason": "longspan up starts anew", "owner": "longspan up" });
+    let reason = json!({ "reason": "longspan up restarted", "owner": "longspan up" });
     let change = async |node: &str, verb: &str| {
         let changed = api.post(&format!("/nodes/{node}/{verb}"), &reason).await;
         match changed {

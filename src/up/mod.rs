@@ -28,35 +28,34 @@ use longspan_proto::ids::NodeId;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
-/// A whole backbone on this machine: a controller, a relay and an edge for each region, the
-/// emulated network between them, a sample lesson
+/// Run a complete local backbone: a controller, a relay and an edge per region, an emulated network and a sample lesson
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
-    /// The regions; the first one is where the controller and the sample lesson are
+    /// Regions to run; the first hosts the controller and the sample lesson
     #[arg(long, value_name = "A,B,C", value_delimiter = ',', default_values = REGIONS)]
     regions: Vec<String>,
-    /// Round-trip times, in the format of lab/data/rtt_internet_ms.csv
+    /// Round-trip time matrix, in the format of lab/data/rtt_internet_ms.csv
     #[arg(long, value_name = "FILE.csv")]
     wan: Option<PathBuf>,
-    /// clean, internet, china-inbound, brownout, or a TOML file with a profile
+    /// Network profile: clean, internet, china-inbound, brownout, or a TOML file
     #[arg(long, value_name = "NAME|FILE", default_value = "clean")]
     profile: String,
-    /// Uses this etcd instead of the embedded store
+    /// Use this etcd instead of the embedded store
     #[arg(long, value_name = "URL")]
     etcd: Option<String>,
-    /// Plays no sample lesson
+    /// Do not publish the sample lesson
     #[arg(long)]
     no_sample: bool,
-    /// First of a range of ports, or auto for free ones; without it the well-known ones where they are free
+    /// First port of a range, or auto for free ports (default: the standard ports, where they are free)
     #[arg(long, value_name = "N|auto")]
     port_base: Option<PortBase>,
-    /// Serves users (HTTP, RTMP, dashboard) on this address
+    /// Listen address for users (HTTP, RTMP, dashboard)
     #[arg(long, value_name = "ADDR", default_value_t = LOOPBACK)]
     listen: IpAddr,
-    /// Lets anybody who reaches --listen enter rooms without a token
+    /// Allow anyone who can reach --listen to join rooms without a token
     #[arg(long)]
     insecure_open: bool,
-    /// Stops when its standard input ends: how it ends with the bench that started it
+    /// Exit when standard input closes, so that it never outlives the benchmark that started it
     #[arg(long, hide = true)]
     with_parent: bool,
 }

@@ -179,11 +179,11 @@ impl Ready {
             format!("ffplay '{}/live/{publish}.flv{access}'", far.edge.http),
         );
         let command = options.command;
-        line("look", format!("{command} node ls; {command} link ls"));
+        line("inspect", format!("{command} node ls; {command} link ls"));
         if let [a, b, ..] = &self.regions[..] {
             let (a, b) = (&a.region, &b.region);
             line(
-                "break",
+                "degrade",
                 format!("{command} lab link degrade {a} {b} --delay 300ms"),
             );
         }
@@ -195,16 +195,13 @@ impl Ready {
             .collect();
         let rooms = if options.open {
             if options.listen.is_loopback() {
-                "Rooms are open: whoever is on this machine may enter without a token.".to_owned()
+                "Rooms are open: any local user can join without a token.".to_owned()
             } else {
-                format!(
-                    "ROOMS ARE OPEN to everybody who reaches {}.",
-                    options.listen
-                )
+                format!("ROOMS ARE OPEN to anyone who can reach {}.", options.listen)
             }
         } else {
             format!(
-                "Rooms need a token: {} key token --room ROOM",
+                "Rooms require a token: {} key token --room ROOM",
                 options.command
             )
         };

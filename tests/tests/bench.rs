@@ -325,6 +325,6 @@ fn a_wrong_wish_is_one_line() {
     let errors = String::from_utf8_lossy(&output.stderr);
     assert_eq!(
         errors.trim_end(),
-        "longspan: region sgg is not known (did you mean sg?)"
+        "longspan: unknown region sgg (did you mean sg?)"
     );
 }

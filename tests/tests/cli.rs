@@ -260,7 +260,7 @@ fn without_a_controller_it_says_what_to_do() {
     refused(
         &["lab", "link", "ls", "--data-dir", dir],
         1,
-        &[dir, "trial backbone"],
+        &[dir, "local backbone"],
     );
     refused(&["key", "ls", "--data-dir", dir], 1, &[dir, "--file"]);
     // Nobody listens on a port that was just given back.

@@ -124,7 +124,7 @@ async fn a_token_that_opens_nothing_says_why() {
     };
     let once = controller.token(&[]);
     assert_eq!(controller.join(&once), Ok(()));
-    refused(&once, "was used already, by sg-relay-1");
+    refused(&once, "was already used by sg-relay-1");
 
     let short = controller.token(&["--ttl", "1s"]);
     eventually("its time is over", BOUND, async || {
@@ -134,19 +134,19 @@ async fn a_token_that_opens_nothing_says_why() {
         of_id.any(|token| token["state"] == "ended").then_some(())
     })
     .await;
-    refused(&short, "this join token ended");
+    refused(&short, "this join token expired");
 
     let fresh = controller.token(&[]);
     let other_role = JoinToken {
         role: Role::Edge,
         ..fresh.clone()
     };
-    refused(&other_role, "this join token is wrong");
+    refused(&other_role, "invalid join token");
     let other_ca = JoinToken {
         ca: [7; 32],
         ..fresh
     };
-    refused(&other_ca, "a controller of another backbone");
+    refused(&other_ca, "belong to different backbones");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -174,7 +174,7 @@ async fn a_certificate_may_be_signed_elsewhere() {
     let signed = request.signed_by(&issuer).expect("a certificate");
     std::fs::write(machine.path().join("cert.pem"), signed.pem()).expect("written");
     let works = controller.join_in(machine.path(), &token, &more);
-    assert!(works.expect("it works").contains("everything works"));
+    assert!(works.expect("it works").contains("all checks passed"));
 }
 
 #[test]
@@ -208,7 +208,7 @@ fn a_controller_signs_with_the_authority_that_an_operator_has() {
     let (code, told) = init("four", &["--ca-dir", dir]);
     assert_eq!(code, Some(1));
     assert!(
-        told.contains("the CA's key does not belong to its certificate"),
+        told.contains("the CA key does not match the CA certificate"),
         "{told}"
     );
 }

@@ -171,7 +171,7 @@ fn what_is_missing_is_named() {
     let nowhere = folder.path().join("nowhere");
     let err = refused(folder.command(&[], &run).env("PATH", &nowhere));
     assert!(
-        err.contains("program ip") && err.contains("iproute2"),
+        err.contains("ip command") && err.contains("iproute2"),
         "{err}"
     );
     // A /dev/net without the device, in a mount namespace of its own (and, without rights, in a
@@ -250,7 +250,7 @@ fn the_command_line_says_what_it_ends_with_and_refuses_what_cannot_be() {
         .expect("it runs");
     let err = text(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{err}");
-    assert!(err.contains("no longspan lab runs"), "{err}");
+    assert!(err.contains("no lab is running"), "{err}");
 }
 
 #[test]

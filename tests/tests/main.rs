@@ -10,6 +10,7 @@
 //! * `e2e`: `longspan up` with real clients.
 //! * `monitoring`: the alerts and the dashboard, with a real Prometheus.
 //! * `promises`: what users rely on is still there: names, and what was stored.
+//! * `reference`: the pages under docs/reference match the code that they are generated from.
 //! * `start`: a node refuses to start, or says that it is not ready, where it could not do its job.
 //! * `up`: a backbone of real processes is started, watched, stopped.
 
@@ -21,6 +22,7 @@ mod join;
 mod lab;
 mod monitoring;
 mod promises;
+mod reference;
 mod relay;
 mod start;
 mod structure;

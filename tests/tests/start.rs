@@ -126,12 +126,12 @@ fn a_configuration_is_checked_with_its_files() {
     assert_eq!(answer["warnings"], serde_json::json!([]));
     let no_disk = good.replace("[data]\ndir = \"data\"", "");
     let (code, text) = validate(&files, &no_disk);
-    assert!(code == 0 && text.contains("keeps no messages"), "{text}");
+    assert!(code == 0 && text.contains("stores no messages"), "{text}");
 
     files.write("foreign.pem", &Files::new().ca());
     let foreign = good.replace("\"ca.pem\"", "\"foreign.pem\"");
     let (code, text) = validate(&files, &foreign);
-    assert!(code == 0 && text.contains("another CA signed it"), "{text}");
+    assert!(code == 0 && text.contains("signed by another CA"), "{text}");
 
     let etcd = files.controller("relay-1").replace("embedded", "etcd");
     let etcd = etcd.replace("path =", "endpoints = [\"http://127.0.0.1:1\"]\n#");
@@ -150,14 +150,18 @@ fn a_configuration_is_checked_with_its_files() {
         (
             "relay-1.pem",
             "relay-2.pem",
-            &["relay-2.pem", "not for node relay-1", "names relay-2"][..],
+            &[
+                "relay-2.pem",
+                "not valid for node relay-1",
+                "valid for relay-2",
+            ][..],
         ),
         ("relay-1.", "old.", &["old.pem", "expired 2 days ago"]),
         ("relay-1.key", "gone.key", &["private key", "gone.key"]),
         (
             "relay-1.key",
             "relay-2.key",
-            &["relay-1.pem", "not that of the certificate"],
+            &["relay-1.pem", "does not match the certificate"],
         ),
         ("ca.pem", "nothing.pem", &["CA certificate", "nothing.pem"]),
         (
@@ -237,7 +241,7 @@ async fn a_relay_says_why_it_is_not_ready() {
             200,
             &[
                 "ready\n",
-                "warning: the certificate",
+                "warning: invalid certificate",
                 "expired 24 hours ago",
             ],
         )
@@ -270,7 +274,7 @@ async fn errors_towards_a_controller_name_their_cause() {
         ),
         (
             good(&https(&elsewhere)),
-            &["not for 127.0.0.1", "ctl.example.org"],
+            &["not valid for 127.0.0.1", "ctl.example.org"],
         ),
         (good(&https(&foreign)), &["not signed by this node's CA"]),
         (good("http://127.0.0.1:1"), &["refused"]),
@@ -278,7 +282,7 @@ async fn errors_towards_a_controller_name_their_cause() {
             good(&https(&secure))
                 .replace("relay-1.pem", "old.pem")
                 .replace("relay-1.key", "old.key"),
-            &["refuses this node's certificate", "expired"],
+            &["rejected this node's certificate", "expired"],
         ),
     ] {
         let relay = Role::start("relay", &files, &config);

@@ -318,13 +318,13 @@ fn a_node_reads_its_configuration_again_or_keeps_the_last_good_one() {
     };
     reload(
         &format!("{good}\n[log]\nlevle = \"debug\"\n"),
-        "keeping the last good configuration",
+        "keeping the last valid configuration",
     );
     reload(
         &format!("{good}\n[log]\nlevel = \"debug,h2=info\"\n"),
         "configuration reloaded",
     );
-    reload(&good.replace("Hong Kong", "Kowloon"), "it takes a restart");
+    reload(&good.replace("Hong Kong", "Kowloon"), "restart required");
 
     // Keys are read again: a token that nobody could know before opens a room now.
     let edge = up.region("hk", "edge", "http");

@@ -29,10 +29,12 @@ type Capacities = BTreeMap<(NodeId, Net), u64>;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The table has no version.
-    #[error("it carries no version")]
+    #[error("it has no version")]
     NoVersion,
     /// The message changes another table than the one in use.
-    #[error("it changes table {base:?}, and {held:?} is held; send it whole")]
+    #[error(
+        "it is a delta against table {base:?}, but {held:?} is in use; send the complete table"
+    )]
     OtherBase {
         /// The version that it changes.
         base: Version,
@@ -43,7 +45,7 @@ pub enum DecodeError {
     #[error(transparent)]
     Name(#[from] NameError),
     /// A number without a name.
-    #[error("{what} {number} is not named; {named} are")]
+    #[error("{what} {number} is undefined; only {named} are defined")]
     Number {
         /// `node` or `net`.
         what: &'static str,
@@ -71,7 +73,7 @@ pub enum DecodeError {
         limit: usize,
     },
     /// A destination occurs twice.
-    #[error("{0} is a destination twice")]
+    #[error("destination {0} is listed twice")]
     Twice(NodeId),
 }
 

@@ -75,7 +75,7 @@ impl fmt::Display for Class {
 
 /// A new class would exceed [`MAX_CLASSES`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the policy class \"{class}\" would be one more than the limit of {limit}")]
+#[error("the policy class \"{class}\" would exceed the limit of {limit}")]
 pub struct TooManyClasses {
     /// The new class.
     pub class: Class,
@@ -153,7 +153,7 @@ mod tests {
         let refused = classes.number(&within(b'Z')).unwrap_err().to_string();
         assert_eq!(
             refused,
-            "the policy class \"lecture within AZ\" would be one more than the limit of 64"
+            "the policy class \"lecture within AZ\" would exceed the limit of 64"
         );
         assert_eq!(classes.iter().count(), MAX_CLASSES);
     }

@@ -25,7 +25,7 @@ pub enum Refusal {
         held: Version,
     },
     /// A node is not in the directory.
-    #[error("{place} names {node}, which is not in the directory")]
+    #[error("{place} refers to {node}, which is not in the directory")]
     UnknownNode {
         /// Where the table names it.
         place: String,
@@ -65,7 +65,7 @@ pub enum Refusal {
         limit: usize,
     },
     /// A link has the capacity 0.
-    #[error("the link to {to} over {net} is said to carry nothing")]
+    #[error("the link to {to} over {net} has zero capacity")]
     NoCapacity {
         /// The receiving end.
         to: NodeId,
@@ -220,7 +220,7 @@ mod tests {
             (
                 "c",
                 "x c",
-                "the path to c names x, which is not in the directory",
+                "the path to c refers to x, which is not in the directory",
             ),
             ("c", "e-1 c", "the path to c crosses the edge e-1"),
             ("c", "c | b", "a path to c does not end there"),
@@ -235,7 +235,7 @@ mod tests {
         };
         assert_eq!(
             refused(&stranger),
-            "the list of neighbours names x, which is not in the directory"
+            "the list of neighbours refers to x, which is not in the directory"
         );
     }
 
@@ -248,7 +248,7 @@ mod tests {
         assert_eq!(check(&node("a"), None, &with("x", 1), role), Ok(()));
         assert_eq!(
             refused(&with("b", 0)),
-            "the link to b over internet is said to carry nothing"
+            "the link to b over internet has zero capacity"
         );
     }
 

@@ -28,8 +28,8 @@ pub struct Capacities {
 pub enum BadCapacity {
     /// The syntax of a rule is wrong.
     #[error(
-        "{rule:?}: write it as \"link FROM TO = MBPS\", \"link FROM TO over NET = MBPS\", \
-         \"net NAME = MBPS\" or \"region NAME = MBPS\""
+        "{rule:?}: expected \"link FROM TO = MBPS\", \"link FROM TO over NET = MBPS\", \"net NAME = MBPS\" or \
+         \"region NAME = MBPS\""
     )]
     NoRule {
         /// The rule as written.
@@ -44,13 +44,13 @@ pub enum BadCapacity {
         why: NameError,
     },
     /// The capacity is out of range.
-    #[error("{mbps} Mbit/s is not within {MIN_MBPS} … {MAX_MBPS}")]
+    #[error("{mbps} Mbit/s is out of range ({MIN_MBPS} to {MAX_MBPS})")]
     Range {
         /// The configured value.
         mbps: f64,
     },
     /// Two rules have the same subject.
-    #[error("{rule:?}: another rule says what {subject:?} carries")]
+    #[error("{rule:?}: another rule already sets the capacity of {subject:?}")]
     Twice {
         /// The second rule as written.
         rule: String,
@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn invalid_rules_are_refused_with_the_rule() {
-        let how = "write it as \"link FROM TO = MBPS\", \"link FROM TO over NET = MBPS\", \"net NAME \
+        let how = "expected \"link FROM TO = MBPS\", \"link FROM TO over NET = MBPS\", \"net NAME \
                    = MBPS\" or \"region NAME = MBPS\"";
         for rule in [
             "hk = 5",
@@ -236,16 +236,16 @@ mod tests {
             let refused = read(None, &[&rule]).unwrap_err();
             assert_eq!(
                 refused,
-                format!("{shown} Mbit/s is not within 0.1 … 4000000")
+                format!("{shown} Mbit/s is out of range (0.1 to 4000000)")
             );
         }
         assert_eq!(
             read(Some(0.0), &[]).unwrap_err(),
-            "0 Mbit/s is not within 0.1 … 4000000"
+            "0 Mbit/s is out of range (0.1 to 4000000)"
         );
         assert_eq!(
             read(None, &["link a  b = 5", "link a b = 6"]).unwrap_err(),
-            "\"link a b = 6\": another rule says what \"link a b\" carries"
+            "\"link a b = 6\": another rule already sets the capacity of \"link a b\""
         );
         let bad = read(None, &["region HongKong! = 5"]).unwrap_err();
         assert!(bad.starts_with("\"region HongKong! = 5\": "), "{bad}");

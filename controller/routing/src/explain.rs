@@ -260,8 +260,8 @@ fn candidates(
         // As the costs are shown.
         let more = tenths(candidate.cost_ms) - tenths(best);
         candidate.not_taken = Some(match more >= 0.05 {
-            true => format!("{more:.1} ms more"),
-            false => "another is kept, see what is ruled out".to_owned(),
+            true => format!("{more:.1} ms slower"),
+            false => "another path is preferred; see the excluded paths".to_owned(),
         });
     }
     candidates
@@ -362,13 +362,13 @@ fn ruled_out_between(
         if because.is_empty() {
             because.push(match taken {
                 Some((taken, _)) if taken.price() < path.price_in(graph, from, end) => {
-                    "it costs more, and the path taken is within the latency budget".to_owned()
+                    "it is more expensive, and the selected path is within the latency budget".to_owned()
                 }
                 Some((taken, _)) => format!(
-                    "the gain of {:.1} ms is too small, or the last move too short ago, or another path is pinned",
+                    "the gain of {:.1} ms is too small, the last path switch was too recent, or another path is pinned",
                     f64::from(taken.cost_us() - path.cost_us()) / 1_000.0
                 ),
-                None => "it is not computed yet".to_owned(),
+                None => "not computed yet".to_owned(),
             });
         }
         let ruled_out = RuledOut {
@@ -452,12 +452,12 @@ fn pin_passed_over(
     let path = nodes.iter().rev().chain([at]);
     let path = path.map(NodeId::as_str).collect::<Vec<_>>().join(" → ");
     if let Err(why) = pins::check(&router.network, at, nodes) {
-        return Some(format!("the pin {path} is passed over: {why}"));
+        return Some(format!("pinned path {path} is ignored: {why}"));
     }
     let selection = router.selections.get(usize::from(class))?;
     let resolved = pins::resolve(&router.network, &selection.paths);
     let graph = &router.network.graph;
     let ends = (graph.number(at)?, graph.number(to)?);
-    let forbidden = format!("the pin {path} is passed over: the room's residency forbids it");
+    let forbidden = format!("pinned path {path} is ignored: it violates the room's residency");
     (!resolved.contains_key(&ends)).then_some(forbidden)
 }

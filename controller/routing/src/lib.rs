@@ -420,7 +420,7 @@ impl Router {
             class,
             from: before.names()[lost.from].clone(),
             to: before.names()[lost.to].clone(),
-            reason: gone.map_or_else(String::new, |node| format!("{node} is gone")),
+            reason: gone.map_or_else(String::new, |node| format!("{node} was removed")),
             before: old,
             after: after.unwrap_or_default(),
         });
@@ -431,15 +431,15 @@ fn switch(now: Now, class: u8, graph: &Graph, moved: &PathMove) -> Switch {
     let (from, to) = (moved.from, moved.to);
     let nodes = |path: &IndexedPath| selection::nodes(graph, path, from, to);
     let reason = match moved.verdict {
-        Verdict::Failed if moved.after.is_none() => "no path is left".to_owned(),
-        Verdict::Failed => "a link of the old path is down".to_owned(),
+        Verdict::Failed if moved.after.is_none() => "no path is available".to_owned(),
+        Verdict::Failed => "a link on the old path is down".to_owned(),
         Verdict::Better { gain_us } => {
             format!("the new path is {:.1} ms faster", gain_us as f64 / 1_000.0)
         }
         Verdict::Cheaper { saved } => {
-            format!("a GB costs {} less on the new path", f64::from(saved) / 1e6)
+            format!("the new path is {} per GB cheaper", f64::from(saved) / 1e6)
         }
-        Verdict::Drained => "a node of the old path is draining".to_owned(),
+        Verdict::Drained => "a node on the old path is draining".to_owned(),
         Verdict::Pinned => "an operator pinned the new path".to_owned(),
         Verdict::SmallGain { .. } | Verdict::Held => "kept".to_owned(),
     };

@@ -11,7 +11,7 @@ use super::{NodeOverride, network::Network};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PinRefused {
     /// It has no destination.
-    #[error("a pinned path from {from} names no destination")]
+    #[error("the pinned path from {from} has no destination")]
     Empty {
         /// Its beginning.
         from: NodeId,
@@ -31,7 +31,7 @@ pub enum PinRefused {
         node: NodeId,
     },
     /// It crosses or ends at an edge.
-    #[error("{node} is an edge; paths lead over relays to relays")]
+    #[error("{node} is an edge; a path can only cross and end at relays")]
     Edge {
         /// The node.
         node: NodeId,
@@ -46,7 +46,7 @@ pub enum PinRefused {
     },
     /// Two consecutive nodes have no link that is up. It is named in the direction of frames,
     /// opposite to the path.
-    #[error("no link from {from} to {to} is up both ways")]
+    #[error("no link from {from} to {to} is up in both directions")]
     NoLink {
         /// The sending end.
         from: NodeId,

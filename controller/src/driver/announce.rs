@@ -34,7 +34,7 @@ pub async fn keep(store: &dyn Store, id: &NodeId, url: &str) {
         let pause = match store.commit(txn).await {
             Ok(_) => EVERY,
             Err(why) => {
-                tracing::debug!(%why, "the store does not know yet where this controller is");
+                tracing::debug!(%why, "cannot register this controller's address in the store");
                 RETRY
             }
         };

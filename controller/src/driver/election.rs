@@ -124,11 +124,11 @@ pub async fn campaign(
 fn name_in_use(candidate: &Candidate, leader: &record::Election) -> String {
     let Candidate { id, url, .. } = candidate;
     let where_it_is = match leader.url == *url {
-        true => format!("it runs on another machine and says that it is at {url}, too"),
+        true => format!("it runs on another machine and also advertises {url}"),
         false => format!("it is at {}, this one at {url}", leader.url),
     };
     format!(
-        "another controller has the name {id}: {where_it_is}; give one of them another controller.id"
+        "another controller is already named {id}: {where_it_is}; change controller.id on one of them"
     )
 }
 
@@ -341,10 +341,7 @@ async fn clear_leases(store: &dyn Store) -> Result<(), Error> {
         end_lease(store, *lease).await?;
     }
     if !leases.is_empty() {
-        tracing::info!(
-            leases = leases.len(),
-            "leases of an earlier run are cleared"
-        );
+        tracing::info!(leases = leases.len(), "cleared leases from a previous run");
     }
     let keys: std::collections::BTreeSet<Key> = snapshot
         .entries

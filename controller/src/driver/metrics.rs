@@ -38,65 +38,76 @@ pub fn follow() {
 
 /// Describes every metric of this crate. To be called before the first is set.
 pub fn describe() {
-    describe_gauge!("longspan_leader", "1 while this controller leads");
+    describe_gauge!(
+        "longspan_leader",
+        "1 if this controller is the leader, otherwise 0."
+    );
     describe_gauge!(
         "longspan_store_up",
-        "1 while this controller leads and its store answers"
+        "1 if this controller is the leader and its store is reachable, otherwise 0."
     );
     describe_gauge!(
         "longspan_cert_expiry_seconds",
         Unit::Seconds,
-        "Until this controller's certificate ends; negative afterwards"
+        "Time until the certificate in tls.cert expires; negative once it has expired."
     );
     describe_gauge!(
         "longspan_nodes",
         Unit::Count,
-        "Nodes with a live lease, by role"
+        "Nodes with a live lease, by role."
     );
-    describe_gauge!("longspan_rooms", Unit::Count, "Rooms in memory");
-    describe_gauge!("longspan_streams", Unit::Count, "Streams that are held");
+    describe_gauge!(
+        "longspan_rooms",
+        Unit::Count,
+        "Rooms that the leader holds in memory."
+    );
+    describe_gauge!(
+        "longspan_streams",
+        Unit::Count,
+        "Streams that are claimed by a publisher."
+    );
     describe_gauge!(
         "longspan_placement_groups",
         Unit::Count,
-        "Placement groups of room logs"
+        "Placement groups that replicate room logs."
     );
     describe_gauge!(
         "longspan_placement_groups_reduced",
         Unit::Count,
-        "Placement groups below their redundancy: fewer than three members that vote are there"
+        "Placement groups with reduced redundancy: fewer than three voting members are available."
     );
     describe_gauge!(
         "longspan_placement_groups_stopped",
         Unit::Count,
-        "Placement groups that nobody leads; rooms placed in them take no message"
+        "Placement groups without a leader; their rooms accept no messages."
     );
     describe_counter!(
         "longspan_room_moves_total",
         Unit::Count,
-        "Moves of rooms between placement groups that are over, by result"
+        "Finished room moves between placement groups, by result."
     );
     describe_gauge!(
         "longspan_route_epoch",
-        "The n of the newest tables' version"
+        "Version of the latest route tables within the current leader's term."
     );
     describe_counter!(
         "longspan_route_switches_total",
         Unit::Count,
-        "Primary paths that moved"
+        "Primary path changes."
     );
     describe_counter!(
         "longspan_config_nacks_total",
         Unit::Count,
-        "Tables that nodes refused"
+        "Route tables rejected by nodes."
     );
     describe_counter!(
         "longspan_claims_total",
         Unit::Count,
-        "Claims of streams, by result"
+        "Stream claims, by result."
     );
     describe_counter!(
         "longspan_rejected_total",
         Unit::Count,
-        "Refused inputs, by reason"
+        "Rejected requests and messages, by reason."
     );
 }

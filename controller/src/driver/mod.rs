@@ -74,7 +74,7 @@ pub enum SessionEnd {
     #[error("{0}")]
     Closed(#[from] CloseReason),
     /// The node does not read its messages.
-    #[error("{0} pushes wait to be read, the limit; read them")]
+    #[error("the node is not reading its session: {0} updates are queued, which is the limit")]
     Slow(usize),
 }
 
@@ -272,7 +272,7 @@ impl Driver {
                     let is_logged =
                         |(last, at): &(Error, Instant)| *last == why && at.elapsed() < WARN_EVERY;
                     if !logged.as_ref().is_some_and(is_logged) {
-                        tracing::warn!(%why, "no leader can be elected; trying again");
+                        tracing::warn!(%why, "leader election failed; retrying");
                         logged = Some((why.clone(), Instant::now()));
                     }
                     let why = why.to_string();

@@ -69,14 +69,14 @@ impl Term<'_> {
                 SessionEnd::Closed(CloseReason::Revoked { .. }) => {
                     metrics::counter!("longspan_rejected_total", "reason" => "revoked")
                         .increment(1);
-                    tracing::debug!(%why, "a session is closed");
+                    tracing::debug!(%why, "session closed");
                 }
                 SessionEnd::Closed(CloseReason::NameInUse { .. }) => {
                     metrics::counter!("longspan_rejected_total", "reason" => "name_in_use")
                         .increment(1);
-                    tracing::debug!(%why, "a session is closed");
+                    tracing::debug!(%why, "session closed");
                 }
-                _ => tracing::warn!(%why, "a session is closed"),
+                _ => tracing::warn!(%why, "session closed"),
             }
             let _ = session.close.send(why);
         }
@@ -133,7 +133,7 @@ impl Term<'_> {
         if let Some(record) = audit::entry(&self.driver.candidate.id, at_ms, event) {
             if self.audit.len() >= AUDIT_QUEUE {
                 let lost = self.audit.pop_front();
-                tracing::warn!(record = ?lost, "an audit record is lost: too many wait");
+                tracing::warn!(record = ?lost, "audit record dropped: queue is full");
             }
             self.audit.push_back((None, record));
         }

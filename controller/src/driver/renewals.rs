@@ -53,7 +53,11 @@ impl Renewals {
 
     /// The next result.
     pub async fn next(&mut self) -> Renewal {
-        let ended = || Err(Error::Unavailable("nobody renews the election".into()));
+        let ended = || {
+            Err(Error::Unavailable(
+                "leader lease renewal has stopped".into(),
+            ))
+        };
         let renewal = self.0.recv().await;
         renewal.unwrap_or_else(|| (Instant::now(), ended()))
     }

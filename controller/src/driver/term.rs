@@ -124,7 +124,7 @@ pub async fn lead(driver: &mut Driver, elected: Elected, shutdown: &Cancellation
         never = compact(&*store, history) => match never {},
     }
     super::metrics::follow();
-    let ended = "this controller does not lead any more";
+    let ended = "this controller is no longer the leader";
     let leadership = Leadership::Unknown(ended.into());
     term.driver.leadership.send_replace(leadership);
     term.driver.store_lost.send_replace(None);
@@ -160,7 +160,7 @@ impl Term<'_> {
                 Some(Ok(result)) = self.eras.join_next() => match result {
                     Ok(era) => self.input(Input::EraRaised(era)),
                     // Requested again when the next node joins.
-                    Err(why) => tracing::warn!(%why, "the store's era is not raised"),
+                    Err(why) => tracing::warn!(%why, "cannot increment the store's era"),
                 },
                 Some(Ok((n, record, result))) = self.auditing.join_next() => match result {
                     Ok(()) => self.store_accepts_writes(),
@@ -168,7 +168,7 @@ impl Term<'_> {
                         self.audit.push_front((Some(n), record));
                         self.recover(&why);
                     }
-                    Err(why) => tracing::warn!(%why, "an audit record is lost"),
+                    Err(why) => tracing::warn!(%why, "cannot write audit record; dropping it"),
                 },
                 batch = next_batch(&mut self.watch) => match batch {
                     Ok(batch) => self.input(Input::StoreChanged(batch)),
@@ -258,7 +258,7 @@ impl Term<'_> {
         }
         let why: Arc<str> = why.reason().into();
         if self.driver.store_lost.borrow().is_none() {
-            tracing::warn!(%why, "the store is lost; what runs goes on, trying again with backoff");
+            tracing::warn!(%why, "store unavailable; existing traffic continues, retrying with backoff");
         }
         let lost = self.driver.store_lost.clone();
         lost.send_replace(Some(why.clone()));
@@ -277,7 +277,7 @@ impl Term<'_> {
                 match election::resume(&store, &candidate, ttl, election).await {
                     Ok(elected) => return elected,
                     Err(why) => {
-                        tracing::debug!(%why, "the store is not back yet");
+                        tracing::debug!(%why, "store is still unavailable");
                         lost.send_replace(Some(why.reason().into()));
                     }
                 }
@@ -296,7 +296,7 @@ impl Term<'_> {
             Message::Join { join, to, reply } => {
                 let limit = self.driver.limits.sessions;
                 if self.sessions.len() >= limit {
-                    let what = "sessions at one controller";
+                    let what = "sessions per controller";
                     let _ = reply.send(Err(ClaimError::Limit { what, limit }));
                     return;
                 }
@@ -381,7 +381,7 @@ async fn compact(store: &dyn Store, history: Duration) -> Infallible {
         match compacting.await {
             Ok(now) => before = Some(now.revision),
             Err(why) => {
-                tracing::debug!(%why, "the store keeps its history for now");
+                tracing::debug!(%why, "cannot compact the store's history");
                 // The store was restored from a backup with a lower revision.
                 if why == Error::Future {
                     before = None;

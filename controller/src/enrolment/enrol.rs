@@ -67,7 +67,7 @@ pub async fn enrol(
         .unwrap_or_default()
         .as_millis() as u64;
     let token_key = format!("{}{}", record::tokens(), request.token.id_text());
-    let unusable = |error| Error::Invalid(format!("the certificate request: {error}"));
+    let unusable = |error| Error::Invalid(format!("invalid certificate request: {error}"));
     let key_bytes = key_hash(&request.certificate_request).map_err(unusable)?;
     let key = hex(&key_bytes);
     for _ in 0..TRIES {
@@ -100,7 +100,7 @@ pub async fn enrol(
                 let node = name(enrolment, request, &token, &names)?;
                 // Whoever has a copy of the key would be let in as well.
                 if members.get(&node).is_some_and(|old| old.key == key) {
-                    let why = "this machine still has the old key; remove its key.pem";
+                    let why = "this machine still has the revoked key; remove its key.pem";
                     return Err(Error::Revoked(node, why.to_owned()));
                 }
                 let member = Member {
@@ -262,8 +262,11 @@ fn name(
             let is_taken = |name: &str| {
                 is_controller(name) || names.is_taken(name) || names.revoked.contains_key(name)
             };
-            record::free_name(region, token.role, is_taken)
-                .ok_or_else(|| Error::Invalid(format!("no name is free in {region}; bring one")))
+            record::free_name(region, token.role, is_taken).ok_or_else(|| {
+                Error::Invalid(format!(
+                    "no unused node name is left in {region}; set one with --name"
+                ))
+            })
         }
         Some(name) if is_controller(name) || (names.is_taken(name) && !names.is_revoked(name)) => {
             Err(Error::NameTaken(name.clone(), names.address(name)))

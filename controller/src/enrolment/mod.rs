@@ -55,20 +55,20 @@ pub enum Error {
     #[error("{0}")]
     Invalid(String),
     /// Another node or controller has the name.
-    #[error("{0} is the name of another node or controller{1}; choose another one")]
+    #[error("{0} is already used by another node or controller{1}; choose another name")]
     NameTaken(NodeId, String),
     /// The node's certificate is revoked.
     #[error("{0} is revoked: {1}")]
     Revoked(NodeId, String),
     /// The embedded store serves one controller.
     #[error(
-        "the controllers' store is embedded, which serves one controller; further ones need etcd \
-         (store.kind = \"etcd\")"
+        "the embedded store supports only one controller; additional controllers require etcd (store.kind = \
+         \"etcd\")"
     )]
     OneController,
     /// The CA's key is elsewhere.
     #[error(
-        "the controllers sign no certificates (tls.ca_key is not set): whoever has the CA's key makes this one"
+        "the controllers do not sign certificates (tls.ca_key is not set); sign this one with the CA's key"
     )]
     NoKey,
     /// A file of the controller cannot be read.

@@ -69,16 +69,16 @@ pub struct Member {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     /// Never made, revoked, or ended long ago.
-    #[error("this join token is not known here; make a new one with longspan token create")]
+    #[error("unknown join token; create a new one with longspan token create")]
     Unknown,
     /// The id is right, the secret is not.
-    #[error("this join token is wrong; copy the whole command again")]
+    #[error("invalid join token; copy the whole command again")]
     Secret,
     /// Its time is over.
-    #[error("this join token ended {0} s ago; make a new one with longspan token create")]
+    #[error("this join token expired {0} s ago; create a new one with longspan token create")]
     Ended(u64),
     /// As many machines as allowed have used it.
-    #[error("this join token was used already, by {0}; make a new one with longspan token create")]
+    #[error("this join token was already used by {0}; create a new one with longspan token create")]
     Used(String),
 }
 

@@ -29,7 +29,7 @@ pub async fn renew(
     peer: &PeerCertificate,
     certificate_request: &[u8],
 ) -> Result<String, Error> {
-    let unusable = |error| Error::Invalid(format!("the certificate request: {error}"));
+    let unusable = |error| Error::Invalid(format!("invalid certificate request: {error}"));
     if let Some(revocation) = find::<Revocation>(store, &Key::Revoked(node.clone())).await? {
         // Also the new certificate is for a key that is accepted.
         let wanted = key_hash(certificate_request).map_err(unusable)?;
@@ -40,7 +40,7 @@ pub async fn renew(
     let member = find::<Member>(store, &Key::Member(node.clone())).await?;
     let member = member.ok_or_else(|| {
         Error::Invalid(format!(
-            "{node} did not join by a token: its certificate is renewed by whoever made it"
+            "{node} did not join with a token, so its certificate must be renewed by its issuer"
         ))
     })?;
     if !enrolment.authority.can_sign() {
@@ -89,7 +89,7 @@ pub async fn keep_own(enrolment: Arc<Enrolment>, own: Arc<Certificate>) {
     loop {
         tokio::time::sleep((enrolment.lifetime / PART).max(Duration::from_secs(1))).await;
         if let Err(why) = renew_own(&enrolment, &own) {
-            tracing::error!(%why, "this controller's certificate is not renewed");
+            tracing::error!(%why, "cannot renew this controller's certificate");
         }
     }
 }

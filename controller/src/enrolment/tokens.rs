@@ -54,7 +54,7 @@ pub async fn create(
         .partition(|entry| ended(&entry.value));
     if current.len() >= MAX_TOKENS {
         return Err(Error::Invalid(format!(
-            "there are {MAX_TOKENS} join tokens, the limit; revoke some"
+            "the limit of {MAX_TOKENS} join tokens is reached; revoke unused ones"
         )));
     }
     let mut token = JoinToken {
@@ -65,7 +65,7 @@ pub async fn create(
     };
     let random = |bytes: &mut [u8]| {
         rand::fill(bytes)
-            .map_err(|_| Error::Invalid("the system gives no random numbers".to_owned()))
+            .map_err(|_| Error::Invalid("the system's random number generator failed".to_owned()))
     };
     random(&mut token.id)?;
     random(&mut token.secret)?;

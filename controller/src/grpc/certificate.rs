@@ -20,9 +20,12 @@ pub fn check(
         Status::permission_denied(why)
     };
     let leaf = chain.first();
-    let leaf = leaf.ok_or_else(|| denied(format!("{id} shows no certificate")))?;
-    tls::check_name(leaf, id.as_str())
-        .map_err(|error| denied(format!("the certificate shown is not {id}'s: {error}")))?;
+    let leaf = leaf.ok_or_else(|| denied(format!("{id} presented no certificate")))?;
+    tls::check_name(leaf, id.as_str()).map_err(|error| {
+        denied(format!(
+            "the presented certificate is not valid for {id}: {error}"
+        ))
+    })?;
     let peer = PeerCertificate::read(leaf).map_err(|error| denied(format!("{id}: {error}")))?;
     let role = role.map(|role| match role {
         Role::Relay => tls::Role::Relay,

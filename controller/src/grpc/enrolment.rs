@@ -59,7 +59,7 @@ impl Service {
         let enrolled = enrolment::enrol(&enrolment, &*self.handle.store, &request, now).await;
         let enrolled = enrolled.map_err(|error| {
             let token = request.token.id_text();
-            tracing::warn!(token, %error, "a machine is not taken in");
+            tracing::warn!(token, %error, "machine could not join");
             status(&error)
         })?;
         Ok((enrolment, enrolled, request.token.id_text()))
@@ -122,7 +122,7 @@ impl Server for Service {
         let certificates = certificates.as_deref().map(Vec::as_slice);
         let Some(peer) = certificate::check(certificates, &node, None)? else {
             return Err(Status::unauthenticated(format!(
-                "{node} shows no certificate"
+                "{node} presented no certificate"
             )));
         };
         let enrolment = settings(&self.enrolment)?;

@@ -54,7 +54,7 @@ impl Service {
         message: impl FnOnce(oneshot::Sender<T>) -> Message,
     ) -> Result<T, Status> {
         check_leading(&self.handle)?;
-        let not_leading = || Status::unavailable("this controller does not lead any more");
+        let not_leading = || Status::unavailable("this controller is no longer the leader");
         let (reply, answer) = oneshot::channel();
         let sent = self.handle.messages.send(message(reply)).await;
         sent.map_err(|_| not_leading())?;
@@ -68,7 +68,7 @@ fn check_leading(handle: &Handle) -> Result<(), Status> {
         Leadership::Own => Ok(()),
         Leadership::Other(leader) => {
             let mut status = Status::unavailable(format!(
-                "this controller does not lead; {} at {} does",
+                "this controller is not the leader; the leader is {} at {}",
                 leader.id, leader.url
             ));
             if let Ok(url) = leader.url.parse() {
@@ -76,7 +76,9 @@ fn check_leading(handle: &Handle) -> Result<(), Status> {
             }
             Err(status)
         }
-        Leadership::Unknown(why) => Err(Status::unavailable(format!("nobody leads: {why}"))),
+        Leadership::Unknown(why) => Err(Status::unavailable(format!(
+            "no controller is the leader: {why}"
+        ))),
     }
 }
 
@@ -94,7 +96,7 @@ impl Nodes for Service {
         let mut messages = request.into_inner();
         let first = tokio::time::timeout(JOIN_TIMEOUT, messages.message())
             .await
-            .map_err(|_| Status::deadline_exceeded("no join came within 10 s"))??;
+            .map_err(|_| Status::deadline_exceeded("no join message received within 10 s"))??;
         let Some(from_node::Message::Join(join)) = first.and_then(|m| m.message) else {
             return Err(rejected("not_joined", "the first message must be join"));
         };
@@ -215,7 +217,7 @@ impl Reader {
             }
         }
         // The node has closed its side of the stream, so this side is closed too.
-        let _ = refuse.send(Status::cancelled("the node ended its session"));
+        let _ = refuse.send(Status::cancelled("the node closed its session"));
     }
 }
 
@@ -270,7 +272,7 @@ impl Stream for Pushes {
                 }
                 Ok(why @ SessionEnd::Slow(_)) => Status::resource_exhausted(why.to_string()),
                 Ok(why @ SessionEnd::Closed(_)) => Status::aborted(why.to_string()),
-                Err(_) => Status::unavailable("this controller does not lead any more"),
+                Err(_) => Status::unavailable("this controller is no longer the leader"),
             };
             return Poll::Ready(Some(Err(status)));
         }

@@ -73,12 +73,13 @@ pub fn join(join: control::Join) -> Parsed<Join> {
     }
     for address in &node.quic_addresses {
         let parsed: Result<SocketAddr, _> = address.parse();
-        parsed.map_err(|_| format!("join.node.quic_addresses: {address:?} is no ip:port"))?;
+        parsed
+            .map_err(|_| format!("join.node.quic_addresses: {address:?} is not a valid ip:port"))?;
     }
     let within = |field: &str, value: f64, limit: f64| {
         let ok = value.is_finite() && value.abs() <= limit;
         ok.then_some(value)
-            .ok_or_else(|| format!("join.node.{field}: {value} is not within ±{limit}"))
+            .ok_or_else(|| format!("join.node.{field}: {value} is out of range (±{limit})"))
     };
     if join.session < 0 {
         return Err(format!("join.session: {} is negative", join.session));
@@ -148,8 +149,8 @@ pub fn join(join: control::Join) -> Parsed<Join> {
 
 pub fn message(message: FromNode, max_links: usize) -> Parsed<NodeMessage> {
     use from_node::Message as M;
-    Ok(match message.message.ok_or("a message holds nothing")? {
-        M::Join(_) => return Err("join came a second time".into()),
+    Ok(match message.message.ok_or("empty message")? {
+        M::Join(_) => return Err("duplicate join message".into()),
         M::Heartbeat(_) => NodeMessage::Heartbeat,
         M::Links(links) => {
             let count = links.links.len();
@@ -348,7 +349,7 @@ fn move_report(report: control::MoveStatus) -> Parsed<MoveReport> {
 
 fn group_id(field: &str, id: u64) -> Parsed<Generation> {
     match id {
-        0 => Err(format!("{field}.id: 0 is no group")),
+        0 => Err(format!("{field}.id: 0 is not a valid group ID")),
         id => Ok(Generation(id)),
     }
 }
@@ -363,10 +364,10 @@ fn numbers(field: &str, numbers: &[u64]) -> Parsed<()> {
     let mut sorted = numbers.to_vec();
     sorted.sort_unstable();
     if let Some(number) = sorted.iter().find(|n| **n == 0 || **n >= MAX_COUNTER) {
-        return Err(format!("{field}: {number} is no member's number"));
+        return Err(format!("{field}: {number} is not a valid member number"));
     }
     match sorted.windows(2).find(|pair| pair[0] == pair[1]) {
-        Some(pair) => Err(format!("{field}: {} is named twice", pair[0])),
+        Some(pair) => Err(format!("{field}: {} is listed twice", pair[0])),
         None => Ok(()),
     }
 }
@@ -461,11 +462,11 @@ fn link(report: control::LinkReport) -> Parsed<Report> {
     let bounded = |field: &str, value: u64| {
         let ok = value <= MAX_DELAY_US;
         ok.then_some(value)
-            .ok_or_else(|| format!("links.{field}: {value} µs from {from} is over an hour"))
+            .ok_or_else(|| format!("links.{field}: {value} µs from {from} exceeds one hour"))
     };
     if !(0.0..=1.0).contains(&report.loss) {
         return Err(format!(
-            "links.loss: {} from {from} is not within 0 … 1",
+            "links.loss: {} from {from} is out of range (0 to 1)",
             report.loss
         ));
     }
@@ -473,7 +474,7 @@ fn link(report: control::LinkReport) -> Parsed<Report> {
     // their process.
     if report.raw_delay_us.unsigned_abs() > i64::MAX as u64 / 1_024 {
         return Err(format!(
-            "links.raw_delay_us: {} from {from} is no clock difference",
+            "links.raw_delay_us: {} from {from} is not a plausible clock offset",
             report.raw_delay_us
         ));
     }

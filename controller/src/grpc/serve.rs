@@ -41,7 +41,7 @@ fn certified(request: Request<()>) -> Result<Request<()>, Status> {
     let tls = request.extensions().get::<TlsConnectInfo<TcpConnectInfo>>();
     match tls.is_some_and(|tls| tls.peer_certs().is_none()) {
         true => Err(Status::unauthenticated(
-            "a node shows its certificate; this one has none",
+            "a client certificate is required, but the node presented none",
         )),
         false => Ok(request),
     }
@@ -51,16 +51,16 @@ fn certified(request: Request<()>) -> Result<Request<()>, Status> {
 pub fn server_config(tls: &Tls, own: Arc<Certificate>) -> Result<Arc<ServerConfig>, String> {
     let mut roots = RootCertStore::empty();
     for ca in CertificateDer::pem_slice_iter(&tls.ca) {
-        let ca = ca.map_err(|error| format!("the CA certificate: {error}"))?;
+        let ca = ca.map_err(|error| format!("invalid CA certificate: {error}"))?;
         roots
             .add(ca)
-            .map_err(|error| format!("the CA certificate: {error}"))?;
+            .map_err(|error| format!("invalid CA certificate: {error}"))?;
     }
     let provider = Arc::new(default_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone())
         .allow_unauthenticated()
         .build()
-        .map_err(|error| format!("the CA certificate: {error}"))?;
+        .map_err(|error| format!("invalid CA certificate: {error}"))?;
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13, &TLS12])
         .map_err(|error| error.to_string())?

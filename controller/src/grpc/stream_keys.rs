@@ -47,7 +47,7 @@ fn status(edge: &NodeId, key: &StreamKey, error: &Error) -> Status {
     if let Error::Store(error) = error {
         return Status::unavailable(error.to_string());
     }
-    tracing::info!(%edge, key = key.id(), %error, "a stream key opens nothing");
+    tracing::info!(%edge, key = key.id(), %error, "stream key rejected");
     metrics::counter!("longspan_rejected_total", "reason" => "stream_key").increment(1);
     Status::permission_denied(error.to_string())
 }

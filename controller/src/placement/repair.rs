@@ -38,8 +38,8 @@ impl MemberState {
 
     fn reason(self) -> &'static str {
         match self {
-            MemberState::Present => "is there",
-            MemberState::Away | MemberState::Gone => "is gone",
+            MemberState::Present => "is available",
+            MemberState::Away | MemberState::Gone => "is down",
             MemberState::Draining => "is draining",
             MemberState::LostDisk => "has lost its disk",
         }
@@ -102,10 +102,7 @@ pub fn next_step(facts: &GroupFacts<'_>, requirements: Requirements<'_>) -> Step
     };
     if !left.is_empty() {
         let left = left.iter().map(|m| format!("{} at {}", m.number, m.node));
-        let why = format!(
-            "members that have left: {}",
-            left.collect::<Vec<_>>().join(", ")
-        );
+        let why = format!("removed members: {}", left.collect::<Vec<_>>().join(", "));
         let mut group = facts.next_revision();
         group.leaving = leaving;
         return Step::Change(Box::new(group), why);
@@ -121,7 +118,7 @@ pub fn next_step(facts: &GroupFacts<'_>, requirements: Requirements<'_>) -> Step
         .find(|n| !named.contains(n));
     // The record is older than the group's own. Some relay has the newer one on its disk.
     if let Some(unknown) = unknown {
-        return Step::Wait(format!("the group still has member {unknown}, of before"));
+        return Step::Wait(format!("the group still has former member {unknown}"));
     }
     let mut members = group.members.iter();
     if let Some(joining) = members.find(|member| !report.voters.contains(&member.number)) {
@@ -130,7 +127,7 @@ pub fn next_step(facts: &GroupFacts<'_>, requirements: Requirements<'_>) -> Step
     if let Some(leaving) = group.leaving.first() {
         return facts.keep_leaving(report).unwrap_or_else(|| {
             Step::Wait(format!(
-                "member {} at {} leaves",
+                "member {} at {} is leaving",
                 leaving.number, leaving.node
             ))
         });
@@ -170,13 +167,13 @@ impl GroupFacts<'_> {
             .collect();
         if lost.len() * 2 >= members.len() {
             return Step::Wait(format!(
-                "{} of {} members are lost ({}): nothing can be done until one is back",
+                "{} of {} members are lost ({}): no quorum until one recovers",
                 lost.len(),
                 members.len(),
                 lost.join(", ")
             ));
         }
-        Step::Wait("no member says that it leads".into())
+        Step::Wait("no member reports being the leader".into())
     }
 
     /// A new member does not vote yet. It is replaced if its relay is lost before it does.
@@ -184,7 +181,7 @@ impl GroupFacts<'_> {
         let state = (self.member_state)(joining);
         if !state.needs_replacement() || self.group.leaving.len() >= MAX_LEAVING {
             return Step::Wait(format!(
-                "member {} at {} joins",
+                "member {} at {} is joining",
                 joining.number, joining.node
             ));
         }
@@ -206,7 +203,7 @@ impl GroupFacts<'_> {
         let mut group = self.next_revision();
         group.leaving.retain(|m| m.number != kept.number);
         let why = format!(
-            "member {} at {} stays: too few of the others are there",
+            "member {} at {} is kept: too few other members are available",
             kept.number, kept.node
         );
         group.members.push(kept);
@@ -235,7 +232,7 @@ impl GroupFacts<'_> {
 
     fn no_replacement(&self, member: &Member, state: MemberState) -> Step {
         Step::Wait(format!(
-            "{} {}, and there is no other relay to take its place",
+            "{} {}, and no other relay can replace it",
             member.node,
             state.reason()
         ))
@@ -255,7 +252,7 @@ impl GroupFacts<'_> {
         let why = format!("{} {}", member.node, state.reason());
         let why = match self.replacement(&group, &member.node, requirements) {
             Some((node, disk)) => {
-                let why = format!("{why}: {node} takes the place of member {}", member.number);
+                let why = format!("{why}: {node} replaces member {}", member.number);
                 add_member(&mut group, node, disk);
                 why
             }
@@ -266,7 +263,7 @@ impl GroupFacts<'_> {
                     return None;
                 }
                 format!(
-                    "{why}: member {} leaves, and nobody is there for it",
+                    "{why}: member {} is leaving without a replacement",
                     member.number
                 )
             }
@@ -281,7 +278,11 @@ impl GroupFacts<'_> {
         }
         let mut group = self.next_revision();
         let site = self.choose(&group, requirements)?;
-        let why = format!("it had {} members: {} joins", group.members.len(), site.id);
+        let why = format!(
+            "the group had {} members: adding {}",
+            group.members.len(),
+            site.id
+        );
         add_member(&mut group, site.id.clone(), site.usable_disk?);
         Some(Step::Change(Box::new(group), why))
     }

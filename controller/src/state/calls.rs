@@ -125,7 +125,8 @@ impl State {
         for (_, purpose) in std::mem::take(&mut self.calls) {
             match purpose {
                 Purpose::Change(change) => {
-                    let lost = Error::Unavailable("it was lost meanwhile".into());
+                    let lost =
+                        Error::Unavailable("the connection was lost during the write".into());
                     self.change_committed(now, *change, Err(lost));
                 }
                 // The record may still exist although nobody publishes the stream.
@@ -148,6 +149,6 @@ impl State {
     /// "nothing can be changed now".
     pub(super) fn store_refuses(&self, what: &str) -> Option<String> {
         let why = &self.store_lost;
-        (!self.store_up).then(|| format!("the store is not available, so {what}: {why}"))
+        (!self.store_up).then(|| format!("the store is unavailable, so {what}: {why}"))
     }
 }

@@ -119,7 +119,7 @@ impl State {
         let limit = self.limits.commits;
         let checked = match self.claims.waiting >= limit {
             true => Err(ClaimError::Unavailable(format!(
-                "{limit} claims wait for the store, the limit"
+                "the limit of {limit} claims waiting for the store is reached"
             ))),
             false => self.check_claim(&claim),
         };
@@ -173,7 +173,7 @@ impl State {
                 }
                 None if room.streams.len() >= self.limits.streams_per_room => {
                     return Err(ClaimError::Limit {
-                        what: "streams in one room",
+                        what: "streams per room",
                         limit: self.limits.streams_per_room,
                     });
                 }

@@ -122,8 +122,10 @@ impl State {
 pub(super) fn refusal(why: Error, subject: impl Display, change: &str) -> RequestError {
     match why {
         Error::Conflict => RequestError::Refused(format!(
-            "{subject} was changed by another at the same moment; look, and ask again"
+            "{subject} was modified concurrently; check its state and retry"
         )),
-        why => RequestError::Unavailable(format!("{why}; whether {subject} {change} is not known")),
+        why => {
+            RequestError::Unavailable(format!("{why}; it is unknown whether {subject} {change}"))
+        }
     }
 }

@@ -100,22 +100,22 @@ impl State {
             let id = &other.info.id;
             match self.overrides.node(id).map(|set| &set.kind) {
                 _ if other.conn.is_none() => format!("{id} is down"),
-                Some(OverrideKind::Drain { .. }) => format!("{id} drains too"),
+                Some(OverrideKind::Drain { .. }) => format!("{id} is also draining"),
                 Some(_) => format!("{id} is cordoned"),
-                None => format!("{id} tells no URL"),
+                None => format!("{id} advertises no URL"),
             }
         });
         let mut reasons: Vec<String> = reasons.collect();
         if others.len() > MAX_NAMED {
-            reasons.push(format!("and so on for {} others", others.len() - MAX_NAMED));
+            reasons.push(format!("and {} more", others.len() - MAX_NAMED));
         }
         let why = match reasons.is_empty() {
             true => "it is the only edge".to_owned(),
             false => reasons.join(", "),
         };
         Err(format!(
-            "no other edge takes the members of {}: {why}; with force it is drained all the same, \
-             and they have nowhere to go",
+            "no other edge can accept the clients of {}: {why}; use force to drain it anyway, which leaves them \
+             without an edge",
             edge.info.id
         ))
     }

@@ -277,7 +277,7 @@ impl State {
                 None => None,
                 Some(revocation) if revocation.accepted_key.is_some() => {
                     return Err(RequestError::Refused(format!(
-                        "another machine has joined as {node} since: the old one stays out"
+                        "another machine has since joined as {node}; the old certificate stays revoked"
                     )));
                 }
                 Some(_) => {
@@ -296,7 +296,7 @@ impl State {
                     .is_some_and(|node| node.conn.is_some())
                 {
                     return Err(RequestError::Refused(format!(
-                        "{node} is up: stop it first, or revoke it if its machine is not yours any more"
+                        "{node} is up: stop it first, or revoke it if you no longer control its machine"
                     )));
                 }
                 let records = self.records_of(&node);
@@ -338,7 +338,7 @@ impl State {
     fn no_member(&self, node: &NodeId) -> RequestError {
         let known = self.membership.known.keys().chain(self.nodes.keys());
         RequestError::NotFound {
-            what: format!("there is no node {node}"),
+            what: format!("node {node} not found"),
             near: super::nearest(node, known.map(|known| known.as_str())),
         }
     }

@@ -183,7 +183,7 @@ impl State {
         match started {
             Some((id, started)) => {
                 let answer = result.map(|()| started);
-                let answer = answer.map_err(|why| refusal(why, name, "is moved"));
+                let answer = answer.map_err(|why| refusal(why, name, "was moved"));
                 self.outputs.push_back(Output::AnswerMove(id, answer));
             }
             // A failed commit is repeated then.
@@ -311,12 +311,14 @@ impl State {
             MoveProgress::Aborted(why) if !why.is_empty() => (from, moved, Some(why)),
             // The member that knew the reason is gone.
             MoveProgress::Aborted(_) if leads => {
-                let why = "it was taken back by a member that is gone".to_owned();
+                let why =
+                    "the move was cancelled by a member that is no longer available".to_owned();
                 (from, moved, Some(why))
             }
             MoveProgress::Aborted(_) => return,
             MoveProgress::MovedEarlier { group, transfer_id } if Some(transfer_id) > moved => {
-                let why = format!("the room had gone to group {group} before (move {transfer_id})");
+                let why =
+                    format!("the room had already moved to group {group} (move {transfer_id})");
                 (group, Some(transfer_id), Some(why))
             }
             MoveProgress::MovedEarlier { .. } => return,

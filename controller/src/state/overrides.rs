@@ -241,7 +241,7 @@ impl State {
                 match exists {
                     true => Ok(()),
                     false => Err(RequestError::NotFound {
-                        what: format!("there is no link {link}"),
+                        what: format!("link {link} not found"),
                         near: None,
                     }),
                 }
@@ -250,8 +250,8 @@ impl State {
                 node(from)?;
                 if !node(to)?.is_relay() {
                     return Err(RequestError::Refused(format!(
-                        "{to} is an edge: paths lead to relays; pin the path to a relay it is \
-                         attached to"
+                        "{to} is an edge, and paths end at relays; pin the path to a relay that it is attached \
+                         to"
                     )));
                 }
                 let OverrideKind::Pin { nodes } = kind else {
@@ -269,7 +269,7 @@ impl State {
     /// The error for an unknown node, with the most similar known name.
     pub fn no_node(&self, id: &str) -> RequestError {
         RequestError::NotFound {
-            what: format!("there is no node {id}"),
+            what: format!("node {id} not found"),
             near: super::nearest(id, self.nodes.keys().map(|known| known.as_str())),
         }
     }
@@ -278,7 +278,7 @@ impl State {
     pub fn no_room(&self, name: &longspan_proto::ids::RoomName) -> RequestError {
         let rooms = self.rooms.keys().filter(|room| room.tenant == name.tenant);
         RequestError::NotFound {
-            what: format!("there is no room {name}"),
+            what: format!("room {name} not found"),
             near: super::nearest(&name.room, rooms.map(|room| room.room.as_str())),
         }
     }
@@ -340,7 +340,7 @@ impl State {
             // After a conflict somebody else has changed the record.
             (None, Ok(()) | Err(Error::Conflict)) => {}
             (None, Err(why)) => {
-                tracing::debug!(%why, "an expired override is not deleted yet");
+                tracing::debug!(%why, "cannot delete an expired override yet");
                 self.overrides.expired.insert(target);
                 self.overrides.due = Some(now.time + RETRY);
             }

@@ -85,7 +85,7 @@ impl State {
         let limit = self.limits.policies;
         if before.is_none() && self.policies.by_room.len() >= limit {
             return Err(RequestError::Refused(format!(
-                "{limit} rooms have a policy, the limit; reset one that needs none any more"
+                "the limit of {limit} room policies is reached; reset a policy that is no longer needed"
             )));
         }
         let (retention, paths) = match request.retention {
@@ -122,7 +122,7 @@ impl State {
         let countries = relays().next().map(|_| countries.collect());
         match residency::mistake(residency, countries.as_ref()) {
             Some(why) => Err(RequestError::Refused(format!(
-                "{why} (force sets it all the same)"
+                "{why} (use force to set it anyway)"
             ))),
             None => Ok(()),
         }
@@ -145,7 +145,7 @@ impl State {
         // The router learns a new class from the store.
         let mut classes = self.router.classes().clone();
         let number = classes.number(&class.policy()).map_err(|why| {
-            RequestError::Refused(format!("{why}; take one that a room had before"))
+            RequestError::Refused(format!("{why}; reuse a class that a room has already used"))
         })?;
         Ok((number > 0).then_some(PathPolicy { number, class }))
     }
@@ -210,7 +210,7 @@ impl State {
     /// A policy class was written.
     pub(super) fn class_stored(&mut self, now: Now, number: u8, class: &record::PolicyClass) {
         if let Err(why) = self.router.set_class(now.time, number, &class.policy()) {
-            tracing::warn!(%why, "the store names a policy class that cannot be");
+            tracing::warn!(%why, "invalid policy class in the store");
         }
     }
 

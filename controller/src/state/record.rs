@@ -520,7 +520,7 @@ mod generation {
     pub fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<Generation, D::Error> {
         let text = String::deserialize(d)?;
         let parsed = super::parse_generation(&text);
-        parsed.ok_or_else(|| D::Error::custom(format!("{text:?} is no era.counter")))
+        parsed.ok_or_else(|| D::Error::custom(format!("{text:?} is not a valid era.counter")))
     }
 }
 
@@ -541,7 +541,7 @@ mod optional_generation {
             return Ok(None);
         };
         let parsed = super::parse_generation(&text).map(Some);
-        parsed.ok_or_else(|| D::Error::custom(format!("{text:?} is no era.counter")))
+        parsed.ok_or_else(|| D::Error::custom(format!("{text:?} is not a valid era.counter")))
     }
 }
 
@@ -586,7 +586,7 @@ mod role {
         match &*String::deserialize(d)? {
             "relay" => Ok(Role::Relay),
             "edge" => Ok(Role::Edge),
-            other => Err(D::Error::custom(format!("{other:?} is no role"))),
+            other => Err(D::Error::custom(format!("{other:?} is not a valid role"))),
         }
     }
 }

@@ -99,7 +99,7 @@ impl State {
         };
         let per_node = self.limits.rooms_per_node;
         let exceeded = if !node.rooms.contains(&name) && node.rooms.len() >= per_node {
-            Some(("rooms one node watches", per_node))
+            Some(("rooms watched per node", per_node))
         } else if !self.rooms.contains_key(&name) && self.rooms.len() >= self.limits.rooms {
             Some(("rooms", self.limits.rooms))
         } else {

@@ -277,10 +277,10 @@ impl State {
             return None;
         }
         Some(match certificate.ends_s.saturating_sub(now_s) {
-            0 => "has ended".to_owned(),
-            left @ ..7_200 => format!("ends in {} min", left / 60),
-            left @ ..172_800 => format!("ends in {} h", left / 3_600),
-            left => format!("ends in {} days", left / 86_400),
+            0 => "has expired".to_owned(),
+            left @ ..7_200 => format!("expires in {} min", left / 60),
+            left @ ..172_800 => format!("expires in {} h", left / 3_600),
+            left => format!("expires in {} days", left / 86_400),
         })
     }
 

@@ -361,7 +361,7 @@ async fn endpoints_are_checked_and_dead_ones_skipped() {
     let none = Etcd::open(EtcdConfig::open_to_all(vec![]), timeout)
         .await
         .err();
-    assert_eq!(none.as_deref(), Some("no etcd endpoint is given"));
+    assert_eq!(none.as_deref(), Some("no etcd endpoint is configured"));
     let odd = Etcd::open(
         EtcdConfig::open_to_all(vec!["localhost:2379".into()]),
         timeout,

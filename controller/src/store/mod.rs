@@ -147,16 +147,16 @@ pub struct Batch {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// A condition of the commit did not hold; nothing was written.
-    #[error("the store has changed meanwhile")]
+    #[error("the store was modified concurrently")]
     Conflict,
     /// The lease does not exist or has ended; nothing was written.
-    #[error("lease {0:x} is not there")]
+    #[error("lease {0:x} not found")]
     LeaseNotFound(LeaseId),
     /// A lease with this id exists already.
-    #[error("lease {0:x} is there already")]
+    #[error("lease {0:x} already exists")]
     LeaseExists(LeaseId),
     /// The history before this revision was deleted: read again and watch from there.
-    #[error("the store's history begins at revision {oldest}")]
+    #[error("the store's history starts at revision {oldest}")]
     Compacted {
         /// The oldest revision for reads and watches.
         oldest: Revision,
@@ -165,10 +165,10 @@ pub enum Error {
     #[error("the store has not reached that revision")]
     Future,
     /// The request exceeds a limit.
-    #[error("refused by the store: {0}")]
+    #[error("rejected by the store: {0}")]
     Invalid(String),
     /// The store cannot be reached, or did not answer in time. A commit may have happened.
-    #[error("the store is not available: {0}")]
+    #[error("the store is unavailable: {0}")]
     Unavailable(String),
 }
 

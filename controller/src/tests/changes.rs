@@ -384,7 +384,7 @@ async fn bad_input_is_refused_and_named() {
             "/api/v1/links/bj-relay-1/hk-edge-1/price".into(),
             with("price", 1),
             404,
-            &["no link from bj-relay-1 to hk-edge-1"],
+            &["link from bj-relay-1 to hk-edge-1", "not found"],
         ),
         (
             format!("{link}/cordon"),
@@ -396,7 +396,7 @@ async fn bad_input_is_refused_and_named() {
             format!("{link}/cordon"),
             with("net", "leased"),
             404,
-            &["no link", "leased"],
+            &["link", "leased not found"],
         ),
         (
             "/api/v1/links/bj-relay-1/hk-relay-2/cordon".into(),

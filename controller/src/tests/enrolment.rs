@@ -195,14 +195,14 @@ async fn what_does_not_open_says_why() {
         &token,
         "",
         Code::PermissionDenied,
-        "used already, by sg-relay-9",
+        "already used by sg-relay-9",
     )
     .await;
     refused(
         "longspan-join-relay-00",
         "",
         Code::InvalidArgument,
-        "copy it whole",
+        "copy the complete token",
     )
     .await;
     let parsed: JoinToken = token.parse().unwrap();
@@ -214,7 +214,7 @@ async fn what_does_not_open_says_why() {
         &guessed.to_string(),
         "",
         Code::PermissionDenied,
-        "token is wrong",
+        "invalid join token",
     )
     .await;
     let unknown = JoinToken {
@@ -225,7 +225,7 @@ async fn what_does_not_open_says_why() {
         &unknown.to_string(),
         "",
         Code::PermissionDenied,
-        "not known",
+        "unknown join token",
     )
     .await;
 
@@ -256,12 +256,12 @@ async fn what_does_not_open_says_why() {
         .post(&format!("/api/v1/join-tokens/{id}/revoke"), json!({}))
         .await;
     assert_eq!(status, 200);
-    refused(&fresh, "", Code::PermissionDenied, "not known").await;
+    refused(&fresh, "", Code::PermissionDenied, "unknown join token").await;
 
     for (body, why) in [
         (
             json!({"role": "controller", "region": "sg"}),
-            "ones need etcd",
+            "controllers require etcd",
         ),
         (
             json!({"role": "relay", "region": "singapur"}),

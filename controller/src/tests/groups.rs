@@ -196,10 +196,13 @@ async fn invalid_group_messages_end_the_session() {
         leaving: Vec::new(),
     };
     let cases: Vec<(Vec<control::PlacementGroup>, &[&str])> = vec![
-        (vec![group(0, &[1])], &["join.groups.id", "0 is no group"]),
+        (
+            vec![group(0, &[1])],
+            &["join.groups.id", "0 is not a valid group ID"],
+        ),
         (vec![group(7, &[])], &["0.7", "no members"]),
-        (vec![group(7, &[1, 0])], &["0 is no member's number"]),
-        (vec![group(7, &[3, 3])], &["3 is named twice"]),
+        (vec![group(7, &[1, 0])], &["0 is not a valid member number"]),
+        (vec![group(7, &[3, 3])], &["3 is listed twice"]),
         (
             vec![group(7, &(1..18).collect::<Vec<_>>())],
             &["17 members", "16"],

@@ -41,7 +41,10 @@ async fn a_key_opens_one_stream_until_it_is_revoked() {
     let guessed = format!("lsk-{id}-0000-0000-0000-0000");
     let refused = check(&controller, &guessed).await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied);
-    assert!(refused.message().contains("wrong"), "{refused}");
+    assert!(
+        refused.message().contains("invalid stream key"),
+        "{refused}"
+    );
     let malformed = check(&controller, "lsk-").await.unwrap_err();
     assert_eq!(malformed.code(), Code::InvalidArgument);
 

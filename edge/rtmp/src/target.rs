@@ -232,6 +232,6 @@ mod tests {
             r#""teacher" does not name a stream; use rtmp://HOST/live with key ROOM/STREAM"#
         );
         assert!(error("live", "a/b/c").starts_with(r#""a/b/c" does not"#));
-        assert!(error("live", "a b/c").starts_with(r#"room "a b" holds ' '"#));
+        assert!(error("live", "a b/c").starts_with(r#"room "a b" contains ' '"#));
     }
 }

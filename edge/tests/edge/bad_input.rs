@@ -135,7 +135,7 @@ async fn rtmp_garbage_closes() {
     assert!(is_closed_after(&backbone, &wrong).await.len() >= handshake);
     // Valid clients are still served.
     let output = last_words(publish(&backbone.rtmp("@room/teacher"))).await;
-    assert!(output.contains("holds '@'"), "{output}");
+    assert!(output.contains("contains '@'"), "{output}");
     let _publisher = publish(&backbone.rtmp("math/teacher"));
     get_once_there(&backbone, "/hls/math/teacher/index.m3u8").await;
     assert_eq!(packets(&backbone.rtmp("math/teacher"), 10).await.len(), 10);

@@ -38,7 +38,7 @@ async fn each_reason_has_the_status_code_that_encoders_show() {
     let key = |token: &str| format!("math/teacher?token={token}");
     for (key, code, why) in [
         ("teacher".to_owned(), BAD_NAME, "does not name a stream"),
-        ("ma th/teacher".to_owned(), BAD_NAME, "holds ' '"),
+        ("ma th/teacher".to_owned(), BAD_NAME, "contains ' '"),
         ("math/teacher".to_owned(), DENIED, "a token is required"),
         (key(&sign(&expired)), DENIED, "expired"),
         (

@@ -239,7 +239,7 @@ async fn a_move_to_a_group_without_a_leader_is_cancelled_unnoticed() {
         .map(|status| status.why)
         .find(|why| !why.is_empty());
     let why = why.expect("the leader says why");
-    assert!(why.contains("has no part in group 10"), "{why}");
+    assert!(why.contains("is not a member of group 10"), "{why}");
     member.publish(n + 1, "log").await;
     assert_eq!(member.answer().await["seq"], n + 1);
 }

@@ -28,7 +28,7 @@ async fn a_stream_key_opens_its_stream_until_it_is_revoked() {
     );
     let (code, why) = status(&KEY[..25]).await;
     assert_eq!(
-        (code.as_str(), why.contains("damaged")),
+        (code.as_str(), why.contains("malformed")),
         (DENIED, true),
         "{why}"
     );

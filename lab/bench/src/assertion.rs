@@ -31,7 +31,7 @@ impl FromStr for Assertion {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Assertion, String> {
-        const FORM: &str = "write it as FIGURE<=NUMBER, FIGURE>=NUMBER or FIGURE=NUMBER";
+        const FORM: &str = "expected FIGURE<=NUMBER, FIGURE>=NUMBER or FIGURE=NUMBER";
         let split = |(sign, relation)| Some((text.split_once(sign)?, relation));
         let found = RELATIONS.into_iter().find_map(split);
         let ((figure, limit), relation) = found.ok_or(FORM)?;
@@ -66,17 +66,17 @@ impl Assertion {
             let mut known = Vec::new();
             figure_names("", report, &mut known);
             let hint = hint(&self.figure, known.iter().map(String::as_str));
-            return Some(format!("{self}: there is no such figure{hint}"));
+            return Some(format!("{self}: no such figure in the report{hint}"));
         };
         let Some(value) = found.as_f64() else {
-            return Some(format!("{self}: it is {found}, not a number"));
+            return Some(format!("{self}: got {found}, which is not a number"));
         };
         let holds = match self.relation {
             Relation::AtMost => value <= self.limit,
             Relation::AtLeast => value >= self.limit,
             Relation::Equal => value == self.limit,
         };
-        (!holds).then(|| format!("{self}: it is {found}"))
+        (!holds).then(|| format!("{self}: got {found}"))
     }
 }
 
@@ -90,7 +90,7 @@ pub fn check(assertions: &[Assertion], report: &Value) -> Outcome {
         return Ok(());
     }
     Err(Failure::failed(format!(
-        "not kept: {}",
+        "assertion failed: {}",
         failures.join("; ")
     )))
 }
@@ -139,16 +139,15 @@ mod tests {
     fn a_failed_assertion_shows_its_figure() {
         assert_eq!(
             check_all(&["full_ms.p50<=100", "lost=0", "lost>=1"]),
-            Err("not kept: full_ms.p50<=100: it is 127.5; lost>=1: it is 0".to_owned())
+            Err("assertion failed: full_ms.p50<=100: got 127.5; lost>=1: got 0".to_owned())
         );
     }
 
     #[test]
     fn missing_figures_fail() {
-        let missing =
-            "not kept: full_ms.p5<=100: there is no such figure (did you mean full_ms.p50?)";
+        let missing = "assertion failed: full_ms.p5<=100: no such figure in the report (did you mean full_ms.p50?)";
         assert_eq!(check_all(&["full_ms.p5<=100"]), Err(missing.to_owned()));
-        let unmeasured = "not kept: cold_ms<=9: it is null, not a number";
+        let unmeasured = "assertion failed: cold_ms<=9: got null, which is not a number";
         assert_eq!(check_all(&["cold_ms<=9"]), Err(unmeasured.to_owned()));
     }
 
@@ -164,7 +163,7 @@ mod tests {
             "lost<3",
         ] {
             let refused = wrong.parse::<Assertion>().unwrap_err();
-            assert!(refused.starts_with("write it as"), "{wrong}: {refused}");
+            assert!(refused.starts_with("expected FIGURE"), "{wrong}: {refused}");
         }
     }
 }

@@ -15,10 +15,10 @@ use super::{
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
-    /// Relays in a row, each a process; at most as many as a path may have.
+    /// Number of relays in the chain, each in its own process; at most the maximum path length
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(2..=5))]
     hops: u32,
-    /// Receivers at the last relay, each with a connection of its own.
+    /// Number of subscribers at the last relay, each with its own connection
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
     subscribers: u32,
     #[command(flatten)]
@@ -76,7 +76,7 @@ async fn measure(hops: u32, args: &Args) -> Outcome<(Received, u64)> {
         .iter()
         .map(|edge| load::subscribe(&edge.handle, track.clone()));
     eprintln!(
-        "{hops} in a row: measures for {:?}",
+        "{hops} relays in a chain: measuring for {:?}",
         Duration::from_secs(args.load.seconds)
     );
     let mut cpu_us = Vec::new();

@@ -38,22 +38,22 @@ use super::{
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
-    /// Lessons of 2.5 Mbit/s: 30 frames/s with key frames of 80 KB every 2 s, and audio.
+    /// Number of lessons, each 2.5 Mbit/s: 30 fps video with an 80 KB key frame every 2 s, plus audio
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=100))]
     lessons: u32,
-    /// The link's round trip, in ms.
+    /// Round-trip time of the link, in ms
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u64).range(1..=2_000))]
     rtt: u64,
-    /// What is laid over the link beside its delay.
+    /// Network profile applied to the link in addition to its delay
     #[arg(long, default_value = "internet")]
     profile: String,
-    /// How long to measure, in seconds.
+    /// Measurement duration, in seconds
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: u64,
-    /// Under which controllers, one run after the other.
+    /// Congestion controllers to measure, one run each
     #[arg(long, value_enum, value_delimiter = ',', default_values = ["ours", "cubic", "newreno", "bbr"])]
     congestion: Vec<Controller>,
-    /// For losses and jitter.
+    /// Random seed for packet loss and jitter
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
@@ -86,7 +86,7 @@ pub async fn run(args: &Args) -> Outcome<Value> {
     for controller in &args.congestion {
         let name = serde_json::to_value(controller).map_err(Failure::failed)?;
         let name = name.as_str().unwrap_or_default().to_owned();
-        eprintln!("{name}: measures for {} s", args.seconds);
+        eprintln!("{name}: measuring for {} s", args.seconds);
         runs.insert(
             name,
             run_controller(args, everywhere.clone(), *controller).await?,
@@ -259,7 +259,7 @@ async fn run_controller(
     .is_ok();
     if !all {
         return Err(Failure::failed(format!(
-            "{} of {expected} tracks brought a frame within {FIRST_FRAME_TIMEOUT:?}",
+            "{} of {expected} tracks delivered a frame within {FIRST_FRAME_TIMEOUT:?}",
             *receiving_count.borrow()
         )));
     }

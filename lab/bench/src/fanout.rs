@@ -16,13 +16,13 @@ use super::{
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
-    /// Receivers, each with an endpoint and a connection of its own.
+    /// Number of subscribers, each with its own endpoint and connection
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     subscribers: u32,
-    /// Who sends to them, and how.
+    /// Server and protocol that deliver to the subscribers
     #[arg(long, value_enum, default_value_t)]
     via: Via,
-    /// Janus: so many threads for all viewers.
+    /// Number of Janus threads shared by all viewers
     #[arg(long, hide = true)]
     threads: Option<u32>,
     #[command(flatten)]
@@ -31,12 +31,12 @@ pub struct Args {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 enum Via {
-    /// A relay, to other nodes.
+    /// A relay, to other nodes
     #[default]
     Relay,
-    /// An edge, to browsers (WebRTC). The frames are H.264, with Opus beside them.
+    /// An edge, to browsers over WebRTC (H.264 video and Opus audio)
     Whep,
-    /// The program `janus`, to browsers.
+    /// The `janus` binary, to browsers
     #[value(hide = true)]
     Janus,
 }
@@ -59,7 +59,7 @@ async fn via_relay(args: &Args) -> Outcome<Value> {
     let relays = RelayChain::start(&[Region::new("bench").expect("a name")], None)?;
     let origin = relays.edge(ORIGIN, 0).await?;
     let empty = relays.usage(0)?.rss_bytes;
-    eprintln!("{} receivers connect", args.subscribers);
+    eprintln!("connecting {} subscribers", args.subscribers);
     let edges = receivers(&relays, 0, args.subscribers).await?;
     let track = load::track("fanout");
     let source = Source::start(
@@ -69,7 +69,7 @@ async fn via_relay(args: &Args) -> Outcome<Value> {
     let subscriptions = edges
         .iter()
         .map(|edge| load::subscribe(&edge.handle, track.clone()));
-    eprintln!("measures for {:?}", Duration::from_secs(args.load.seconds));
+    eprintln!("measuring for {:?}", Duration::from_secs(args.load.seconds));
     let mut usage = Vec::new();
     let mut own_usage = Vec::new();
     let received = load::measure(&source, &args.load, subscriptions.collect(), || {

@@ -20,25 +20,25 @@ use super::{broadcast, load::Load, report, usage::Usage};
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct Args {
-    /// Receivers, each with a socket of its own.
+    /// Number of receivers, each with its own socket
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=4_096))]
     subscribers: u32,
-    /// Bytes a datagram or write.
+    /// Size of each datagram or write, in bytes
     #[arg(long, default_value_t = 1_200, value_parser = clap::value_parser!(u32).range(64..=65_000))]
     size: u32,
-    /// How long to send, in seconds.
+    /// Send duration, in seconds
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: u64,
-    /// TCP writes instead of sealed datagrams.
+    /// Use TCP writes instead of encrypted datagrams
     #[arg(long)]
     tcp: bool,
-    /// A plain broadcast program on the QUIC library, under the load of `fanout`.
+    /// Run a minimal broadcast server on the QUIC library, under the load of `fanout`
     #[arg(long, conflicts_with = "tcp")]
     pub quic: bool,
-    /// With --quic: frames a second.
+    /// Frames per second (with --quic)
     #[arg(long, default_value_t = 50, requires = "quic", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     fps: u32,
-    /// With --quic: frames a group.
+    /// Frames per group (with --quic)
     #[arg(long, default_value_t = 50, requires = "quic", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     group: u32,
 }
@@ -145,7 +145,7 @@ fn udp(args: &Args) -> io::Result<(u64, u64)> {
         }
         while let Ok((len, _)) = sender.recv_from(&mut inbox) {
             key.open_in_place(nonce(), Aad::empty(), &mut inbox[..len])
-                .map_err(|_| io::Error::other("an acknowledgement does not open"))?;
+                .map_err(|_| io::Error::other("cannot decrypt an acknowledgement"))?;
         }
         cpu_us += thread_cpu_us() - before;
         // The work of the receivers follows, which does not count.
@@ -224,7 +224,7 @@ pub fn check_proc() -> Outcome {
     let usage = Usage::of(std::process::id());
     usage
         .map(|_| ())
-        .ok_or_else(|| Failure::failed("this machine has no /proc to measure with"))
+        .ok_or_else(|| Failure::failed("cannot measure: /proc is not available"))
 }
 
 #[cfg(test)]

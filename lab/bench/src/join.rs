@@ -21,23 +21,23 @@ use super::{
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
-    /// Regions from the publisher's to the viewer's, a relay in each.
+    /// Regions from the publisher to the viewer, with one relay in each
     #[arg(
         long,
         value_delimiter = ',',
         default_value = "cn-beijing,cn-shanghai,hk,sg"
     )]
     path: Vec<Region>,
-    /// What is laid over the links beside their delay.
+    /// Network profile applied to all links in addition to their delay
     #[arg(long, default_value = "internet")]
     profile: String,
-    /// Times, each on connections that carried nothing before.
+    /// Number of trials, each on fresh connections
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     trials: u32,
-    /// Who decides how much is under way.
+    /// Congestion controller
     #[arg(long, value_enum, default_value_t)]
     congestion: Controller,
-    /// For losses, jitter and the moments of joining.
+    /// Random seed for packet loss, jitter and join timing
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
@@ -148,7 +148,7 @@ fn path_rtt(path: &[Region]) -> Outcome<Duration> {
     if !(2..=MAX_PATH).contains(&path.len()) {
         let found = path.len();
         return Err(Failure::usage(format!(
-            "--path names {found} regions; it takes 2 to {MAX_PATH}"
+            "--path lists {found} regions; expected 2 to {MAX_PATH}"
         )));
     }
     let matrix = Matrix::bundled();
@@ -156,14 +156,12 @@ fn path_rtt(path: &[Region]) -> Outcome<Duration> {
     let mut rtt = 4 * SAME_REGION;
     for (i, pair) in path.windows(2).enumerate() {
         if path[..=i].contains(&pair[1]) {
-            return Err(Failure::usage(format!("--path names {} twice", pair[1])));
+            return Err(Failure::usage(format!("--path lists {} twice", pair[1])));
         }
         for region in pair {
             if !matrix.places().contains_key(region) {
                 let hint = hint(region, known());
-                return Err(Failure::not_found(format!(
-                    "region {region} is not known{hint}"
-                )));
+                return Err(Failure::not_found(format!("unknown region {region}{hint}")));
             }
         }
         rtt += matrix.rtt(&pair[0], &pair[1]).unwrap_or_default();
@@ -191,12 +189,12 @@ mod tests {
     #[test]
     fn invalid_paths_are_refused() {
         let why = |names: &[&str]| path_rtt(&path(names)).unwrap_err().to_string();
-        assert_eq!(why(&["sg"]), "--path names 1 regions; it takes 2 to 5");
+        assert_eq!(why(&["sg"]), "--path lists 1 regions; expected 2 to 5");
         assert_eq!(
             why(&["sg", "cn-bejing"]),
-            "region cn-bejing is not known (did you mean cn-beijing?)"
+            "unknown region cn-bejing (did you mean cn-beijing?)"
         );
-        assert_eq!(why(&["sg", "hk", "sg"]), "--path names sg twice");
+        assert_eq!(why(&["sg", "hk", "sg"]), "--path lists sg twice");
     }
 
     const GROUP: Duration = Duration::from_secs(2);

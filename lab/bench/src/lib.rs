@@ -48,8 +48,8 @@ use self::{assertion::Assertion, lab::run::enter_namespaces};
 /// The options of `longspan bench`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Bench {
-    /// Exit with 1 unless a figure of the report keeps this, for example full_ms.p99<=250 (also >= and =; may
-    /// be given more than once)
+    /// Exit with 1 unless a figure in the report meets this condition, such as full_ms.p99<=250 (also >= and =;
+    /// repeatable)
     #[arg(long = "assert", global = true, value_name = "FIGURE<=NUMBER")]
     assertions: Vec<Assertion>,
     #[command(subcommand)]
@@ -58,43 +58,43 @@ pub struct Bench {
 
 #[derive(Debug, Clone, clap::Subcommand)]
 enum Verb {
-    /// The least that any forwarder pays here: sealed datagrams, TCP writes, or a plain program on QUIC
+    /// Measure the baseline cost of forwarding on this machine: encrypted datagrams, TCP writes or plain QUIC
     Floor(floor::Args),
-    /// One publisher, many receivers, one relay: CPU of a delivered frame, latency, memory
+    /// Measure fan-out from one publisher through one relay: CPU per delivered frame, latency, memory
     Fanout(fanout::Args),
-    /// What each further relay on the way adds
+    /// Measure the overhead of each additional relay on a path
     Chain(chain::Args),
-    /// From subscribing to the newest key frame, at a cold and at a warm edge
+    /// Measure the time from subscribing to the latest key frame, at a cold and a warm edge
     Join(join::Args),
-    /// A viewer's or a publisher's edge is lost: how long until it goes on at another
+    /// Measure how long a viewer or publisher takes to resume at another edge when its edge fails
     EdgeLost(edge_lost::Args),
-    /// How long a lesson's far end sees nothing when a link or a relay on its way fails
+    /// Measure the media gap when a link or relay on the path fails
     Failover(failover::Args),
-    /// A room's members under faults for minutes: what of their messages is lost, repeated, out of order
+    /// Check a room's messages for loss, duplicates and reordering under repeated faults
     History(history::Args),
-    /// Lessons over one long link, under each congestion controller
+    /// Compare congestion controllers with lessons over one long-distance link
     Lessons(congestion::Args),
-    /// A lesson over one link that loses packets, with each kind of delivery: what is on time, at how many bytes
+    /// Compare delivery modes over a lossy link: on-time frames and bandwidth overhead
     Border(border::Args),
-    /// One room with many members over several edges: acks, deliveries, joins, CPU and memory
+    /// Measure one large room across several edges: acks, deliveries, joins, CPU and memory
     Log(room_log::Args),
-    /// Computing all paths, and those that one link's change touches
+    /// Measure full route computation and incremental updates after a link change
     Routes(routes::Args),
-    /// Converting a stream's sound between AAC and Opus
+    /// Measure audio transcoding between AAC and Opus
     Transcode(transcode::Args),
-    /// How long paths between regions take, direct, over the overlay, and at best
+    /// Compare latency between regions: direct, over the overlay, and optimal
     Overlay(overlay::Args),
-    /// The server of `floor --quic`
+    /// Run the server for `floor --quic`
     #[command(hide = true)]
     Broadcast {
-        /// What it is told.
+        /// Specification file
         #[arg(long)]
         spec: PathBuf,
     },
-    /// A node as a bench starts it
+    /// Run a node for a benchmark
     #[command(hide = true)]
     Node {
-        /// What it is told.
+        /// Specification file
         #[arg(long)]
         spec: PathBuf,
     },
@@ -154,7 +154,7 @@ fn run_until_signal<T>(bench: impl Future<Output = Outcome<T>>) -> Outcome<T> {
         let mut signals = Signals::at_terminal(false)?;
         tokio::select! {
             outcome = bench => outcome,
-            () = signals.stop() => Err(Failure::failed("stopped before its end")),
+            () = signals.stop() => Err(Failure::failed("interrupted before completion")),
         }
     });
     // Does not wait for blocking tasks, which may take long.

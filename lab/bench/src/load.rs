@@ -31,16 +31,16 @@ use super::{relay_chain::ORIGIN, report::Distribution};
 /// The published track, and how long to measure.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Load {
-    /// Frames a second.
+    /// Frames per second
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub fps: u32,
-    /// Bytes a frame.
+    /// Frame size, in bytes
     #[arg(long, default_value_t = 1_200, value_parser = clap::value_parser!(u32).range(16..=1_000_000))]
     pub size: u32,
-    /// Frames a group: each group is a QUIC stream.
+    /// Frames per group; each group is one QUIC stream
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub group: u32,
-    /// How long to measure, in seconds.
+    /// Measurement duration, in seconds
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=600))]
     pub seconds: u64,
 }
@@ -127,7 +127,7 @@ impl Source {
         let reached = sent.wait_for(|sent| *sent >= n).await;
         reached
             .map(|_| ())
-            .map_err(|_| Failure::failed("the source ended before its time"))
+            .map_err(|_| Failure::failed("the source ended early"))
     }
 }
 
@@ -231,7 +231,7 @@ pub async fn measure(
     if !all {
         let count = *first.borrow();
         return Err(Failure::failed(format!(
-            "{count} of {expected} receivers got a frame within {FIRST_FRAME_TIMEOUT:?}"
+            "{count} of {expected} subscribers received a frame within {FIRST_FRAME_TIMEOUT:?}"
         )));
     }
     // Half a second ahead, so that all subscribers know the range before it begins.

@@ -34,7 +34,7 @@ impl NodeProcess {
     /// Starts `longspan bench VERB` and waits until it listens.
     pub fn start(name: &str, verb: &str, spec: &Path) -> Outcome<NodeProcess> {
         let cannot =
-            |why: &dyn std::fmt::Display| Failure::failed(format!("{name} does not start: {why}"));
+            |why: &dyn std::fmt::Display| Failure::failed(format!("{name} failed to start: {why}"));
         let program = std::env::current_exe().map_err(|error| cannot(&error))?;
         let mut child = Command::new(program)
             .args(["bench", verb, "--spec"])
@@ -78,11 +78,11 @@ impl NodeProcess {
         match self.lines.recv_timeout(bound) {
             Ok(line) if line == expected => Ok(()),
             Err(mpsc::RecvTimeoutError::Timeout) => Err(Failure::failed(format!(
-                "{}: not within {bound:?}: {expected}",
+                "{}: timed out after {bound:?} waiting for: {expected}",
                 self.name
             ))),
             _ => Err(Failure::failed(format!(
-                "{} ended; its reason stands above",
+                "{} exited; see its output above",
                 self.name
             ))),
         }
@@ -96,7 +96,7 @@ impl NodeProcess {
     /// CPU time and memory of the process.
     pub fn usage(&self) -> Outcome<Usage> {
         Usage::of(self.child.id())
-            .ok_or_else(|| Failure::failed(format!("{} ended during the run", self.name)))
+            .ok_or_else(|| Failure::failed(format!("{} exited during the run", self.name)))
     }
 }
 

@@ -64,7 +64,7 @@ pub struct Spec {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Controller {
-    /// The product's own
+    /// Longspan's congestion controller
     #[default]
     Ours,
     /// quinn's Cubic
@@ -72,7 +72,7 @@ pub enum Controller {
     /// quinn's NewReno
     #[value(name = "newreno")]
     NewReno,
-    /// quinn's BBR, experimental there
+    /// quinn's BBR (experimental)
     Bbr,
 }
 

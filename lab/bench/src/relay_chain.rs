@@ -258,7 +258,7 @@ impl RelayChain {
         while let Err(why) = edge.handle.ready() {
             if Instant::now() > deadline {
                 return Err(Failure::failed(format!(
-                    "{name} is not attached within {ATTACH_TIMEOUT:?}: {why}"
+                    "{name} did not attach within {ATTACH_TIMEOUT:?}: {why}"
                 )));
             }
             tokio::time::sleep(POLL_INTERVAL).await;

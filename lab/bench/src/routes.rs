@@ -23,19 +23,19 @@ use super::report::{self, Distribution};
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
-    /// Relays, spread over the bundled regions.
+    /// Number of relays, spread over the bundled regions
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(2..=1_024))]
     relays: u32,
-    /// Policy classes: the default and, for each more, one that forbids some country.
+    /// Number of policy classes: the default class, plus others that each exclude one country
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=MAX_CLASSES as i64))]
     class_count: u32,
-    /// Full computations.
+    /// Number of full computations
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     rounds: u32,
-    /// Changes of one link.
+    /// Number of single-link changes
     #[arg(long, default_value_t = 400, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     changes: u32,
-    /// What links are drawn from.
+    /// Random seed for the links
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }

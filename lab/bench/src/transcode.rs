@@ -18,7 +18,7 @@ const AUDIO: u8 = 8;
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
-    /// How long the sound is that is converted each way
+    /// Duration of the audio to transcode in each direction, in seconds
     #[arg(long, default_value_t = 600, value_parser = clap::value_parser!(u32).range(1..=86_400))]
     seconds: u32,
 }
@@ -75,7 +75,7 @@ fn lesson(seconds: u32) -> Outcome<Vec<Sample>> {
 fn convert(to: AudioCodec, source: &[Sample]) -> Outcome<(Vec<Sample>, u64)> {
     let cpu_us = || {
         let usage = Usage::of(std::process::id()).map(|usage| usage.cpu_us);
-        usage.ok_or_else(|| Failure::failed("/proc tells no CPU times"))
+        usage.ok_or_else(|| Failure::failed("cannot read CPU times from /proc"))
     };
     let before = cpu_us()?;
     let mut converter = Converter::new(to);

@@ -36,21 +36,21 @@ pub fn read(file: &Path) -> Outcome<BTreeMap<String, String>> {
         .mode();
     if mode & 0o007 != 0 {
         return Err(failure(&format!(
-            "everybody on this machine may read it; run chmod o-rwx {}",
+            "it is world-readable; run chmod o-rwx {}",
             file.display()
         )));
     }
     let keys: BTreeMap<String, String> = toml::from_str(&text).map_err(|error| {
         let why = text::explain(&text, error.span(), error.message());
-        failure(&format!("{why}; each line is ID = \"SECRET\""))
+        failure(&format!("{why}; each line must be ID = \"SECRET\""))
     })?;
     // Blanks belong to the secret: other programs that sign tokens may use the same one.
     for (id, _) in keys.iter().filter(|(_, secret)| secret.trim() != *secret) {
-        tracing::warn!(file = %file.display(), id, "the secret begins or ends with a blank");
+        tracing::warn!(file = %file.display(), id, "the secret starts or ends with whitespace");
     }
     if keys.len() > MAX_KEYS {
         return Err(failure(&format!(
-            "it holds {} keys; the limit is {MAX_KEYS}",
+            "it contains {} keys; the limit is {MAX_KEYS}",
             keys.len()
         )));
     }
@@ -61,17 +61,17 @@ pub fn read(file: &Path) -> Outcome<BTreeMap<String, String>> {
 pub fn create(file: &Path, id: &str) -> Outcome<String> {
     // Key ids follow the rules of node ids, as they are used in URLs, logs and TOML keys.
     longspan_proto::ids::NodeId::new(id)
-        .map_err(|error: NameError| Failure::usage(format!("key id {id:?}: {error}")))?;
+        .map_err(|error: NameError| Failure::usage(format!("key ID {id:?}: {error}")))?;
     let mut keys = read(file)?;
     if keys.contains_key(id) {
         return Err(Failure::refused(format!(
-            "{} holds a key {id:?} already; choose another --id",
+            "{} already contains key {id:?}; choose another --id",
             file.display()
         )));
     }
     if keys.len() >= MAX_KEYS {
         return Err(Failure::refused(format!(
-            "{} holds {MAX_KEYS} keys, the limit; remove one",
+            "{} has reached the limit of {MAX_KEYS} keys; remove one",
             file.display()
         )));
     }
@@ -85,7 +85,8 @@ pub fn create(file: &Path, id: &str) -> Outcome<String> {
 /// 64 random hex digits.
 pub fn secret() -> Outcome<String> {
     let mut bytes = [0; SECRET_BYTES];
-    rand::fill(&mut bytes).map_err(|_| Failure::failed("the system gives no random numbers"))?;
+    rand::fill(&mut bytes)
+        .map_err(|_| Failure::failed("the system's random number generator failed"))?;
     Ok(text::hex(&bytes))
 }
 

@@ -19,7 +19,7 @@ pub fn raise() {
         ..limit
     };
     if let Err(error) = setrlimit(Resource::Nofile, raised) {
-        tracing::warn!(%error, limit = ?limit.current, "the limit of open files is not raised");
+        tracing::warn!(%error, limit = ?limit.current, "cannot raise the open file limit");
     }
 }
 
@@ -33,8 +33,8 @@ fn text(limit: u64, connections: u64) -> Option<String> {
     let room = limit.saturating_sub(OTHERS);
     (room < connections).then(|| {
         format!(
-            "the system lets this process open {limit} files, so about {room} users find room here, not {connections}; \
-             raise the hard limit: LimitNOFILE=65536 in its systemd unit, or ulimit -Hn"
+            "the open file limit is {limit}, which allows about {room} connections instead of {connections}; \
+             raise the hard limit: LimitNOFILE=65536 in the systemd unit, or ulimit -Hn"
         )
     })
 }
@@ -48,9 +48,13 @@ mod tests {
         assert_eq!(text(25_256, 25_000), None);
         let told = text(4_096, 25_000).expect("too few");
         assert!(
-            told.contains("3840 users") && told.contains("25000"),
+            told.contains("3840 connections") && told.contains("25000"),
             "{told}"
         );
-        assert!(text(100, 1).expect("too few").contains("0 users"));
+        assert!(
+            text(100, 1)
+                .expect("too few")
+                .contains("about 0 connections")
+        );
     }
 }

@@ -7,11 +7,11 @@ use clap::ValueEnum;
 /// The role of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Role {
-    /// A backbone node.
+    /// A node that forwards traffic across the backbone
     Relay,
-    /// A node near users.
+    /// A node that users connect to
     Edge,
-    /// The control plane.
+    /// A control plane server
     Controller,
 }
 

@@ -23,14 +23,14 @@ pub fn bare_token(content: &[u8]) -> io::Result<String> {
         return refused("it is empty; write the token into it");
     }
     if token.lines().count() > 1 {
-        return refused("it holds several lines; leave only the token");
+        return refused("it contains several lines; keep only the token");
     }
     // RFC 6750 allows fewer characters, but tokens that worked before must remain valid.
     if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return refused("the token holds a blank or a character beyond ASCII; write it without");
+        return refused("the token contains whitespace or non-ASCII characters; remove them");
     }
     if token.starts_with(['"', '\'']) && token.ends_with(['"', '\'']) {
-        return refused("quotes stand around the token; remove them");
+        return refused("the token is enclosed in quotes; remove them");
     }
     Ok(token.to_owned())
 }
@@ -65,8 +65,8 @@ mod tests {
             ("\n", "empty"),
             ("# the token\nsecret-1\n", "several lines"),
             ("\"secret-1\"\n", "quotes"),
-            ("“secret-1”\n", "beyond ASCII"),
-            ("secret 1\n", "blank"),
+            ("“secret-1”\n", "non-ASCII"),
+            ("secret 1\n", "whitespace"),
         ] {
             let error = read(content.as_bytes()).expect_err("refused");
             assert!(error.contains(why), "{content:?}: {error}");

@@ -52,7 +52,7 @@ impl Authority {
     pub fn open(certificate: &str, key: &str) -> Result<Authority, Error> {
         let key = KeyPair::from_pem(key)?;
         let der = CertificateDer::from_pem_slice(certificate.as_bytes())
-            .map_err(|error| Error(format!("the CA certificate: {error}")))?;
+            .map_err(|error| Error(format!("invalid CA certificate: {error}")))?;
         let issuer = Issuer::from_ca_cert_der(&der, key)?;
         let authority = Authority {
             issuer: Some(issuer),
@@ -66,7 +66,7 @@ impl Authority {
     /// An authority whose key is elsewhere: it signs nothing.
     pub fn without_key(certificate: &str) -> Result<Authority, Error> {
         let der = CertificateDer::from_pem_slice(certificate.as_bytes())
-            .map_err(|error| Error(format!("the CA certificate: {error}")))?;
+            .map_err(|error| Error(format!("invalid CA certificate: {error}")))?;
         Ok(Authority {
             issuer: None,
             certificate: certificate.to_owned(),
@@ -81,7 +81,7 @@ impl Authority {
 
     fn issuer(&self) -> Result<&Issuer<'static, KeyPair>, Error> {
         let issuer = self.issuer.as_ref();
-        issuer.ok_or_else(|| Error("the key of the CA is not here".to_owned()))
+        issuer.ok_or_else(|| Error("the CA key is not available".to_owned()))
     }
 
     /// A key of another authority would sign what nobody accepts.
@@ -92,9 +92,9 @@ impl Authority {
             .map_err(|error| Error(error.to_string()))?;
         let unusable = |error: webpki::Error| match error {
             webpki::Error::InvalidSignatureForPublicKey => {
-                Error("the CA's key does not belong to its certificate".to_owned())
+                Error("the CA key does not match the CA certificate".to_owned())
             }
-            error => Error(format!("the CA certificate: {error}")),
+            error => Error(format!("invalid CA certificate: {error}")),
         };
         let anchor = webpki::anchor_from_trusted_cert(ca).map_err(unusable)?;
         let end = webpki::EndEntityCert::try_from(&leaf).map_err(unusable)?;
@@ -249,7 +249,7 @@ mod tests {
             Authority::create(now).unwrap(),
         );
         let told = Authority::open(&one.certificate, &other.key).err().unwrap();
-        assert!(told.to_string().contains("does not belong"), "{told}");
+        assert!(told.to_string().contains("does not match"), "{told}");
         assert!(Authority::open("", &one.key).is_err());
         assert!(Authority::open(&one.certificate, "").is_err());
     }

@@ -21,16 +21,16 @@ pub fn explain(error: &(dyn Error + 'static)) -> String {
         return alert_text(alert);
     }
     if text.contains(NO_HTTP2) {
-        return "it does not speak plain HTTP/2: is it https:// and not http://?".to_owned();
+        return "it does not speak plain HTTP/2; try https:// instead of http://".to_owned();
     }
     let mut kinds =
         causes(error).filter_map(|cause| Some(cause.downcast_ref::<io::Error>()?.kind()));
     match kinds.find(|kind| *kind != io::ErrorKind::Other) {
         Some(io::ErrorKind::ConnectionRefused) => {
-            "nothing listens there: connection refused".to_owned()
+            "connection refused: nothing is listening on that port".to_owned()
         }
         Some(io::ErrorKind::TimedOut) => {
-            "no answer: the machine is down, or a firewall drops the packets".to_owned()
+            "connection timed out: the machine is down, or a firewall drops the packets".to_owned()
         }
         _ => text,
     }
@@ -72,20 +72,21 @@ fn tls_error(error: &rustls::Error) -> Option<String> {
                 expected,
                 presented,
             } => format!(
-                "its certificate is not for {}, but for {}",
+                "its certificate is not valid for {}, only for {}",
                 expected.to_str(),
                 names(presented)
             ),
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-                "its certificate has expired; or is this machine's clock wrong?".to_owned()
+                "its certificate has expired, or this machine's clock is wrong".to_owned()
             }
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-                "its certificate is not valid yet; is this machine's clock right?".to_owned()
+                "its certificate is not valid yet; check this machine's clock".to_owned()
             }
-            other => format!("its certificate is refused: {other}"),
+            other => format!("its certificate was rejected: {other}"),
         },
         rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
-            "it answers without TLS: is it http:// and not https://, or another port?".to_owned()
+            "it responded without TLS; try http:// instead of https://, or check the port"
+                .to_owned()
         }
         _ => return None,
     };
@@ -98,18 +99,18 @@ fn alert_text(alert: &str) -> String {
         .take_while(char::is_ascii_alphanumeric)
         .collect();
     let why = match name.as_str() {
-        "CertificateExpired" => "it has expired, or is not valid yet by the other clock",
-        "UnknownCA" => "another CA signed it",
+        "CertificateExpired" => "it has expired or is not valid yet, according to the peer's clock",
+        "UnknownCA" => "it is signed by another CA",
         "CertificateRevoked" => "it is revoked",
-        "CertificateRequired" => "none was shown",
+        "CertificateRequired" => "none was presented",
         "BadCertificate"
         | "CertificateUnknown"
         | "UnsupportedCertificate"
         | "AccessDenied"
-        | "DecryptError" => "it is not accepted",
-        _ => return format!("it ends the TLS handshake: {name}"),
+        | "DecryptError" => "it was not accepted",
+        _ => return format!("it aborted the TLS handshake: {name}"),
     };
-    format!("it refuses this node's certificate (tls.cert): {why}")
+    format!("it rejected this node's certificate (tls.cert): {why}")
 }
 
 /// The names in a certificate, as rustls and webpki tell them: `DnsName("relay-1")`.
@@ -150,7 +151,7 @@ mod tests {
         };
         assert_eq!(
             certificate(name),
-            "its certificate is not for ctl-2, but for ctl-1"
+            "its certificate is not valid for ctl-2, only for ctl-1"
         );
         let plain = rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType);
         assert!(tls(plain).contains("without TLS"));
@@ -167,7 +168,7 @@ mod tests {
         let text = "connection error: received fatal alert: CertificateExpired";
         let why = explained(io::ErrorKind::Other, text);
         assert!(
-            why.contains("refuses this node's certificate") && why.contains("expired"),
+            why.contains("rejected this node's certificate") && why.contains("expired"),
             "{why}"
         );
     }

@@ -117,7 +117,7 @@ fn read(chain: &[u8], key: &[u8]) -> Result<Arc<CertifiedKey>, Error> {
         .map(Arc::new)
         .map_err(|error| match error {
             rustls::Error::InconsistentKeys(_) => {
-                unusable(&"the private key is not that of the certificate")
+                unusable(&"the private key does not match the certificate")
             }
             error => unusable(&error),
         })

@@ -52,7 +52,7 @@ const LAST_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// From when on a certificate's end is near, since the Unix epoch.
 pub(crate) fn late(certificate: &CertificateDer<'_>) -> Result<Duration, Error> {
     let (_, parsed) = X509Certificate::from_der(certificate)
-        .map_err(|error| Error(format!("the certificate: {error}")))?;
+        .map_err(|error| Error(format!("invalid certificate: {error}")))?;
     let since_epoch = |seconds: i64| Duration::from_secs(seconds.try_into().unwrap_or_default());
     let validity = parsed.validity();
     let mut begins = since_epoch(validity.not_before.timestamp());
@@ -78,7 +78,7 @@ pub struct PeerCertificate {
 impl PeerCertificate {
     /// Reads the peer's own certificate.
     pub fn read(certificate: &CertificateDer<'_>) -> Result<PeerCertificate, Error> {
-        let unusable = |why: &dyn fmt::Display| Error(format!("the certificate: {why}"));
+        let unusable = |why: &dyn fmt::Display| Error(format!("invalid certificate: {why}"));
         let (_, parsed) =
             X509Certificate::from_der(certificate).map_err(|error| unusable(&error))?;
         // Names that this library does not read name no role of ours.

@@ -37,7 +37,7 @@ impl Certificate {
         match own.verify_for_usage(algorithms, &anchors, between, now, usage, None, None) {
             Ok(_) => Ok(()),
             Err(webpki::Error::UnknownIssuer | webpki::Error::InvalidSignatureForPublicKey) => {
-                Err(unusable(&"another CA signed it"))
+                Err(unusable(&"it is signed by another CA"))
             }
             Err(error) => Err(unusable(&error)),
         }
@@ -61,7 +61,7 @@ pub fn check_name(certificate: &CertificateDer<'_>, name: &str) -> Result<(), Er
         .verify_is_valid_for_subject_name(&name)
         .map_err(|error| match error {
             webpki::Error::CertNotValidForName(found) => {
-                Error(format!("it names {}", names(&found.presented)))
+                Error(format!("it is valid for {}", names(&found.presented)))
             }
             error => Error(error.to_string()),
         })
@@ -82,7 +82,7 @@ pub fn check_time(certificate: &CertificateDer<'_>, now: Duration) -> Result<(),
                 span(seconds.saturating_sub(not_after.as_secs()))
             ),
             Err(webpki::Error::CertNotValidYet { not_before, .. }) => format!(
-                "it is valid only in {}; is this machine's clock right?",
+                "it only becomes valid in {}; check this machine's clock",
                 span(not_before.as_secs().saturating_sub(seconds))
             ),
             _ => return Ok(()),
@@ -117,7 +117,7 @@ mod tests {
         let check = |name| check_name(own.der(), name).map_err(|error| error.to_string());
         assert_eq!((check("relay-1"), check("203.0.113.7")), (Ok(()), Ok(())));
         let other = check("relay-2").unwrap_err();
-        assert!(other.starts_with("it names relay-1, "), "{other}");
+        assert!(other.starts_with("it is valid for relay-1, "), "{other}");
     }
 
     #[test]
@@ -136,6 +136,9 @@ mod tests {
             Err("it expired 3 days ago".to_owned())
         );
         let early = check(now - 3 * DAY).unwrap_err();
-        assert!(early.starts_with("it is valid only in 2 days"), "{early}");
+        assert!(
+            early.starts_with("it only becomes valid in 2 days"),
+            "{early}"
+        );
     }
 }

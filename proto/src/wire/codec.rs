@@ -11,7 +11,7 @@ pub const MAX_VARINT: u64 = (1 << 62) - 1;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The message ends before its last field.
-    #[error("{what} ends early")]
+    #[error("{what} is truncated")]
     Short {
         /// The field.
         what: &'static str,
@@ -27,7 +27,7 @@ pub enum Error {
         limit: u64,
     },
     /// An unknown code.
-    #[error("{what} {value} is not known")]
+    #[error("unknown {what} {value}")]
     Unknown {
         /// The field.
         what: &'static str,
@@ -44,7 +44,7 @@ pub enum Error {
         what: &'static str,
     },
     /// A wrong tag or signature.
-    #[error("the {what} does not fit")]
+    #[error("invalid {what}")]
     Forged {
         /// What is wrong.
         what: &'static str,

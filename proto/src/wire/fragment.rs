@@ -293,9 +293,9 @@ mod tests {
                 .to_string()
         };
         assert_eq!(refused(2, 2, 1), "fragment index is 2; the limit is 1");
-        assert_eq!(refused(0, 2, 1_099), "fragment length 1099 is not known");
-        assert_eq!(refused(1, 2, 1_101), "fragment length 1101 is not known");
-        assert_eq!(refused(953, 954, 277), "fragment length 277 is not known");
+        assert_eq!(refused(0, 2, 1_099), "unknown fragment length 1099");
+        assert_eq!(refused(1, 2, 1_101), "unknown fragment length 1101");
+        assert_eq!(refused(953, 954, 277), "unknown fragment length 277");
         assert_eq!(
             refused(0, 1_000, 1_100),
             "last fragment is 999; the limit is 953"

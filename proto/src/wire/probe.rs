@@ -115,9 +115,7 @@ impl Probe {
         let (body, tag) = datagram.split_at(LEN - TAG_LEN);
         let expected = hmac::sign(&key.0, body);
         aws_lc_rs::constant_time::verify_slices_are_equal(&expected.as_ref()[..TAG_LEN], tag)
-            .map_err(|_| Error::Forged {
-                what: "probe's tag",
-            })?;
+            .map_err(|_| Error::Forged { what: "probe tag" })?;
         let mut r = Reader::new(Bytes::copy_from_slice(body));
         match r.u8("first byte")? {
             FIRST_BYTE => {}
@@ -128,7 +126,7 @@ impl Probe {
         let sent = u64::from_be_bytes(r.array("sent")?);
         if sent > MAX_VARINT {
             return Err(Error::Limit {
-                what: "probe's send time",
+                what: "probe send time",
                 value: sent,
                 limit: MAX_VARINT,
             });
@@ -197,9 +195,7 @@ mod tests {
         };
         let good = probe.encode(&Key::new(&KEY));
         assert_eq!(Probe::decode(&good, &Key::new(&KEY)), Ok(probe));
-        let forged = Error::Forged {
-            what: "probe's tag",
-        };
+        let forged = Error::Forged { what: "probe tag" };
         assert_eq!(
             Probe::decode(&good, &Key::new(&[8; 32])),
             Err(forged.clone())

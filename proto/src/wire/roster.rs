@@ -64,7 +64,7 @@ impl Roster {
             bytes += name.len();
             if bytes > MAX_NAMES_BYTES {
                 return Err(Error::Limit {
-                    what: "names' bytes",
+                    what: "total name length",
                     value: bytes as u64,
                     limit: MAX_NAMES_BYTES as u64,
                 });

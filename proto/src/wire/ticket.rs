@@ -158,7 +158,7 @@ impl Ticket {
         UnparsedPublicKey::new(&ED25519, public_key)
             .verify(body, signature)
             .map_err(|_| Error::Forged {
-                what: "ticket's signature",
+                what: "ticket signature",
             })?;
         let mut r = Reader::new(signed.slice(..body_len));
         match r.u8("ticket version")? {
@@ -301,7 +301,7 @@ mod tests {
         assert_eq!(Ticket::verify(signed.clone(), &public), Ok(ticket()));
         let other = Signer::from_secret(b"another").unwrap().public_key();
         let forged = Error::Forged {
-            what: "ticket's signature",
+            what: "ticket signature",
         };
         assert_eq!(Ticket::verify(signed.clone(), &other), Err(forged.clone()));
         for at in 0..signed.len() {

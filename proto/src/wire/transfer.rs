@@ -94,8 +94,8 @@ impl LogId {
     /// Reads the encoding.
     pub fn decode(r: &mut Reader) -> Result<LogId, Error> {
         Ok(LogId {
-            group: r.varint("log's group")?,
-            era: r.varint_up_to("log's era", u16::MAX.into())? as u16,
+            group: r.varint("log group")?,
+            era: r.varint_up_to("log era", u16::MAX.into())? as u16,
         })
     }
 }

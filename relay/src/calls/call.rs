@@ -29,7 +29,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// No path leads there now.
-    #[error("{node} is not reachable: {why}")]
+    #[error("{node} is unreachable: {why}")]
     Unreachable {
         /// The called node.
         node: NodeId,
@@ -37,7 +37,7 @@ pub enum CallError {
         why: String,
     },
     /// It was refused.
-    #[error("the call to {node} was refused: {message}")]
+    #[error("the call to {node} was rejected: {message}")]
     Refused {
         /// The called node. One on the path to it may have refused.
         node: NodeId,
@@ -61,7 +61,7 @@ pub enum CallError {
         len: usize,
     },
     /// The other end or a node between failed.
-    #[error("the call broke: {0}")]
+    #[error("the call failed: {0}")]
     Broken(String),
 }
 
@@ -88,7 +88,7 @@ impl Call {
                 node: to.clone(),
                 after: REPLY_TIMEOUT,
             })??
-            .ok_or_else(|| CallError::Broken("it ended before the reply".into()))?;
+            .ok_or_else(|| CallError::Broken("it was closed before the reply".into()))?;
         match Reply::decode(reply).map_err(|e| CallError::Broken(e.to_string()))? {
             Reply::Accepted => Ok(call),
             Reply::Refused { status, message } => Err(CallError::Refused {
@@ -145,8 +145,10 @@ impl CallSender {
             Up::Local(sender) => sender
                 .send(message)
                 .await
-                .map_err(|_| CallError::Broken("the other end is gone".into())),
-            Up::Finished => Err(CallError::Broken("this end has finished".into())),
+                .map_err(|_| CallError::Broken("the peer disconnected".into())),
+            Up::Finished => Err(CallError::Broken(
+                "the sending side is already closed".into(),
+            )),
         }
     }
 
@@ -192,7 +194,11 @@ impl CallReceiver {
                     reader.push(&chunk);
                 }
                 Ok(None) if reader.is_whole() => return Ok(None),
-                Ok(None) => return Err(CallError::Broken("it ended inside a message".into())),
+                Ok(None) => {
+                    return Err(CallError::Broken(
+                        "it was closed in the middle of a message".into(),
+                    ));
+                }
                 Err(e) => return Err(CallError::Broken(e.to_string())),
             }
         }
@@ -201,7 +207,7 @@ impl CallReceiver {
 
 /// The first link of the call is down. The connection's end would come much later.
 fn link_down() -> CallError {
-    CallError::Broken("the link to its next node is down".into())
+    CallError::Broken("the link to the next hop is down".into())
 }
 
 /// The first link that a call crosses. Each message marks it as active: such a link is probed often, so its failure is

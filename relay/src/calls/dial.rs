@@ -29,7 +29,7 @@ pub(crate) async fn open(
 ) -> Result<Call, CallError> {
     let mut last_error = CallError::Unreachable {
         node: to.clone(),
-        why: "no way is known".into(),
+        why: "no route".into(),
     };
     for path in suspected_last(shared, paths) {
         let Some((first, rest)) = path.split_first() else {
@@ -99,7 +99,7 @@ pub(super) async fn open_stream(peer: &Peer, open: &Open) -> Result<(Sender, Rec
         }
     };
     let (send, recv) = opened
-        .map_err(|_| CallError::Broken(format!("{} takes no more calls at present", peer.node)))?
+        .map_err(|_| CallError::Broken(format!("{} is not accepting more calls", peer.node)))?
         .map_err(|e| broken(&e))?;
     let mut out = BytesMut::new();
     open.encode(&mut out);

@@ -51,7 +51,7 @@ impl Served {
             return Err(Unserved {
                 call: Box::new(call),
                 status: Status::NotServed,
-                message: format!("nobody serves {verb:?} here"),
+                message: format!("{verb:?} is not served by this node"),
             });
         };
         server.try_send(call).map_err(|error| {
@@ -60,10 +60,10 @@ impl Served {
                     let waiting = self.queue;
                     (
                         Status::Busy,
-                        format!("{waiting} calls wait here, the limit"),
+                        format!("the limit of {waiting} queued calls is reached"),
                     )
                 }
-                TrySendError::Closed(_) => (Status::NotServed, "its server is gone".into()),
+                TrySendError::Closed(_) => (Status::NotServed, "the service has stopped".into()),
             };
             Unserved {
                 call: Box::new(error.into_inner()),

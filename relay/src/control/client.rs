@@ -55,7 +55,7 @@ impl Client {
             own_address: OwnAddress::new(),
             last_good: LastGood::new(config.data_dir.as_deref()),
             current: watch::Sender::new(None),
-            error: watch::Sender::new("no controller was asked yet".into()),
+            error: watch::Sender::new("no controller has been contacted yet".into()),
             table_version: watch::Sender::new(None),
             claimed: Mutex::default(),
         })
@@ -206,7 +206,7 @@ async fn reply<T>(
 ) -> Result<T, ClaimError> {
     let unavailable = |why: String| Err(ClaimError::Unavailable(why));
     match tokio::time::timeout(REQUEST_TIMEOUT, request).await {
-        Err(_) => unavailable(format!("no answer within {REQUEST_TIMEOUT:?}")),
+        Err(_) => unavailable(format!("no response within {REQUEST_TIMEOUT:?}")),
         Ok(Ok(reply)) => Ok(reply.into_inner()),
         Ok(Err(status)) => {
             let message = status.message().to_owned();

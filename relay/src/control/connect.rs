@@ -115,7 +115,7 @@ pub(crate) type Connecting = Pin<Box<dyn Future<Output = Result<Channel, String>
 fn endpoint(url: &str, tls: Option<ClientTlsConfig>) -> Result<Endpoint, String> {
     let uri: Uri = url.parse().map_err(|e| format!("{e}"))?;
     if uri.host().is_none() {
-        return Err("it names no host".into());
+        return Err("it has no host".into());
     }
     let endpoint = Endpoint::from(uri.clone())
         .connect_timeout(CONNECT_TIMEOUT)
@@ -125,8 +125,8 @@ fn endpoint(url: &str, tls: Option<ClientTlsConfig>) -> Result<Endpoint, String>
     match (uri.scheme_str(), tls) {
         (Some("http"), _) => Ok(endpoint),
         (Some("https"), Some(tls)) => endpoint.tls_config(tls).map_err(|e| e.to_string()),
-        (Some("https"), None) => Err("no TLS identity is given".into()),
-        _ => Err("the scheme is neither http nor https".into()),
+        (Some("https"), None) => Err("no TLS identity is configured".into()),
+        _ => Err("the scheme must be http or https".into()),
     }
 }
 

@@ -72,7 +72,7 @@ impl LastGood {
             Ok(message) => Some(message),
             Err(e) if e.kind() == io::ErrorKind::NotFound => None,
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "not used");
+                tracing::warn!(path = %path.display(), %error, "cannot read saved state; ignoring it");
                 None
             }
         }
@@ -98,7 +98,7 @@ impl LastGood {
                 Ok(()) => drop(failing.remove(name)),
                 // Logged once: a full disk stays full for long, and tables arrive every few seconds.
                 Err(error) if failing.insert(name) => {
-                    tracing::warn!(path = %path.display(), %error, "not kept");
+                    tracing::warn!(path = %path.display(), %error, "cannot save state");
                 }
                 Err(_) => {}
             }

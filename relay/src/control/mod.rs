@@ -55,15 +55,15 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         client.current.send_replace(None);
         // Neighbours would take this node for the one that has the name.
         if ended.name_in_use && !shared.name_in_use.send_replace(true) {
-            quic::close_all(&shared, b"another node has its name");
+            quic::close_all(&shared, b"another node has the same name");
         }
         let why = format!("{url}: {}", ended.why);
         // A warning when the session is lost, not for each attempt.
         if ended.was_welcomed || !is_known_lost {
             is_known_lost = true;
-            tracing::warn!("no session with a controller, what runs goes on: {why}");
+            tracing::warn!("no controller session; existing traffic continues: {why}");
         } else {
-            tracing::debug!("no session with a controller: {why}");
+            tracing::debug!("no controller session: {why}");
         }
         client.error.send_replace(why);
         let pause = rotation.ended(ended.was_welcomed, ended.leader, rand::random());
@@ -95,7 +95,7 @@ async fn hold_session(
         metrics::counter!("longspan_control_reconnects_total").increment(1);
         tracing::info!(
             controller = url,
-            "the session moves to a new connection: the old one is silent"
+            "controller connection is unresponsive; moving the session to a new connection"
         );
     }
 }

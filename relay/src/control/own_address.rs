@@ -27,10 +27,10 @@ pub(crate) enum NoAddress {
 impl std::fmt::Display for NoAddress {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(
-            "quic.listen is all addresses of this machine, and which one others reach is unknown: ",
+            "quic.listen is a wildcard address, and the address to advertise cannot be detected: ",
         )?;
         match self {
-            NoAddress::OnlyLoopback => f.write_str("its controllers are on loopback")?,
+            NoAddress::OnlyLoopback => f.write_str("the controllers are on loopback")?,
             NoAddress::Unknown(why) => f.write_str(why)?,
         }
         f.write_str("; set quic.advertise")
@@ -74,7 +74,7 @@ impl OwnAddress {
         if let (true, Ok(found)) = (is_new, &found) {
             tracing::info!(
                 address = %found[0],
-                "others are told this address, from which the controllers are reached; quic.advertise names another one"
+                "advertising the address that is used to reach the controllers; set quic.advertise to override it"
             );
         }
         self.0.borrow().clone()
@@ -97,10 +97,8 @@ async fn search(controllers: &[String], bound: SocketAddr) -> Result<SocketAddr,
 async fn towards(url: &str, bound: SocketAddr) -> Result<IpAddr, String> {
     let uri: Uri = url.parse().map_err(|error| format!("{error}"))?;
     let found = timeout(LOOKUP_TIMEOUT, lookup_host(host_and_port(&uri)));
-    let found = found
-        .await
-        .map_err(|_| "the name is not looked up in time")?;
-    let mut why = "it has no IPv4 address, and quic.listen no IPv6 one".to_owned();
+    let found = found.await.map_err(|_| "DNS lookup timed out")?;
+    let mut why = "it has no IPv4 address, and quic.listen is not IPv6".to_owned();
     for controller in found.map_err(|error| error.to_string())? {
         if controller.is_ipv6() && bound.is_ipv4() {
             continue;

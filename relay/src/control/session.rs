@@ -115,7 +115,7 @@ struct Session<'a> {
 pub(super) async fn hold(shared: &Arc<Shared>, channel: Channel, lease: &mut i64) -> Ended {
     let mut was_welcomed = false;
     let error = match run(shared, channel, lease, &mut was_welcomed).await {
-        Ok(()) => "the controller ended it".into(),
+        Ok(()) => "the controller closed the session".into(),
         Err(error) => error,
     };
     Ended {
@@ -176,18 +176,18 @@ async fn run(
     let opened = client.session(ReceiverStream::new(outgoing));
     let mut incoming = tokio::time::timeout(WELCOME_TIMEOUT, opened)
         .await
-        .map_err(|_| format!("no answer within {WELCOME_TIMEOUT:?}"))??
+        .map_err(|_| format!("no response within {WELCOME_TIMEOUT:?}"))??
         .into_inner();
     let first = tokio::time::timeout(WELCOME_TIMEOUT, incoming.message())
         .await
-        .map_err(|_| format!("no welcome within {WELCOME_TIMEOUT:?}"))??;
+        .map_err(|_| format!("no welcome message within {WELCOME_TIMEOUT:?}"))??;
     let Some(to_node::Message::Welcome(welcome)) = first.and_then(|first| first.message) else {
-        return Err("its first word is no welcome".into());
+        return Err("its first message is not a welcome".into());
     };
     *was_welcomed = true;
     shared.name_in_use.send_replace(false);
     *lease = welcome.session;
-    tracing::info!(session = welcome.session, "a controller welcomes this node");
+    tracing::info!(session = welcome.session, "controller session established");
     shared.control.current.send_replace(Some(client::Session {
         client,
         id: welcome.session,
@@ -241,9 +241,9 @@ impl Session<'_> {
         match self.sender.send_timeout(message, SEND_TIMEOUT).await {
             Ok(()) => Ok(()),
             Err(mpsc::error::SendTimeoutError::Timeout(_)) => {
-                Err(format!("it took no word for {SEND_TIMEOUT:?}"))
+                Err(format!("sending timed out after {SEND_TIMEOUT:?}"))
             }
-            Err(mpsc::error::SendTimeoutError::Closed(_)) => Err("the stream broke".into()),
+            Err(mpsc::error::SendTimeoutError::Closed(_)) => Err("the stream failed".into()),
         }
     }
 
@@ -251,7 +251,7 @@ impl Session<'_> {
         match message {
             // A message that only newer nodes know.
             None => {}
-            Some(to_node::Message::Welcome(_)) => return Err("a second welcome".into()),
+            Some(to_node::Message::Welcome(_)) => return Err("duplicate welcome message".into()),
             Some(to_node::Message::Directory(directory)) => {
                 self.shared.control.last_good.keep_directory(&directory);
                 self.shared
@@ -318,7 +318,11 @@ impl Session<'_> {
             }
             Err(why) => {
                 let reason = why.to_string();
-                tracing::warn!(?version, reason, "a table is refused, the one held stays");
+                tracing::warn!(
+                    ?version,
+                    reason,
+                    "route table rejected; keeping the current one"
+                );
                 metrics::counter!("longspan_config_nacks_total").increment(1);
                 let nack = TableNack {
                     version,

@@ -248,7 +248,7 @@ impl Forwarder {
             return;
         }
         match message {
-            Message::Hello(_) => self.disconnect(peer, "a second hello"),
+            Message::Hello(_) => self.disconnect(peer, "duplicate hello"),
             Message::Subscribe(subscribe) => self.subscribe(now, peer, subscribe),
             Message::Ok(ok) => self.confirmed(now, peer, ok),
             Message::Update(update) => self.updated(now, peer, update),
@@ -356,7 +356,7 @@ impl Forwarder {
         if let Some(finishing) = &track.deadlines.finishing
             && finishing.at <= now
         {
-            return self.end_track(now, key, EndReason::Finished, "the track is finished");
+            return self.end_track(now, key, EndReason::Finished, "the track has ended");
         }
         let Some(track) = self.tracks.get_mut(key) else {
             return;
@@ -393,7 +393,7 @@ impl Forwarder {
                 })
         });
         if whole {
-            self.end_track(now, key, EndReason::Finished, "the track is finished");
+            self.end_track(now, key, EndReason::Finished, "the track has ended");
         }
     }
 

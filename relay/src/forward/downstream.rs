@@ -35,10 +35,7 @@ impl Forwarder {
             return self.disconnect(key, "a subscription number was used twice");
         }
         if subscribe.crossed.last() != Some(&peer.node) {
-            return self.disconnect(
-                key,
-                "a subscription's crossed nodes do not end with its sender",
-            );
+            return self.disconnect(key, "a subscription's path does not end with its sender");
         }
         if let Err((reason, message)) = self.consider(now, key, &subscribe) {
             self.refuse(key, subscribe.id, reason, 0, &message);
@@ -70,7 +67,7 @@ impl Forwarder {
             return Ok(());
         };
         if peer.serving.len() >= limit {
-            let message = format!("you have {limit} subscriptions here, the most allowed");
+            let message = format!("the limit of {limit} subscriptions per peer is reached");
             return Err((EndReason::Limit, message));
         }
         let known = self.by_id.get(&subscribe.track).copied();
@@ -81,7 +78,7 @@ impl Forwarder {
         {
             let mbps = |bps: u64| bps as f64 / 1e6;
             let message = format!(
-                "the link from {me} to {} would carry {:.1} of {:.1} Mbit/s",
+                "the link from {me} to {} would be at {:.1} of {:.1} Mbit/s",
                 peer.node,
                 mbps(sent),
                 mbps(capacity)
@@ -98,7 +95,7 @@ impl Forwarder {
         }
         self.hops(crossed.len() + 1 + path.len())?;
         if self.config.role == Role::Edge && !path.is_empty() {
-            let message = format!("{me} is an edge and forwards nothing");
+            let message = format!("{me} is an edge and does not forward tracks");
             return Err((EndReason::Unreachable, message));
         }
         let mut reversing = false;
@@ -108,7 +105,7 @@ impl Forwarder {
                     return Err(ended.clone());
                 }
                 if self.config.role == Role::Edge && !track.is_own() {
-                    let message = format!("{me} is an edge and only watches {}", track.id);
+                    let message = format!("{me} is an edge and only subscribes to {}", track.id);
                     return Err((EndReason::NotFound, message));
                 }
                 if track.is_confirmed() {
@@ -121,7 +118,10 @@ impl Forwarder {
                     }
                 } else if track.upstreams.iter().any(|asked| asked.node == peer.node) {
                     // Each asks the other: both refuse and ask others, instead of waiting for a timeout.
-                    return Err((EndReason::Loop, format!("{me} asks {} itself", peer.node)));
+                    return Err((
+                        EndReason::Loop,
+                        format!("{me} is itself subscribing from {}", peer.node),
+                    ));
                 }
                 known
             }
@@ -132,7 +132,10 @@ impl Forwarder {
                 };
                 if !self.room_for_track() {
                     let limit = self.config.limits.tracks;
-                    return Err((EndReason::Limit, format!("this node knows {limit} tracks")));
+                    return Err((
+                        EndReason::Limit,
+                        format!("this node has reached its limit of {limit} tracks"),
+                    ));
                 }
                 self.add_track(subscribe.track.clone(), origin.clone())
             }
@@ -198,7 +201,7 @@ impl Forwarder {
     pub(super) fn terms(&self, ticket: &Bytes) -> Result<Terms, Refusal> {
         let forbidden = |why: String| (EndReason::Forbidden, why);
         let terms = Terms::read(ticket);
-        let terms = terms.map_err(|why| forbidden(format!("the ticket cannot be read: {why}")))?;
+        let terms = terms.map_err(|why| forbidden(format!("malformed ticket: {why}")))?;
         let Config {
             node,
             role,
@@ -210,8 +213,8 @@ impl Forwarder {
             let here = country.as_ref().map(text);
             let allowed: Vec<String> = terms.residency.iter().map(text).collect();
             return Err(forbidden(format!(
-                "{node} stands in {}; the track may cross {} only",
-                here.as_deref().unwrap_or("no known country"),
+                "{node} is in {}; the track may only cross {}",
+                here.as_deref().unwrap_or("an unknown country"),
                 allowed.join(", ")
             )));
         }
@@ -263,7 +266,7 @@ impl Forwarder {
         let between = nodes.saturating_sub(2);
         let limit = self.config.most_hops;
         if between > limit {
-            let message = format!("{between} nodes between the ends; the limit is {limit}");
+            let message = format!("{between} intermediate nodes; the limit is {limit}");
             return Err((EndReason::TooManyHops, message));
         }
         Ok(())
@@ -403,7 +406,7 @@ impl Forwarder {
                 continue;
             };
             if deadline <= now {
-                let message = "no confirmation from upstream in time";
+                let message = "timed out waiting for upstream confirmation";
                 self.end_receiver(now, receiver, EndReason::Timeout, message);
             } else {
                 next = next.into_iter().chain([deadline]).min();

@@ -42,7 +42,7 @@ impl Forwarder {
         let sub = header.subscription;
         let Some(key) = entry.asked.get(&sub).copied() else {
             if sub >= entry.next_sub {
-                return self.disconnect(peer, "a group for a subscription that was never asked");
+                return self.disconnect(peer, "a group for an unknown subscription");
             }
             return self.stop(peer, stream);
         };
@@ -50,7 +50,7 @@ impl Forwarder {
             return self.disconnect(peer, "a stream was opened twice");
         }
         if header.group >= NUMBER_LIMIT || header.first_frame >= NUMBER_LIMIT {
-            return self.disconnect(peer, "a group or frame number above 2^62");
+            return self.disconnect(peer, "a group or frame number exceeds 2^62");
         }
         let Some(track) = self.tracks.get_mut(key) else {
             return;
@@ -132,7 +132,7 @@ impl Forwarder {
             return;
         };
         if frame.payload.len() > MAX_FRAME {
-            return self.disconnect(peer, "a frame above 1 MB");
+            return self.disconnect(peer, "a frame exceeds 1 MB");
         }
         let (key, sub, group, index) =
             (incoming.track, incoming.sub, incoming.group, incoming.next);
@@ -243,7 +243,7 @@ impl Forwarder {
         };
         let number = dropped.group;
         if number >= NUMBER_LIMIT || dropped.from_frame >= NUMBER_LIMIT {
-            return self.disconnect(peer, "a group or frame number above 2^62");
+            return self.disconnect(peer, "a group or frame number exceeds 2^62");
         }
         let Some(track) = self.tracks.get_mut(key) else {
             return;

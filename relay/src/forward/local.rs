@@ -28,7 +28,12 @@ impl Forwarder {
             Some(key) if self.tracks.get(key).is_some_and(ended) => {
                 // A generation should not be published twice: the track starts anew.
                 for receiver in self.attached(key) {
-                    self.end_receiver(now, receiver, EndReason::Finished, "published again");
+                    self.end_receiver(
+                        now,
+                        receiver,
+                        EndReason::Finished,
+                        "the track was republished",
+                    );
                 }
                 self.forget(key);
                 self.add_track(id, self.config.node.clone())
@@ -153,7 +158,10 @@ impl Forwarder {
             }
             None if !room => Some((
                 EndReason::Limit,
-                format!("this node knows {} tracks", self.config.limits.tracks),
+                format!(
+                    "this node has reached its limit of {} tracks",
+                    self.config.limits.tracks
+                ),
             )),
             None => None,
         };

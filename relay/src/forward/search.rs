@@ -211,7 +211,10 @@ impl Forwarder {
         search.rounds += 1;
         track.upstreams.refused.clear();
         let over = searched >= self.config.retry_for;
-        let message = format!("{}: no way to {} left", track.id, track.request.origin);
+        let message = format!(
+            "{}: no path to {} is available",
+            track.id, track.request.origin
+        );
         for receiver in track.receivers.iter().copied().collect::<Vec<_>>() {
             let to = self.receivers.get(receiver).map(|r| r.to);
             if over || !matches!(to, Some(To::Local(_))) {

@@ -23,7 +23,7 @@ impl Forwarder {
             return Some(*key);
         }
         if sub >= entry.next_sub {
-            self.disconnect(peer, "an answer to a subscription that was never asked");
+            self.disconnect(peer, "a response to an unknown subscription");
         }
         None
     }
@@ -33,7 +33,10 @@ impl Forwarder {
         let repeated = |(at, node): (usize, &NodeId)| chain[..at].contains(node);
         let entry = self.peers.get(&peer)?;
         if chain.last() != Some(&entry.node) || chain.iter().enumerate().any(repeated) {
-            self.disconnect(peer, "a chain that repeats a node or does not end with you");
+            self.disconnect(
+                peer,
+                "a path that repeats a node or does not end with its sender",
+            );
             return None;
         }
         Some(chain.to_vec())
@@ -251,7 +254,7 @@ impl Forwarder {
             return;
         };
         if track.deadlines.finishing.is_some() {
-            let message = "the track is finished";
+            let message = "the track has ended";
             return self.end_track(now, key, EndReason::Finished, message);
         }
         if track.receivers.is_empty() {

@@ -23,7 +23,7 @@ impl Config {
         let issuer = own.check_issuer(&self.tls.load()?.ca, now).err();
         let foreign = issuer.map(|why| {
             let why =
-                format!("{why}, and not the one in tls.ca: nodes with the same tls.ca refuse it");
+                format!("{why}, not the one in tls.ca: nodes with the same tls.ca will reject it");
             self.tls.unusable(&why).to_string()
         });
         let mut warnings: Vec<String> = foreign.into_iter().collect();

@@ -70,7 +70,7 @@ impl Handle {
         let knows_nobody = shared.directory.borrow().nodes.is_empty();
         if knows_nobody && let Err(why) = shared.control.state() {
             return Err(format!(
-                "no controller was reached and none is remembered: {why}"
+                "no controller is reachable and no saved state exists: {why}"
             ));
         }
         if let Some(why) = shared.room_log.get().and_then(|log| log.failure()) {
@@ -79,7 +79,7 @@ impl Handle {
         if shared.config.role == Role::Edge && shared.attached().is_empty() {
             let why = shared.control.state().err();
             let why = why.map_or_else(String::new, |why| format!("; {why}"));
-            return Err(format!("attached to no relay{why}"));
+            return Err(format!("not attached to any relay{why}"));
         }
         Ok(())
     }
@@ -90,7 +90,8 @@ impl Handle {
             let certificate = &self.shared.endpoint.certificate;
             let hours = certificate.remaining().as_secs() / 3_600;
             let is_late = certificate.late() <= unix_time();
-            is_late.then(|| format!("the certificate ends in {hours} h and was not renewed"))
+            is_late
+                .then(|| format!("the certificate expires in {hours} h and has not been renewed"))
         })
     }
 
@@ -373,7 +374,7 @@ impl Handle {
                     .iter()
                     .map(|(node, reason)| match reason {
                         Some(reason) => format!("{node}: {reason:?}"),
-                        None => format!("{node}: no answer"),
+                        None => format!("{node}: no response"),
                     })
                     .collect();
                 let after = |at: Time| ms(at.saturating_since(failover.since).as_micros());

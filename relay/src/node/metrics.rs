@@ -19,119 +19,119 @@ pub(super) fn describe() {
     describe_counter!(
         "longspan_frames_forwarded_total",
         Unit::Count,
-        "Frames put on connections to neighbours, each receiver counted."
+        "Frames sent to neighbours, counted once per subscriber."
     );
     describe_counter!(
         "longspan_link_bytes_total",
         Unit::Bytes,
-        "Frames and control messages sent over a link, counted by its sending end; class is \
-         realtime (audio, messages), state, video, control, parity, or copy (on a second path)."
+        "Bytes of frames and control messages sent over a link, counted by the sender. The class is realtime \
+         (audio, messages), state, video, control, parity (FEC), or copy (duplicates on a second path)."
     );
     describe_counter!(
         "longspan_fragments_restored_total",
         Unit::Count,
-        "Fragments that a link lost and that were restored here from parity."
+        "Fragments lost on a link and recovered by forward error correction (FEC)."
     );
     describe_counter!(
         "longspan_frames_dropped_total",
         Unit::Count,
-        "Frames (by reason duplicate, gap, unknown, cache_full) or whole groups of one receiver \
-         (stale, evicted, broken) that were not forwarded."
+        "Frames (reason: duplicate, gap, unknown, cache_full) or complete groups for one subscriber (stale, \
+         evicted, broken) that were not forwarded."
     );
     describe_counter!(
         "longspan_tracks_shed_total",
         Unit::Count,
-        "Tracks that were sent another way because the link they came over is full."
+        "Tracks moved to another path because their link was at capacity."
     );
     describe_counter!(
         "longspan_rejected_total",
         Unit::Count,
-        "Connections, calls, probes and subscriptions refused, by reason."
+        "Rejected connections, calls, probes and subscriptions, by reason."
     );
     describe_counter!(
         "longspan_control_reconnects_total",
         Unit::Count,
-        "Silent connections to a controller whose session a new one took."
+        "Controller sessions moved to a new connection because the old one was unresponsive."
     );
     describe_counter!(
         "longspan_config_nacks_total",
         Unit::Count,
-        "Route tables refused."
+        "Route tables rejected by this node."
     );
     describe_gauge!(
         "longspan_link_up",
         Unit::Count,
-        "1 while a link that ends here lives."
+        "1 if the link to this node is up, otherwise 0."
     );
     describe_gauge!(
         "longspan_link_rtt_seconds",
         Unit::Seconds,
-        "Smoothed round trip of the probes."
+        "Smoothed round-trip time of the link's probes."
     );
     describe_gauge!(
         "longspan_link_jitter_seconds",
         Unit::Seconds,
-        "95th percentile of what recent probes took beyond the quickest."
+        "Link jitter: 95th percentile of recent probe delays above the minimum."
     );
     describe_gauge!(
         "longspan_link_loss_ratio",
         Unit::Count,
-        "Share of probes lost, 0 to 1."
+        "Packet loss of the link's probes, as a ratio from 0 to 1."
     );
     describe_gauge!(
         "longspan_subscriptions",
         Unit::Count,
-        "Receivers of tracks: neighbours' subscriptions and this node's own."
+        "Active track subscriptions, from neighbours and local."
     );
-    describe_gauge!("longspan_tracks", Unit::Count, "Tracks known.");
+    describe_gauge!("longspan_tracks", Unit::Count, "Tracks on this node.");
     describe_gauge!(
         "longspan_cache_bytes",
         Unit::Bytes,
-        "What the group caches hold."
+        "Size of the track caches."
     );
     describe_gauge!(
         "longspan_route_epoch",
         Unit::Count,
-        "The table's number within its election."
+        "Version of the route table in use, within the current leader's term."
     );
     describe_gauge!(
         "longspan_config_age_seconds",
         Unit::Seconds,
-        "Since a controller last stood behind the route table in use: about 0 while there is a \
-         session, and rising while the node lives on its last good table."
+        "Time since a controller last confirmed the route table in use: about 0 during a controller session, \
+         rising while the node runs on its last valid table."
     );
     describe_gauge!(
         "longspan_cert_expiry_seconds",
         Unit::Seconds,
-        "Until the node's certificate ends; negative afterwards."
+        "Time until the certificate in tls.cert expires; negative once it has expired."
     );
     describe_counter!(
         "longspan_log_packets_lost_total",
         Unit::Count,
-        "Packets between members of placement groups that were lost here, by reason: full, unreachable, \
-         refused (by the neighbour), busy, stranger (it may not speak for that member), stalled."
+        "Packets between placement group members dropped at this node, by reason: full, unreachable, refused (by \
+         the neighbour), busy, stranger (sender not authorized for that member), stalled."
     );
     describe_counter!(
         "longspan_failovers_total",
         Unit::Count,
-        "Tracks that left their upstream without a table's word, by cause: silence, one_way, \
-         closed, degraded, leaving."
+        "Tracks that switched upstream without a route table update, by cause: silence, one_way, closed, \
+         degraded, leaving."
     );
     describe_histogram!(
         "longspan_failover_detect_seconds",
         Unit::Seconds,
-        "Silence at the verdict that a link is down."
+        "How long a link had been silent when it was declared down."
     );
     describe_histogram!(
         "longspan_failover_recover_seconds",
         Unit::Seconds,
-        "From the first suspicion until a track came from elsewhere."
+        "Time from first suspecting a link until a track arrived over another path."
     );
-    describe_gauge!("longspan_peers", Unit::Count, "Neighbours connected.");
+    describe_gauge!("longspan_peers", Unit::Count, "Connected neighbours.");
     describe_counter!(
         "longspan_disconnects_total",
         Unit::Count,
-        "Connections that ended, by neighbour and cause: closed (by either end), reset (the neighbour was restarted), \
+        "Closed connections, by neighbour and cause: closed (by either end), reset (the neighbour restarted), \
          timeout, broken."
     );
 }

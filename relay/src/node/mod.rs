@@ -125,7 +125,7 @@ impl Node {
         tracing::info!(
             node = %shared.config.node,
             address = %shared.endpoint.address,
-            "listens"
+            "listening"
         );
         Ok(Node {
             shared,
@@ -190,7 +190,7 @@ impl Node {
         }
 
         shutdown.cancelled().await;
-        tracing::info!(node = %shared.config.node, "shuts down");
+        tracing::info!(node = %shared.config.node, "shutting down");
         if let Some(room_log) = shared.room_log.get() {
             room_log.resign();
         }
@@ -210,7 +210,7 @@ impl Node {
             .await
             .is_err()
         {
-            tracing::warn!("connections were cut: they did not close in time");
+            tracing::warn!("shutdown timed out; closing the remaining connections");
         }
     }
 }
@@ -234,7 +234,7 @@ async fn leave(shared: &Shared) {
         }
     };
     if timeout(shared.config.limits.leave, left).await.is_err() {
-        tracing::warn!("some neighbours did not find their tracks elsewhere in time");
+        tracing::warn!("some neighbours did not reroute their tracks before shutdown");
     }
 }
 
@@ -254,7 +254,7 @@ fn last_good(
         .map(|table| tables::parse(&table, me, &directory, &Routes::default(), None))
         .transpose()
         .unwrap_or_else(|why| {
-            tracing::warn!(%why, "the kept table is not used");
+            tracing::warn!(%why, "ignoring the saved route table");
             None
         });
     Fixed {

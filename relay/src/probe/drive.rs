@@ -143,12 +143,12 @@ fn tell_core(shared: &Shared, peer: &Peer, update: Update) {
 
 fn log(peer: &Peer, event: Event) {
     match event {
-        Event::Up => tracing::info!(peer = %peer.node, "the link is well again"),
+        Event::Up => tracing::info!(peer = %peer.node, "link recovered"),
         Event::Suspect(why) => tracing::debug!(
             peer = %peer.node,
             cause = why.cause.as_str(),
             silence_ms = why.silence.as_millis() as u64,
-            "the link is suspected"
+            "link is suspect"
         ),
         Event::Down(why) => {
             tracing::warn!(
@@ -156,7 +156,7 @@ fn log(peer: &Peer, event: Event) {
                 cause = why.cause.as_str(),
                 silence_ms = why.silence.as_millis() as u64,
                 unanswered = why.unanswered,
-                "the link is down"
+                "link is down"
             );
             metrics::histogram!("longspan_failover_detect_seconds").record(why.silence);
         }

@@ -60,7 +60,7 @@ impl Link {
     /// A probe arrived from the peer's address.
     pub fn receive_probe(&self, now: Time, datagram: &[u8]) -> Result<(), wire::Error> {
         let probe = Probe::decode(datagram, &self.key)?;
-        let what = "probe's boot id";
+        let what = "probe boot id";
         let received = self.lock().receive(now, probe);
         if received.map_err(|_| wire::Error::Forged { what })? {
             self.wake();

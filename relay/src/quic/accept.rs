@@ -41,7 +41,7 @@ async fn accept_at(
             continue;
         }
         let Ok(handshake) = handshakes.clone().try_acquire_owned() else {
-            let why = format!("{limit} handshakes are under way, the limit");
+            let why = format!("the limit of {limit} concurrent handshakes is reached");
             Refusal::Limit(why).log(incoming.remote_address());
             incoming.refuse();
             continue;

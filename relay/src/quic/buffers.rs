@@ -12,7 +12,7 @@ pub(super) fn enlarge(socket: &Socket) {
     static LOGGED: Once = Once::new();
     for set in [Socket::set_recv_buffer_size, Socket::set_send_buffer_size] {
         if let Err(error) = set(socket, SOCKET_BUFFER) {
-            tracing::debug!(%error, "the socket keeps the system's buffer size");
+            tracing::debug!(%error, "cannot set the socket buffer size; using the system default");
         }
     }
     // The kernel reports twice the size: its own bookkeeping is included (socket(7)).
@@ -33,8 +33,8 @@ fn shortfall(receive: usize, send: usize) -> Option<String> {
         .collect();
     (!settings.is_empty()).then(|| {
         format!(
-            "the kernel buffers {receive} B of received and {send} B of sent packets, not {SOCKET_BUFFER} B: bursts \
-             may be lost here; sysctl -w{settings}"
+            "socket buffers are {receive} B (receive) and {send} B (send) instead of {SOCKET_BUFFER} B, so \
+             bursts may cause packet loss; run sysctl -w{settings}"
         )
     })
 }
@@ -50,7 +50,7 @@ mod tests {
         const ENOUGH: usize = SOCKET_BUFFER;
         assert_eq!(shortfall(ENOUGH, ENOUGH), None);
         let both = shortfall(212_992, ENOUGH - 1).expect("too small");
-        assert!(both.contains("212992 B of received and 8388607 B of sent"));
+        assert!(both.contains("212992 B (receive) and 8388607 B (send)"));
         assert!(
             both.ends_with("sysctl -w net.core.rmem_max=8388608 net.core.wmem_max=8388608"),
             "{both}"

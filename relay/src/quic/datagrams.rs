@@ -32,7 +32,7 @@ pub(super) async fn run(shared: Arc<Shared>, peer: Arc<Peer>, writer: Waker) {
         error = write(&shared, &peer, &writer) => Some(error.to_string()),
     };
     if let Some(why) = broken {
-        peer.disconnect(&format!("in its datagrams: {why}"));
+        peer.disconnect(&format!("invalid datagram: {why}"));
     }
 }
 
@@ -154,7 +154,7 @@ fn send_copy(shared: &Shared, to: &Peer, symbol: Symbol) {
 
 fn copy_arrived(shared: &Shared, over: &Peer, copy: RecordCopy) -> Result<(), Error> {
     if over.role != Role::Relay || shared.config.role != Role::Relay {
-        return Err(Error::Contradiction("only relays exchange copies"));
+        return Err(Error::Contradiction("only relays may exchange duplicates"));
     }
     if !copy.path.is_empty() {
         pass_on(shared, copy);
@@ -167,7 +167,7 @@ fn copy_arrived(shared: &Shared, over: &Peer, copy: RecordCopy) -> Result<(), Er
             .receive(shared.engine.clock().now(), Datagram::Copy(copy));
         match received {
             Ok(()) => sender.repair.incoming.notify_one(),
-            Err(why) => sender.disconnect(&format!("in a copy by way of {}: {why}", over.node)),
+            Err(why) => sender.disconnect(&format!("invalid duplicate via {}: {why}", over.node)),
         }
     }
     Ok(())

@@ -178,7 +178,7 @@ async fn dial(
         .map(|info| info.quic.clone())
         .unwrap_or_default();
     let Some(&address) = addresses.get(round % addresses.len().max(1)) else {
-        return Err("no address of it is known".into());
+        return Err("it has no known address".into());
     };
     let endpoint = &shared.endpoint;
     let connecting = endpoint
@@ -228,7 +228,7 @@ fn close_unwanted(shared: &Arc<Shared>, tasks: &TaskTracker, node: NodeId) {
         }
         if !wanted(&shared).contains(&node) {
             peer.conn
-                .close(limits::close::DONE.into(), b"not a neighbour any more");
+                .close(limits::close::DONE.into(), b"no longer a neighbour");
         }
     });
 }

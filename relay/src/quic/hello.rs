@@ -42,7 +42,7 @@ async fn send_hello(send: &mut SendStream, config: &Config) -> Result<(), Refusa
     own_hello(config).encode(&mut out);
     send.write_chunk(out.freeze())
         .await
-        .map_err(|e| Refusal::Lost(format!("the hello was not sent: {e}")))
+        .map_err(|e| Refusal::Lost(format!("cannot send hello: {e}")))
 }
 
 /// Exchanges hellos with a node that this one dialed.
@@ -56,7 +56,7 @@ pub(crate) async fn dialer(
     let greeted = receive_hello(conn, config, send, recv).await?;
     if greeted.node != *expected {
         return Err(Refusal::Identity(format!(
-            "{} answers where {expected} was dialed",
+            "dialed {expected}, but {} responded",
             greeted.node
         )));
     }
@@ -82,19 +82,19 @@ async fn receive_hello(
         match reader.poll() {
             Ok(Some(message)) => break message,
             Ok(None) => {}
-            Err(e) => return Err(Refusal::Protocol(format!("its first words: {e}"))),
+            Err(e) => return Err(Refusal::Protocol(format!("invalid first message: {e}"))),
         }
         match recv.read_chunk(MAX_MESSAGE, true).await {
             Ok(Some(chunk)) => reader.push(&chunk.bytes),
-            Ok(None) => return Err(Refusal::Protocol("it said no hello".into())),
+            Ok(None) => return Err(Refusal::Protocol("it sent no hello".into())),
             Err(quinn::ReadError::ConnectionLost(e)) => return Err(e.into()),
             Err(e) => return Err(Refusal::Lost(e.to_string())),
         }
     };
     let hello = match Message::decode(first) {
         Ok(Some(Message::Hello(hello))) => hello,
-        Ok(_) => return Err(Refusal::Protocol("its first words are no hello".into())),
-        Err(e) => return Err(Refusal::Protocol(format!("its hello: {e}"))),
+        Ok(_) => return Err(Refusal::Protocol("its first message is not a hello".into())),
+        Err(e) => return Err(Refusal::Protocol(format!("invalid hello: {e}"))),
     };
     let certificate = check(conn, config, &hello)?;
     Ok(Greeted {
@@ -140,7 +140,7 @@ fn check(conn: &Connection, config: &Config, hello: &Hello) -> Result<PeerCertif
     })?;
     if hello.node == config.node {
         return Err(Refusal::Identity(format!(
-            "it says it is {} too: this node itself, or two nodes with one name",
+            "the peer is also named {}: this node dialed itself, or two nodes share a name",
             hello.node
         )));
     }

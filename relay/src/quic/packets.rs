@@ -34,7 +34,7 @@ pub(super) async fn write(peer: &Peer) {
         ended = write_large(peer) => ended,
     };
     let Err(error) = ended;
-    tracing::debug!(peer = %peer.node, %error, "no packets of groups are sent any more");
+    tracing::debug!(peer = %peer.node, %error, "cannot send placement group packets any longer");
     peer.packets.close();
 }
 
@@ -108,9 +108,9 @@ pub(super) async fn read(
         return read_large(&**room_log, peer, recv, front).await;
     }
     if peer.packets.is_reading.swap(true, Ordering::Relaxed) {
-        return peer.disconnect("a second stream of small packets");
+        return peer.disconnect("duplicate stream for small packets");
     }
-    let mut reader = MessageReader::new("packet of a group", SMALL_PACKET);
+    let mut reader = MessageReader::new("placement group packet", SMALL_PACKET);
     let read = kind_len + front.iter().map(Bytes::len).sum::<usize>();
     let mut recv = Receiver::new(recv, peer.repair.clone(), read as u64);
     let mut front = front.into_iter();
@@ -119,7 +119,7 @@ pub(super) async fn read(
             Some(chunk) => chunk,
             None => match recv.read(CHUNK).await {
                 Ok(Some(chunk)) => chunk,
-                Ok(None) => return peer.disconnect("it ended the stream of small packets"),
+                Ok(None) => return peer.disconnect("it closed the stream for small packets"),
                 // The connection is gone, which its own task handles.
                 Err(_) => return,
             },
@@ -132,7 +132,7 @@ pub(super) async fn read(
                 Err(error) => Err(error),
             };
             if let Err(error) = received {
-                return peer.disconnect(&format!("in a packet of a group: {error}"));
+                return peer.disconnect(&format!("invalid placement group packet: {error}"));
             }
         }
     }
@@ -150,7 +150,9 @@ async fn read_large(room_log: &dyn RoomLog, peer: &Peer, mut recv: RecvStream, f
         }
         match recv.read_chunk(CHUNK, true).await {
             Ok(Some(chunk)) => packet.extend_from_slice(&chunk.bytes),
-            Ok(None) => return peer.disconnect("a large packet of a group ended in its head"),
+            Ok(None) => {
+                return peer.disconnect("a large placement group packet has a truncated header");
+            }
             Err(_) => return,
         }
     };
@@ -177,11 +179,11 @@ async fn read_large(room_log: &dyn RoomLog, peer: &Peer, mut recv: RecvStream, f
         if packet.len() > MAX_PACKET {
             let _ = recv.stop(stream::MALFORMED.into());
             return peer.disconnect(&format!(
-                "a packet of a group is longer than {MAX_PACKET} bytes"
+                "a placement group packet exceeds {MAX_PACKET} bytes"
             ));
         }
     }
     if let Err(error) = room_log.receive(&peer.node, packet.freeze(), Some(permit)) {
-        peer.disconnect(&format!("in a large packet of a group: {error}"));
+        peer.disconnect(&format!("invalid large placement group packet: {error}"));
     }
 }

@@ -47,10 +47,12 @@ pub(super) fn begin(
 ) -> Result<(), Refusal> {
     let mut secret = [0; 32];
     conn.export_keying_material(&mut secret, probe::EXPORT_LABEL, b"")
-        .map_err(|e| Refusal::Protocol(format!("no key for probes: {e:?}")))?;
+        .map_err(|e| Refusal::Protocol(format!("cannot derive the probe key: {e:?}")))?;
     let mut connection = [0; 8];
     conn.export_keying_material(&mut connection, datagram::EXPORT_LABEL, b"")
-        .map_err(|e| Refusal::Protocol(format!("no name for the connection: {e:?}")))?;
+        .map_err(|e| {
+            Refusal::Protocol(format!("cannot derive the connection's identifier: {e:?}"))
+        })?;
     let takes_datagrams = greeted.features & datagram::FEATURE != 0;
     let engine = &shared.engine;
     let capacity = transport::capacity(conn.congestion_state());
@@ -96,7 +98,7 @@ pub(super) fn begin(
         .map_err(|refused| match refused {
             Refused::Duplicate => Refusal::Duplicate,
             Refused::TooMany => Refusal::Limit(format!(
-                "{} neighbours are connected, the limit",
+                "the limit of {} connected neighbours is reached",
                 shared.config.limits.peers
             )),
             Refused::Closing => Refusal::Limit("this node is shutting down".into()),
@@ -267,7 +269,7 @@ async fn read_control(
                 // A message that only newer nodes know.
                 Ok(None) => {}
                 Ok(Some(Message::Hello(_))) => {
-                    return peer.disconnect("a second hello");
+                    return peer.disconnect("duplicate hello");
                 }
                 Ok(Some(Message::Subscribe(subscribe)))
                     if let Err(why) = permit(shared, peer, &subscribe) =>
@@ -290,12 +292,12 @@ async fn read_control(
                         message,
                     });
                 }
-                Err(e) => return peer.disconnect(&format!("on the control stream: {e}")),
+                Err(e) => return peer.disconnect(&format!("control stream error: {e}")),
             }
         }
         match recv.read_chunk(MAX_MESSAGE, true).await {
             Ok(Some(chunk)) => reader.push(&chunk.bytes),
-            Ok(None) => return peer.disconnect("it ended the control stream"),
+            Ok(None) => return peer.disconnect("it closed the control stream"),
             Err(quinn::ReadError::Reset(_)) => {
                 return peer.disconnect("it reset the control stream");
             }

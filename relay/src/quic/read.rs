@@ -157,7 +157,7 @@ impl Reading {
         }
         match self.half.holds(self.reader.held()) {
             bytes if bytes > HALF_FRAMES => Err(format!(
-                "{bytes} bytes of frames that are not whole; the limit is {HALF_FRAMES}"
+                "{bytes} bytes of incomplete frames; the limit is {HALF_FRAMES}"
             )),
             _ => Ok(is_continued),
         }
@@ -199,7 +199,7 @@ impl Reading {
     }
 
     fn disconnect_peer(self, why: &str) {
-        self.peer.disconnect(&format!("on a group's stream: {why}"));
+        self.peer.disconnect(&format!("group stream error: {why}"));
         self.close(Some(false));
     }
 

@@ -16,16 +16,16 @@ const ALERT_ALPN: u64 = 120;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Refusal {
     /// There is no common application protocol.
-    #[error("it does not speak longspan/1 (ALPN): {0}")]
+    #[error("it does not support longspan/1 (ALPN): {0}")]
     Alpn(String),
     /// TLS rejected one of the certificates.
-    #[error("TLS refuses: {0}")]
+    #[error("TLS handshake failed: {0}")]
     Certificate(String),
     /// There is no common QUIC version.
-    #[error("it speaks no QUIC version of ours: {0}")]
+    #[error("no common QUIC version: {0}")]
     Quic(String),
     /// The certificate does not name the node of the hello.
-    #[error("it says it is {node}, but its certificate is not: {why}")]
+    #[error("it claims to be {node}, but its certificate does not match: {why}")]
     Name {
         /// The name in the hello.
         node: longspan_proto::ids::NodeId,
@@ -44,7 +44,9 @@ pub(crate) enum Refusal {
     #[error("{0}")]
     Identity(String),
     /// There is no common wire version.
-    #[error("it speaks wire versions {theirs_min} to {theirs}, we speak {ours_min} to {ours}")]
+    #[error(
+        "it supports wire versions {theirs_min} to {theirs}; this node supports {ours_min} to {ours}"
+    )]
     Version {
         /// The peer's newest version.
         theirs: u16,
@@ -59,7 +61,7 @@ pub(crate) enum Refusal {
     #[error("{0}")]
     Protocol(String),
     /// There is a better connection between the two nodes.
-    #[error("the pair is connected already")]
+    #[error("the nodes are already connected")]
     Duplicate,
     /// A limit of this node.
     #[error("{0}")]
@@ -114,9 +116,9 @@ impl Refusal {
             _ => false,
         };
         if !is_usual {
-            tracing::warn!(peer = %address, reason = self.reason(), "refused: {self}");
+            tracing::warn!(peer = %address, reason = self.reason(), "connection rejected: {self}");
         } else {
-            tracing::debug!(peer = %address, "no connection: {self}");
+            tracing::debug!(peer = %address, "connection failed: {self}");
         }
         metrics::counter!("longspan_rejected_total", "reason" => self.reason()).increment(1);
     }

@@ -31,7 +31,7 @@ pub(super) fn open(address: SocketAddr, count: usize) -> io::Result<Vec<UdpSocke
         match share(&sockets[0], count) {
             Ok(others) => sockets.extend(others),
             Err(error) => {
-                tracing::warn!(%error, "one thread forwards, not {count}: they cannot share the port");
+                tracing::warn!(%error, "using one forwarding thread instead of {count}: cannot share the port");
             }
         }
     }

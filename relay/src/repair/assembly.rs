@@ -119,7 +119,7 @@ impl Assembly {
         let has_expired = self.expired.contains(&id);
         let group = self.group(now, id)?;
         if group.stream.replace((stream, header.timestamp)).is_some() {
-            return Err(Error::Contradiction("a group was begun twice"));
+            return Err(Error::Contradiction("a group was started twice"));
         }
         group.next = header.first_frame;
         group.is_reset |= has_expired;
@@ -207,7 +207,7 @@ impl Group {
             .next()
             .is_some_and(|other| other.count != fragment.count)
         {
-            return Err(Error::Contradiction("a frame with two lengths"));
+            return Err(Error::Contradiction("conflicting lengths for one frame"));
         }
         if fragments.contains_key(&fragment.index) {
             return Ok(0);

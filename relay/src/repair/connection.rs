@@ -300,7 +300,7 @@ impl Repair {
         let Link { loss, rtt, .. } = self.link;
         if !policy::is_good(&self.link) {
             why += &format!(
-                ": {:.1} % lost in bursts of {:.1}, round trip {} ms, deadline {} ms",
+                ": {:.1} % packet loss in bursts of {:.1}, RTT {} ms, deadline {} ms",
                 100.0 * loss.share,
                 loss.burst,
                 rtt.as_millis(),
@@ -309,10 +309,10 @@ impl Repair {
         }
         match (sound.mode, video.mode) {
             (Mode::Streams, _) => {}
-            (_, Mode::Streams) => why += &format!("; video in streams, as {}", video.reason),
+            (_, Mode::Streams) => why += &format!("; video uses streams because {}", video.reason),
             _ => {
                 why += &format!(
-                    "; up to {:.0} % parity for video",
+                    "; up to {:.0} % FEC overhead for video",
                     100.0 * video.protection.max_parity
                 )
             }
@@ -386,7 +386,7 @@ impl Repair {
         };
         Choice {
             mode,
-            reason: "one end is configured so, or is of an older release",
+            reason: "set by configuration, or one end runs an older release",
             ..choice
         }
     }

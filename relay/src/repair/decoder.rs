@@ -87,7 +87,7 @@ impl Decoder {
         if let Some(size) = symbol.parity_of
             && (*block.size.get_or_insert(size) != size || block.count > size)
         {
-            return Err(Error::Contradiction("a block with two sizes"));
+            return Err(Error::Contradiction("conflicting sizes for one FEC block"));
         }
         let symbols = if symbol.parity_of.is_some() {
             &mut block.parity
@@ -119,7 +119,9 @@ impl Decoder {
                 std::mem::take(&mut block.parity),
             );
             let restored = code::decode(block.count, &records, &parity);
-            new.extend(restored.ok_or(Error::Contradiction("parity that does not fit its block"))?);
+            new.extend(restored.ok_or(Error::Contradiction(
+                "a parity symbol does not match its FEC block",
+            ))?);
             self.restored += parity.len() as u64;
         }
         Ok(new)

@@ -114,7 +114,9 @@ impl Encoder {
 
     pub fn report(&mut self, now: Time, report: &Report, link: &Link) -> Result<(), Error> {
         if report.next_serial > self.next_serial || report.floor > self.floor() {
-            return Err(Error::Contradiction("a report of what was never sent"));
+            return Err(Error::Contradiction(
+                "a report about data that was never sent",
+            ));
         }
         for (number, block) in &mut self.blocks {
             let received = report.counts.get((number - report.floor) as usize);

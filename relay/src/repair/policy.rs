@@ -153,21 +153,18 @@ pub fn choose(link: &Link, need: &Need) -> Choice {
         2.0 * link.loss.share + 0.05
     };
     let (mode, reason) = if link.loss.share < CLEAN {
-        (Mode::Streams, "next to nothing is lost")
+        (Mode::Streams, "packet loss is negligible")
     } else if is_resending_in_time(link, need) {
-        (Mode::Streams, "lost packets are sent again in time")
+        (Mode::Streams, "retransmissions arrive in time")
     } else if link.room <= room_needed {
-        (Mode::Streams, "the link has no room for parity")
+        (Mode::Streams, "the link has no spare capacity for FEC")
     } else if is_second_path_cheaper(link, need, &protection) {
         (
             Mode::Duplicate,
-            "for sound and messages a second path costs less than parity",
+            "a second path is cheaper than FEC for audio and messages",
         )
     } else {
-        (
-            Mode::Fragments,
-            "sending lost packets again would be too late",
-        )
+        (Mode::Fragments, "retransmissions would arrive too late")
     };
     Choice {
         mode,

@@ -376,12 +376,12 @@ fn nonsense_is_refused_by_name() {
     let parity = |size, index, len| symbol(0, 0, Some(size), index, vec![0xff; len].into());
     assert_eq!(
         refusal([parity(3, 0, 8), parity(4, 1, 8)]),
-        "a block with two sizes"
+        "conflicting sizes for one FEC block"
     );
     for lens in [[8, 10], [7, 7], [0, 0], [8, 8]] {
         assert_eq!(
             refusal([parity(2, 0, lens[0]), parity(2, 1, lens[1])]),
-            "parity that does not fit its block"
+            "a parity symbol does not match its FEC block"
         );
     }
     let report = Report {
@@ -390,12 +390,15 @@ fn nonsense_is_refused_by_name() {
     };
     assert_eq!(
         refusal([Datagram::Report(report)]),
-        "a report of what was never sent"
+        "a report about data that was never sent"
     );
     let opens = [0, 1].map(|first| Record::Open(header(0, first)));
-    assert_eq!(refusal(records(opens)), "a group was begun twice");
+    assert_eq!(refusal(records(opens)), "a group was started twice");
     let lengths = [2_000, 3_000].map(|len| Record::Fragment(fragments(0, 0, len).remove(0)));
-    assert_eq!(refusal(records(lengths)), "a frame with two lengths");
+    assert_eq!(
+        refusal(records(lengths)),
+        "conflicting lengths for one frame"
+    );
 }
 
 #[test]

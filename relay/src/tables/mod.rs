@@ -208,7 +208,7 @@ mod tests {
         };
         assert_eq!(
             refused(&routes(3, "c", &["x", "c"])),
-            "the path to c names x, which is not in the directory"
+            "the path to c refers to x, which is not in the directory"
         );
         assert_eq!(
             refused(&routes(3, "c", &["b", "a", "c"])),

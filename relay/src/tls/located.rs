@@ -22,7 +22,7 @@ impl Identity {
             Error::Name { node, why } => (
                 "certificate",
                 cert,
-                format!("it is not for node {node}: {why}"),
+                format!("it is not valid for node {node}: {why}"),
             ),
             Error::Parse { what, why } if what.starts_with("CA") => (what, ca, why),
             Error::Parse { what, why } if what.ends_with("key") => (

@@ -46,13 +46,13 @@ fn read(
     // DER begins with an ASN.1 SEQUENCE.
     let is_der = bytes.starts_with(&[0x30]) && !text.as_ref().is_ok_and(|t| t.contains("-----"));
     if is_der {
-        let why = "it is DER or PKCS #12, not PEM; openssl converts it";
+        let why = "it is DER or PKCS #12, not PEM; convert it with openssl";
         return Err(unusable(why.to_owned()));
     }
     let pem = clean(&text.map_err(|error| unusable(error.to_string()))?);
     match check(pem.as_bytes()) {
         Ok(()) => Ok(pem.into_bytes()),
-        Err(pem::Error::NoItemsFound) => Err(unusable(format!("it holds {}", content(&pem)))),
+        Err(pem::Error::NoItemsFound) => Err(unusable(format!("it contains {}", content(&pem)))),
         Err(error) => Err(unusable(explain(&error))),
     }
 }
@@ -72,10 +72,10 @@ fn content(pem: &str) -> String {
     };
     match pem.lines().find_map(label) {
         Some(label) if label.starts_with("ENCRYPTED") => {
-            "an encrypted key; `openssl pkey` decrypts it".to_owned()
+            "an encrypted key; decrypt it with `openssl pkey`".to_owned()
         }
         Some(label) => format!("only {label}"),
-        None => "no line -----BEGIN …-----".to_owned(),
+        None => "no -----BEGIN …----- line".to_owned(),
     }
 }
 
@@ -86,9 +86,9 @@ pub(super) fn explain(error: &pem::Error) -> String {
             format!("the line -----END {label}----- is missing")
         }
         pem::Error::IllegalSectionStart { line } => {
-            format!("no PEM: {:?}", String::from_utf8_lossy(line))
+            format!("invalid PEM: {:?}", String::from_utf8_lossy(line))
         }
-        pem::Error::Base64Decode(_) => "its base64 is damaged; copy the file again".to_owned(),
+        pem::Error::Base64Decode(_) => "its base64 is corrupt; copy the file again".to_owned(),
         pem::Error::NoItemsFound => "it is empty".to_owned(),
         other => other.to_string(),
     }
@@ -135,17 +135,17 @@ mod tests {
     fn what_is_no_certificate_is_told_with_its_file() {
         let cut = format!("{ONE}{}", &TWO[..40]);
         for (content, why) in [
-            (&b""[..], "it holds no line -----BEGIN"),
+            (&b""[..], "it contains no -----BEGIN"),
             (
                 b"-----BEGIN PRIVATE KEY-----\nAAEC\n-----END PRIVATE KEY-----\n",
-                "it holds only PRIVATE KEY",
+                "it contains only PRIVATE KEY",
             ),
             (&[0x30, 0x82, 0x01, 0xff], "it is DER"),
             (&[0x30, 0x77, 0x02, 0x01], "it is DER"),
             (cut.as_bytes(), "END CERTIFICATE----- is missing"),
             (
                 &ONE.replace("AAEC", "AA!C").into_bytes(),
-                "base64 is damaged",
+                "base64 is corrupt",
             ),
         ] {
             let error = read(content).unwrap_err();

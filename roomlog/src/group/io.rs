@@ -123,13 +123,13 @@ pub struct LeaderInfo {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
     /// This member is not the leader.
-    #[error("this member does not lead its group")]
+    #[error("this member is not the leader of its group")]
     NotLeader {
         /// The leader, if known.
         leader: Option<MemberId>,
     },
     /// A queue is full.
-    #[error("{limit} {what} wait already")]
+    #[error("the limit of {limit} queued {what} is reached")]
     Busy {
         /// What is in the queue.
         what: &'static str,
@@ -138,9 +138,9 @@ pub enum RequestError {
     },
     /// The room is closed for a transfer to another group, or was transferred. The command was not applied: send it
     /// again to the group that has the room.
-    #[error("the room is moved to another group")]
+    #[error("the room is moving or has moved to another group")]
     RoomClosed,
     /// The leader changed in the meantime. The command may be applied or not. Resending is safe.
-    #[error("the leader changed before it was known to be done")]
+    #[error("the leader changed before the request was confirmed")]
     OutcomeUnknown,
 }

@@ -186,11 +186,15 @@ impl RaftMember {
         let index = entry.index;
         let change = match get_change(entry.context.clone()) {
             Ok(change) => change,
-            Err(error) => return self.halt(format!("change {index} cannot be read: {error}")),
+            Err(error) => {
+                return self.halt(format!("cannot decode membership change {index}: {error}"));
+            }
         };
         match self.node.apply_conf_change(&change) {
             Ok(conf) => self.node.mut_store().set_conf(conf),
-            Err(error) => return self.halt(format!("change {index} cannot be made: {error}")),
+            Err(error) => {
+                return self.halt(format!("cannot apply membership change {index}: {error}"));
+            }
         }
         let conf = self.node.store().conf();
         let ids = [&conf.voters, &conf.learners, &conf.voters_outgoing];

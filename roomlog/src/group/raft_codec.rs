@@ -37,12 +37,12 @@ pub(super) fn put_entry(out: &mut BytesMut, entry: &Entry) {
 }
 
 pub(super) fn get_entry(r: &mut Reader) -> Result<Entry, Error> {
-    let entry_type = match r.u8("entry's type")? {
+    let entry_type = match r.u8("entry type")? {
         0 => EntryType::EntryNormal,
         2 => EntryType::EntryConfChangeV2,
         value => {
             return Err(Error::Unknown {
-                what: "entry's type",
+                what: "entry type",
                 value: value.into(),
             });
         }

@@ -133,7 +133,9 @@ impl RaftMember {
         };
         match state_machine {
             Ok(state_machine) => self.state_machine = state_machine,
-            Err(error) => return self.halt(format!("a leader's state cannot be read: {error}")),
+            Err(error) => {
+                return self.halt(format!("cannot decode the leader's snapshot: {error}"));
+            }
         }
         self.node.mut_store().install(snapshot, write);
         self.outputs.push_back(Output::SnapshotInstalled);
@@ -152,7 +154,7 @@ impl RaftMember {
             }
             let entry = match Entry::decode(entry.data) {
                 Ok(entry) => entry,
-                Err(error) => return self.halt(format!("entry {index} cannot be read: {error}")),
+                Err(error) => return self.halt(format!("cannot decode entry {index}: {error}")),
             };
             let applied = self.state_machine.apply(entry);
             for message in applied.published {

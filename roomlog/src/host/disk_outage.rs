@@ -9,13 +9,13 @@ impl Host {
     /// A member that cannot write must not send. All members halt, so that others lead.
     pub(super) fn disk_failed(&mut self, error: &DiskError) {
         let path = self.handle.path().display();
-        let why = format!("the room log {path} cannot be written: {error}");
+        let why = format!("cannot write the room log {path}: {error}");
         // Logged once: most attempts to reopen the file fail in the same way.
         if self.handle.failure().is_none() {
-            tracing::error!("{why}; its members halt until it can");
+            tracing::error!("{why}; its replicas are halted until it is writable");
         }
         for replica in self.replicas.values_mut() {
-            replica.halt(format!("its disk cannot be written: {error}"));
+            replica.halt(format!("cannot write to disk: {error}"));
         }
         self.disk_retry.failed(self.now());
         gauge!("longspan_log_disk_up").set(0.0);
@@ -30,7 +30,7 @@ impl Host {
         gauge!("longspan_log_disk_up").set(1.0);
         if self.handle.failure().is_some() {
             let path = self.handle.path().display();
-            tracing::info!("the room log {path} can be written again; its members go on");
+            tracing::info!("the room log {path} is writable again; resuming its replicas");
             self.handle.set_disk_error(None);
         }
         self.replicas.clear();

@@ -74,10 +74,12 @@ impl GroupRecord {
         let mut ids: Vec<u64> = members.iter().chain(&leaving).map(|m| m.id.0).collect();
         ids.sort_unstable();
         if message.id == 0 || message.id.max(ids.last().copied().unwrap_or(0)) > MAX_VARINT {
-            return Err(format!("its id or a number is 0 or above {MAX_VARINT}"));
+            return Err(format!(
+                "its ID or a member number is 0 or exceeds {MAX_VARINT}"
+            ));
         }
         if ids.first() == Some(&0) || ids.windows(2).any(|pair| pair[0] == pair[1]) {
-            return Err("a member's number is 0, or given twice".into());
+            return Err("a member number is 0 or listed twice".into());
         }
         Ok(GroupRecord {
             id: message.id,

@@ -235,7 +235,7 @@ impl Host {
     /// This relay is not a member of the request's group.
     fn reject(&self, request: HostRequest) {
         let group = request.group();
-        let why = format!("{} has no part in group {group}", self.node.id());
+        let why = format!("{} is not a member of group {group}", self.node.id());
         // The caller may be gone.
         match request {
             HostRequest::OpenRoom { reply, .. } => {
@@ -267,7 +267,7 @@ impl Host {
                 Ok(record) => self.set_record(record).await,
                 Err(why) => {
                     counter!("longspan_rejected_total", "reason" => "placement_group").increment(1);
-                    tracing::warn!(group = id, why, "a placement group makes no sense");
+                    tracing::warn!(group = id, why, "ignoring invalid placement group");
                 }
             }
         }
@@ -315,7 +315,7 @@ impl Host {
                     group = id,
                     member = member.0,
                     born = bootstrap,
-                    "takes part in a placement group"
+                    "joined placement group"
                 );
                 let first = stored.clone();
                 let join = move |disk: &Disk| disk.join(id, &bytes, member, &first);
@@ -358,8 +358,8 @@ impl Host {
             }
             Err(error) => {
                 counter!("longspan_log_halted_total").increment(1);
-                tracing::error!(group, %error, "what the disk holds of a group cannot be read");
-                replica.set_halted(format!("what the disk holds cannot be read: {error}"));
+                tracing::error!(group, %error, "cannot read placement group from disk");
+                replica.set_halted(format!("cannot read stored data: {error}"));
                 self.replicas.insert(group, replica);
             }
         }
@@ -407,11 +407,7 @@ impl Host {
             return;
         };
         let member = replica.id();
-        tracing::info!(
-            group,
-            member = member.0,
-            "has no part in a placement group any more"
-        );
+        tracing::info!(group, member = member.0, "left placement group");
         let record = record.unwrap_or_else(|| replica.record().clone());
         let bytes = record.message.encode_to_vec();
         self.left.insert(group, (record, Some(member)));

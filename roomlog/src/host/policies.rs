@@ -34,7 +34,7 @@ impl Replica {
         for command in due {
             if let Command::SetRetention { room, retention } = &command {
                 let group = self.record().id;
-                tracing::info!(group, %room, ?retention, "a room's policy is put into the log");
+                tracing::info!(group, %room, ?retention, "appending room policy to the log");
             }
             self.propose_internal(now, command);
         }
@@ -71,7 +71,7 @@ pub(super) fn parse(message: &control::Policies) -> BTreeMap<u64, Vec<(RoomName,
             Ok(parsed) => by_group.entry(policy.group).or_default().push(parsed),
             Err(why) => {
                 counter!("longspan_rejected_total", "reason" => "room_policy").increment(1);
-                tracing::warn!(policy.room, why, "a room's policy makes no sense");
+                tracing::warn!(policy.room, why, "ignoring invalid room policy");
             }
         }
     }
@@ -81,7 +81,7 @@ pub(super) fn parse(message: &control::Policies) -> BTreeMap<u64, Vec<(RoomName,
 fn parse_one(index: usize, policy: &control::RoomPolicy) -> Result<(RoomName, Policy), String> {
     let invalid = |error: NameError| error.to_string();
     if index >= MAX_POLICIES {
-        return Err(format!("{MAX_POLICIES} policies came before it, the limit"));
+        return Err(format!("the limit of {MAX_POLICIES} policies is reached"));
     }
     if policy.word == 0 || policy.group == 0 {
         return Err(format!(
@@ -90,7 +90,7 @@ fn parse_one(index: usize, policy: &control::RoomPolicy) -> Result<(RoomName, Po
         ));
     }
     let Some(keep) = &policy.keep else {
-        return Err("it says nothing".into());
+        return Err("it has no retention settings".into());
     };
     let room = RoomName {
         tenant: Tenant::new(&policy.tenant).map_err(invalid)?,

@@ -203,7 +203,7 @@ impl Replica {
                     group = self.record.id,
                     member = self.id.0,
                     why,
-                    "a member of a placement group halts"
+                    "placement group member halted"
                 );
                 self.halt(why);
             }
@@ -243,7 +243,7 @@ impl Replica {
                 group = self.record.id,
                 generation = %info.generation,
                 leads = is_leader,
-                "the lead of a placement group changed"
+                "placement group leader changed"
             );
         }
         self.leader_status.send_replace(status);

@@ -33,7 +33,7 @@ pub(super) fn read(disk: &Disk) -> Result<Vec<StoredGroup>, DiskError> {
                 previous: entry.previous,
                 log: disk.load(entry.group)?,
             }),
-            Err(why) => tracing::error!(entry.group, why, "a remembered group is not understood"),
+            Err(why) => tracing::error!(entry.group, why, "cannot decode stored placement group"),
         }
     }
     Ok(groups)

@@ -85,7 +85,7 @@ impl TransferCalls {
             let ended = match connected {
                 Ok(Ok(connection)) => run(connection, call, requests, &events).await,
                 Ok(Err(ended)) => ended,
-                Err(_) => format!("no answer within {CONNECT_TIMEOUT:?}").into(),
+                Err(_) => format!("no response within {CONNECT_TIMEOUT:?}").into(),
             };
             let Ended { leader, why } = ended;
             let why = format!("{callee}: {why}");
@@ -121,7 +121,7 @@ struct Ended {
 
 impl Ended {
     fn not_leading(leader: Option<NodeId>) -> Ended {
-        let why = "it leads no more".into();
+        let why = "it is no longer the leader".into();
         Ended { leader, why }
     }
 }
@@ -164,7 +164,7 @@ async fn open(node: &Handle, room: &RoomName, group: u64, callee: &NodeId) -> Re
         }) => {
             return Err(Ended {
                 leader: NodeId::new(&message).ok(),
-                why: "another member leads".into(),
+                why: "another member is the leader".into(),
             });
         }
         Err(error) => return Err(error.into()),
@@ -172,7 +172,7 @@ async fn open(node: &Handle, room: &RoomName, group: u64, callee: &NodeId) -> Re
     match call.recv().await?.map(Leadership::decode) {
         Some(Ok(Some(Leadership::Leading { .. }))) => Ok(call),
         Some(Ok(Some(Leadership::NotLeading { node }))) => Err(Ended::not_leading(node)),
-        _ => Err("its first word is no generation".into()),
+        _ => Err("its first message is not a generation".into()),
     }
 }
 
@@ -189,7 +189,7 @@ async fn run(
         tokio::select! {
             request = requests.recv() => {
                 let Some(request) = request else {
-                    return "it is not wanted any more".into();
+                    return "the call is no longer needed".into();
                 };
                 let mut out = BytesMut::new();
                 request.encode(&mut out);
@@ -210,7 +210,7 @@ async fn run(
                     (Ok(None), Ok(Some(status))) => {
                         events.send(Input::Answered { call, status }).await;
                     }
-                    _ => return "it said what it may not".into(),
+                    _ => return "it sent an unexpected message".into(),
                 }
             }
         }

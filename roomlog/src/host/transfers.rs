@@ -108,13 +108,13 @@ impl Replica {
         let group = self.record().id;
         match command {
             Command::Close { room, to, .. } => {
-                tracing::info!(group, %room, to = to.group, word = to.transfer_id, "a room is closed to be moved");
+                tracing::info!(group, %room, to = to.group, word = to.transfer_id, "room closed for a move");
             }
             Command::Reopen { room, transfer_id } => {
-                tracing::warn!(group, %room, word = transfer_id, "a room's move is taken back");
+                tracing::warn!(group, %room, word = transfer_id, "room move cancelled");
             }
             Command::Release { room, transfer_id } => {
-                tracing::info!(group, %room, word = transfer_id, "a room is handed over");
+                tracing::info!(group, %room, word = transfer_id, "room handed over");
             }
             _ => {}
         }
@@ -162,7 +162,7 @@ pub(super) fn parse(moves: &control::Moves) -> BTreeMap<u64, Vec<(RoomName, Tran
             Ok(transfer) => by_group.entry(room_move.from).or_default().push(transfer),
             Err(why) => {
                 counter!("longspan_rejected_total", "reason" => "room_move").increment(1);
-                tracing::warn!(room_move.room, why, "a room's move makes no sense");
+                tracing::warn!(room_move.room, why, "ignoring invalid room move");
             }
         }
     }
@@ -174,12 +174,12 @@ fn parse_one(room_move: &control::RoomMove) -> Result<(RoomName, TransferTarget)
     let (word, to) = (room_move.word, room_move.to);
     if word == 0 || to == 0 || word.max(to) > MAX_VARINT {
         return Err(format!(
-            "its number {word} or group {to} is 0 or above {MAX_VARINT}"
+            "its number {word} or group {to} is 0 or exceeds {MAX_VARINT}"
         ));
     }
     if room_move.nodes.is_empty() || room_move.nodes.len() > MAX_NODES {
         let count = room_move.nodes.len();
-        return Err(format!("{count} nodes; there are 1 … {MAX_NODES}"));
+        return Err(format!("{count} nodes; expected 1 to {MAX_NODES}"));
     }
     let room = RoomName {
         tenant: Tenant::new(&room_move.tenant).map_err(invalid)?,

@@ -320,12 +320,14 @@ pub(super) fn check_format(message: &Envelope) -> Result<(), Refusal> {
     }
     match (message.class, key) {
         (Class::State, None | Some("")) => {
-            return Err(Refusal::WrongClass("class state needs a key"));
+            return Err(Refusal::WrongClass("class state requires a key"));
         }
-        (Class::Log, Some(_)) => return Err(Refusal::WrongClass("class log takes no key")),
+        (Class::Log, Some(_)) => {
+            return Err(Refusal::WrongClass("class log does not accept a key"));
+        }
         _ if message.class != Class::State && message.expected.is_some() => {
             return Err(Refusal::WrongClass(
-                "an expected revision needs class state",
+                "an expected revision requires class state",
             ));
         }
         _ => {}

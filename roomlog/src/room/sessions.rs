@@ -241,16 +241,16 @@ impl Sessions {
             let mut acks = VecDeque::new();
             for _ in 0..r.varint_up_to("acks", limits.acks as u64)? {
                 acks.push_back(Ack {
-                    n: r.varint("ack's n")?,
-                    seq: r.varint("ack's seq")?,
+                    n: r.varint("ack n")?,
+                    seq: r.varint("ack seq")?,
                     digest: u64::from_be_bytes(r.array("digest")?),
                 });
             }
             let mut conflicts = VecDeque::new();
             for _ in 0..r.varint_up_to("conflicts", limits.acks as u64)? {
                 conflicts.push_back(Conflict {
-                    n: r.varint("conflict's n")?,
-                    revision: r.varint("conflict's revision")?,
+                    n: r.varint("conflict n")?,
+                    revision: r.varint("conflict revision")?,
                     digest: u64::from_be_bytes(r.array("digest")?),
                 });
             }

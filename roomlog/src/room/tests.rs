@@ -70,26 +70,16 @@ fn numbers_are_accepted_once_and_in_order() {
             1,
             1,
             "other",
-            "n_reused: n 1 was another message before, acked as seq 1",
+            "n_reused: n 1 was already used for a different message, acked as seq 1",
         ),
-        (
-            1,
-            4,
-            "d",
-            "n_jumped: n jumps to 4; the next one expected is 3",
-        ),
+        (1, 4, "d", "n_jumped: n jumps to 4; expected 3"),
         (1, 3, "c", "4"),
-        (
-            3,
-            2,
-            "y",
-            "n_jumped: n jumps to 2; the next one expected is 1",
-        ),
+        (3, 2, "y", "n_jumped: n jumps to 2; expected 1"),
         (
             1,
             0,
             "z",
-            "n_went_back: n goes back to 0; the highest held is 0",
+            "n_went_back: n goes back to 0; the highest accepted is 0",
         ),
     ];
     for (id, n, body, want) in cases {
@@ -108,13 +98,16 @@ fn the_number_of_a_refused_message_may_be_reused_or_left_out() {
     let refused = publish(&mut room, put(2, "page", Some(0), "2"));
     assert_eq!(
         refused,
-        r#"conflict: "page" is at revision 1, not 0 (0: there is no such key)"#
+        r#"conflict: "page" is at revision 1, not 0 (0 means that the key does not exist)"#
     );
     assert_eq!(publish(&mut room, put(2, "page", Some(1), "2")), "2");
     assert!(publish(&mut room, put(3, "page", Some(9), "2")).starts_with("conflict"));
     assert_eq!(publish(&mut room, put(4, "page", Some(2), "3")), "3");
     let late = publish(&mut room, put(3, "page", None, "3"));
-    assert_eq!(late, "n_went_back: n goes back to 3; the highest held is 4");
+    assert_eq!(
+        late,
+        "n_went_back: n goes back to 3; the highest accepted is 4"
+    );
 }
 
 /// A late duplicate must not succeed after its publisher was told that the message failed.
@@ -194,12 +187,12 @@ fn class_key_and_expected_revision_must_fit() {
         };
         publish(&mut room, message)
     };
-    let refused = "wrong_class: class state needs a key";
+    let refused = "wrong_class: class state requires a key";
     assert_eq!(next(Class::State, None, None), refused);
     assert_eq!(next(Class::State, Some(""), None), refused);
-    let refused = "wrong_class: class log takes no key";
+    let refused = "wrong_class: class log does not accept a key";
     assert_eq!(next(Class::Log, Some("k"), None), refused);
-    let refused = "wrong_class: an expected revision needs class state";
+    let refused = "wrong_class: an expected revision requires class state";
     assert_eq!(next(Class::Log, None, Some(1)), refused);
     assert_eq!(next(Class::Ephemeral, None, Some(1)), refused);
     assert_eq!(next(Class::Ephemeral, Some("cursor/m1"), None), "0");
@@ -234,7 +227,7 @@ fn refusals_name_the_limit() {
         .unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "the room holds 2 keys; no more are taken"
+        "the room has reached its limit of 2 keys"
     );
     assert_eq!((refused.slug(), refused.limit()), ("room_full", Some(2)));
     assert_eq!(publish(&mut few_keys, put(3, "a", None, "y")), "3");

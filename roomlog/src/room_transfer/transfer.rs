@@ -84,7 +84,7 @@ impl Transfer {
             pause: FIRST_PAUSE,
             not_before: now,
             proposed: None,
-            last_error: "nobody was called yet".into(),
+            last_error: "no member has been contacted yet".into(),
         }
     }
 

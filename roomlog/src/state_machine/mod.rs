@@ -246,7 +246,9 @@ impl StateMachine {
 
     fn publish(&mut self, message: Envelope) -> Result<Accepted, Refusal> {
         if message.class == Class::Ephemeral {
-            return Err(Refusal::WrongClass("class ephemeral has no place in a log"));
+            return Err(Refusal::WrongClass(
+                "class ephemeral cannot be stored in a log",
+            ));
         }
         let deletes = message.class == Class::State && message.body.is_empty();
         let added = if deletes { 0 } else { message.body.len() };
@@ -336,7 +338,7 @@ impl StateMachine {
             }
             if self.cost == before {
                 return Err(Refusal::Full {
-                    what: "bytes with its neighbours",
+                    what: "bytes, shared with the other rooms of its group",
                     limit,
                 });
             }

@@ -62,12 +62,12 @@ impl StateMachine {
             });
         }
         let mut r = Reader::new(bytes);
-        let version = r.u8("snapshot's version")?;
+        let version = r.u8("snapshot version")?;
         match version {
             VERSION | WITHOUT_TRANSFERS | WITHOUT_PRESENCE => {}
             value => {
                 return Err(Error::Unknown {
-                    what: "snapshot's version",
+                    what: "snapshot version",
                     value: value.into(),
                 });
             }

@@ -274,7 +274,7 @@ fn the_state_of_one_member_is_limited() {
         panic!("{refused:?}");
     };
     assert_eq!((&slug[..], limit), ("member_full", Some(3)));
-    assert_eq!(message, "\"m1\" holds 3 keys; no more are taken of it");
+    assert_eq!(message, "\"m1\" has reached the limit of 3 keys per member");
     // It may change its own keys. Others may overwrite them, and then the keys count as theirs.
     assert!(acked(&put(&mut machine, 1, "a", 20)).is_some());
     assert!(acked(&put(&mut machine, 2, "d", 10)).is_some());
@@ -420,7 +420,7 @@ fn golden_bytes() {
     assert_eq!(entry.encode(), golden);
     assert_eq!(Entry::decode(golden.into()), Ok(entry));
     let unknown = Entry::decode(Bytes::from_static(b"\x00\x10")).unwrap_err();
-    assert_eq!(unknown.to_string(), "command 16 is not known");
+    assert_eq!(unknown.to_string(), "unknown command 16");
     let room = room(1);
     for (command, golden) in [
         (
@@ -441,7 +441,7 @@ fn golden_bytes() {
         assert_eq!(Entry::decode(golden.into()), Ok(entry));
     }
     let other = StateMachine::restore(Bytes::from_static(b"\x09")).unwrap_err();
-    assert_eq!(other.to_string(), "snapshot's version 9 is not known");
+    assert_eq!(other.to_string(), "unknown snapshot version 9");
 }
 
 /// A step: a session publishes its next number or one of the last ones again, or something else.

@@ -140,7 +140,7 @@ impl StateMachine {
         }
         match self.transfers.incoming.get(name) {
             Some(incoming) if incoming.transfer_id > transfer_id => TransferStatus::Refused(
-                format!("move {} of the room is under way", incoming.transfer_id),
+                format!("move {} of the room is in progress", incoming.transfer_id),
             ),
             Some(incoming) if incoming.transfer_id == transfer_id => match &incoming.data {
                 IncomingData::Parts { count, .. } => TransferStatus::Parts(*count),
@@ -294,7 +294,7 @@ impl StateMachine {
         if index == 0 {
             self.transfers.drop(name, transfer_id, &mut self.cost);
             if self.transfers.incoming.len() >= MAX_TRANSFERS {
-                let why = format!("{MAX_TRANSFERS} rooms come here already, the limit");
+                let why = format!("the limit of {MAX_TRANSFERS} incoming rooms is reached");
                 return Err(Refusal::NotMoved(why));
             }
         }
@@ -336,7 +336,7 @@ impl StateMachine {
         if size > MAX_ROOM {
             // The caller drops the incoming room, which no longer includes the bytes that were split off.
             self.cost -= complete.map_or(0, |complete| complete.len());
-            let why = format!("the room has more than {MAX_ROOM} bytes, the limit");
+            let why = format!("the room exceeds the limit of {MAX_ROOM} bytes");
             return Err(Refusal::NotMoved(why));
         }
         let Some(complete) = complete else {
@@ -345,7 +345,7 @@ impl StateMachine {
         self.cost -= complete.len();
         let entry = self
             .import(transfer_id, complete)
-            .map_err(|why| Refusal::NotMoved(format!("it cannot be read: {why}")))?;
+            .map_err(|why| Refusal::NotMoved(format!("cannot decode the room: {why}")))?;
         let others = self.transfers.incoming.values();
         let others = others.filter(|other| matches!(other.data, IncomingData::Complete(_)));
         let limit = self.limits.rooms;
@@ -364,11 +364,11 @@ impl StateMachine {
     /// Decodes what [`StateMachine::export`] encoded.
     fn import(&self, transfer_id: u64, bytes: Bytes) -> Result<RoomEntry, Error> {
         let mut r = Reader::new(bytes);
-        match r.u8("room's version")? {
+        match r.u8("room version")? {
             VERSION => {}
             value => {
                 return Err(Error::Unknown {
-                    what: "room's version",
+                    what: "room version",
                     value: value.into(),
                 });
             }

@@ -202,7 +202,7 @@ fn countries_may_be_in_lower_case() {
     assert_eq!(with("hk").expect("it parses").node.country, "HK");
     let error = with("China").expect_err("refused").to_string();
     assert!(
-        error.starts_with("--set: country \"China\" is not two"),
+        error.starts_with("--set: country \"China\" must be a two-letter"),
         "{error}"
     );
 }

@@ -317,7 +317,7 @@ async fn its_publisher_stays_its_viewer_has_until_the_deadline_and_the_last_edge
     let refused = backbone.run(&["node", "drain", &sg.edge, "--reason", "too", "--detach"]);
     assert_ne!(refused.0, 0, "{refused:?}");
     let why = format!(
-        "no other edge takes the members of {}: {} drains too",
+        "no other edge can accept the clients of {}: {} is also draining",
         sg.edge, hk.edge
     );
     assert!(refused.2.contains(&why), "{refused:?}");

@@ -172,7 +172,7 @@ async fn rooms_leave_a_full_disk_and_come_back_when_there_is_room() {
         let log = std::fs::read_to_string(log.join("log.txt")).expect("its log");
         let lines = log
             .lines()
-            .filter(|line| line.contains("cannot be written"));
+            .filter(|line| line.contains("cannot write the room log"));
         assert_eq!(lines.count(), 1, "{region}: {log}");
     }
 }

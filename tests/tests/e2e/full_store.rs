@@ -177,7 +177,11 @@ async fn a_full_disk_is_named_disturbs_no_lesson_and_needs_no_restart() {
         Some(String::from_utf8_lossy(&told.stderr).into_owned())
     })
     .await;
-    let named = ["disk/store.redb", "No space left on device", "make room"];
+    let named = [
+        "disk/store.redb",
+        "No space left on device",
+        "free up disk space",
+    ];
     assert!(named.iter().all(|word| refused.contains(word)), "{refused}");
     runs_on(&mut viewer, 8_000).await;
     let (status, why) = controller.ready().await.expect("it answers");

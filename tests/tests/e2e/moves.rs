@@ -106,14 +106,10 @@ async fn a_room_moves_to_and_fro_and_its_members_talk_on() {
         (
             &["--group", "1.999", "--reason", "x"],
             3,
-            "no placement group 1.999",
+            "placement group 1.999 not found",
         ),
         (&["--region", "mars", "--reason", "x"], 3, "region mars"),
-        (
-            &["--tenant", "nobody", "--reason", "x"],
-            3,
-            "there is no room",
-        ),
+        (&["--tenant", "nobody", "--reason", "x"], 3, "not found"),
     ];
     for (args, code, why) in refused {
         let (got, told) = move_room(&backbone, args).await;

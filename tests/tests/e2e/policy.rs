@@ -202,7 +202,7 @@ async fn whoever_comes_back_is_given_what_the_policy_keeps_also_when_the_leader_
     assert_eq!(heard.len() as u64, 2 * KEPT);
 
     for (args, code, why) in [
-        (&["room", "policy", "nowhere"][..], 3, "there is no room"),
+        (&["room", "policy", "nowhere"][..], 3, "nowhere not found"),
         (
             &["room", "policy", "talk", "--messages", "1"],
             2,

@@ -141,7 +141,7 @@ async fn each_is_named_with_its_limit_and_the_connection_stays() {
         (
             text(publish(1, json!({ "class": "state" }))),
             "wrong_class",
-            "needs a key",
+            "a key",
             n1,
             None,
         ),
@@ -186,15 +186,7 @@ async fn each_is_named_with_its_limit_and_the_connection_stays() {
     }
     // What the room's home refuses, two nodes on.
     let jumped = text(publish(7, json!({})));
-    refused(
-        &mut member,
-        jumped,
-        "n_jumped",
-        "next one expected is 2",
-        Some(7),
-        n2,
-    )
-    .await;
+    refused(&mut member, jumped, "n_jumped", "; expected 2", Some(7), n2).await;
     let conflict = publish(2, json!({ "class": "state", "key": "k", "if": 5 }));
     refused(
         &mut member,

@@ -250,7 +250,7 @@ async fn an_etcd_that_is_not_there_is_named_and_tried_again() {
     // It says which etcd, again and again, and so does whoever asks it.
     let tries = || {
         let said = fs::read_to_string(&log).unwrap_or_default();
-        let lines = said.lines().filter(|line| line.contains("trying again"));
+        let lines = said.lines().filter(|line| line.contains("retrying"));
         lines.filter(|line| line.contains(&etcd.client)).count()
     };
     eventually("it tries again", Duration::from_secs(40), async || {

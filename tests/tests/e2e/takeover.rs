@@ -180,8 +180,8 @@ async fn one_identity_takes_over_and_another_is_refused() {
     // Nobody else gets the stream, at whichever edge.
     let mut others = Vec::new();
     for (region, access, why) in [
-        ("hk", &bert, "held by another publisher"),
-        ("cn-shanghai", &bert, "held by another publisher"),
+        ("hk", &bert, "already has a publisher"),
+        ("cn-shanghai", &bert, "already has a publisher"),
         ("hk", &with(&watcher), "canPublish is false"),
         ("hk", &String::new(), "a token is needed"),
         ("hk", &with("garbage"), "the token is not valid"),
@@ -250,7 +250,7 @@ async fn one_identity_takes_over_and_another_is_refused() {
         (!bert.process.is_running()).then_some(())
     })
     .await;
-    assert!(bert.last_words().contains("held by another publisher"));
+    assert!(bert.last_words().contains("already has a publisher"));
 }
 
 /// A generation as (era, counter).

@@ -107,11 +107,11 @@ async fn refusals_say_why() {
     let a = world.handle("a").clone();
     assert_eq!(
         refused(&a, "c", Verb::Trace).await,
-        "the call to c was refused: nobody serves Trace here"
+        "the call to c was rejected: Trace is not served by this node"
     );
     assert_eq!(
         refused(&a, "nobody", Verb::Trace).await,
-        "nobody is not reachable: no way is known"
+        "nobody is unreachable: no route"
     );
     // One call waits for a server that never accepts it.
     let _calls = world.handle("c").serve(Verb::Publish);
@@ -131,13 +131,14 @@ async fn refusals_say_why() {
     };
     assert_eq!(
         busy,
-        "the call to c was refused: 1 calls wait here, the limit"
+        "the call to c was rejected: the limit of 1 queued calls is reached"
     );
     waiting.abort();
     world.nodes.remove("c").unwrap().stop().await;
     let text = refused(&a, "c", Verb::Publish).await;
     assert!(
-        text == "the call to c was refused: b is not connected to c" || text.contains("broke"),
+        text == "the call to c was rejected: b is not connected to c"
+            || text.contains("the call failed"),
         "{text}"
     );
 }

@@ -119,7 +119,7 @@ async fn tables_are_accepted_or_refused_and_the_last_good_one_is_kept() {
     seen.say(table(3, &["x", "c"])).await;
     assert_eq!(
         nacked(&mut seen).await,
-        "the path to c names x, which is not in the directory"
+        "the path to c refers to x, which is not in the directory"
     );
     seen.say(table(3, &["b", "a", "c"])).await;
     assert_eq!(nacked(&mut seen).await, "the path to c crosses a twice");
@@ -129,7 +129,11 @@ async fn tables_are_accepted_or_refused_and_the_last_good_one_is_kept() {
     match seen.word().await {
         from_node::Message::TableNack(nack) => {
             assert!(nack.send_whole, "{}", nack.reason);
-            assert!(nack.reason.contains("send it whole"), "{}", nack.reason);
+            assert!(
+                nack.reason.contains("send the complete table"),
+                "{}",
+                nack.reason
+            );
         }
         other => panic!("a NACK was expected: {other:?}"),
     }
@@ -138,7 +142,7 @@ async fn tables_are_accepted_or_refused_and_the_last_good_one_is_kept() {
     seen.say(change(&held, &last)).await;
     assert_eq!(
         nacked(&mut seen).await,
-        "the link to c over internet is said to carry nothing"
+        "the link to c over internet has zero capacity"
     );
     assert_eq!(ways(), [[id("b"), id("c")]], "the held one stays");
     last.capacities = [((id("c"), Net::internet()), 20_000_000)].into();
@@ -332,7 +336,7 @@ async fn a_node_runs_without_a_controller_and_is_not_ready() {
     let running = Running::start(node(address)).await;
     let why = || running.handle.ready().err().unwrap_or_default();
     eventually("it says why", || {
-        why().starts_with("no controller was reached and none is remembered: http://")
+        why().starts_with("no controller is reachable and no saved state exists: http://")
     })
     .await;
     assert!(why().contains("refused"), "{}", why());
@@ -346,8 +350,8 @@ async fn an_invalid_url_is_refused_at_the_start() {
     match Node::bind(config).await {
         Err(error) => assert_eq!(
             error.to_string(),
-            "controller \"ftp://host\" is not a URL like http://host:7440: the scheme is neither \
-             http nor https"
+            "invalid controller URL \"ftp://host\" (expected http://host:7440): the scheme must be \
+             http or https"
         ),
         Ok(_) => panic!("it was taken"),
     }

@@ -71,7 +71,10 @@ async fn a_name_that_is_not_in_the_certificate() {
     let _streams = greet(&conn, hello("someone-else")).await;
     let (code, reason) = closed(&conn).await;
     assert_eq!(code, close::IDENTITY);
-    assert!(reason.starts_with("it says it is someone-else"), "{reason}");
+    assert!(
+        reason.starts_with("it claims to be someone-else"),
+        "{reason}"
+    );
     refused("name").await;
 }
 
@@ -104,7 +107,7 @@ async fn a_version_from_the_future() {
         closed(&conn).await,
         (
             close::VERSION,
-            "it speaks wire versions 8 to 9, we speak 1 to 1".into()
+            "it supports wire versions 8 to 9; this node supports 1 to 1".into()
         )
     );
     refused("version").await;
@@ -131,7 +134,7 @@ async fn garbage_on_the_control_stream() {
     send.write_all(b"\x02\x3fx").await.unwrap();
     let (code, reason) = closed(&conn).await;
     assert_eq!(code, close::PROTOCOL);
-    assert!(reason.starts_with("on the control stream: "), "{reason}");
+    assert!(reason.starts_with("control stream error: "), "{reason}");
     refused("protocol").await;
     eventually("k is gone", || node.peer("k").is_none()).await;
 }
@@ -227,7 +230,7 @@ async fn a_frame_above_the_limit() {
     assert_eq!(code, close::PROTOCOL);
     assert_eq!(
         reason,
-        "on a group's stream: frame length is 1048577; the limit is 1048576"
+        "group stream error: frame length is 1048577; the limit is 1048576"
     );
 }
 

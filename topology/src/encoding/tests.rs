@@ -102,18 +102,21 @@ fn invalid_messages_are_refused_with_the_reason() {
     let refused =
         |message: &control::Table, held: &Routes| decode(message, held).unwrap_err().to_string();
     let message = encode_change(&before, &after);
-    assert!(refused(&message, &after).contains("send it whole"));
+    assert!(refused(&message, &after).contains("send the complete table"));
     let bad = |spoil: fn(&mut control::Table)| {
         let mut message = encode(&before);
         spoil(&mut message);
         refused(&message, &before)
     };
-    assert_eq!(bad(|t| t.version = None), "it carries no version");
+    assert_eq!(bad(|t| t.version = None), "it has no version");
     assert_eq!(
         bad(|t| t.classes[0].routes[0].paths[0].nodes[0] = 7),
-        "node 7 is not named; 2 are"
+        "node 7 is undefined; only 2 are defined"
     );
-    assert_eq!(bad(|t| t.nets.clear()), "net 0 is not named; 0 are");
+    assert_eq!(
+        bad(|t| t.nets.clear()),
+        "net 0 is undefined; only 0 are defined"
+    );
     assert_eq!(
         bad(|t| t.classes[0].routes[0].paths[0].nets = vec![0]),
         "a path to c has 2 nodes and 1 nets"
@@ -123,7 +126,7 @@ fn invalid_messages_are_refused_with_the_reason() {
             let again = t.classes[0].routes[0].clone();
             t.classes[0].routes.push(again);
         }),
-        "c is a destination twice"
+        "destination c is listed twice"
     );
     assert!(bad(|t| t.nodes[0] = "B b".into()).contains("B b"));
     assert_eq!(

@@ -63,7 +63,7 @@ fn a_pin_does_not_override_residency() {
     let why = world.router.explain_in(class, &node("a"), &node("d"), &[]);
     assert_eq!(
         why.passed_over_pins,
-        ["the pin d → b → a is passed over: the room's residency forbids it"]
+        ["pinned path d → b → a is ignored: it violates the room's residency"]
     );
 }
 
@@ -93,7 +93,7 @@ fn a_class_above_the_limit_is_refused() {
         refused
             .unwrap_err()
             .to_string()
-            .ends_with("than the limit of 64")
+            .ends_with("exceed the limit of 64")
     );
     assert_eq!(world.router.class(Time::ZERO, &Class::default()), Ok(0));
 }

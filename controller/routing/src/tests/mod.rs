@@ -388,7 +388,7 @@ fn a_broken_path_is_left_at_once() {
         .iter()
         .find(|s| s.from == node("a"))
         .unwrap();
-    assert_eq!(moved.reason, "a link of the old path is down");
+    assert_eq!(moved.reason, "a link on the old path is down");
     assert_eq!(moved.after, [node("c")]);
     // A link that is missing in the report is down, too.
     world.report("c:");

@@ -20,7 +20,7 @@ fn paths_leave_a_draining_node_but_may_end_there() {
     let routed = world.set(|o| _ = o.nodes.insert(node("b"), NodeOverride::Draining));
     assert_eq!(world.paths("a", "d"), "c d | d");
     assert_eq!(world.paths("a", "b"), "b | c d b");
-    assert_eq!(reasons(&routed), ["a node of the old path is draining"]);
+    assert_eq!(reasons(&routed), ["a node on the old path is draining"]);
     assert!(
         routed.push.contains(&node("a")),
         "make before break: by a new table"
@@ -127,13 +127,13 @@ fn the_cheaper_path_within_the_budget_wins_after_the_hold_time() {
         o.links.insert(link("d", "a"), price(9_000_000));
     });
     assert_eq!(world.paths("a", "d"), "c d | b d");
-    assert_eq!(reasons(&routed), ["a GB costs 2.5 less on the new path"]);
+    assert_eq!(reasons(&routed), ["the new path is 2.5 per GB cheaper"]);
     let why = world.router.explain(&node("a"), &node("d"), &[]);
     assert_eq!(why.ruled_out.len(), 1, "{why:?}");
     assert_eq!(why.ruled_out[0].nodes, [node("b"), node("d")]);
     assert_eq!(
         why.ruled_out[0].because,
-        ["it costs more, and the path taken is within the latency budget"]
+        ["it is more expensive, and the selected path is within the latency budget"]
     );
 }
 
@@ -219,7 +219,7 @@ fn a_pin_applies_while_it_is_usable() {
     let why = world.router.explain(&node("a"), &node("d"), &[]);
     assert_eq!(
         why.passed_over_pins,
-        ["the pin d → c → a is passed over: no link from c to a is up both ways"]
+        ["pinned path d → c → a is ignored: no link from c to a is up in both directions"]
     );
     // The pinned path works again and is used.
     world.report("c: a 15, d 15").compute();
@@ -247,20 +247,20 @@ fn an_unusable_pin_is_refused_with_the_reason() {
         o.links.insert(link("f", "d"), cordoned);
     });
     for (from, path, reason) in [
-        ("a", "", "a pinned path from a names no destination"),
+        ("a", "", "the pinned path from a has no destination"),
         (
             "a",
             "b c d f g",
             "the path crosses 4 relays; the limit is 3",
         ),
         ("a", "b a", "the path visits a twice"),
-        ("a", "b x", "no link from x to b is up both ways"),
+        ("a", "b x", "no link from x to b is up in both directions"),
         (
             "b",
             "a e-1",
-            "e-1 is an edge; paths lead over relays to relays",
+            "e-1 is an edge; a path can only cross and end at relays",
         ),
-        ("a", "c", "no link from c to a is up both ways"),
+        ("a", "c", "no link from c to a is up in both directions"),
         ("d", "f", "the link from f to d is cordoned"),
         ("b", "c d", "c is draining; no path may cross it"),
     ] {

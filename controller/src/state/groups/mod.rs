@@ -227,12 +227,12 @@ impl State {
         let id = held.id;
         let mut named = held.members.iter().chain(&held.leaving);
         if !named.any(|m| m.node == *node && m.disk == disk) {
-            return Err(format!("group {id} does not name {node} with its disk"));
+            return Err(format!("group {id} does not list {node} with this disk"));
         }
         let stored = self.mirror.get(&Key::Group(id));
         if stored.is_some_and(|s| record::read::<record::Group>(&s.value).is_none()) {
             return Err(format!(
-                "the record of group {id} is newer than this program"
+                "the record of group {id} was written by a newer version"
             ));
         }
         if !self.groups.is_older(id, (held.era, held.revision)) {
@@ -247,7 +247,7 @@ impl State {
         }
         let region = known.map(|known| known.region.clone());
         let region = region.or_else(|| self.region_of(&held.members, node));
-        let region = region.ok_or_else(|| format!("the region of group {id} is not known"))?;
+        let region = region.ok_or_else(|| format!("the region of group {id} is unknown"))?;
         // Relays do not store the next number. A new group has assigned three numbers, and each further
         // revision at most one.
         let numbers = held.members.iter().chain(&held.leaving).map(|m| m.number);

@@ -174,7 +174,7 @@ pub struct Granted {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClaimError {
     /// Another identity holds it.
-    #[error("stream {stream} of room {room} is held by another publisher, at {origin}")]
+    #[error("stream {stream} in room {room} already has a publisher, at {origin}")]
     Held {
         /// The room.
         room: RoomName,
@@ -184,10 +184,10 @@ pub enum ClaimError {
         origin: NodeId,
     },
     /// The name is reserved.
-    #[error("stream name {0}: names that begin with @ are reserved")]
+    #[error("stream name {0}: names that start with @ are reserved")]
     Reserved(Stream),
     /// The edge has no such session.
-    #[error("session {session:x} of {edge} is not known here; join first")]
+    #[error("unknown session {session:x} of {edge}; join first")]
     NoSession {
         /// The session named in the claim.
         session: LeaseId,
@@ -211,12 +211,12 @@ pub enum ClaimError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CloseReason {
     /// The same node joined again.
-    #[error("{0} joined again on another connection")]
+    #[error("{0} rejoined on another connection")]
     Replaced(NodeId),
     /// Another process answers under the node's name.
     #[error(
-        "another node has the name {node}: it runs at {at}, this one at {from}; give one of them another name \
-         (node.id, and a certificate for it)"
+        "another node is already named {node}: it runs at {at}, this one at {from}; rename one of them (node.id, \
+         with a matching certificate)"
     )]
     NameInUse {
         /// The name.

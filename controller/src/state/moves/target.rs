@@ -42,19 +42,21 @@ impl State {
         };
         if let Some(moving) = &room.moving {
             return refused(format!(
-                "{name} is on its way to group {} already (move {})",
+                "{name} is already moving to group {} (move {})",
                 moving.to, moving.transfer_id
             ));
         }
         if self.moves.under_way.len() >= MAX_MOVES {
-            return refused(format!("{MAX_MOVES} rooms move already, the limit"));
+            return refused(format!(
+                "the limit of {MAX_MOVES} concurrent room moves is reached"
+            ));
         }
         let Some(from) = room.group else {
-            let why = format!("{name} is in no placement group yet");
+            let why = format!("{name} is not in a placement group yet");
             return Err(NoTarget::NotYet(why));
         };
         if self.grace.until().is_some() || room.commit_pending {
-            let why = "this controller has just begun to lead; ask again";
+            let why = "this controller has just become the leader; retry shortly";
             return Err(NoTarget::NotYet(why.into()));
         }
         let to = match &request.to {
@@ -65,8 +67,8 @@ impl State {
                 match self.least_loaded(others.collect()) {
                     Some(to) => to,
                     None => {
-                        let why = "there is no other placement group with a leader; name a region \
-                                   with relays, and one is made there";
+                        let why = "no other placement group has a leader; specify a region with relays to create \
+                                   one there";
                         return refused(why.into());
                     }
                 }
@@ -85,15 +87,15 @@ impl State {
         if !ids.contains(&to) {
             let names: Vec<String> = ids.iter().map(ToString::to_string).collect();
             return Err(NoTarget::Never(RequestError::NotFound {
-                what: format!("there is no placement group {to}"),
+                what: format!("placement group {to} not found"),
                 near: nearest(&to.to_string(), names.iter().map(|n| &**n)),
             }));
         }
         if to == from {
-            return refused(format!("{room} is in group {to} already"));
+            return refused(format!("{room} is already in group {to}"));
         }
         if self.group_report(to).is_none() {
-            return refused(format!("group {to} has no leader now"));
+            return refused(format!("group {to} currently has no leader"));
         }
         Ok(to)
     }
@@ -107,7 +109,7 @@ impl State {
         if !self.nodes.values().any(|node| node.info.region == *region) {
             let regions = self.nodes.values().map(|n| n.info.region.as_str());
             return Err(NoTarget::Never(RequestError::NotFound {
-                what: format!("there is no node in region {region}"),
+                what: format!("region {region} has no nodes"),
                 near: nearest(region, regions),
             }));
         }

@@ -36,12 +36,12 @@ pub fn mistake(
         return None;
     }
     let there = match relays.is_empty() {
-        true => "no relay tells its country (node.country)".to_owned(),
+        true => "no relay has a country configured (node.country)".to_owned(),
         false => format!("relays are in {}", list(relays)),
     };
     let absent = list(absent);
     Some(format!(
-        "no relay is in {absent}, so nobody would get the room's streams; {there}"
+        "no relay is in {absent}, so the room's streams could not be delivered; {there}"
     ))
 }
 

@@ -56,23 +56,24 @@ impl State {
         let (state, why) = match (policy, limits) {
             (None, _) => (PolicyState::Default, None),
             (Some(_), _) if room.is_none() => {
-                let why = format!("there is no room {name} yet{}", self.similar_room(name));
+                let why = format!("room {name} does not exist yet{}", self.similar_room(name));
                 (PolicyState::NotOpen, Some(why))
             }
             (Some(_), _) if group.is_none() => {
-                let why = "the room is in no placement group yet".to_owned();
+                let why = "the room is not in a placement group yet".to_owned();
                 (PolicyState::Pending, Some(why))
             }
             (Some(policy), Some(limits)) => match reported {
                 Some(None) => {
-                    let why = "nobody has said anything in the room yet".to_owned();
+                    let why = "no message has been sent in the room yet".to_owned();
                     (PolicyState::NotOpen, Some(why))
                 }
                 Some(Some(in_effect)) if *in_effect == limits.apply(&policy.retention) => {
                     match limits.allow(&policy.retention) {
                         true => (PolicyState::InEffect, None),
                         false => {
-                            let why = "a group keeps no more of a room".to_owned();
+                            let why = "the retention exceeds the placement group's limit per room"
+                                .to_owned();
                             (PolicyState::Clamped, Some(why))
                         }
                     }
@@ -80,7 +81,7 @@ impl State {
                 _ => {
                     let id = leader.map(|(_, node)| node.info.id.to_string());
                     let why = format!(
-                        "{} leads the room's group, and has not said that it holds",
+                        "{}, the leader of the room's group, has not confirmed the policy yet",
                         id.unwrap_or_default()
                     );
                     (PolicyState::Pending, Some(why))
@@ -88,9 +89,9 @@ impl State {
             },
             (Some(_), None) => {
                 let why = match leader {
-                    None => "the room's group has no leader now".to_owned(),
+                    None => "the room's group currently has no leader".to_owned(),
                     Some((_, node)) => format!(
-                        "{} leads the room's group, and says nothing of policies: is it older?",
+                        "{}, the leader of the room's group, does not report policies; it may run an older version",
                         node.info.id
                     ),
                 };

@@ -99,7 +99,7 @@ fn only_the_same_identity_can_take_over_a_stream() {
     let held = world.claim("sg-edge-1", CLASS, "bob").unwrap_err();
     assert_eq!(
         held.to_string(),
-        "stream teacher of room default/class is held by another publisher, at hk-edge-1"
+        "stream teacher in room default/class already has a publisher, at hk-edge-1"
     );
     granted(2, world.claim("sg-edge-1", CLASS, ""));
     let streams = &world.room_sent(hk, "class").unwrap().streams;
@@ -303,7 +303,7 @@ fn exceeded_limits_are_named() {
     let answer = world.claim("hk-edge-1", ("class", "screen"), "ann");
     assert_eq!(
         answer.unwrap_err().to_string(),
-        "streams in one room: the limit of 1 is reached"
+        "streams per room: the limit of 1 is reached"
     );
     granted(2, world.claim("hk-edge-1", CLASS, "ann"));
     world.watch(hk, "second");
@@ -311,7 +311,7 @@ fn exceeded_limits_are_named() {
     world.watch(hk, "third");
     assert_eq!(
         world.controllers[0].closed[&hk].to_string(),
-        "rooms one node watches: the limit of 2 is reached"
+        "rooms watched per node: the limit of 2 is reached"
     );
     world.controllers[0].state.limits.commits = 0;
     unavailable(world.claim("hk-edge-1", CLASS, "ann"));
@@ -529,7 +529,7 @@ fn operators_learn_that_an_outcome_was_lost_with_the_store() {
         let Some(Err(RequestError::Unavailable(why))) = answer else {
             panic!("{answer:?}");
         };
-        assert!(why.contains("not known"), "{why}");
+        assert!(why.contains("unknown whether"), "{why}");
     }
 }
 

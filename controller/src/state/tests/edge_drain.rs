@@ -194,7 +194,7 @@ fn last_edge_is_only_drained_with_force() {
     };
     let why = refused(set(&mut world, change("hk-edge-1", drain())));
     assert!(
-        why.contains("hk-edge-2 is down, sg-edge-1 drains too"),
+        why.contains("hk-edge-2 is down, sg-edge-1 is also draining"),
         "{why}"
     );
     let plan = world.state().view_edge_drain(&node("hk-edge-1")).unwrap();

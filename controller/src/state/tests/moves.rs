@@ -121,7 +121,7 @@ fn room_moves_when_its_group_reports_it() {
     assert_eq!(moving.stage, MoveStage::Closed);
     // A second move is refused.
     let id = ask(&mut world, "class", MoveTarget::Any);
-    assert!(refused(&world, id).contains("on its way to group"));
+    assert!(refused(&world, id).contains("already moving to group"));
 
     // Reports of another move or group are ignored.
     for wrong in [
@@ -228,7 +228,7 @@ fn room_moved_earlier_is_found_in_its_group() {
     assert_eq!(room.group, Some(there.to_string()));
     assert_eq!(room.moved, Some(earlier.to_string()));
     let failed = room.last_move.expect("it ended").failed.expect("why");
-    assert!(failed.contains("before"), "{failed}");
+    assert!(failed.contains("already moved"), "{failed}");
 }
 
 #[test]
@@ -241,11 +241,11 @@ fn impossible_moves_are_refused_with_the_reason() {
     };
     assert_eq!(
         no(&mut world, "clas", MoveTarget::Any),
-        "there is no room default/clas; near Some(\"class\")"
+        "room default/clas not found; near Some(\"class\")"
     );
     let unknown = Generation::new(1, 999);
     let why = no(&mut world, "class", MoveTarget::Group(unknown));
-    assert!(why.contains("no placement group 1.999"), "{why}");
+    assert!(why.contains("placement group 1.999 not found"), "{why}");
     let why = no(&mut world, "class", MoveTarget::Group(from));
     assert!(why.contains("already"), "{why}");
     let why = no(
@@ -253,7 +253,7 @@ fn impossible_moves_are_refused_with_the_reason() {
         "class",
         MoveTarget::Region("hkk".parse().unwrap()),
     );
-    assert_eq!(why, "there is no node in region hkk; near Some(\"hk\")");
+    assert_eq!(why, "region hkk has no nodes; near Some(\"hk\")");
     // One group loses its leader.
     let to = *ids.iter().find(|id| **id != from).expect("another");
     let groups = ids.iter().map(|id| {
@@ -269,7 +269,7 @@ fn impossible_moves_are_refused_with_the_reason() {
     world.receive(relays[0], message);
     reconcile(&mut world);
     let why = no(&mut world, "class", MoveTarget::Group(to));
-    assert!(why.contains("has no leader now"), "{why}");
+    assert!(why.contains("currently has no leader"), "{why}");
     // Without a target, the group with the fewest rooms is chosen among those with a leader.
     let id = ask(&mut world, "class", MoveTarget::Any);
     let started = answer(&world, id)

@@ -149,7 +149,7 @@ fn impossible_overrides_are_refused_with_the_reason() {
     let Err(RequestError::NotFound { what, near }) = answer else {
         panic!("{answer:?}");
     };
-    assert_eq!(what, "there is no node hk-rely-1");
+    assert_eq!(what, "node hk-rely-1 not found");
     assert_eq!(near.as_deref(), Some("hk-relay-1"));
 
     let mut refused = |target: Target, action: OverrideAction, words: &str| match change(
@@ -171,7 +171,7 @@ fn impossible_overrides_are_refused_with_the_reason() {
     refused(
         Target::Cordon(over),
         cordon(),
-        "no link from bj-relay-1 to sg-relay-1 over leased",
+        "link from bj-relay-1 to sg-relay-1 over leased not found",
     );
     let pin = |nodes: &[&str]| {
         let nodes: Vec<NodeId> = nodes.iter().map(|id| node(id)).collect();
@@ -183,7 +183,7 @@ fn impossible_overrides_are_refused_with_the_reason() {
     let (ends, action) = pin(&["hk-edge-1"]);
     refused(ends, action, "is an edge");
     let (ends, action) = pin(&["xx-relay-1", "sg-relay-1"]);
-    refused(ends, action, "no node xx-relay-1");
+    refused(ends, action, "node xx-relay-1 not found");
 
     // A path over a broken link cannot be pinned.
     world.receive(hk, NodeMessage::Links(vec![report("sg-relay-1", 20)]));
@@ -192,7 +192,7 @@ fn impossible_overrides_are_refused_with_the_reason() {
     assert_eq!(
         answer,
         Err(RequestError::Refused(
-            "no link from hk-relay-1 to bj-relay-1 is up both ways".into()
+            "no link from hk-relay-1 to bj-relay-1 is up in both directions".into()
         ))
     );
 
@@ -236,7 +236,7 @@ fn conflicting_change_or_lost_store_changes_nothing() {
     assert_eq!(world.controllers[0].override_answers[&first], CHANGED);
     let answer = &world.controllers[0].override_answers[&second];
     assert!(
-        matches!(answer, Err(RequestError::Refused(why)) if why.contains("same moment")),
+        matches!(answer, Err(RequestError::Refused(why)) if why.contains("modified concurrently")),
         "{answer:?}"
     );
     assert_eq!(state_of(&world, 0, "hk-relay-1"), "cordoned");
@@ -248,7 +248,7 @@ fn conflicting_change_or_lost_store_changes_nothing() {
     world.answer(0);
     let answer = &world.controllers[0].override_answers[&lost];
     assert!(
-        matches!(answer, Err(RequestError::Unavailable(why)) if why.contains("not known")),
+        matches!(answer, Err(RequestError::Unavailable(why)) if why.contains("unknown whether")),
         "{answer:?}"
     );
     let answer = change(&mut world, uncordon);

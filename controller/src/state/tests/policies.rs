@@ -290,7 +290,7 @@ fn policy_survives_a_takeover() {
     // The store refuses the changes of the deposed controller.
     let id = request_at(&mut world, 0, "class", Some(messages(99)));
     let why = refused(&mut world, 0, id);
-    assert!(why.contains("at the same moment"), "{why}");
+    assert!(why.contains("modified concurrently"), "{why}");
     assert_eq!(view(&world, next, "class").policy, Some(first.clone()));
     // The new leader's policies have higher versions.
     let id = request_at(&mut world, next, "class", Some(messages(20)));
@@ -327,7 +327,7 @@ fn policy_is_refused_without_store_or_above_the_limit() {
     request(&mut world, "class", Some(messages(10)));
     let id = request_at(&mut world, 0, "other", Some(messages(10)));
     let why = refused(&mut world, 0, id);
-    assert!(why.contains("1 rooms have a policy, the limit"), "{why}");
+    assert!(why.contains("the limit of 1 room policies"), "{why}");
     request(&mut world, "class", Some(messages(20)));
 }
 

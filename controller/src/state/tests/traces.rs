@@ -81,7 +81,7 @@ fn trace_compares_route_tables_with_reported_paths() {
     assert_eq!(
         actual,
         RequestError::NotFound {
-            what: "there is no room default/klass".into(),
+            what: "room default/klass not found".into(),
             near: Some("class".into()),
         }
     );

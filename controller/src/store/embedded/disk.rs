@@ -57,7 +57,7 @@ impl Disk {
             db: Arc::new(db),
         };
         disk.prepare().map_err(failed)?.map_err(|found| {
-            let why = format!("its format is {found}; this program reads {FORMAT}");
+            let why = format!("its format version is {found}; this binary supports {FORMAT}");
             Failure::new(path, why)
         })?;
         Ok(disk)
@@ -183,7 +183,7 @@ fn restore(kept: &File, path: &Path) -> io::Result<()> {
     }
     if is_gone {
         file::put_back(kept, path)?;
-        tracing::warn!(path = %path.display(), "the store's file was removed while in use; it is put back");
+        tracing::warn!(path = %path.display(), "store file was removed while in use; restored it");
     }
     Ok(())
 }

@@ -251,7 +251,7 @@ impl Engine {
     /// See [`Store::grant`](super::super::Store::grant).
     pub fn grant(&mut self, now: Time, id: LeaseId, ttl: Duration) -> Result<(), Error> {
         if id <= 0 {
-            return Err(Error::Invalid(format!("lease id {id} is not above 0")));
+            return Err(Error::Invalid(format!("lease ID {id} must be positive")));
         }
         if self.leases.contains_key(&id) {
             return Err(Error::LeaseExists(id));

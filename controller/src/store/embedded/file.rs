@@ -48,7 +48,7 @@ impl Failure {
             redb::Error::Io(why)
                 if matches!(why.kind(), StorageFull | QuotaExceeded | FileTooLarge) =>
             {
-                let advice = "make room there; no restart is needed";
+                let advice = "free up disk space; no restart is needed";
                 Failure {
                     is_full: true,
                     ..Failure::new(path, format!("{why}: {advice}"))

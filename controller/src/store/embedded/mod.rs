@@ -318,7 +318,7 @@ impl Task {
         let mut writing = open.disk.write(effects, revision, oldest);
         let Ok(written) = tokio::time::timeout(self.timeout, &mut writing).await else {
             let why = format!(
-                "no write has ended within {:?}; look at the disk",
+                "no write completed within {:?}; check the disk",
                 self.timeout
             );
             let why = Failure::new(&self.path, why);

@@ -84,7 +84,7 @@ impl Task {
                 Ok(Ok((disk, engine))) => {
                     // Leases began a new TTL before the file was read.
                     self.started += begun.elapsed();
-                    tracing::info!(path = %self.path.display(), "the store is open again");
+                    tracing::info!(path = %self.path.display(), "store reopened");
                     return Some(Open { disk, engine });
                 }
                 Ok(Err(failure)) => failure,

@@ -257,7 +257,7 @@ async fn full_disk_is_named_and_unwritten_changes_are_dropped() {
         let Err(Error::Unavailable(why)) = result else {
             panic!("{result:?}")
         };
-        let named = ["store.redb", "No space left", "make room"];
+        let named = ["store.redb", "No space left", "free up disk space"];
         assert!(named.iter().all(|word| why.contains(word)), "{why}");
     }
 

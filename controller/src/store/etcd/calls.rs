@@ -162,6 +162,6 @@ impl Calls {
 
     fn late(&self, member: &Member) -> String {
         let (endpoint, timeout) = (&member.endpoint, self.timeout);
-        format!("etcd {endpoint} did not answer within {timeout:?}")
+        format!("etcd {endpoint} did not respond within {timeout:?}")
     }
 }

@@ -117,21 +117,19 @@ pub fn explain(
     prefix: &str,
     access: &Access,
 ) -> Fault {
-    let keys = format!("keys below {prefix}/longspan/");
+    let keys = format!("keys under {prefix}/longspan/");
     let why = match (text(error), &access.user) {
-        (NO_USER, _) => {
-            "it asks for a user and a password (store.user, store.password_file)".into()
-        }
+        (NO_USER, _) => "it requires a user and password (store.user, store.password_file)".into(),
         (FORBIDDEN, None) => format!(
-            "it asks for a user who may read and write {keys} (store.user, store.password_file); without one it \
-             takes the name in the controller's certificate"
+            "it requires a user with read and write access to {keys} (store.user, store.password_file); without \
+             one, it uses the name in the controller's certificate"
         ),
         (WRONG_PASSWORD, Some((user, _))) => {
-            format!("it does not know user {user:?} with this password")
+            format!("authentication failed for user {user:?}: wrong name or password")
         }
         (FORBIDDEN, Some((user, _))) => format!(
-            "user {user:?} may not read and write {keys}; `etcdctl role grant-permission ROLE --prefix=true \
-             readwrite {prefix}/longspan/` allows it"
+            "user {user:?} has no read and write access to {keys}; grant it with `etcdctl role grant-permission \
+             ROLE --prefix=true readwrite {prefix}/longspan/`"
         ),
         // It accepts no writes until an operator has freed space.
         (text, _) if text.contains(FULL) => {
@@ -141,7 +139,7 @@ pub fn explain(
             ));
         }
         _ => match tls {
-            Some(Tls::Absent) => "it has no TLS; write http://".into(),
+            Some(Tls::Absent) => "it does not use TLS; use http://".into(),
             Some(Tls::Refused(error)) => tls_fault(&error, endpoint, access),
             None => return Fault::Away(format!("etcd {endpoint}: {}", root_cause(error))),
         },
@@ -183,17 +181,17 @@ fn tls_fault(error: &rustls::Error, endpoint: &str, access: &Access) -> String {
     let own = access.identity.as_ref().map(|(own, _)| own.file.display());
     match (error, ca, own) {
         _ if endpoint.starts_with("http://") => {
-            "it has TLS; write https://, and name its CA (store.ca)".into()
+            "it uses TLS; use https:// and set its CA (store.ca)".into()
         }
         (E::InvalidCertificate(UnknownIssuer | BadSignature), Some(ca), _) => {
             format!("its certificate was not signed by the CA in {ca}")
         }
-        (E::InvalidCertificate(why), ..) => format!("its certificate is refused: {why}"),
+        (E::InvalidCertificate(why), ..) => format!("its certificate was rejected: {why}"),
         (E::AlertReceived(_), _, None) => {
-            "it asks for a client certificate (store.cert, store.key)".into()
+            "it requires a client certificate (store.cert, store.key)".into()
         }
         (E::AlertReceived(why), _, Some(own)) => {
-            format!("it refuses the certificate {own}: {why:?}")
+            format!("it rejected the certificate {own}: {why:?}")
         }
         (other, ..) => other.to_string(),
     }

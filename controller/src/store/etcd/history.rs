@@ -47,7 +47,7 @@ impl History {
         }
         self.newest.store(now, Ordering::Relaxed);
         Err(Error::Unavailable(format!(
-            "etcd went back from revision {before} to {now}: it was emptied, or restored from a backup"
+            "etcd went back from revision {before} to {now}: it was wiped or restored from a backup"
         )))
     }
 
@@ -88,8 +88,8 @@ impl History {
     pub fn leave(&self) {
         if self.compact.is_none() && !self.is_told.swap(true, Ordering::Relaxed) {
             tracing::warn!(
-                "etcd is shared with others, so its history is left to them: it grows until etcd is full, unless \
-                 etcd has --auto-compaction-retention or store.compact is true"
+                "etcd is shared, so this controller does not compact it: its history grows until etcd is full, \
+                 unless etcd runs with --auto-compaction-retention or store.compact is true"
             );
         }
     }

@@ -51,23 +51,23 @@ impl EtcdConfig {
     pub(super) fn read(&self) -> Result<Access, String> {
         let access = (self.access)()?;
         if self.endpoints.is_empty() {
-            return Err("no etcd endpoint is given".into());
+            return Err("no etcd endpoint is configured".into());
         }
         for endpoint in &self.endpoints {
             let is_secure = endpoint.starts_with("https://");
             if !is_secure && !endpoint.starts_with("http://") {
                 return Err(format!(
-                    "etcd endpoint {endpoint:?} does not begin with http:// or https://"
+                    "etcd endpoint {endpoint:?} must start with http:// or https://"
                 ));
             }
             if is_secure && access.ca.is_none() {
                 return Err(format!(
-                    "etcd endpoint {endpoint} has TLS: name the CA that signed its certificate (store.ca)"
+                    "etcd endpoint {endpoint} uses TLS: set the CA that signed its certificate (store.ca)"
                 ));
             }
             if !is_secure && (access.ca.is_some() || access.identity.is_some()) {
                 return Err(format!(
-                    "certificates are given for etcd, but its endpoint {endpoint} has no TLS; write https://"
+                    "certificates are configured for etcd, but endpoint {endpoint} does not use TLS; use https://"
                 ));
             }
         }

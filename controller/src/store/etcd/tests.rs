@@ -194,7 +194,7 @@ async fn replaced_certificates_and_passwords_need_no_restart() {
         .unwrap();
     let refused = store.commit(put(KEY, "2")).await.unwrap_err().to_string();
     assert!(
-        refused.contains("\"longspan\" with this password"),
+        refused.contains("\"longspan\": wrong name or password"),
         "{refused}"
     );
     files.lock().unwrap().user = Some(("longspan".into(), "new".into()));
@@ -281,7 +281,7 @@ async fn wrong_settings_are_told_in_words() {
             (
                 secure.endpoint().replacen("https:", "http:", 1),
                 Access::default(),
-                &["has TLS", "https://"],
+                &["uses TLS", "https://"],
             ),
         ];
         for (endpoint, access, words) in cases {

@@ -41,9 +41,9 @@ impl Watcher {
                     failures = if self.next == before { failures + 1 } else { 1 };
                     if failures.is_multiple_of(WARN_AFTER) {
                         let from = self.next;
-                        tracing::warn!(%why, failures, from, "nothing can be watched in etcd");
+                        tracing::warn!(%why, failures, from, "etcd watch keeps failing");
                     } else {
-                        tracing::debug!(%why, "watching etcd again");
+                        tracing::debug!(%why, "restarting etcd watch");
                     }
                 }
             }
@@ -87,7 +87,7 @@ impl Watcher {
                 () = self.batches.closed() => return Ok(()),
                 // A member that hangs is noticed by a call before it misses a ping.
                 () = member.passed_over() => {
-                    return Err(Error::Unavailable("calls go to another member of etcd".into()));
+                    return Err(Error::Unavailable("switched to another etcd member".into()));
                 }
                 answer = stream.message() => answer,
             };
@@ -99,7 +99,7 @@ impl Watcher {
                 }
             };
             let Some(answer) = answer else {
-                return Err(Error::Unavailable("etcd ended the watch".into()));
+                return Err(Error::Unavailable("etcd closed the watch".into()));
             };
             if answer.compact_revision() > 0 {
                 let oldest = answer.compact_revision() as Revision;

@@ -190,10 +190,10 @@ impl Pub {
         }
         let key = self.key.as_deref();
         let wrong = match class {
-            Class::State if key.is_none_or(str::is_empty) => Some("class state needs a key"),
-            Class::Log if key.is_some() => Some("class log takes no key"),
+            Class::State if key.is_none_or(str::is_empty) => Some("class state requires a key"),
+            Class::Log if key.is_some() => Some("class log does not accept a key"),
             Class::Log | Class::Ephemeral if self.expected.is_some() => {
-                Some("if needs class state")
+                Some("if requires class state")
             }
             _ => None,
         };

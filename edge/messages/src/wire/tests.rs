@@ -66,15 +66,15 @@ fn errors_name_what_is_wrong() {
         ),
         (
             r#"{"t":"pub","n":3,"class":"state","topic":"a"}"#,
-            "wrong_class n 3: class state needs a key",
+            "wrong_class n 3: class state requires a key",
         ),
         (
             r#"{"t":"pub","n":3,"class":"log","key":"k","topic":"a"}"#,
-            "wrong_class n 3: class log takes no key",
+            "wrong_class n 3: class log does not accept a key",
         ),
         (
             r#"{"t":"pub","n":3,"class":"ephemeral","if":1,"topic":"a"}"#,
-            "wrong_class n 3: if needs class state",
+            "wrong_class n 3: if requires class state",
         ),
         (
             r#"{"t":"pub","n":-3,"class":"log","topic":"a"}"#,

@@ -98,7 +98,7 @@ pub async fn run(command: &str, link: &Link, plan: &[Planned]) -> Outcome<Run> {
         })
     };
     let Ok(Some(arrival)) = timeout(START_TIMEOUT, next()).await else {
-        return Err(Failure::failed("the guest brought no frame"));
+        return Err(Failure::failed("the guest delivered no frames"));
     };
     let began = Instant::now() - arrival.took - plan[arrival.number].at;
     let mut arrivals = vec![arrival];

@@ -22,53 +22,53 @@ use crate::report;
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
-    /// The share of packets that the link loses, in each direction.
+    /// Packet loss in each direction, as a ratio from 0 to 1
     #[arg(long, default_value_t = 0.15)]
     loss: f64,
-    /// The mean length of a burst of losses, in packets.
+    /// Mean length of a loss burst, in packets
     #[arg(long, default_value_t = 4.0)]
     burst: f64,
-    /// The loss goes up to --loss and down to nothing, once in the run.
+    /// Ramp packet loss up to --loss and back down to zero, once per run
     #[arg(long)]
     ramp: bool,
-    /// A named profile in place of these.
+    /// Use a named network profile instead of --loss, --burst and --ramp
     #[arg(long, conflicts_with_all = ["loss", "burst", "ramp"])]
     profile: Option<String>,
-    /// The link's round trip, in ms.
+    /// Round-trip time of the link, in ms
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u64).range(1..=2_000))]
     rtt: u64,
-    /// The age in ms up to which a frame is on time.
+    /// Latency budget: the maximum age of a frame that counts as on time, in ms
     #[arg(long, default_value_t = 400, value_parser = clap::value_parser!(u64).range(50..=10_000))]
     budget: u64,
-    /// How long to measure, in seconds.
+    /// Measurement duration, in seconds
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=36_000))]
     seconds: u64,
-    /// Which kinds of delivery, one run after the other; by default all.
+    /// Delivery modes to measure, one run each (default: all)
     #[arg(long, value_enum, value_delimiter = ',')]
     modes: Vec<Delivery>,
-    /// In virtual time, for long runs; only fragments and duplicate.
+    /// Run in virtual time, for long runs; supports only fragments and duplicate
     #[arg(long)]
     sim: bool,
-    /// Another system's program, for one more run (dev/peers border).
+    /// Command that runs another system for comparison, as an extra run (see dev/peers border)
     #[arg(long, value_name = "COMMAND", conflicts_with = "sim")]
     guest: Option<String>,
-    /// Messages cross the link on a call, as they do on their way to the room's leader.
+    /// Send messages over a call, as they travel to the room's leader
     #[arg(long, conflicts_with_all = ["sim", "guest"])]
     by_call: bool,
-    /// For losses and jitter.
+    /// Random seed for packet loss and jitter
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Delivery {
-    /// As the relays choose
+    /// Let the relays choose
     Auto,
     /// QUIC streams
     Streams,
-    /// Fragments with parity
+    /// Fragments with forward error correction (FEC)
     Fragments,
-    /// The same, with sound and messages over a second path as well: half as long again, profile internet
+    /// FEC, plus duplicates of audio and messages over a second path (1.5 times the delay, profile internet)
     Duplicate,
 }
 
@@ -96,7 +96,7 @@ pub async fn run(args: &Args) -> Outcome<Value> {
             forced.map_or("auto", Mode::as_str),
             Config { deadline, forced },
         );
-        eprintln!("{name}: measures for {} s", args.seconds);
+        eprintln!("{name}: measuring for {} s", args.seconds);
         let run = match args.sim {
             true => sim::run(&link, config, &plan),
             false => relays::run(&link, config, &plan, args.by_call).await?,
@@ -104,7 +104,7 @@ pub async fn run(args: &Args) -> Outcome<Value> {
         modes[name] = figures::of(&plan, &run, deadline, args.seconds);
     }
     if let Some(command) = &args.guest {
-        eprintln!("guest: measures for {} s", args.seconds);
+        eprintln!("guest: measuring for {} s", args.seconds);
         let run = guest::run(command, &link, &plan).await?;
         modes["guest"] = figures::of(&plan, &run, deadline, args.seconds);
     }
@@ -143,7 +143,7 @@ impl Args {
             ([], false) => Ok(clap::ValueEnum::value_variants()),
             ([], true) => Ok(&SIMULATED),
             (modes, true) if modes.iter().any(|it| !SIMULATED.contains(it)) => Err(Failure::usage(
-                "--sim has no streams: --modes takes fragments and duplicate",
+                "--sim does not simulate QUIC streams: --modes accepts only fragments and duplicate",
             )),
             (modes, _) => Ok(modes),
         }

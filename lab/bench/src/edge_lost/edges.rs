@@ -97,7 +97,7 @@ impl Edges {
                 serde_json::from_slice(&answer.body).map_err(|why| why.to_string())?;
             match room["streams"][0]["path"].is_null() {
                 true => Ok(()),
-                false => Err(format!("it has {room}")),
+                false => Err(format!("room state: {room}")),
             }
         };
         let what = format!("{} is cold", self.site(at).area.edge.id);

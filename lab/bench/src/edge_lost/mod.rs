@@ -27,35 +27,34 @@ use super::{
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
-    /// What happens to the edge
+    /// Fault to inject at the edge
     #[arg(long, value_enum, default_value_t = Fault::Kill)]
     fault: Fault,
-    /// The publisher's edge, and the publisher comes back at another one; without it a viewer's
+    /// Fail the publisher's edge, so that it reconnects to another one (default: fail a viewer's edge)
     #[arg(long)]
     publisher: bool,
-    /// Times
+    /// Number of trials
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     trials: u32,
-    /// A relay, an edge and users in each, who are 15 ms (one way) from their provider. The lesson is published in the first. A viewer is in the last,
-    /// and its other edge in the one before. A publisher goes between the edges of the first two, and is
-    /// watched in the others
+    /// Regions, each with a relay, an edge and users 15 ms (one way) from their provider. The stream is published in
+    /// the first. The viewer is in the last, and its fallback edge in the one before. With --publisher, the publisher
+    /// alternates between the edges of the first two and is watched in the others
     #[arg(
         long,
         value_delimiter = ',',
         default_value = "cn-beijing,cn-guangzhou,hk,sg"
     )]
     regions: Vec<String>,
-    /// What is laid over all links beside their delay
+    /// Network profile applied to all links in addition to their delay
     #[arg(long, default_value = "internet")]
     profile: String,
-    /// Somebody else watches at the viewer's other edge already
+    /// Start with another viewer already watching at the fallback edge
     #[arg(long, conflicts_with = "publisher")]
     warm: bool,
-    /// When the publisher tries another edge if its connection does not break: nothing tells it that its edge
-    /// is behind a blackhole
+    /// Timeout after which the publisher tries another edge if its connection stays open, as it does behind a blackhole
     #[arg(long, default_value = "5s", value_parser = output::duration, requires = "publisher")]
     gives_up: Duration,
-    /// For the moments of the faults, losses and jitter
+    /// Random seed for fault timing, packet loss and jitter
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
@@ -63,9 +62,9 @@ pub struct Args {
 /// The values of `--fault`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Fault {
-    /// Its process is killed: connections are reset
+    /// Kill its process, which resets its connections
     Kill,
-    /// All packets from and to it vanish: nothing is answered, nothing is closed
+    /// Drop all packets from and to it, without closing connections
     Blackhole,
 }
 
@@ -84,7 +83,7 @@ pub fn run(args: &Args) -> Outcome<Value> {
     if args.regions.len() < MIN_REGIONS {
         let named = args.regions.len();
         return Err(Failure::usage(format!(
-            "--regions names {named}; it takes {MIN_REGIONS} at least"
+            "--regions lists {named}; at least {MIN_REGIONS} are required"
         )));
     }
     in_lab(run_on_testbed(args))

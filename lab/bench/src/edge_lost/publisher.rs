@@ -168,7 +168,9 @@ impl Publisher {
                     let code = values.get(3).and_then(|info| info.get("code"));
                     return match code.and_then(Value::as_str) {
                         Some(code) if name == "onStatus" && code != "NetStream.Publish.Start" => {
-                            Err(Failure::failed(format!("the publisher was told {code}")))
+                            Err(Failure::failed(format!(
+                                "the publisher received status {code}"
+                            )))
                         }
                         _ => Ok(()),
                     };
@@ -180,7 +182,9 @@ impl Publisher {
             bytes.clear();
             let read = self.tcp.read_buf(&mut bytes).await;
             if read.map_err(Failure::failed)? == 0 {
-                return Err(Failure::failed(format!("the edge left instead of {name}")));
+                return Err(Failure::failed(format!(
+                    "the edge closed the connection before sending {name}"
+                )));
             }
             self.reader.push(&bytes);
         }

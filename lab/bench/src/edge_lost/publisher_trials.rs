@@ -50,7 +50,7 @@ pub(super) async fn run(args: &Args, edges: &mut Edges) -> Outcome<Value> {
             .map(|at| at.saturating_duration_since(key))
             .collect();
         eprintln!(
-            "{} of {}: accepted after {took:.0?}, continued after {waits:.0?}",
+            "{} of {}: accepted after {took:.0?}, resumed after {waits:.0?}",
             trial + 1,
             args.trials
         );
@@ -146,7 +146,7 @@ impl Viewers {
         let events = timeout(TIMEOUT, self.events.recv()).await;
         let events = events.ok().flatten();
         let events = events
-            .ok_or_else(|| Failure::failed(format!("viewers saw nothing for {TIMEOUT:?}")))?;
+            .ok_or_else(|| Failure::failed(format!("viewers received nothing for {TIMEOUT:?}")))?;
         Ok(self.count(events))
     }
 

@@ -94,7 +94,7 @@ async fn start_viewer(
     }
     let host = &hosts[0];
     Err(Failure::failed(format!(
-        "{host} does not begin to deliver within {SILENCE_TIMEOUT:?}, {MAX_ATTEMPTS} times in a row"
+        "{host} did not start delivering within {SILENCE_TIMEOUT:?}, {MAX_ATTEMPTS} times in a row"
     )))
 }
 

@@ -128,7 +128,11 @@ async fn join(url: &str, session: u64) -> Outcome<Socket> {
     };
     tokio::time::timeout(JOIN_TIMEOUT, joined)
         .await
-        .unwrap_or_else(|_| Err(failed(&format!("not welcomed within {JOIN_TIMEOUT:?}"))))
+        .unwrap_or_else(|_| {
+            Err(failed(&format!(
+                "no welcome message within {JOIN_TIMEOUT:?}"
+            )))
+        })
 }
 
 /// Publishes a message per tick. A refused message is sent again under the same number, followed by all later

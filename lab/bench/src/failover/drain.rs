@@ -96,7 +96,7 @@ impl Summary {
         }
         let remaining = match drained {
             true => String::new(),
-            false => format!(", left on it: {}", testbed.remaining_work(&relay).await),
+            false => format!(", remaining: {}", testbed.remaining_work(&relay).await),
         };
         let newest = |lesson: &Lesson| lesson.tracks().map(|track| track.newest()).collect();
         let newest: Vec<Vec<u64>> = lessons.iter().map(newest).collect();
@@ -121,7 +121,7 @@ impl Summary {
         self.lessons += lessons.len();
         self.still_crossing += still_crossing;
         let mut line = format!(
-            "{relay}: {} after {took:.1?}{remaining}, {} lessons, {still_crossing} still cross it, {} frames late, {} of them later than a repair, {} lost",
+            "{relay}: {} after {took:.1?}{remaining}, {} lessons, {still_crossing} still cross it, {} frames late, {} of them later than a retransmission, {} lost",
             state().await,
             lessons.len(),
             self.moving.late() - late,
@@ -132,7 +132,7 @@ impl Summary {
             let path: Vec<&str> = path.iter().map(NodeId::as_str).collect();
             let _ = write!(
                 line,
-                "; the latest by {:.0?}, {:.0?} beyond a repair: {name} frame {}, {:.0?} after its way was told, now {}",
+                "; worst by {:.0?}, {:.0?} beyond a retransmission: {name} frame {}, {:.0?} after its path was reported, now {}",
                 frame.excess,
                 frame.excess_after_retransmission,
                 frame.number,
@@ -149,7 +149,7 @@ impl Summary {
         testbed.operate(&relay, "undrain").await?;
         if !until(DRAIN_TIMEOUT, async || state().await == "up").await {
             return Err(Failure::failed(format!(
-                "{relay} is {} {DRAIN_TIMEOUT:?} after its drain was taken back",
+                "{relay} is still {} {DRAIN_TIMEOUT:?} after it was undrained",
                 state().await
             )));
         }
@@ -200,8 +200,8 @@ async fn lessons_across_a_relay(
         }
     }
     Err(Failure::failed(format!(
-        "{MAX_RELAYS} relays were chosen, and at most {max_lessons} of {count} lessons crossed one of them: take \
-         more --regions"
+        "tried {MAX_RELAYS} relays, and at most {max_lessons} of {count} lessons crossed any of them: increase \
+         --regions"
     )))
 }
 
@@ -226,7 +226,7 @@ fn choose(testbed: &Testbed, rng: &mut impl Rng) -> Outcome<(NodeId, Vec<Pair>)>
     }
     let Some((relay, _)) = crossings.iter().choose(rng) else {
         return Err(Failure::failed(
-            "no way between two of these regions crosses a third: take more --regions",
+            "no path between two of these regions crosses a third: increase --regions",
         ));
     };
     let pairs = crossings.iter().filter(|(node, _)| node == relay);
@@ -256,7 +256,7 @@ async fn start_lessons(
     if !running {
         let running = lessons.iter().filter(|(_, l)| l.is_on_one_path()).count();
         return Err(Failure::failed(format!(
-            "{running} of {count} lessons run after {START_TIMEOUT:?}"
+            "only {running} of {count} lessons are running after {START_TIMEOUT:?}"
         )));
     }
     tokio::time::sleep(WARM_UP + MEASURE).await;

@@ -168,7 +168,7 @@ impl FaultLocation {
         let host = |node: &NodeId| {
             let site = testbed.site_of(node);
             site.map(|site| site.area.region.to_string())
-                .ok_or_else(|| Failure::failed(format!("{node} is nowhere")))
+                .ok_or_else(|| Failure::failed(format!("node {node} not found")))
         };
         Ok((
             host(&self.path[self.upstream])?,

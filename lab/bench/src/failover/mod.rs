@@ -36,37 +36,36 @@ use summary::Summary;
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
-    /// What happens to a link or a relay that carries the lesson; several, separated by commas, one
-    /// after another on the same backbone
+    /// Faults to inject into a link or relay that carries the lesson; comma-separated, run in order on the same
+    /// backbone
     #[arg(long, value_enum, value_delimiter = ',', required = true)]
     fault: Vec<FaultOption>,
-    /// Faults of each kind, one after another, each repaired before the next
+    /// Number of faults of each kind; each is repaired before the next
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     trials: u32,
-    /// Regions with a relay and an edge each, drawn from the matrix by seed
+    /// Number of regions, each with a relay and an edge, chosen from the matrix by seed
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(4..=15))]
     regions: u32,
-    /// What is laid over the links beside their delay
+    /// Network profile applied to all links in addition to their delay
     #[arg(long, default_value = "internet")]
     profile: String,
-    /// Stops the controller and etcd before the first fault
+    /// Stop the controller and etcd before the first fault
     #[arg(long)]
     without_controller: bool,
-    /// In the simulated backbone: all pure cores in virtual time, on all cores of this machine
+    /// Run the simulated backbone in virtual time, using all CPU cores
     #[arg(long)]
     sim: bool,
-    /// Lessons at once, where a relay is drained; elsewhere it is one
+    /// Number of concurrent lessons for --fault drain; other faults use one
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=200))]
     lessons: u32,
-    /// What the video of each of them takes, in kbit/s; elsewhere 2500. Less than that where the machine
-    /// cannot carry so many
+    /// Video bitrate per lesson for --fault drain, in kbit/s; other faults use 2500. Lower it if the machine is
+    /// overloaded
     #[arg(long, default_value_t = lesson::VIDEO_KBPS, value_parser = clap::value_parser!(u32).range(100..=20_000))]
     video_kbps: u32,
-    /// A program of another backbone, which stands in the same lab under the same faults; dev/peers
-    /// shows one
+    /// Command that runs another backbone in the same lab under the same faults (see dev/peers)
     #[arg(long, value_name = "COMMAND")]
     guest: Option<String>,
-    /// For regions, places of faults, losses and jitter
+    /// Random seed for regions, fault locations, packet loss and jitter
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
@@ -74,17 +73,17 @@ pub struct Args {
 /// The values of `--fault`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum FaultOption {
-    /// A link loses everything in both directions
+    /// Drop all packets on a link in both directions
     Blackhole,
-    /// A link loses everything in the direction of the lesson
+    /// Drop all packets on a link in the direction of the media
     Oneway,
-    /// A relay is killed with SIGKILL, and started again afterwards
+    /// Kill a relay with SIGKILL, then restart it
     Kill,
-    /// A relay is stopped with SIGSTOP, and continued afterwards
+    /// Pause a relay with SIGSTOP, then resume it
     Stop,
-    /// A link takes 80 ms more, loses 15 % and carries 20 Mbit/s
+    /// Degrade a link: 80 ms extra delay, 15 % packet loss, 20 Mbit/s
     Brownout,
-    /// An operator drains a relay that many lessons cross, and takes it back afterwards
+    /// Drain a relay that many lessons cross, then undrain it
     Drain,
 }
 
@@ -128,12 +127,12 @@ pub fn run(args: &Args) -> Outcome<Value> {
     }
     if args.fault.contains(&FaultOption::Drain) && args.without_controller {
         return Err(Failure::usage(
-            "--fault drain --without-controller: only a controller drains a relay",
+            "--fault drain cannot be used with --without-controller: draining requires a controller",
         ));
     }
     if args.fault.contains(&FaultOption::Drain) && args.guest.is_some() {
         return Err(Failure::usage(
-            "--fault drain --guest: only our own relays are drained",
+            "--fault drain cannot be used with --guest: only Longspan relays can be drained",
         ));
     }
     in_lab(run_on_testbed(args))
@@ -149,10 +148,10 @@ async fn run_on_testbed(args: &Args) -> Outcome<Value> {
     let mut testbed =
         Testbed::with_random_regions(args.regions, &args.profile, args.seed, &mut rng).await?;
     let chat = Chat::start(&testbed, &mut rng).await?;
-    eprintln!("everything runs after {:.1?}", began.elapsed());
+    eprintln!("testbed ready after {:.1?}", began.elapsed());
     if args.without_controller {
         testbed.stop_control();
-        eprintln!("the controller and {} are stopped", testbed.store());
+        eprintln!("stopped the controller and {}", testbed.store());
     }
     let steady = steady::measure(&testbed, &mut rng).await?;
     eprintln!("steady: {steady}");
@@ -248,7 +247,9 @@ async fn run_trials(
         };
         eprintln!("{n} of {}, {} left: {line}", args.trials, minutes(left));
         if failures_in_a_row == MAX_FAILURES_IN_A_ROW {
-            eprintln!("{failures_in_a_row} trials in a row failed: no more of {fault:?}");
+            eprintln!(
+                "{failures_in_a_row} consecutive trials failed: skipping the rest of {fault:?}"
+            );
             break;
         }
     }

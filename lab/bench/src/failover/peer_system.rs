@@ -62,7 +62,7 @@ impl PeerSystem {
             .collect();
         regions.dedup();
         let spare = spare_region(testbed, &regions)
-            .ok_or_else(|| Failure::failed("no region is left for the guest's other way"))?;
+            .ok_or_else(|| Failure::failed("no region is left for the guest's backup path"))?;
         let folder = tempfile::tempdir().map_err(Failure::failed)?;
         let at = |region: &Region| {
             let site = testbed.site_in(region)?;
@@ -119,7 +119,7 @@ impl PeerSystem {
             if started_at.elapsed() > START_TIMEOUT {
                 let why = fs::read_to_string(&peer.received).unwrap_or_default();
                 return Err(Failure::failed(format!(
-                    "no lesson of the guest's from {first} to {last} within {START_TIMEOUT:?} {}",
+                    "the guest delivered no media from {first} to {last} within {START_TIMEOUT:?} {}",
                     why.lines().next_back().unwrap_or_default()
                 )));
             }
@@ -244,9 +244,9 @@ impl fmt::Display for FaultImpact {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.gap {
             Some(gap) => write!(f, "gap {gap:.0?}, ")?,
-            None => write!(f, "not healed within {RECOVERY_TIMEOUT:?}, ")?,
+            None => write!(f, "not recovered within {RECOVERY_TIMEOUT:?}, ")?,
         }
-        write!(f, "{} lost, {} repeated", self.lost, self.repeated)
+        write!(f, "{} lost, {} duplicated", self.lost, self.repeated)
     }
 }
 

@@ -42,13 +42,13 @@ const WATCHED_ONE_WAY: Duration = Duration::from_millis(119);
 pub fn run(args: &Args) -> Outcome<Value> {
     let profile = Profile::named(&args.profile).map_err(Failure::usage)?;
     if args.profile == "china-inbound" {
-        let why = "china-inbound lies over one direction of some links; with --sim take internet or clean";
+        let why = "profile china-inbound affects only one direction of some links; with --sim, use internet or clean";
         return Err(Failure::usage(why));
     }
     let faults: Option<Vec<Fault>> = args.fault.iter().map(|option| option.fault()).collect();
     let Some(faults) = faults else {
         return Err(Failure::usage(
-            "--sim knows faults only; drain runs on real processes",
+            "--sim does not support drain, which requires real processes",
         ));
     };
     let began = Instant::now();
@@ -181,7 +181,9 @@ fn path_changes_in_brownout(args: &Args, fault: Fault, profile: &Profile) -> Out
     let mut worlds = 0..20;
     let moves =
         worlds.find_map(|world| begin(args, fault, profile, world).moves_within(LONG_BROWNOUT));
-    moves.ok_or_else(|| Failure::failed("no world has a way of two relays: take more --regions"))
+    moves.ok_or_else(|| {
+        Failure::failed("no generated world has a path of two relays: increase --regions")
+    })
 }
 
 /// Failure verdicts on links that never fail.

@@ -41,7 +41,7 @@ pub async fn measure(testbed: &Testbed, rng: &mut impl Rng) -> Outcome<Value> {
     let lesson = Lesson::start(&stream, origin.node()?, viewer.node()?, VIDEO_KBPS)?;
     if !until(START_TIMEOUT, || lesson.is_on_one_path()).await {
         return Err(Failure::failed(format!(
-            "no lesson from {} to {} within {START_TIMEOUT:?}",
+            "no media from {} to {} within {START_TIMEOUT:?}",
             origin.area.region, viewer.area.region
         )));
     }

@@ -91,7 +91,7 @@ impl Summary {
     /// The most important figures for the terminal.
     pub fn line(&self) -> String {
         format!(
-            "{} trials, gap less the way back {} / {} ms (median, most), {} frames lost, {} later than {LATE_MS} ms beyond their way (the latest {:.0?}), {} failed",
+            "{} trials, gap minus backup RTT {} / {} ms (median, max), {} frames lost, {} more than {LATE_MS} ms beyond their path delay (worst {:.0?}), {} failed",
             self.trials,
             self.excess.json()["p50"],
             self.excess.json()["max"],

@@ -50,7 +50,7 @@ fn node_groups(state: &Value, stream: &str) -> Vec<String> {
             .iter()
             .map(|group| format!("{}: {} to {}", group["group"], group["first"], group["end"]));
         let groups: Vec<String> = groups.collect();
-        Some(format!("{node} holds of {name} {}", groups.join(", ")))
+        Some(format!("{node} has cached {name} {}", groups.join(", ")))
     });
     of_stream.collect()
 }
@@ -74,7 +74,7 @@ pub async fn route_costs(testbed: &Testbed, relay: &NodeId, origin: &NodeId) -> 
         })
         .collect();
     let paths = &state["table"]["paths"][origin.as_str()];
-    format!("{relay} knows {paths}; {}", changed.join(", "))
+    format!("{relay} has paths {paths}; {}", changed.join(", "))
 }
 
 /// The failovers in one node's state that began within the last `elapsed` ms, each with its time after the fault in ms.
@@ -93,7 +93,7 @@ fn node_failovers(state: &Value, stream: &str, elapsed: f64) -> Vec<(f64, String
         };
         let refused = failover["refused"].as_array().into_iter().flatten();
         let refused: String = refused
-            .filter_map(|refused| Some(format!("; refused by {}", refused.as_str()?)))
+            .filter_map(|refused| Some(format!("; rejected by {}", refused.as_str()?)))
             .collect();
         let asked = failover["asked"].as_array().into_iter().flatten();
         let path = |path: &Value| {
@@ -104,8 +104,8 @@ fn node_failovers(state: &Value, stream: &str, elapsed: f64) -> Vec<(f64, String
         let asked: Vec<String> = asked.map(path).collect();
         let name = track.rsplit('/').next().unwrap_or(track);
         let line = format!(
-            "{node}: {name}: {} at {since:.0} ms, asked for {}; {} at {}, confirmed at {}, taken at {}{refused}",
-            failover["trouble"].as_str().unwrap_or("the table's word"),
+            "{node}: {name}: {} at {since:.0} ms, requested {}; {} at {}, confirmed at {}, switched at {}{refused}",
+            failover["trouble"].as_str().unwrap_or("route table update"),
             asked.join(" or "),
             failover["to"].as_str().unwrap_or_default(),
             after("asked_after_ms"),
@@ -132,7 +132,7 @@ mod tests {
         ]});
         assert_eq!(
             node_groups(&state, "s1"),
-            ["a holds of audio 2: 0 to 50, 3: 11 to 50"]
+            ["a has cached audio 2: 0 to 50, 3: 11 to 50"]
         );
     }
 
@@ -153,7 +153,7 @@ mod tests {
         assert_eq!(lines.len(), 1, "{lines:?}");
         assert_eq!(
             lines[0].1,
-            "a: video: silence at 100 ms, asked for c o or b o; b at 101, confirmed at never, taken at 150; refused by c: Loop"
+            "a: video: silence at 100 ms, requested c o or b o; b at 101, confirmed at never, switched at 150; rejected by c: Loop"
         );
     }
 }

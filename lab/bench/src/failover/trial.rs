@@ -88,7 +88,7 @@ pub async fn prepare(testbed: &Testbed, rng: &mut impl Rng, fault: Fault) -> Out
     let pairs = pairs(testbed, rng, fault)?;
     let Some(&(from, to)) = pairs.choose(rng) else {
         return Err(Failure::failed(format!(
-            "on no way between two of these regions can {fault:?} happen: take more --regions"
+            "no path between two of these regions allows fault {fault:?}: increase --regions"
         )));
     };
     let (from, to) = (&testbed.sites[from], &testbed.sites[to]);
@@ -102,7 +102,7 @@ pub async fn prepare(testbed: &Testbed, rng: &mut impl Rng, fault: Fault) -> Out
     match runs {
         true => Ok(lesson),
         false => Err(Failure::failed(format!(
-            "no lesson from {} to {} within {START_TIMEOUT:?}",
+            "no media from {} to {} within {START_TIMEOUT:?}",
             from.area.region, to.area.region
         ))),
     }
@@ -188,7 +188,7 @@ pub async fn inject(
         lesson = prepare(testbed, rng, fault).await?;
     }
     Err(Failure::failed(format!(
-        "{MAX_LESSONS} lessons were begun, and none kept a way on which {fault:?} can happen"
+        "started {MAX_LESSONS} lessons, and none stayed on a path that allows fault {fault:?}"
     )))
 }
 
@@ -222,11 +222,11 @@ async fn inject_and_recover(
             .filter_map(|s| s.ended().map(str::to_owned))
             .collect::<Vec<_>>();
         let description = match moved_away() {
-            true => format!(
-                "{description}: the lesson does not flow again within {RECOVERY_TIMEOUT:?} {ended:?}"
-            ),
+            true => {
+                format!("{description}: media did not resume within {RECOVERY_TIMEOUT:?} {ended:?}")
+            }
             false => format!(
-                "{description}: the lesson did not move within {RECOVERY_TIMEOUT:?} {ended:?}"
+                "{description}: the lesson did not switch paths within {RECOVERY_TIMEOUT:?} {ended:?}"
             ),
         };
         let costs = timeline::route_costs(testbed, location.downstream(), location.origin()).await;
@@ -293,8 +293,8 @@ impl fmt::Display for TrialResult {
         } = self;
         write!(
             f,
-            "{location}: gap {gap:.0?} until {recover:.0?}, way back {backup_rtt:.0?}, moved after {moved:.0?}, {frames_lost} lost, \
-             the latest {:.0?} beyond its way",
+            "{location}: gap {gap:.0?} until {recover:.0?}, backup RTT {backup_rtt:.0?}, switched after \
+             {moved:.0?}, {frames_lost} lost, worst {:.0?} beyond the path delay",
             delays.max()
         )?;
         if let Some(peer_system) = &self.peer_system {
@@ -342,7 +342,7 @@ impl InjectedFault {
         let tracks = self.lesson.tracks().zip(&self.newest).zip(NAMES);
         let missing = tracks.flat_map(|((track, newest), name)| {
             let describe =
-                move |(first, last)| format!("{name}: frames {first} to {last} never came");
+                move |(first, last)| format!("{name}: frames {first} to {last} never arrived");
             track.missing(*newest).into_iter().map(describe)
         });
         missing.collect()
@@ -355,7 +355,7 @@ impl InjectedFault {
                 continue;
             };
             self.result.timeline.push(format!(
-                "{name}: frame {} came {:.0?} late, {:.0?} of it beyond a repair, {:.0?} after its way was told",
+                "{name}: frame {} arrived {:.0?} late, {:.0?} of it beyond a retransmission, {:.0?} after its path was reported",
                 latest.number,
                 latest.excess,
                 latest.excess_after_retransmission,

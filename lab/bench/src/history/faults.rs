@@ -109,17 +109,15 @@ impl Fault {
     pub async fn inject(kind: Kind, testbed: &mut Testbed, rng: &mut impl Rng) -> Outcome<Fault> {
         let room_relays = room_relays(testbed).await;
         let [leader, followers @ ..] = &room_relays[..] else {
-            return Err(Failure::failed(
-                "no relay says that it keeps the room's log",
-            ));
+            return Err(Failure::failed("no relay reports hosting the room's log"));
         };
         let duration = Duration::from_millis(rng.random_range(DURATION_MS.0..DURATION_MS.1));
         let follower = followers.iter().choose(rng);
-        let follower = follower.ok_or_else(|| Failure::failed("the group has one member"))?;
+        let follower = follower.ok_or_else(|| Failure::failed("the group has only one member"))?;
         let region = |node: &NodeId| {
             let site = testbed.site_of(node);
             site.map(|site| site.area.region.to_string())
-                .ok_or_else(|| Failure::failed(format!("{node} is nowhere")))
+                .ok_or_else(|| Failure::failed(format!("node {node} not found")))
         };
         let targets = match kind {
             Kind::KillLeader | Kind::StopLeader => vec![leader.to_string()],
@@ -214,12 +212,12 @@ impl Fault {
 
     fn site<'a>(&self, testbed: &'a Testbed) -> Outcome<&'a Site> {
         let site = testbed.site_of(&self.targets[0]);
-        site.ok_or_else(|| Failure::failed(format!("{} is nowhere", self.targets[0])))
+        site.ok_or_else(|| Failure::failed(format!("node {} not found", self.targets[0])))
     }
 
     fn site_mut<'a>(&self, testbed: &'a mut Testbed) -> Outcome<&'a mut Site> {
         let site = testbed.site_mut(&self.targets[0]);
-        site.ok_or_else(|| Failure::failed(format!("{} is nowhere", self.targets[0])))
+        site.ok_or_else(|| Failure::failed(format!("node {} not found", self.targets[0])))
     }
 }
 

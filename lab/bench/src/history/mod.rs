@@ -36,28 +36,28 @@ use super::{
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
-    /// Members of the room, the same number in each region
+    /// Number of room members, spread evenly over the regions
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(2..=1_000))]
     members: u32,
-    /// Regions with a relay and an edge each, drawn from the matrix by seed
+    /// Number of regions, each with a relay and an edge, chosen from the matrix by seed
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(3..=15))]
     regions: u32,
-    /// How long faults come
+    /// Duration of fault injection, in minutes
     #[arg(long, default_value_t = 10.0)]
     minutes: f64,
-    /// From one fault to the next; each lasts 3 to 9 s
+    /// Interval between faults; each lasts 3 to 9 s
     #[arg(long, default_value = "20s", value_parser = output::duration)]
     fault_every: Duration,
-    /// Messages a second that all say together
+    /// Total messages per second from all members
     #[arg(long, default_value_t = 20.0)]
     rate: f64,
-    /// etcd runs all the time; else it is stopped throughout the middle half
+    /// Keep etcd running (default: stop it for the middle half of the run)
     #[arg(long)]
     with_etcd: bool,
-    /// What is laid over the links beside their delay
+    /// Network profile applied to all links in addition to their delay
     #[arg(long, default_value = "internet")]
     profile: String,
-    /// For regions, places of faults, what members say, losses and jitter
+    /// Random seed for regions, fault locations, messages, packet loss and jitter
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
@@ -78,13 +78,13 @@ pub fn run(args: &Args) -> Outcome<(Value, Outcome)> {
     if !(args.rate > 0.0 && args.rate <= 1_000.0) {
         let rate = args.rate;
         return Err(Failure::usage(format!(
-            "--rate {rate}: more than 0 and at most 1000 a second"
+            "--rate {rate}: must be greater than 0 and at most 1000 per second"
         )));
     }
     if !(args.minutes > 0.0 && args.minutes <= 600.0) {
         let minutes = args.minutes;
         return Err(Failure::usage(format!(
-            "--minutes {minutes}: more than 0 and at most 600"
+            "--minutes {minutes}: must be greater than 0 and at most 600"
         )));
     }
     in_lab(run_on_testbed(args))
@@ -95,7 +95,7 @@ async fn run_on_testbed(args: &Args) -> Outcome<(Value, Outcome)> {
     let began = Instant::now();
     let mut testbed =
         Testbed::with_random_regions(args.regions, &args.profile, args.seed, &mut rng).await?;
-    eprintln!("everything runs after {:.1?}", began.elapsed());
+    eprintln!("testbed ready after {:.1?}", began.elapsed());
     let urls = testbed.sites.iter().map(|site| site.area.edge.http);
     let shared = Arc::new(Shared {
         began: Instant::now(),
@@ -122,18 +122,22 @@ async fn run_on_testbed(args: &Args) -> Outcome<(Value, Outcome)> {
         joined => Err(format!("{joined} of {everybody}")),
     };
     testbed
-        .until(JOIN_TIMEOUT, "all members are in", joined)
+        .until(JOIN_TIMEOUT, "all members have joined", joined)
         .await?;
     let faults = inject_faults(args, &mut testbed, &shared, &mut rng).await?;
     phase.send_replace(Phase::Quiet);
     testbed.wait_repaired().await?;
     let settled = async || match shared.is_settled() {
         true => Ok(()),
-        false => Err("some do not".to_owned()),
+        false => Err("some members are behind".to_owned()),
     };
     // Members that have not are found by the check.
     let settled = testbed
-        .until(SETTLE_TIMEOUT, "all have everything", settled)
+        .until(
+            SETTLE_TIMEOUT,
+            "all members have received all messages",
+            settled,
+        )
         .await;
     phase.send_replace(Phase::End);
     for member in members {
@@ -172,7 +176,7 @@ async fn run_on_testbed(args: &Args) -> Outcome<(Value, Outcome)> {
     let passed = match (verdict.broken.first(), settled) {
         (None, Ok(())) => Ok(()),
         (Some(broken), _) => Err(Failure::failed(format!(
-            "{} times a law was broken, first: {broken}",
+            "{} invariant violations, the first: {broken}",
             verdict.broken.len()
         ))),
         (None, Err(unsettled)) => Err(unsettled),
@@ -202,13 +206,13 @@ async fn inject_faults(
         if !stopped && elapsed >= time / 4 {
             stopped = true;
             if testbed.set_store_running(false)? {
-                eprintln!("etcd is stopped");
+                eprintln!("etcd stopped");
             }
         }
         if stopped && !started && elapsed >= time * 3 / 4 {
             started = true;
             if testbed.set_store_running(true)? {
-                eprintln!("etcd runs again");
+                eprintln!("etcd restarted");
             }
         }
         if elapsed >= time {
@@ -222,7 +226,7 @@ async fn inject_faults(
             Ok(fault) => fault,
             Err(failure) => {
                 // For example because the room has no leader just now.
-                eprintln!("no fault: {failure}");
+                eprintln!("fault skipped: {failure}");
                 continue;
             }
         };

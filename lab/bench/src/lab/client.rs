@@ -22,7 +22,7 @@ pub fn control(context: &Context) -> Outcome<Api> {
         }),
         None => lab(context).map_err(|_| {
             Failure::failed(format!(
-                "no longspan up (a trial backbone) runs in {}; start one, or name its --data-dir",
+                "longspan up (a local backbone) is not running in {}; start it, or pass its --data-dir",
                 dir.display()
             ))
         }),
@@ -38,7 +38,7 @@ pub fn lab(context: &Context) -> Outcome<Api> {
     };
     if !socket.exists() {
         return Err(Failure::failed(format!(
-            "no longspan lab runs in {}; start one (longspan lab run), or name its --data-dir",
+            "no lab is running in {}; start one with longspan lab run, or pass its --data-dir",
             folder.display()
         )));
     }

@@ -17,12 +17,12 @@ use super::{
     run::{SOCKET, folder},
 };
 
-/// Runs a command in a host of a running lab
+/// Run a command on a host of a running lab
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
-    /// The host
+    /// Host name
     host: String,
-    /// What runs there
+    /// Command and arguments
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<String>,
 }
@@ -44,7 +44,7 @@ pub fn run(options: &Options, context: &Context) -> Outcome {
         let names: Vec<String> = hosts.iter().map(name).collect();
         let near = hint(&options.host, names.iter().map(String::as_str));
         return Err(Failure::not_found(format!(
-            "no host {}{near}; there are {}",
+            "host {} not found{near}; available hosts: {}",
             options.host,
             names.join(", ")
         )));
@@ -53,7 +53,7 @@ pub fn run(options: &Options, context: &Context) -> Outcome {
     command.args(&options.command[1..]);
     let failed = |error: std::io::Error| {
         Failure::failed(format!(
-            "cannot start {} there: {error}",
+            "cannot start {} on that host: {error}",
             options.command[0]
         ))
     };
@@ -76,5 +76,5 @@ fn lab_pid(folder: &Path) -> Outcome<u32> {
     let read =
         || -> std::io::Result<String> { std::io::read_to_string(File::open(folder.join("lock"))?) };
     let pid = read().ok().and_then(|text| text.trim().parse().ok());
-    pid.ok_or_else(|| Failure::failed(format!("no longspan lab runs in {}", folder.display())))
+    pid.ok_or_else(|| Failure::failed(format!("no lab is running in {}", folder.display())))
 }

@@ -17,13 +17,13 @@ use super::{client::control, print_result};
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// All directions and the faults that lie over them
+    /// List links in each direction and their active faults
     Ls(Watch),
-    /// Nothing arrives
+    /// Cut a link so that it drops all packets
     Cut(Ends),
-    /// Takes a fault away
+    /// Remove a fault from a link
     Restore(Ends),
-    /// Changes delay, loss or rate
+    /// Change a link's delay, packet loss or bandwidth
     Degrade(Degrade),
 }
 
@@ -34,10 +34,10 @@ pub struct Ends {
     from: String,
     /// A region, a zone (REGION/ZONE) or a node
     to: String,
-    /// Only from FROM to TO
+    /// Affect only the direction from FROM to TO
     #[arg(long)]
     one_way: bool,
-    /// Only over this net; without it over every one
+    /// Affect only this network (default: all networks)
     #[arg(long)]
     net: Option<Net>,
 }
@@ -47,22 +47,22 @@ pub struct Ends {
 pub struct Degrade {
     #[command(flatten)]
     ends: Ends,
-    /// The one-way delay, such as 300ms, instead of the matrix's
+    /// One-way delay, such as 300ms; replaces the delay from the matrix
     #[arg(long, value_name = "TIME", value_parser = output::duration)]
     delay: Option<Duration>,
-    /// Added to the one-way delay
+    /// Extra delay added to the one-way delay
     #[arg(long, value_name = "TIME", value_parser = output::duration)]
     extra: Option<Duration>,
-    /// Share of packets lost, such as 15%
+    /// Packet loss, such as 15%
     #[arg(long, value_name = "PERCENT", value_parser = percent)]
     loss: Option<f64>,
-    /// Mean length of a run of losses, in packets; 1: each by itself
+    /// Mean length of a loss burst, in packets; 1 means independent losses
     #[arg(long, value_name = "PACKETS", requires = "loss", default_value_t = 4.0)]
     burst: f64,
-    /// Mbit/s, behind a queue of 100 ms
+    /// Bandwidth limit in Mbit/s, with a 100 ms queue
     #[arg(long, value_name = "MBIT")]
     rate: Option<f64>,
-    /// clean, internet, china-inbound, brownout, blackhole, or a TOML file with a profile
+    /// Network profile: clean, internet, china-inbound, brownout, blackhole, or a TOML file
     #[arg(long, value_name = "NAME|FILE")]
     profile: Option<String>,
 }
@@ -137,7 +137,7 @@ impl Degrade {
             && effect.rate_bits.is_none();
         if nothing {
             return Err(Failure::usage(
-                "degrade needs one of --delay, --extra, --loss, --rate, --profile",
+                "degrade requires at least one of --delay, --extra, --loss, --rate, --profile",
             ));
         }
         Ok(effect)
@@ -195,6 +195,11 @@ fn ls(world: &Value, format: Format) -> Outcome {
         .map(|fault| describe("fault", fault))
         .collect();
     rows.extend(list("links").iter().map(|link| describe("link", link)));
+    for row in &mut rows {
+        if let Some(loss) = row["loss"].as_f64() {
+            row["loss"] = format!("{:.1}", 100.0 * loss).into();
+        }
+    }
     output::list(
         format,
         &rows,
@@ -205,7 +210,7 @@ fn ls(world: &Value, format: Format) -> Outcome {
             ("NET", "/net"),
             ("DELAY MS", "/delay"),
             ("JITTER", "/jitter"),
-            ("LOSS", "/loss"),
+            ("LOSS %", "/loss"),
             ("MBIT/S", "/mbit"),
         ],
     )
@@ -215,6 +220,6 @@ fn percent(text: &str) -> Result<f64, String> {
     let number = text.strip_suffix('%').unwrap_or(text);
     match number.parse::<f64>() {
         Ok(percent) if (0.0..=100.0).contains(&percent) => Ok(percent / 100.0),
-        _ => Err("it must be a percentage from 0 to 100".to_owned()),
+        _ => Err("must be a percentage from 0 to 100".to_owned()),
     }
 }

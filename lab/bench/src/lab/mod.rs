@@ -21,19 +21,19 @@ use serde_json::Value;
     reason = "some variants have their help in their options"
 )]
 pub enum Verb {
-    /// Links of the emulated world; an end is a region, a zone or a node
+    /// List, cut, degrade and restore emulated links between regions, zones or nodes
     #[command(subcommand)]
     Link(links::Verb),
-    /// Processes of `up`'s nodes, or programs in a lab
+    /// Manage the node processes of `up`, or the processes in a lab
     #[command(subcommand)]
     Node(nodes::Verb),
     Run(run::Options),
     Exec(exec::Options),
     Selftest(selftest::Options),
-    /// The first process of a lab
+    /// Run as the init process of a lab
     #[command(hide = true)]
     Init {
-        /// What it runs
+        /// Arguments to run with
         #[arg(last = true)]
         arguments: Vec<std::ffi::OsString>,
     },

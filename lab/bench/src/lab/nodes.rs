@@ -10,36 +10,36 @@ use crate::lab::programs::Program;
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// The processes of all nodes
+    /// List node processes
     Ls(Watch),
-    /// Kills a node's process (SIGKILL)
+    /// Kill a node's process (SIGKILL)
     Kill {
-        /// Its name
+        /// Node name
         id: String,
     },
-    /// Freezes a node's process (SIGSTOP): it does nothing, and its peers are not told
+    /// Pause a node's process (SIGSTOP) without notifying its peers
     Stop {
-        /// Its name
+        /// Node name
         id: String,
     },
-    /// Lets a frozen process go on (SIGCONT)
+    /// Resume a paused process (SIGCONT)
     Continue {
-        /// Its name
+        /// Node name
         id: String,
     },
-    /// Ends a node's process if it runs, and starts it again
+    /// Restart a node's process, stopping it first if it is running
     Restart {
-        /// Its name
+        /// Node name
         id: String,
     },
-    /// Starts a program in a lab, in the background, with its output in a file
+    /// Start a background process in a lab, with its output written to a file
     Start {
-        /// Its name from now on
+        /// Name for the process
         id: NodeId,
-        /// The host
+        /// Host to run it on
         #[arg(long, value_name = "HOST")]
         on: String,
-        /// The program and its arguments
+        /// Command and arguments
         #[arg(last = true, required = true, value_name = "COMMAND")]
         command: Vec<String>,
     },
@@ -55,7 +55,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 ("REGION", "/region"),
                 ("STATE", "/state"),
                 ("PID", "/pid"),
-                ("HOW", "/how"),
+                ("DETAILS", "/how"),
                 ("LOG", "/log"),
             ];
             let show = async || {

@@ -16,10 +16,10 @@ use longspan_proto::{
 /// The emulated world of a lab
 #[derive(Debug, Clone, clap::Args)]
 pub struct LabOptions {
-    /// Regions, with one host each, called as its region
+    /// Regions, each with one host named after the region
     #[arg(long, value_name = "A,B,C", value_delimiter = ',')]
     regions: Vec<String>,
-    /// Hosts instead: NAME=REGION or NAME=REGION/ZONE
+    /// Hosts, instead of --regions: NAME=REGION or NAME=REGION/ZONE
     #[arg(
         long,
         value_name = "NAME=REGION,…",
@@ -27,22 +27,22 @@ pub struct LabOptions {
         conflicts_with = "regions"
     )]
     hosts: Vec<String>,
-    /// A whole world, as --print-world prints it
+    /// Complete world definition, as printed by --print-world
     #[arg(long, value_name = "FILE.json", conflicts_with_all = ["regions", "hosts", "matrix", "asymmetric"])]
     world: Option<PathBuf>,
-    /// Round-trip times, in the format of lab/data/rtt_internet_ms.csv
+    /// Round-trip time matrix, in the format of lab/data/rtt_internet_ms.csv
     #[arg(long, value_name = "FILE.csv")]
     matrix: Option<PathBuf>,
-    /// Divides round trips unevenly: one way takes between 0.3 and 0.7 of it, by seed
+    /// Split round-trip times unevenly: each direction gets 0.3 to 0.7 of it, chosen by seed
     #[arg(long)]
     asymmetric: bool,
-    /// clean, internet, china-inbound, brownout, or a TOML file with a profile
+    /// Network profile: clean, internet, china-inbound, brownout, or a TOML file
     #[arg(long, value_name = "NAME|FILE", default_value = "clean")]
     profile: String,
-    /// Losses, jitter and uneven round trips are drawn from it
+    /// Random seed for packet loss, jitter and asymmetry
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
-    /// Changes over time, from the start of COMMAND
+    /// Schedule of network changes, timed from the start of COMMAND
     #[arg(long, value_name = "FILE.toml")]
     schedule: Option<PathBuf>,
 }
@@ -70,7 +70,7 @@ impl LabOptions {
         };
         if hosts.is_empty() {
             return Err(Failure::usage(
-                "a lab needs a host; name --regions, --hosts or a --world with nodes",
+                "a lab requires at least one host; pass --regions, --hosts or a --world with nodes",
             ));
         }
         let schedule = self.read_schedule(&world)?;
@@ -92,8 +92,9 @@ impl LabOptions {
             specs(regions, &matrix)?
         } else {
             let hosts = self.hosts.iter().map(|host| {
-                host.split_once('=')
-                    .ok_or_else(|| Failure::usage(format!("--hosts {host:?} is not NAME=REGION")))
+                host.split_once('=').ok_or_else(|| {
+                    Failure::usage(format!("--hosts {host:?}: expected NAME=REGION"))
+                })
             });
             specs(hosts.collect::<Outcome<Vec<_>>>()?.into_iter(), &matrix)?
         };
@@ -137,7 +138,7 @@ fn specs<'a>(
             let known = || matrix.places().keys().map(Region::as_str);
             let all: Vec<&str> = known().collect();
             return Err(Failure::usage(format!(
-                "region {region:?} is not in the matrix{}; there are {}",
+                "region {region:?} is not in the matrix{}; available regions: {}",
                 hint(region, known()),
                 all.join(", ")
             )));
@@ -205,9 +206,9 @@ mod tests {
     fn invalid_options_are_refused() {
         assert!(refused(&[]).contains("--regions"));
         assert!(refused(&["--regions", "cn-shangai"]).contains("did you mean cn-shanghai"));
-        assert!(refused(&["--hosts", "hk"]).contains("\"hk\" is not NAME=REGION"));
+        assert!(refused(&["--hosts", "hk"]).contains("\"hk\": expected NAME=REGION"));
         assert!(refused(&["--hosts", "A=hk"]).contains("node id"));
-        assert!(refused(&["--hosts", "a=hk,a=sg"]).contains("host a is named twice"));
+        assert!(refused(&["--hosts", "a=hk,a=sg"]).contains("host a is listed twice"));
         assert!(refused(&["--regions", "hk", "--profile", "cleen"]).contains("cleen"));
         assert!(refused(&["--regions", "hk", "--world", "x.json"]).contains("cannot be used with"));
         let dir = tempfile::tempdir().expect("a folder");

@@ -69,13 +69,16 @@ impl Programs {
         let mut running = self.lock();
         if running.len() >= MAX_PROGRAMS && !running.contains_key(&program.id) {
             return Err(Failure::refused(format!(
-                "there are {MAX_PROGRAMS} programs, the limit"
+                "the limit of {MAX_PROGRAMS} processes is reached"
             )));
         }
         if let Some(before) = running.get(&program.id)
             && before.process.ended().map_err(Failure::failed)?.is_none()
         {
-            return Err(Failure::refused(format!("{} runs already", program.id)));
+            return Err(Failure::refused(format!(
+                "{} is already running",
+                program.id
+            )));
         }
         let [name, arguments @ ..] = &program.command[..] else {
             return Err(Failure::usage(format!("{} has no command", program.id)));
@@ -198,7 +201,7 @@ impl Programs {
             let known: Vec<&str> = running.keys().map(NodeId::as_str).collect();
             let hint = hint(id, known.iter().copied());
             Failure::not_found(format!(
-                "no program {id}{hint}; there are: {}",
+                "process {id} not found{hint}; available processes: {}",
                 known.join(", ")
             ))
         })

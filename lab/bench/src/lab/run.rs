@@ -39,19 +39,21 @@ pub const SOCKET: &str = "LONGSPAN_LAB_SOCKET";
 /// The longest path of a Unix socket, in bytes (unix(7): 108 with the terminating zero).
 const MAX_SOCKET: usize = 107;
 
-/// Runs a command on hosts of an emulated network: every packet between hosts goes through the
-/// model, whatever the programs are. Without a command the lab runs until Ctrl-C
+/// Run a command on the hosts of an emulated network
+///
+/// Every packet between hosts passes through the network model, so any binary works unmodified. Without a command, the
+/// lab runs until Ctrl-C.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
     #[command(flatten)]
     lab: LabOptions,
-    /// The host in which COMMAND runs; the first one if it is not told
+    /// Host to run COMMAND on (default: the first host)
     #[arg(long, value_name = "HOST")]
     on: Option<String>,
-    /// Prints the world as JSON, for --world, and does nothing
+    /// Print the world as JSON, for --world, and exit
     #[arg(long)]
     print_world: bool,
-    /// Runs in the lab; the lab ends with it, and with its exit code
+    /// Command to run; the lab exits when it does, with the same exit code
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<String>,
 }
@@ -88,7 +90,7 @@ pub fn run(options: &Options, context: &Context) -> Outcome {
     let path = socket(dir.path());
     if path.as_os_str().len() > MAX_SOCKET {
         return Err(Failure::usage(format!(
-            "the path {} is {} bytes long; a Unix socket's is at most {MAX_SOCKET}; name a shorter --data-dir",
+            "the path {} is {} bytes long; the limit for a Unix socket is {MAX_SOCKET}; use a shorter --data-dir",
             path.display(),
             path.as_os_str().len()
         )));
@@ -104,7 +106,7 @@ pub fn run(options: &Options, context: &Context) -> Outcome {
 /// other threads. Returns the exit code.
 pub fn enter_namespaces() -> Outcome<u8> {
     let program = env::current_exe()
-        .map_err(|error| Failure::failed(format!("cannot tell where this program is: {error}")))?;
+        .map_err(|error| Failure::failed(format!("cannot locate this binary: {error}")))?;
     let mut init = Command::new(&program);
     init.args(["lab", "init", "--"])
         .args(env::args_os().skip(1));
@@ -162,7 +164,7 @@ async fn run_in_namespaces(
     let lab = Arc::new(Lab::start(config.world.clone()).map_err(Failure::failed)?);
     let logs = folder.join("logs");
     fs::create_dir_all(&logs)
-        .map_err(|error| Failure::failed(format!("cannot make {}: {error}", logs.display())))?;
+        .map_err(|error| Failure::failed(format!("cannot create {}: {error}", logs.display())))?;
     let path = socket(folder);
     let running = Arc::new(RunningLab {
         programs: Programs::new(lab.clone(), logs),
@@ -206,7 +208,7 @@ async fn run_in_namespaces(
     let faulty = lab.faulty().map_err(Failure::failed)?;
     if faulty.overrun + faulty.overflowed > 0 {
         eprintln!(
-            "longspan lab: the machine was too slow for this load: {} packets were not read in time, {} found too much under way",
+            "longspan lab: the machine was too slow for this load: {} packets were not read in time, {} were dropped because too many were in flight",
             faulty.overrun, faulty.overflowed
         );
     }
@@ -261,7 +263,7 @@ fn start_schedule(config: &LabConfig, lab: &Arc<Lab>) -> Outcome {
                 while let Some(change) = player.handle_timeout(clock.time()) {
                     // A change by `longspan lab link` may conflict with the schedule.
                     if let Err(error) = lab.apply(&change) {
-                        eprintln!("longspan lab: the schedule's step at {at:?}: {error}");
+                        eprintln!("longspan lab: schedule step at {at:?} failed: {error}");
                     }
                 }
             }

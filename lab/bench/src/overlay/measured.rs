@@ -45,7 +45,7 @@ impl Measured {
             }
             let Some(state) = state else {
                 return Err(Failure::failed(format!(
-                    "{} does not answer",
+                    "{} is not responding",
                     relays[relay]
                 )));
             };

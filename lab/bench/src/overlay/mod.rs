@@ -39,23 +39,23 @@ use plot::Curve;
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
-    /// Regions with a relay each, drawn from the matrix by seed
+    /// Number of regions, each with a relay, chosen from the matrix by seed
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(3..=15))]
     regions: u32,
-    /// What is laid over the links beside their delay
+    /// Network profile applied to all links in addition to their delay
     #[arg(long, default_value = "internet")]
     profile: String,
-    /// Each direction of a link takes between 0.3 and 0.7 of its round trip, drawn by seed, and
-    /// every relay's clock is ahead by up to an hour
+    /// Give each direction of a link 0.3 to 0.7 of its round-trip time, chosen by seed, and offset each relay's clock
+    /// by up to an hour
     #[arg(long)]
     asymmetric: bool,
-    /// From when all relays are connected until the paths are judged
+    /// Time between all relays connecting and the paths being evaluated
     #[arg(long, default_value = "30s", value_parser = output::duration)]
     settle: Duration,
-    /// Writes the distributions of delays as a plot
+    /// Write a plot of the delay distributions to this file
     #[arg(long, value_name = "FILE")]
     svg: Option<PathBuf>,
-    /// For regions, delays of directions, clocks, losses and jitter
+    /// Random seed for regions, one-way delays, clocks, packet loss and jitter
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
@@ -79,8 +79,8 @@ pub fn print(report: &Value, format: Format) -> Outcome {
     }
     let rows = [
         ("p50", "median, ms"),
-        ("p90", "90 % of pairs below, ms"),
-        ("max", "longest, ms"),
+        ("p90", "90th percentile, ms"),
+        ("max", "maximum, ms"),
         ("over_150_ms", "pairs over 150 ms"),
     ];
     let rows = rows.map(|(key, name)| {
@@ -144,7 +144,10 @@ async fn run_on_testbed(args: &Args) -> Outcome<Value> {
         tokio::time::sleep(POLL_INTERVAL).await;
         let pairs = delays.compare(&Measured::read(&testbed).await?.paths());
         let (after, count_within) = (connected.elapsed(), count_within(&pairs));
-        eprintln!("{after:.0?}: {count_within} of {} within", pairs.len());
+        eprintln!(
+            "{after:.0?}: {count_within} of {} within tolerance",
+            pairs.len()
+        );
         settling.push(json!({ "after_s": round(after.as_secs_f64(), 1), "within": count_within }));
     }
     tokio::time::sleep(args.settle.saturating_sub(connected.elapsed())).await;

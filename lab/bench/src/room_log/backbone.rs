@@ -50,7 +50,7 @@ impl LocalBackbone {
     pub async fn start(edges: usize, parent: &Path) -> Outcome<LocalBackbone> {
         let folder = tempfile::tempdir_in(parent).map_err(|error| {
             let dir = parent.display();
-            Failure::failed(format!("cannot make a folder in {dir}: {error}"))
+            Failure::failed(format!("cannot create a directory in {dir}: {error}"))
         })?;
         let dir = DataDir::take(folder.path())?;
         let matrix = Matrix::bundled();
@@ -139,7 +139,7 @@ impl LocalBackbone {
                 _ => None,
             };
             let usage = usage
-                .ok_or_else(|| Failure::failed(format!("{} ended during the run", spec.id)))?;
+                .ok_or_else(|| Failure::failed(format!("{} exited during the run", spec.id)))?;
             sum.cpu_us += usage.cpu_us;
             sum.rss_bytes += usage.rss_bytes;
         }

@@ -34,11 +34,11 @@ pub enum ConnectionError {
     Io(#[from] io::Error),
     #[error(transparent)]
     FrameError(#[from] FrameError),
-    #[error("not within {CONNECT_TIMEOUT:?}: the connection")]
+    #[error("connection timed out after {CONNECT_TIMEOUT:?}")]
     Slow,
-    #[error("the edge answered {0:?}")]
+    #[error("the edge responded with {0:?}")]
     Refused(String),
-    #[error("the edge closed")]
+    #[error("the edge closed the connection")]
     Closed,
 }
 

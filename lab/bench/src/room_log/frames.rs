@@ -49,9 +49,9 @@ pub enum ServerMessage {
 pub enum FrameError {
     #[error("a frame of {0} bytes; the limit is {MAX_FRAME}")]
     Long(u64),
-    #[error("a frame with opcode {0}, of which no edge makes use")]
+    #[error("unexpected WebSocket opcode {0}")]
     Opcode(u8),
-    #[error("not JSON: {0}")]
+    #[error("invalid JSON: {0}")]
     Json(String),
 }
 

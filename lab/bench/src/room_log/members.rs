@@ -108,7 +108,7 @@ impl Members {
                 match timeout(JOIN_TIMEOUT, joins).await {
                     Ok(member) => member.map_err(Failure::failed),
                     Err(_) => Err(Failure::failed(format!(
-                        "a member is not in within {JOIN_TIMEOUT:?}"
+                        "a member did not join within {JOIN_TIMEOUT:?}"
                     ))),
                 }
             });
@@ -202,7 +202,7 @@ impl Members {
         match counters.ack_count() == keys as u64 {
             true => Ok(()),
             false => Err(Failure::failed(format!(
-                "of {keys} keys {} were taken: {:?}",
+                "{} of {keys} keys were accepted: {:?}",
                 counters.ack_count(),
                 counters.errors
             ))),

@@ -32,40 +32,37 @@ use super::{disk, floor, report, usage::Usage};
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
-    /// Members of the room, each with a WebSocket of its own; several, separated by commas: a room of
-    /// each size, one after the other
+    /// Number of room members, each with its own WebSocket; comma-separated values run one room of each size
     #[arg(long, value_delimiter = ',', default_value = "100", value_parser = clap::value_parser!(u32).range(1..=50_000))]
     members: Vec<u32>,
-    /// Of several sizes: how the figures at the first rate grow, into this file
+    /// With several room sizes, plot the results at the first rate to this file
     #[arg(long)]
     svg: Option<PathBuf>,
-    /// Messages a second to everybody; several, separated by commas, one after the other
+    /// Messages per second, broadcast to all members; comma-separated values run in order
     #[arg(long, value_delimiter = ',', default_value = "20", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     rate: Vec<u32>,
-    /// How long each rate lasts, in seconds
+    /// Duration of each rate, in seconds
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     seconds: u64,
-    /// Edges, which the members are spread over
+    /// Number of edges to spread the members over
     #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u32).range(1..=20))]
     edges: u32,
-    /// Bytes of a message's body
+    /// Message body size, in bytes
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(32..=16_000))]
     size: u32,
-    /// Members that join in a second
+    /// Joins per second
     #[arg(long, default_value_t = 1_000.0)]
     joins: f64,
-    /// Bytes of state that the room has before they join
+    /// Size of the room state before members join, in bytes
     #[arg(long, default_value_t = 16 << 10, value_parser = clap::value_parser!(u32).range(0..=3 << 20))]
     state: u32,
-    /// Afterwards, at the first rate: so many times the relay that leads the room's log is killed
-    /// with SIGKILL, and started again
+    /// Number of times to kill (SIGKILL) and restart the leader of the room's log, afterwards, at the first rate
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=1_000))]
     leader_kills: u32,
-    /// Where the nodes keep their data: on another disk, or in memory (/dev/shm), which leaves the
-    /// syncs out [default: a temporary folder]
+    /// Directory for node data; use /dev/shm to exclude disk syncs (default: a temporary directory)
     #[arg(long)]
     dir: Option<PathBuf>,
-    /// For the members' sessions
+    /// Random seed for the members' sessions
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
@@ -95,7 +92,7 @@ pub async fn run(args: &Args) -> Outcome<Value> {
     if !(args.joins > 0.0 && args.joins <= 100_000.0) {
         let joins = args.joins;
         return Err(Failure::usage(format!(
-            "--joins {joins}: more than 0 and at most 100000 a second"
+            "--joins {joins}: must be greater than 0 and at most 100000 per second"
         )));
     }
     let most = args.members.iter().max().copied().unwrap_or_default();
@@ -162,10 +159,10 @@ async fn run_size(args: &Args, members: u32) -> Outcome<Value> {
     }
     drop(teacher);
     let empty = backbone.usage(Role::Edge)?;
-    eprintln!("{members} members join at {}/s", args.joins);
+    eprintln!("joining {members} members at {}/s", args.joins);
     let joining = (members, args.joins);
     let (room, joined) = Members::join(edges, ROOM, filler, joining, &mut session).await?;
-    eprintln!("all are in after {:.1?}", joined.took);
+    eprintln!("all members joined after {:.1?}", joined.took);
     tokio::time::sleep(SETTLE).await;
     let full = backbone.usage(Role::Edge)?;
     let mut rates = Vec::new();
@@ -237,7 +234,7 @@ async fn kill_leaders(
         for _ in 0..kills {
             ticks.tick().await;
             let Some(leader) = backbone.leader().await else {
-                return Err(Failure::failed("no relay leads the room's log"));
+                return Err(Failure::failed("the room's log has no leader"));
             };
             // Members also publish for a moment before the first kill.
             tokio::time::sleep(DOWN_TIME).await;
@@ -350,8 +347,8 @@ fn allow_files(wanted: u64) -> Outcome {
             .maximum
             .map_or("none".to_owned(), |hard| hard.to_string());
         Failure::failed(format!(
-            "so many members take {wanted} open files in one process; the limit is {hard} \
-             (ulimit -Hn) and cannot be raised: {error}"
+            "this many members require {wanted} open files in one process; the limit is {hard} (ulimit -Hn) and \
+             cannot be raised: {error}"
         ))
     })
 }

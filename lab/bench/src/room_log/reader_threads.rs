@@ -116,7 +116,7 @@ impl ReaderThread {
                 Some(&POLL_INTERVAL),
             ) {
                 Ok(_) | Err(Errno::INTR) => {}
-                Err(error) => panic!("members are not heard any more: {error}"),
+                Err(error) => panic!("cannot read from members: {error}"),
             }
             let mut receivers = self.receivers();
             for event in &ready {

@@ -162,13 +162,16 @@ impl Testbed {
         self.until(bound, "all relays are connected", async || {
             for site in &self.sites {
                 let Some(state) = site.debug().await else {
-                    return Err(format!("{} does not answer", site.area.relay.id));
+                    return Err(format!("{} is not responding", site.area.relay.id));
                 };
                 let peers = state["state"]["peers"].as_array().into_iter().flatten();
                 let up = peers.filter(|p| p["role"] == "relay" && p["life"] == "up");
                 let up = up.count();
                 if up < expected {
-                    return Err(format!("{} has {up} of {expected}", site.area.relay.id));
+                    return Err(format!(
+                        "{} is connected to {up} of {expected}",
+                        site.area.relay.id
+                    ));
                 }
             }
             Ok(())
@@ -202,7 +205,7 @@ impl Testbed {
                     let origin = NodeId::new(&bench_edge(&other.area.region))
                         .map_err(|why| why.to_string())?;
                     if other.area.region != site.area.region && node.paths(&origin).is_empty() {
-                        return Err(format!("{name} knows no way to {origin}"));
+                        return Err(format!("{name} has no path to {origin}"));
                     }
                 }
             }
@@ -230,7 +233,7 @@ impl Testbed {
             };
             if Instant::now() > deadline {
                 return Err(Failure::failed(format!(
-                    "not within {bound:?}: {what}: {why}"
+                    "timed out after {bound:?} waiting until {what}: {why}"
                 )));
             }
             tokio::time::sleep(POLL_INTERVAL).await;

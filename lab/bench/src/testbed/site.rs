@@ -80,7 +80,7 @@ impl Site {
         let id = &self.area.relay.id;
         self.relay
             .as_ref()
-            .ok_or_else(|| Failure::failed(format!("{id} does not run")))
+            .ok_or_else(|| Failure::failed(format!("{id} is not running")))
     }
 
     /// SIGKILL.
@@ -93,7 +93,7 @@ impl Site {
         let id = &self.area.edge.id;
         self.edge
             .as_ref()
-            .ok_or_else(|| Failure::failed(format!("{id} does not run")))
+            .ok_or_else(|| Failure::failed(format!("{id} is not running")))
     }
 
     /// SIGKILL.

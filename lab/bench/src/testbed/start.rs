@@ -253,7 +253,7 @@ impl Testbed {
     /// Restarts a relay that was killed.
     pub fn start_relay(&mut self, node: &str) -> Outcome {
         let Some(at) = self.sites.iter().position(|site| site.has(node)) else {
-            return Err(Failure::failed(format!("no relay {node}")));
+            return Err(Failure::failed(format!("relay {node} not found")));
         };
         let process = self.start_relay_process(&self.sites[at].host, &self.sites[at].area)?;
         self.sites[at].relay = Some(process);
@@ -264,7 +264,7 @@ impl Testbed {
     pub fn start_edge(&mut self, node: &str) -> Outcome {
         let has_edge = |site: &Site| site.area.edge.id.as_str() == node;
         let Some(at) = self.sites.iter().position(has_edge) else {
-            return Err(Failure::failed(format!("no edge {node}")));
+            return Err(Failure::failed(format!("edge {node} not found")));
         };
         let site = &self.sites[at];
         let process = self.start_node(&site.edge_host, &site.area.edge.id, "edge", &[])?;

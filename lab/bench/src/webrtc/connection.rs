@@ -86,8 +86,9 @@ impl Connection {
         connection.audio = Some(add(MediaKind::Audio));
         let (offer, pending) = changes.apply().expect("media was added");
         let answer = timeout(ANSWER_TIMEOUT, post(url, &offer.to_sdp_string())).await;
-        let answer = answer
-            .map_err(|_| Failure::failed(format!("{url}: no answer in {ANSWER_TIMEOUT:?}")))??;
+        let answer = answer.map_err(|_| {
+            Failure::failed(format!("{url}: no response within {ANSWER_TIMEOUT:?}"))
+        })??;
         let answer = SdpAnswer::from_sdp_string(&answer).map_err(Failure::failed)?;
         let accepted = connection.rtc.sdp_api().accept_answer(pending, answer);
         accepted.map_err(Failure::failed)?;
@@ -169,7 +170,7 @@ async fn post(url: &str, offer: &str) -> Outcome<String> {
     let (host, path) = url
         .strip_prefix("http://")
         .and_then(|rest| rest.split_once('/'))
-        .ok_or_else(|| failed(&"no URL with plain HTTP"))?;
+        .ok_or_else(|| failed(&"not a plain HTTP URL"))?;
     let request = format!(
         "POST /{path} HTTP/1.1\r\nHost: {host}\r\nContent-Type: application/sdp\r\n\
          Content-Length: {}\r\nConnection: close\r\n\r\n{offer}",

@@ -68,7 +68,7 @@ impl Janus {
             .stdout(log.try_clone().map_err(Failure::failed)?)
             .stderr(log)
             .spawn()
-            .map_err(|error| Failure::failed(format!("janus does not start: {error}")))?;
+            .map_err(|error| Failure::failed(format!("janus failed to start: {error}")))?;
         let janus = Janus {
             process,
             url: format!("http://{api}/janus"),
@@ -89,7 +89,7 @@ impl Janus {
     }
 
     pub(super) fn usage(&self) -> Outcome<Usage> {
-        Usage::of(self.process.id()).ok_or_else(|| Failure::failed("janus ended during the run"))
+        Usage::of(self.process.id()).ok_or_else(|| Failure::failed("janus exited during the run"))
     }
 
     /// Sends a packet of the stream to it.

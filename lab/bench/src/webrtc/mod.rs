@@ -60,7 +60,7 @@ pub async fn run(kind: ServerKind, viewers: u32, load: &Load) -> Outcome<Value> 
     sleep(SETTLE).await;
     let empty = server.usage()?.rss_bytes;
 
-    eprintln!("{viewers} viewers connect");
+    eprintln!("connecting {viewers} viewers");
     let (phase, phases) = watch::channel(Phase::Before);
     let (watching, mut count) = watch::channel(0u32);
     let watching = Arc::new(watching);
@@ -75,13 +75,13 @@ pub async fn run(kind: ServerKind, viewers: u32, load: &Load) -> Outcome<Value> 
     if all.await.is_err() {
         let count = *count.borrow();
         return Err(Failure::failed(format!(
-            "{count} of {viewers} viewers got a packet within {FIRST_PACKET_TIMEOUT:?}"
+            "{count} of {viewers} viewers received a packet within {FIRST_PACKET_TIMEOUT:?}"
         )));
     }
     sleep(SETTLE).await;
 
     let duration = Duration::from_secs(load.seconds);
-    eprintln!("measures for {duration:?}");
+    eprintln!("measuring for {duration:?}");
     let own_usage = || Usage::of(std::process::id()).map_or(0, |usage| usage.cpu_us);
     let (before, own_before) = (server.usage()?, own_usage());
     let began = Instant::now();
@@ -100,7 +100,7 @@ pub async fn run(kind: ServerKind, viewers: u32, load: &Load) -> Outcome<Value> 
         Ok(())
     };
     let ended = timeout(FIRST_PACKET_TIMEOUT, all).await;
-    ended.map_err(|_| Failure::failed("some viewers got no packets any more"))??;
+    ended.map_err(|_| Failure::failed("some viewers stopped receiving packets"))??;
 
     let per_packet = |cpu_us: u64| report::round(cpu_us as f64 / received.packets.max(1) as f64, 2);
     let cpu_us = after.cpu_us - before.cpu_us;
@@ -146,7 +146,7 @@ impl Server {
                 let (packets, queue) = mpsc::channel(PACKET_QUEUE);
                 tasks.spawn(async {
                     if let Err(error) = publish(connection, queue).await {
-                        eprintln!("the publisher has ended: {error}");
+                        eprintln!("the publisher stopped: {error}");
                     }
                 });
                 tasks.spawn(media::run(sizes, move |packet| {

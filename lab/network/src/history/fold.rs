@@ -23,8 +23,7 @@ impl Judge<'_> {
                 && let Some(said) = latest
                 && self.history[ack].at < self.history[said].at
             {
-                let why =
-                    format!("{seq} was acked before a message was said that stands before it");
+                let why = format!("{seq} was acked before an earlier message in the log was sent");
                 self.broken(Invariant::RealTime, why, &[ack, said]);
             }
             let said = self.said.get(&place.mark).copied();
@@ -41,7 +40,8 @@ impl Judge<'_> {
                 && before.mark.n > place.mark.n
             {
                 let (n, other) = (place.mark.n, before.mark.n);
-                let why = format!("{n} of a session stands at {seq}, behind {other}");
+                let why =
+                    format!("message {n} of a session is at {seq}, after its message {other}");
                 self.broken(
                     Invariant::PublishersOrder,
                     why,
@@ -89,7 +89,7 @@ impl Judge<'_> {
             && expected != held
         {
             let why = format!(
-                "{} expected revision {expected}, {held} was held",
+                "{} expected revision {expected}, but the revision was {held}",
                 write.key
             );
             let said = self.said[&place.mark];
@@ -118,7 +118,7 @@ impl Judge<'_> {
             let key = key.cloned().unwrap_or_default();
             let (has, holds) = (known.get(&key), state.get(&key));
             let why = format!(
-                "at {seq} the log makes {key} {:?}, the state says {:?}",
+                "at {seq} the log yields {key} {:?}, but the state has {:?}",
                 has.map(|(revision, _)| revision),
                 holds.map(|(revision, _)| revision)
             );

@@ -112,7 +112,7 @@ impl Judge<'_> {
         match what {
             EventKind::Published { mark, .. } => {
                 if let Some(first) = self.said.insert(*mark, at) {
-                    let why = format!("{mark:?} is said for the first time twice");
+                    let why = format!("{mark:?} was first sent twice");
                     self.broken(Invariant::Said, why, &[first, at]);
                 }
             }
@@ -124,7 +124,8 @@ impl Judge<'_> {
             }
             EventKind::Refused { mark } => {
                 if let Some(seq) = self.of.get(mark) {
-                    let (why, place) = (format!("it stands at {seq}"), self.places[seq].first);
+                    let (why, place) =
+                        (format!("it is in the log at {seq}"), self.places[seq].first);
                     self.broken(Invariant::RefusalsAreTrue, why, &[place, at]);
                 }
                 self.refused.insert(*mark, at);
@@ -170,11 +171,11 @@ impl Judge<'_> {
     /// Somebody hears that a message stands at a place.
     fn stands(&mut self, mark: MessageId, seq: u64, at: At) {
         if !self.said.contains_key(&mark) {
-            let why = format!("nobody has said {mark:?}");
+            let why = format!("{mark:?} was never sent");
             self.broken(Invariant::Said, why, &[at]);
         }
         if let Some(refused) = self.refused.get(&mark).copied() {
-            let why = format!("it is said to stand at {seq}");
+            let why = format!("it is reported at {seq}");
             self.broken(Invariant::RefusalsAreTrue, why, &[refused, at]);
         }
         let first = *self.places.entry(seq).or_insert(Place { mark, first: at });
@@ -184,13 +185,13 @@ impl Judge<'_> {
                 true => Invariant::AcksAreTrue,
                 false => Invariant::OneOrder,
             };
-            let why = format!("two messages stand at {seq}");
+            let why = format!("two messages are at {seq}");
             return self.broken(law, why, &[first.first, at]);
         }
         let other = *self.of.entry(mark).or_insert(seq);
         if other != seq {
             let (why, first) = (
-                format!("it stands at {other} and at {seq}"),
+                format!("it is at both {other} and {seq}"),
                 self.places[&other].first,
             );
             self.broken(Invariant::Once, why, &[first, at]);
@@ -204,15 +205,15 @@ impl Judge<'_> {
         (stand.seq, stand.last) = (Some(seq), at);
         match before {
             None => {
-                let why = format!("{seq} is given before there is a place to go on from");
+                let why = format!("{seq} was delivered before a start position was set");
                 self.broken(Invariant::NothingSkipped, why, &[at]);
             }
             Some(before) if seq <= before => {
-                let why = format!("{seq} is given after {before}");
+                let why = format!("{seq} was delivered after {before}");
                 self.broken(Invariant::NothingRepeated, why, &[last, at]);
             }
             Some(before) if seq > before + 1 => {
-                let why = format!("{seq} is given after {before}");
+                let why = format!("{seq} was delivered after {before}");
                 self.broken(Invariant::NothingSkipped, why, &[last, at]);
             }
             Some(_) => {}
@@ -226,11 +227,11 @@ impl Judge<'_> {
         (stand.seq, stand.last) = (Some(seq), at);
         match before {
             Some(before) if seq > before => {
-                let why = format!("it stood at {before} and is to go on from {seq}");
+                let why = format!("it was at {before} but resumes from {seq}");
                 self.broken(Invariant::NothingSkipped, why, &[last, at]);
             }
             Some(before) if seq < before && !behind => {
-                let why = format!("it stood at {before} and is to go on from {seq}");
+                let why = format!("it was at {before} but resumes from {seq}");
                 self.broken(Invariant::NothingRepeated, why, &[last, at]);
             }
             _ => {}
@@ -241,7 +242,7 @@ impl Judge<'_> {
         if let Some((acked, ack)) = acked
             && acked > seq
         {
-            let why = format!("a state of {seq}, asked for after {acked} was acked");
+            let why = format!("state at {seq} was requested after {acked} was acked");
             self.broken(law, why, &[ack, at]);
         }
     }
@@ -278,7 +279,7 @@ impl Judge<'_> {
                 .find(|(_, acked, _)| *acked > seq)
                 .copied();
             if let Some((_, acked, ack)) = next {
-                let why = format!("member {member} stands at {seq} in the end, {acked} was acked");
+                let why = format!("member {member} ends at {seq}, but {acked} was acked");
                 self.broken(Invariant::AllGiven, why, &[ack, at]);
             }
         }

@@ -380,7 +380,7 @@ fn a_verdict_sums_its_laws_up_and_keeps_a_few() {
     assert_eq!(verdict.broken.len(), MAX_KEPT);
     let told = verdict.broken[0].to_string();
     assert!(
-        told.starts_with("NothingRepeated: 2 is given after 2\n"),
+        told.starts_with("NothingRepeated: 2 was delivered after 2\n"),
         "{told}"
     );
     assert!(told.contains("member 2: Received"), "{told}");

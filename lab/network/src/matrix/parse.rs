@@ -27,7 +27,9 @@ pub struct Place {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The header is missing.
-    #[error("{table}: no header; write a first line that begins with {wanted:?} above {found:?}")]
+    #[error(
+        "{table}: missing header; add a first line that starts with {wanted:?} above {found:?}"
+    )]
     Header {
         /// The table.
         table: &'static str,
@@ -38,7 +40,7 @@ pub enum Error {
     },
     /// A line has too few or too many fields.
     #[error(
-        "{table}, line {line}: {found} fields; there must be {wanted} (between commas write 12.5, not 12,5)"
+        "{table}, line {line}: {found} fields, expected {wanted} (in comma-separated files write 12.5, not 12,5)"
     )]
     Fields {
         /// The table.
@@ -65,7 +67,7 @@ pub enum Error {
         why: String,
     },
     /// A region occurs twice.
-    #[error("{table}, line {line}: region {region} stands there twice")]
+    #[error("{table}, line {line}: region {region} is listed twice")]
     Twice {
         /// The table.
         table: &'static str,
@@ -75,7 +77,7 @@ pub enum Error {
         region: Region,
     },
     /// A region has no location.
-    #[error("{table}, line {line}: region {region:?} is not known; known are {known}")]
+    #[error("{table}, line {line}: unknown region {region:?}; known regions: {known}")]
     Unknown {
         /// The table.
         table: &'static str,
@@ -95,7 +97,7 @@ pub enum Error {
         to: Region,
     },
     /// The two figures of a pair differ.
-    #[error("rtt: {from} – {to} is {there} ms one way round and {back} ms the other")]
+    #[error("rtt: {from} – {to} is {there} ms in one direction and {back} ms in the other")]
     Asymmetric {
         /// The first region.
         from: Region,
@@ -158,7 +160,7 @@ pub(super) fn places(text: &str) -> Result<BTreeMap<Region, Place>, Error> {
             lon: degrees("lon", lon, 180.0)?,
         };
         let region = Region::new(region)
-            .map_err(|error| value("region", region, format!("is no name: {error}")))?;
+            .map_err(|error| value("region", region, format!("is not a valid name: {error}")))?;
         if places.insert(region.clone(), place).is_some() {
             return Err(Error::Twice {
                 table: TABLE,
@@ -279,10 +281,10 @@ fn round_trip(
         return refused("is longer than 10,000 ms");
     }
     if from == to && ms != 0.0 {
-        return refused("is not 0, from a region to itself");
+        return refused("must be 0 from a region to itself");
     }
     if from != to && ms == 0.0 {
-        return refused("is 0 between different regions");
+        return refused("must not be 0 between different regions");
     }
     Ok(Duration::from_secs_f64(ms / 1_000.0))
 }

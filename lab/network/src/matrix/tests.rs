@@ -74,21 +74,21 @@ fn refusals_name_what_is_wrong() {
     );
     assert_eq!(
         refused("region,a,x\na,0,10\nx,10,0\n"),
-        "rtt, line 1: region \"x\" is not known; known are a, b"
+        "rtt, line 1: unknown region \"x\"; known regions: a, b"
     );
     assert_eq!(
         refused("region,a,b\na,0,10\nb,11,0\n"),
-        "rtt: a – b is 10 ms one way round and 11 ms the other"
+        "rtt: a – b is 10 ms in one direction and 11 ms in the other"
     );
     assert_eq!(
         refused("region,a,b\na,0,33,5\nb,33,5,0\n"),
-        "rtt, line 2: 4 fields; there must be 3 (between commas write 12.5, not 12,5)"
+        "rtt, line 2: 4 fields, expected 3 (in comma-separated files write 12.5, not 12,5)"
     );
     assert!(refused("region,a,b\na,0,NaN\nb,NaN,0\n").contains("longer than"));
     assert!(refused("region,a,a\na,0,0\n").contains("twice"));
     assert_eq!(
         refused("from,to,ms\na,b,10\n"),
-        r#"rtt: no header; write a first line that begins with "region," above "from,to,ms""#
+        r#"rtt: missing header; add a first line that starts with "region," above "from,to,ms""#
     );
     let places = PLACES.replace("CN", "China");
     let error = Matrix::parse(&places, "region,a\na,0\n").expect_err("refused");

@@ -120,7 +120,7 @@ impl Socket {
                 self.node.counts.overflowed.fetch_add(1, Relaxed);
             }
             Err(Refused::Closed) => {
-                return Err(io::Error::other("the emulated network has ended"));
+                return Err(io::Error::other("the emulated network has stopped"));
             }
         }
         Ok(())

@@ -14,7 +14,7 @@ pub enum Error {
     #[error("{0}")]
     World(String),
     /// An unknown host.
-    #[error("no host {name}; there are {known}")]
+    #[error("host {name} not found; available hosts: {known}")]
     Unknown {
         /// The requested name.
         name: String,

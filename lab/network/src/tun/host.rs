@@ -76,7 +76,7 @@ impl Host {
         // The thread tells before it ends, whatever happens.
         let made = told
             .recv()
-            .unwrap_or_else(|_| Err(io::Error::other("its thread ended")));
+            .unwrap_or_else(|_| Err(io::Error::other("its thread exited")));
         let (thread, device) = made.map_err(|error| Error::host(name, error))?;
         let host = Host {
             name: name.clone(),
@@ -106,7 +106,7 @@ impl Host {
         let work = Box::new(move || {
             let _ = tell.send(work());
         });
-        let ended = || Error::host(&self.name, io::Error::other("its thread ended"));
+        let ended = || Error::host(&self.name, io::Error::other("its thread exited"));
         self.work.send(work).map_err(|_| ended())?;
         told.recv().map_err(|_| ended())
     }

@@ -63,7 +63,7 @@ pub fn place(hosts: &[Spec]) -> Result<BTreeMap<NodeId, Placement>, Error> {
             ..Placement::new(host.region.clone(), vec![address(0)])
         };
         if placed.insert(host.name.clone(), place).is_some() {
-            return Err(Error::World(format!("host {} is named twice", host.name)));
+            return Err(Error::World(format!("host {} is listed twice", host.name)));
         }
     }
     Ok(placed)
@@ -79,7 +79,7 @@ pub(super) fn addresses(name: &NodeId, placed: &Placement) -> Result<Vec<(Ipv4Ad
     for (net, addrs) in nets {
         let [SocketAddr::V4(address)] = addrs[..] else {
             return Err(Error::World(format!(
-                "host {name} has {} addresses on {net}; it must have one, of IPv4",
+                "host {name} has {} addresses on {net}; it must have exactly one IPv4 address",
                 addrs.len()
             )));
         };
@@ -90,7 +90,7 @@ pub(super) fn addresses(name: &NodeId, placed: &Placement) -> Result<Vec<(Ipv4Ad
         .any(|(ip, _)| IpAddr::V4(*ip).is_loopback() || ip.is_unspecified())
     {
         return Err(Error::World(format!(
-            "host {name} has an address that is no host's"
+            "host {name} has an address that is not a valid host address"
         )));
     }
     Ok(addresses)
@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn invalid_hosts_are_refused() {
         let told = place(&[spec("a", &[]), spec("a", &[])]).expect_err("refused");
-        assert_eq!(told.to_string(), "host a is named twice");
+        assert_eq!(told.to_string(), "host a is listed twice");
         let many: Vec<Spec> = (0..=MAX_HOSTS)
             .map(|n| spec(&format!("h{n}"), &[]))
             .collect();

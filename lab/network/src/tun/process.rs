@@ -71,7 +71,7 @@ impl Process {
     fn signal(&self, signal: Signal) -> io::Result<()> {
         let mut child = self.lock();
         if child.try_wait()?.is_some() {
-            return Err(io::Error::other("it has ended"));
+            return Err(io::Error::other("it has exited"));
         }
         kill(Pid::from_raw(self.pid.cast_signed()), signal).map_err(io::Error::from)
     }

@@ -94,11 +94,11 @@ pub fn init(mut inner: Command) -> Result<u8, Error> {
     };
     // From here on the kernel kills this process, and with it the whole space, when the outer
     // process ends. That may have happened already.
-    prctl::set_pdeathsig(Signal::SIGKILL).map_err(failed("cannot follow the parent's death"))?;
+    prctl::set_pdeathsig(Signal::SIGKILL).map_err(failed("cannot set the parent-death signal"))?;
     let parent = env::var(OUTER).ok();
     if std::process::id() != 1 || parent.is_none() || parent != parent_outside() {
         return Err(Error::Missing(
-            "this is a part of longspan lab; it is not called by hand".to_owned(),
+            "this command is internal to longspan lab; do not run it directly".to_owned(),
         ));
     }
     let none: Option<&str> = None;
@@ -109,7 +109,7 @@ pub fn init(mut inner: Command) -> Result<u8, Error> {
     mount(none, "/proc", none, private, none).map_err(failed("cannot make /proc private"))?;
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     mount(Some("proc"), "/proc", Some("proc"), flags, none).map_err(failed(
-        "cannot mount a /proc of the lab's own (in a container /proc must not be masked)",
+        "cannot mount the lab's /proc (in a container, /proc must not be masked)",
     ))?;
     let signals = passed_on();
     signals
@@ -152,7 +152,7 @@ pub fn join(outer: u32, namespace: &Path) -> Result<(), Error> {
     let children = format!("/proc/{outer}/task/{outer}/children");
     let children = fs::read_to_string(&children).map_err(|error| gone(&error))?;
     let init = children.split_whitespace().next();
-    let init = init.ok_or_else(|| gone(&"it has no init"))?;
+    let init = init.ok_or_else(|| gone(&"it has no init process"))?;
     // All files are opened first: entering a namespace changes /proc and the permissions.
     let mut joined = Vec::new();
     for (name, kind) in [
@@ -190,19 +190,19 @@ fn needs() -> Result<(), Error> {
     let tun = fs::File::options().read(true).write(true).open(TUN);
     tun.map_err(|error| {
         let how = match error.kind() {
-            io::ErrorKind::NotFound => "load the kernel's module: modprobe tun",
+            io::ErrorKind::NotFound => "load the kernel module: modprobe tun",
             io::ErrorKind::PermissionDenied => {
-                "let users open it (chmod 0666 /dev/net/tun, as distributions do), or be root"
+                "make it accessible to users (chmod 0666 /dev/net/tun, as distributions do), or run as root"
             }
             _ => "in a container, pass the device to it (--device /dev/net/tun)",
         };
         Error::Missing(format!(
-            "a lab needs {TUN}, but it cannot be opened: {error}; {how}"
+            "a lab requires {TUN}, which cannot be opened: {error}; {how}"
         ))
     })?;
     Command::new("ip").arg("-V").output().map_err(|error| {
         Error::Missing(format!(
-            "a lab needs the program ip, but it cannot be run: {error}; install the Debian package iproute2"
+            "a lab requires the ip command, which cannot be run: {error}; install the Debian package iproute2"
         ))
     })?;
     Ok(())
@@ -215,12 +215,14 @@ fn separate() -> Result<(), Error> {
     let refused = |error: Errno| {
         let why = match error {
             Errno::EPERM => {
-                "user namespaces are not allowed here (see sysctl kernel.unprivileged_userns_clone, kernel.apparmor_restrict_unprivileged_userns; in a chroot or container be root with CAP_SYS_ADMIN)"
+                "user namespaces are not allowed here (see sysctl kernel.unprivileged_userns_clone, kernel.apparmor_restrict_unprivileged_userns; in a chroot or container, run as root with CAP_SYS_ADMIN)"
             }
-            Errno::ENOSPC => "no more of them are allowed (see sysctl user.max_user_namespaces)",
-            _ => "does the kernel have them (CONFIG_USER_NS, CONFIG_NET_NS, CONFIG_PID_NS)?",
+            Errno::ENOSPC => "the namespace limit is reached (see sysctl user.max_user_namespaces)",
+            _ => {
+                "check that the kernel supports them (CONFIG_USER_NS, CONFIG_NET_NS, CONFIG_PID_NS)"
+            }
         };
-        Error::Missing(format!("a lab needs namespaces of its own: {error}; {why}"))
+        Error::Missing(format!("a lab requires its own namespaces: {error}; {why}"))
     };
     match unshare(namespaces) {
         Ok(()) => return Ok(()),

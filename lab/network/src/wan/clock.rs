@@ -26,7 +26,7 @@ pub struct Clock {
 
 /// The skew of a clock is out of range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a skew of {skew_ppb} ppb; it must lie in -{MAX_SKEW_PPB} … {MAX_SKEW_PPB}")]
+#[error("clock skew is {skew_ppb} ppb; it must be between -{MAX_SKEW_PPB} and {MAX_SKEW_PPB}")]
 pub struct ClockError {
     /// The requested skew.
     pub skew_ppb: i32,

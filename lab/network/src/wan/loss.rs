@@ -66,7 +66,9 @@ impl Loss {
             if (0.0..=1.0).contains(&share) {
                 Ok(())
             } else {
-                Err(format!("loss.{name} is {share}; it must lie in 0 … 1"))
+                Err(format!(
+                    "loss.{name} is {share}; it must be between 0 and 1"
+                ))
             }
         };
         let burst = |burst: f64, mean: f64| {
@@ -78,7 +80,7 @@ impl Loss {
             // The probability of leaving the good state would have to be above 1.
             if mean < 1.0 && mean / (1.0 - mean) > burst {
                 return Err(format!(
-                    "loss.mean {mean} cannot be reached with bursts of {burst}: take bursts of {:.1} or more",
+                    "loss.mean {mean} cannot be reached with bursts of {burst}: use bursts of {:.1} or more",
                     mean / (1.0 - mean)
                 ));
             }

@@ -83,7 +83,7 @@ impl Rate {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProfileError {
     /// An unknown name.
-    #[error("profile {0:?} is not known; known are {known}", known = Profile::NAMES.join(", "))]
+    #[error("unknown profile {0:?}; known profiles: {known}", known = Profile::NAMES.join(", "))]
     Unknown(String),
     /// An invalid value.
     #[error("{0}")]
@@ -123,7 +123,7 @@ impl Profile {
     /// Parses and checks TOML.
     pub fn parse(toml: &str) -> Result<Profile, ProfileError> {
         if toml.trim().is_empty() {
-            let why = "it is empty; `reorder = false` alone is a profile that does nothing";
+            let why = "it is empty; for a profile without effect, write `reorder = false`";
             return Err(ProfileError::Value(why.to_owned()));
         }
         let profile: Profile = toml::from_str(toml).map_err(|error: toml::de::Error| {
@@ -200,12 +200,12 @@ impl Profile {
         };
         if !(0.0..=1.0).contains(&share) {
             return Err(ProfileError::Value(format!(
-                "the jitter's share is {share}; it must lie in 0 … 1"
+                "the jitter share is {share}; it must be between 0 and 1"
             )));
         }
         if self.rate.is_some_and(|rate| rate.bits_per_s == 0) {
             return Err(ProfileError::Value(
-                "rate.bits_per_s is 0; take the profile blackhole instead".to_owned(),
+                "rate.bits_per_s is 0; use the blackhole profile instead".to_owned(),
             ));
         }
         self.loss.check().map_err(ProfileError::Value)
@@ -224,7 +224,8 @@ pub(crate) mod millis {
 
     pub fn deserialize<'d, D: Deserializer<'d>>(from: D) -> Result<Duration, D::Error> {
         let ms = f64::deserialize(from)?;
-        parse(ms).ok_or_else(|| D::Error::custom(format!("{ms} is no delay in milliseconds")))
+        parse(ms)
+            .ok_or_else(|| D::Error::custom(format!("{ms} is not a valid delay in milliseconds")))
     }
 
     /// Accepts at most an hour: more is probably a wrong unit.

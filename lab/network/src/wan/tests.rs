@@ -214,7 +214,7 @@ fn profiles_that_cannot_be_are_refused() {
     assert!(refused("loss = { kind = 'gilbert-elliott', mean = 0.9, burst = 2 }").contains("9.0"));
     assert!(refused("rate = { bits_per_s = 0, queue_ms = 5 }").contains("bits_per_s"));
     assert!(refused("jitter = { kind = 'uniform', share = -1 }").contains("-1"));
-    assert!(refused("\nextra_delay_ms = -3").contains("line 2: -3 is no delay"));
+    assert!(refused("\nextra_delay_ms = -3").contains("line 2: -3 is not a valid delay"));
     assert!(refused("delay = 3").contains("line 1: "));
     assert!(refused("extra_delay_ms = 12,5").ends_with("write 12.5, not 12,5"));
     assert!(refused("\n").contains("empty"));

@@ -58,10 +58,10 @@ pub struct Effect {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     /// An unknown name.
-    #[error("no node, zone or region {0}")]
+    #[error("node, zone or region {0} not found")]
     Unknown(String),
     /// There is no fault to remove.
-    #[error("no fault lies between {from} and {to}")]
+    #[error("no fault is active between {from} and {to}")]
     Nothing {
         /// The sending end.
         from: String,
@@ -72,7 +72,7 @@ pub enum ChangeError {
     #[error("{0}")]
     Value(String),
     /// Too many faults.
-    #[error("there are {MAX_FAULTS} faults, the limit; restore some")]
+    #[error("the limit of {MAX_FAULTS} faults is reached; restore some links")]
     Full,
 }
 
@@ -185,11 +185,11 @@ impl Effect {
         profile
             .check()
             .map_err(|error| ChangeError::Value(error.to_string()))?;
-        for (what, ms) in [("delay", self.delay_ms), ("further delay", self.extra_ms)] {
+        for (what, ms) in [("delay", self.delay_ms), ("extra delay", self.extra_ms)] {
             // NaN lies in no range.
             if let Some(ms) = ms.filter(|ms| !(0.0..=MAX_DELAY_MS).contains(ms)) {
                 return Err(ChangeError::Value(format!(
-                    "a {what} of {ms} ms; it must lie in 0 … {MAX_DELAY_MS}"
+                    "{what} is {ms} ms; it must be between 0 and {MAX_DELAY_MS}"
                 )));
             }
         }
@@ -239,7 +239,7 @@ mod tests {
         let again = world.apply(&restore).expect_err("nothing lies there");
         assert_eq!(
             again.to_string(),
-            "no fault lies between hk and cn-shanghai"
+            "no fault is active between hk and cn-shanghai"
         );
     }
 
@@ -275,7 +275,7 @@ mod tests {
                 ..Effect::default()
             };
             let told = refused(&mut world, wrong);
-            assert!(told.contains(&format!("a delay of {delay} ms")), "{told}");
+            assert!(told.contains(&format!("delay is {delay} ms")), "{told}");
         }
         assert!(world.faults.is_empty());
     }

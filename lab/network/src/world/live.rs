@@ -153,7 +153,7 @@ fn watch(shared: &Weak<Shared>, mut seen: Option<Stamp>) {
                 shared.version.fetch_add(1, Ordering::AcqRel);
             }
             // Logged once for each version of the file.
-            Err(error) => tracing::warn!("keeping the last good world: {error}"),
+            Err(error) => tracing::warn!("keeping the last valid world file: {error}"),
         }
     }
 }

@@ -129,7 +129,7 @@ pub enum Error {
         source: io::Error,
     },
     /// The content is invalid.
-    #[error("the world file {} is not usable: {why}", path.display())]
+    #[error("invalid world file {}: {why}", path.display())]
     Parse {
         /// The file.
         path: PathBuf,
@@ -247,13 +247,13 @@ impl World {
             let refused = |why: &dyn std::fmt::Display| format!("{from} → {to} ({net}): {why}");
             link.profile.check().map_err(|error| refused(&error))?;
             if !seen.insert((from, to, net)) {
-                return Err(refused(&"stands there twice"));
+                return Err(refused(&"is listed twice"));
             }
         }
         for link in &self.links {
             if !seen.contains(&(&link.to, &link.from, &link.net)) {
                 return Err(format!(
-                    "the way {} → {} ({}) is missing; the one back stands there",
+                    "link {} → {} ({}) is missing, but its reverse direction is listed",
                     link.to, link.from, link.net
                 ));
             }
@@ -266,7 +266,7 @@ impl World {
         {
             if from != to && !seen.contains(&(from, to, &internet)) {
                 return Err(format!(
-                    "nodes are in {from} and in {to}, and there is no way between them ({internet})"
+                    "{from} and {to} have nodes, but no link between them ({internet})"
                 ));
             }
         }

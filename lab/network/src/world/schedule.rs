@@ -72,7 +72,7 @@ pub enum Action {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ScheduleError {
     /// It cannot be parsed.
-    #[error("the schedule is not usable: {0}")]
+    #[error("invalid schedule: {0}")]
     Parse(String),
     /// The steps are not in chronological order.
     #[error("step {step} is at {at:?}, before step {}'s {before:?}", step - 1)]
@@ -282,14 +282,14 @@ mod tests {
         let unknown = step(10, "from = 'cn-shangai'\nto = 'hk'\naction = 'cut'");
         assert_eq!(
             refused(&unknown),
-            "step 1 (at 10ms): no node, zone or region cn-shangai"
+            "step 1 (at 10ms): node, zone or region cn-shangai not found"
         );
         let nothing = step(10, &format!("{LINE}\naction = 'restore'"));
-        assert!(refused(&nothing).contains("no fault lies between"));
+        assert!(refused(&nothing).contains("no fault is active between"));
         let profile = step(10, &format!("{LINE}\naction = {{ profile = 'brown' }}"));
-        assert!(refused(&profile).contains("\"brown\" is not known"));
+        assert!(refused(&profile).contains("unknown profile \"brown\""));
         let negative = step(10, &format!("{LINE}\naction = {{ delay_ms = -4 }}"));
-        assert!(refused(&negative).contains("a delay of -4 ms"));
+        assert!(refused(&negative).contains("delay is -4 ms"));
         let told = Schedule::parse("[[step]]\nat_ms = -1").expect_err("refused");
         assert!(told.to_string().contains("-1"), "{told}");
         assert!(Schedule::parse("[[steps]]").is_err());

@@ -113,15 +113,18 @@ fn a_world_that_cannot_be_is_refused_by_name() {
     let told = refused(&|world| drop(world.links.pop()));
     assert_eq!(
         told,
-        "the way sg → cn-beijing (internet) is missing; the one back stands there"
+        "link sg → cn-beijing (internet) is missing, but its reverse direction is listed"
     );
     let told = refused(&|world| world.links.push(world.links[0].clone()));
-    assert_eq!(told, "cn-beijing → sg (internet): stands there twice");
+    assert_eq!(told, "cn-beijing → sg (internet): is listed twice");
     let told = refused(&|world| {
         world.apply(&Change::cut("sg", "cn-beijing")).expect("cut");
         world.faults[0].to = "cn-bejing".to_owned();
     });
-    assert!(told.contains("no node, zone or region cn-bejing"), "{told}");
+    assert!(
+        told.contains("node, zone or region cn-bejing not found"),
+        "{told}"
+    );
 }
 
 #[test]

@@ -210,7 +210,7 @@ impl Child {
         };
         let tail = tail().unwrap_or_default();
         let line = tail.lines().rev().find(|line| !line.trim().is_empty());
-        line.unwrap_or("nothing in its log").trim().to_owned()
+        line.unwrap_or("its log is empty").trim().to_owned()
     }
 }
 

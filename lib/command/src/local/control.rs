@@ -102,7 +102,7 @@ pub async fn serve(
             .with_graceful_shutdown(shutdown.cancelled_owned())
             .await;
         if let Err(error) = served {
-            eprintln!("longspan up: the listener for longspan lab ended: {error}");
+            eprintln!("longspan up: the listener for longspan lab failed: {error}");
         }
     });
     Ok(())
@@ -120,7 +120,7 @@ pub fn serve_unix(path: &FilePath, router: Router) -> Outcome {
     let listener = UnixListener::bind(path).map_err(failed)?;
     tokio::spawn(async move {
         if let Err(error) = axum::serve(listener, router).await {
-            eprintln!("longspan lab: the control socket ended: {error}");
+            eprintln!("longspan lab: the control socket failed: {error}");
         }
     });
     Ok(())
@@ -149,7 +149,7 @@ async fn authorize(State(token): State<Arc<str>>, request: Request, next: Next) 
         next.run(request).await
     } else {
         let body =
-            json!({ "error": "unauthorized", "message": "the admin token is missing or wrong" });
+            json!({ "error": "unauthorized", "message": "the admin token is missing or invalid" });
         (StatusCode::UNAUTHORIZED, Json(body)).into_response()
     }
 }
@@ -192,7 +192,7 @@ async fn run_action<E: EmulatedNetwork>(
         "stop" => (Action::Freeze, "stopped"),
         "continue" => (Action::Thaw, "continued"),
         "restart" => (Action::Restart, "restarted"),
-        _ => return Err(Failure::not_found(format!("no verb {name} for nodes")).into()),
+        _ => return Err(Failure::not_found(format!("unknown node action {name}")).into()),
     };
     // In a task of its own: if the client disconnects, a restart still completes.
     let node = id.clone();

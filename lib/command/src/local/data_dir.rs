@@ -48,7 +48,7 @@ pub fn default() -> Outcome<PathBuf> {
     absolute("XDG_STATE_HOME")
         .or_else(|| Some(absolute("HOME")?.join(".local/state")))
         .map(|state| state.join("longspan"))
-        .ok_or_else(|| Failure::usage("neither HOME nor XDG_STATE_HOME is set; name a --data-dir"))
+        .ok_or_else(|| Failure::usage("neither HOME nor XDG_STATE_HOME is set; pass --data-dir"))
 }
 
 impl DataDir {
@@ -79,7 +79,7 @@ impl DataDir {
                 let mut pid = String::new();
                 let _ = lock.read_to_string(&mut pid);
                 return Err(Failure::refused(format!(
-                    "the data directory {} is in use by another longspan, PID {}; stop that, or name another --data-dir",
+                    "the data directory {} is in use by another longspan process, PID {}; stop it, or use another --data-dir",
                     path.display(),
                     pid.trim()
                 )));
@@ -148,7 +148,7 @@ pub fn running(path: &Path) -> Outcome<Option<RunningUp>> {
     }
     serde_json::from_str(&text)
         .map(Some)
-        .map_err(|error| Failure::failed(format!("{} is damaged: {error}", file.display())))
+        .map_err(|error| Failure::failed(format!("{} is corrupt: {error}", file.display())))
 }
 
 #[cfg(test)]

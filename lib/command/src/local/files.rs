@@ -316,7 +316,7 @@ fn text(path: PathBuf) -> Value {
 fn write_config(dir: &DataDir, id: &NodeId, table: &Table) -> Outcome {
     let folder = dir.node(id);
     fs::create_dir_all(&folder)
-        .map_err(|error| Failure::failed(format!("cannot make {}: {error}", folder.display())))?;
+        .map_err(|error| Failure::failed(format!("cannot create {}: {error}", folder.display())))?;
     let text = toml::to_string(table).map_err(Failure::failed)?;
     write_file(&folder.join("config.toml"), &text)
 }

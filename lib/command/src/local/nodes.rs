@@ -119,7 +119,7 @@ impl Nodes {
             child.ended().await;
             Ok(())
         } else {
-            Err(Failure::refused(format!("{id} does not run")))
+            Err(Failure::refused(format!("{id} is not running")))
         }
     }
 
@@ -130,7 +130,7 @@ impl Nodes {
             child.freeze(frozen).await;
             Ok(())
         } else {
-            Err(Failure::refused(format!("{id} does not run")))
+            Err(Failure::refused(format!("{id} is not running")))
         }
     }
 
@@ -168,7 +168,7 @@ impl Nodes {
                     Ok(State::Died { how, .. }) => failed.push(format!("{} ({how})", spec.id)),
                     Ok(_) => {}
                     Err(_) => {
-                        eprintln!("longspan up: {} does not stop; killing it", spec.id);
+                        eprintln!("longspan up: {} did not stop; killing it", spec.id);
                         child.kill();
                         child.ended().await;
                         failed.push(format!("{} (killed after {time_limit:?})", spec.id));
@@ -179,7 +179,7 @@ impl Nodes {
         match failed.is_empty() {
             true => Ok(()),
             false => Err(Failure::failed(format!(
-                "not every node ended well: {}",
+                "some nodes did not exit cleanly: {}",
                 failed.join(", ")
             ))),
         }
@@ -199,7 +199,7 @@ impl Nodes {
                 .collect();
             let hint = crate::failure::hint(id, known.iter().copied());
             Failure::not_found(format!(
-                "no node {id}{hint}; there are {}",
+                "node {id} not found{hint}; available nodes: {}",
                 known.join(", ")
             ))
         })
@@ -229,7 +229,7 @@ impl Nodes {
             return;
         }
         eprintln!(
-            "longspan up: {} (PID {pid}) died: {how}; its log: {}; start it again: {} lab node restart {}",
+            "longspan up: {} (PID {pid}) died: {how}; log: {}; to restart it: {} lab node restart {}",
             child.id,
             child.log.display(),
             inner.command,
@@ -239,7 +239,7 @@ impl Nodes {
 
     async fn wait_ready(&self, spec: &Spec, time_limit: Duration) -> Outcome {
         let child = self.find(&spec.id)?.child;
-        let mut why = "it does not answer".to_owned();
+        let mut why = "it is not responding".to_owned();
         let ready = async {
             let url = format!("http://{}/readyz", spec.admin);
             let mut last_report = Instant::now();
@@ -268,13 +268,13 @@ impl Nodes {
         let log = child.log.display().to_string();
         Err(Failure::failed(match ended {
             Some(State::Died { how, .. }) => format!(
-                "{} ended while starting ({how}): {}; its log: {log}",
+                "{} exited during startup ({how}): {}; log: {log}",
                 spec.id,
                 child.last_log_line()
             ),
-            Some(_) => format!("{} ended while starting; its log: {log}", spec.id),
+            Some(_) => format!("{} exited during startup; log: {log}", spec.id),
             None => format!(
-                "{} is not ready after {} s: {why}; its log: {log}",
+                "{} is not ready after {} s: {why}; log: {log}",
                 spec.id,
                 time_limit.as_secs()
             ),

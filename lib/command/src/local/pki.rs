@@ -40,5 +40,5 @@ impl Authority {
 }
 
 fn failed(error: longspan_tls::Error) -> Failure {
-    Failure::failed(format!("cannot make certificates: {error}"))
+    Failure::failed(format!("cannot create certificates: {error}"))
 }

@@ -167,18 +167,18 @@ pub fn regions(asked: &[String], matrix: &Matrix) -> Outcome<Vec<Region>> {
         let Some(region) = matrix.region(name) else {
             let all: Vec<&str> = known().collect();
             return Err(Failure::usage(format!(
-                "region {name:?} is not in the matrix{}; there are {}",
+                "region {name:?} is not in the matrix{}; available regions: {}",
                 hint(name, known()),
                 all.join(", ")
             )));
         };
         if regions.contains(region) {
-            return Err(Failure::usage(format!("region {region} is named twice")));
+            return Err(Failure::usage(format!("region {region} is listed twice")));
         }
         regions.push(region.clone());
     }
     if regions.is_empty() {
-        return Err(Failure::usage("--regions names no region"));
+        return Err(Failure::usage("--regions is empty"));
     }
     Ok(regions)
 }

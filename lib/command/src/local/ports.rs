@@ -94,14 +94,14 @@ impl fmt::Display for Purpose {
         f.write_str(match self {
             Purpose::Grpc => "the controller's gRPC",
             Purpose::Dashboard => "the dashboard",
-            Purpose::ControllerAdmin => "the controller's private listener",
+            Purpose::ControllerAdmin => "the controller's admin listener",
             Purpose::Control => "longspan lab",
             Purpose::RelayQuic => "a relay's QUIC",
-            Purpose::RelayAdmin => "a relay's private listener",
+            Purpose::RelayAdmin => "a relay's admin listener",
             Purpose::EdgeQuic => "an edge's QUIC",
             Purpose::EdgeHttp => "an edge's HTTP",
             Purpose::EdgeRtmp => "an edge's RTMP",
-            Purpose::EdgeAdmin => "an edge's private listener",
+            Purpose::EdgeAdmin => "an edge's admin listener",
             Purpose::EdgeWebRtc => "an edge's WebRTC",
         })
     }
@@ -125,7 +125,7 @@ impl FromStr for PortBase {
         match text.parse::<u16>() {
             Ok(base) if (1_024..=u16::MAX - RANGE).contains(&base) => Ok(PortBase::At(base)),
             _ => Err(format!(
-                "it must be auto, or a number from 1024 to {}",
+                "must be auto, or a number from 1024 to {}",
                 u16::MAX - RANGE
             )),
         }
@@ -188,7 +188,7 @@ impl Ports {
             }
         }
         Err(Failure::failed(format!(
-            "no {RANGE} free ports in a row between {} and {}",
+            "no {RANGE} consecutive free ports between {} and {}",
             AUTO.start, AUTO.end
         )))
     }
@@ -196,7 +196,9 @@ impl Ports {
     /// The port of the listener with this purpose and index.
     pub fn take(&mut self, purpose: Purpose, index: usize, ip: IpAddr) -> Outcome<SocketAddr> {
         if index >= REGIONS {
-            return Err(Failure::usage(format!("at most {REGIONS} regions fit")));
+            return Err(Failure::usage(format!(
+                "at most {REGIONS} regions are supported"
+            )));
         }
         let first = self
             .base
@@ -207,7 +209,7 @@ impl Ports {
         }
         if self.fixed {
             return Err(Failure::failed(format!(
-                "port {} ({purpose}) is in use by another program; stop it, or take --port-base auto",
+                "port {} ({purpose}) is in use by another process; stop it, or use --port-base auto",
                 address.port()
             )));
         }
@@ -217,7 +219,7 @@ impl Ports {
         };
         let instead = fallback.take(purpose, index, ip)?;
         eprintln!(
-            "longspan up: port {} ({purpose}) is in use by another program; taking {}",
+            "longspan up: port {} ({purpose}) is in use by another process; using {}",
             address.port(),
             instead.port()
         );

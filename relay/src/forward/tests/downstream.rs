@@ -258,7 +258,7 @@ fn a_link_at_its_capacity_refuses_subscriptions() {
     assert_eq!((end.id, end.reason), (1, EndReason::OverCapacity));
     assert_eq!(
         end.message,
-        "the link from me to a would carry 190.0 of 200.0 Mbit/s"
+        "the link from me to a would be at 190.0 of 200.0 Mbit/s"
     );
     assert_eq!(
         core.forwarder.stats().subscriptions,

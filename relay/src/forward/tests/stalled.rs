@@ -141,7 +141,7 @@ fn only_relays_that_have_the_track_are_asked() {
 fn stalled_for_an_unknown_subscription_closes_the_connection() {
     let (mut core, home, _) = edge(&["origin", "near", "home"]);
     stalls(&mut core, home, 1);
-    let answer = "an answer to a subscription that was never asked";
+    let answer = "a response to an unknown subscription";
     assert_eq!(core.disconnects(), [answer]);
 }
 

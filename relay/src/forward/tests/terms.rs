@@ -45,7 +45,7 @@ fn at(country: Option<[u8; 2]>, role: Role) -> (TestCore, PeerKey) {
 
 #[test]
 fn a_relay_in_another_country_refuses_with_the_reason() {
-    for (country, here) in [(Some(*b"SG"), "SG"), (None, "no known country")] {
+    for (country, here) in [(Some(*b"SG"), "SG"), (None, "an unknown country")] {
         let (mut core, a) = at(country, Role::Relay);
         asks(&mut core, a, 0, ticket(1));
         let messages = core.messages();
@@ -53,7 +53,7 @@ fn a_relay_in_another_country_refuses_with_the_reason() {
             panic!("{messages:?}");
         };
         assert_eq!(end.reason, EndReason::Forbidden);
-        let why = format!("me stands in {here}; the track may cross CN, HK only");
+        let why = format!("me is in {here}; the track may only cross CN, HK");
         assert_eq!(end.message, why);
         assert_eq!(core.forwarder.stats().tracks, 0);
     }

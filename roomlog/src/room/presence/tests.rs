@@ -258,7 +258,7 @@ fn the_number_of_edges_is_limited() {
     let refused = presence.set_roster(edge(MAX_EDGES)).unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "the room holds 256 edges with members; no more are taken"
+        "the room has reached its limit of 256 edges with members"
     );
 }
 

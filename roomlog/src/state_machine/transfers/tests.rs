@@ -328,7 +328,7 @@ fn refused_rooms_name_the_reason() {
         other => panic!("{other:?}"),
     };
     let odd = part(&mut b, 0, 7, 0, true, Bytes::from_static(b"\x09"));
-    assert_eq!(why(odd), "it cannot be read: room's version 9 is not known");
+    assert_eq!(why(odd), "cannot decode the room: unknown room version 9");
     assert_eq!(b.location(&room(0)), RoomLocation::Unknown);
     // The limits of rooms and of bytes.
     publish(&mut a, 1);
@@ -342,13 +342,13 @@ fn refused_rooms_name_the_reason() {
     other.room = room(1);
     apply(&mut few, 0, Command::Publish(other));
     let full = why(part(&mut few, 0, 7, 0, true, whole.clone()));
-    assert_eq!(full, "this node holds 1 rooms; no more are taken");
+    assert_eq!(full, "this node has reached its limit of 1 rooms");
     let mut small = StateMachine::new(Limits {
         log_bytes: 100,
         ..Limits::default()
     });
     let full = why(part(&mut small, 0, 7, 0, true, whole));
-    assert!(full.contains("the room holds 100 bytes"), "{full}");
+    assert!(full.contains("its limit of 100 bytes"), "{full}");
     assert_eq!(small.cost(), 0);
     // The limit of incoming rooms.
     for id in 1..=MAX_TRANSFERS as u8 {
@@ -362,7 +362,7 @@ fn refused_rooms_name_the_reason() {
         assert!(apply(&mut b, 0, begin).answer.is_none());
     }
     let full = why(part(&mut b, 0, 7, 0, false, Bytes::from_static(b"x")));
-    assert_eq!(full, "64 rooms come here already, the limit");
+    assert_eq!(full, "the limit of 64 incoming rooms is reached");
 }
 
 #[test]

@@ -169,7 +169,7 @@ fn no_member_is_replaced_without_leader_or_majority() {
     let seen = view(&world, 0, id);
     assert_eq!(seen.state, "stopped");
     assert!(
-        seen.waits.as_ref().unwrap().contains("no member says"),
+        seen.waits.as_ref().unwrap().contains("no member reports"),
         "{seen:?}"
     );
     // One of the remaining two leads: now the first is replaced.
@@ -188,7 +188,7 @@ fn no_member_is_replaced_without_leader_or_majority() {
     assert_eq!(stored(&world, id).revision, 1);
     let waits = view(&world, 0, id).waits.unwrap();
     assert!(waits.contains("2 of 3 members are lost"), "{waits}");
-    assert!(waits.contains("hk-relay-1 is gone"), "{waits}");
+    assert!(waits.contains("hk-relay-1 is down"), "{waits}");
     assert_eq!(world.state().counts().groups[0], 3);
     assert!(world.state().counts().groups[1] + world.state().counts().groups[2] >= 2);
 }

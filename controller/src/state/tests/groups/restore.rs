@@ -127,7 +127,7 @@ fn groups_are_restored_from_relays_disks() {
     let (who, count, why) = refused.expect("it is told");
     assert_eq!((who.as_str(), *count), ("hk-relay-3", 1));
     assert!(
-        why.contains("0.50") && why.contains("does not name hk-relay-3"),
+        why.contains("0.50") && why.contains("does not list hk-relay-3"),
         "{why}"
     );
 

@@ -27,14 +27,16 @@ const MAX_RATE_ERROR: f64 = 0.01;
 /// Largest error of the mean of random values, in standard deviations: exceeded by chance once in 10⁹ checks.
 const SIGMAS: f64 = 6.0;
 
-/// Measures the emulated network against what it is told, in two hosts of a lab of its own: delay,
-/// loss, bursts, rate, jitter, order; exits with 1 where a figure is outside its tolerance
+/// Verify the network emulator against its configuration
+///
+/// Measures delay, packet loss, bursts, bandwidth, jitter and reordering between two hosts of a temporary lab. Exits
+/// with 1 if a result is out of tolerance.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
-    /// Fewer packets, and wider tolerances where chance decides: some seconds
+    /// Send fewer packets, with wider statistical tolerances; takes a few seconds
     #[arg(long)]
     short: bool,
-    /// Measures instead what the lab carries on this machine, from both ends: rising loads
+    /// Measure the lab's maximum throughput on this machine instead, with increasing load from both ends
     #[arg(long, conflicts_with = "short")]
     load: bool,
 }
@@ -89,7 +91,7 @@ pub fn run(options: &Options, context: &Context) -> Outcome {
             .map(|check| check.what.as_str())
             .collect();
         Err(Failure::failed(format!(
-            "outside their tolerance: {}",
+            "out of tolerance: {}",
             wrong.join(", ")
         )))
     }
@@ -130,7 +132,7 @@ impl Selftest {
         let columns = [
             ("OFFERED/S", "/offered_per_s"),
             ("SENT/S", "/sent_per_s"),
-            ("ARRIVED/S", "/arrived_per_s"),
+            ("RECEIVED/S", "/arrived_per_s"),
             ("MBIT/S", "/arrived_mbit_per_s"),
             ("LOST", "/lost"),
             ("LATE P50 MS", "/late_p50_ms"),
@@ -333,7 +335,7 @@ impl Selftest {
                 let share = overtaken as f64 / plan.packets as f64;
                 let set = self.overtaken_in_the_model(&received)?;
                 checks.push(check_near(
-                    "overtaken, where asked for".to_owned(),
+                    "reordered, when configured".to_owned(),
                     "share",
                     set,
                     share,
@@ -370,7 +372,7 @@ impl Selftest {
             received.losses().0,
             SIGMAS * by,
         ));
-        let what = "overtaken in batches";
+        let what = "reordered in batches";
         checks.push(check_exact(what, "packets", 0, received.overtaken() as i64));
         Ok(())
     }
@@ -385,7 +387,7 @@ impl Selftest {
             let (node, placed) = world
                 .nodes
                 .get_key_value(name)
-                .ok_or_else(|| Failure::failed(format!("no host {name}")))?;
+                .ok_or_else(|| Failure::failed(format!("host {name} not found")))?;
             Ok::<_, Failure>(placed.endpoint(node))
         };
         let mut lane = EmulatedLink::new(&world, who("a")?, who("b")?, Net::internet());
@@ -504,9 +506,9 @@ fn report(checks: &[Check], ok: bool, format: Format) -> Outcome {
         format,
         &rows,
         &[
-            ("WHAT", "/what"),
+            ("CHECK", "/what"),
             ("UNIT", "/unit"),
-            ("SET", "/set"),
+            ("EXPECTED", "/set"),
             ("MEASURED", "/measured"),
             ("±", "/tolerance"),
             ("OK", "/ok"),

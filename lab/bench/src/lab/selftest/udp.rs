@@ -116,7 +116,7 @@ pub fn stream(lab: &Lab, from: &str, to: &str, plan: Plan) -> Outcome<Stream> {
     stop.store(true, SeqCst);
     let arrived = receiver
         .join()
-        .map_err(|_| Failure::failed("the receiving thread ended"))?;
+        .map_err(|_| Failure::failed("the receiver thread exited"))?;
     Ok(Stream {
         plan,
         sent: sent.map_err(|error| Failure::failed(format!("cannot send from {from}: {error}")))?,
