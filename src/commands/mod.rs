@@ -4,6 +4,7 @@ mod configs;
 mod cost;
 mod drain;
 mod keys;
+mod lab;
 mod links;
 mod nodes;
 mod overrides;
@@ -75,18 +76,14 @@ enum Verb {
     #[command(subcommand)]
     Key(keys::Verb),
     /// The emulated world: faults in that of `up`, and labs for any program
-    #[cfg(feature = "bench")]
     #[command(subcommand)]
-    Lab(longspan_bench::lab::Verb),
+    Lab(lab::Verb),
     /// What things cost here, measured on real processes
     #[cfg(feature = "bench")]
     Bench(longspan_bench::Bench),
-    /// Not in this build: labs
-    #[cfg(not(feature = "bench"))]
-    Lab(NotBuilt),
     /// Not in this build: benches
     #[cfg(not(feature = "bench"))]
-    Bench(NotBuilt),
+    Bench(lab::NotBuilt),
     /// Configuration files
     #[command(subcommand)]
     Config(configs::Verb),
@@ -101,15 +98,6 @@ enum Verb {
         /// The folder
         folder: PathBuf,
     },
-}
-
-/// The arguments of commands that need the feature `bench`. All are accepted, as the answer is always the same.
-#[cfg(not(feature = "bench"))]
-#[derive(Debug, clap::Args)]
-#[command(disable_help_flag = true)]
-struct NotBuilt {
-    #[arg(hide = true, trailing_var_arg = true, allow_hyphen_values = true)]
-    arguments: Vec<OsString>,
 }
 
 /// Parses the command line. Prints help and version, and exits then.
@@ -174,15 +162,11 @@ pub fn run(cli: Cli) -> Outcome {
         Verb::Netcheck(netcheck) => block_on(netcheck::run(&netcheck, context)),
         Verb::Top(top) => block_on(top::run(&top, context)),
         Verb::Key(verb) => keys::run(verb, context),
-        #[cfg(feature = "bench")]
-        Verb::Lab(verb) => longspan_bench::lab::run(verb, context),
+        Verb::Lab(verb) => lab::run(verb, context),
         #[cfg(feature = "bench")]
         Verb::Bench(bench) => longspan_bench::run(&bench, context),
         #[cfg(not(feature = "bench"))]
-        Verb::Lab(_) | Verb::Bench(_) => Err(Failure::failed(
-            "this build has no benches and no labs; build one that has them without --no-default-features: \
-             cargo build --release",
-        )),
+        Verb::Bench(_) => Err(lab::not_built()),
         Verb::Config(verb) => configs::run(verb, context),
         Verb::Completion { shell } => {
             let mut script = Vec::new();
@@ -229,13 +213,13 @@ mod tests {
     fn a_build_without_benches_says_so() {
         for args in [
             &["bench"][..],
-            &["lab"],
+            &["lab", "selftest"],
             &["bench", "--help"],
             &["lab", "run", "--regions", "hk,sg", "--", "ls", "-l"],
         ] {
             let line = ["longspan"].iter().chain(args);
             let failure = run(Cli::try_parse_from(line).expect("any arguments")).expect_err("none");
-            assert!(failure.to_string().contains("no benches"), "{failure}");
+            assert!(failure.to_string().contains("no benchmarks"), "{failure}");
         }
     }
 }

@@ -45,11 +45,14 @@ enum Via {
 const MAX_CONNECTING: usize = 16;
 
 pub async fn run(args: &Args) -> Outcome<Value> {
-    let threads = args.threads;
     match args.via {
         Via::Relay => via_relay(args).await,
         Via::Whep => webrtc::run(ServerKind::Edge, args.subscribers, &args.load).await,
+        #[cfg(not(feature = "peers"))]
+        Via::Janus => Err(crate::missing_feature("--via janus", "peers")),
+        #[cfg(feature = "peers")]
         Via::Janus => {
+            let threads = args.threads;
             webrtc::run(ServerKind::Janus { threads }, args.subscribers, &args.load).await
         }
     }

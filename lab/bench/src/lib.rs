@@ -133,6 +133,13 @@ pub fn run(bench: &Bench, context: &Context) -> Outcome {
     checked.and_then(|()| assertion::check(&bench.assertions, &report))
 }
 
+/// The error for an option that needs a feature which this build lacks.
+fn missing_feature(option: &str, feature: &str) -> Failure {
+    Failure::failed(format!(
+        "{option} is not available in this build; build with: cargo build --release --features {feature}"
+    ))
+}
+
 fn block_on(bench: impl Future<Output = Outcome<Value>>) -> Outcome<Value> {
     floor::check_proc()?;
     run_until_signal(bench)

@@ -6,6 +6,7 @@ pub mod failure;
 pub mod http;
 pub mod installed;
 pub mod jwt_keys;
+pub mod lab;
 pub mod local;
 pub mod open_files;
 pub mod output;

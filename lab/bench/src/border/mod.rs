@@ -4,6 +4,7 @@
 //! * `relays`: through our processes; `sim`: in virtual time; `guest`: through another system.
 
 mod figures;
+#[cfg(feature = "peers")]
 mod guest;
 mod lesson;
 mod link;
@@ -75,6 +76,9 @@ enum Delivery {
 const SIMULATED: [Delivery; 2] = [Delivery::Fragments, Delivery::Duplicate];
 
 pub async fn run(args: &Args) -> Outcome<Value> {
+    if args.guest.is_some() && !cfg!(feature = "peers") {
+        return Err(crate::missing_feature("--guest", "peers"));
+    }
     let link = Link {
         rtt: Duration::from_millis(args.rtt),
         profile: args.profile()?,
@@ -103,6 +107,7 @@ pub async fn run(args: &Args) -> Outcome<Value> {
         };
         modes[name] = figures::of(&plan, &run, deadline, args.seconds);
     }
+    #[cfg(feature = "peers")]
     if let Some(command) = &args.guest {
         eprintln!("guest: measuring for {} s", args.seconds);
         let run = guest::run(command, &link, &plan).await?;

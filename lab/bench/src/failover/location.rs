@@ -8,7 +8,9 @@ use longspan_lab::{
 use longspan_proto::ids::NodeId;
 use rand::{Rng, seq::IteratorRandom};
 
-use super::{Fault, peer_system::PeerSystem};
+use super::Fault;
+#[cfg(feature = "peers")]
+use super::peer_system::PeerSystem;
 use crate::testbed::Testbed;
 
 /// The link between the nodes at the indices `upstream` and `downstream` of `path`, or the relay between them.
@@ -114,6 +116,7 @@ impl FaultLocation {
     }
 
     /// Injects the same fault into the peer system. Link faults affect both anyway.
+    #[cfg(feature = "peers")]
     pub fn inject_into_peer(&self, testbed: &Testbed, peer: &mut PeerSystem) -> Outcome {
         match testbed.site_of(self.relay()) {
             Some(site) => peer.inject(self.fault, &site.area.region),

@@ -16,6 +16,7 @@ mod delays;
 mod drain;
 mod lesson;
 mod location;
+#[cfg(feature = "peers")]
 mod peer_system;
 mod sim;
 mod steady;
@@ -135,6 +136,9 @@ pub fn run(args: &Args) -> Outcome<Value> {
             "--fault drain cannot be used with --guest: only Longspan relays can be drained",
         ));
     }
+    if args.guest.is_some() && !cfg!(feature = "peers") {
+        return Err(crate::missing_feature("--guest", "peers"));
+    }
     in_lab(run_on_testbed(args))
 }
 
@@ -211,6 +215,7 @@ async fn run_trials(
 ) -> Value {
     let mut summary = Summary::default();
     let (mut ready, mut failures_in_a_row) = (None, 0);
+    #[cfg(feature = "peers")]
     let guest = args.guest.as_deref();
     let began = Instant::now();
     for n in 1..=args.trials {
@@ -219,7 +224,17 @@ async fn run_trials(
             None => trial::prepare(testbed, rng, fault).await,
         };
         let injected = match lesson {
-            Ok(lesson) => trial::inject(lesson, testbed, rng, fault, guest).await,
+            Ok(lesson) => {
+                trial::inject(
+                    lesson,
+                    testbed,
+                    rng,
+                    fault,
+                    #[cfg(feature = "peers")]
+                    guest,
+                )
+                .await
+            }
             Err(failure) => Err(failure),
         };
         let result = match injected {
@@ -254,7 +269,10 @@ async fn run_trials(
         }
     }
     eprintln!("{fault:?}: {}", summary.line());
-    summary.json(guest)
+    summary.json(
+        #[cfg(feature = "peers")]
+        guest,
+    )
 }
 
 fn minutes(time: Duration) -> String {

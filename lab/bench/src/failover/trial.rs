@@ -2,19 +2,20 @@
 
 use std::{
     fmt,
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, Instant},
 };
 
 use longspan_command::{Failure, Outcome};
 use longspan_proto::ids::NodeId;
 use rand::{Rng, RngExt, seq::IndexedRandom};
 
+#[cfg(feature = "peers")]
+use super::peer_system::{self, PeerSystem};
 use super::{
     Fault,
     delays::Delays,
     lesson::{Lesson, NAMES, ReceivedTrack, VIDEO_KBPS},
     location::FaultLocation,
-    peer_system::{self, PeerSystem},
     timeline,
 };
 use crate::testbed::{Testbed, bench_edge};
@@ -69,6 +70,7 @@ pub struct TrialResult {
     /// Of all frames since the fault. The delay that the fault adds counts as excess.
     pub delays: Delays<LATE_MS>,
     /// The effects on the peer system.
+    #[cfg(feature = "peers")]
     pub peer_system: Option<peer_system::FaultImpact>,
     /// Explains a long gap, one line for each step.
     pub timeline: Vec<String>,
@@ -159,7 +161,7 @@ pub async fn inject(
     testbed: &mut Testbed,
     rng: &mut impl Rng,
     fault: Fault,
-    peer_system: Option<&str>,
+    #[cfg(feature = "peers")] peer_system: Option<&str>,
 ) -> Outcome<InjectedFault> {
     let mut lesson = ready;
     for _ in 0..MAX_LESSONS {
@@ -170,6 +172,7 @@ pub async fn inject(
         let stable = until(START_TIMEOUT, stable).await;
         let path = lesson.path();
         let location = location(testbed, &path, rng, fault);
+        #[cfg(feature = "peers")]
         let peer = match peer_system.filter(|_| stable && location.is_some()) {
             Some(command) => Some(PeerSystem::start(testbed, command, &path).await?),
             None => None,
@@ -180,7 +183,15 @@ pub async fn inject(
                 Fault::Brownout => MIN_BROWNOUT,
                 _ => MIN_FAULT,
             };
-            let injected = inject_and_recover(lesson, testbed, &location, min_duration, peer).await;
+            let injected = inject_and_recover(
+                lesson,
+                testbed,
+                &location,
+                min_duration,
+                #[cfg(feature = "peers")]
+                peer,
+            )
+            .await;
             // The next trial needs a healthy testbed, whatever the result.
             location.repair(testbed)?;
             return injected;
@@ -197,11 +208,14 @@ async fn inject_and_recover(
     testbed: &mut Testbed,
     location: &FaultLocation,
     min_duration: Duration,
-    mut peer_system: Option<PeerSystem>,
+    #[cfg(feature = "peers")] mut peer_system: Option<PeerSystem>,
 ) -> Outcome<InjectedFault> {
     let detected = detections(testbed, location.downstream()).await;
-    let (at, wall) = (Instant::now(), SystemTime::now());
+    let at = Instant::now();
+    #[cfg(feature = "peers")]
+    let wall = std::time::SystemTime::now();
     let description = location.inject(testbed)?;
+    #[cfg(feature = "peers")]
     if let Some(peer_system) = &mut peer_system {
         location.inject_into_peer(testbed, peer_system)?;
     }
@@ -246,6 +260,7 @@ async fn inject_and_recover(
         ),
         _ => None,
     };
+    #[cfg(feature = "peers")]
     let peer_impact = match &peer_system {
         Some(peer_system) => Some(peer_system.measure(wall).await),
         None => None,
@@ -264,6 +279,7 @@ async fn inject_and_recover(
             frames_lost: 0,
             frames_repeated: 0,
             delays: Delays::default(),
+            #[cfg(feature = "peers")]
             peer_system: peer_impact,
             timeline: Vec::new(),
         },
@@ -297,6 +313,7 @@ impl fmt::Display for TrialResult {
              {moved:.0?}, {frames_lost} lost, worst {:.0?} beyond the path delay",
             delays.max()
         )?;
+        #[cfg(feature = "peers")]
         if let Some(peer_system) = &self.peer_system {
             write!(f, "\n    the guest: {peer_system}")?;
         }

@@ -7,15 +7,14 @@ use std::{
     process::{Command, exit},
 };
 
-use longspan_command::{Context, Failure, Outcome, failure::hint};
+use longspan_command::{
+    Context, Failure, Outcome,
+    failure::hint,
+    lab::client::{SOCKET, folder, lab, socket},
+};
 use longspan_lab::tun::space;
 use serde_json::Value;
 use tokio::runtime;
-
-use super::{
-    client::lab,
-    run::{SOCKET, folder},
-};
 
 /// Run a command on a host of a running lab
 #[derive(Debug, Clone, clap::Args)]
@@ -65,7 +64,7 @@ pub fn run(options: &Options, context: &Context) -> Outcome {
     let lab_pid = lab_pid(&folder)?;
     space::join(lab_pid, Path::new(namespace)).map_err(Failure::failed)?;
     let status = command
-        .env(SOCKET, super::run::socket(&folder))
+        .env(SOCKET, socket(&folder))
         .status()
         .map_err(failed)?;
     exit(space::code(status).into())

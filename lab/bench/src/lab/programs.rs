@@ -10,11 +10,10 @@ use std::{
     time::Duration,
 };
 
-use longspan_command::{Failure, Outcome, failure::hint, local::control::Action};
+use longspan_command::{Failure, Outcome, failure::hint, lab::Program, local::control::Action};
 use longspan_lab::tun::{Lab, Process};
 use longspan_proto::ids::NodeId;
 use parking_lot::{Mutex, MutexGuard};
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -25,20 +24,6 @@ pub const MAX_PROGRAMS: usize = 1_024;
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// What to start.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Program {
-    /// Its name.
-    pub id: NodeId,
-    /// Its host.
-    pub host: String,
-    /// The program and its arguments.
-    pub command: Vec<String>,
-    /// Its working directory.
-    pub folder: PathBuf,
-}
 
 #[derive(Debug)]
 pub struct Programs {

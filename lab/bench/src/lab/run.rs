@@ -2,7 +2,7 @@
 
 use std::{
     env, fs,
-    path::{Path, PathBuf},
+    path::Path,
     process::{Command, exit},
     sync::Arc,
     thread,
@@ -16,6 +16,10 @@ use axum::{
 };
 use longspan_command::{
     Context, Failure, Format, Outcome,
+    lab::{
+        Program,
+        client::{SOCKET, folder, socket},
+    },
     local::{
         control::{self, Action, Answer, EmulatedNetwork},
         data_dir::DataDir,
@@ -30,11 +34,8 @@ use serde_json::{Value, json};
 
 use super::{
     options::{LabConfig, LabOptions},
-    programs::{Program, Programs},
+    programs::Programs,
 };
-
-/// Environment variable with the path of the control socket, for programs in the lab.
-pub const SOCKET: &str = "LONGSPAN_LAB_SOCKET";
 
 /// The longest path of a Unix socket, in bytes (unix(7): 108 with the terminating zero).
 const MAX_SOCKET: usize = 107;
@@ -56,16 +57,6 @@ pub struct Options {
     /// Command to run; the lab exits when it does, with the same exit code
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<String>,
-}
-
-/// The folder of a lab, below the data directory, so that `longspan up` can run at the same time.
-pub fn folder(context: &Context) -> Outcome<PathBuf> {
-    Ok(context.data_dir()?.join("lab"))
-}
-
-/// Path of the control socket.
-pub fn socket(folder: &Path) -> PathBuf {
-    folder.join("lab.sock")
 }
 
 /// Runs the lab. Outside of its namespaces this starts the program again inside of them.

@@ -7,11 +7,12 @@
 
 mod comparison;
 mod measured;
+#[cfg(feature = "plots")]
 mod plot;
 
 use std::{
     collections::BTreeMap,
-    path::{Path, PathBuf},
+    path::PathBuf,
     time::{Duration, Instant},
 };
 
@@ -35,7 +36,6 @@ use comparison::{
     Delays, MAX_CONVERSATION, MAX_EXTRA, MAX_STRETCH, Pair, PathNodes, ms, quantiles,
 };
 use measured::Measured;
-use plot::Curve;
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
@@ -69,6 +69,9 @@ const MAX_CLOCK_OFFSET: Duration = Duration::from_secs(3_600);
 
 /// Call this before there are threads, as it enters network namespaces.
 pub fn run(args: &Args) -> Outcome<Value> {
+    if args.svg.is_some() && !cfg!(feature = "plots") {
+        return Err(crate::missing_feature("--svg", "plots"));
+    }
     in_lab(run_on_testbed(args))
 }
 
@@ -153,6 +156,7 @@ async fn run_on_testbed(args: &Args) -> Outcome<Value> {
     tokio::time::sleep(args.settle.saturating_sub(connected.elapsed())).await;
     let measured = Measured::read(&testbed).await?;
     let pairs = delays.compare(&measured.paths());
+    #[cfg(feature = "plots")]
     if let Some(file) = &args.svg {
         write_chart(file, &regions, args.asymmetric, &pairs)?;
     }
@@ -257,7 +261,15 @@ fn extra_delay(pair: &Pair) -> f64 {
     overlay.as_secs_f64() - pair.optimum.as_secs_f64()
 }
 
-fn write_chart(file: &Path, regions: &[Region], asymmetric: bool, pairs: &[Pair]) -> Outcome {
+#[cfg(feature = "plots")]
+fn write_chart(
+    file: &std::path::Path,
+    regions: &[Region],
+    asymmetric: bool,
+    pairs: &[Pair],
+) -> Outcome {
+    use plot::Curve;
+
     let title = format!(
         "One-way delay between {} regions ({} directed pairs{})",
         regions.len(),

@@ -9,6 +9,7 @@
 //! * `chart`: figures by room size as SVG.
 
 pub mod backbone;
+#[cfg(feature = "plots")]
 mod chart;
 mod connection;
 mod counters;
@@ -27,7 +28,7 @@ use rand_chacha::ChaCha8Rng;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 
-use self::{backbone::LocalBackbone, chart::Figure, counters::Counters, members::Members};
+use self::{backbone::LocalBackbone, counters::Counters, members::Members};
 use super::{disk, floor, report, usage::Usage};
 
 #[derive(Debug, Clone, clap::Args)]
@@ -89,6 +90,9 @@ const DOWN_TIME: Duration = Duration::from_millis(1_500);
 const SETTLE: Duration = Duration::from_secs(1);
 
 pub async fn run(args: &Args) -> Outcome<Value> {
+    if args.svg.is_some() && !cfg!(feature = "plots") {
+        return Err(crate::missing_feature("--svg", "plots"));
+    }
     if !(args.joins > 0.0 && args.joins <= 100_000.0) {
         let joins = args.joins;
         return Err(Failure::usage(format!(
@@ -101,6 +105,7 @@ pub async fn run(args: &Args) -> Outcome<Value> {
     for members in &args.members {
         sizes.push(run_size(args, *members).await?);
     }
+    #[cfg(feature = "plots")]
     if let Some(file) = &args.svg {
         let title = "A room's messages, by its members";
         let text = chart::svg(title, &chart_figures(&sizes));
@@ -116,8 +121,9 @@ pub async fn run(args: &Args) -> Outcome<Value> {
 }
 
 /// The figures of the chart, by room size.
-fn chart_figures(sizes: &[Value]) -> Vec<Figure> {
-    let figure = |name, of: fn(&Value) -> &Value, unit: f64| Figure {
+#[cfg(feature = "plots")]
+fn chart_figures(sizes: &[Value]) -> Vec<chart::Figure> {
+    let figure = |name, of: fn(&Value) -> &Value, unit: f64| chart::Figure {
         name,
         points: sizes
             .iter()

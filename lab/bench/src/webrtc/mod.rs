@@ -8,6 +8,7 @@
 //! * `janus`: another server beside ours.
 
 mod connection;
+#[cfg(feature = "peers")]
 mod janus;
 mod media;
 mod viewer;
@@ -26,7 +27,6 @@ use tokio::{
 
 use self::{
     connection::Connection,
-    janus::Janus,
     media::Packet,
     viewer::{Phase, Received, Viewer},
 };
@@ -48,6 +48,7 @@ pub enum ServerKind {
     /// An edge of ours.
     Edge,
     /// Janus, with as many threads for all viewers, or one for each.
+    #[cfg(feature = "peers")]
     Janus { threads: Option<u32> },
 }
 
@@ -124,14 +125,18 @@ pub async fn run(kind: ServerKind, viewers: u32, load: &Load) -> Outcome<Value> 
 
 enum Server {
     Edge(LocalBackbone),
-    Janus(Arc<Janus>),
+    #[cfg(feature = "peers")]
+    Janus(Arc<janus::Janus>),
 }
 
 impl Server {
     async fn start(kind: ServerKind) -> Outcome<Server> {
         Ok(match kind {
             ServerKind::Edge => Server::Edge(LocalBackbone::start(1, &std::env::temp_dir()).await?),
-            ServerKind::Janus { threads } => Server::Janus(Arc::new(Janus::start(threads).await?)),
+            #[cfg(feature = "peers")]
+            ServerKind::Janus { threads } => {
+                Server::Janus(Arc::new(janus::Janus::start(threads).await?))
+            }
         })
     }
 
@@ -154,6 +159,7 @@ impl Server {
                     let _ = packets.try_send(packet);
                 }));
             }
+            #[cfg(feature = "peers")]
             Server::Janus(janus) => {
                 let janus = janus.clone();
                 tasks.spawn(media::run(sizes, move |packet| janus.publish(&packet)));
@@ -167,6 +173,7 @@ impl Server {
             Server::Edge(backbone) => {
                 Connection::watch(&format!("http://{}/whep/bench/lesson", backbone.edges[0])).await
             }
+            #[cfg(feature = "peers")]
             Server::Janus(janus) => janus.watch().await,
         }
     }
@@ -174,6 +181,7 @@ impl Server {
     fn usage(&self) -> Outcome<Usage> {
         match self {
             Server::Edge(backbone) => backbone.usage(Role::Edge),
+            #[cfg(feature = "peers")]
             Server::Janus(janus) => janus.usage(),
         }
     }

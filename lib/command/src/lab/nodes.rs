@@ -1,12 +1,11 @@
 //! `longspan lab node …`.
 
 use clap::Subcommand;
-use longspan_command::{Context, Failure, Outcome, Watch, http::escape, output};
 use longspan_proto::ids::NodeId;
 use serde_json::json;
 
-use super::{client::control, print_result};
-use crate::lab::programs::Program;
+use super::{Program, client::control, print_result};
+use crate::{Context, Failure, Outcome, Watch, http::escape, output};
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {

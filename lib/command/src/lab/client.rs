@@ -1,10 +1,24 @@
 //! The control listener of a lab or of `longspan up`, as `longspan lab` reaches it.
 
-use std::{env, path::PathBuf};
+use std::{
+    env,
+    path::{Path, PathBuf},
+};
 
-use longspan_command::{Context, Failure, Outcome, http::Api, local::data_dir};
+use crate::{Context, Failure, Outcome, http::Api, local::data_dir};
 
-use super::run::{SOCKET, folder, socket};
+/// Environment variable with the path of the control socket, for programs in the lab.
+pub const SOCKET: &str = "LONGSPAN_LAB_SOCKET";
+
+/// The directory of a lab, below the data directory, so that `longspan up` can run at the same time.
+pub fn folder(context: &Context) -> Outcome<PathBuf> {
+    Ok(context.data_dir()?.join("lab"))
+}
+
+/// Path of the control socket.
+pub fn socket(folder: &Path) -> PathBuf {
+    folder.join("lab.sock")
+}
 
 /// The API of a running lab or of `longspan up`: the lab in which this process runs, `longspan up` with this data
 /// directory, or a lab with this data directory.

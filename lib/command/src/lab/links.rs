@@ -3,9 +3,6 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use longspan_command::{
-    Context, Failure, Format, Outcome, Watch, failure::hint, local::network::profile_file, output,
-};
 use longspan_lab::{
     wan::{Loss, Profile},
     world::{Change, Effect},
@@ -14,6 +11,9 @@ use longspan_proto::ids::Net;
 use serde_json::{Value, json};
 
 use super::{client::control, print_result};
+use crate::{
+    Context, Failure, Format, Outcome, Watch, failure::hint, local::network::profile_file, output,
+};
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
