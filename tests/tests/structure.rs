@@ -122,6 +122,7 @@ fn crates_point_only_where_the_architecture_says() {
                 "bench",
             ],
         ),
+        ("fuzz", vec!["proto", "relay", "roomlog", "edge"]),
         ("tests", vec![]),
     ];
     for Crate {

@@ -1,15 +1,16 @@
 //! What other nodes send an edge: frame payloads and catalogs; and the decoder configs in them.
-#![no_main]
+
 use bytes::Bytes;
-use libfuzzer_sys::fuzz_target;
 use longspan_edge::{
     flv, fmp4, hls,
     media::{Catalog, Kind, Reassembler, Sample, VideoCodec, aac, opus, with_both_tracks},
 };
 use longspan_proto::wire::{Flags, Frame, Priority};
 
-fuzz_target!(|data: &[u8]| {
-    let Some((what, data)) = data.split_first() else { return };
+pub fn run(data: &[u8]) {
+    let Some((what, data)) = data.split_first() else {
+        return;
+    };
     match what % 5 {
         0 => {
             let frame = Frame {
@@ -19,7 +20,9 @@ fuzz_target!(|data: &[u8]| {
                 payload: Bytes::copy_from_slice(data),
             };
             let _ = Reassembler::new(Kind::Video).push(0, 0, frame.clone());
-            let Ok(sample) = Sample::from_frame(Kind::Video, &frame) else { return };
+            let Ok(sample) = Sample::from_frame(Kind::Video, &frame) else {
+                return;
+            };
             sample.presentation();
             for codec in VideoCodec::ALL {
                 flv::sample_body(codec, &sample);
@@ -28,7 +31,9 @@ fuzz_target!(|data: &[u8]| {
             assert_eq!(Sample::from_frame(Kind::Video, &again), Ok(sample));
         }
         1 => {
-            let Ok(catalog) = Catalog::decode(data) else { return };
+            let Ok(catalog) = Catalog::decode(data) else {
+                return;
+            };
             fmp4::init(&catalog);
             flv::header(&with_both_tracks(&catalog));
             // Numbers of a float's last digit may come back another; the rest must not.
@@ -38,7 +43,9 @@ fuzz_target!(|data: &[u8]| {
             }
         }
         2 => {
-            let Some((codec, data)) = data.split_first() else { return };
+            let Some((codec, data)) = data.split_first() else {
+                return;
+            };
             let codec = VideoCodec::ALL[usize::from(*codec) % VideoCodec::ALL.len()];
             if let Ok(config) = codec.parse_config(data) {
                 config.codec_string();
@@ -57,10 +64,12 @@ fuzz_target!(|data: &[u8]| {
             let _ = opus::check_id_header(data);
         }
         _ => {
-            let Ok(file) = std::str::from_utf8(data) else { return };
+            let Ok(file) = std::str::from_utf8(data) else {
+                return;
+            };
             if let Some(name) = hls::Name::parse(file) {
                 assert_eq!(name.to_string(), file);
             }
         }
     }
-});
+}

@@ -1,14 +1,13 @@
 //! Openings and replies of calls, and what groups say when a room moves.
-#![no_main]
+
 use bytes::{Bytes, BytesMut};
-use libfuzzer_sys::fuzz_target;
 use longspan_proto::wire::{
     call::{CALL_STREAM, MAX_OPEN, MessageReader, Open, Reply},
-    transfer::{TransferStatus, TransferRequest},
     room::Leadership,
+    transfer::{TransferRequest, TransferStatus},
 };
 
-fuzz_target!(|data: &[u8]| {
+pub fn run(data: &[u8]) {
     let bytes = Bytes::copy_from_slice(data);
     let _ = Reply::decode(bytes.clone());
     let _ = TransferStatus::decode(bytes.clone());
@@ -22,11 +21,16 @@ fuzz_target!(|data: &[u8]| {
         lead.encode(&mut out);
         assert_eq!(Leadership::decode(out.freeze()), Ok(Some(lead)));
     }
-    let Ok(open) = Open::decode(bytes) else { return };
+    let Ok(open) = Open::decode(bytes) else {
+        return;
+    };
     let mut out = BytesMut::new();
     open.encode(&mut out);
     assert_eq!(u64::from(out[0]), CALL_STREAM);
     let mut reader = MessageReader::new("opening", MAX_OPEN);
     reader.push(&out[1..]);
-    assert_eq!(Open::decode(reader.poll().expect("within limits").expect("whole")), Ok(open));
-});
+    assert_eq!(
+        Open::decode(reader.poll().expect("within limits").expect("whole")),
+        Ok(open)
+    );
+}

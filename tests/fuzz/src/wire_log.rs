@@ -1,14 +1,13 @@
 //! The room log: any bytes are answered as a packet, an entry and a snapshot; what decodes, encodes to something
 //! that decodes alike.
-#![no_main]
+
 use bytes::Bytes;
-use libfuzzer_sys::fuzz_target;
 use longspan_roomlog::{
     group::Packet,
     state_machine::{Entry, StateMachine},
 };
 
-fuzz_target!(|data: &[u8]| {
+pub fn run(data: &[u8]) {
     let data = Bytes::copy_from_slice(data);
     if let Ok(packet) = Packet::decode(data.clone()) {
         assert_eq!(Packet::decode(packet.encode()), Ok(packet));
@@ -21,4 +20,4 @@ fuzz_target!(|data: &[u8]| {
         let again = StateMachine::restore(snapshot.clone()).expect("it was written just now");
         assert_eq!(again.snapshot(), snapshot);
     }
-});
+}

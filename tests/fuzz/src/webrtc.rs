@@ -1,24 +1,28 @@
 //! What browsers send: frames as Annex B streams, and changes of their sessions as SDP fragments.
-#![no_main]
-use libfuzzer_sys::fuzz_target;
+
 use longspan_edge::{
     media::h264::{self, AccessUnit, Config},
     webrtc::{Credentials, fragment_of},
 };
 
-fuzz_target!(|data: &[u8]| {
+pub fn run(data: &[u8]) {
     let unit = AccessUnit::parse(data);
     h264::picture_size(data);
     if let Some(config) = &unit.config
         && let Ok(config) = Config::parse(config)
     {
-        let again = config.to_annex_b(true, &unit.data).expect("lengths of ours");
+        let again = config
+            .to_annex_b(true, &unit.data)
+            .expect("lengths of ours");
         assert_eq!(AccessUnit::parse(&again).data, unit.data);
     }
     if let Ok(text) = std::str::from_utf8(data) {
         if let Some(credentials) = Credentials::parse(text) {
-            assert_eq!(Credentials::parse(&credentials.replace_in(text)), Some(credentials));
+            assert_eq!(
+                Credentials::parse(&credentials.replace_in(text)),
+                Some(credentials)
+            );
         }
         fragment_of(text);
     }
-});
+}

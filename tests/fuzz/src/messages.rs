@@ -1,11 +1,12 @@
 //! What members say, in both encodings (the first byte chooses): any bytes are answered, a body is within its
 //! limit and comes back as it went, and a refusal says why.
-#![no_main]
-use libfuzzer_sys::fuzz_target;
+
 use longspan_edge::messages::wire::{Body, Encoding, Incoming, decode};
 
-fuzz_target!(|data: &[u8]| {
-    let Some((first, said)) = data.split_first() else { return };
+pub fn run(data: &[u8]) {
+    let Some((first, said)) = data.split_first() else {
+        return;
+    };
     let encoding = match first & 1 {
         0 => Encoding::Json,
         _ => Encoding::Cbor,
@@ -20,4 +21,4 @@ fuzz_target!(|data: &[u8]| {
         Ok(_) => {}
         Err(invalid) => assert!(!invalid.message.is_empty() && !invalid.slug.is_empty()),
     }
-});
+}

@@ -1,16 +1,18 @@
 //! An FLV file through all of an edge: tags, samples, groups, samples again, and every muxer.
-#![no_main]
-use libfuzzer_sys::fuzz_target;
+
 use longspan_edge::{
     flv::{self, Ingest, Ingested, Reader},
     fmp4::LiveMuxer,
     hls::{Segmenter, SegmenterOutput, Window},
-    media::{GroupStart, Grouper, GrouperOutput, Interleaver, Kind, Reassembler, Sample, TrackEvent, VideoCodec},
+    media::{
+        Catalog, GroupStart, Grouper, GrouperOutput, Interleaver, Kind, Reassembler, Sample,
+        TrackEvent, VideoCodec,
+    },
     rtmp::amf0,
 };
 use longspan_proto::{ids::Generation, time::Time};
 
-fuzz_target!(|data: &[u8]| {
+pub fn run(data: &[u8]) {
     let mut reader = Reader::new();
     reader.push(data);
     let mut ingest = Ingest::new();
@@ -20,7 +22,9 @@ fuzz_target!(|data: &[u8]| {
             8 => ingest.media(Kind::Audio, tag.timestamp, tag.body, 0),
             9 => ingest.media(Kind::Video, tag.timestamp, tag.body, 0),
             _ => {
-                let metadata = amf0::decode(&tag.body).ok().and_then(|v| Some(v.get(1)?.to_json()));
+                let metadata = amf0::decode(&tag.body)
+                    .ok()
+                    .and_then(|v| Some(v.get(1)?.to_json()));
                 if let Some(serde_json::Value::Object(metadata)) = metadata {
                     ingest.metadata(metadata);
                 }
@@ -32,13 +36,15 @@ fuzz_target!(|data: &[u8]| {
             match it {
                 Ingested::Catalog(catalog) => {
                     let payload = catalog.encode().expect("a catalog of ours");
-                    let read = longspan_edge::media::Catalog::decode(&payload).expect("ours");
+                    let read = Catalog::decode(&payload).expect("ours");
                     let edge = origin.get_or_insert_with(|| Edge::new(&read));
                     edge.grouper.set_configs(&read);
                     edge.segmenter.set_catalog(&read);
                 }
                 Ingested::Rendition(_, sample) => {
-                    let again = sample.to_frame().map(|frame| Sample::from_frame(sample.kind, &frame));
+                    let again = sample
+                        .to_frame()
+                        .map(|frame| Sample::from_frame(sample.kind, &frame));
                     assert!(again.is_err() || again == Ok(Ok(sample)));
                 }
                 Ingested::Sample(sample) => {
@@ -50,7 +56,7 @@ fuzz_target!(|data: &[u8]| {
             }
         }
     }
-});
+}
 
 /// The origin's grouper and a viewer's side of everything.
 struct Edge {
@@ -65,7 +71,7 @@ struct Edge {
 }
 
 impl Edge {
-    fn new(catalog: &longspan_edge::media::Catalog) -> Edge {
+    fn new(catalog: &Catalog) -> Edge {
         let (video, audio) = (catalog.has(Kind::Video), catalog.has(Kind::Audio));
         Edge {
             grouper: Grouper::new(),
@@ -82,18 +88,37 @@ impl Edge {
     fn push(&mut self, sample: Sample) -> Option<()> {
         for output in self.grouper.push(sample, self.now).ok()? {
             match output {
-                GrouperOutput::Group { kind, group, timestamp, origin_time, .. } => {
+                GrouperOutput::Group {
+                    kind,
+                    group,
+                    timestamp,
+                    origin_time,
+                    ..
+                } => {
                     self.open[kind as usize] = (group, 0);
-                    self.event(kind, TrackEvent::Group(GroupStart {
-                        group, first_index: 0, timestamp, origin_time,
-                    }));
+                    self.event(
+                        kind,
+                        TrackEvent::Group(GroupStart {
+                            group,
+                            first_index: 0,
+                            timestamp,
+                            origin_time,
+                        }),
+                    );
                 }
                 GrouperOutput::Frame { kind, frame } => {
                     let (group, index) = self.open[kind as usize];
                     self.open[kind as usize].1 += 1;
                     let joined = self.reassemblers[kind as usize].push(group, index, frame);
                     if let Some((index, sample)) = joined.expect("a frame of ours") {
-                        self.event(kind, TrackEvent::Sample { group, index, sample });
+                        self.event(
+                            kind,
+                            TrackEvent::Sample {
+                                group,
+                                index,
+                                sample,
+                            },
+                        );
                     }
                 }
             }

@@ -1,26 +1,26 @@
 //! Audio that a publisher sends, converted to the other codec. Each packet has its length before it.
-//! A decoder that panics is started anew, so only a panic that leaves the converter counts.
-#![no_main]
-use std::sync::Once;
+//! A decoder that panics is restarted, so only a panic that leaves the converter counts.
 
 use bytes::Bytes;
-use libfuzzer_sys::fuzz_target;
 use longspan_edge::{
     media::{AudioCodec, Kind, Sample},
     transcode::Converter,
 };
 
-fuzz_target!(|data: &[u8]| {
-    // The fuzzer's own hook ends the process at caught panics, too. It still notices those that are not caught.
-    static HOOK: Once = Once::new();
-    HOOK.call_once(|| std::panic::set_hook(Box::new(|_| ())));
-    let Some(([what, config_length], mut data)) = data.split_first_chunk() else { return };
+pub fn run(data: &[u8]) {
+    let Some(([what, config_length], mut data)) = data.split_first_chunk() else {
+        return;
+    };
     let mut take = |length: u8| {
         let (taken, rest) = data.split_at(data.len().min(length.into()));
         data = rest;
         Bytes::copy_from_slice(taken)
     };
-    let to = if what % 2 == 0 { AudioCodec::Opus } else { AudioCodec::Aac };
+    let to = if what % 2 == 0 {
+        AudioCodec::Opus
+    } else {
+        AudioCodec::Aac
+    };
     let mut config = Some(take(config_length % 16));
     let mut converter = Converter::new(to);
     let mut timestamp = 0;
@@ -39,4 +39,4 @@ fuzz_target!(|data: &[u8]| {
     }
     converter.finish();
     while converter.poll().is_some() {}
-});
+}
