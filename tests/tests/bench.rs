@@ -250,10 +250,11 @@ fn lessons_run_under_each_controller_and_lose_nothing() {
 fn overlay_judges_every_pair_and_draws_it() {
     let folder = tempfile::tempdir().expect("a folder");
     let svg = folder.path().join("overlay.svg");
-    let report = bench(&format!(
-        "overlay --regions 4 --settle 3s --asymmetric --svg {}",
-        svg.display()
-    ));
+    let mut args = "overlay --regions 4 --settle 3s --asymmetric".to_owned();
+    if cfg!(feature = "plots") {
+        args += &format!(" --svg {}", svg.display());
+    }
+    let report = bench(&args);
     assert_eq!(number(&report, "/pairs"), 12.0, "{report}");
     assert_eq!(number(&report, "/without_path"), 0.0, "{report}");
     // The optimum is at least as good as anything else, for every pair.
@@ -281,11 +282,35 @@ fn overlay_judges_every_pair_and_draws_it() {
     for figure in ["direct", "overlay", "optimum"] {
         number(&report, &format!("/delay_ms/{figure}/over_150_ms"));
     }
-    let plot = fs::read_to_string(svg).expect("a plot");
-    assert!(
-        plot.starts_with("<svg") && plot.ends_with("</svg>\n"),
-        "{plot}"
-    );
+    if cfg!(feature = "plots") {
+        let plot = fs::read_to_string(svg).expect("a plot");
+        assert!(
+            plot.starts_with("<svg") && plot.ends_with("</svg>\n"),
+            "{plot}"
+        );
+    }
+}
+
+#[cfg(not(any(feature = "peers", feature = "plots")))]
+#[test]
+fn options_of_optional_features_name_the_feature() {
+    for (args, feature) in [
+        ("border --guest true", "peers"),
+        ("failover --fault kill --guest true", "peers"),
+        ("fanout --via janus", "peers"),
+        ("overlay --svg plot.svg", "plots"),
+        ("log --svg plot.svg", "plots"),
+    ] {
+        let mut command = Command::new(binary());
+        let output = command.arg("bench").args(args.split(' ')).output();
+        let output = output.expect("longspan runs");
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{args}: {errors}");
+        assert!(
+            errors.contains(&format!("--features {feature}")),
+            "{args}: {errors}"
+        );
+    }
 }
 
 #[test]

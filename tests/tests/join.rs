@@ -8,6 +8,7 @@ use std::{
 };
 
 use longspan_proto::join_token::{JoinToken, Role};
+use longspan_tests::eventually;
 use rcgen::{CertificateSigningRequestParams, Issuer, KeyPair};
 use rustls::pki_types::{CertificateSigningRequestDer, pem::PemObject};
 use serde_json::Value;
@@ -15,7 +16,7 @@ use tempfile::TempDir;
 
 use crate::{
     cli::{binary, longspan},
-    e2e::process::{Process, eventually},
+    e2e::process::Process,
     promises::free,
     structure::root,
 };

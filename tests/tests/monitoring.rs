@@ -9,14 +9,11 @@ use std::{
     time::Duration,
 };
 
+use longspan_tests::eventually;
 use serde_json::Value;
 
 use crate::{
-    e2e::{
-        backbone::Backbone,
-        http,
-        process::{Process, eventually},
-    },
+    e2e::{backbone::Backbone, http, process::Process},
     promises::metrics::recorded,
     structure::root,
 };

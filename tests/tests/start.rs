@@ -9,15 +9,13 @@ use std::{
     time::Duration,
 };
 
+use longspan_tests::eventually;
 use serde_json::Value;
 use tokio::time::{Instant, interval};
 
 use crate::{
     cli::longspan,
-    e2e::{
-        http,
-        process::{Process, eventually},
-    },
+    e2e::{http, process::Process},
 };
 use files::{DAY, Files};
 

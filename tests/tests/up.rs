@@ -10,6 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use longspan_tests::eventually;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -130,14 +131,6 @@ fn lines(from: impl Read + Send + 'static) -> Receiver<String> {
     receive
 }
 
-fn eventually(what: &str, mut check: impl FnMut() -> bool) {
-    let deadline = Instant::now() + SOON;
-    while !check() {
-        assert!(Instant::now() < deadline, "not within {SOON:?}: {what}");
-        thread::park_timeout(Duration::from_millis(50));
-    }
-}
-
 fn is_alive(pid: u32) -> bool {
     // A zombie that nobody reaped yet is gone all the same.
     fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| {
@@ -167,8 +160,8 @@ fn get(url: &str) -> (u16, String) {
     (status.expect("a status"), answer)
 }
 
-#[test]
-fn a_backbone_starts_tells_of_a_death_and_leaves_nothing_behind() {
+#[tokio::test]
+async fn a_backbone_starts_tells_of_a_death_and_leaves_nothing_behind() {
     let mut up = Up::start();
     let ready = up.ready.clone();
     assert_eq!(ready["ready"], true);
@@ -211,11 +204,12 @@ fn a_backbone_starts_tells_of_a_death_and_leaves_nothing_behind() {
     let (_, _, killed) = &nodes[3];
     let victim = nodes[3].0.as_str();
     kill(*killed, "KILL");
-    eventually("the death is told", || {
+    eventually("the death is told", SOON, async || {
         up.said
             .try_iter()
             .any(|line| line.contains(victim) && line.contains("signal 9"))
-    });
+    })
+    .await;
     let died = |nodes: Vec<(String, String, u32)>| {
         nodes
             .iter()
@@ -301,30 +295,33 @@ fn faults_are_laid_and_lifted_while_it_runs() {
     assert!(errors.contains("did you mean cn-shanghai"), "{errors}");
 }
 
-#[test]
-fn a_node_reads_its_configuration_again_or_keeps_the_last_good_one() {
+#[tokio::test]
+async fn a_node_reads_its_configuration_again_or_keeps_the_last_good_one() {
     let up = Up::start();
     let folder = up.data.path().join("nodes/hk-edge-1");
     let edge = up.nodes().into_iter().find(|(id, ..)| id == "hk-edge-1");
     let (_, _, pid) = edge.expect("an edge");
     let file = folder.join("config.toml");
     let good = fs::read_to_string(&file).expect("a configuration");
-    let reload = |text: &str, wanted: &str| {
+    let reload = async |text: &str, wanted: &str| {
         fs::write(&file, text).expect("written");
         kill(pid, "HUP");
-        eventually(wanted, || {
+        eventually(wanted, SOON, async || {
             fs::read_to_string(folder.join("log.txt")).is_ok_and(|log| log.contains(wanted))
-        });
+        })
+        .await;
     };
     reload(
         &format!("{good}\n[log]\nlevle = \"debug\"\n"),
         "keeping the last valid configuration",
-    );
+    )
+    .await;
     reload(
         &format!("{good}\n[log]\nlevel = \"debug,h2=info\"\n"),
         "configuration reloaded",
-    );
-    reload(&good.replace("Hong Kong", "Kowloon"), "restart required");
+    )
+    .await;
+    reload(&good.replace("Hong Kong", "Kowloon"), "restart required").await;
 
     // Keys are read again: a token that nobody could know before opens a room now.
     let edge = up.region("hk", "edge", "http");
@@ -346,29 +343,31 @@ fn a_node_reads_its_configuration_again_or_keeps_the_last_good_one() {
     let room = format!("{edge}/rooms/math?token={}", token.trim());
     assert_eq!(get(&room).0, 401);
     kill(pid, "HUP");
-    eventually("the new key is known", || get(&room).0 == 200);
+    eventually("the new key is known", SOON, async || get(&room).0 == 200).await;
 }
 
-#[test]
-fn it_ends_in_order_with_the_program_that_started_it() {
+#[tokio::test]
+async fn it_ends_in_order_with_the_program_that_started_it() {
     let mut up = Up::start_with(&["--with-parent"]);
     drop(up.child.stdin.take());
     let mut status = None;
-    eventually("it has ended", || {
+    eventually("it has ended", SOON, async || {
         status = up.child.try_wait().expect("it can be waited for");
         status.is_some()
-    });
+    })
+    .await;
     assert!(status.expect("it has ended").success());
 }
 
-#[test]
-fn nodes_die_with_it_even_if_it_is_killed() {
+#[tokio::test]
+async fn nodes_die_with_it_even_if_it_is_killed() {
     let up = Up::start();
     let pids: Vec<u32> = up.nodes().iter().map(|(_, _, pid)| *pid).collect();
     assert_eq!(pids.len(), 5);
     up.signal("KILL");
-    eventually("all nodes have ended", || {
+    eventually("all nodes have ended", SOON, async || {
         !pids.iter().any(|pid| is_alive(*pid))
-    });
+    })
+    .await;
     assert!(Path::new(up.data.path()).exists());
 }

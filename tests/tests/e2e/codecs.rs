@@ -2,13 +2,9 @@
 
 use std::time::Duration;
 
-use super::{
-    backbone::Backbone,
-    chromium::Browser,
-    media::new_ffmpeg,
-    process::{Process, eventually},
-    webrtc,
-};
+use longspan_tests::eventually;
+
+use super::{backbone::Backbone, chromium::Browser, media::new_ffmpeg, process::Process, webrtc};
 
 const BOUND: Duration = Duration::from_secs(60);
 

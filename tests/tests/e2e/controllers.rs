@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use longspan_tests::eventually;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -15,7 +16,7 @@ use super::{
     backbone::{Backbone, binary},
     flv::Viewer,
     http, media,
-    process::{Process, eventually, signal},
+    process::{Process, signal},
     store::Etcd,
 };
 

@@ -10,12 +10,9 @@ use std::{
     time::Duration,
 };
 
-use super::{
-    backbone::Backbone,
-    flv::Viewer,
-    media,
-    process::{eventually, resident},
-};
+use longspan_tests::eventually;
+
+use super::{backbone::Backbone, flv::Viewer, media, process::resident};
 
 /// What a stalled viewer may cost the edge.
 const STALLED: u64 = 8 << 20;

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use longspan_tests::eventually;
 use serde_json::Value;
 
-use super::{backbone::Backbone, chromium::Page, process::eventually};
+use super::{backbone::Backbone, chromium::Page};
 
 /// For anything the page does by itself, in a debug build on a busy machine.
 const BOUND: Duration = Duration::from_secs(120);

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use longspan_tests::eventually;
 use serde_json::Value;
 
-use super::{backbone::Backbone, controllers::runs_on, flv::Viewer, media, process::eventually};
+use super::{backbone::Backbone, controllers::runs_on, flv::Viewer, media};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_relay_is_drained_and_no_picture_is_missing() {

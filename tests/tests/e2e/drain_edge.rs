@@ -2,6 +2,7 @@
 
 use std::{collections::VecDeque, process::Command, time::Duration};
 
+use longspan_tests::eventually;
 use serde_json::{Value, json};
 use tokio::{sync::oneshot, task::JoinHandle, time::timeout};
 use tokio_tungstenite::{connect_async, tungstenite};
@@ -12,7 +13,6 @@ use super::{
     flv::Viewer,
     http, media,
     messages::Member,
-    process::eventually,
 };
 
 const PATIENCE: Duration = Duration::from_secs(60);

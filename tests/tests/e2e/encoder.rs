@@ -9,12 +9,13 @@ use std::{
 };
 
 use bytes::Bytes;
+use longspan_tests::eventually;
 use tokio::{
     task::JoinHandle,
     time::{Instant, sleep_until},
 };
 
-use super::{flv::Parser, media::ffmpeg, process::eventually, rtmp::Publisher};
+use super::{flv::Parser, media::ffmpeg, rtmp::Publisher};
 
 /// Pictures a second, which is also the distance between key frames.
 const RATE: usize = 25;

@@ -3,6 +3,7 @@
 
 use std::{fs::OpenOptions, io::Write, path::Path, time::Duration};
 
+use longspan_tests::eventually;
 use serde_json::{Value, json};
 
 use super::{
@@ -10,7 +11,6 @@ use super::{
     flv::Viewer,
     http,
     messages::Member,
-    process::eventually,
 };
 
 const REGIONS: [&str; 3] = ["hk", "sg", "jp-tokyo"];

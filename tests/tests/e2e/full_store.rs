@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use longspan_tests::eventually;
 use tempfile::TempDir;
 
 use super::{
@@ -16,7 +17,7 @@ use super::{
     controllers::runs_on,
     flv::Viewer,
     http, media,
-    process::{Process, eventually},
+    process::Process,
 };
 
 const TOKEN: &str = "0123456789abcdef";

@@ -5,12 +5,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use longspan_tests::eventually;
 use serde_json::Value;
 
 use super::{
     backbone::Backbone,
     chromium::{Browser, Page},
-    process::eventually,
     slow_link::SlowLink,
     turn,
     webrtc::{page, sees_and_hears},

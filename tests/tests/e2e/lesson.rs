@@ -2,12 +2,13 @@
 
 use std::{collections::HashMap, time::Duration};
 
+use longspan_tests::eventually;
+
 use super::{
     backbone::Backbone,
     flv::Viewer,
     http::{self, metric},
     media::{self, assert_same_run},
-    process::eventually,
     turn,
 };
 

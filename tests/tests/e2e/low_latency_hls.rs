@@ -7,6 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::join;
+use longspan_tests::eventually;
 use tokio::{
     io::copy_bidirectional,
     net::{TcpListener, TcpStream},
@@ -20,7 +21,7 @@ use super::{
     http,
     media::ffmpeg,
     player::{Pages, Player},
-    process::{Process, eventually},
+    process::Process,
 };
 
 const BOUND: Duration = Duration::from_secs(60);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::{SinkExt, StreamExt};
+use longspan_tests::eventually;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use tokio_tungstenite::{
@@ -10,7 +11,7 @@ use tokio_tungstenite::{
     tungstenite::{Error, Message, client::IntoClientRequest},
 };
 
-use super::{backbone::Backbone, process::eventually};
+use super::backbone::Backbone;
 
 const EACH: u64 = 200;
 const BOUND: Duration = Duration::from_secs(60);

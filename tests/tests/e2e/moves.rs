@@ -2,13 +2,13 @@
 
 use std::{process::Command, time::Duration};
 
+use longspan_tests::eventually;
 use serde_json::{Value, json};
 use tokio::{sync::watch, time::MissedTickBehavior};
 
 use super::{
     backbone::{Backbone, binary},
     messages::Member,
-    process::eventually,
 };
 
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -6,9 +6,10 @@ use std::{
     time::Duration,
 };
 
+use longspan_tests::eventually;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use super::{backbone::Backbone, process::eventually};
+use super::backbone::Backbone;
 
 const VIEWERS: usize = 1_100;
 /// For one of them, while all others come, too.

@@ -6,11 +6,12 @@ use std::{
     time::Duration,
 };
 
+use longspan_tests::eventually;
 use serde_json::Value;
 
 use super::{
     backbone::{Backbone, binary},
-    process::{Process, eventually},
+    process::Process,
 };
 
 /// Until links are measured, and for changes to show.

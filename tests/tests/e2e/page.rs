@@ -2,14 +2,10 @@
 
 use std::time::Duration;
 
+use longspan_tests::eventually;
 use serde_json::Value;
 
-use super::{
-    backbone::Backbone,
-    chromium::Page,
-    process::{eventually, signal},
-    turn,
-};
+use super::{backbone::Backbone, chromium::Page, process::signal, turn};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_plays_the_sample_lesson_and_draws_its_path() {

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use http_body_util::BodyExt;
+use longspan_tests::eventually;
 
-use super::{backbone::Backbone, flv::Viewer, http, process::eventually};
+use super::{backbone::Backbone, flv::Viewer, http};
 
 const BOUND: Duration = Duration::from_secs(60);
 

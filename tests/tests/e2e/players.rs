@@ -6,6 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
+use longspan_tests::eventually;
 use tokio::time::{Instant, timeout_at};
 
 use super::{
@@ -13,7 +14,6 @@ use super::{
     chromium::Browser,
     encoder::{Encoder, Material, Scene, Size},
     player::{PACE, Pages, Player, Sample},
-    process::eventually,
 };
 
 /// How long a player may take to go on after a step, of which HLS is some seconds behind.

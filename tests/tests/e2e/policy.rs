@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use longspan_tests::eventually;
 use serde_json::{Value, json};
 
-use super::{backbone::Backbone, messages::Member, process::eventually};
+use super::{backbone::Backbone, messages::Member};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 const KEPT: u64 = 10;

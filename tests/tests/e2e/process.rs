@@ -119,20 +119,3 @@ pub fn resident(pid: u32) -> u64 {
     let kb = line.expect("VmRSS").trim().trim_end_matches(" kB");
     kb.parse::<u64>().expect("a number") << 10
 }
-
-/// Calls `check` until it gives something; panics with `what` after `bound`.
-pub async fn eventually<T, F: AsyncFnMut() -> Option<T>>(
-    what: &str,
-    bound: Duration,
-    mut check: F,
-) -> T {
-    let deadline = Instant::now() + bound;
-    let mut tick = tokio::time::interval(Duration::from_millis(100));
-    loop {
-        tick.tick().await;
-        if let Some(found) = check().await {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "not within {bound:?}: {what}");
-    }
-}

@@ -6,13 +6,9 @@ use std::{
     time::Duration,
 };
 
-use super::{
-    backbone::Backbone,
-    flv::Viewer,
-    http, media,
-    obs::Obs,
-    process::{Process, eventually},
-};
+use longspan_tests::eventually;
+
+use super::{backbone::Backbone, flv::Viewer, http, media, obs::Obs, process::Process};
 
 /// How long a program may take until its first picture is at the far edge.
 const BOUND: Duration = Duration::from_secs(60);

@@ -6,9 +6,10 @@ use std::{
     time::Duration,
 };
 
+use longspan_tests::eventually;
 use serde_json::json;
 
-use super::{backbone::Backbone, http, messages::Member, process::eventually};
+use super::{backbone::Backbone, http, messages::Member};
 
 fn rtmp_address(url: &str) -> String {
     url.strip_prefix("rtmp://").expect("rtmp").to_owned()

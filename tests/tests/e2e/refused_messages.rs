@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use longspan_tests::eventually;
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::{
     Message,
@@ -12,7 +13,7 @@ use tokio_tungstenite::tungstenite::{
     },
 };
 
-use super::{backbone::Backbone, http, messages::Member, process::eventually};
+use super::{backbone::Backbone, http, messages::Member};
 
 const BOUND: Duration = Duration::from_secs(30);
 

@@ -2,11 +2,13 @@
 
 use std::{process::Command, time::Duration};
 
+use longspan_tests::eventually;
+
 use super::{
     backbone::Backbone,
     http,
     media::{self, new_ffmpeg},
-    process::{Process, eventually},
+    process::Process,
 };
 
 const BOUND: Duration = Duration::from_secs(60);

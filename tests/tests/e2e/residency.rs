@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use super::{backbone::Backbone, flv::Viewer, media::Publisher, process::eventually};
+use longspan_tests::eventually;
+
+use super::{backbone::Backbone, flv::Viewer, media::Publisher};
 
 const BOUND: Duration = Duration::from_secs(40);
 

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, path::Path, process::Command, time::Duration};
 
+use longspan_tests::eventually;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -11,7 +12,7 @@ use super::{
     flv::Viewer,
     http,
     messages::Member,
-    process::{Process, eventually, signal},
+    process::{Process, signal},
 };
 
 const PATIENCE: Duration = Duration::from_secs(60);

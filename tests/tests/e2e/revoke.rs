@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use longspan_tests::eventually;
 use serde_json::Value;
 
-use super::{
-    backbone::Backbone, controllers::runs_on, flv::Viewer, http, media, process::eventually,
-};
+use super::{backbone::Backbone, controllers::runs_on, flv::Viewer, http, media};
 
 const BOUND: Duration = Duration::from_secs(60);
 /// How long a stolen node may take part at most.

@@ -5,10 +5,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use longspan_tests::eventually;
+
 use super::{
     backbone::Backbone,
     chromium::{Browser, Page},
-    process::eventually,
     turn,
 };
 

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use super::{backbone::Backbone, flv::Viewer, process::eventually};
+use longspan_tests::eventually;
+
+use super::{backbone::Backbone, flv::Viewer};
 
 /// Five seconds (`messages.goaway_seconds`), and what a busy machine adds.
 const STOP: Duration = Duration::from_secs(15);

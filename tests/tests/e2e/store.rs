@@ -8,13 +8,14 @@ use std::{
     time::Duration,
 };
 
+use longspan_tests::eventually;
 use tempfile::TempDir;
 
 use super::{
     backbone::{Backbone, binary},
     flv::Viewer,
     http, media,
-    process::{Process, eventually, signal},
+    process::{Process, signal},
 };
 
 fn free() -> SocketAddr {

@@ -2,12 +2,14 @@
 
 use std::{path::Path, time::Duration};
 
+use longspan_tests::eventually;
+
 use super::{
     backbone::Backbone,
     flv::Viewer,
     http,
     media::{Publisher, runs},
-    process::{eventually, signal},
+    process::signal,
 };
 
 const BOUND: Duration = Duration::from_secs(40);

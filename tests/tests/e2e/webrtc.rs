@@ -3,13 +3,14 @@
 use std::{process::Command, time::Duration};
 
 use futures_util::future::join_all;
+use longspan_tests::eventually;
 use serde_json::Value;
 
 use super::{
     backbone::{Backbone, Region},
     chromium::{Browser, Page},
     http, media,
-    process::{Process, eventually},
+    process::Process,
     turn,
 };
 

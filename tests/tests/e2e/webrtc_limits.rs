@@ -11,11 +11,12 @@ use hyper_util::{
     rt::TokioExecutor,
 };
 use longspan_edge::Limits;
+use longspan_tests::eventually;
 
 use super::{
     backbone::{Backbone, Region},
     chromium::Browser,
-    process::{eventually, resident},
+    process::resident,
     webrtc::{HEARD, encode, page, rejected, sees_and_hears, watch},
 };
 

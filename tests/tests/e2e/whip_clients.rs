@@ -2,11 +2,13 @@
 
 use std::{process::Command, time::Duration};
 
+use longspan_tests::eventually;
+
 use super::{
     backbone::Backbone,
     chromium::Browser,
     media::{new_ffmpeg, program},
-    process::{Process, eventually},
+    process::Process,
     turn,
     webrtc::{every_player_hears, page, rejected, sees_and_hears, watch},
 };

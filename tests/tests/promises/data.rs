@@ -14,17 +14,14 @@ use std::{
 };
 
 use longspan_relay::tls::Identity;
+use longspan_tests::eventually;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::messages::{JSON, Socket, hello, with};
 use crate::{
     cli::longspan,
-    e2e::{
-        backbone::Backbone,
-        http,
-        process::{Process, eventually},
-    },
+    e2e::{backbone::Backbone, http, process::Process},
     relay::world::Ca,
 };
 

@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use longspan_proto::ids::{Generation, NodeId};
 use longspan_relay::node::{CallError, CallOpen, CallStatus, Handle, Verb};
+use longspan_tests::eventually;
 
-use super::world::{World, eventually, id, room, soon};
+use super::world::{PATIENCE, World, id, room, soon};
 
 pub fn open(verb: Verb) -> CallOpen {
     CallOpen {
@@ -228,5 +229,8 @@ async fn links_with_calls_are_probed_as_active_ones() {
     };
     soon("both links carry", talk).await;
     assert!(idle("c", "d"), "nothing crosses it");
-    eventually("they are idle again", || idle("a", "b") && idle("b", "c")).await;
+    eventually("they are idle again", PATIENCE, async || {
+        idle("a", "b") && idle("b", "c")
+    })
+    .await;
 }

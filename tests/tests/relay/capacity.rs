@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use longspan_proto::{ids::Net, wire::Start};
 use longspan_relay::quic::limits;
+use longspan_tests::eventually;
 use tokio::time::interval;
 
-use super::world::{World, counted, eventually, frame, id, metrics, track};
+use super::world::{PATIENCE, World, counted, frame, id, metrics, track};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_link_is_bounded_by_the_capacity_in_the_table() {
@@ -43,7 +44,7 @@ async fn a_link_is_bounded_by_the_capacity_in_the_table() {
         let (capacity, window) = capacity_and_window();
         capacity == limits::LINK_CAPACITY && window > limits::INITIAL_WINDOW
     };
-    eventually("the usual capacity counts", usual).await;
+    eventually("the usual capacity counts", PATIENCE, async || usual()).await;
 
     const SAID: u64 = 1_000_000;
     world.tell_with(&names, |name, routes| {
@@ -54,14 +55,20 @@ async fn a_link_is_bounded_by_the_capacity_in_the_table() {
     });
     // On such a short link that gives the smallest window.
     let narrow = || capacity_and_window() == (SAID, limits::INITIAL_WINDOW);
-    eventually("the running connection is bounded", narrow).await;
+    eventually("the running connection is bounded", PATIENCE, async || {
+        narrow()
+    })
+    .await;
 
     // It carries twice as much. Once that is measured, further subscriptions of neighbours are refused; this node's
     // own ones are not.
     let _viewer = subscribe("audio");
     let refused = "longspan_rejected_total{reason=\"subscription_over_capacity\"}";
-    eventually(refused, || counted(refused) >= 1.0).await;
+    eventually(refused, PATIENCE, async || counted(refused) >= 1.0).await;
 
     world.tell(&names);
-    eventually("the usual capacity counts again", usual).await;
+    eventually("the usual capacity counts again", PATIENCE, async || {
+        usual()
+    })
+    .await;
 }

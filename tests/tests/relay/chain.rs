@@ -7,8 +7,9 @@ use longspan_proto::{
     wire::{EndReason, Start},
 };
 use longspan_relay::{forward::LocalEvent, node::Subscription};
+use longspan_tests::eventually;
 
-use super::world::{World, counted, eventually, frame, id, metrics, next, soon, track};
+use super::world::{PATIENCE, World, counted, frame, id, metrics, next, soon, track};
 
 /// Frame sizes of a group: empty, small, several packets, the largest.
 const SIZES: [usize; 8] = [90_000, 0, 1, 1_200, 5_000, 17, 1 << 20, 300];
@@ -129,7 +130,7 @@ async fn a_subscriber_that_does_not_read_loses_old_groups_and_delays_no_other() 
             .subscribe(track("video"), id("a"), Start::Latest, Duration::ZERO)
     };
     let (mut slow, mut quick) = (subscribe("c"), subscribe("c"));
-    eventually("both are confirmed", || {
+    eventually("both are confirmed", PATIENCE, async || {
         world.handle("b").debug()["tracks"][0]["receivers"] == 1
     })
     .await;

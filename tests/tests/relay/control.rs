@@ -11,6 +11,7 @@ use longspan_relay::{
     forward::LocalEvent,
     node::{ClaimError, Config, Node},
 };
+use longspan_tests::eventually;
 use longspan_topology::{
     encoding,
     routes::{Hop, Path, Routes, Version},
@@ -20,7 +21,7 @@ use tokio_stream::wrappers::TcpListenerStream;
 
 use super::{
     controller::{Controller, Follower, Seen},
-    world::{Ca, PATIENCE, Running, config, eventually, frame, id, next, room, soon, track},
+    world::{Ca, PATIENCE, Running, config, frame, id, next, room, soon, track},
 };
 
 pub fn free() -> SocketAddr {
@@ -111,7 +112,10 @@ async fn tables_are_accepted_or_refused_and_the_last_good_one_is_kept() {
     seen.say(table(2, &["b", "c"])).await;
     acked(&mut seen, 2).await;
     let ways = || running.handle.paths(&id("c"));
-    eventually("the table is used", || ways() == [[id("b"), id("c")]]).await;
+    eventually("the table is used", PATIENCE, async || {
+        ways() == [[id("b"), id("c")]]
+    })
+    .await;
     assert_eq!(running.handle.ready(), Ok(()));
 
     seen.say(table(1, &["c"])).await;
@@ -148,7 +152,10 @@ async fn tables_are_accepted_or_refused_and_the_last_good_one_is_kept() {
     last.capacities = [((id("c"), Net::internet()), 20_000_000)].into();
     seen.say(change(&held, &last)).await;
     acked(&mut seen, 4).await;
-    eventually("the change is used", || ways() == [[id("c")]]).await;
+    eventually("the change is used", PATIENCE, async || {
+        ways() == [[id("c")]]
+    })
+    .await;
 
     // After a restart without a controller directory and table are as before.
     controller.kill().await;
@@ -287,7 +294,7 @@ async fn claims_are_granted_held_refused_or_unavailable() {
         .unwrap();
     drop(seen);
     controller.kill().await;
-    eventually("the loss is noticed", || {
+    eventually("the loss is noticed", PATIENCE, async || {
         running.handle.debug()["controller"].is_string()
     })
     .await;
@@ -313,7 +320,10 @@ async fn a_node_finds_controllers_that_replaced_all_it_knew() {
         ..control::Directory::default()
     }))
     .await;
-    eventually("it knows both", || running.handle.controllers().len() == 2).await;
+    eventually("it knows both", PATIENCE, async || {
+        running.handle.controllers().len() == 2
+    })
+    .await;
     drop(seen);
     first.kill().await;
     second.session().await.welcome(7).await;
@@ -335,7 +345,7 @@ async fn a_node_runs_without_a_controller_and_is_not_ready() {
         .unwrap();
     let running = Running::start(node(address)).await;
     let why = || running.handle.ready().err().unwrap_or_default();
-    eventually("it says why", || {
+    eventually("it says why", PATIENCE, async || {
         why().starts_with("no controller is reachable and no saved state exists: http://")
     })
     .await;
@@ -424,7 +434,7 @@ async fn nodes_that_start_without_a_controller_use_the_last_good_state() {
         nodes.push(Running::start(config).await);
     }
     let (a, b) = (&nodes[0], &nodes[1]);
-    eventually("they find each other", || {
+    eventually("they find each other", PATIENCE, async || {
         a.peer("b").is_some() && b.peer("a").is_some()
     })
     .await;

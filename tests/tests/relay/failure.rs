@@ -7,9 +7,10 @@ use longspan_relay::{
     forward::LocalEvent,
     node::{BindError, Node},
 };
+use longspan_tests::eventually;
 use tokio::net::UdpSocket;
 
-use super::world::{Ca, Running, World, config, eventually, frame, id, next, track};
+use super::world::{Ca, PATIENCE, Running, World, config, frame, id, next, track};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_relay_that_comes_back_carries_the_track_again() {
@@ -31,7 +32,7 @@ async fn a_relay_that_comes_back_carries_the_track_again() {
         ..b.config.clone()
     };
     b.stop().await;
-    eventually("c knows that b is gone", || {
+    eventually("c knows that b is gone", PATIENCE, async || {
         world.nodes["c"].peer("b").is_none()
     })
     .await;
@@ -80,7 +81,10 @@ async fn a_close_is_announced_to_subscribers_and_neighbours() {
         }
         other => panic!("the end was expected: {other:?}"),
     }
-    eventually("a knows", || world.nodes["a"].peer("b").is_none()).await;
+    eventually("a knows", PATIENCE, async || {
+        world.nodes["a"].peer("b").is_none()
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -125,14 +129,14 @@ async fn an_edge_moves_to_another_relay_when_its_own_is_gone() {
     world.tell(&["edge-1", "a", "b"]);
     world.connected("edge-1", "a").await;
     world.connected("edge-1", "b").await;
-    eventually("the edge has a standby", || {
+    eventually("the edge has a standby", PATIENCE, async || {
         world.handle("edge-1").attached() == [id("a"), id("b")]
     })
     .await;
     assert_eq!(world.handle("edge-1").ready(), Ok(()));
     let mut world = world;
     world.nodes.remove("a").unwrap().stop().await;
-    eventually("the edge says so", || {
+    eventually("the edge says so", PATIENCE, async || {
         world.handle("edge-1").attached() == [id("b")]
     })
     .await;

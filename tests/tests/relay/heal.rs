@@ -15,14 +15,13 @@ use longspan_relay::{
     forward::LocalEvent,
     node::{CallOpen, Directory, Fixed, Publisher, Verb},
 };
+use longspan_tests::eventually;
 use longspan_topology::routes::{Hop, Path, Routes};
 use tokio::task::JoinHandle;
 
 use super::{
     wire::Wire,
-    world::{
-        Ca, Running, config, counted, eventually, frame, id, info, metrics, room, soon, track,
-    },
+    world::{Ca, PATIENCE, Running, config, counted, frame, id, info, metrics, room, soon, track},
 };
 
 /// Frames of a group.
@@ -67,7 +66,12 @@ impl Triangle {
                         .is_some_and(|peer| !peer["rtt_us"].is_null())
                 };
                 if at != me {
-                    eventually(&format!("{} measures {name}", NAMES[me]), measured).await;
+                    eventually(
+                        &format!("{} measures {name}", NAMES[me]),
+                        PATIENCE,
+                        async || measured(),
+                    )
+                    .await;
                 }
             }
         }
@@ -182,12 +186,15 @@ fn watch(node: &Running) -> (Arc<Mutex<Seen>>, JoinHandle<()>) {
 
 async fn comes_over(seen: &Mutex<Seen>, path: &[&str]) {
     let path: Vec<NodeId> = path.iter().map(|name| id(name)).collect();
-    eventually(&format!("it comes over {path:?}"), || {
+    eventually(&format!("it comes over {path:?}"), PATIENCE, async || {
         seen.lock().unwrap().path == path
     })
     .await;
     let before = seen.lock().unwrap().frames;
-    eventually("frames come", || seen.lock().unwrap().frames > before + 20).await;
+    eventually("frames come", PATIENCE, async || {
+        seen.lock().unwrap().frames > before + 20
+    })
+    .await;
 }
 
 /// Panics if the viewer's task has failed.
@@ -208,12 +215,15 @@ async fn survives(there: bool, back: bool) {
     world.wire.cut(there, back);
     comes_over(&seen, &["a", "c", "b"]).await;
     // Both ends detect the failure, also the one that still receives.
-    eventually("a knows", || world.life(0, "b") != "up").await;
-    eventually("b knows", || world.life(1, "a") != "up").await;
+    eventually("a knows", PATIENCE, async || world.life(0, "b") != "up").await;
+    eventually("b knows", PATIENCE, async || world.life(1, "a") != "up").await;
     assert!(counted("longspan_failovers_total") > before);
 
     world.wire.cut(false, false);
-    eventually("a trusts b again", || world.life(0, "b") == "up").await;
+    eventually("a trusts b again", PATIENCE, async || {
+        world.life(0, "b") == "up"
+    })
+    .await;
     comes_over(&seen, &["a", "b"]).await;
     well(watching).await;
     let seen = seen.lock().unwrap();

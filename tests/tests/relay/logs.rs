@@ -21,6 +21,7 @@ use longspan_relay::{
     },
 };
 use longspan_roomlog::{FILE_NAME, Snapshot, position};
+use longspan_tests::eventually;
 use longspan_topology::routes::{Hop, Path, Routes, Version};
 use tempfile::TempDir;
 use tokio::{
@@ -28,7 +29,7 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
-use super::world::{Ca, PATIENCE, config, eventually, id, info, room, soon};
+use super::world::{Ca, PATIENCE, config, id, info, room, soon};
 
 pub const GROUP: u64 = 9;
 /// How often it is looked whether something holds that nobody tells of.
@@ -275,7 +276,10 @@ impl Logs {
                     .status()
                     .is_some_and(|s| s.leader == s.number && s.halted.is_empty())
         };
-        eventually("somebody leads", || self.relays.iter().any(leads)).await;
+        eventually("somebody leads", PATIENCE, async || {
+            self.relays.iter().any(leads)
+        })
+        .await;
         self.relays.iter().position(leads).unwrap()
     }
 

@@ -11,12 +11,13 @@ use std::{
 };
 
 use longspan_relay::node::Hooks;
+use longspan_tests::eventually;
 use quinn::{
     AsyncUdpSocket, UdpPoller,
     udp::{RecvMeta, Transmit},
 };
 
-use super::world::{World, eventually};
+use super::world::{PATIENCE, World};
 
 /// The delay of every outgoing datagram.
 const DELAY: Duration = Duration::from_millis(25);
@@ -117,7 +118,7 @@ async fn the_round_trip_of_a_slow_link_is_measured_at_both_ends() {
     .await;
     let rtt = 2 * DELAY.as_micros() as i64;
     for (at, to) in [("a", "b"), ("b", "a")] {
-        eventually("the round trip is known", || {
+        eventually("the round trip is known", PATIENCE, async || {
             micros(world.nodes[at].peer(to), "rtt_us").is_some()
         })
         .await;

@@ -8,14 +8,14 @@ use longspan_proto::{
     wire::{GroupHeader, Hello, MAX_FRAME, Message, Start, Writer, call::MessageReader},
 };
 use longspan_relay::{node::Subscription, quic::limits::close, tls::Identity};
+use longspan_tests::eventually;
 use longspan_topology::routes::{Hop, Path};
 use quinn::{RecvStream, SendStream};
 
 use super::{
     stranger::{closed, dial, greet, hello, neighbour},
     world::{
-        Ca, Running, World, config, counted, eventually, frame, id, info, metrics, next, soon,
-        track,
+        Ca, PATIENCE, Running, World, config, counted, frame, id, info, metrics, next, soon, track,
     },
 };
 
@@ -29,7 +29,7 @@ async fn relay() -> (Ca, Running) {
 
 async fn refused(reason: &str) {
     let series = format!("longspan_rejected_total{{reason=\"{reason}\"}}");
-    eventually(&series, || counted(&series) >= 1.0).await;
+    eventually(&series, PATIENCE, async || counted(&series) >= 1.0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -136,7 +136,7 @@ async fn garbage_on_the_control_stream() {
     assert_eq!(code, close::PROTOCOL);
     assert!(reason.starts_with("control stream error: "), "{reason}");
     refused("protocol").await;
-    eventually("k is gone", || node.peer("k").is_none()).await;
+    eventually("k is gone", PATIENCE, async || node.peer("k").is_none()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -18,13 +18,14 @@ use longspan_relay::{
     node::{Publisher, Subscription, Verb},
     repair::policy::Mode,
 };
+use longspan_tests::eventually;
 use longspan_topology::routes::{Hop, Path};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use super::{
     calls,
-    world::{World, eventually, frame, id, next, soon, track},
+    world::{PATIENCE, World, frame, id, next, soon, track},
 };
 
 /// Each in the region of its name.
@@ -63,7 +64,10 @@ impl Lesson {
         .await;
         write_network(&folder, Some(&world), Loss::None);
         let is_placed = || live.world().at(world.handle("hk").address()).is_some();
-        eventually("the network knows the nodes", is_placed).await;
+        eventually("the network knows the nodes", PATIENCE, async || {
+            is_placed()
+        })
+        .await;
         world.connect(&NAMES).await;
         let publisher = world.handle("hk").publish(track("lesson"));
         publisher.group(0, 0, 0);

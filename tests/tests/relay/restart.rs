@@ -4,6 +4,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use longspan_proto::{ids::Net, wire::probe::is_probe};
 use longspan_relay::node::{Directory, Fixed};
+use longspan_tests::eventually;
 use longspan_topology::routes::{Hop, Path, Routes};
 use quinn::ConnectionError;
 use tokio::{net::UdpSocket, time::interval};
@@ -12,7 +13,7 @@ use super::{
     logs::Relay,
     stranger::{dial, greet, hello},
     wire::Wire,
-    world::{Ca, config, counted, eventually, id, info, metrics, soon},
+    world::{Ca, PATIENCE, config, counted, id, info, metrics, soon},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -44,7 +45,10 @@ async fn a_restarted_node_resets_the_old_connections_of_its_neighbours() {
         routes,
     });
     let peers = |relay: &Relay| relay.handle().debug()["peers"].as_array().map(Vec::len);
-    eventually("they are connected", || peers(&one) == Some(1)).await;
+    eventually("they are connected", PATIENCE, async || {
+        peers(&one) == Some(1)
+    })
+    .await;
     // It does not dial again, as a new connection would also end the old one.
     one.handle().set_world(Fixed {
         directory,
@@ -53,7 +57,10 @@ async fn a_restarted_node_resets_the_old_connections_of_its_neighbours() {
 
     two.kill();
     two.restart().await;
-    eventually("the old connection is gone", || peers(&one) == Some(0)).await;
+    eventually("the old connection is gone", PATIENCE, async || {
+        peers(&one) == Some(0)
+    })
+    .await;
     let ended = |cause: &str| {
         let series = format!(
             r#"longspan_disconnects_total{{peer="{}",cause="{cause}"}}"#,
@@ -97,11 +104,14 @@ async fn a_reset_is_shorter_than_its_packet_and_gets_no_answer() {
     let to = relay.handle().address();
     relay.kill();
     // Until then it would acknowledge what follows, and nothing would be left to send.
-    eventually("it is gone", || std::net::UdpSocket::bind(to).is_ok()).await;
+    eventually("it is gone", PATIENCE, async || {
+        std::net::UdpSocket::bind(to).is_ok()
+    })
+    .await;
     let (mut stream, _) = conn.open_bi().await.unwrap();
     stream.write_all(&[7; 500]).await.unwrap();
     let is_data = || wire.newest().len() > 500 && wire.newest()[0] & 0x80 == 0;
-    eventually("something is on its way", is_data).await;
+    eventually("something is on its way", PATIENCE, async || is_data()).await;
     let old = wire.newest();
     relay.restart().await;
     assert_eq!(soon("its end", conn.closed()).await, ConnectionError::Reset);

@@ -11,11 +11,12 @@ use longspan_proto::{
     },
 };
 use longspan_relay::node::{CallError, CallStatus, Verb};
+use longspan_tests::eventually;
 
 use super::{
     logs::{GROUP, Logs, open},
     stranger::{dial, greet, hello},
-    world::{counted, eventually, metrics, soon},
+    world::{PATIENCE, counted, metrics, soon},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -143,7 +144,7 @@ async fn whoever_lost_its_disk_comes_back_as_another_and_is_told_some_megabytes(
             .status()
             .filter(|status| status.number == 4)
     };
-    eventually("the newcomer votes", || {
+    eventually("the newcomer votes", PATIENCE, async || {
         newcomer().is_some_and(|status| status.voters.contains(&4) && status.voters.len() == 3)
     })
     .await;
@@ -182,7 +183,7 @@ async fn a_leader_that_stops_and_goes_on_tells_nothing_old() {
                 == (all[0].leader, all[0].generation, all[0].applied)
         })
     };
-    eventually("they agree", generation).await;
+    eventually("they agree", PATIENCE, async || generation()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -220,7 +221,7 @@ async fn whoever_is_drained_hands_over_the_lead() {
     client.publish("before").await;
     let leader = logs.leader().await;
     logs.tell_world_with(Some(leader));
-    eventually("another leads", || {
+    eventually("another leads", PATIENCE, async || {
         logs.relays
             .iter()
             .enumerate()
@@ -276,7 +277,10 @@ async fn a_neighbour_speaks_for_nobody_but_its_own_members() {
     out.varint(PACKETS_STREAM);
     out.prefixed(&packet);
     small.write_all(&out).await.unwrap();
-    eventually("it is dropped and counted", || counted(lost) > before).await;
+    eventually("it is dropped and counted", PATIENCE, async || {
+        counted(lost) > before
+    })
+    .await;
     let mut large = conn.open_uni().await.unwrap();
     let mut out = BytesMut::new();
     out.varint(PACKET_STREAM);

@@ -8,6 +8,7 @@ use longspan_proto::{
     wire::{Hello, Message, Role, call::MessageReader},
 };
 use longspan_relay::tls::Identity;
+use longspan_tests::eventually;
 use quinn::{
     Connection, ConnectionError, Endpoint, RecvStream, SendStream, crypto::rustls::QuicClientConfig,
 };
@@ -16,7 +17,7 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
 
-use super::world::{Ca, Running, eventually, id, soon};
+use super::world::{Ca, PATIENCE, Running, id, soon};
 
 /// A peer that uses QUIC directly.
 pub async fn dial(
@@ -100,6 +101,6 @@ pub async fn neighbour(ca: &Ca, node: &Running) -> (Endpoint, Connection, SendSt
         Some(Message::Hello(hello)) => assert_eq!(hello.node, id("m")),
         other => panic!("no hello: {other:?}"),
     }
-    eventually("k is a peer", || node.peer("k").is_some()).await;
+    eventually("k is a peer", PATIENCE, async || node.peer("k").is_some()).await;
     (endpoint, conn, send, recv)
 }

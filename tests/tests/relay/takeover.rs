@@ -10,6 +10,7 @@ use std::{
 
 use longspan_proto::ids::{Generation, Stream};
 use longspan_relay::node::{Config, Io};
+use longspan_tests::eventually;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
@@ -18,7 +19,7 @@ use tokio::{
 use super::{
     control::{directory, free},
     controller::{Controller, Seen},
-    world::{Ca, Running, config, eventually, room},
+    world::{Ca, PATIENCE, Running, config, room},
 };
 
 /// A connection that can fall silent: it stays open and accepts data, which is lost.
@@ -133,7 +134,7 @@ async fn standing(lines: &Lines) -> (Controller, Running, Seen) {
     first.welcome(7).await;
     first.say(directory(&["a"])).await;
     let known = || running.handle.directory().borrow().nodes.len() == 1;
-    eventually("the session stands", known).await;
+    eventually("the session stands", PATIENCE, async || known()).await;
     (controller, running, first)
 }
 
@@ -159,7 +160,12 @@ async fn a_new_connection_takes_over_from_a_silent_one() {
     assert_eq!((claimed, released), over_the_new_one);
     second.say(directory(&["a", "b", "c"])).await;
     let known = || running.handle.directory().borrow().nodes.len() == 3;
-    eventually("what is said over the new one is heard", known).await;
+    eventually(
+        "what is said over the new one is heard",
+        PATIENCE,
+        async || known(),
+    )
+    .await;
     assert!(
         lines.tell(1, |gate| gate.beside),
         "the silent one was not left before"
@@ -172,10 +178,10 @@ async fn a_silent_connection_is_kept_if_no_new_one_answers() {
     let (_controller, running, first) = standing(&lines).await;
     *lines.dead.lock().unwrap() = true;
     lines.silence(0, true);
-    eventually("others are tried", || lines.made() > 1).await;
+    eventually("others are tried", PATIENCE, async || lines.made() > 1).await;
     lines.silence(0, false);
     first.say(directory(&["a", "b"])).await;
     let known = || running.handle.directory().borrow().nodes.len() == 2;
-    eventually("the session goes on", known).await;
+    eventually("the session goes on", PATIENCE, async || known()).await;
     assert!(lines.tell(0, |gate| !gate.left));
 }

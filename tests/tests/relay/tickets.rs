@@ -14,8 +14,9 @@ use longspan_relay::{
     forward::LocalEvent,
     node::{CallError, CallOpen, CallStatus, Verb},
 };
+use longspan_tests::eventually;
 
-use super::world::{World, counted, eventually, frame, id, metrics, next, room, soon, track};
+use super::world::{PATIENCE, World, counted, frame, id, metrics, next, room, soon, track};
 
 const NAMES: [&str; 3] = ["edge-1", "m", "edge-2"];
 
@@ -70,7 +71,7 @@ async fn an_edge_subscribes_only_to_rooms_that_it_was_given() {
         }
     }
     let series = "longspan_rejected_total{reason=\"ticket\"}";
-    eventually(series, || counted(series) >= 4.0).await;
+    eventually(series, PATIENCE, async || counted(series) >= 4.0).await;
     let mut given = subscribe(ticket(&signer, "edge-2", room(), SUBSCRIBE));
     assert!(matches!(next(&mut given).await, LocalEvent::Group(_)));
 }

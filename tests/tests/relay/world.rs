@@ -15,6 +15,7 @@ use longspan_relay::{
     node::{BindError, Config, Directory, Fixed, Handle, Node, NodeInfo, Subscription},
     tls::Identity,
 };
+use longspan_tests::eventually;
 use longspan_topology::routes::{Hop, Path, Routes, Version};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, SanType};
@@ -200,7 +201,12 @@ impl World {
     /// Waits until both ends are connected.
     pub async fn connected(&self, a: &str, b: &str) {
         let both = || self.nodes[a].peer(b).is_some() && self.nodes[b].peer(a).is_some();
-        eventually(&format!("{a} and {b} are connected"), both).await;
+        eventually(
+            &format!("{a} and {b} are connected"),
+            PATIENCE,
+            async || both(),
+        )
+        .await;
     }
 }
 
@@ -286,19 +292,6 @@ fn chain_routes(names: &[&'static str], me: usize) -> Routes {
         routes.paths.insert(id(name), vec![Path { hops, cost_us }]);
     }
     routes
-}
-
-/// Waits until a condition holds.
-pub async fn eventually(what: &str, holds: impl Fn() -> bool) {
-    let look = async {
-        let mut ticks = tokio::time::interval(Duration::from_millis(5));
-        while !holds() {
-            ticks.tick().await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, look)
-        .await
-        .unwrap_or_else(|_| panic!("never happened: {what}"));
 }
 
 /// Waits for a future, with a timeout.
