@@ -6,9 +6,9 @@
 pub mod backbone;
 mod chromium;
 mod encoder;
-mod flv;
+pub mod flv;
 pub mod http;
-mod media;
+pub mod media;
 mod obs;
 mod player;
 pub mod process;

@@ -1,16 +1,19 @@
-//! Today's program on what an earlier version stored.
+//! The current binary on data that earlier releases stored.
 //!
-//! `stored/v1.tar.gz` is the data directory of a `longspan up` with three regions, without the nodes' certificates and
-//! with relative paths in their configurations; `stored/v1.json` says what operators find in it. Rooms that nobody uses
-//! are let go after an hour: `faketime` set its clock to 2080, so that nothing in it is old. A format that changes gets
-//! files of its own beside these, and both are opened.
+//! Each `stored/NAME.tar.gz` is the data directory of a `longspan up` with three regions, and `stored/NAME.json` lists
+//! records that the operator API must return for it. When a format changes, a new fixture is added and the old ones stay.
+//!
+//! Idle rooms are deleted after an hour, so each fixture needs a suitable clock:
+//!
+//! * `v1` was created with the clock set to 2080. It has no certificates, and relative paths in its configurations.
+//! * `e32e0c8` is opened with the clock set back to its creation. It has a stream key, in `stream-key.txt`.
 
 use std::{
     fs,
     net::{SocketAddr, TcpListener, UdpSocket},
     path::{Path, PathBuf},
     process::Command,
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use longspan_relay::tls::Identity;
@@ -21,23 +24,25 @@ use tempfile::TempDir;
 use super::messages::{JSON, Socket, hello, with};
 use crate::{
     cli::longspan,
-    e2e::{backbone::Backbone, http, process::Process},
+    e2e::{backbone::Backbone, flv::Viewer, http, media, process::Process},
     relay::world::Ca,
 };
 
 const REGIONS: &str = "cn-beijing,hk,de-frankfurt";
+/// Unix time a minute after the fixture `e32e0c8` was created.
+const E32E0C8_CREATED: i64 = 1_798_238_800;
 
 fn stored(name: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/promises/stored");
     folder.join(name)
 }
 
-/// A copy of the data directory.
-fn unpack() -> TempDir {
+/// A copy of a fixture's data directory.
+fn unpack(fixture: &str) -> TempDir {
     let data = tempfile::tempdir().expect("a folder");
     let mut tar = Command::new("tar");
     tar.arg("-xzf")
-        .arg(stored("v1.tar.gz"))
+        .arg(stored(&format!("{fixture}.tar.gz")))
         .arg("-C")
         .arg(data.path());
     assert!(tar.status().expect("tar runs").success());
@@ -46,7 +51,7 @@ fn unpack() -> TempDir {
 
 #[test]
 fn configurations_are_still_valid() {
-    let data = unpack();
+    let data = unpack("v1");
     for folder in fs::read_dir(data.path().join("nodes")).expect("nodes") {
         let file = folder.expect("a folder").path().join("config.toml");
         let file = file.to_str().expect("text");
@@ -57,10 +62,10 @@ fn configurations_are_still_valid() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn rooms_messages_policies_overrides_and_audit_records_are_there() {
-    let backbone = Backbone::start_in(unpack(), &["--no-sample", "--regions", REGIONS], &[]);
-    let records = fs::read_to_string(stored("v1.json")).expect("what is stored");
+/// Starts a backbone on a fixture, and checks that it has the fixture's records.
+async fn open(fixture: &str, env: &[(&str, &str)]) -> Backbone {
+    let backbone = Backbone::start_in(unpack(fixture), &["--no-sample", "--regions", REGIONS], env);
+    let records = fs::read_to_string(stored(&format!("{fixture}.json"))).expect("the records");
     let records: Value = serde_json::from_str(&records).expect("JSON");
     for (kind, records) in records.as_object().expect("kinds") {
         let found = backbone.api(&format!("/api/v1/{kind}")).await;
@@ -70,17 +75,58 @@ async fn rooms_messages_policies_overrides_and_audit_records_are_there() {
             assert!(is_there, "{kind}: {record} is not in {found:#?}");
         }
     }
+    backbone
+}
 
+/// Joins a room. Returns the member and its `welcome`.
+async fn join(backbone: &Backbone, room: &str, query: &str, more: Value) -> (Socket, Value) {
     let edge = backbone.region("cn-beijing").http.replacen("http", "ws", 1);
-    let enter = async |room: &str, query: &str, more: Value| {
-        let url = format!("{edge}/rooms/{room}/messages{query}");
-        let mut member = Socket::open(&url, JSON).await;
-        let session = format!("{:02x}", room.len());
-        let welcome = member.ask(with(hello(&session), more), "welcome").await;
-        (member, welcome)
-    };
+    let mut member = Socket::open(&format!("{edge}/rooms/{room}/messages{query}"), JSON).await;
+    let session = format!("{:02x}", room.len());
+    let welcome = member.ask(with(hello(&session), more), "welcome").await;
+    (member, welcome)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_state_and_the_stream_key_of_e32e0c8_are_there() {
+    let now = UNIX_EPOCH.elapsed().expect("a clock after 1970").as_secs() as i64;
+    let offset = format!("{:+}", E32E0C8_CREATED - now);
+    let clock = [
+        // The dynamic linker expands `$LIB`.
+        ("LD_PRELOAD", "/usr/$LIB/faketime/libfaketimeMT.so.1"),
+        ("FAKETIME", &offset),
+        ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
+    ];
+    let backbone = open("e32e0c8", &clock).await;
+    let (_, welcome) = join(&backbone, "alpha", "", json!({})).await;
+    for i in 0..60 {
+        let state = json!({ "revision": 3 + 2 * i, "topic": "board", "body": { "i": i } });
+        assert!(
+            holds(&welcome["state"][format!("k{i}")], &state),
+            "{welcome}"
+        );
+    }
+    let (mut member, _) = join(&backbone, "beta", "", json!({ "resume": { "seq": 0 } })).await;
+    let expected: Vec<String> = (0..60).map(|i| format!("beta message {i}")).collect();
+    assert_eq!(said(&mut member, 121).await, expected);
+
+    // The key alone selects room and stream.
+    let key = fs::read_to_string(backbone.data().join("stream-key.txt")).expect("the key");
+    let ingest = format!("{}/live/{}", backbone.region("cn-beijing").rtmp, key.trim());
+    let _encoder = media::publish(&ingest, None);
+    let url = format!("{}/live/alpha/teacher.flv", backbone.region("hk").http);
+    let timeout = Duration::from_secs(60);
+    eventually("video of the stream key's publisher", timeout, async || {
+        Viewer::open(&url).await.ok()?.next_video(timeout).await
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rooms_messages_policies_overrides_and_audit_records_are_there() {
+    let backbone = open("v1", &[]).await;
     // State, from the log and from before its last snapshot.
-    let (mut member, welcome) = enter("alpha", "", json!({})).await;
+    let (mut member, welcome) = join(&backbone, "alpha", "", json!({})).await;
     let first = json!({
         "revision": 85, "from": "m-f2c5986b8cc7ba11", "at": 1_798_063_432_475_u64, "topic": "board", "body": { "v": 0 },
     });
@@ -97,7 +143,7 @@ async fn rooms_messages_policies_overrides_and_audit_records_are_there() {
     assert!(ack["seq"].as_u64() > welcome["seq"].as_u64(), "{ack}");
 
     // What was said, for whoever comes back.
-    let (mut member, _) = enter("beta", "", json!({ "resume": { "seq": 126 } })).await;
+    let (mut member, _) = join(&backbone, "beta", "", json!({ "resume": { "seq": 126 } })).await;
     let said = said(&mut member, 137).await;
     let mut expected: Vec<Value> = (1..=5)
         .map(|n| json!({ "text": format!("message {n}"), "name": "Anna" }))
@@ -106,7 +152,7 @@ async fn rooms_messages_policies_overrides_and_audit_records_are_there() {
     assert_eq!(said, expected);
 
     // More than a room keeps by its policy.
-    let (mut member, _) = enter("count", "", json!({ "resume": { "seq": 100 } })).await;
+    let (mut member, _) = join(&backbone, "count", "", json!({ "resume": { "seq": 100 } })).await;
     let gap = member.hear("gap").await;
     assert_eq!(gap["from"], 101, "{gap}");
     let state = member.hear("state").await;
@@ -117,7 +163,13 @@ async fn rooms_messages_policies_overrides_and_audit_records_are_there() {
     let args = ["key", "token", "--room", "gamma", "--tenant", "school"];
     let (code, token, errors) = backbone.run(&args);
     assert_eq!(code, 0, "{errors}");
-    let (_, welcome) = enter("gamma", &format!("?token={}", token.trim()), json!({})).await;
+    let (_, welcome) = join(
+        &backbone,
+        "gamma",
+        &format!("?token={}", token.trim()),
+        json!({}),
+    )
+    .await;
     let page = json!({ "revision": 10, "from": "guest", "body": { "page": 8 } });
     assert!(holds(&welcome["state"]["board/page"], &page), "{welcome}");
     let keys = fs::read_to_string(backbone.data().join("jwt-keys.toml")).expect("keys");
@@ -154,7 +206,7 @@ fn holds(found: &Value, expected: &Value) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_edge_without_a_controller_lives_on_its_stored_table() {
-    let data = unpack();
+    let data = unpack("v1");
     let folder = data.path().join("nodes/cn-beijing-edge-1");
     let write =
         |file: &str, content: &[u8]| fs::write(folder.join(file), content).expect("written");

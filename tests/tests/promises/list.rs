@@ -1,13 +1,12 @@
-//! A committed list of names, and its comparison with what the product has.
+//! A committed list of names, and its comparison with the names that the product has.
 
 use std::{
     collections::BTreeSet,
     env, fs,
-    io::{Write, stderr},
     path::{Path, PathBuf},
 };
 
-/// Where it is set, what is new is added to the lists.
+/// If this is set, new names are added to the lists instead of failing the tests. No name is ever removed.
 const ADD: &str = "LONGSPAN_TEST_ADD";
 
 pub type Names = BTreeSet<String>;
@@ -16,6 +15,8 @@ pub type Names = BTreeSet<String>;
 pub struct List {
     path: PathBuf,
     pub names: Names,
+    /// Names that appear in some runs only, for example during a failover: the file of the same name in `lists/optional/`.
+    optional: Names,
 }
 
 impl List {
@@ -23,52 +24,66 @@ impl List {
         let lists = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/promises/lists");
         let path = lists.join(name);
         let text = fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
-        let names = text.lines().map(str::to_owned).collect();
-        List { path, names }
+        let optional = fs::read_to_string(lists.join("optional").join(name)).unwrap_or_default();
+        let [names, optional] = [text, optional].map(|it| it.lines().map(str::to_owned).collect());
+        List {
+            path,
+            names,
+            optional,
+        }
     }
 
-    /// Whether nothing that is listed is missing.
+    /// Whether every listed name was found.
     pub fn is_in(&self, found: &Names) -> bool {
         self.names.is_subset(found)
     }
 
-    /// `Err` names what is listed and was not found. What was found and is not listed is reported, or added.
+    /// `Err` has the names that are listed but were not found, and those that were found but are not listed.
     pub fn compare(&self, found: &Names) -> Result<(), String> {
-        let new: Vec<&str> = found.difference(&self.names).map(String::as_str).collect();
-        if !new.is_empty() {
-            self.offer(&new);
-        }
-        let gone: Vec<&str> = self.names.difference(found).map(String::as_str).collect();
-        if gone.is_empty() {
-            return Ok(());
-        }
-        Err(format!(
-            "users rely on these, and they are gone:\n  {}\nKeep them, beside a new name if there is one. Where \
-             users are to lose them, say why in docs/decisions and take them out of {}.",
-            gone.join("\n  "),
-            self.path.display()
-        ))
+        self.compare_or_add(found, env::var_os(ADD).is_some())
     }
 
-    fn offer(&self, new: &[&str]) {
-        let (path, count) = (self.path.display(), new.len());
-        let report = if env::var_os(ADD).is_some() {
-            let all = self
-                .names
-                .iter()
-                .map(String::as_str)
-                .chain(new.iter().copied());
-            let lines: BTreeSet<&str> = all.collect();
-            let text: String = lines.iter().flat_map(|line| [line, "\n"]).collect();
-            fs::write(&self.path, text).expect("the list is written");
-            format!("{count} added to {path}")
-        } else {
-            format!(
-                "not in {path} yet, so nothing keeps them (add them by hand, or with {ADD}=1):\n  {}",
-                new.join("\n  ")
-            )
-        };
-        // Not by `eprintln!`, which shows nothing of a test that passes.
-        let _ = writeln!(stderr(), "\n{report}");
+    fn compare_or_add(&self, found: &Names, adds: bool) -> Result<(), String> {
+        let path = self.path.display();
+        let lines = |names: &Names| -> String { names.iter().flat_map(|it| [it, "\n"]).collect() };
+        let missing = &self.names - found;
+        let new = &(found - &self.names) - &self.optional;
+        let mut problems = String::new();
+        if !missing.is_empty() {
+            problems += &format!(
+                "Users rely on these names, which are gone:\n{}Keep them, as aliases if necessary. To remove one, explain \
+                 why in docs/decisions and delete it from {path}.\n",
+                lines(&missing)
+            );
+        }
+        if !new.is_empty() && adds {
+            fs::write(&self.path, lines(&(&self.names | &new))).expect("the list is writable");
+        } else if !new.is_empty() {
+            problems += &format!(
+                "These names are not in {path}:\n{}Add them with `{ADD}=1 dev/test promises`. A name that appears in some \
+                 runs only belongs in lists/optional/.\n",
+                lines(&new)
+            );
+        }
+        problems.is_empty().then_some(()).ok_or(problems)
     }
+}
+
+#[test]
+fn a_new_name_fails_until_it_is_added_and_adding_removes_nothing() {
+    let names = |text: &str| -> Names { text.split(' ').map(str::to_owned).collect() };
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let list = List {
+        path: file.path().to_owned(),
+        names: names("kept old"),
+        optional: names("rare"),
+    };
+    assert_eq!(list.compare_or_add(&names("kept old"), false), Ok(()));
+    assert_eq!(list.compare_or_add(&names("kept old rare"), false), Ok(()));
+    let unlisted = list.compare_or_add(&names("kept old new"), false);
+    assert!(unlisted.is_err_and(|why| why.contains(":\nnew\n")));
+    let missing = list.compare_or_add(&names("kept new rare"), true);
+    assert!(missing.is_err_and(|why| why.contains(":\nold\n")));
+    let written = fs::read_to_string(file.path()).expect("the list");
+    assert_eq!(written, "kept\nnew\nold\n");
 }

@@ -1,15 +1,15 @@
-//! What users rely on stays while the code behind it changes.
+//! The compatibility promise: what users rely on stays while the code behind it changes.
 //!
-//! `lists/` names, one a line, what scripts, dashboards and other programs may use: commands and flags, configuration
-//! keys, HTTP routes, metrics, fields of JSON output, messages of the WebSocket protocol, exports of the TypeScript
-//! client. The tests make the same lists from the product as it runs. What is listed and gone fails, by name; what
-//! is new is only reported. To have it kept from then on:
+//! `lists/` has one name per line for everything that scripts, dashboards and other programs may use: commands and flags,
+//! configuration keys, HTTP routes, metrics, fields of JSON output, messages of the WebSocket protocol, exports of the
+//! TypeScript client. The tests collect the same names from the running product. A listed name that is gone fails the
+//! test, and so does a new name that is not listed. To add new names:
 //!
 //! ```text
-//! LONGSPAN_TEST_ADD=1 cargo test -p longspan-tests promises
+//! LONGSPAN_TEST_ADD=1 dev/test promises
 //! ```
 //!
-//! `data` starts today's program on what an earlier one stored.
+//! `data` starts the current binary on the data directories of earlier releases.
 
 mod client;
 mod commands;

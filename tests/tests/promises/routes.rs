@@ -1,13 +1,15 @@
-//! HTTP routes: those of the lists that are served, and what the operators' API says of itself.
+//! HTTP routes: the listed ones that are served, those of the operator API's OpenAPI document, and those in the sources.
+
+use std::{fs, path::Path};
 
 use bytes::Bytes;
-use http_body_util::Full;
+use http_body_util::{BodyExt, Full};
 use hyper::{Method, Request, StatusCode};
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use serde_json::Value;
 
-use super::list::Names;
-use crate::e2e::backbone::Backbone;
+use super::list::{List, Names};
+use crate::{e2e::backbone::Backbone, structure};
 
 /// What stands for the parameters of paths and queries: things that are there.
 pub struct Real {
@@ -38,11 +40,19 @@ pub async fn served(backbone: &Backbone, listed: &Names, real: &Real) -> Names {
         let url = format!("{base}{}", real.fill(path));
         // Edges would take the operator's token for a user's.
         let token = Some(token).filter(|_| listener == "controller");
-        let status = ask(method.parse().expect("a method"), &url, token).await;
-        // A change without a reason is refused, and nothing is changed.
-        let expected = match method {
-            "POST" => status == StatusCode::BAD_REQUEST,
-            // What only a WebSocket gets, where it should be.
+        let (status, slug) = ask(method.parse().expect("a method"), &url, token).await;
+        // Requests that would change something are invalid, so nothing changes.
+        let expected = match (listener, method) {
+            ("edge", "POST" | "PATCH") => status == StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            ("edge", "DELETE") => slug == "unknown_session",
+            // An unknown id and an unknown path have the same error, but only a known path rejects a method.
+            (_, "POST") if status == StatusCode::NOT_FOUND => {
+                ask(Method::GET, &url, token).await.0 == StatusCode::METHOD_NOT_ALLOWED
+            }
+            (_, "POST") => status == StatusCode::BAD_REQUEST,
+            // The sample lesson has no renditions.
+            _ if path.contains("{track}") => slug == "unknown_track",
+            // It needs a WebSocket handshake.
             _ if path.ends_with("/messages") => status.is_client_error() && !is_missing(status),
             _ => status.is_success(),
         };
@@ -55,6 +65,65 @@ pub async fn served(backbone: &Backbone, listed: &Names, real: &Real) -> Names {
     found
 }
 
+/// `Err` has the paths in the sources of the edge and of the admin listener that match no listed route.
+fn check_sources(listed: &Names) -> Result<(), String> {
+    let mut unlisted = Names::new();
+    for (listener, place) in [("edge", "edge"), ("admin", "src")] {
+        let mut files = Vec::new();
+        structure::sources(&structure::root().join(place), &mut files);
+        for file in files.iter().filter(|file| !is_test(file)) {
+            let text = fs::read_to_string(file).expect("a readable source");
+            let is_listed = |pattern: &&str| {
+                let lines = listed.iter().filter(|line| line.starts_with(listener));
+                let mut paths = lines.filter_map(|line| line.split(' ').nth(2));
+                paths.any(|path| matches(pattern, path))
+            };
+            let paths = declared(&text).filter(|pattern| !is_listed(pattern));
+            unlisted.extend(paths.map(|path| format!("{listener} METHOD {path}\n")));
+        }
+    }
+    if unlisted.is_empty() {
+        return Ok(());
+    }
+    let unlisted: String = unlisted.into_iter().collect();
+    Err(format!(
+        "Add these routes to lists/routes.txt, one line per method:\n{unlisted}"
+    ))
+}
+
+fn is_test(file: &Path) -> bool {
+    let relative = file.strip_prefix(structure::root()).unwrap_or(file);
+    relative
+        .iter()
+        .any(|part| part == "tests" || part == "tests.rs")
+}
+
+/// The literal paths in axum's `.route("…"` and utoipa's `path = "…"`, outside of the file's unit tests.
+fn declared(source: &str) -> impl Iterator<Item = &str> {
+    let code = source
+        .split("#[cfg(test)]\nmod tests")
+        .next()
+        .unwrap_or(source);
+    let arguments = [".route(", "path ="].into_iter();
+    let arguments = arguments.flat_map(move |marker| code.split(marker).skip(1));
+    let literals = arguments.filter_map(|it| it.trim_start().strip_prefix('"')?.split('"').next());
+    literals.filter(|path| path.starts_with('/'))
+}
+
+fn matches(pattern: &str, path: &str) -> bool {
+    let (pattern, path) = (pattern.split('/'), path.split('/'));
+    let is_match = |(pattern, part): (&str, &str)| pattern == part || pattern.starts_with('{');
+    pattern.clone().count() == path.clone().count() && pattern.zip(path).all(is_match)
+}
+
+#[test]
+fn every_route_in_the_sources_is_listed() {
+    let mut listed = List::open("routes.txt").names;
+    check_sources(&listed).unwrap_or_else(|unlisted| panic!("{unlisted}"));
+    listed.retain(|line| !line.contains("/whip/"));
+    assert!(check_sources(&listed).is_err_and(|why| why.contains("/whip/{room}/{stream}\n")));
+}
+
 fn is_missing(status: StatusCode) -> bool {
     status == StatusCode::NOT_FOUND || status == StatusCode::METHOD_NOT_ALLOWED
 }
@@ -65,6 +134,8 @@ impl Real {
         let path = path
             .replace("{room}", self.room)
             .replace("{stream}", self.stream)
+            .replace("{track}", "audio-1")
+            .replace("{session}", "unknown")
             .replace("{id}", self.node)
             .replace("{from}", from)
             .replace("{to}", to);
@@ -95,8 +166,8 @@ fn described(document: &Value) -> Names {
     names
 }
 
-/// The status alone: some answers have no end.
-async fn ask(method: Method, url: &str, token: Option<&str>) -> StatusCode {
+/// The status, and the slug of an error. Other bodies are not read: some are endless.
+async fn ask(method: Method, url: &str, token: Option<&str>) -> (StatusCode, Value) {
     let client = Client::builder(TokioExecutor::new()).build_http::<Full<Bytes>>();
     let body = if method == Method::POST { "{}" } else { "" };
     let mut request = Request::builder().method(method).uri(url);
@@ -105,5 +176,12 @@ async fn ask(method: Method, url: &str, token: Option<&str>) -> StatusCode {
     }
     let request = request.body(Full::from(body)).expect("a request");
     let response = client.request(request).await;
-    response.unwrap_or_else(|e| panic!("{url}: {e}")).status()
+    let response = response.unwrap_or_else(|e| panic!("{url}: {e}"));
+    let status = response.status();
+    if !status.is_client_error() {
+        return (status, Value::Null);
+    }
+    let body = response.into_body().collect().await.expect("a body");
+    let error: Value = serde_json::from_slice(&body.to_bytes()).unwrap_or_default();
+    (status, error["error"].clone())
 }

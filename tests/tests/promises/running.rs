@@ -31,7 +31,7 @@ const CHANGES: [&str; 8] = [
 ];
 
 /// What reads; first of all a room that is being moved.
-const READS: [&str; 19] = [
+const READS: [&str; 20] = [
     "room show lesson",
     "room ls",
     "node ls",
@@ -48,6 +48,7 @@ const READS: [&str; 19] = [
     "override ls",
     "audit ls",
     "key ls",
+    "key stream ls",
     "config schema",
     "lab node ls",
     "lab link ls",
@@ -85,6 +86,12 @@ async fn json(backbone: &Backbone) -> Result<(), String> {
     fields::add("up", &backbone.info, &mut found);
     let fault = "lab link degrade hk sg --extra 5ms --loss 1% --rate 500";
     read(backbone, fault, &mut found);
+    read(backbone, "key create --id school", &mut found);
+    read(backbone, "key token --room lesson", &mut found);
+    let create = "key stream create --room lesson --stream board --identity anna --ttl 1h";
+    let key = read(backbone, create, &mut found);
+    let revoke = format!("key stream revoke {}", key["id"].as_str().expect("an id"));
+    read(backbone, &revoke, &mut found);
     for change in CHANGES {
         let mut answer = Names::new();
         read(backbone, &format!("{change} --reason test"), &mut answer);
@@ -179,7 +186,8 @@ fn read(backbone: &Backbone, command: &str, into: &mut Names) -> Value {
         // What controllers write there depends on what happens.
         records.retain(|record| record["what"]["owner"].is_string());
     }
-    let verb = words[..if words[0] == "lab" { 3 } else { 2 }].join(" ");
+    let is_nested = matches!(words[..2], ["lab", _] | ["key", "stream"]);
+    let verb = words[..if is_nested { 3 } else { 2 }].join(" ");
     fields::add(&verb, &answer, into);
     answer
 }
