@@ -15,7 +15,8 @@ pub type Names = BTreeSet<String>;
 pub struct List {
     path: PathBuf,
     pub names: Names,
-    /// Names that appear in some runs only, for example during a failover: the file of the same name in `lists/optional/`.
+    /// Prefixes of names that appear in some runs only, for example after a failed move: the file of the same
+    /// name in `lists/optional/`.
     optional: Names,
 }
 
@@ -47,7 +48,8 @@ impl List {
         let path = self.path.display();
         let lines = |names: &Names| -> String { names.iter().flat_map(|it| [it, "\n"]).collect() };
         let missing = &self.names - found;
-        let new = &(found - &self.names) - &self.optional;
+        let mut new = found - &self.names;
+        new.retain(|name| !self.optional.iter().any(|it| name.starts_with(it)));
         let mut problems = String::new();
         if !missing.is_empty() {
             problems += &format!(

@@ -1,6 +1,6 @@
 //! HTTP routes: the listed ones that are served, those of the operator API's OpenAPI document, and those in the sources.
 
-use std::{fs, path::Path};
+use std::fs;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
@@ -71,7 +71,7 @@ fn check_sources(listed: &Names) -> Result<(), String> {
     for (listener, place) in [("edge", "edge"), ("admin", "src")] {
         let mut files = Vec::new();
         structure::sources(&structure::root().join(place), &mut files);
-        for file in files.iter().filter(|file| !is_test(file)) {
+        for file in files {
             let text = fs::read_to_string(file).expect("a readable source");
             let is_listed = |pattern: &&str| {
                 let lines = listed.iter().filter(|line| line.starts_with(listener));
@@ -89,13 +89,6 @@ fn check_sources(listed: &Names) -> Result<(), String> {
     Err(format!(
         "Add these routes to lists/routes.txt, one line per method:\n{unlisted}"
     ))
-}
-
-fn is_test(file: &Path) -> bool {
-    let relative = file.strip_prefix(structure::root()).unwrap_or(file);
-    relative
-        .iter()
-        .any(|part| part == "tests" || part == "tests.rs")
 }
 
 /// The literal paths in axum's `.route("…"` and utoipa's `path = "…"`, outside of the file's unit tests.
