@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use longspan_edge::rtmp::{Error, Event, Input, Output, Session};
 
-fn run(data: &[u8], accept: bool, step: usize) -> (Vec<Event>, Result<(), Error>) {
+fn session(data: &[u8], accept: bool, step: usize) -> (Vec<Event>, Result<(), Error>) {
     let mut session = Session::new(1);
     let hello = [&[3][..], &[0; 1536], &[0; 1536]].concat();
     session
@@ -43,9 +43,9 @@ pub fn run(data: &[u8]) {
         return;
     };
     if *accept & 1 == 0 {
-        let _ = run(data, false, usize::from(*step) + 1);
+        let _ = session(data, false, usize::from(*step) + 1);
         return;
     }
-    let split = run(data, true, usize::from(*step) + 1);
-    assert_eq!(split, run(data, true, data.len().max(1)));
+    let split = session(data, true, usize::from(*step) + 1);
+    assert_eq!(split, session(data, true, data.len().max(1)));
 }

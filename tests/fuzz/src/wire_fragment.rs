@@ -55,7 +55,7 @@ pub fn run(data: &[u8]) {
 }
 
 fn frame(number: u64) -> Transmit {
-    let priority = if number % 2 == 0 {
+    let priority = if number.is_multiple_of(2) {
         Priority::Realtime
     } else {
         Priority::VideoDelta

@@ -265,6 +265,7 @@ impl Testbed {
     }
 
     /// The site of a region.
+    #[cfg(feature = "peers")]
     pub fn site_in(&self, region: &Region) -> Outcome<&Site> {
         let site = self.sites.iter().find(|site| site.area.region == *region);
         site.ok_or_else(|| Failure::failed(format!("no site in {region}")))
@@ -300,6 +301,7 @@ impl Testbed {
     }
 
     /// The round-trip time between two regions, without jitter. Larger than any real one if the matrix has none.
+    #[cfg(feature = "peers")]
     pub fn rtt_between(&self, one: &Region, other: &Region) -> Duration {
         let rtt = self.config.matrix.rtt(one, other);
         rtt.unwrap_or(Duration::MAX / 4)

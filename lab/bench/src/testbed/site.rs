@@ -1,6 +1,6 @@
 //! One region: its host, its relay, its edges.
 
-use std::{future::Future, net::SocketAddr, path::Path, process::Command, time::Duration};
+use std::{future::Future, net::SocketAddr, time::Duration};
 
 use hyper::Method;
 use longspan_command::{
@@ -71,7 +71,12 @@ impl Site {
     }
 
     /// Starts a program on the relay's host, its output in `log`.
-    pub fn spawn_process(&self, command: Command, log: &Path) -> Outcome<Process> {
+    #[cfg(feature = "peers")]
+    pub fn spawn_process(
+        &self,
+        command: std::process::Command,
+        log: &std::path::Path,
+    ) -> Outcome<Process> {
         self.host.spawn(command, log).map_err(Failure::failed)
     }
 

@@ -9,7 +9,7 @@ use std::{
 use longspan_command::{Failure, Outcome};
 use str0m::{
     Candidate, Event, Input, Output, Rtc,
-    change::{SdpAnswer, SdpOffer},
+    change::SdpAnswer,
     media::{Direction, MediaKind, Mid},
     net::{Protocol, Receive},
     rtp::RtpWrite,
@@ -96,12 +96,13 @@ impl Connection {
     }
 
     /// Accepts the offer of a server on this machine. Returns the answer, too.
+    #[cfg(feature = "peers")]
     pub(super) async fn accept(offer: &str) -> Outcome<(Connection, String)> {
         // From the address that it names first (RFC 8839 §5.1), which need not be 127.0.0.1.
         let mut candidates = offer.lines().filter(|it| it.starts_with("a=candidate:"));
         let address = candidates.find_map(|it| it.split(' ').nth(4)?.parse().ok());
         let mut connection = Connection::new(address.unwrap_or(Ipv4Addr::LOCALHOST)).await?;
-        let offer = SdpOffer::from_sdp_string(offer).map_err(Failure::failed)?;
+        let offer = str0m::change::SdpOffer::from_sdp_string(offer).map_err(Failure::failed)?;
         let answer = connection.rtc.sdp_api().accept_offer(offer);
         let answer = answer.map_err(Failure::failed)?.to_sdp_string();
         Ok((connection, answer))
