@@ -1,18 +1,18 @@
 //! Plans drawn from seeds: the invariants hold, whatever happens.
 
 use std::{
-    sync::atomic::{AtomicU64, Ordering},
+    sync::atomic::{AtomicUsize, Ordering},
     thread,
     time::{Duration, Instant},
 };
 
 use longspan_sim::{Action, Op, Plan, Size, TRACE, Traffic, run, shrink};
 
-/// Seeds of each run: small worlds with static tables.
+/// Small worlds with static tables.
 const FORWARDING_SEEDS: u64 = 200;
-/// Seeds of each run: the same with lossy links.
+/// The same with lossy links.
 const LOSSY_SEEDS: u64 = 100;
-/// Seeds of each run: 24 relays, 40 rooms, three minutes, 20 faults.
+/// 24 relays, 40 rooms, three minutes, 20 faults.
 const BACKBONE_SEEDS: u64 = 50;
 /// Runs to shorten a failing plan.
 const SHRINKING: usize = 60;
@@ -25,25 +25,35 @@ fn asked(name: &str) -> Option<u64> {
     )
 }
 
-/// Plays `count` seeds from 0 on all cores; or `SIM_SEEDS` of them from `SIM_FIRST`; or only `SIM_SEED`.
+/// The seeds that this run takes: all of them, or with `SIM_SHARE=K/N` every Nth, starting at
+/// the Kth. A list of fewer than N seeds wraps around, so that every share has at least one.
+fn share(seeds: impl IntoIterator<Item = u64>) -> Vec<u64> {
+    let text = std::env::var("SIM_SHARE").unwrap_or_else(|_| "1/1".to_owned());
+    let numbers = text.split_once('/');
+    let numbers = numbers.and_then(|(k, n)| Some((k.parse().ok()?, n.parse().ok()?)));
+    let numbers = numbers.filter(|(k, n): &(usize, usize)| (1..=*n).contains(k));
+    let (k, n) = numbers.unwrap_or_else(|| panic!("SIM_SHARE={text} is not K/N with 1 <= K <= N"));
+    let seeds: Vec<u64> = seeds.into_iter().collect();
+    let first = (k - 1) % seeds.len().max(1);
+    seeds.into_iter().skip(first).step_by(n).collect()
+}
+
+/// Runs a [`share`] of the first `count` seeds on all cores; or of `SIM_SEEDS` seeds from `SIM_FIRST`; or only `SIM_SEED`.
 fn seeds(size: Size, count: u64) {
     if let Some(seed) = asked("SIM_SEED") {
         return one(seed, size);
     }
     let first = asked("SIM_FIRST").unwrap_or(0);
-    let last = first + asked("SIM_SEEDS").unwrap_or(count);
-    let next = AtomicU64::new(first);
+    let seeds = share(first..first + asked("SIM_SEEDS").unwrap_or(count));
+    let next = AtomicUsize::new(0);
     let workers = thread::available_parallelism().map_or(1, usize::from);
     let failed = thread::scope(|scope| {
         let worker = || {
             loop {
-                let seed = next.fetch_add(1, Ordering::Relaxed);
-                if seed >= last {
-                    return None;
-                }
+                let seed = *seeds.get(next.fetch_add(1, Ordering::Relaxed))?;
                 let plan = Plan::draw(seed, size);
                 if let Err(failure) = run(&plan) {
-                    next.store(last, Ordering::Relaxed);
+                    next.store(seeds.len(), Ordering::Relaxed);
                     return Some((plan, failure));
                 }
             }
@@ -104,7 +114,7 @@ fn the_backbone_keeps_the_invariants() {
 /// refused, some viewer got nothing in each of these worlds.
 #[test]
 fn a_single_link_between_two_halves_serves_all_viewers() {
-    for seed in [20, 41, 58, 61, 78, 89] {
+    for seed in share([20, 41, 58, 61, 78, 89]) {
         let plan = Plan::halves(seed);
         if let Err(failure) = run(&plan) {
             fail(&plan, failure);
@@ -150,7 +160,7 @@ fn without_control(seed: u64) -> Plan {
 
 #[test]
 fn rooms_survive_faults_for_ten_minutes_without_controllers_and_store() {
-    for seed in 0..3 {
+    for seed in share(0..3) {
         let plan = without_control(seed);
         match run(&plan) {
             Ok(outcome) => assert!(outcome.frames > 10_000, "{outcome:?}"),
