@@ -1,4 +1,4 @@
-"""Two members of a room, each at another edge (HOST:PORT), say something to each other: TOKEN EDGE EDGE."""
+"""Two members of a room, each at another edge (HOST:PORT), exchange messages: TOKEN EDGE EDGE."""
 
 import base64
 import json
