@@ -14,5 +14,5 @@ libfuzzer_sys::fuzz_target!(
             std::panic::set_hook(Box::new(|_| ()));
         }
     },
-    |data: &[u8]| { RUN(data) }
+    |data: &[u8]| RUN(data)
 );

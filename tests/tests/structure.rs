@@ -122,7 +122,19 @@ fn crates_point_only_where_the_architecture_says() {
                 "bench",
             ],
         ),
-        ("fuzz", vec!["proto", "relay", "roomlog", "edge"]),
+        (
+            "fuzz",
+            vec![
+                "proto",
+                "relay",
+                "roomlog",
+                "media",
+                "transcode",
+                "rtmp",
+                "webrtc",
+                "messages",
+            ],
+        ),
         ("tests", vec![]),
     ];
     for Crate {

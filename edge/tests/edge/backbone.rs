@@ -21,6 +21,7 @@ use longspan_proto::{
     wire::Role,
 };
 use longspan_relay::{node, tls};
+use longspan_tests::eventually;
 use tokio::{net::TcpListener, sync::mpsc};
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tokio_util::sync::CancellationToken;
@@ -321,7 +322,7 @@ impl Backbone {
             controller_stop,
             shutdown,
         };
-        eventually("the directory", || backbone.knows_itself()).await;
+        eventually("the directory", PATIENCE, async || backbone.knows_itself()).await;
         backbone
     }
 
@@ -360,17 +361,6 @@ impl Drop for Backbone {
         self.shutdown.cancel();
         self.controller_stop.cancel();
     }
-}
-
-/// Waits until a condition holds.
-pub async fn eventually(what: &str, mut is: impl FnMut() -> bool) {
-    let waiting = async {
-        while !is() {
-            tokio::time::sleep(POLL).await;
-        }
-    };
-    let waited = tokio::time::timeout(PATIENCE, waiting).await;
-    assert!(waited.is_ok(), "waited too long for {what}");
 }
 
 /// Runs the controller in its own runtime, so that its connections end with it.

@@ -125,7 +125,7 @@ async fn publishers_stay_and_viewers_have_time() {
     assert_eq!(refused["alternatives"], json!([OTHER.0]), "{refused}");
     let output = last_words(publish(&backbone.rtmp("math/student"))).await;
     assert!(
-        output.contains(&format!("going away; try {}", OTHER.1)),
+        output.contains(&format!("draining or stopping; try {}", OTHER.1)),
         "{output}"
     );
     // Those connected are still served.

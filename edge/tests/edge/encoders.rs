@@ -89,7 +89,7 @@ async fn a_full_draining_or_isolated_edge_rejects_with_the_reason() {
     assert_status(
         &status,
         REJECTED,
-        "this edge is going away; try rtmp://other",
+        "this edge is draining or stopping; try rtmp://other",
     );
     let edge = Backbone::open().await;
     edge.stop_controller();

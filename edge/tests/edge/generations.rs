@@ -8,6 +8,7 @@ use longspan_proto::{
     wire::Frame,
 };
 use longspan_relay::node::Publisher;
+use longspan_tests::eventually;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -15,7 +16,7 @@ use tokio::{
 };
 
 use super::{
-    backbone::{Backbone, PATIENCE, eventually},
+    backbone::{Backbone, PATIENCE},
     client::{get, get_until},
 };
 
@@ -218,7 +219,7 @@ async fn media_tracks_are_subscribed_before_the_catalog_is_known() {
     let backbone = Backbone::open().await;
     let mut publisher = ManualPublisher::claim(&backbone.edge).await;
     let mut viewer = Viewer::open(&backbone).await;
-    eventually("the video's subscription", || {
+    eventually("the video's subscription", PATIENCE, async || {
         receivers(&backbone, "/video") == 1
     })
     .await;
@@ -228,7 +229,10 @@ async fn media_tracks_are_subscribed_before_the_catalog_is_known() {
     assert_eq!(viewer.video_frame().await, (1_000, true));
     assert_eq!(viewer.video_frame().await, (1_040, false));
     // Tracks that are not in the catalog are unsubscribed.
-    eventually("no audio", || receivers(&backbone, "/audio") == 0).await;
+    eventually("no audio", PATIENCE, async || {
+        receivers(&backbone, "/audio") == 0
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -244,7 +248,7 @@ async fn the_next_generation_replaces_a_silent_one_at_its_first_key_frame_for_go
     // Its edge is lost. The publisher reconnects, and its clock restarts.
     let mut next = ManualPublisher::claim(&backbone.edge).await;
     next.video_catalog();
-    eventually("the next generation's subscription", || {
+    eventually("the next generation's subscription", PATIENCE, async || {
         receivers(&backbone, "/video@0.2") == 1
     })
     .await;
@@ -273,7 +277,7 @@ async fn audio_that_is_added_later_is_in_hls_segments() {
         get_until(&backbone, playlist, |answer| answer.status == 200).await;
     };
     let publishing = async {
-        eventually("the video's subscription", || {
+        eventually("the video's subscription", PATIENCE, async || {
             receivers(&backbone, "/video") == 1
         })
         .await;
@@ -283,7 +287,7 @@ async fn audio_that_is_added_later_is_in_hls_segments() {
     tokio::join!(first, publishing);
     publisher.catalog(1, vec![video(), audio()]);
     publisher.audio_frame(3_000);
-    eventually("the audio's subscription", || {
+    eventually("the audio's subscription", PATIENCE, async || {
         receivers(&backbone, "/audio") == 1
     })
     .await;

@@ -13,6 +13,7 @@ use longspan_relay::{
     node::{self, BindError, Directory, Fixed, Node, NodeInfo},
     tls,
 };
+use longspan_tests::eventually;
 use longspan_topology::routes::{Hop, Path};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -27,7 +28,7 @@ use tokio_tungstenite::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::backbone::{PATIENCE, POLL, eventually};
+use super::backbone::{PATIENCE, POLL};
 
 pub const GROUP: u64 = 9;
 /// A second group of the same relays.
@@ -262,7 +263,7 @@ impl Logs {
             relay.handle.as_ref().unwrap().set_groups(Groups { groups });
         }
         logs.leader().await;
-        eventually("the edges are attached", || {
+        eventually("the edges are attached", PATIENCE, async || {
             let mut nodes = logs.edges.iter().filter_map(TestEdge::node);
             nodes.all(|node| node.attached().len() == RELAYS.len())
         })
@@ -343,7 +344,10 @@ impl Logs {
 
     /// Waits for a leader; returns its index in `relays`.
     pub async fn leader(&self) -> usize {
-        eventually("a leader", || self.relays.iter().any(Relay::leads)).await;
+        eventually("a leader", PATIENCE, async || {
+            self.relays.iter().any(Relay::leads)
+        })
+        .await;
         self.relays.iter().position(Relay::leads).unwrap()
     }
 

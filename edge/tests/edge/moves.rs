@@ -11,10 +11,11 @@ use std::{
 
 use longspan_edge::Limits;
 use longspan_proto::control::move_status::Stage;
+use longspan_tests::eventually;
 use serde_json::{Value, json};
 
 use super::{
-    backbone::eventually,
+    backbone::PATIENCE,
     client::{claims, sign},
     logs::{GROUP, JSON, Logs, Member, OTHER},
 };
@@ -24,7 +25,7 @@ const WINDOW: u64 = 20;
 
 /// Waits until a move is finished.
 async fn moved(logs: &Logs, transfer: u64) {
-    eventually("the move is over", || {
+    eventually("the move is over", PATIENCE, async || {
         let moves = logs.moves();
         let of_it = moves.iter().filter(|status| status.word == transfer);
         for status in of_it.clone() {
@@ -110,7 +111,7 @@ async fn members_go_on_while_their_room_moves_back_and_forth() {
     let (mut from, mut to) = (GROUP, OTHER);
     for transfer in 1..=3 {
         let before = acked.load(Ordering::Relaxed);
-        eventually("more messages", || {
+        eventually("more messages", PATIENCE, async || {
             acked.load(Ordering::Relaxed) >= before + 40
         })
         .await;

@@ -3,11 +3,12 @@
 use std::{process::Stdio, time::Duration};
 
 use longspan_edge::Limits;
+use longspan_tests::eventually;
 use serde_json::json;
 use tokio::process::{Child, Command};
 
 use super::{
-    backbone::{Backbone, eventually},
+    backbone::{Backbone, PATIENCE},
     client::{Answer, get_once_there, get_until, packets, post, token},
     expiry::ending_in,
     stream_keys::KEY,
@@ -127,7 +128,10 @@ async fn whip_keeps_its_publisher_while_no_controller_accepts_its_claim() {
     let _publisher = publish(&edge, &token("ms-li", json!({})));
     get_once_there(&edge, "/hls/math/teacher/index.m3u8").await;
     edge.controller.fail();
-    eventually("a second attempt", || edge.controller.failed_claims() >= 2).await;
+    eventually("a second attempt", PATIENCE, async || {
+        edge.controller.failed_claims() >= 2
+    })
+    .await;
     edge.controller.recover();
     let is_back = |room: &Answer| room.json()["streams"][0]["generation"] == "0.2";
     get_until(&edge, "/rooms/math", is_back).await;

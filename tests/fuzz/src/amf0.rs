@@ -1,6 +1,6 @@
 //! AMF0: any bytes are answered; what decodes, encodes to something that decodes alike.
 
-use longspan_edge::rtmp::amf0::{Value, decode, encode};
+use longspan_media::flv::amf0::{Value, decode, encode};
 
 pub fn run(data: &[u8]) {
     let Ok(values) = decode(data) else { return };

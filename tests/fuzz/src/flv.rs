@@ -1,26 +1,23 @@
 //! An FLV file through all of an edge: tags, samples, groups, samples again, and every muxer.
 
-use longspan_edge::{
-    flv::{self, Ingest, Ingested, Reader},
+use longspan_media::{
+    Catalog, GroupStart, Grouper, GrouperOutput, Ingest, Ingested, Interleaver, Kind, Reassembler,
+    Sample, TrackEvent, VideoCodec,
+    flv::{self, Reader, amf0},
     fmp4::LiveMuxer,
     hls::{Segmenter, SegmenterOutput, Window},
-    media::{
-        Catalog, GroupStart, Grouper, GrouperOutput, Interleaver, Kind, Reassembler, Sample,
-        TrackEvent, VideoCodec,
-    },
-    rtmp::amf0,
 };
 use longspan_proto::{ids::Generation, time::Time};
 
 pub fn run(data: &[u8]) {
     let mut reader = Reader::new();
     reader.push(data);
-    let mut ingest = Ingest::new();
+    let (mut demuxer, mut ingest) = (flv::Demuxer::default(), Ingest::new());
     let mut origin = None;
     while let Ok(Some(tag)) = reader.next_tag() {
-        let ingested = match tag.tag_type {
-            8 => ingest.media(Kind::Audio, tag.timestamp, tag.body, 0),
-            9 => ingest.media(Kind::Video, tag.timestamp, tag.body, 0),
+        let kind = match tag.tag_type {
+            8 => Kind::Audio,
+            9 => Kind::Video,
             _ => {
                 let metadata = amf0::decode(&tag.body)
                     .ok()
@@ -31,8 +28,14 @@ pub fn run(data: &[u8]) {
                 continue;
             }
         };
-        let Ok(ingested) = ingested else { return };
-        for it in ingested {
+        let Ok(packets) = demuxer.demux(kind, tag.timestamp, tag.body) else {
+            return;
+        };
+        let ingested = packets.into_iter().map(|packet| ingest.push(packet, 0));
+        let Ok(ingested) = ingested.collect::<Result<Vec<_>, _>>() else {
+            return;
+        };
+        for it in ingested.into_iter().flatten() {
             match it {
                 Ingested::Catalog(catalog) => {
                     let payload = catalog.encode().expect("a catalog of ours");

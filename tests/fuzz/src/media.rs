@@ -1,9 +1,8 @@
 //! What other nodes send an edge: frame payloads and catalogs; and the decoder configs in them.
 
 use bytes::Bytes;
-use longspan_edge::{
-    flv, fmp4, hls,
-    media::{Catalog, Kind, Reassembler, Sample, VideoCodec, aac, opus, with_both_tracks},
+use longspan_media::{
+    Catalog, Kind, Reassembler, Sample, VideoCodec, aac, flv, fmp4, hls, opus, with_both_tracks,
 };
 use longspan_proto::wire::{Flags, Frame, Priority};
 

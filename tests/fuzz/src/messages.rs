@@ -1,7 +1,7 @@
 //! What members say, in both encodings (the first byte chooses): any bytes are answered, a body is within its
 //! limit and comes back as it went, and a refusal says why.
 
-use longspan_edge::messages::wire::{Body, Encoding, Incoming, decode};
+use longspan_messages::wire::{Body, Encoding, Incoming, decode};
 
 pub fn run(data: &[u8]) {
     let Some((first, said)) = data.split_first() else {

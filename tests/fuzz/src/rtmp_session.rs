@@ -2,7 +2,7 @@
 //! second how the bytes are split; the split must make no difference.
 
 use bytes::Bytes;
-use longspan_edge::rtmp::{Error, Event, Input, Output, Session};
+use longspan_rtmp::{Error, Event, Input, Output, Session};
 
 fn session(data: &[u8], accept: bool, step: usize) -> (Vec<Event>, Result<(), Error>) {
     let mut session = Session::new(1);

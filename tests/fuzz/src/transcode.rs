@@ -2,10 +2,8 @@
 //! A decoder that panics is restarted, so only a panic that leaves the converter counts.
 
 use bytes::Bytes;
-use longspan_edge::{
-    media::{AudioCodec, Kind, Sample},
-    transcode::Converter,
-};
+use longspan_media::{AudioCodec, Kind, Sample};
+use longspan_transcode::Converter;
 
 pub fn run(data: &[u8]) {
     let Some(([what, config_length], mut data)) = data.split_first_chunk() else {

@@ -1,9 +1,7 @@
 //! What browsers send: frames as Annex B streams, and changes of their sessions as SDP fragments.
 
-use longspan_edge::{
-    media::h264::{self, AccessUnit, Config},
-    webrtc::{Credentials, fragment_of},
-};
+use longspan_media::h264::{self, AccessUnit, Config};
+use longspan_webrtc::{Credentials, fragment_of};
 
 pub fn run(data: &[u8]) {
     let unit = AccessUnit::parse(data);

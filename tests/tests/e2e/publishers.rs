@@ -145,7 +145,7 @@ async fn obs_logs_why_an_edge_refuses_it() {
     .await;
     let obs = Obs::stream(&format!("{}/live", edge.rtmp), "class/teacher");
     let why = format!(
-        "NetStream.Publish.Rejected (this edge is going away; try {}",
+        "NetStream.Publish.Rejected (this edge is draining or stopping; try {}",
         backbone.region("sg").rtmp
     );
     let said = async || obs.said().contains(&why).then_some(());
