@@ -6,11 +6,14 @@ import { build } from "esbuild";
 import { geoEquirectangular, geoPath } from "d3-geo";
 import { feature } from "topojson-client";
 import { createHash } from "node:crypto";
-import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { createRequire } from "node:module";
 
 const here = new URL(".", import.meta.url);
 const require = createRequire(import.meta.url);
+const dist = new URL("dist/", here);
+/** The contents of dist/, by file name. */
+const outputs = new Map();
 
 // One unit a degree, longitude -180..180 to x 0..360, latitude 90..-90 to y 0..180.
 function land() {
@@ -22,13 +25,13 @@ function land() {
 
 const hashOf = (code) => `sha256-${createHash("sha256").update(code).digest("base64")}`;
 
-// The light build lacks subtitles, further sounds and DRM, none of which the page uses.
+// The light build lacks subtitles, alternate audio and DRM, none of which the page uses.
 async function hlsScript() {
   const file = `hls-${require("hls.js/package.json").version}.js`;
   const licence = await readFile(new URL("hls.js.LICENSE", here), "utf8");
   const library = await readFile(require.resolve("hls.js/dist/hls.light.min.js"), "utf8");
   const code = `/*!\n${licence}*/\n${library.replace(/^\/\/# sourceMappingURL=.*\n?/m, "")}`;
-  await writeFile(new URL(`dist/${file}`, here), code);
+  outputs.set(file, code);
   return { path: `/scripts/${file}`, integrity: hashOf(code) };
 }
 
@@ -50,11 +53,17 @@ async function page(folder, file, define = {}) {
     .replace("/*CODE-HASH*/", () => hashOf(code))
     .replace("/*STYLE*/", () => style)
     .replace("/*CODE*/", () => code);
-  await writeFile(new URL(`dist/${file}`, here), text);
+  outputs.set(file, text);
 }
 
-// An edge that still embeds an earlier hls.js must not compile.
-await rm(new URL("dist/", here), { recursive: true, force: true });
-await mkdir(new URL("dist/", here));
 await page("classroom", "index.html", { HLS_SCRIPT: JSON.stringify(await hlsScript()) });
 await page("dashboard", "dashboard.html");
+
+await mkdir(dist, { recursive: true });
+// An edge that still embeds an earlier hls.js must not compile.
+for (const file of await readdir(dist)) if (!outputs.has(file)) await rm(new URL(file, dist));
+for (const [file, text] of outputs) {
+  // Cargo rebuilds the nodes whenever an embedded file has a new modification time.
+  const before = await readFile(new URL(file, dist), "utf8").catch(() => null);
+  if (text !== before) await writeFile(new URL(file, dist), text);
+}

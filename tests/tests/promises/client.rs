@@ -1,4 +1,4 @@
-//! What the TypeScript client exports, as its committed declarations tell it.
+//! What the TypeScript client exports, according to the declarations that `dev/web` builds.
 
 use std::{
     collections::BTreeMap,
@@ -35,7 +35,8 @@ fn every_listed_export_of_the_client_is_there() {
 
 /// Reads declarations as the TypeScript compiler writes them: one statement begins a line, members are indented by 4.
 fn exports(file: &Path) -> Exports {
-    let text = fs::read_to_string(file).unwrap_or_else(|e| panic!("{}: {e}", file.display()));
+    let text = fs::read_to_string(file)
+        .unwrap_or_else(|e| panic!("{}: {e}; run dev/web to build it", file.display()));
     let mut exports = Exports::new();
     let mut current = None;
     for line in text.lines() {
