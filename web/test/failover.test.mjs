@@ -71,7 +71,7 @@ test("another edge is tried after SILENCE_MS without media, and not before", () 
   test.edges.sg = "mute";
   test.run(SILENCE_MS + 20);
   const log = test.takeLog().map((line) => line.replace(/^\d+ /, ""));
-  assert.deepEqual(log, ["connect hk", `use hk: silence ${SILENCE_MS} ms`]);
+  assert.deepEqual(log, ["connect hk", `use hk: no data for ${SILENCE_MS} ms`]);
 });
 
 test("a lost connection is replaced at once", () => {
@@ -90,7 +90,7 @@ test("the next edge is tried in parallel with one that does not deliver", () => 
   assert.deepEqual(test.takeLog(), [
     `${connect} connect hk`,
     `${connect + STAGGER_MS} connect us`,
-    `${connect + STAGGER_MS + 10} use us: silence ${SILENCE_MS + STAGGER_MS} ms`,
+    `${connect + STAGGER_MS + 10} use us: no data for ${SILENCE_MS + STAGGER_MS} ms`,
   ]);
 });
 
@@ -161,7 +161,7 @@ test("the player returns to a healthy preferred edge, later after each failure",
   const waits = [away(), away(), away(), away()];
   assert.ok(waits[0] >= RETURN_MS && waits[0] <= RETURN_MS + 2 * PROBE_MS, `${waits}`);
   assert.ok(waits[3] >= 8 * PENALTY_MS, `${waits}`);
-  assert.match(test.takeLog().at(-1), /use sg: healthy again/);
+  assert.match(test.takeLog().at(-1), /use sg: recovered/);
   // After a long time without failures the penalty is forgotten.
   test.run(61_000);
   assert.ok(away() <= RETURN_MS + 2 * PROBE_MS);
@@ -192,7 +192,7 @@ test("after a choice the old edge is used until the new one delivers", () => {
   test.edges.hk = "up";
   test.run(50);
   assert.equal(test.core.edge, "hk");
-  assert.deepEqual(test.takeLog().map((line) => line.replace(/^\d+ /, "")), ["connect hk", "use hk: chosen"]);
+  assert.deepEqual(test.takeLog().map((line) => line.replace(/^\d+ /, "")), ["connect hk", "use hk: selected"]);
 });
 
 test("a chosen edge that does not deliver is given up, and used once it is healthy", () => {

@@ -53,7 +53,7 @@ test("a node that is down is one problem, not one for each of its links", () => 
   assert.equal(worstOf(found[0]).from, "bj-1");
   const told = problems({ nodes, pairs: found, groups: [{ group: "1.1", region: "hk", rooms: 0, state: "stopped" }], now: 0 });
   assert.deepEqual(told.map(({ level, selection }) => [level, selection]), [["bad", "node/hk-1"], ["warn", "link/bj-1/sg-1"]]);
-  assert.match(told[1].text, /bj-1 – sg-1 loses 5.0 %/);
+  assert.match(told[1].text, /bj-1 – sg-1 has 5.0 % packet loss/);
 });
 
 test("many links with the same fault are one problem", () => {
@@ -61,6 +61,6 @@ test("many links with the same fault are one problem", () => {
   const links = names.flatMap((from, i) => names.slice(i + 1).map((to) => link(from, to, { jitter_ms: 150 })));
   const nodes = knownNodes(names.map((id) => node(id)), []);
   const told = (links) => problems({ nodes, pairs: pairs(links, nodes), groups: [], now: 0 }).map(({ text }) => text);
-  assert.deepEqual(told(links), ['6 links are in the state "unsteady". They come first in the list of links.']);
+  assert.deepEqual(told(links), ['6 links have the status "high jitter". They are listed first under Links.']);
   assert.equal(told(links.slice(1)).length, 5);
 });

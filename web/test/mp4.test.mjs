@@ -25,7 +25,7 @@ test("boxes come out whole, whatever the chunks", () => {
 });
 
 test("a size no box can have is refused", () => {
-  assert.throws(() => new BoxReader().push(new Uint8Array([0, 0, 0, 4, 1, 2, 3, 4])), /size 4/);
+  assert.throws(() => new BoxReader().push(new Uint8Array([0, 0, 0, 4, 1, 2, 3, 4])), /size: 4/);
   assert.throws(() => new BoxReader().push(new Uint8Array([255, 0, 0, 0, 1, 2, 3, 4])), /size/);
 });
 
@@ -78,7 +78,7 @@ test("codecs are read from moov as a MIME type names them", () => {
   assert.deepEqual(read(av01(0x81, 0x01, 0x0c, 0)), ["av01.0.01M.08"]);
   assert.deepEqual(read(av01(0x81, 0x2d, 0xe0, 0)), ["av01.1.13H.12"]);
   assert.deepEqual(read(box("vp09", Buffer.alloc(78))), ["vp09"]);
-  assert.throws(() => read(box("avc1", Buffer.alloc(78))), /without avcC/);
+  assert.throws(() => read(box("avc1", Buffer.alloc(78))), /has no avcC/);
 });
 
 test("a box of 16 MiB comes out whole, and costs no more than its bytes", () => {

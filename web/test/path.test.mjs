@@ -19,11 +19,11 @@ test("a change describes former and new links, and former ones fade", () => {
   const history = new History();
   history.update(0, path("bj bj sh hk sg"));
   const change = history.update(1_000, path("bj bj sh tokyo sg"));
-  assert.equal(change.text, "sh → hk → sg left, now over tokyo");
+  assert.equal(change.text, "Rerouted from sh → hk → sg to sh → tokyo → sg");
   assert.deepEqual(history.fading(1_000 + FADE_MS - 1), [{ hop: "sh>hk", since: 1_000 }, { hop: "hk>sg", since: 1_000 }]);
   assert.deepEqual(history.fading(1_000 + FADE_MS), []);
-  assert.equal(history.update(2_000, path("bj bj sg")).text, "bj → sh → tokyo → sg left, now bj → sg");
-  assert.equal(history.update(3_000, path("bj bj sh sg")).text, "bj → sg left, now over sh");
+  assert.equal(history.update(2_000, path("bj bj sg")).text, "Rerouted from bj → sh → tokyo → sg to bj → sg");
+  assert.equal(history.update(3_000, path("bj bj sh sg")).text, "Rerouted from bj → sg to bj → sh → sg");
 });
 
 test("links of several changes fade separately, and not if they are used again", () => {
@@ -41,7 +41,7 @@ test("another node in the same region is named", () => {
   const history = new History();
   history.update(0, [{ node: "hk-relay-1", region: "hk" }, { node: "sg-relay-1", region: "sg" }]);
   const change = history.update(1, [{ node: "hk-relay-2", region: "hk" }, { node: "sg-relay-1", region: "sg" }]);
-  assert.equal(change.text, "now over hk-relay-2");
+  assert.equal(change.text, "Rerouted via hk-relay-2");
 });
 
 test("a change gets the reason of a switch at that time with a common link, in either direction", () => {

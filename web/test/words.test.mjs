@@ -3,19 +3,21 @@ import { test } from "node:test";
 import { load } from "./module.mjs";
 
 const { describe, effect, joined, takeBack } = await load("dashboard/words.ts");
-const { english } = await load("dashboard/english.ts");
-const { chinese } = await load("dashboard/chinese.ts");
 const { fill, preferred, t } = await load("dashboard/text.ts");
 
-test("both languages have the same texts with the same places", () => {
+test("both languages have the same keys and placeholders on both pages", async () => {
   const places = (text) => (text.match(/\{\w+\}/g) ?? []).sort();
-  assert.deepEqual(Object.keys(chinese), Object.keys(english));
-  for (const key of Object.keys(english)) assert.deepEqual(places(chinese[key]), places(english[key]), key);
+  for (const page of ["classroom", "dashboard"]) {
+    const { english } = await load(`${page}/english.ts`);
+    const { chinese } = await load(`${page}/chinese.ts`);
+    assert.deepEqual(Object.keys(chinese), Object.keys(english));
+    for (const key of Object.keys(english)) assert.deepEqual(places(chinese[key]), places(english[key]), `${page}: ${key}`);
+  }
 });
 
 test("what is filled in is not searched for places", () => {
   assert.equal(t("between", "{1}", "b"), "{1} – b");
-  assert.equal(fill("event.node_left", {}), "– has lost its connection");
+  assert.equal(fill("event.node_left", {}), "– disconnected");
   assert.deepEqual([["fr-FR", "zh-TW"], ["fr"], ["en-US", "zh"]].map(preferred), ["zh", "en", "en"]);
 });
 
@@ -34,7 +36,7 @@ test("events are sentences, and those of a newer controller are shown with their
   const set = { t: "override_set", target: "node a", what: { kind: "cost_added", added_us: 500_000 }, owner: "ann", reason: "rain" };
   assert.equal(describe(set), "Cost + 500 ms: node a, by ann: rain");
   assert.equal(describe({ t: "route_switched", from: "sg", to: "bj", after: ["hk", "bj"], reason: "faster" }), "New path bj → hk → sg: faster");
-  assert.equal(describe({ t: "route_switched", from: "sg", to: "bj", after: [], reason: "" }), "No path leads from bj to sg");
+  assert.equal(describe({ t: "route_switched", from: "sg", to: "bj", after: [], reason: "" }), "No path from bj to sg");
   assert.equal(describe({ t: "sun_set", at_ms: 5, where: { x: 1 } }), 'sun set where: {"x":1}');
   assert.equal(effect({ kind: "new" }), "new");
 });

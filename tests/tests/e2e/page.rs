@@ -60,8 +60,8 @@ async fn it_shows_the_path_move_while_the_picture_goes_on() {
     );
     let log = page.eval(LOG).await;
     let told = log.as_str().expect("text").lines().any(|line| {
-        let left = line.split_once(" left, now ").map(|(left, _)| left);
-        left.is_some_and(|left| left.contains("cn-shanghai → hk"))
+        let before = line.split_once(" to ").map(|(before, _)| before);
+        before.is_some_and(|it| it.contains("Rerouted from ") && it.contains("cn-shanghai → hk"))
     });
     assert!(told, "{log}");
     shoot(&mut page, "moved").await;
@@ -98,10 +98,10 @@ async fn it_goes_on_at_another_edge_and_comes_back() {
     plays_on(&mut page).await;
     let log = page.eval(LOG).await;
     let told = log.as_str().expect("text");
-    assert!(
-        told.contains(" now instead of sg-edge-1 (silence"),
-        "{told}"
-    );
+    let is_failover = |line: &str| {
+        line.contains("Switched from edge sg-edge-1 to ") && line.contains(" (no data")
+    };
+    assert!(told.lines().any(is_failover), "{told}");
     path_ends_here(&mut page).await;
     says(&mut page, "meanwhile").await;
     let text = page
@@ -120,10 +120,9 @@ async fn it_goes_on_at_another_edge_and_comes_back() {
     plays_on(&mut page).await;
     let log = page.eval(LOG).await;
     let told = log.as_str().expect("text");
-    assert!(
-        told.contains("Watching from sg-edge-1 now instead of "),
-        "{told}"
-    );
+    let is_failback =
+        |line: &str| line.contains("Switched from edge ") && line.contains(" to sg-edge-1 (");
+    assert!(told.lines().any(is_failback), "{told}");
     path_is(&mut page, "cn-beijing cn-shanghai hk sg").await;
     shoot(&mut page, "back").await;
 }

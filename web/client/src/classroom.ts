@@ -10,13 +10,13 @@ type Typed<T> = Message & { body: T | null };
 export interface Page { page: number; pages?: number; deck?: string; title?: string }
 /** A finished stroke; x and y of its points alternate, in 0..10,000 of the board's width. `board/stroke/PAGE/ID` */
 export interface Stroke { points: number[]; color: string; width: number }
-/** A raised hand; the entry's `at` says since when. `hand/MEMBER` */
+/** A raised hand; the entry's `at` is when it was raised. `hand/MEMBER` */
 export interface Hand { name?: string; note?: string }
 /** A member on stage, with or without audio and video. `stage/MEMBER` */
 export interface Stage { audio: boolean; video: boolean; name?: string }
-/** Mutes everybody but these, and members on stage with audio. `room/mute` */
+/** Mutes everyone except the listed members and those on stage with audio. `room/mute` */
 export interface Mute { all: boolean; except?: string[] }
-/** Whether students may write. `room/chat` */
+/** Whether chat is enabled for students. `room/chat` */
 export interface ChatRule { open: boolean }
 /** A chat message. */
 export interface Chat { text: string; name?: string }
@@ -24,14 +24,14 @@ export interface Chat { text: string; name?: string }
 export interface Poll { id: string; question: string; options: string[]; open: boolean }
 /** A member's vote; replaced by its vote in the next poll. `vote/MEMBER` */
 export interface Vote { poll: string; option: number }
-/** The rooms a class is divided into. `breakout/open` */
+/** The open breakout rooms. `breakout/open` */
 export interface Breakout { rooms: { room: string; title?: string }[]; until?: number }
 /** The breakout room of a member. `breakout/to/MEMBER` */
 export interface Seat { room: string }
 
-/** Most points of a stroke: its body stays below 16 KB. */
+/** Maximum points per stroke, which keeps its body below 16 KB. */
 export const MAX_POINTS = 1_000;
-/** Most options of a poll. */
+/** Maximum options per poll. */
 export const MAX_OPTIONS = 10;
 
 const state = <T>(topic: string, key: string, body: T | null): Typed<T> => ({ topic, class: "state", key, body });
@@ -42,19 +42,19 @@ export const mute = (body: Mute | null) => state("room", "room/mute", body);
 
 export const turnTo = (body: Page) => state("board", "board/page", body);
 export const stroke = (page: number, id: string, body: Stroke | null) => state("board", `board/stroke/${page}/${id}`, body);
-/** A stroke while it is drawn: shown to present members only. */
+/** A stroke in progress, delivered only to connected members. */
 export const drawing = (member: string, body: Stroke & { page: number }): Typed<Stroke & { page: number }> => (
   { topic: "board", class: "ephemeral", key: `board/pen/${member}`, body });
 
 export const raiseHand = (member: string, body: Hand = {}) => state("hand", `hand/${member}`, body);
-/** By the member, or by a teacher who has seen the hand. */
+/** Published by the member or by a teacher. */
 export const lowerHand = (member: string) => state<Hand>("hand", `hand/${member}`, null);
-/** Null: off the stage. */
+/** A null body removes the member from the stage. */
 export const stage = (member: string, body: Stage | null) => state("stage", `stage/${member}`, body);
 
 /**
- * The stream that a member on stage publishes: its name. What a stream's name may not have is written as `~` and the
- * two hexadecimal digits of each byte (UTF-8).
+ * The name of the stream that a member publishes on stage. Characters that are invalid in a stream name are escaped
+ * as `~` and two hexadecimal digits per UTF-8 byte.
  */
 export const streamOf = (member: string) => Array.from(new TextEncoder().encode(member), (byte, i) => {
   const character = String.fromCharCode(byte);
@@ -90,18 +90,18 @@ export const isStroke = (body: any): body is Stroke => (
   typeof body === "object" && body !== null && typeof body.color === "string" && isNumber(body.width) && Array.isArray(body.points)
   && body.points.length % 2 === 0 && body.points.length <= 2 * MAX_POINTS && body.points.every(isNumber));
 
-/** The strokes of a page, the oldest first. */
+/** The strokes of a page, oldest first. */
 export function strokesOf(from: State, page: number): { id: string; stroke: Stroke }[] {
   return under(from, `board/stroke/${page}/`).filter(({ entry }) => isStroke(entry.body)).map(({ rest, entry }) => ({ id: rest, stroke: entry.body as Stroke }));
 }
 
-/** Raised hands, the oldest first. */
+/** Raised hands, oldest first. */
 export function handsOf(from: State): { member: string; since: number; hand: Hand }[] {
   return under(from, "hand/").map(({ rest, entry }) => ({ member: rest, since: entry.at, hand: (entry.body ?? {}) as Hand }));
 }
 
 const isStage = (body: any) => typeof body === "object" && body !== null && (body.name === undefined || typeof body.name === "string");
-/** Who is on stage, the first one first. */
+/** The members on stage, in the order they joined it. */
 export function stageOf(from: State): { member: string; stage: Stage }[] {
   return under(from, "stage/").filter(({ entry }) => isStage(entry.body)).map(({ rest, entry }) => ({ member: rest, stage: entry.body as Stage }));
 }
@@ -127,7 +127,7 @@ export function seatsOf(from: State): { member: string; seat: Seat }[] {
   return under(from, "breakout/to/").filter(({ entry }) => isRoom(entry.body)).map(({ rest, entry }) => ({ member: rest, seat: entry.body as Seat }));
 }
 
-/** Entries whose key starts with `prefix`, the oldest first. */
+/** Entries whose key starts with `prefix`, oldest first. */
 function under(from: State, prefix: string): { rest: string; entry: Entry }[] {
   const found: { rest: string; entry: Entry }[] = [];
   for (const [key, entry] of from) if (key.startsWith(prefix)) found.push({ rest: key.slice(prefix.length), entry });

@@ -13,18 +13,18 @@ import { EdgeSelector } from "./edge-selector.js";
 import { parse, type FromEdge, type Message, type ToEdge } from "./wire.js";
 
 /**
- * A connection is given up if it is not open, or then not welcomed, within these times. The edge
- * says why it cannot welcome a member after 3 s.
+ * Timeouts for opening a connection and for the `welcome` that follows. An edge that cannot admit a
+ * member reports the reason after 3 s.
  */
 export const OPEN_MS = 3_000;
 export const WELCOME_MS = 5_000;
-/** How long a connection may be silent before it is pinged; the second is for when a message waits for its answer. */
+/** Idle time before a connection is pinged. `WAIT_MS` applies while a message is unacknowledged. */
 export const PING_MS = 2_000;
 export const WAIT_MS = 1_000;
-/** A ping without an answer for `SUSPECT_MS` opens the next connection in parallel, for `ANSWER_MS` it closes the silent one. */
+/** After `SUSPECT_MS` without a pong, a second connection is opened in parallel; after `ANSWER_MS` the first one is closed. */
 export const SUSPECT_MS = 700;
 export const ANSWER_MS = 2_000;
-/** A connection that lasted less than this counts as failed, so that several of them in a row lead to a pause. */
+/** A connection that lasted less than this counts as failed, so that repeated failures trigger backoff. */
 export const STABLE_MS = 5_000;
 /** Most alternatives taken from one `goaway`; the others are ignored. */
 const MAX_ALTERNATIVES = 16;
@@ -33,10 +33,10 @@ export type Input =
   | { on: "start" }
   | { on: "opened"; link: number }
   | { on: "text"; link: number; text: string }
-  /** `denied`: the edge refused the member, and why. */
+  /** `denied`: the edge's error, if it rejected the member. */
   | { on: "closed"; link: number; reason: string; denied?: { error: string; message: string } }
   | { on: "publish"; id: number; message: Message }
-  /** The available edges, best first. The client moves if the first one is new. */
+  /** The available edges, in order of preference. The client switches if the first one changed. */
   | { on: "urls"; urls: string[] }
   /** The network is back, or the page is visible again: do not wait for timers. */
   | { on: "wake" }
@@ -54,11 +54,11 @@ export type Phase = "connecting" | "open" | "reconnecting" | "closed";
 export type RoomEvent =
   | ReaderEvent
   | { type: "status"; phase: Phase; url: string | null; member: string | null; error: LongspanError | null }
-  /** The active edge asks the client to move, which it does. */
+  /** The active edge is draining. The client switches to another edge automatically. */
   | { type: "goaway"; deadlineMs: number; alternatives: string[] }
-  /** The room's members have changed; after the `ev` or `state` that says so. */
+  /** The room's members changed. Emitted after the `ev` or `state` event that carries the change. */
   | { type: "presence"; presence: Presence }
-  /** An error that does not belong to a message: the room does not answer yet, the session has expired, … */
+  /** An error unrelated to any one message, such as an unavailable room or an expired session. */
   | { type: "error"; error: LongspanError };
 
 /** The source of randomness: a number in 0..1, and 128 bits as 32 hexadecimal digits. */
@@ -85,7 +85,7 @@ interface Link {
 export interface Config {
   urls: string[];
   session?: string;
-  /** Whether a new token can be fetched: `token_expired` does not end the client then. */
+  /** Whether a new token can be fetched: if so, `token_expired` does not close the client. */
   canRenewToken?: boolean;
 }
 
@@ -120,7 +120,7 @@ export class Core {
     this.edges.setEdges(urls);
   }
 
-  /** The number of messages without an answer. */
+  /** The number of unacknowledged messages. */
   get pending(): number { return this.outbox.length; }
   /** The active edge's URL. */
   get url(): string | null { return this.active?.url ?? null; }
@@ -233,11 +233,11 @@ export class Core {
       this.confirm(link);
     }
     try {
-      if (message === null) throw new ProtocolError("what it says is not a message");
+      if (message === null) throw new ProtocolError("malformed message");
       this.handleMessage(link, message);
     } catch (error) {
       if (!(error instanceof ProtocolError)) throw error;
-      this.lost(link, new LongspanError("protocol", `the edge broke the protocol: ${error.message}`));
+      this.lost(link, new LongspanError("protocol", `protocol error from the edge: ${error.message}`));
     }
   }
 
@@ -246,7 +246,7 @@ export class Core {
     if (message.t === "err" && (message.n === undefined || link !== this.active)) return this.connectionError(link, message);
     if (link !== this.active) {
       // An edge that is about to stop is not moved to.
-      if (message.t === "goaway") this.lost(link, new LongspanError("going_away", "the edge stops"));
+      if (message.t === "goaway") this.lost(link, new LongspanError("going_away", "the edge is shutting down"));
       return;
     }
     switch (message.t) {
@@ -264,16 +264,16 @@ export class Core {
   }
 
   private welcomed(link: Link, welcome: Received<"welcome">): void {
-    if (link.isGreeted) throw new ProtocolError("it welcomes twice");
+    if (link.isGreeted) throw new ProtocolError("duplicate welcome message");
     const before = this.active;
-    if (link !== this.candidate) throw new ProtocolError("it welcomes out of turn");
+    if (link !== this.candidate) throw new ProtocolError("unexpected welcome message");
     Object.assign(link, { isGreeted: true, since: this.now, lastReceived: this.now, deadline: this.now + PING_MS, error: null });
     // The previous connection was used until here, so that moving causes no interruption.
     [this.active, this.candidate, this.replacing, this.refusals] = [link, null, null, 0];
     if (before) this.outputs.push({ do: "close", link: before.id });
     this.member = welcome.member;
     if (!this.outbox.begin(this.now, welcome.n, welcome.limits)) {
-      return this.renew(link, new LongspanError("session_expired", `the room knows of the session's messages only up to ${welcome.n}`));
+      return this.renew(link, new LongspanError("session_expired", `the session expired: the room has its messages only up to number ${welcome.n}`));
     }
     const events = this.reader.begin(welcome);
     if (this.reader.log !== null) this.status("open", null);
@@ -286,7 +286,7 @@ export class Core {
       // The session was known only to the log that was lost.
       this.logs = this.reader.logs;
       if (this.active && !this.outbox.isFresh) {
-        return this.renew(this.active, new LongspanError("log_lost", "the room's log was lost and begins anew"));
+        return this.renew(this.active, new LongspanError("log_lost", "the room's message log was lost and has been reset"));
       }
     }
     if (this.isOpen && this.phase !== "open") this.status("open", null);
@@ -336,7 +336,7 @@ export class Core {
 
   private publish(id: number, message: Message): void {
     if (message.class === "ephemeral" && !this.isOpen) {
-      return this.refuse(id, new LongspanError("not_connected", "no edge is connected, and what is ephemeral does not wait"));
+      return this.refuse(id, new LongspanError("not_connected", "not connected to an edge; ephemeral messages are not queued"));
     }
     const error = this.outbox.push(id, message);
     if (error) this.refuse(id, error);
@@ -365,7 +365,7 @@ export class Core {
         this.suspect(link);
       } else {
         const silent = Math.round(this.now - link.lastReceived);
-        this.lost(link, link.error ?? new LongspanError("silent", `the edge said nothing for ${silent} ms`));
+        this.lost(link, link.error ?? new LongspanError("silent", `no response from the edge for ${silent} ms`));
       }
     }
   }

@@ -1,9 +1,9 @@
-/** The error of all failed operations. */
+/** The error type of all failed operations. */
 export class LongspanError extends Error {
   override readonly name = "LongspanError";
 
   constructor(
-    /** For programs: the edge's slug (`conflict`, `forbidden`, `too_long`, …) or one of this client. */
+    /** A stable, machine-readable code from the edge (`conflict`, `forbidden`, `too_long`, …) or from this client. */
     readonly code: string,
     message: string,
     /** The limit that was exceeded; for `conflict` the current revision. */

@@ -8,9 +8,9 @@
 import { LongspanError } from "./error.js";
 import { isTooDeep, MAX_DEPTH, MAX_MESSAGE, type FromEdge, type Limits, type Message } from "./wire.js";
 
-/** Most messages that wait to be sent or answered; one more is refused, `queue_full`. */
+/** Maximum number of unacknowledged messages. Beyond it, `publish` rejects with `queue_full`. */
 export const MAX_QUEUED = 1_000;
-/** The most bytes of them as JSON; more are refused, `queue_full`. */
+/** Maximum total size of unacknowledged messages, in bytes of JSON. Beyond it, `publish` rejects with `queue_full`. */
 export const MAX_QUEUED_BYTES = 4 << 20;
 /** The pause before temporarily refused messages are sent again, and the longest; doubled each time. */
 const RETRY_MS = 500;
@@ -78,18 +78,18 @@ export class Outbox {
     try {
       json = JSON.stringify({ topic, class: kind, key, if: revision, body: body ?? null });
     } catch (error) {
-      return new LongspanError("invalid_body", `body cannot be written as JSON: ${(error as Error).message}`);
+      return new LongspanError("invalid_body", `body is not JSON-serializable: ${(error as Error).message}`);
     }
     // A copy: the caller may change the message before it is sent.
     const copy = JSON.parse(json) as Message;
-    if (isTooDeep(copy.body)) return new LongspanError("invalid_body", `body is nested more than ${MAX_DEPTH} deep`, MAX_DEPTH);
+    if (isTooDeep(copy.body)) return new LongspanError("invalid_body", `body is nested more than ${MAX_DEPTH} levels deep`, MAX_DEPTH);
     // With the fields `t` and `n`.
     const bytes = new TextEncoder().encode(json).length + 40;
     // Sent, it would close the connection at each edge.
-    if (bytes > MAX_MESSAGE) return new LongspanError("too_long", `the message has ${bytes} bytes; the limit is ${MAX_MESSAGE}`, MAX_MESSAGE);
-    if (this.items.length >= MAX_QUEUED) return new LongspanError("queue_full", `${MAX_QUEUED} messages wait for the room, the limit`, MAX_QUEUED);
+    if (bytes > MAX_MESSAGE) return new LongspanError("too_long", `the message is ${bytes} bytes; the limit is ${MAX_MESSAGE}`, MAX_MESSAGE);
+    if (this.items.length >= MAX_QUEUED) return new LongspanError("queue_full", `the send queue is full (limit: ${MAX_QUEUED} messages)`, MAX_QUEUED);
     if (this.bytes + bytes > MAX_QUEUED_BYTES) {
-      return new LongspanError("queue_full", `messages of more than ${MAX_QUEUED_BYTES} bytes would wait for the room, the limit`, MAX_QUEUED_BYTES);
+      return new LongspanError("queue_full", `the send queue is full (limit: ${MAX_QUEUED_BYTES} bytes)`, MAX_QUEUED_BYTES);
     }
     this.bytes += bytes;
     this.items.push({ id, message: copy, bytes, n: 0, isInFlight: false, temporaryError: null, hasJumped: false });
@@ -178,7 +178,7 @@ export class Outbox {
     // An edge refused this message temporarily, and then gave up its number for later ones that
     // were already sent. So it is not committed: the room remembers the last 256 numbers, more than
     // can be in flight.
-    const why = "an edge could not take the message, and took later ones; publish it again";
+    const why = "an edge rejected the message and accepted later ones; publish it again";
     const final = error.error === "n_went_back" ? item.temporaryError ?? new LongspanError("passed_over", why) : failure;
     return { settled: this.settle(item, { error: final }), verdict: "goes on" };
   }
@@ -188,7 +188,7 @@ export class Outbox {
     const sent = this.items.filter(({ n }) => n > 0);
     this.n = this.committed = 0;
     this.end();
-    const message = `${why}; whether the message was taken is not known`;
+    const message = `${why}; the message may or may not have been committed`;
     return sent.map((item) => this.settle(item, { error: new LongspanError(code, message, undefined, true) }));
   }
 

@@ -8,10 +8,11 @@ export const PRESENCE = "presence";
 
 export interface Presence {
   count: number;
-  /** The names of all members; of more than 500 only a sample. */
+  /** Member names. In rooms with more than 500 members, only a sample. */
   members: string[];
+  /** Whether `members` is complete. */
   isWhole: boolean;
-  /** Joins and leaves a second, if there are too many members to name. */
+  /** Joins and leaves per second. Reported only while `members` is a sample. */
   joins: number;
   leaves: number;
 }

@@ -12,11 +12,11 @@ const MAX_HELD = 4_096;
 
 /** The events of the reader. */
 export type ReaderEvent =
-  /** A message of the room. */
+  /** A message was published in the room. */
   | ({ type: "ev" } & Ev)
-  /** The state was replaced: by the first one, or by the one after a gap. Read `client.state`. */
+  /** The state was replaced by a snapshot, on joining or after a gap. Read `client.state`. */
   | { type: "state"; seq: number; log: string }
-  /** Messages `from..=to` are lost; a `state` follows. If `log` has changed, `to` is a position in the new one. */
+  /** Messages `from` to `to` (inclusive) are no longer available; a `state` event follows. If `log` changed, `to` refers to the new log. */
   | { type: "gap"; from: number; to: number; log: string };
 
 /** The edge broke the protocol; the connection is closed. */
@@ -52,7 +52,7 @@ export class Reader {
     this.pending = [];
     this.skipped = 0;
     if (welcome.state !== undefined) return this.piece({ ...welcome, t: "state", state: welcome.state });
-    if (this.log === null) throw new ProtocolError("a welcome without a state");
+    if (this.log === null) throw new ProtocolError("welcome message has no state");
     return [];
   }
 
@@ -90,7 +90,7 @@ export class Reader {
 
   take(ev: Ev): ReaderEvent[] {
     if (this.isWhole) return this.ordered(ev);
-    if (this.pending.length >= MAX_HELD) throw new ProtocolError(`${MAX_HELD} messages came before the state was whole`);
+    if (this.pending.length >= MAX_HELD) throw new ProtocolError(`received ${MAX_HELD} messages before the state snapshot was complete`);
     this.pending.push(ev);
     return [];
   }
@@ -99,7 +99,7 @@ export class Reader {
     if (ev.seq === undefined) return [{ type: "ev", ...ev }];
     if (ev.seq <= this.seq) return [];
     this.skipped -= ev.seq - this.seq - 1;
-    if (this.skipped < 0) throw new ProtocolError(`message ${ev.seq} follows ${this.seq}`);
+    if (this.skipped < 0) throw new ProtocolError(`sequence gap: received message ${ev.seq} after ${this.seq}`);
     this.seq = ev.seq;
     if (ev.class === "state" && ev.key !== undefined) this.write(ev.key, ev, ev.seq);
     return [{ type: "ev", ...ev }];

@@ -4,10 +4,10 @@ export const PROTOCOL = "longspan.v1+json";
 
 /** The largest message that an edge accepts, in bytes of JSON. */
 export const MAX_MESSAGE = 100 << 10;
-/** How deep a body may be nested. */
+/** The maximum nesting depth of a body. */
 export const MAX_DEPTH = 100;
 
-/** `log`: ordered and kept. `state`: ordered, and the newest message of each key is kept. `ephemeral`: neither ordered nor kept. */
+/** `log`: ordered and retained. `state`: ordered; the latest message per key is retained. `ephemeral`: neither ordered nor retained. */
 export type Class = "log" | "state" | "ephemeral";
 
 /** A message to publish. */
@@ -16,15 +16,15 @@ export interface Message {
   class: Class;
   /** Required for `state`; an optional label for `ephemeral`. */
   key?: string;
-  /** For `state`: publish only if the key has this revision; 0: only if there is no such key. */
+  /** For `state`: publish only if the key has this revision; 0: only if the key does not exist. */
   if?: number;
   /** Any JSON value. `null` deletes a key. */
   body?: unknown;
 }
 
-/** A message of the room. */
+/** A message received from the room. */
 export interface Ev {
-  /** Its position in the room's log; absent for `ephemeral` messages. */
+  /** Its sequence number in the room's log; absent for `ephemeral` messages. */
   seq?: number;
   from: string;
   /** The room's clock, ms since the Unix epoch; never decreases. */
@@ -35,7 +35,7 @@ export interface Ev {
   body: unknown;
 }
 
-/** The newest message of a key. */
+/** The latest message for a key. */
 export interface Entry {
   /** The `seq` of the message that wrote it, for `if`. */
   revision: number;
@@ -49,11 +49,11 @@ export interface Entry {
 export interface Limits {
   /** Bytes of a body, measured as CBOR. */
   body: number;
-  /** Messages a second in the long run. */
+  /** Sustained rate, in messages per second. */
   rate: number;
-  /** Messages at once. */
+  /** Burst size, in messages. */
   burst: number;
-  /** Messages without an answer yet. */
+  /** Maximum number of unacknowledged messages. */
   unanswered: number;
 }
 

@@ -66,7 +66,7 @@ test("a frozen edge gets the next one beside it", async (t) => {
   await it.pass(1);
   await it.answer(1, 200);
   await it.pass(GRACE_MS);
-  assert.deepEqual([it.result.status, it.moves, it.requests[0].signal.aborted], [200, ["a", "b silence"], true]);
+  assert.deepEqual([it.result.status, it.moves, it.requests[0].signal.aborted], [200, ["a", "b no data"], true]);
 });
 
 test("a publisher who pauses moves nobody, and few edges are asked", async (t) => {

@@ -56,12 +56,12 @@ test("a teacher, a student and a latecomer see the same hands, stage, board and 
       && document.getElementById('text').disabled`);
 
     // Breakout rooms are opened for the present members, and closed again.
-    await is(teacher, "three are here", "document.getElementById('here').textContent === '3 here'");
+    await is(teacher, "three are here", "document.getElementById('here').textContent === '3 online'");
     await click(teacher, "#divide");
     await is(student, "the student is told where to go", "!document.getElementById('where').hidden && /classroom.math-[12]$/.test(document.getElementById('where').href)");
     await is(late, "the other one is in the other room", "!document.getElementById('where').hidden");
     assert.notEqual(await late.eval("document.getElementById('where').href"), await student.eval("document.getElementById('where').href"));
-    await is(teacher, "the teacher sees both groups filled", "document.querySelectorAll('#groups li').length === 2 && !document.getElementById('groups').textContent.includes('nobody')");
+    await is(teacher, "the teacher sees both groups filled", "document.querySelectorAll('#groups li').length === 2 && !document.getElementById('groups').textContent.includes('empty')");
     await click(teacher, "#divide");
     await is(student, "the class is called back", "document.getElementById('where').hidden");
 

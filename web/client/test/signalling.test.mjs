@@ -41,9 +41,9 @@ test("another edge gets the token again after a redirect, which browsers leave b
 test("refusals say why, whatever they look like", async () => {
   const refusal = async (answer) => offer(edge(answer).fetch, EDGE, "offer", undefined, never);
   assert.deepEqual(await refusal({ status: 503, headers: { "retry-after": "2" }, body: '{"error":"full","message":"1,000 sessions"}' }), { status: 503, code: "full", message: "1,000 sessions", retryMs: 2_000 });
-  assert.deepEqual(await refusal({ status: 502, body: "<html>" }), { status: 502, code: "http_502", message: "the edge answered 502" });
+  assert.deepEqual(await refusal({ status: 502, body: "<html>" }), { status: 502, code: "http_502", message: "the edge returned HTTP 502" });
   assert.equal((await refusal({ status: 201 })).code, "no_location");
-  assert.deepEqual(await refusal(new TypeError("failed")), { status: 0, code: "no_answer", message: "no answer (failed)" });
+  assert.deepEqual(await refusal(new TypeError("failed")), { status: 0, code: "no_answer", message: "no response (failed)" });
 });
 
 const OFFER = "v=0\r\na=group:BUNDLE 0 1\r\nm=audio 9 UDP/TLS/RTP/SAVPF 111\r\na=mid:0\r\na=ice-ufrag:new\r\na=ice-pwd:secret\r\na=rtpmap:111 opus/48000/2\r\nm=video 9 UDP/TLS/RTP/SAVPF 102\r\na=mid:1\r\na=ice-ufrag:new\r\na=ice-pwd:secret\r\n";

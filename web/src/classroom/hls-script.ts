@@ -12,7 +12,7 @@ let loading: Promise<unknown> | null = null;
 export function loadHlsJs(edges: readonly string[]): Promise<unknown> {
   return loading ??= fromAny(edges).catch(() => {
     loading = null;
-    throw new Error("hls.js could not be loaded");
+    throw new Error("failed to load hls.js");
   });
 }
 

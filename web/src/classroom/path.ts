@@ -1,5 +1,7 @@
 // The path of a stream through the regions, and descriptions of its changes. Pure.
 
+import { t } from "./text";
+
 export interface Hop { node: string; region: string }
 
 /** How long a former part of the path stays on the map, in ms. */
@@ -10,7 +12,7 @@ export interface Change {
   at: number;
   before: Hop[];
   after: Hop[];
-  /** A description: what was left, and what is used now. */
+  /** The change as shown to the user. */
   text: string;
 }
 
@@ -53,17 +55,14 @@ export class History {
   }
 }
 
-/** "cn-shanghai → hk left, now over jp-tokyo" */
+/** "Rerouted from cn-shanghai → hk to cn-shanghai → jp-tokyo → hk" */
 function describe(before: Hop[], after: Hop[]): string {
   const [was, is] = [hopsOf(before), hopsOf(after)];
-  const left = was.filter((hop) => !is.includes(hop));
-  const taken = regionsOf(after).filter((region) => !regionsOf(before).includes(region));
-  const arrow = (hop: string) => hop.replace(">", " → ");
-  const now = taken.length > 0 ? `over ${taken.join(", ")}` : regionsOf(after).join(" → ");
-  if (left.length > 0) return `${runs(left).map(arrow).join(", ")} left, now ${now}`;
-  if (was.join() !== is.join()) return `now ${now}`;
+  const removed = runs(was.filter((hop) => !is.includes(hop)));
+  const added = runs(is.filter((hop) => !was.includes(hop)));
+  if (removed.length > 0 && added.length > 0) return t("rerouted", removed.join(", "), added.join(", "));
   const nodes = after.map(({ node }) => node).filter((node) => !before.some((hop) => hop.node === node));
-  return nodes.length > 0 ? `now over ${nodes.join(", ")}` : `now ${now}`;
+  return t("reroutedVia", nodes.join(", ") || regionsOf(after).join(" → "));
 }
 
 /** Joins consecutive links: a>b, b>c becomes a → b → c. */

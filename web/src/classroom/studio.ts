@@ -215,9 +215,11 @@ function show(button: HTMLButtonElement, name: Icon, label: Key, isOn: boolean):
   if (button.childElementCount === 0) button.append(icon(name));
 }
 
-/** An error of publishing, in words that say what to do. */
+/** A publishing error, with advice where there is any. */
 function describe({ code, message }: LongspanError): string {
   if (/^(token_|forbidden|webhook_denied)/.test(code)) return t("error.denied");
   if (code === "blocked") return t("error.blocked");
+  if (code === "unsupported_codec") return t("error.unsupported");
+  if (code === "held") return t("error.conflict");
   return t("error.other", message);
 }

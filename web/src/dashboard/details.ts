@@ -66,10 +66,10 @@ function ofLink(pair: Pair, { now }: View): Child[] {
   return [
     h("table", { class: "compact" },
       h("thead", {}, h("tr", {}, h("td", {}), ...pair.links.map(({ from, to, net }) => (
-        h("th", { scope: "col" }, choose(`node/${from}`, from), " → ", to, net === "internet" ? null : ` (${net})`))))),
+        h("th", { scope: "col" }, choose(`node/${from}`, from), h("br"), "→ ", to, net === "internet" ? null : ` (${net})`))))),
       h("tbody", {},
         row(t("state"), linkMark), row(t("since"), ({ since_ms }) => time(since_ms, now)),
-        row(t("rtt"), (link) => h("span", {}, roundTrip(link), " ", h("small", {}, t("usual", ms(link.usual_rtt_ms))))),
+        row(t("rtt"), (link) => h("span", {}, roundTrip(link), h("br"), h("small", {}, t("usual", ms(link.usual_rtt_ms))))),
         row(t("loss"), ({ up, loss }) => percent(up ? loss : null)), row(t("jitter"), ({ up, jitter_ms }) => ms(up ? jitter_ms : null)),
         row(t("rate"), ({ rate_mbps, capacity_mbps }) => t("of", rate_mbps.toFixed(1), Math.round(capacity_mbps))))),
     ...sets.map(({ link, set }) => h("p", { class: "note" }, `${link.from} → ${link.to}: ${overrideText(set, now)}`)),

@@ -93,14 +93,14 @@ export class EdgeSessions {
         ended: (failure) => report({ on: "ended", session, failure }),
       }, protocol === "whip" ? "candidate-pair" : "inbound-rtp", prepare);
     } catch (error) {
-      return failed("unsupported", `this browser cannot do it: ${(error as Error).message}`);
+      return failed("unsupported", `WebRTC setup failed in this browser: ${(error as Error).message}`);
     }
     this.peers.set(session, peer);
     try {
       const current = typeof token === "function" ? await token() : token;
       await peer.open(endpoint(edge, protocol, room, stream), current);
     } catch (error) {
-      failed("token_missing", `no token: ${(error as Error).message}`);
+      failed("token_missing", `failed to get a token: ${(error as Error).message}`);
     }
   }
 

@@ -48,8 +48,8 @@ export type Action =
 interface Attempt { since: number; why: string }
 interface Failure { penalty: number; until: number; deliveringSince: number | null }
 
-const RECOVERED = "healthy again";
-const CHOSEN = "chosen";
+const RECOVERED = "recovered";
+const CHOSEN = "selected";
 
 export class Failover {
   private edges: string[] = [];
@@ -158,7 +158,7 @@ export class Failover {
       }
     }
     if (this.active !== null && this.lostReason === null && now - this.lastReceived >= STALE_MS) {
-      this.lostReason = `silence ${Math.round(now - this.lastReceived)} ms`;
+      this.lostReason = `no data for ${Math.round(now - this.lastReceived)} ms`;
       this.actions.push({ do: "drop", edge: this.active });
     }
   }
@@ -176,7 +176,7 @@ export class Failover {
       .filter((edge) => !this.attempts.has(edge) && now - tried(edge) >= RETRY_MS)
       .filter((edge) => edge !== this.active || this.lostReason !== null)
       .sort((a, b) => until(a) - until(b) || Math.sign(tried(a) - tried(b)) || 0);
-    if (best !== undefined) this.attempt(now, best, this.lostReason ?? `silence ${Math.round(now - this.lastReceived)} ms`);
+    if (best !== undefined) this.attempt(now, best, this.lostReason ?? `no data for ${Math.round(now - this.lastReceived)} ms`);
   }
 
   /** Returns to the preferred edge once it has been healthy for long enough. */

@@ -39,9 +39,9 @@ export class Feed {
   private closed = false;
 
   constructor(url: Promise<string>, private readonly events: FeedEvents) {
-    const timeout = setTimeout(() => this.stop.abort(new Error(`no answer within ${ANSWER_MS} ms`)), ANSWER_MS);
+    const timeout = setTimeout(() => this.stop.abort(new Error(`no response within ${ANSWER_MS} ms`)), ANSWER_MS);
     this.read(url, () => clearTimeout(timeout))
-      .then(() => "the edge ended it", (error: Error) => error.message)
+      .then(() => "the edge closed the stream", (error: Error) => error.message)
       .then((why) => {
         clearTimeout(timeout);
         if (!this.closed) events.ended(why);
@@ -93,7 +93,7 @@ export class Feed {
     if ("stamp" in item) this.last = item.stamp;
     if (this.sink) return this.pass(this.sink, item);
     if ("append" in item) this.bufferedBytes += item.append.length;
-    if (this.bufferedBytes > MAX_BUFFERED) throw new Error(`more than ${MAX_BUFFERED >> 20} MB came before it was needed`);
+    if (this.bufferedBytes > MAX_BUFFERED) throw new Error(`standby buffer exceeded ${MAX_BUFFERED >> 20} MB`);
     this.buffered.push(item);
   }
 

@@ -91,7 +91,7 @@ export class HlsEdges {
         // What it refuses, others would refuse, too.
         if (edge === inUse && answer.status > 0 && answer.status < 500) return finish(answer, "drained");
         if (answer.status === 200 && !asked.has(inUse)) return finish(answer, "connection lost");
-        if (answer.status === 200) return void setTimeout(() => finish(answer, "silence"), GRACE_MS);
+        if (answer.status === 200) return void setTimeout(() => finish(answer, "no data"), GRACE_MS);
         asked.delete(edge);
         askNext();
         if (asked.size === 0) finish(answer);

@@ -25,7 +25,7 @@ export class HlsJsPlayback implements Playback {
   /** `load` gives the class `Hls`. `failed` is called at most once. */
   constructor(private readonly video: HTMLVideoElement, load: () => Promise<unknown>, edges: HlsEdges, private readonly failed: (why: string) => void) {
     const { signal } = this.listening;
-    video.addEventListener("error", () => this.fail(video.error?.message || "it could not decode the media"), { signal });
+    video.addEventListener("error", () => this.fail(video.error?.message || "media decoding failed"), { signal });
     video.addEventListener("ended", () => this.fail("the stream ended"), { signal });
     Promise.resolve().then(load)
       .then((library) => { if (!signal.aborted) this.start(library as typeof Hls, edges); })
@@ -41,7 +41,7 @@ export class HlsJsPlayback implements Playback {
     const { hls, video, hasNewMedia } = this;
     this.hasNewMedia = false;
     if (!hls || video.paused) return;
-    if (this.stall.check(video.currentTime, hasNewMedia)) return this.fail("the picture stood still");
+    if (this.stall.check(video.currentTime, hasNewMedia)) return this.fail("playback stalled");
     const live = hls.liveSyncPosition;
     if (live !== null && video.played.length > 0 && live - video.currentTime > MAX_LAG) video.currentTime = live;
   }

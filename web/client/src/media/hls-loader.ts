@@ -28,7 +28,7 @@ export function loaderOf(edges: HlsEdges): HlsConfig["loader"] {
       this.timer = setTimeout(() => this.end()?.onTimeout(stats, context, null), loadPolicy.maxLoadTimeMs);
       const fail = (code: number, text: string) => this.end()?.onError({ code, text }, context, null, stats);
       edges.get(context.url.slice(FOLDER.length), this.request.signal).then(({ status, body, age }) => {
-        if (status !== 200) return fail(status, new TextDecoder().decode(body) || "no edge answers");
+        if (status !== 200) return fail(status, new TextDecoder().decode(body) || "no edge is reachable");
         this.age = age;
         stats.loading.first = stats.loading.end = performance.now();
         stats.loaded = stats.total = body.byteLength;

@@ -24,7 +24,7 @@ export class BoxReader {
       this.needed = 8;
       if (data.length - at < 8) break;
       const size = view(data).getUint32(at);
-      if (size < 8 || size > MAX_BOX) throw new Error(`not a box of a live stream: size ${size}`);
+      if (size < 8 || size > MAX_BOX) throw new Error(`invalid MP4 box size: ${size}`);
       this.needed = size;
       if (data.length - at < size) break;
       boxes.push({ type: fourcc(data, at + 4), data: data.subarray(at, at + size) });
@@ -87,7 +87,7 @@ export function codecs(moov: Uint8Array): string[] {
     const stsd = ["mdia", "minf", "stbl", "stsd"].reduce((data, type) => child(data, type), trak);
     // A full box with a count before its entries (§8.5.2).
     const entry = [...children(stsd, 16)][0];
-    if (!entry) throw new Error("a track without a sample entry");
+    if (!entry) throw new Error("MP4 track has no sample entry");
     // The fixed fields of visual and audio sample entries take 78 and 28 bytes (§12.1.3, §12.2.3).
     if (entry.type === "avc1" || entry.type === "avc3") {
       const [profile, compatible, level] = child(entry.data, "avcC", 8 + 78).subarray(9);
@@ -122,14 +122,14 @@ function av1(av1C: Uint8Array): string {
 
 function child(data: Uint8Array, wanted: string, start = 8): Uint8Array {
   for (const { type, data: found } of children(data, start)) if (type === wanted) return found;
-  throw new Error(`a track without ${wanted}`);
+  throw new Error(`MP4 track has no ${wanted} box`);
 }
 
 /** Object type indication and, for MPEG-4 audio, audio object type (ISO/IEC 14496-1 §7.2.6, 14496-3 §1.6.2.1). */
 function audioObject(esds: Uint8Array): string {
   let at = 12;
   const enter = (tag: number) => {
-    if (esds[at++] !== tag) throw new Error(`esds without descriptor ${tag}`);
+    if (esds[at++] !== tag) throw new Error(`esds box has no descriptor ${tag}`);
     while (esds[at++]! & 0x80); // the length, 7 bits a byte
   };
   enter(3);

@@ -40,8 +40,8 @@ export class Peer {
     connection.onconnectionstatechange = () => {
       if (connection.connectionState === "connected") events.connected();
       if (connection.connectionState === "disconnected") this.wasSilent();
-      if (connection.connectionState === "failed") this.end({ status: 0, code: "blocked", message: "the connection to the edge is lost" });
-      if (connection.connectionState === "closed") this.end({ status: 0, code: "ended", message: "the edge ended the session" });
+      if (connection.connectionState === "failed") this.end({ status: 0, code: "blocked", message: "lost the connection to the edge" });
+      if (connection.connectionState === "closed") this.end({ status: 0, code: "ended", message: "the edge closed the session" });
     };
     this.checks = setInterval(() => void this.check(), CHECK_MS);
   }

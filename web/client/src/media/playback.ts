@@ -52,7 +52,7 @@ export class HlsPlayback implements Playback {
 
   constructor(private readonly video: HTMLVideoElement, private readonly url: string, failed: (why: string) => void) {
     const { signal } = this.listening;
-    video.addEventListener("error", () => failed(video.error?.message || "the playlist cannot be played"), { signal });
+    video.addEventListener("error", () => failed(video.error?.message || "failed to play the HLS playlist"), { signal });
     video.addEventListener("ended", () => failed("the stream ended"), { signal });
     video.src = url;
   }

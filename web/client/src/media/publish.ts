@@ -6,13 +6,13 @@ import { LongspanError } from "../error.js";
 import type { SessionsPhase } from "./sessions.js";
 
 export interface PublishOptions {
-  /** The edges (`https://edge-1.example`), best first. When one is lost the next is used. */
+  /** Edge URLs (`https://edge-1.example`) in order of preference. The client fails over to the next one. */
   urls: string[];
   room: string;
   stream: string;
   /** The publisher's JWT, or a function that returns one, called before each connection. */
   token?: Token;
-  /** What is sent, or what to ask the browser for; camera and microphone without it. */
+  /** The media to publish, or `getUserMedia` constraints. Default: camera and microphone. */
   media?: MediaStream | MediaStreamConstraints;
   /** Receives all events, in order. */
   onEvent?: (event: PublishEvent) => void;
@@ -21,14 +21,14 @@ export interface PublishOptions {
 export type PublishPhase = SessionsPhase;
 export type PublishEvent =
   | { type: "status"; phase: PublishPhase; url: string | null; error: LongspanError | null }
-  /** What is sent has changed; show it as a preview. */
+  /** The published media changed. Use it for a local preview. */
   | { type: "media"; media: MediaStream }
-  /** A device was unplugged, or the user ended the sharing of a screen. */
+  /** A device was unplugged, or the user stopped sharing the screen. */
   | { type: "ended"; kind: "audio" | "video" };
 
 /**
- * The picture's sizes, and most bits a second of each: viewers get the one that their connection carries. The lowest
- * first, as RFC 8853 wants it.
+ * Simulcast layers, lowest resolution first, with their maximum bitrates (RFC 8853). Each viewer receives the layer
+ * that fits its bandwidth.
  */
 const LAYERS: RTCRtpEncodingParameters[] = [
   { rid: "l", scaleResolutionDownBy: 4, maxBitrate: 150_000 },
@@ -36,16 +36,16 @@ const LAYERS: RTCRtpEncodingParameters[] = [
   { rid: "h", scaleResolutionDownBy: 1, maxBitrate: 1_800_000 },
 ];
 
-/** What a camera is asked for. Echo, noise and level are the browser's work. */
+/** The default camera constraints: 720p at 30 fps. */
 export const CAMERA: MediaTrackConstraints = { width: { ideal: 1280 }, height: { ideal: 720 }, frameRate: { ideal: 30, max: 30 } };
 
-/** Publishes a stream. It goes on at another edge by itself until it is closed. */
+/** Publishes a stream, failing over between edges automatically until it is closed. */
 export function publish(options: PublishOptions): Publisher { return new Publisher(options); }
 
-/** Asks the browser for devices. Rejects with a `LongspanError` that says what the user can do. */
+/** Requests camera and microphone access. Rejects with a `LongspanError` whose `code` identifies the cause. */
 export async function openMedia(constraints: MediaStreamConstraints): Promise<MediaStream> {
   const { mediaDevices } = navigator;
-  if (!mediaDevices) throw new LongspanError("insecure_page", "browsers give camera and microphone to pages over HTTPS only");
+  if (!mediaDevices) throw new LongspanError("insecure_page", "camera and microphone access requires HTTPS");
   return mediaDevices.getUserMedia(constraints).catch((error: DOMException) => { throw deviceError(error); });
 }
 
@@ -53,7 +53,7 @@ export class Publisher extends Emitter<PublishEvent> {
   phase: PublishPhase = "connecting";
   /** The URL of the edge in use. */
   url: string | null = null;
-  /** What is sent; null until the browser gave it. */
+  /** The published media; null until the browser grants access. */
   media: MediaStream | null = null;
   private readonly tracks: Record<"audio" | "video", MediaStreamTrack | null> = { audio: null, video: null };
   private readonly senders = new Set<RTCPeerConnection>();
@@ -67,7 +67,7 @@ export class Publisher extends Emitter<PublishEvent> {
     queueMicrotask(() => void this.start());
   }
 
-  /** Sends something else from now on, without an interruption. A kind that it does not have is not sent any more. */
+  /** Replaces the published tracks without interruption. If `media` has no audio or no video, that track stops being sent. */
   async replace(media: MediaStream | MediaStreamConstraints): Promise<void> {
     const isOwn = !(media instanceof MediaStream);
     const next = isOwn ? await openMedia(media) : media;
@@ -90,10 +90,10 @@ export class Publisher extends Emitter<PublishEvent> {
     this.emit({ type: "media", media: next });
   }
 
-  /** The edges there are now, best first. */
+  /** Updates the edge URLs, in order of preference. */
   use(urls: string[]): void { this.sessions?.use(urls); }
 
-  /** Ends the stream, and the devices that were opened here. */
+  /** Stops publishing and releases the devices that this publisher opened. */
   close(): void {
     if (this.phase === "closed") return;
     this.sessions?.close();
@@ -153,9 +153,9 @@ export class Publisher extends Emitter<PublishEvent> {
 /** Error names: W3C Media Capture and Streams §10.2. */
 function deviceError({ name, message }: DOMException): LongspanError {
   switch (name) {
-    case "NotAllowedError": case "SecurityError": return new LongspanError("media_denied", "the browser was not allowed to use camera or microphone");
-    case "NotFoundError": case "OverconstrainedError": return new LongspanError("media_missing", "there is no such camera or microphone");
-    case "NotReadableError": case "AbortError": return new LongspanError("media_busy", "another program uses the camera or the microphone");
+    case "NotAllowedError": case "SecurityError": return new LongspanError("media_denied", "permission to use the camera or microphone was denied");
+    case "NotFoundError": case "OverconstrainedError": return new LongspanError("media_missing", "camera or microphone not found");
+    case "NotReadableError": case "AbortError": return new LongspanError("media_busy", "the camera or microphone is in use by another application");
     default: return new LongspanError("media_failed", message);
   }
 }

@@ -10,8 +10,9 @@ const CHECK_MS = 1_000;
 const MAX_STILL = 3;
 
 /**
- * Why nothing new is shown. `waiting`: nothing has come yet. `tap`: the browser plays nothing before the user touches the
- * page. `unsupported`: it cannot play `detail`. `restarting`: it stopped playing. `stalled`: no new picture comes. `refused`: no edge sends it.
+ * Why playback is interrupted. `waiting`: no media has arrived yet. `tap`: autoplay is blocked until a user gesture.
+ * `unsupported`: the browser cannot play `detail`. `restarting`: playback failed and is being retried. `stalled`: no new
+ * frames are arriving. `refused`: no edge will serve the stream.
  */
 export interface Problem { code: "waiting" | "tap" | "unsupported" | "restarting" | "stalled" | "refused"; detail: string }
 

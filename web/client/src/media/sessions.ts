@@ -138,7 +138,7 @@ export class Sessions {
   private leave(edge: string): void {
     if (this.isMoving || this.selector.all.length < 2) return;
     this.isMoving = true;
-    this.why = "the edge stops";
+    this.why = "the edge is shutting down";
     this.selector.selectAfter(edge);
     this.nextAttempt = -Infinity;
   }
@@ -146,7 +146,7 @@ export class Sessions {
   private interrupt(now: number, id: number, session: Session, patience: number): void {
     this.enter(session, "silent", now);
     Object.assign(session, { restart: "asked", patience });
-    if (id === this.current) this.why = "silence";
+    if (id === this.current) this.why = "no data";
     this.outputs.push({ do: "restart", session: id });
   }
 
@@ -191,7 +191,7 @@ export class Sessions {
     this.decided = now;
     for (const [id, session] of [...this.sessions]) {
       if (session.state === "opening" && now - session.since >= CONNECT_MS) {
-        this.ended(now, id, session, { status: 0, code: "blocked", message: `${session.edge} answers, but no media gets through: UDP and TCP are blocked` });
+        this.ended(now, id, session, { status: 0, code: "blocked", message: `could not establish a media connection to ${session.edge}: UDP and TCP are blocked` });
       }
     }
     const isNew = this.choose(now);

@@ -38,7 +38,7 @@ export async function offer(fetch: Fetch, url: string, sdp: string, token: strin
     try {
       response = await fetch(url, { method: "POST", headers: headers(SDP, token), body: sdp, signal });
     } catch (error) {
-      return { status: 0, code: "no_answer", message: `no answer (${(error as Error).message})` };
+      return { status: 0, code: "no_answer", message: `no response (${(error as Error).message})` };
     }
     // Browsers follow a redirect to another host, but leave the token behind (Fetch §4.4, "HTTP-redirect fetch").
     if (response.status === 401 && response.redirected && token && redirects < MAX_REDIRECTS) {
@@ -47,7 +47,7 @@ export async function offer(fetch: Fetch, url: string, sdp: string, token: strin
     }
     if (!response.ok) return refusal(response);
     const location = response.headers.get("location");
-    if (!location) return { status: response.status, code: "no_location", message: "the edge named no session" };
+    if (!location) return { status: response.status, code: "no_location", message: "the edge's response has no Location header" };
     return { url: new URL(location, response.url || url).href, etag: response.headers.get("etag"), sdp: await response.text() };
   }
 }
@@ -61,7 +61,7 @@ export async function restart(fetch: Fetch, session: Session, sdp: string, token
     if (response.status !== 200) return await refusal(response);
     return { fragment: await response.text(), etag: response.headers.get("etag") };
   } catch (error) {
-    return { status: 0, code: "no_answer", message: `no answer (${(error as Error).message})` };
+    return { status: 0, code: "no_answer", message: `no response (${(error as Error).message})` };
   }
 }
 
@@ -102,7 +102,7 @@ async function refusal(response: Response): Promise<Refusal> {
   return {
     status,
     code: typeof body.error === "string" ? body.error : `http_${status}`,
-    message: typeof body.message === "string" ? body.message : `the edge answered ${status}`,
+    message: typeof body.message === "string" ? body.message : `the edge returned HTTP ${status}`,
     ...(seconds >= 0 && { retryMs: seconds * 1_000 }),
   };
 }

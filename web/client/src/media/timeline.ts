@@ -37,10 +37,10 @@ export class Timeline implements Playback {
     this.source.addEventListener("sourceopen", () => this.attempt(() => {
       this.buffer = this.source.addSourceBuffer(`video/mp4; codecs="${media.codecs.join(",")}"`);
       this.buffer.addEventListener("updateend", () => this.pump(), { signal });
-      this.buffer.addEventListener("error", () => this.fail("it refused the media"), { signal });
+      this.buffer.addEventListener("error", () => this.fail("the browser rejected a media segment"), { signal });
       this.pump();
     }), { once: true, signal });
-    video.addEventListener("error", () => this.fail(video.error?.message || "it could not decode the media"), { signal });
+    video.addEventListener("error", () => this.fail(video.error?.message || "media decoding failed"), { signal });
     video.src = this.url;
   }
 
@@ -50,7 +50,7 @@ export class Timeline implements Playback {
     if (this.hasEnded) return;
     this.queue.push(data);
     this.queued += data.length;
-    if (this.queued > MAX_QUEUED) return this.fail("it took no more media");
+    if (this.queued > MAX_QUEUED) return this.fail("the media buffer is full");
     this.pump();
   }
 
@@ -73,7 +73,7 @@ export class Timeline implements Playback {
     this.attempt(() => this.keepNearLive());
     const hasNewMedia = this.hasNewMedia && !this.video.paused;
     this.hasNewMedia = false;
-    if (this.stall.check(this.video.currentTime, hasNewMedia)) this.fail("the picture stood still");
+    if (this.stall.check(this.video.currentTime, hasNewMedia)) this.fail("playback stalled");
   }
 
   /** Releases the video element, which keeps its last picture. */

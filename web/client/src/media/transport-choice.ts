@@ -5,7 +5,7 @@
 // The first transport of the list is wanted. If it shows nothing for a while, or gives up, the next one runs beside it,
 // until a better one shows something.
 
-/** `webrtc`: least delay. `mp4`: live MP4 through Media Source Extensions. `hls`: low-latency HLS, by hls.js or the browser itself. */
+/** `webrtc`: lowest latency. `mp4`: live MP4 through Media Source Extensions. `hls`: low-latency HLS, through hls.js or natively. */
 export type Transport = "webrtc" | "mp4" | "hls";
 
 /** How long a transport may take to show something before the next one runs beside it. What takes the same way through

@@ -16,35 +16,35 @@ export type { Problem } from "./screen.js";
 export type { Transport } from "./transport-choice.js";
 
 export interface WatchOptions {
-  /** The edges (`https://edge-1.example`), best first. When one is lost the next is used. */
+  /** Edge URLs (`https://edge-1.example`) in order of preference. The client fails over to the next one. */
   urls: string[];
   room: string;
   stream: string;
   /** The viewer's JWT, or a function that returns one, called before each connection. */
   token?: Token;
-  /** The element that the picture fills. */
+  /** The container element that the video fills. */
   into: HTMLElement;
-  /** The transports that may be used, best first; all without it. */
+  /** The allowed transports, in order of preference. Default: all. */
   transports?: Transport[];
-  /** Gives hls.js's class `Hls`, when HLS is about to be played. Without it only browsers that know HLS themselves play it. */
+  /** Loads the `Hls` class of hls.js on demand. Without it, HLS plays only in browsers with native support. */
   hlsJs?: () => Promise<unknown>;
   /** Receives all events, in order. */
   onEvent?: (event: WatchEvent) => void;
 }
 
 export type WatchEvent =
-  /** `error` says why a better transport is not used, or none. */
+  /** `error` is the reason for a fallback to another transport, or for having none. */
   | { type: "status"; phase: "connecting" | "playing"; transport: Transport | null; url: string | null; error: LongspanError | null }
-  /** The stream comes from another edge now; `why` is empty for the first one, and if the caller chose it. */
+  /** Playback switched to another edge. `why` is a human-readable reason; it may be empty, as for the first edge. */
   | { type: "moved"; url: string; from: string | null; why: string }
-  /** The age of the picture since it was made, null if unknown, and how much of it is buffered here. Four times a second. */
+  /** End-to-end latency (null if unknown) and playback buffer length. Emitted up to four times per second. */
   | { type: "delay"; endToEndMs: number | null; bufferMs: number }
-  /** Why nothing new is shown; null when it is again. */
+  /** Why playback is interrupted; null when it resumes. */
   | { type: "problem"; problem: Problem | null }
-  /** The browser allows no sound before the user touches the page. */
+  /** The browser's autoplay policy muted playback. Unmuting requires a user gesture. */
   | { type: "silenced" };
 
-/** Shows a stream. It goes on at another edge, and over another transport, by itself until it is closed. */
+/** Plays a stream, failing over between edges and transports automatically until it is closed. */
 export function watch(options: WatchOptions): Viewer { return new Viewer(options); }
 
 /** What brings the stream here. */
@@ -53,7 +53,7 @@ interface Run { source: Source; screen: Screen; layer: HTMLElement }
 
 export class Viewer extends Emitter<WatchEvent> {
   phase: "connecting" | "playing" = "connecting";
-  /** That whose pictures are seen, and the URL of its edge. */
+  /** The transport being displayed, and the URL of its edge. */
   transport: Transport | null = null;
   url: string | null = null;
   private urls: string[];
@@ -77,21 +77,21 @@ export class Viewer extends Emitter<WatchEvent> {
     queueMicrotask(() => this.prefer(options.transports ?? ["webrtc", "mp4", "hls"]));
   }
 
-  /** It begins muted, since browsers play nothing else by themselves. Unmute it when the user touches something. */
+  /** Playback starts muted, as browser autoplay policies require. Unmute it in response to a user gesture. */
   get muted(): boolean { return this.isMuted; }
   set muted(muted: boolean) {
     this.isMuted = muted;
     for (const [transport, { screen }] of this.runs) screen.muted = muted || transport !== this.transport;
   }
 
-  /** Changes the transports that may be used. The present one stays until a better one has a picture. */
+  /** Sets the allowed transports. The current one keeps playing until a preferred one delivers its first frame. */
   prefer(transports: Transport[]): void {
     const supported = transports.filter((transport) => this.supports(transport));
     this.decide(() => this.choice.want(performance.now(), supported));
     if (supported.length === 0) this.emit({ type: "problem", problem: { code: "unsupported", detail: transports.join(", ") } });
   }
 
-  /** The edges there are now, best first. */
+  /** Updates the edge URLs, in order of preference. */
   use(urls: string[]): void {
     this.urls = [...urls];
     for (const { source } of this.runs.values()) source.use(urls);
