@@ -1,7 +1,7 @@
-# Saves what cannot be made again: the store and the secrets of the controllers. They go into one file on this control
-# machine, which `ansible-vault view` opens with longspan_backup_password.
+# Backs up the store and the controller secrets to one encrypted file on the control node. `ansible-vault view` decrypts it
+# with longspan_backup_password.
 
-- name: Check the inventory and the machines
+- name: Validate the inventory and the hosts
   ansible.builtin.import_playbook: check.yml
   vars:
     longspan_needed: [longspan_backup_password]
@@ -13,7 +13,7 @@
   roles:
     - backbone
   tasks:
-    - name: Find the controller that leads
+    - name: Find the leader
       ansible.builtin.import_role:
         name: backbone
         tasks_from: leader

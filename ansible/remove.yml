@@ -1,8 +1,7 @@
-# Takes the machines longspan_remove out of the backbone, a pattern such as `edge-sg` or `region_sg`: each node is drained,
-# its service stopped, its files removed. With longspan_purge=true the package goes, too. Afterwards take them out of the
-# inventory.
+# Removes the hosts that match longspan_remove, a pattern such as `edge-sg` or `sg`: drains each node, stops its service and
+# deletes its files. longspan_purge=true also purges the package. Delete the hosts from the inventory afterwards.
 
-- name: Check the inventory and the machines
+- name: Validate the inventory and the hosts
   ansible.builtin.import_playbook: check.yml
   vars:
     longspan_needed: [longspan_remove]
@@ -55,7 +54,7 @@
       vars:
         longspan_role: controller
 
-- name: Remove members of etcd
+- name: Remove etcd members
   hosts: "{{ longspan_remove }}:&etcd"
   become: true
   gather_facts: false

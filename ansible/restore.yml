@@ -1,12 +1,12 @@
-# Brings back an etcd that was lost, from the file longspan_backup, and the controllers if none is left. Lessons go on
-# meanwhile. Nodes bring back what they know and the backup does not.
+# Restores etcd from the file longspan_backup, and the controllers if none is left. Live classes continue. Nodes report the
+# state they hold that is newer than the backup.
 
-- name: Check the inventory
+- name: Validate the inventory
   ansible.builtin.import_playbook: check.yml
   vars:
     longspan_needed: [longspan_backup_password, longspan_backup]
 
-- name: Prepare the machines
+- name: Prepare the hosts
   hosts: etcd:controller
   become: true
   gather_facts: false
@@ -26,7 +26,7 @@
         name: etcd
         tasks_from: restore
 
-- name: Restore the controllers' secrets
+- name: Restore the controller secrets
   hosts: controller[0]
   become: true
   gather_facts: false
@@ -47,7 +47,7 @@
     - backbone
     - controller
   post_tasks:
-    - name: Wait until a controller leads
+    - name: Wait for a leader
       ansible.builtin.import_role:
         name: backbone
         tasks_from: leader

@@ -1,13 +1,13 @@
-# Replaces what opens the backbone, while lessons go on: etcd's certificates, the operators' token and the secret of room
-# tickets. `--tags etcd`, `token` or `tickets` replaces one of them. Nodes renew their own certificates. Only with `--tags
-# keys` the keys of users' tokens are copied from the controller longspan_keys_from, where you changed them, to the others.
+# Rotates credentials without interrupting classes: the etcd certificates, the admin token and the room ticket secret. Select
+# one with `--tags etcd`, `token` or `tickets`. Nodes renew their own certificates. `--tags keys`, which never runs by
+# default, copies the token signing keys from the controller longspan_keys_from to the others.
 
-- name: Check the inventory and the machines
+- name: Validate the inventory and the hosts
   ansible.builtin.import_playbook: check.yml
   tags: always
 
-# etcd and the controllers read them again for each connection.
-- name: Renew the certificates of etcd's members
+# etcd and the controllers reload them for each connection.
+- name: Renew the etcd member certificates
   hosts: etcd
   become: true
   gather_facts: false
@@ -24,7 +24,7 @@
         longspan_pem_folder: /etc/etcd/pem
         longspan_pem_owner: etcd
 
-- name: Renew the certificates that open etcd
+- name: Renew the etcd client certificates
   hosts: "{{ 'controller' if groups['etcd'] | default([]) else '' }}"
   become: true
   gather_facts: false
@@ -41,7 +41,7 @@
         longspan_pem_folder: /var/lib/longspan/controller
         longspan_pem_owner: longspan
 
-- name: Make new secrets of the controllers
+- name: Generate new controller secrets
   hosts: controller
   become: true
   gather_facts: false
@@ -49,12 +49,12 @@
     - backbone
   tags: [token, tickets]
   tasks:
-    - name: Find the controller that leads
+    - name: Find the leader
       ansible.builtin.import_role:
         name: backbone
         tasks_from: leader
 
-    - name: Make new secrets
+    - name: Generate the secrets
       ansible.builtin.command: openssl rand -hex 32
       loop: [admin-token, ticket-secret]
       delegate_to: "{{ longspan_leader }}"
@@ -64,11 +64,11 @@
       register: longspan_made
 
     # So that the secrets change once for all nodes, when another controller takes over.
-    - name: Note who is restarted last
+    - name: Schedule the leader to restart last
       ansible.builtin.group_by:
         key: "longspan_{{ 'leader' if inventory_hostname == longspan_leader else 'followers' }}"
 
-- name: Replace the controllers' secrets, those of the one that leads last
+- name: Rotate the controller secrets, followers first
   hosts: longspan_followers:longspan_leader
   become: true
   gather_facts: false
@@ -78,7 +78,7 @@
     - backbone
   tags: [token, tickets]
   tasks:
-    - name: Write the operators' token
+    - name: Write the admin token
       ansible.builtin.copy:
         content: "{{ longspan_made.results[0].stdout }}"
         dest: /var/lib/longspan/controller/admin-token
@@ -88,7 +88,7 @@
       no_log: true
       tags: token
 
-    - name: Write the secret of room tickets
+    - name: Write the room ticket secret
       ansible.builtin.copy:
         content: "{{ longspan_made.results[1].stdout }}"
         dest: /var/lib/longspan/controller/ticket-secret
@@ -105,7 +105,7 @@
       vars:
         longspan_role: controller
 
-- name: Copy the keys of users' tokens
+- name: Copy the token signing keys
   hosts: controller
   become: true
   gather_facts: false
@@ -121,7 +121,7 @@
       no_log: true
       register: longspan_keys
 
-    # The controller that leads sends them to the edges.
+    # The leader sends them to the edges.
     - name: Write the keys
       ansible.builtin.copy:
         content: "{{ longspan_keys.content | b64decode }}"

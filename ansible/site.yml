@@ -1,8 +1,8 @@
-# Makes a backbone of the inventory's machines, and adds what is new to one that runs.
-- name: Check the inventory and the machines
+# Creates a backbone from the inventory, or adds new hosts to a running one.
+- name: Validate the inventory and the hosts
   ansible.builtin.import_playbook: check.yml
 
-- name: Prepare the machines
+- name: Prepare the hosts
   hosts: etcd:controller:relay:edge:monitoring
   become: true
   gather_facts: false
@@ -18,7 +18,7 @@
     - backbone
     - etcd
 
-- name: Add members to etcd
+- name: Add etcd members
   hosts: longspan_etcd_joins
   become: true
   gather_facts: false
@@ -32,7 +32,7 @@
         name: etcd
         tasks_from: join
 
-- name: Make the backbone
+- name: Initialize the backbone
   hosts: controller[0]
   become: true
   gather_facts: false
@@ -64,7 +64,7 @@
     - backbone
     - edge
 
-# Nodes that ran before and have new settings, one after the other.
+# Rolling restart of running nodes whose settings changed.
 
 - name: Restart controllers with new settings
   hosts: longspan_restart_controller
@@ -114,7 +114,7 @@
       vars:
         longspan_role: edge
 
-- name: Monitor the backbone
+- name: Set up monitoring
   hosts: monitoring
   become: true
   gather_facts: false

@@ -1,7 +1,7 @@
-# Brings the package longspan_package to all machines, one after the other, while lessons go on. It stops at the first node
-# that does not come back; the next run goes on there.
+# Rolling upgrade of all hosts to longspan_package, without interrupting classes. Stops at the first node that does not become
+# ready; the next run continues from there.
 
-- name: Check the inventory and the machines
+- name: Validate the inventory and the hosts
   ansible.builtin.import_playbook: check.yml
 
 - name: Upgrade controllers
@@ -13,7 +13,7 @@
   roles:
     - backbone
   tasks:
-    - name: Upgrade the machine
+    - name: Upgrade the host
       ansible.builtin.import_role:
         name: backbone
         tasks_from: upgrade
@@ -27,7 +27,7 @@
   roles:
     - backbone
   tasks:
-    - name: Upgrade the machine
+    - name: Upgrade the host
       ansible.builtin.import_role:
         name: backbone
         tasks_from: upgrade
@@ -41,7 +41,7 @@
   roles:
     - backbone
   tasks:
-    - name: Upgrade the machine
+    - name: Upgrade the host
       ansible.builtin.import_role:
         name: backbone
         tasks_from: upgrade
@@ -55,7 +55,7 @@
   roles:
     - backbone
   tasks:
-    - name: Upgrade the machine
+    - name: Upgrade the host
       ansible.builtin.import_role:
         name: backbone
         tasks_from: upgrade

@@ -1,5 +1,5 @@
-# Three regions with three machines each: one for etcd (and a controller in two of them), a relay, an edge.
-# A machine may be in several groups. Names may have a-z, 0-9 and -.
+# Three regions with three hosts each: etcd (plus a controller in two regions), a relay and an edge.
+# A host can be in several groups. Hostnames may contain a-z, 0-9 and -.
 
 etcd:
   hosts:

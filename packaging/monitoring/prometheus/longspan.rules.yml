@@ -3,15 +3,15 @@
 groups:
   - name: longspan
     rules:
-      # A process that stopped disappears from the controller's list, and its series ends. One that was taken away for
-      # good is forgotten after an hour.
+      # A stopped process drops out of service discovery and its series goes stale. For a node that was removed
+      # permanently, the alert resolves after an hour.
       - alert: LongspanNodeDown
         expr: last_over_time(up{job="longspan"}[1h]) unless up{job="longspan"} == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.role }} {{ or $labels.node $labels.instance }} does not answer"
-          description: Look at the process and its log, and at the machine. Other nodes have taken its work over.
+          summary: "{{ $labels.role }} {{ or $labels.node $labels.instance }} is down"
+          description: Check the process, its log and the host. Traffic has failed over to other nodes.
           runbook: docs/operating.md#a-node-does-not-answer
 
       - alert: LongspanLinkDown
@@ -19,8 +19,8 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: The link from {{ $labels.from }} to {{ $labels.to }} over {{ $labels.net }} is down
-          description: Streams go another way. Check that UDP passes between the two machines; ask the link's provider.
+          summary: Link from {{ $labels.from }} to {{ $labels.to }} over {{ $labels.net }} is down
+          description: Streams are rerouted. Check UDP connectivity between the two hosts, and contact the network provider.
           runbook: docs/operating.md#a-link-is-bad
 
       - alert: LongspanLinkDegraded
@@ -28,8 +28,8 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: The link from {{ $labels.from }} to {{ $labels.to }} loses {{ $value | humanizePercentage }}
-          description: Streams that have a better way take it. Ask the link's provider; make the link cost more if it stays.
+          summary: Link from {{ $labels.from }} to {{ $labels.to }} has {{ $value | humanizePercentage }} packet loss
+          description: Streams use a better path where one exists. Contact the network provider; raise the link's cost if it persists.
           runbook: docs/operating.md#a-link-is-bad
 
       - alert: LongspanNoLeader
@@ -37,8 +37,8 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: No controller leads
-          description: Lessons go on, but nobody new can publish. `/readyz` of each controller says what is missing.
+          summary: No controller is the leader
+          description: Active streams continue, but new ones cannot start. Check `/readyz` on each controller.
           runbook: docs/operating.md#no-controller-answers
 
       - alert: LongspanStoreDown
@@ -46,8 +46,8 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: The store of the controller that leads takes no changes
-          description: Lessons go on, but nobody new can publish. `/readyz` of {{ $labels.instance }} names the reason.
+          summary: The leader cannot write to its store
+          description: Active streams continue, but new ones cannot start. Check `/readyz` on {{ $labels.instance }}.
           runbook: docs/operating.md#no-controller-answers
 
       - alert: LongspanRoutesStale
@@ -55,21 +55,21 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: No controller has told {{ or $labels.node $labels.instance }} anything for {{ $value | humanizeDuration }}
-          description: It goes on by its last route table. Check that it reaches TCP port 7440 of the controllers.
+          summary: Node {{ or $labels.node $labels.instance }} has had no controller updates for {{ $value | humanizeDuration }}
+          description: The node keeps using its last route table. Check that it can reach the controllers on TCP port 7440.
           runbook: docs/operating.md#no-controller-answers
 
-      # Certificates that renew themselves have six days left at least, with the default `tls.lifetime_hours`.
+      # Automatically renewed certificates have at least six days left, with the default `tls.lifetime_hours`.
       - alert: LongspanCertificateExpiresSoon
         expr: longspan_cert_expiry_seconds < 5 * 86400
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: The certificate of {{ or $labels.node $labels.instance }} ends in {{ $value | humanizeDuration }}
-          description: Replace it, or look into the node's log for why it is not renewed. Afterwards no other node talks to it.
+          summary: The certificate of {{ or $labels.node $labels.instance }} expires in {{ $value | humanizeDuration }}
+          description: Replace it, or check the node's log for renewal errors. Other nodes reject an expired certificate.
           runbook: docs/operating.md#a-certificate-ends
 
-      # Only where there were enough relays for three copies of each room.
+      # Only if there were enough relays for three replicas.
       - alert: LongspanRoomLogReduced
         expr: >-
           longspan_placement_groups_reduced > longspan_placement_groups_stopped and longspan_leader == 1
@@ -77,8 +77,8 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The messages of some rooms are kept by fewer than three relays
-          description: Bring the missing relay back, or add one. `longspan room groups` shows which groups lack a member.
+          summary: Some room message logs have fewer than three replicas
+          description: Restore the missing relay or add one. `longspan room groups` shows the under-replicated placement groups.
           runbook: docs/operating.md#rooms-take-no-messages
 
       - alert: LongspanRoomLogStopped
@@ -86,8 +86,8 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: Some rooms take no messages
-          description: Two of the three relays that keep them are missing. `longspan room groups` names them; bring one back.
+          summary: Some rooms cannot accept messages
+          description: Their placement group lost quorum. Restore one of the missing relays, which `longspan room groups` lists.
           runbook: docs/operating.md#rooms-take-no-messages
 
       - alert: LongspanDiskFailing
@@ -96,7 +96,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Relay {{ or $labels.node $labels.instance }} cannot write to its disk
-          description: Make room on it, 1 MB at least. `/readyz` of the relay names the file and the error.
+          description: Free at least 1 MB of disk space. `/readyz` on the relay shows the file and the error.
           runbook: docs/operating.md#a-relays-disk-is-full
 
       - alert: LongspanEdgeRejecting
@@ -104,16 +104,16 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: Edge {{ or $labels.node $labels.instance }} turns users away ({{ $labels.reason }})
-          description: Add an edge, or send users to others; for `unavailable` see that a controller leads.
+          summary: Edge {{ or $labels.node $labels.instance }} is rejecting connections ({{ $labels.reason }})
+          description: Add an edge or direct users to other edges. For `unavailable`, check that a controller is the leader.
           runbook: docs/operating.md#an-encoder-cannot-publish
 
       - alert: LongspanTracksShed
         expr: increase(longspan_tracks_shed_total[10m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: A link to {{ or $labels.node $labels.instance }} is full
-          description: Tracks go another way. Give the link more capacity, or say in `links.capacities` that it has more.
+          summary: A link to {{ or $labels.node $labels.instance }} is at capacity
+          description: Tracks are rerouted. Add capacity, or set the link's actual capacity in `links.capacities`.
           runbook: docs/operating.md#a-link-is-bad
 
       - alert: LongspanFramesDropped
@@ -121,6 +121,6 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: Viewers miss pictures at {{ or $labels.node $labels.instance }} ({{ $labels.reason }})
-          description: For `cache_full` raise the node's `cache.size_mb`; else look at the links on the way.
+          summary: Node {{ or $labels.node $labels.instance }} is dropping frames ({{ $labels.reason }})
+          description: For `cache_full`, raise the node's `cache.size_mb`. Otherwise check the links on the path.
           runbook: docs/operating.md#a-viewer-sees-nothing

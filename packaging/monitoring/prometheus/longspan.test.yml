@@ -4,7 +4,7 @@ rule_files: [longspan.rules.yml]
 evaluation_interval: 15s
 
 tests:
-  - name: a backbone that works is silent
+  - name: a healthy backbone fires no alerts
     interval: 15s
     input_series:
       - { series: 'up{job="longspan",instance="relay:9090",node="sg-relay-1",role="relay"}', values: '1x480' }
@@ -21,7 +21,7 @@ tests:
       - { series: 'longspan_cert_expiry_seconds{instance="relay:9090"}', values: '530000x480' }
       - { series: 'longspan_log_disk_up{instance="relay:9090"}', values: '1x480' }
       - { series: 'longspan_tracks_shed_total{instance="relay:9090"}', values: '7x480' }
-      # Users with wrong tokens, and pictures that came twice.
+      # Invalid tokens and duplicate frames.
       - { series: 'longspan_rejected_total{instance="edge:9090",reason="token_invalid"}', values: '0+9x480' }
       - { series: 'longspan_frames_dropped_total{instance="edge:9090",reason="duplicate"}', values: '0+900x480' }
     promql_expr_test:
@@ -40,13 +40,13 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: longspan, instance: 'e:9090', node: sg-edge-1, role: edge }
             exp_annotations:
-              summary: edge sg-edge-1 does not answer
+              summary: edge sg-edge-1 is down
               <<: &down
-                description: Look at the process and its log, and at the machine. Other nodes have taken its work over.
+                description: Check the process, its log and the host. Traffic has failed over to other nodes.
                 runbook: docs/operating.md#a-node-does-not-answer
           - exp_labels: { severity: critical, job: longspan, instance: 'r:9090', node: sg-relay-1, role: relay }
-            exp_annotations: { summary: relay sg-relay-1 does not answer, <<: *down }
-      # Taken away for good.
+            exp_annotations: { summary: relay sg-relay-1 is down, <<: *down }
+      # Removed permanently.
       - { alertname: LongspanNodeDown, eval_time: 80m }
 
   - name: links
@@ -63,7 +63,7 @@ tests:
         eval_time: 20m
         exp_samples: [{ labels: '{alertname="LongspanLinkDegraded",from="b"}', value: 1 }]
 
-  - name: nobody leads
+  - name: no leader
     interval: 15s
     input_series:
       - { series: 'longspan_leader{instance="first:9090"}', values: '1x20 stale' }
@@ -74,7 +74,7 @@ tests:
         exp_samples: [{ labels: '{}', value: 0 }]
       - { expr: *leaders, eval_time: 9m, exp_samples: [{ labels: '{}', value: 1 }] }
 
-  - name: what each process tells of itself
+  - name: per-process alerts
     interval: 15s
     input_series:
       - { series: 'longspan_leader{instance="c"}', values: '1x200' }
@@ -102,7 +102,7 @@ tests:
           - { labels: '{alertname="LongspanStoreDown"}', value: 1 }
           - { labels: '{alertname="LongspanTracksShed"}', value: 1 }
 
-  - name: a backbone with two relays never had three copies
+  - name: a backbone with two relays never had three replicas
     interval: 15s
     input_series:
       - { series: 'longspan_leader{instance="c"}', values: '1x200' }

@@ -1,4 +1,4 @@
-# Collects the metrics of a Longspan backbone. docs/operating.md, "Monitoring", says how nodes let it.
+# Scrapes a Longspan backbone. See "Monitoring" in docs/operating.md for how to expose the nodes' metrics.
 
 global:
   scrape_interval: 15s
@@ -7,17 +7,17 @@ global:
 rule_files: [longspan.rules.yml]
 
 scrape_configs:
-  - job_name: longspan # the rules name it
+  - job_name: longspan # the alert rules refer to this name
     # Some metrics have a label `role` of their own.
     honor_labels: true
-    # Relays and edges, as a controller knows them. Name each controller: any one of them is enough.
+    # Discovers relays and edges from a controller. List every controller; one reachable controller is enough.
     http_sd_configs:
       - url: http://127.0.0.1:7480/api/v1/prometheus/targets
         refresh_interval: 15s
         authorization:
-          type: Bearer # Prometheus 2.42 leaves it out here unless it is told
+          type: Bearer # Prometheus 2.42 does not default to it here
           credentials_file: admin-token # the controller's admin.token_file
-    # Controllers: their admin.listen.
+    # The admin.listen address of each controller.
     static_configs:
       - targets: ["127.0.0.1:9090"]
         labels: { role: controller }

@@ -1,6 +1,6 @@
-# What an inventory may set. ../../../README.md explains each variable.
+# Variables that an inventory can set. ../../../README.md explains each variable.
 
-# Of each machine.
+# Host variables.
 longspan_region: ""
 longspan_country: ""
 longspan_at: ""
@@ -9,7 +9,7 @@ longspan_tls_cert: ""
 longspan_tls_key: ""
 longspan_listen: "{{ longspan_machines[inventory_hostname].private }}"
 
-# Of the backbone.
+# Global variables.
 longspan_package: ""
 longspan_package_state: present
 longspan_settings: {}

@@ -2,7 +2,7 @@
 # copy, which is removed at once.
 
 # The embedded store can only be copied while nobody writes to it. Lessons go on without a controller.
-- name: Read the controller's secrets
+- name: Read the controller secrets
   ansible.builtin.shell: |
     set -o pipefail
     cd /var/lib/longspan/controller || exit
@@ -19,7 +19,7 @@
   no_log: true
   register: longspan_secrets
 
-- name: Look for a member of etcd that works
+- name: Find a healthy etcd member
   ansible.builtin.include_role:
     name: etcd
     tasks_from: members
@@ -39,7 +39,7 @@
   no_log: true
   register: longspan_snapshot
 
-- name: Read the key of etcd's certificate authority
+- name: Read the etcd CA key
   when: groups['etcd'] | default([]) | length > 0
   ansible.builtin.shell: set -o pipefail; tar -C /etc/etcd/authority -cz ca.key ca.pem | base64 -w 0
   args:
@@ -50,7 +50,7 @@
   no_log: true
   register: longspan_authority
 
-- name: Make the folder for backups
+- name: Create the backup directory
   ansible.builtin.file:
     path: "{{ longspan_backup_folder }}"
     state: directory

@@ -1,12 +1,12 @@
 # Nothing is changed before all machines have passed this.
 
 # Its template would be evaluated wherever it is mentioned, and takes a while with many machines.
-- name: Remember the machines
+- name: Cache the host list
   ansible.builtin.set_fact:
     longspan_machines: "{{ longspan_machines }}"
   run_once: true
 
-- name: Check the inventory
+- name: Validate the inventory
   ansible.builtin.assert:
     that: longspan_faults == ''
     fail_msg: "{{ inventory_hostname }}: {{ longspan_faults | replace('\n', '; ') }}"
@@ -14,7 +14,7 @@
   vars:
     longspan_faults: "{{ lookup('template', 'faults.j2') | trim }}"
 
-- name: Look at the machine
+- name: Inspect the host
   ansible.builtin.shell: |
     . /etc/os-release && echo "$ID $VERSION_ID"
     hostname -I
@@ -25,7 +25,7 @@
   ignore_unreachable: true
   register: longspan_found
 
-- name: Check the machine
+- name: Validate the host
   when: longspan_found.unreachable is not defined
   ansible.builtin.assert:
     that: longspan_faults == ''

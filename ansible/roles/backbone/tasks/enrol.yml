@@ -1,21 +1,21 @@
-- name: See that there is a backbone
+- name: Check that the backbone is initialized
   ansible.builtin.assert:
     that: longspan_leader != ''
-    fail_msg: There is no backbone yet. {{ groups['controller'][0] }} makes it; run this without --limit.
+    fail_msg: The backbone is not initialized. Run without --limit so that {{ groups['controller'][0] }} initializes it.
     quiet: true
 
 # This machine is empty, so one that had the name is lost. The list of nodes does not have the controllers.
-- name: Free the name
+- name: Remove the previous node with this name
   when: longspan_role == 'controller' or longspan_name in longspan_down
   ansible.builtin.command:
-    argv: [longspan, node, rm, "{{ longspan_name }}", --reason, its machine begins anew]
+    argv: [longspan, node, rm, "{{ longspan_name }}", --reason, host reinstalled]
   delegate_to: "{{ longspan_leader }}"
   register: longspan_freed
   changed_when: longspan_freed.rc == 0
-  # 3: nobody had it.
+  # Exit code 3: no such node.
   failed_when: longspan_freed.rc not in [0, 3]
 
-- name: Make a join token
+- name: Create a join token
   ansible.builtin.command:
     argv: >-
       {{ ['longspan', '-o', 'json', 'token', 'create', '--ttl', '15m', '--role', longspan_role,
@@ -27,7 +27,7 @@
   failed_when: false
   register: longspan_token
 
-- name: Say why there is no token
+- name: Check that the token was created
   ansible.builtin.assert:
     that: longspan_token.rc == 0
     fail_msg: "{{ longspan_token.stderr }}"
@@ -47,7 +47,7 @@
   failed_when: false
   register: longspan_joined
 
-- name: Say why it did not join
+- name: Check that the node joined
   ansible.builtin.assert:
     that: longspan_joined.rc == 0
     fail_msg: "{{ longspan_joined.stderr }}"

@@ -1,4 +1,4 @@
-- name: Make the certificate authority, the keys and the configuration
+- name: Create the CA, the keys and the configuration
   ansible.builtin.command:
     argv: >-
       {{ ['longspan', 'init', '--name', longspan_name, '--advertise', longspan_machine.address,

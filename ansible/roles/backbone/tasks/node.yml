@@ -1,6 +1,6 @@
 # Makes this machine a node with the role `longspan_role`, and keeps its settings. `leader` was asked before.
 
-- name: Look for the node
+- name: Check for an existing node
   ansible.builtin.stat:
     path: "{{ longspan_config }}"
   register: longspan_node
@@ -15,7 +15,7 @@
   vars:
     longspan_later: "{{ longspan_node.stat.exists and longspan_starts }}"
 
-- name: Note that the node must be restarted
+- name: Schedule a restart
   when: longspan_node.stat.exists and longspan_starts and longspan_written is changed
   ansible.builtin.group_by:
     key: "longspan_restart_{{ longspan_role }}"

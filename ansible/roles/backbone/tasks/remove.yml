@@ -10,7 +10,7 @@
   ignore_unreachable: true
   register: longspan_shown
 
-- name: Find the controller that leads
+- name: Find the leader
   ansible.builtin.import_tasks: leader.yml
 
 # It ends with an error while somebody still publishes there. Run this again later.
@@ -28,11 +28,11 @@
     state: stopped
     enabled: false
 
-- name: Find the controller that leads now
+- name: Find the new leader
   when: longspan_role == 'controller'
   ansible.builtin.include_tasks: leader.yml
 
-- name: Take the node off the list
+- name: Deregister the node
   when: longspan_shown.stdout | default('-') != ''
   ansible.builtin.command:
     argv: [longspan, node, rm, "{{ id }}", --reason, remove.yml]

@@ -10,6 +10,6 @@
     name: "longspan-{{ longspan_role }}"
     state: restarted
 
-- name: Wait until it is back
+- name: Wait for the node to recover
   when: not ansible_check_mode
   ansible.builtin.import_tasks: wait.yml

@@ -1,7 +1,7 @@
 # Writes the settings of the service of `longspan_role`. With `longspan_later` it only finds out whether they change.
 
 # The service ignores variables that it does not know, and refuses values that do not fit.
-- name: Ask which settings there are
+- name: Read the configuration schema
   when: longspan_settings | length > 0
   ansible.builtin.command: longspan -o json config schema
   changed_when: false
@@ -14,7 +14,7 @@
   when: longspan_settings | length > 0 and longspan_schema.rc == 0
   ansible.builtin.assert:
     that: unknown == []
-    fail_msg: "longspan_settings: `longspan config schema` does not know {{ unknown | join(', ') }}"
+    fail_msg: "longspan_settings: unknown keys {{ unknown | join(', ') }}; see `longspan config schema`"
     quiet: true
   vars:
     unknown: "{{ longspan_settings | difference(longspan_schema.stdout | from_json | map(attribute='key')) }}"
@@ -27,7 +27,7 @@
   check_mode: "{{ ansible_check_mode or longspan_later }}"
   register: longspan_written
 
-- name: Check their values
+- name: Validate the settings
   when: longspan_written is changed and longspan_starts and not ansible_check_mode
   ansible.builtin.command:
     argv: "{{ ['longspan', 'config', 'validate', longspan_config] + ['--set'] | product(sets) | flatten }}"

@@ -1,6 +1,6 @@
 # Brings the new package to this machine. For a play with `serial: 1`.
 
-- name: See that no other node is missing
+- name: Check that all other nodes are healthy
   when: inventory_hostname == ansible_play_hosts_all[0]
   ansible.builtin.include_tasks: whole.yml
   vars:
@@ -14,7 +14,7 @@
   vars:
     longspan_package_state: latest
 
-- name: Wait until its nodes are back
+- name: Wait for the host's nodes to recover
   when: not ansible_check_mode
   ansible.builtin.include_tasks: wait.yml
   loop: "{{ longspan_machine.nodes }}"

@@ -18,15 +18,15 @@
   delay: 2
   failed_when: false
 
-- name: Stop if it is not
+- name: Check that the node is ready
   ansible.builtin.assert:
     that: longspan_ready.content | default('') is match('ready')
     fail_msg: >-
       The {{ longspan_role }} on {{ inventory_hostname }} is not ready: {{ longspan_ready.content | default('', true) | trim
-      or longspan_ready.msg }}. `journalctl -u longspan-{{ longspan_role }}` there tells more. Afterwards run this again.
+      or longspan_ready.msg }}. Check `journalctl -u longspan-{{ longspan_role }}` on that host, then rerun the playbook.
     quiet: true
 
-- name: Wait until the backbone is whole
+- name: Wait until the backbone is healthy
   ansible.builtin.import_tasks: whole.yml
   vars:
     longspan_except: []

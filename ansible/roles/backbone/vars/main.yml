@@ -101,7 +101,7 @@ longspan_away: >-
   {%- for member in state.groups | default([]) | map(attribute='members') | flatten -%}
   {%-   if member.standing in ['away', 'gone', 'lost_disk'] or member.halted %}{% set _ = away.append(member.node) %}{% endif -%}
   {%- endfor -%}
-  {{ away | unique if state else ['a controller that leads'] }}
+  {{ away | unique if state else ['the leader'] }}
 
 # The environment of etcdctl on a member.
 longspan_etcdctl:

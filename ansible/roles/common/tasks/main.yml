@@ -1,7 +1,7 @@
 # The package brings the user, the services and the sizes of the kernel's buffers.
 
 # A machine that keeps its clock with something else, such as chrony, goes on doing so.
-- name: Install what Longspan needs
+- name: Install dependencies
   when: missing | length > 0
   ansible.builtin.apt:
     name: "{{ missing }}"
@@ -18,21 +18,21 @@
     - "'longspan' not in longspan_installed"
   ansible.builtin.include_tasks: package.yml
 
-- name: Write the firewall's rules
+- name: Write the firewall rules
   ansible.builtin.template:
     src: firewall.nft.j2
     dest: /etc/longspan-firewall.nft
     mode: "0644"
   notify: Reload the firewall
 
-- name: Write the firewall's service
+- name: Install the firewall service
   ansible.builtin.copy:
     src: systemd/
     dest: /etc/systemd/system/
     mode: "0644"
     directory_mode: "0755"
 
-- name: Switch the firewall on or off
+- name: Enable or disable the firewall
   when: longspan_starts
   ansible.builtin.systemd:
     name: longspan-firewall

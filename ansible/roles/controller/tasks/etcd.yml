@@ -1,4 +1,4 @@
-- name: Get a certificate for etcd
+- name: Issue an etcd client certificate
   ansible.builtin.include_role:
     name: etcd
     tasks_from: certificate

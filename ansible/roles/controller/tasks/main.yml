@@ -1,4 +1,4 @@
-- name: Get a certificate for etcd
+- name: Issue an etcd client certificate
   when: groups['etcd'] | default([]) | length > 0
   ansible.builtin.include_tasks: etcd.yml
 

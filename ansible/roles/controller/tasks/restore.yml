@@ -1,13 +1,13 @@
 # Only where no controller is left: others have the secrets.
 
-- name: Look for controllers
+- name: Check for existing controllers
   ansible.builtin.stat:
     path: /var/lib/longspan/controller/config.toml
   loop: "{{ groups['controller'] }}"
   delegate_to: "{{ item }}"
   register: longspan_left
 
-- name: Make a controller with the old secrets
+- name: Recreate a controller with the saved secrets
   when: longspan_left.results | selectattr('stat.exists') | list == []
   block:
     - name: Restore the secrets
@@ -17,11 +17,11 @@
       changed_when: true
       no_log: true
 
-    - name: Get a certificate for etcd
+    - name: Issue an etcd client certificate
       when: groups['etcd'] | default([]) | length > 0
       ansible.builtin.include_tasks: etcd.yml
 
-    - name: Make the configuration
+    - name: Create the configuration
       ansible.builtin.include_role:
         name: backbone
         tasks_from: init

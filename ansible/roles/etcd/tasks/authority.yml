@@ -1,4 +1,4 @@
-- name: Restore etcd's certificate authority
+- name: Restore the etcd CA
   ansible.builtin.shell:
     cmd: install -d -m 700 /etc/etcd/authority && base64 -d | tar -C /etc/etcd/authority -xz
     stdin: "{{ longspan_saved.authority }}"

@@ -2,7 +2,7 @@
 # owner. The key is made here and stays here. A certificate is replaced when it has less than 90 days left, or at once with
 # `longspan_renew`.
 
-- name: Ask for a certificate if there is none that lasts
+- name: Create a signing request if the certificate is missing or expires soon
   ansible.builtin.shell: |
     test -d {{ longspan_pem_folder }} || install -d -m 711 {{ longspan_pem_folder }} || exit
     umask 077 && cd {{ longspan_pem_folder }} || exit
@@ -16,7 +16,7 @@
   changed_when: longspan_request.stdout != ''
 
 # Its key never leaves the first member, but for the backup.
-- name: Sign it with etcd's certificate authority
+- name: Sign the request with the etcd CA
   when: longspan_request.stdout | default('') != ''
   ansible.builtin.shell:
     cmd: |
@@ -24,7 +24,7 @@
       umask 077
       if [ ! -e ca.key ]; then
         if {{ (longspan_member != '') | lower }} || [ -e ../pem/etcd-ca.pem ]; then
-          echo 'The key of the certificate authority was lost: name a backup, longspan_backup' >&2
+          echo 'The etcd CA key is missing: set longspan_backup to restore it from a backup' >&2
           exit 1
         fi
         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 7300 -subj '/CN=Longspan etcd' \
@@ -37,7 +37,7 @@
   register: longspan_signed
 
 # One file has the key and its certificate, so that none is ever read with another one's.
-- name: Put it in force
+- name: Install the certificate
   when: longspan_request.stdout | default('') != ''
   ansible.builtin.shell:
     cmd: |

@@ -1,9 +1,9 @@
 # Adds this machine to a cluster that works. For a play with `serial: 1`. One with the same name or address was lost.
 
-- name: Look for a member that works
+- name: Find a healthy etcd member
   ansible.builtin.import_tasks: members.yml
 
-- name: Tell the cluster
+- name: Register the member with the cluster
   ansible.builtin.shell: |
     set -o pipefail
     lost=$(etcdctl member list | awk -F ', ' '$3 == "{{ inventory_hostname }}" || $4 == "{{ url }}" { print $1 }') || exit

@@ -7,20 +7,20 @@
     # It would start as a cluster of its own.
     policy_rc_d: 101
 
-- name: Look for the member's data
+- name: Check for existing member data
   ansible.builtin.stat:
     path: /var/lib/etcd/default/member
   register: longspan_data
 
-- name: Ask the other members whether there is a cluster
+- name: Check for an existing cluster
   when: ansible_play_hosts | map('extract', hostvars, 'longspan_data') | rejectattr('stat.exists') | list != []
   ansible.builtin.import_tasks: members.yml
 
-- name: Restore etcd's certificate authority
+- name: Restore the etcd CA
   when: longspan_backup != ''
   ansible.builtin.import_tasks: authority.yml
 
-- name: Get a certificate
+- name: Issue a member certificate
   ansible.builtin.import_tasks: certificate.yml
   vars:
     longspan_pem_folder: /etc/etcd/pem
@@ -33,7 +33,7 @@
     mode: "0644"
   notify: Restart etcd
 
-- name: Note that the member joins a cluster
+- name: Schedule the member to join the cluster
   when: longspan_starts and not longspan_data.stat.exists and longspan_member != ''
   ansible.builtin.group_by:
     key: longspan_etcd_joins

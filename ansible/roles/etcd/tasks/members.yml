@@ -1,6 +1,6 @@
 # Afterwards `longspan_member` is one that works, or empty.
 
-- name: Look for a member that works
+- name: Find a healthy etcd member
   ansible.builtin.command: etcdctl endpoint health
   environment: "{{ longspan_etcdctl }}"
   loop: "{{ groups['etcd'] | default([]) }}"

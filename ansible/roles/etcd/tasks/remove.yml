@@ -1,8 +1,8 @@
-- name: Look for a member that works
+- name: Find a healthy etcd member
   ansible.builtin.import_tasks: members.yml
 
 # A member that leads hands over. Its certificate authority stays: the backup has it, too.
-- name: Take the member out of the cluster
+- name: Remove the member from the cluster
   ansible.builtin.shell: |
     set -o pipefail
     id=$(etcdctl member list | awk -F ', ' '$3 == "{{ inventory_hostname }}" { print $1 }') || exit

@@ -1,10 +1,10 @@
-- name: Look for a member that works
+- name: Find a healthy etcd member
   ansible.builtin.import_tasks: members.yml
 
-- name: Leave an etcd alone that works
+- name: Refuse to overwrite a healthy etcd
   ansible.builtin.assert:
     that: longspan_member == '' or longspan_restore_anyway | bool
-    fail_msg: "{{ longspan_member }} works. A backup would take its place with longspan_restore_anyway=true only."
+    fail_msg: "etcd on {{ longspan_member }} is healthy. Set longspan_restore_anyway=true to overwrite it with the backup."
     quiet: true
 
 - name: Install and configure etcd

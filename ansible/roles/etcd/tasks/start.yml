@@ -1,6 +1,6 @@
 # Starts a member that has no data yet. Who the other members are is told once, and not kept: it changes with time.
 
-- name: Start etcd with its first members
+- name: Start etcd with the initial cluster configuration
   ansible.builtin.shell:
     cmd: |
       folder=/run/systemd/system/etcd.service.d

@@ -34,12 +34,12 @@
     state: started
   loop: [prometheus, prometheus-alertmanager]
 
-- name: Look for Grafana
+- name: Check whether Grafana is installed
   ansible.builtin.stat:
     path: /etc/grafana/provisioning
   register: longspan_grafana
 
-- name: Give Grafana the dashboard
+- name: Provision the Grafana dashboard
   when: longspan_grafana.stat.exists
   ansible.builtin.template:
     src: "grafana-{{ item }}.yml.j2"

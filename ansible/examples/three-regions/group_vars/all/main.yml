@@ -1,9 +1,9 @@
 ansible_user: admin
 
-# The package on this control machine. Without it the machines install `longspan` from their own apt repositories.
+# The package file on the control node. If unset, hosts install `longspan` from their own apt repositories.
 longspan_package: "{{ inventory_dir }}/longspan_0.1.0-1_amd64.deb"
 
-# Who hears of alerts: a receiver of Alertmanager.
+# The Alertmanager receiver for all alerts.
 longspan_alert_receiver:
   webhook_configs:
     - url: "{{ vault_alert_webhook }}"

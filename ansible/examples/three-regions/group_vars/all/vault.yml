@@ -1,3 +1,3 @@
-# Write your own values, then: ansible-vault encrypt vault.yml
+# Set your own values, then run: ansible-vault encrypt vault.yml
 longspan_backup_password: ""
 vault_alert_webhook: https://chat.example.org/hooks/longspan
