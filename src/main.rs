@@ -1,4 +1,4 @@
-//! The program `longspan`: all server roles, `longspan up`, and the commands for operators.
+//! The `longspan` binary: all server roles, `longspan up`, and the commands for operators.
 
 mod admin;
 mod channel;

@@ -200,7 +200,7 @@ impl Controller {
             tokio::spawn(shutdown.clone().run_until_cancelled_owned(keep));
         }
         if let Some(url) = self.announced {
-            let (store, id) = (self.handle.store.clone(), self.config.id);
+            let (store, id) = (self.handle.store.clone(), self.config.id.clone());
             let keep = async move { driver::announce::keep(&*store, &id, &url).await };
             tokio::spawn(shutdown.clone().run_until_cancelled_owned(keep));
         }
@@ -212,6 +212,7 @@ impl Controller {
         let joining = grpc::enrolment::Service::new(self.handle.clone(), self.enrolment.clone());
         let services = (nodes, joining);
         let app = App::new(
+            self.config.id,
             self.handle,
             &admin_token,
             (self.http_url, &self.grpc_url),

@@ -14,21 +14,21 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Checks a file, and the files that it names, with environment and --set over it
+    /// Validate a configuration file and the files it refers to
     ///
-    /// It refuses what the role would refuse at its start, or could not work with. It starts nothing.
+    /// Applies environment variables and --set, then runs the startup checks of the role without starting it.
     Validate {
         #[command(flatten)]
         which: Which,
-        /// Only keys and values: for a machine that does not have the files
+        /// Check only keys and values, not the files they refer to
         #[arg(long)]
         keys_only: bool,
     },
-    /// What is in force, and where each value comes from
+    /// Show the effective configuration and the source of each value
     Show(Which),
-    /// All keys
+    /// List all configuration keys
     Schema {
-        /// Only of this role
+        /// List only this role's keys
         #[arg(long)]
         role: Option<Role>,
     },
@@ -37,12 +37,12 @@ pub enum Verb {
 /// A configuration file and what changes it.
 #[derive(Debug, clap::Args)]
 pub struct Which {
-    /// The file
+    /// The configuration file
     file: PathBuf,
-    /// For which role; the one the file looks like if it is not told
+    /// The role [default: inferred from the file]
     #[arg(long)]
     role: Option<Role>,
-    /// Sets one key, over file and environment
+    /// Set a key, overriding the file and the environment
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
 }
@@ -84,7 +84,7 @@ pub fn run(verb: Verb, context: &Context) -> Outcome {
                     json!({ "key": key.path, "value": value, "source": source.to_string() })
                 })
                 .collect();
-            let columns = [("KEY", "/key"), ("VALUE", "/value"), ("FROM", "/source")];
+            let columns = [("KEY", "/key"), ("VALUE", "/value"), ("SOURCE", "/source")];
             output::list(context.format, &shown, &columns)
         }
         Verb::Schema { role } => {
@@ -109,7 +109,7 @@ pub fn run(verb: Verb, context: &Context) -> Outcome {
                     ("DEFAULT", "/default"),
                     ("REQUIRED", "/required"),
                     ("RELOADS", "/reloads"),
-                    ("MEANING", "/doc"),
+                    ("DESCRIPTION", "/doc"),
                 ],
             )
         }

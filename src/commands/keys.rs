@@ -15,43 +15,43 @@ use crate::token;
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Makes a key and prints its secret, once
+    /// Create a signing key; its secret is shown only once
     Create {
         #[command(flatten)]
         file: KeyFile,
-        /// The key's id (a token's kid or iss)
+        /// The key's ID (a token's kid or iss)
         #[arg(long)]
         id: String,
     },
-    /// The ids of all keys; never their secrets
+    /// List signing keys, without their secrets
     Ls {
         #[command(flatten)]
         file: KeyFile,
     },
-    /// Signs a token for one user of one room
+    /// Sign an access token for one user of one room
     Token {
         #[command(flatten)]
         file: KeyFile,
-        /// Signs with this key; the file's first one if it is not told
+        /// Sign with this key [default: the first in the file]
         #[arg(long)]
         id: Option<String>,
-        /// The room it opens
+        /// The room
         #[arg(long)]
         room: String,
-        /// Whose room it is
+        /// The room's tenant
         #[arg(long)]
         tenant: Option<String>,
-        /// Who brings it; the same identity takes over its own stream
+        /// The user's identity; a new connection with the same identity takes over the stream
         #[arg(long, default_value = "guest")]
         identity: String,
-        /// May publish
+        /// Allow publishing
         #[arg(long)]
         publish: bool,
-        /// How long it is good, such as 90s, 30m or 8h
+        /// Expire after this time, such as 90s, 30m or 8h
         #[arg(long, default_value = "8h", value_parser = output::duration)]
         ttl: std::time::Duration,
     },
-    /// Keys that encoders keep, each for one stream
+    /// Manage stream keys, with which encoders publish
     #[command(subcommand)]
     Stream(stream_keys::Verb),
 }
@@ -59,7 +59,7 @@ pub enum Verb {
 /// The option that names the key file.
 #[derive(Debug, clap::Args)]
 pub struct KeyFile {
-    /// The file of the keys; that of the running `up` if it is not told
+    /// The key file [default: that of the local controller or of `longspan up`]
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
 }
@@ -75,7 +75,7 @@ impl KeyFile {
         let dir = context.data_dir()?;
         let running = data_dir::running(&dir)?.ok_or_else(|| {
             Failure::failed(format!(
-                "name the edges' auth.jwt_keys with --file; no longspan up runs in {}",
+                "no key file: pass the edges' auth.jwt_keys with --file (longspan up is not running in {})",
                 dir.display()
             ))
         })?;
@@ -90,7 +90,7 @@ pub fn run(verb: Verb, context: &Context) -> Outcome {
             let file = file.path(context)?;
             let secret = jwt_keys::create(&file, &id)?;
             eprintln!(
-                "longspan: {} holds key {id} now; edges that joined by a token take it within seconds, others at the next SIGHUP or start",
+                "longspan: added key {id} to {}; edges that joined with a token load it within seconds, others on SIGHUP or restart",
                 file.display()
             );
             output::object(context.format, &json!({ "id": id, "secret": secret }))

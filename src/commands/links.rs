@@ -3,38 +3,46 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use longspan_api::{Delivery, Link, LinkMetrics, LinkRequest};
 use longspan_command::{
-    Context, Failure, Format, Outcome, Watch, failure::hint, http::escape, output,
+    Context, Failure, Outcome, Watch,
+    failure::hint,
+    fields,
+    http::escape,
+    output::{self, percent},
+    table,
 };
 use serde_json::Value;
 
 use super::{
     cost::{Cost, tenths},
-    overrides::{Reason, Ttl, override_value, print_change},
+    overrides::{self, Reason, Ttl, change},
 };
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// All links as they are measured, each direction by itself
+    /// List links with their measurements, one row per direction
     Ls(Watch),
-    /// One direction of a link
+    /// Show the details of one direction of a link
     Show {
         /// The sending node
         from: String,
         /// The receiving node
         to: String,
-        /// Over which net
+        /// The network
         #[arg(long, default_value = "internet")]
         net: String,
         #[command(flatten)]
         watch: Watch,
     },
-    /// No path takes a link any more, in this direction
+    /// Cordon one direction of a link so that routes avoid it
     ///
-    /// It is avoided even where nothing else reaches: whoever depends on it gets nothing. The other
-    /// direction is a cordon of its own. To make a link the last resort instead: `link cost --add`.
+    /// The controller leaves the link out of all route tables. This is not a firewall: a node that has no other
+    /// path still tries its connected neighbours as a last resort, also over a cordoned link, and an edge still
+    /// sends the streams published there to the relays it is attached to. To keep a room's media out of a country,
+    /// use `room policy --residency`. To keep the link in the route tables as a backup, use `link cost --add`.
     ///
-    /// It does not keep an edge from sending what is published there to the relays it is attached to.
+    /// The opposite direction needs its own cordon.
     Cordon {
         #[command(flatten)]
         ends: Ends,
@@ -43,14 +51,14 @@ pub enum Verb {
         #[command(flatten)]
         ttl: Ttl,
     },
-    /// Takes a cordon back
+    /// Uncordon one direction of a link so that routes can use it
     Uncordon {
         #[command(flatten)]
         ends: Ends,
         #[command(flatten)]
         why: Reason,
     },
-    /// Makes a link cost more (or less) than is measured, in this direction
+    /// Raise or lower the routing cost of one direction of a link
     Cost {
         #[command(flatten)]
         ends: Ends,
@@ -61,8 +69,9 @@ pub enum Verb {
         #[command(flatten)]
         ttl: Ttl,
     },
-    /// Says what a GB over a link costs, in this direction: within a room's latency budget the
-    /// cheapest path wins
+    /// Set the price per GB of one direction of a link
+    ///
+    /// The cheapest path within a room's latency budget is chosen.
     Price {
         #[command(flatten)]
         ends: Ends,
@@ -82,7 +91,7 @@ pub struct Ends {
     from: String,
     /// The receiving node
     to: String,
-    /// Over which net; all if it is not told
+    /// The network [default: all]
     #[arg(long)]
     net: Option<String>,
 }
@@ -91,13 +100,13 @@ pub struct Ends {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub struct Amount {
-    /// Added to what is measured, such as 20ms; at most 10s
+    /// Add to the measured cost, such as 20ms; at most 10s
     #[arg(long, value_name = "TIME", value_parser = output::duration)]
     add: Option<Duration>,
-    /// Multiplies what is measured, 0.1 to 100
+    /// Multiply the measured cost, 0.1 to 100
     #[arg(long, value_name = "NUMBER", value_parser = output::number)]
     factor: Option<f64>,
-    /// As it is measured
+    /// Use the measured cost again
     #[arg(long)]
     clear: bool,
 }
@@ -106,191 +115,208 @@ pub struct Amount {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub struct PerGb {
-    /// Of a GB, in your currency, 0 to 1000
+    /// Price per GB in your currency, 0 to 1000
     #[arg(value_parser = output::number, allow_negative_numbers = true)]
     price: Option<f64>,
-    /// Nothing, as if none had ever been said
+    /// Remove the price
     #[arg(long)]
     clear: bool,
 }
 
-impl Ends {
-    fn path(&self, verb: &str) -> String {
-        format!("/links/{}/{}/{verb}", escape(&self.from), escape(&self.to))
-    }
-
-    fn add_to(&self, body: &mut Value) {
-        if let Some(net) = &self.net {
-            body["net"] = net.as_str().into();
-        }
-    }
-}
-
-/// A line on how frames cross a link, and why; `None` if its sender has not said.
-pub(super) fn delivery_text(from: &Value, to: &Value, delivery: &Value) -> Option<String> {
-    let [from, to, mode, why] = [from, to, &delivery["mode"], &delivery["why"]].map(Value::as_str);
-    Some(format!("{} to {}: {}, as {}\n", from?, to?, mode?, why?))
-}
-
 pub async fn run(verb: Verb, context: &Context) -> Outcome {
-    let api = context.api()?;
-    let post = async |ends: &Ends, verb: &str, mut body: Value| {
-        ends.add_to(&mut body);
-        api.post(&ends.path(verb), &body).await
+    let set = async |ends: Ends, operation, why: Reason, values: LinkRequest, result| {
+        let (from, to) = (escape(&ends.from), escape(&ends.to));
+        let (reason, owner, net) = (Some(why.reason), why.owner.name(), ends.net);
+        let body = LinkRequest {
+            reason,
+            owner,
+            net,
+            ..values
+        };
+        change(
+            context,
+            &format!("/links/{from}/{to}/{operation}"),
+            &body,
+            result,
+        )
+        .await
     };
-    let links = async || Outcome::Ok(output::items(api.get("/links").await?));
+    let none = LinkRequest::default();
     match verb {
-        Verb::Ls(watch) => {
-            let columns = [
-                ("FROM", "/from"),
-                ("TO", "/to"),
-                ("NET", "/net"),
-                ("UP", "/up"),
-                ("RTT MS", "/rtt_ms"),
-                ("COST MS", "/cost"),
-                ("DELAY", "/delay"),
-                ("JITTER", "/jitter"),
-                ("REPAIR", "/repair"),
-                ("HOP", "/hop"),
-                ("ADDED", "/added"),
-                ("LOSS", "/loss"),
-                ("MBIT/S", "/rate_mbps"),
-                ("OF", "/capacity_mbps"),
-                ("A GB", "/price"),
-                ("DELIVERY", "/delivery/mode"),
-                ("ASKED", "/asked"),
-            ];
-            let show = async || {
-                let mut links = links().await?;
-                if context.format == Format::Table {
-                    links.iter_mut().for_each(add_cells);
-                }
-                output::list(context.format, &links, &columns)?;
-                let reason =
-                    |link: &Value| delivery_text(&link["from"], &link["to"], &link["delivery"]);
-                let repaired = links
-                    .iter()
-                    .filter(|link| link["delivery"]["mode"] != "streams");
-                let reasons: String = repaired.filter_map(reason).collect();
-                if context.format == Format::Table && !reasons.is_empty() {
-                    output::print(&format!("\n{reasons}"))?;
-                }
-                Ok(())
-            };
-            watch.repeat(show).await
-        }
+        Verb::Ls(watch) => context.show("/links", watch, list).await,
         Verb::Show {
             from,
             to,
             net,
             watch,
         } => {
+            let api = context.api()?;
             let show = async || {
-                let links = links().await?;
-                let found = links.iter().find(|link| {
-                    link["from"] == from.as_str()
-                        && link["to"] == to.as_str()
-                        && link["net"].as_str().unwrap_or("internet") == net
-                });
-                match found {
-                    Some(link) => output::object(context.format, link),
-                    None => Err(link_not_found(&links, &from, &to, &net)),
-                }
+                let json: Vec<Value> = api.read("/links").await?;
+                let links: Vec<Link> = json.iter().map(output::decode).collect::<Outcome<_>>()?;
+                output::show(context.format, &json[find(&links, &from, &to, &net)?], show)
             };
             watch.repeat(show).await
         }
         Verb::Cordon { ends, why, ttl } => {
-            let mut body = why.body();
-            ttl.add_to(&mut body);
-            let answer = post(&ends, "cordon", body).await?;
-            print_change(context.format, &answer, "cordoned")
+            let ttl_s = ttl.seconds();
+            set(
+                ends,
+                "cordon",
+                why,
+                LinkRequest { ttl_s, ..none },
+                "cordoned",
+            )
+            .await
         }
-        Verb::Uncordon { ends, why } => {
-            let answer = post(&ends, "uncordon", why.body()).await?;
-            print_change(context.format, &answer, "not cordoned")
-        }
+        Verb::Uncordon { ends, why } => set(ends, "uncordon", why, none, "uncordoned").await,
+        Verb::Cost {
+            ends, cost, why, ..
+        } if cost.clear => set(ends, "cost", why, none, "cleared").await,
         Verb::Cost {
             ends,
             cost,
             why,
             ttl,
         } => {
-            let mut body = why.body();
-            if let Some(add) = cost.add {
-                body["added_ms"] = (add.as_secs_f64() * 1_000.0).into();
-            }
-            if let Some(factor) = cost.factor {
-                body["factor"] = factor.into();
-            }
-            if !cost.clear {
-                ttl.add_to(&mut body);
-            }
-            let text = if cost.clear { "as measured" } else { "changed" };
-            print_change(context.format, &post(&ends, "cost", body).await?, text)
+            let values = LinkRequest {
+                added_ms: cost.add.map(|add| add.as_secs_f64() * 1_000.0),
+                factor: cost.factor,
+                ttl_s: ttl.seconds(),
+                ..none
+            };
+            set(ends, "cost", why, values, "set").await
         }
+        Verb::Price {
+            ends, price, why, ..
+        } if price.clear => set(ends, "price", why, none, "cleared").await,
         Verb::Price {
             ends,
             price,
             why,
             ttl,
         } => {
-            let mut body = why.body();
-            if let Some(price) = price.price {
-                body["price"] = price.into();
-                ttl.add_to(&mut body);
-            }
-            let text = if price.clear { "none" } else { "changed" };
-            print_change(context.format, &post(&ends, "price", body).await?, text)
+            let (price, ttl_s) = (price.price, ttl.seconds());
+            set(
+                ends,
+                "price",
+                why,
+                LinkRequest {
+                    price,
+                    ttl_s,
+                    ..none
+                },
+                "set",
+            )
+            .await
         }
     }
 }
 
-/// Adds what the table shows: the parts of the cost, and what operators asked for.
-fn add_cells(link: &mut Value) {
-    let part = |name: &str| link[name].as_f64();
-    if let Some(total) = part("cost_ms") {
-        let parts = ["jitter_ms", "repair_ms", "hop_ms", "operator_ms"];
-        let cost = Cost::new(total, parts.map(|name| part(name).unwrap_or_default()));
-        link["rtt_ms"] = part("rtt_ms").map(tenths).into();
-        link["cost"] = cost.total.into();
-        link["delay"] = cost.delay.into();
-        for (name, part) in ["jitter", "repair", "hop", "added"].iter().zip(cost.parts) {
-            link[*name] = part.into();
-        }
-    }
-    let asked = link["overrides"].as_array().into_iter().flatten();
-    let text = |asked: &Value| match override_value(asked) {
-        value if value.is_empty() => asked["kind"].clone(),
-        value => value.into(),
-    };
-    link["asked"] = asked.map(text).collect();
+/// A line on how frames are sent over a link, and why.
+pub fn delivery_text(from: &str, to: &str, Delivery { mode, why }: &Delivery) -> String {
+    format!("{from} → {to} uses {mode}: {why}\n")
 }
 
-/// The error for an unknown link, with suggestions for its ends.
-fn link_not_found(links: &[Value], from: &str, to: &str, net: &str) -> Failure {
-    let known = |end: &'static str| links.iter().filter_map(move |link| link[end].as_str());
-    let unknown = |name: &str, end: &'static str| match known(end).any(|known| known == name) {
-        true => String::new(),
-        false => hint(name, known(end)),
-    };
-    let near = format!("{}{}", unknown(from, "from"), unknown(to, "to"));
-    Failure::not_found(format!(
-        "no link from {from} to {to} over {net}{near}; longspan link ls lists all"
+/// The parts are jitter, repair, hop and added.
+fn cost(link: &LinkMetrics) -> Option<Cost<4>> {
+    let parts = [
+        link.jitter_ms,
+        link.repair_ms,
+        link.hop_ms,
+        link.operator_ms,
+    ];
+    Some(Cost::new(
+        link.cost_ms?,
+        parts.map(Option::unwrap_or_default),
     ))
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn an_unknown_link_has_a_suggestion() {
-        let links = [json!({"from": "hk-relay-1", "to": "sg-relay-1", "net": "internet"})];
-        let message = link_not_found(&links, "hk-relay-1", "sg-rely-1", "internet").to_string();
-        assert!(message.contains("did you mean sg-relay-1?"), "{message}");
-        let message = link_not_found(&links, "hk-relay-1", "sg-relay-1", "leased").to_string();
-        assert!(!message.contains("did you mean"), "{message}");
+fn list(links: Vec<Link>) -> String {
+    let rows = links
+        .iter()
+        .map(|it| (&it.link, cost(&it.link), &it.overrides));
+    let table = table! { (link, cost, set) in rows;
+        "FROM" => link.from,
+        "TO" => link.to,
+        "NET" => link.net,
+        "UP" => link.up,
+        "RTT MS" => link.rtt_ms.map(tenths),
+        "COST MS" => cost.map(|cost| cost.total),
+        "DELAY" => cost.map(|cost| cost.delay),
+        "JITTER" => cost.map(|cost| cost.parts[0]),
+        "REPAIR" => cost.map(|cost| cost.parts[1]),
+        "HOP" => cost.map(|cost| cost.parts[2]),
+        "ADDED" => cost.map(|cost| cost.parts[3]),
+        "LOSS %" => link.loss.map(percent),
+        "MBIT/S" => link.rate_mbps,
+        "CAPACITY" => link.capacity_mbps,
+        "PRICE/GB" => link.price,
+        "DELIVERY" => link.delivery.as_ref().map(|it| &it.mode),
+        "OVERRIDE" => output::join(set.iter().map(|it| overrides::summary(&it.effect, "")), ", "),
+    };
+    let notes = links.iter().filter_map(|Link { link, .. }| {
+        let delivery = link.delivery.as_ref().filter(|it| it.mode != "streams")?;
+        Some(delivery_text(&link.from, &link.to, delivery))
+    });
+    match notes.collect::<String>() {
+        notes if notes.is_empty() => table,
+        notes => format!("{table}\n{notes}"),
     }
+}
+
+fn show(
+    Link {
+        link,
+        overrides,
+        since_ms,
+    }: Link,
+) -> String {
+    let ms = |ms: Option<f64>| ms.map(|ms| format!("{} ms", tenths(ms)));
+    let cost = cost(&link);
+    let state = if link.up { "up" } else { "down" };
+    fields! {
+        "From" => link.from,
+        "To" => link.to,
+        "Network" => link.net,
+        "State" => format!("{state} since {}", output::utc_time(since_ms)),
+        "Neighbours" => link.neighbours,
+        "RTT" => ms(link.rtt_ms),
+        "Usual RTT" => ms(link.usual_rtt_ms),
+        "Cost" => ms(link.cost_ms),
+        "  Delay" => ms(cost.map(|cost| cost.delay)),
+        "  Jitter" => ms(link.jitter_ms),
+        "  Repair" => ms(link.repair_ms),
+        "  Hop" => ms(link.hop_ms),
+        "  Added" => ms(link.operator_ms),
+        "Packet loss" => link.loss.map(|loss| format!("{} %", percent(loss))),
+        "Bitrate" => format!("{} Mbit/s", output::text(&link.rate_mbps)),
+        "Capacity" => format!("{} Mbit/s", link.capacity_mbps),
+        "Near capacity" => link.full,
+        "Price/GB" => link.price,
+        "Delivery" => link.delivery.as_ref().map(|it| format!("{}: {}", it.mode, it.why)),
+        "Overrides" => output::join(overrides.iter().map(overrides::details), "; "),
+    }
+}
+
+/// The position of a link. The error suggests similar names for its ends.
+fn find(links: &[Link], from: &str, to: &str, net: &str) -> Outcome<usize> {
+    let ends = links
+        .iter()
+        .map(|it| [&*it.link.from, &*it.link.to, &*it.link.net]);
+    ends.clone()
+        .position(|it| it == [from, to, net])
+        .ok_or_else(|| {
+            let near = |name: &str, end: usize| {
+                let known = ends.clone().map(|it| it[end]);
+                match known.clone().any(|known| known == name) {
+                    true => String::new(),
+                    false => hint(name, known),
+                }
+            };
+            let near = near(from, 0) + &near(to, 1);
+            Failure::not_found(format!(
+                "no link from {from} to {to} over {net}{near}; see longspan link ls"
+            ))
+        })
 }

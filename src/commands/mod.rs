@@ -1,8 +1,12 @@
 //! The command line.
 
+mod audit;
 mod configs;
 mod cost;
 mod drain;
+mod event_text;
+mod events;
+mod globals;
 mod keys;
 mod lab;
 mod links;
@@ -12,12 +16,14 @@ mod room_move;
 mod room_policy;
 mod rooms;
 mod routes;
+mod status;
 mod stream_keys;
 mod tokens;
+mod wait;
 
 use std::{env, ffi::OsString, path::PathBuf, process::exit};
 
-use clap::{CommandFactory, Parser, Subcommand, error::ErrorKind};
+use clap::{Command, CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 use clap_complete::Shell;
 use longspan_command::{Context, Failure, Outcome, Role, block_on, output};
 
@@ -27,7 +33,7 @@ use crate::{join, netcheck, role, top, up};
 #[derive(Debug, Parser)]
 #[command(
     name = "longspan",
-    version,
+    version = env!("LONGSPAN_VERSION"),
     max_term_width = 100,
     disable_help_subcommand = false
 )]
@@ -42,67 +48,79 @@ pub struct Cli {
 enum Verb {
     Up(up::Options),
     Init(join::init::Init),
-    /// Tokens with which machines join
+    /// Manage join tokens, with which machines join the backbone
     #[command(subcommand)]
     Token(tokens::Verb),
     Join(join::Join),
-    /// Runs a controller
+    /// Run a controller
     Controller(role::Options),
-    /// Runs a relay
+    /// Run a relay
     Relay(role::Options),
-    /// Runs an edge
+    /// Run an edge
     Edge(role::Options),
-    /// Nodes: relays and edges
+    Status(status::Options),
+    Events(events::Events),
+    /// Inspect and manage relays and edges
     #[command(subcommand)]
     Node(nodes::Verb),
-    /// Links between nodes, each direction by itself
+    /// Inspect and manage the links between nodes
     #[command(subcommand)]
     Link(links::Verb),
-    /// Rooms and the streams in them
+    /// Inspect and manage rooms and their streams
     #[command(subcommand)]
     Room(rooms::Verb),
-    /// Route tables, and why they are as they are
+    /// Inspect, explain and pin routes
     #[command(subcommand)]
     Route(routes::Verb),
-    /// What operators ask for: cordons, drains, costs, pins
+    /// Inspect overrides: cordons, drains, costs, prices and pins
     #[command(subcommand)]
     Override(overrides::Override),
-    /// Who changed what
+    /// Read the audit log
     #[command(subcommand)]
-    Audit(overrides::Audit),
+    Audit(audit::Verb),
     Netcheck(netcheck::Netcheck),
     Top(top::Top),
-    /// Keys of users' tokens, and keys for encoders
+    /// Manage signing keys, access tokens and stream keys
     #[command(subcommand)]
     Key(keys::Verb),
-    /// The emulated world: faults in that of `up`, and labs for any program
+    /// Inject faults into the emulated network of `up`, or run any program in one
     #[command(subcommand)]
     Lab(lab::Verb),
-    /// What things cost here, measured on real processes
+    /// Run benchmarks on this machine
     #[cfg(feature = "bench")]
     Bench(longspan_bench::Bench),
-    /// Not in this build: benches
+    /// Run benchmarks (not in this build)
     #[cfg(not(feature = "bench"))]
     Bench(lab::NotBuilt),
-    /// Configuration files
+    /// Validate and inspect configuration files
     #[command(subcommand)]
     Config(configs::Verb),
-    /// Prints a completion script
+    /// Print a shell completion script
     Completion {
-        /// For which shell
+        /// The shell
         shell: Shell,
     },
-    /// Writes the manual pages of all commands into a folder, for packages
+    /// Write the manual pages of all commands to a directory
     #[command(hide = true)]
     Manual {
-        /// The folder
+        /// The directory
         folder: PathBuf,
     },
 }
 
+fn command() -> Command {
+    globals::hide_unused(Cli::command())
+}
+
+fn try_parse(
+    args: impl IntoIterator<Item = impl Into<OsString> + Clone>,
+) -> Result<Cli, clap::Error> {
+    Cli::from_arg_matches(&command().try_get_matches_from(args)?)
+}
+
 /// Parses the command line. Prints help and version, and exits then.
 pub fn parse() -> Outcome<Cli> {
-    Cli::try_parse().map_err(|error| match error.kind() {
+    try_parse(env::args_os()).map_err(|error| match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => error.exit(),
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             let _ = error.print();
@@ -153,12 +171,14 @@ pub fn run(cli: Cli) -> Outcome {
         Verb::Controller(options) => role::run(Role::Controller, &options),
         Verb::Relay(options) => role::run(Role::Relay, &options),
         Verb::Edge(options) => role::run(Role::Edge, &options),
+        Verb::Status(options) => block_on(status::run(options, context)),
+        Verb::Events(options) => block_on(events::run(options, context)),
         Verb::Node(verb) => block_on(nodes::run(verb, context)),
         Verb::Link(verb) => block_on(links::run(verb, context)),
         Verb::Room(verb) => block_on(rooms::run(verb, context)),
         Verb::Route(verb) => block_on(routes::run(verb, context)),
-        Verb::Override(verb) => block_on(overrides::overrides(verb, context)),
-        Verb::Audit(verb) => block_on(overrides::audit(verb, context)),
+        Verb::Override(verb) => block_on(overrides::run(verb, context)),
+        Verb::Audit(verb) => block_on(audit::run(verb, context)),
         Verb::Netcheck(netcheck) => block_on(netcheck::run(&netcheck, context)),
         Verb::Top(top) => block_on(top::run(&top, context)),
         Verb::Key(verb) => keys::run(verb, context),
@@ -170,10 +190,10 @@ pub fn run(cli: Cli) -> Outcome {
         Verb::Config(verb) => configs::run(verb, context),
         Verb::Completion { shell } => {
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Cli::command(), "longspan", &mut script);
+            clap_complete::generate(shell, &mut command(), "longspan", &mut script);
             output::print(&String::from_utf8_lossy(&script))
         }
-        Verb::Manual { folder } => clap_mangen::generate_to(Cli::command(), &folder)
+        Verb::Manual { folder } => clap_mangen::generate_to(command(), &folder)
             .map_err(|error| Failure::failed(format!("{}: {error}", folder.display()))),
     }
 }
@@ -184,12 +204,40 @@ mod tests {
 
     #[test]
     fn the_command_line_is_valid() {
-        Cli::command().debug_assert();
+        command().debug_assert();
+    }
+
+    #[test]
+    fn unused_global_options_are_hidden_and_still_accepted() {
+        let help = |args: &[&str]| {
+            let line = [&["longspan"], args, &["--help"]].concat();
+            try_parse(line).expect_err("the help").to_string()
+        };
+        for (args, output, controller) in [
+            (&["node", "ls"][..], true, true),
+            (&["key", "stream", "ls"], true, true),
+            (&["key", "ls"], true, false),
+            (&["config", "show"], true, false),
+            (&["relay"], false, false),
+        ] {
+            let help = help(args);
+            let shown = (help.contains("--output <"), help.contains("--controller <"));
+            assert_eq!(shown, (output, controller), "{help}");
+        }
+        for line in [
+            "longspan -o json --data-dir /d --controller x completion bash",
+            "longspan completion bash -o json --data-dir /d --token-file x",
+            "longspan config --data-dir /d schema -o json --controller x",
+        ] {
+            let context = try_parse(line.split(' ')).expect(line).context;
+            assert_eq!(context.format, longspan_command::Format::Json, "{line}");
+            assert_eq!(context.given_data_dir(), Some("/d".as_ref()), "{line}");
+        }
     }
 
     #[test]
     fn errors_are_one_line() {
-        let error = Cli::try_parse_from(["longspan", "nod", "ls"]).expect_err("refused");
+        let error = try_parse(["longspan", "nod", "ls"]).expect_err("refused");
         let failure = one_line(&error, ["nod", "ls"].map(OsString::from));
         assert!(failure.to_string().contains("nod"), "{failure}");
         assert!(failure.to_string().contains("node"), "{failure}");
@@ -218,7 +266,7 @@ mod tests {
             &["lab", "run", "--regions", "hk,sg", "--", "ls", "-l"],
         ] {
             let line = ["longspan"].iter().chain(args);
-            let failure = run(Cli::try_parse_from(line).expect("any arguments")).expect_err("none");
+            let failure = run(try_parse(line).expect("any arguments")).expect_err("none");
             assert!(failure.to_string().contains("no benchmarks"), "{failure}");
         }
     }

@@ -1,27 +1,31 @@
 //! `longspan node …`
 
 use clap::Subcommand;
-use longspan_command::{Context, Format, Outcome, Watch, http::escape, output};
-
-use serde_json::Value;
+use longspan_api::{MembershipRequest, Node, NodeRequest, NodeState};
+use longspan_command::{
+    Context, Outcome, Watch, fields,
+    http::escape,
+    output::{self, utc_time},
+    table,
+};
 
 use super::{
     drain,
-    overrides::{Owner, Reason, Ttl, print_change},
+    overrides::{self, Owner, Reason, Ttl, change},
 };
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// All nodes
+    /// List nodes
     Ls(Watch),
-    /// One node
+    /// Show the details of a node
     Show {
-        /// Its name
+        /// The relay or edge
         id: String,
         #[command(flatten)]
         watch: Watch,
     },
-    /// No path crosses a relay any more, or nobody is sent to an edge any more
+    /// Cordon a node so that routes avoid the relay, or new users avoid the edge
     Cordon {
         /// The relay or edge
         id: String,
@@ -30,119 +34,137 @@ pub enum Verb {
         #[command(flatten)]
         ttl: Ttl,
     },
-    /// Takes a cordon back
-    Uncordon {
-        /// The relay or edge
-        id: String,
-        #[command(flatten)]
-        why: Reason,
-    },
+    /// Uncordon a node so that it takes new traffic
+    Uncordon(Target),
     Drain(drain::Drain),
-    /// Takes a drain back
-    Undrain {
-        /// The relay or edge
-        id: String,
-        #[command(flatten)]
-        why: Reason,
-    },
-    /// Shuts a node out whose machine was stolen or sold: its certificates are refused everywhere
-    Revoke {
-        /// The relay or edge
-        id: String,
-        #[command(flatten)]
-        why: Reason,
-    },
-    /// Takes a revocation back
-    Unrevoke {
-        /// The relay or edge
-        id: String,
-        #[command(flatten)]
-        why: Reason,
-    },
-    /// Takes a node that is gone off the list; a revocation stays
+    /// Cancel a drain so that the node takes traffic again
+    Undrain(Target),
+    /// Revoke the certificates of a stolen or retired node so that it cannot connect
+    Revoke(Target),
+    /// Accept a revoked node's certificates again
+    Unrevoke(Target),
+    /// Remove a node that is down from the list; a revocation stays in effect
     Rm {
         /// The relay or edge
         id: String,
-        /// Why; it stands in the audit
-        #[arg(long, value_name = "TEXT", default_value = "it is gone")]
+        /// Reason for the audit log
+        #[arg(long, value_name = "TEXT", default_value = "decommissioned")]
         reason: String,
         #[command(flatten)]
         owner: Owner,
     },
 }
 
-/// `down` becomes `down since` and the time.
-fn say_since_when(node: &mut Value) {
-    if let (Some("down"), Some(down_ms)) = (node["state"].as_str(), node["down_ms"].as_u64()) {
-        node["state"] = format!("down since {}", output::utc_time(down_ms)).into();
-    }
+#[derive(Debug, clap::Args)]
+pub struct Target {
+    /// The relay or edge
+    id: String,
+    #[command(flatten)]
+    why: Reason,
+}
+
+fn path(id: &str, below: &str) -> String {
+    format!("/nodes/{}{below}", escape(id))
 }
 
 pub async fn run(verb: Verb, context: &Context) -> Outcome {
-    let api = context.api()?;
-    let post = async |id: &str, verb: &str, body: Value| {
-        let path = format!("/nodes/{}/{verb}", escape(id));
-        api.post(&path, &body).await
+    let set = async |id: &str, operation, why: Reason, ttl_s, result| {
+        let (reason, owner) = (Some(why.reason), why.owner.name());
+        let body = NodeRequest {
+            reason,
+            owner,
+            ttl_s,
+            ..NodeRequest::default()
+        };
+        change(context, &path(id, operation), &body, result).await
     };
-    let nodes = async || Outcome::Ok(output::items(api.get("/nodes").await?));
+    let membership = async |id: &str, operation, why: Reason, result| {
+        let (reason, owner) = (why.reason, why.owner.name());
+        let body = MembershipRequest { reason, owner };
+        change(context, &path(id, operation), &body, result).await
+    };
     match verb {
-        Verb::Ls(watch) => {
-            let columns = [
-                ("ID", "/id"),
-                ("ROLE", "/role"),
-                ("REGION", "/region"),
-                ("CITY", "/city"),
-                ("STATE", "/state"),
-                ("CERTIFICATE", "/certificate"),
-                ("ATTACHED", "/attached"),
-                ("HTTP", "/http"),
-                ("RTMP", "/rtmp"),
-                ("ADMIN", "/admin"),
-            ];
-            let listed = async || {
-                let mut nodes = nodes().await?;
-                if context.format == Format::Table {
-                    nodes.iter_mut().for_each(say_since_when);
-                }
-                output::list(context.format, &nodes, &columns)
-            };
-            watch.repeat(listed).await
-        }
-        Verb::Show { id, watch } => {
-            let path = format!("/nodes/{}", escape(&id));
-            watch
-                .repeat(async || output::object(context.format, &api.get(&path).await?))
-                .await
-        }
-        Verb::Cordon { id, why, ttl } => {
-            let mut body = why.body();
-            ttl.add_to(&mut body);
-            print_change(
-                context.format,
-                &post(&id, "cordon", body).await?,
-                "cordoned",
-            )
-        }
-        Verb::Uncordon { id, why } => {
-            let answer = post(&id, "uncordon", why.body()).await?;
-            print_change(context.format, &answer, "not cordoned")
-        }
+        Verb::Ls(watch) => context.show("/nodes", watch, list).await,
+        Verb::Show { id, watch } => context.show(&path(&id, ""), watch, show).await,
+        Verb::Cordon { id, why, ttl } => set(&id, "/cordon", why, ttl.seconds(), "cordoned").await,
+        Verb::Uncordon(it) => set(&it.id, "/uncordon", it.why, None, "uncordoned").await,
         Verb::Drain(drain) => drain::run(drain, context).await,
-        Verb::Undrain { id, why } => {
-            let answer = post(&id, "undrain", why.body()).await?;
-            print_change(context.format, &answer, "not draining")
-        }
-        Verb::Revoke { id, why } => {
-            let answer = post(&id, "revoke", why.body()).await?;
-            print_change(context.format, &answer, "revoked")
-        }
-        Verb::Unrevoke { id, why } => {
-            let answer = post(&id, "unrevoke", why.body()).await?;
-            print_change(context.format, &answer, "not revoked")
-        }
+        Verb::Undrain(it) => set(&it.id, "/undrain", it.why, None, "undrained").await,
+        Verb::Revoke(it) => membership(&it.id, "/revoke", it.why, "revoked").await,
+        Verb::Unrevoke(it) => membership(&it.id, "/unrevoke", it.why, "unrevoked").await,
         Verb::Rm { id, reason, owner } => {
-            let answer = post(&id, "remove", owner.body(Some(&reason))).await?;
-            print_change(context.format, &answer, "removed")
+            membership(&id, "/remove", Reason { reason, owner }, "removed").await
         }
+    }
+}
+
+/// The state, with the time since which the node is down.
+pub fn state(node: &Node) -> String {
+    match (&node.state, node.down_ms) {
+        (NodeState::Down, Some(since)) => format!("down since {}", utc_time(since)),
+        (state, _) => state.to_string(),
+    }
+}
+
+fn list(nodes: Vec<Node>) -> String {
+    table! { node in &nodes;
+        "ID" => node.info.id,
+        "ROLE" => node.info.role,
+        "REGION" => node.info.region,
+        "CITY" => node.info.city,
+        "STATE" => state(node),
+        "CERTIFICATE" => node.certificate,
+        "ATTACHED" => node.info.attached,
+        "HTTP" => node.info.http,
+        "RTMP" => node.info.rtmp,
+        "ADMIN" => node.info.admin,
+    }
+}
+
+fn show(node: Node) -> String {
+    let (info, status) = (&node.info, node.status);
+    let expires = status.and_then(|status| status.certificate);
+    let revoked = node
+        .revoked
+        .as_ref()
+        .map(|it| format!("{} by {}: {}", utc_time(it.since_ms), it.owner, it.reason));
+    let rejected = node.table_refused.as_ref();
+    let groups = node
+        .groups
+        .iter()
+        .map(|it| format!("{} ({})", it.group, it.role));
+    fields! {
+        "ID" => info.id,
+        "Role" => info.role,
+        "State" => state(&node),
+        "Override" => node.set.as_ref().map(overrides::details),
+        "Revoked" => revoked,
+        "Version" => info.version,
+        "Boot ID" => info.boot,
+        "Region" => info.region,
+        "Zone" => info.zone,
+        "City" => info.city,
+        "Country" => info.country,
+        "Coordinates" => [info.lat, info.lon],
+        "QUIC" => info.quic,
+        "HTTP" => info.http,
+        "RTMP" => info.rtmp,
+        "Admin" => info.admin,
+        "Certificate expires" => expires.map(|it| utc_time(it.ends_s.saturating_mul(1_000))),
+        "Certificate warning" => node.certificate,
+        "Attached to" => info.attached,
+        "Connected relays" => status.map(|it| it.relays),
+        "Connected edges" => status.map(|it| it.edges),
+        "Tracks" => status.map(|it| it.tracks),
+        "Subscriptions" => status.map(|it| it.subscriptions),
+        "Rooms" => node.rooms,
+        "Publishers" => node.load.publishers,
+        "Viewers" => node.load.viewers,
+        "Members" => node.load.members,
+        "Disk ID" => node.disk,
+        "Placement groups" => output::join(groups, ", "),
+        "Route table sent" => node.table_sent,
+        "Route table accepted" => node.table_acked,
+        "Route table rejected" => rejected.map(|(version, why)| format!("{version}: {why}")),
     }
 }

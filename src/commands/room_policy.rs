@@ -3,232 +3,200 @@
 use std::time::{Duration, Instant};
 
 use clap::{ArgGroup, Args};
+use longspan_api::{PolicyRequest, PolicyState, Retention, RetentionLimits, RoomPolicy};
 use longspan_command::{
-    Failure, Format, Outcome, Watch,
-    failure::Kind,
-    http::{Api, escape},
-    output,
+    Context, Failure, Outcome, Watch, failure::Kind, fields, http::escape, output, table,
 };
-use serde_json::{Value, json};
 
-use super::overrides::Owner;
+use super::{overrides::Owner, wait::POLL_INTERVAL};
 
-/// Relays report policies once per second.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
-
-/// Shows, or sets, how much of a room's order is kept for whoever comes back, and which ways its tracks take.
+/// Show or set a room's message retention and routing policy
 ///
-/// A bound that is not named stays as it was wished before. The group that keeps the room allows so much
-/// at most; what is wished beyond is cut to that, and shown. The room need not be open: it holds from its
-/// first message on.
+/// Settings that you omit keep their values. Retention is capped at the limits of the room's placement group.
+/// The room does not have to exist yet: the policy takes effect with its first message.
 ///
-/// Mode and residency hold for streams that are published from then on; to move one that runs, let its
-/// publisher reconnect.
+/// Mode and residency apply to streams published from now on. To apply them to a live stream, reconnect its
+/// publisher.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("wish").multiple(true)))]
+#[command(group(ArgGroup::new("setting").multiple(true)))]
 pub struct Policy {
-    /// Which room; without it, all for which something is wished
+    /// The room [default: list all rooms that have a policy]
     room: Option<String>,
-    /// Whose it is
+    /// The room's tenant
     #[arg(long, default_value = "default")]
     tenant: String,
-    /// At most so many messages
-    #[arg(long, value_name = "N", group = "wish", requires = "reason")]
+    /// Retain at most this many messages
+    #[arg(long, value_name = "N", group = "setting", requires = "reason")]
     messages: Option<u64>,
-    /// What they cost together at most, such as 65536, 64k or 2M
-    #[arg(long, value_name = "SIZE", group = "wish", requires = "reason", value_parser = output::size)]
+    /// Retain at most this many bytes of messages, such as 65536, 64k or 2M
+    #[arg(long, value_name = "SIZE", group = "setting", requires = "reason", value_parser = output::size)]
     bytes: Option<u64>,
-    /// How old the oldest may be, by the log's time, such as 90s or 8h
-    #[arg(long, value_name = "TIME", group = "wish", requires = "reason", value_parser = output::duration)]
+    /// Retain messages for at most this time, such as 90s or 8h
+    #[arg(long, value_name = "TIME", group = "setting", requires = "reason", value_parser = output::duration)]
     age: Option<Duration>,
-    /// What the room is for: within its latency budget (150 ms, 400 ms, 2 s) the cheapest path wins
-    #[arg(long, group = "wish", requires = "reason", value_parser = ["interactive", "lecture", "broadcast"])]
+    /// Latency budget (150 ms, 400 ms or 2 s), within which the cheapest path is chosen
+    #[arg(long, group = "setting", requires = "reason", value_parser = ["interactive", "lecture", "broadcast"])]
     mode: Option<String>,
-    /// The only countries whose relays may carry its tracks, such as CN,HK; any: all
+    /// Route the room's media only through these countries, such as CN,HK; `any` allows all
     #[arg(
         long,
         value_name = "COUNTRIES",
-        group = "wish",
+        group = "setting",
         requires = "reason",
         value_delimiter = ','
     )]
     residency: Option<Vec<String>>,
-    /// Sets a residency also where no present relay is in any of its countries
+    /// Set the residency even if no relay is in any of its countries
     #[arg(long, requires = "residency")]
     force: bool,
-    /// Takes all of it back: the group's own bounds hold, and tracks take any way
-    #[arg(long, group = "wish", requires = "reason",
+    /// Remove the policy: default retention, and any path
+    #[arg(long, group = "setting", requires = "reason",
         conflicts_with_all = ["messages", "bytes", "age", "mode", "residency"])]
     reset: bool,
-    /// Why; it stands in the audit
-    #[arg(long, value_name = "TEXT", requires = "wish")]
+    /// Reason for the audit log
+    #[arg(long, value_name = "TEXT", requires = "setting")]
     reason: Option<String>,
     #[command(flatten)]
     owner: Owner,
-    /// How long to wait until it holds
+    /// Time to wait for the policy to take effect
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = output::duration)]
     deadline: Duration,
-    /// Returns at once
+    /// Return without waiting for the policy to take effect
     #[arg(long)]
     detach: bool,
     #[command(flatten)]
     watch: Watch,
 }
 
-pub async fn run(policy: Policy, api: &Api, format: Format) -> Outcome {
-    let tenant = escape(&policy.tenant);
+pub async fn run(policy: Policy, context: &Context) -> Outcome {
+    let (api, tenant) = (context.api()?, escape(&policy.tenant));
     let Some(room) = &policy.room else {
         if policy.reason.is_some() {
-            return Err(Failure::usage("a policy is a room's: name the room"));
+            return Err(Failure::usage("setting a policy requires a room"));
         }
         let path = format!("/policies?tenant={tenant}");
-        let show = async || list(output::items(api.get(&path).await?), format);
-        return policy.watch.repeat(show).await;
+        return context.show(&path, policy.watch, list).await;
     };
     let path = format!("/rooms/{}/policy?tenant={tenant}", escape(room));
-    if policy.reason.is_none() {
-        let show = async || show(&api.get(&path).await?, format);
-        return policy.watch.repeat(show).await;
-    }
-    let began = Instant::now();
-    let mut current = api.post(&path, &body(&policy)).await?;
-    while current["state"] == "waiting" && !policy.detach {
-        if began.elapsed() >= policy.deadline {
+    let Some(body) = request(&policy) else {
+        return context.show(&path, policy.watch, show).await;
+    };
+    let started = Instant::now();
+    let mut json = api.send(&path, &body).await?;
+    loop {
+        let current: RoomPolicy = output::decode(&json)?;
+        if policy.detach || current.state != PolicyState::Pending {
+            return output::show(context.format, &json, show);
+        }
+        if started.elapsed() >= policy.deadline {
             return Err(Failure::failed(format!(
-                "{room}: it does not hold after {} s: {}; it stays wished: longspan room policy {room}",
+                "{room}: the policy is saved, but after {} s it is {}; check it with longspan room policy {room}",
                 policy.deadline.as_secs(),
-                current["why"].as_str().unwrap_or("nobody says why")
+                status(&current)
             )));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         match api.get(&path).await {
-            Ok(policy) => current = policy,
+            Ok(newer) => json = newer,
             // Another controller may be taking over. The policy is in the store.
             Err(why) if why.kind == Kind::Failed => {}
             Err(why) => return Err(why),
         }
     }
-    show(&current, format)
 }
 
-fn body(policy: &Policy) -> Value {
-    let mut body = policy.owner.body(policy.reason.as_deref());
-    if let Some(messages) = policy.messages {
-        body["messages"] = messages.into();
-    }
-    if let Some(bytes) = policy.bytes {
-        body["bytes"] = bytes.into();
-    }
-    if let Some(age) = policy.age {
-        body["age_s"] = age.as_secs_f64().into();
-    }
-    if let Some(mode) = &policy.mode {
-        body["mode"] = mode.as_str().into();
-    }
-    if let Some(countries) = &policy.residency {
-        let named = countries.iter().filter(|country| *country != "any");
-        body["residency"] = named.cloned().collect();
-    }
-    if policy.force {
-        body["force"] = true.into();
-    }
-    if policy.reset {
-        body["reset"] = true.into();
-    }
-    body
+/// `None` if the policy is only shown.
+fn request(policy: &Policy) -> Option<PolicyRequest> {
+    let countries = |all: &Vec<String>| all.iter().filter(|it| *it != "any").cloned().collect();
+    Some(PolicyRequest {
+        reason: policy.reason.clone()?,
+        owner: policy.owner.name(),
+        messages: policy.messages,
+        bytes: policy.bytes,
+        age_s: policy.age.map(|age| age.as_secs_f64()),
+        mode: policy.mode.as_deref().map(Into::into),
+        residency: policy.residency.as_ref().map(countries),
+        reset: policy.reset,
+        force: policy.force,
+    })
 }
 
-fn show(policy: &Value, format: Format) -> Outcome {
-    if format == Format::Json {
-        return output::json(policy);
-    }
-    let mut head = json!({ "room": policy["room"], "policy": state_text(policy) });
-    let requested = &policy["wished"];
-    if let Some(since) = requested["since_ms"].as_u64() {
-        head["wished by"] = requested["owner"].clone();
-        head["since"] = output::utc_time(since).into();
-        head["reason"] = requested["reason"].clone();
-    }
-    head["ways"] = paths_text(requested).into();
-    output::object(format, &head)?;
-    output::print("\n")?;
-    let mut rows = vec![limits_row("holds", &policy["holds"])];
-    if requested.is_object() {
-        rows.push(limits_row("wished", requested));
-    }
-    rows.push(limits_row("at most", &policy["most"]));
-    let columns = [
-        ("KEPT", "/what"),
-        ("MESSAGES", "/messages"),
-        ("BYTES", "/bytes"),
-        ("AGE", "/age"),
+fn show(room: RoomPolicy) -> String {
+    let requested = room.policy.as_ref();
+    let head = fields! {
+        "Room" => room.room,
+        "Status" => status(&room),
+        "Paths" => paths(&room),
+        "Set by" => requested.map(|it| &it.owner),
+        "Set at" => requested.map(|it| output::utc_time(it.since_ms)),
+        "Reason" => requested.map(|it| &it.reason),
+    };
+    let known = |limits: Option<RetentionLimits>| Retention {
+        messages: limits.map(|it| it.messages),
+        bytes: limits.map(|it| it.bytes),
+        age_ms: limits.map(|it| it.age_ms),
+    };
+    let rows = [
+        ("in effect", known(room.in_effect)),
+        ("requested", retention(&room)),
+        ("maximum", known(room.limits)),
     ];
-    output::list(format, &rows, &columns)
-}
-
-fn list(mut policies: Vec<Value>, format: Format) -> Outcome {
-    if format == Format::Table {
-        for policy in &mut policies {
-            let (requested, state) = (limits_row("", &policy["wished"]), state_text(policy));
-            policy["wish"] = requested;
-            policy["state"] = state.into();
-            policy["ways"] = paths_text(&policy["wished"]).into();
-        }
-    }
-    output::list(
-        format,
-        &policies,
-        &[
-            ("ROOM", "/room"),
-            ("MESSAGES", "/wish/messages"),
-            ("BYTES", "/wish/bytes"),
-            ("AGE", "/wish/age"),
-            ("WAYS", "/ways"),
-            ("OWNER", "/wished/owner"),
-            ("REASON", "/wished/reason"),
-            ("POLICY", "/state"),
-        ],
-    )
-}
-
-/// Describes which paths tracks may take.
-fn paths_text(requested: &Value) -> String {
-    let paths = &requested["ways"];
-    let Some(mode) = paths["mode"].as_str() else {
-        return "any".to_owned();
+    let limits = table! { (name, limits) in rows;
+        "RETENTION" => name,
+        "MESSAGES" => limits.messages,
+        "BYTES" => limits.bytes.map(output::short_size),
+        "AGE" => limits.age_ms.map(output::short_duration),
     };
-    match output::cell(paths.get("residency")).as_str() {
-        "-" => mode.to_owned(),
-        countries => format!("{mode}, within {countries}"),
+    format!("{head}\n{limits}")
+}
+
+fn list(rooms: Vec<RoomPolicy>) -> String {
+    table! { room in &rooms;
+        "ROOM" => room.room,
+        "MESSAGES" => retention(room).messages,
+        "BYTES" => retention(room).bytes.map(output::short_size),
+        "AGE" => retention(room).age_ms.map(output::short_duration),
+        "PATHS" => paths(room),
+        "OWNER" => room.policy.as_ref().map(|it| &it.owner),
+        "REASON" => room.policy.as_ref().map(|it| &it.reason),
+        "STATUS" => status(room),
     }
 }
 
-/// Describes whether the policy is applied.
-fn state_text(policy: &Value) -> String {
-    let state = match policy["state"].as_str() {
-        Some("default") => "none: the group's own bounds hold",
-        Some("holds") => "holds",
-        Some("clamped") => "holds as far as it can",
-        Some("not_open") => "holds once the room opens",
-        Some("waiting") => "does not hold yet",
-        _ => "?",
+fn retention(room: &RoomPolicy) -> Retention {
+    room.policy
+        .as_ref()
+        .map(|it| it.retention)
+        .unwrap_or_default()
+}
+
+fn paths(room: &RoomPolicy) -> String {
+    match room.policy.as_ref().and_then(|it| it.paths.as_ref()) {
+        None => "any".to_owned(),
+        Some(paths) if paths.residency.is_empty() => paths.mode.to_string(),
+        Some(paths) => format!("{}, within {}", paths.mode, paths.residency.join(", ")),
+    }
+}
+
+fn status(room: &RoomPolicy) -> String {
+    let state = match &room.state {
+        PolicyState::Default => "no policy; the defaults apply",
+        PolicyState::InEffect => "in effect",
+        PolicyState::Clamped => "capped",
+        PolicyState::NotOpen => "in effect when the room opens",
+        PolicyState::Pending => "pending",
+        PolicyState::Other(state) => state,
     };
-    match policy["why"].as_str() {
+    match &room.why {
         Some(why) => format!("{state}: {why}"),
         None => state.to_owned(),
     }
 }
 
-/// A table row with limits, in the format of the options.
-fn limits_row(what: &str, of: &Value) -> Value {
-    let age = of["age_ms"].as_u64().map(output::short_duration);
-    let bytes = of["bytes"].as_u64().map(output::short_size);
-    json!({ "what": what, "messages": of["messages"], "bytes": bytes, "age": age })
-}
-
 #[cfg(test)]
 mod tests {
     use clap::Parser;
+    use serde_json::json;
 
     use super::*;
 
@@ -247,11 +215,10 @@ mod tests {
     #[test]
     fn a_request_has_only_the_given_options() {
         let policy = parse(&["math", "--bytes", "64k", "--reason", "exams"]).unwrap();
-        let body = body(&policy);
-        assert_eq!(body["bytes"], 65_536);
-        assert_eq!(body["reason"], "exams");
-        assert!(body.get("messages").is_none() && body.get("reset").is_none());
-        assert!(parse(&["math"]).unwrap().reason.is_none(), "it is shown");
+        let body = request(&policy).unwrap();
+        assert_eq!((body.bytes, &*body.reason), (Some(65_536), "exams"));
+        assert!(body.messages.is_none() && body.residency.is_none() && !body.reset);
+        assert!(request(&parse(&["math"]).unwrap()).is_none(), "it is shown");
         for (args, why) in [
             (&["math", "--messages", "10"][..], "--reason"),
             (&["math", "--reason", "x"], "--messages"),
@@ -268,38 +235,23 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_requested_and_shown() {
-        let policy = parse(&[
-            "math",
-            "--mode",
-            "lecture",
-            "--residency",
-            "CN,HK",
-            "--reason",
-            "law",
-        ]);
-        let body = body(&policy.unwrap());
-        assert_eq!(body["residency"], json!(["CN", "HK"]));
-        let text = |body: &Value| paths_text(&json!({ "ways": body }));
-        assert_eq!(text(&body), "lecture, within CN, HK");
-        assert_eq!(text(&json!({ "mode": "broadcast" })), "broadcast");
-        assert_eq!(text(&Value::Null), "any");
-        let any = parse(&["math", "--residency", "any", "--reason", "x"]).unwrap();
-        assert_eq!(super::body(&any)["residency"], json!([]));
+    fn any_country_is_an_empty_residency() {
+        let residency = |countries| {
+            let policy = parse(&["math", "--residency", countries, "--reason", "law"]);
+            request(&policy.unwrap()).unwrap().residency.unwrap()
+        };
+        assert_eq!(residency("CN,HK"), ["CN", "HK"]);
+        assert!(residency("any").is_empty());
         assert!(parse(&["math", "--mode", "party", "--reason", "x"]).is_err());
     }
 
     #[test]
     fn limits_are_shown_in_the_format_of_the_options() {
-        let kept = json!({"messages": 10, "bytes": 2 << 20, "age_ms": 86_400_000_u64});
-        let row = limits_row("holds", &kept);
-        assert_eq!((&row["bytes"], &row["age"]), (&json!("2M"), &json!("24h")));
-        let row = limits_row("wished", &json!({"messages": 10}));
-        assert!(row["bytes"].is_null() && row["age"].is_null());
-        assert_eq!(
-            state_text(&json!({"state": "waiting", "why": "nobody leads"})),
-            "does not hold yet: nobody leads"
-        );
-        assert_eq!(state_text(&json!({"state": "holds", "why": null})), "holds");
+        let room = json!({"room": "math", "tenant": "default", "state": "waiting", "why": "no leader",
+            "wished": {"word": "1.1", "bytes": 2 << 20, "age_ms": 86_400_000, "reason": "law", "owner": "ann",
+                       "since_ms": 0, "ways": {"class": 1, "mode": "lecture", "residency": ["CN", "HK"]}}});
+        let text = list(vec![output::decode(&room).unwrap()]);
+        let row = "math  -         2M     24h  lecture, within CN, HK  ann    law     pending: no leader\n";
+        assert!(text.ends_with(row), "{text}");
     }
 }

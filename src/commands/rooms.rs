@@ -1,8 +1,15 @@
 //! `longspan room …`
 
 use clap::Subcommand;
-use longspan_command::{Context, Format, Outcome, Watch, http::escape, output};
-use serde_json::{Value, json};
+use longspan_api::{
+    EdgeTrace, Group, GroupMember, GroupState, MemberRole, MemberStatus, Room, RoomTrace, Verdict,
+};
+use longspan_command::{
+    Context, Outcome, Watch, fields,
+    http::escape,
+    output::{self, join_path},
+    table,
+};
 
 use super::{
     room_move::{self, Move},
@@ -11,19 +18,18 @@ use super::{
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// All rooms
+    /// List rooms
     Ls(Watch),
-    /// One room: its streams, where they enter, the edges that serve it
+    /// Show a room's streams, edges and placement group
     Show {
         #[command(flatten)]
         name: Name,
         #[command(flatten)]
         watch: Watch,
     },
-    /// The placement groups that keep the logs of rooms: who belongs to them, and what is wrong
+    /// List the placement groups, which store rooms' message logs, and their health
     Groups(Watch),
-    /// The ways of a room's streams to every edge that serves it: by the tables, and as the nodes
-    /// themselves say
+    /// Compare the actual paths of a room's streams with the route tables
     Trace {
         #[command(flatten)]
         name: Name,
@@ -37,9 +43,9 @@ pub enum Verb {
 /// A room and its tenant.
 #[derive(Debug, clap::Args)]
 pub struct Name {
-    /// Its name
+    /// The room
     room: String,
-    /// Whose it is
+    /// The room's tenant
     #[arg(long, default_value = "default")]
     tenant: String,
 }
@@ -59,263 +65,188 @@ impl Name {
 }
 
 pub async fn run(verb: Verb, context: &Context) -> Outcome {
-    let api = context.api()?;
     match verb {
-        Verb::Ls(watch) => {
-            let show = async || {
-                let rooms = output::items(api.get("/rooms").await?);
-                ls(rooms, context.format)
-            };
-            watch.repeat(show).await
-        }
-        Verb::Show { name, watch } => {
-            let path = name.path("");
-            let show = async || show(&api.get(&path).await?, context.format);
-            watch.repeat(show).await
-        }
-        Verb::Groups(watch) => {
-            let show = async || {
-                let items = output::items(api.get("/groups").await?);
-                groups(items, context.format)
-            };
-            watch.repeat(show).await
-        }
-        Verb::Move(options) => room_move::run(options, &api, context.format).await,
-        Verb::Policy(policy) => room_policy::run(policy, &api, context.format).await,
-        Verb::Trace { name, watch } => {
-            let path = name.path("/trace");
-            let show = async || {
-                let answer = api.get(&path).await?;
-                if context.format == Format::Json {
-                    return output::json(&answer);
-                }
-                let columns = [
-                    ("STREAM", "/stream"),
-                    ("EDGE", "/edge"),
-                    ("TRACKS", "/tracks"),
-                    ("WAY NOW", "/now"),
-                    ("BY THE TABLES", "/table"),
-                ];
-                output::list(context.format, &trace(&answer), &columns)
-            };
-            watch.repeat(show).await
-        }
+        Verb::Ls(watch) => context.show("/rooms", watch, list).await,
+        Verb::Show { name, watch } => context.show(&name.path(""), watch, show).await,
+        Verb::Groups(watch) => context.show("/groups", watch, groups).await,
+        Verb::Trace { name, watch } => context.show(&name.path("/trace"), watch, trace).await,
+        Verb::Move(options) => room_move::run(options, context).await,
+        Verb::Policy(policy) => room_policy::run(policy, context).await,
     }
 }
 
-fn ls(mut rooms: Vec<Value>, format: Format) -> Outcome {
-    if format == Format::Table {
-        for room in &mut rooms {
-            room["streams"] = names(&room["streams"], "stream");
-            room["edges"] = names(&room["edges"], "edge");
-        }
+fn list(rooms: Vec<Room>) -> String {
+    table! { room in &rooms;
+        "ROOM" => room.room,
+        "TENANT" => room.tenant,
+        "STREAMS" => output::join(room.streams.iter().map(|it| &it.stream), ", "),
+        "EDGES" => output::join(room.edges.iter().map(|it| &it.edge), ", "),
+        "GROUP" => room.group,
     }
-    output::list(
-        format,
-        &rooms,
-        &[
-            ("ROOM", "/room"),
-            ("TENANT", "/tenant"),
-            ("STREAMS", "/streams"),
-            ("EDGES", "/edges"),
-            ("GROUP", "/group"),
-        ],
-    )
 }
 
-fn groups(mut groups: Vec<Value>, format: Format) -> Outcome {
-    if format == Format::Table {
-        for group in &mut groups {
-            group["relays"] = relays(group).into();
-        }
+fn groups(groups: Vec<Group>) -> String {
+    table! { group in &groups;
+        "GROUP" => group.group,
+        "REGION" => group.region,
+        "STATE" => health(group),
+        "LEADER" => group.leader,
+        "MEMBERS" => output::join(group.members.iter().map(member_with_notes), ", "),
+        "ROOMS" => group.rooms,
+        "PENDING" => group.waits,
     }
-    output::list(
-        format,
-        &groups,
-        &[
-            ("GROUP", "/group"),
-            ("REGION", "/region"),
-            ("STATE", "/state"),
-            ("LEADER", "/leader"),
-            ("MEMBERS", "/relays"),
-            ("ROOMS", "/rooms"),
-            ("WHAT IS UNDER WAY", "/waits"),
-        ],
-    )
 }
 
-/// The relays of a group, with everything unusual about each.
-fn relays(group: &Value) -> String {
-    let members = group["members"].as_array().into_iter().flatten();
-    let relays = members.map(|member| {
-        let mut notes = Vec::new();
-        if member["leaving"] == true {
-            notes.push("leaves".to_owned());
-        } else if member["role"] == "learner" || member["role"] == "none" {
-            notes.push("no vote yet".to_owned());
-        }
-        match member["standing"].as_str() {
-            Some("here") | None => {}
-            Some(standing) => notes.push(standing.replace('_', " ")),
-        }
-        if let Some(why) = member["halted"].as_str() {
-            notes.push(format!("halted: {why}"));
-        }
-        let node = member["node"].as_str().unwrap_or("?");
-        match notes.is_empty() {
-            true => node.to_owned(),
-            false => format!("{node} ({})", notes.join(", ")),
-        }
-    });
-    relays.collect::<Vec<_>>().join(", ")
+fn health(group: &Group) -> &str {
+    match &group.state {
+        GroupState::Healthy => "healthy",
+        other => other.as_str(),
+    }
 }
 
-fn show(room: &Value, format: Format) -> Outcome {
-    if format == Format::Json {
-        return output::json(room);
+fn member_status(member: &GroupMember) -> &str {
+    match &member.standing {
+        MemberStatus::Up => "up",
+        MemberStatus::Away => "down",
+        MemberStatus::LostDisk => "lost disk",
+        other => other.as_str(),
     }
-    let list = |name: &str| room[name].as_array().cloned().unwrap_or_default();
-    let mut head = json!({
-        "room": room["room"], "tenant": room["tenant"],
-        "group": room["group"],
-    });
-    if let Some(progress) = room_move::progress_text(room) {
-        head["moves"] = progress.into();
-    }
-    if let Some(last_move) = room_move::last_move_text(room) {
-        head["last move"] = last_move.into();
-    }
-    output::object(format, &head)?;
-    output::print("\n")?;
-    if let Some(group) = room.get("placement") {
-        placement(group, format)?;
-    }
-    output::list(
-        format,
-        &list("streams"),
-        &[
-            ("STREAM", "/stream"),
-            ("ENTERS AT", "/origin"),
-            ("GENERATION", "/generation"),
-            ("HLS BASE", "/hls_base"),
-        ],
-    )?;
-    output::print("\n")?;
-    output::list(
-        format,
-        &list("edges"),
-        &[
-            ("EDGE", "/edge"),
-            ("VIEWERS", "/viewers"),
-            ("MEMBERS", "/members"),
-        ],
-    )
 }
 
-/// Prints the placement group of a room.
-fn placement(group: &Value, format: Format) -> Outcome {
-    let mut head = json!({ "log is": group["state"], "led by": group["leader"] });
-    if let Some(waits) = group["waits"].as_str() {
-        head["under way"] = waits.into();
+/// A member's relay, with everything unusual about it.
+fn member_with_notes(member: &GroupMember) -> String {
+    let mut notes = Vec::new();
+    if member.leaving {
+        notes.push("leaving".to_owned());
+    } else if matches!(member.role, MemberRole::Learner | MemberRole::None) {
+        notes.push("non-voting".to_owned());
     }
-    output::object(format, &head)?;
-    output::print("\n")?;
-    let members = group["members"].as_array().cloned().unwrap_or_default();
-    output::list(
-        format,
-        &members,
-        &[
-            ("MEMBER", "/number"),
-            ("RELAY", "/node"),
-            ("ROLE", "/role"),
-            ("STANDING", "/standing"),
-            ("LEAVES", "/leaving"),
-            ("APPLIED", "/applied"),
-            ("HALTED", "/halted"),
-        ],
-    )?;
-    output::print("\n")
+    if member.standing != MemberStatus::Up {
+        notes.push(member_status(member).to_owned());
+    }
+    notes.extend(member.halted.iter().map(|why| format!("halted: {why}")));
+    match notes.is_empty() {
+        true => member.node.to_string(),
+        false => format!("{} ({})", member.node, notes.join(", ")),
+    }
 }
 
-/// A row for each stream, edge and path. Tracks of a stream can take different paths.
-fn trace(answer: &Value) -> Vec<Value> {
-    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
-    let path_text = |nodes: &Value| match list(nodes).is_empty() {
-        true => "no way now".to_owned(),
-        false => output::join_path(nodes),
+fn show(room: Room) -> String {
+    let group = room.placement.as_ref();
+    let head = fields! {
+        "Room" => room.room,
+        "Tenant" => room.tenant,
+        "Placement group" => room.group,
+        "Group state" => group.map(health),
+        "Group leader" => group.and_then(|group| group.leader.as_ref()),
+        "Pending" => group.and_then(|group| group.waits.as_ref()),
+        "Moving" => room.moving.as_ref().map(room_move::progress_text),
+        "Last move" => room.last_move.as_ref().map(room_move::result_text),
     };
+    let members = table! { member in group.iter().flat_map(|group| &group.members);
+        "MEMBER" => member.number,
+        "RELAY" => member.node,
+        "ROLE" => member.role,
+        "STATUS" => member_status(member),
+        "LEAVING" => member.leaving,
+        "APPLIED" => member.applied,
+        "HALTED" => member.halted,
+    };
+    let streams = table! { stream in &room.streams;
+        "STREAM" => stream.stream,
+        "ORIGIN" => stream.origin,
+        "GENERATION" => stream.generation,
+        "HLS BASE" => stream.hls_base,
+    };
+    let edges = table! { edge in &room.edges;
+        "EDGE" => edge.edge,
+        "VIEWERS" => edge.viewers,
+        "MEMBERS" => edge.members,
+    };
+    [head, members, streams, edges].join("\n")
+}
+
+fn trace(trace: RoomTrace) -> String {
     let mut rows = Vec::new();
-    for stream in list(&answer["streams"]) {
-        for edge in list(&stream["edges"]) {
-            let verdict = edge["verdict"].as_str().unwrap_or("?");
-            let table = match verdict {
-                "as_told" => "the same".to_owned(),
-                _ => path_text(&edge["table"]),
-            };
-            let row = |tracks: Value, now: String| {
-                json!({
-                    "stream": stream["stream"], "edge": edge["edge"],
-                    "tracks": tracks, "now": now, "table": table,
-                })
-            };
-            let actual = list(&edge["actual"]);
-            if actual.is_empty() {
-                let now = match verdict {
-                    "silent" => "the edge does not answer",
-                    _ => "nobody watches",
-                };
-                rows.push(row(Value::Null, now.to_owned()));
-            }
+    for stream in &trace.streams {
+        for edge in &stream.edges {
             rows.extend(
-                actual
-                    .iter()
-                    .map(|actual| row(actual["tracks"].clone(), path_text(&actual["nodes"]))),
+                actual_paths(edge)
+                    .into_iter()
+                    .map(|path| (stream, edge, path)),
             );
         }
     }
-    rows
+    table! { (stream, edge, (tracks, path)) in rows;
+        "STREAM" => stream.stream,
+        "EDGE" => edge.edge,
+        "TRACKS" => tracks,
+        "ACTUAL PATH" => path,
+        "ROUTE TABLE" => match edge.verdict {
+            Verdict::MatchesTable => "same".to_owned(),
+            _ => join_path(&edge.table),
+        },
+    }
 }
 
-fn names(items: &Value, field: &str) -> Value {
-    let items = items.as_array().into_iter().flatten();
-    items.map(|item| item[field].clone()).collect()
+/// Tracks and their path. The tracks of one stream can take different paths.
+fn actual_paths(edge: &EdgeTrace) -> Vec<(String, String)> {
+    let note = |text: &str| vec![(String::new(), text.to_owned())];
+    match edge.verdict {
+        Verdict::Silent => note("no response from the edge"),
+        _ if edge.actual.is_empty() => note("no viewers"),
+        _ => edge
+            .actual
+            .iter()
+            .map(|path| (path.tracks.join(", "), join_path(&path.nodes)))
+            .collect(),
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
-    fn relays_are_listed_with_their_problems() {
-        let group = json!({"members": [
-            {"node": "hk-relay-1", "role": "leader", "standing": "here", "leaving": false},
-            {"node": "hk-relay-2", "role": "voter", "standing": "gone", "leaving": true},
-            {"node": "hk-relay-3", "role": "learner", "standing": "here", "leaving": false,
-             "halted": "entry 7"},
-        ]});
-        assert_eq!(
-            relays(&group),
-            "hk-relay-1, hk-relay-2 (leaves, gone), hk-relay-3 (no vote yet, halted: entry 7)"
-        );
-        assert_eq!(relays(&json!({})), "");
+    fn members_are_listed_with_their_problems() {
+        for (role, standing, leaving, halted, expected) in [
+            ("leader", "here", false, None, "a"),
+            ("voter", "gone", true, None, "a (leaving, gone)"),
+            (
+                "learner",
+                "here",
+                false,
+                Some("entry 7"),
+                "a (non-voting, halted: entry 7)",
+            ),
+        ] {
+            let member = json!({"number": 1, "node": "a", "role": role, "standing": standing,
+                                "leaving": leaving, "halted": halted});
+            assert_eq!(
+                member_with_notes(&output::decode(&member).unwrap()),
+                expected
+            );
+        }
     }
 
     #[test]
     fn a_trace_has_a_row_for_each_stream_edge_and_path() {
-        let answer = json!({"streams": [{"stream": "teacher", "edges": [
-            {"edge": "sg-edge-1", "verdict": "as_told",
-             "table": ["hk-edge-1", "hk-relay-1", "sg-edge-1"],
-             "actual": [{"tracks": ["audio", "video"], "nodes": ["hk-edge-1", "hk-relay-1", "sg-edge-1"]}]},
-            {"edge": "us-edge-1", "verdict": "not_pulled", "table": ["hk-edge-1", "us-edge-1"], "actual": []},
-            {"edge": "de-edge-1", "verdict": "silent", "table": [], "actual": []},
-        ]}]});
-        let rows = trace(&answer);
-        assert_eq!(rows.len(), 3);
-        assert_eq!(rows[0]["now"], "hk-edge-1 → hk-relay-1 → sg-edge-1");
-        assert_eq!(rows[0]["table"], "the same");
-        assert_eq!(rows[1]["now"], "nobody watches");
-        assert_eq!(rows[1]["table"], "hk-edge-1 → us-edge-1");
-        assert_eq!(rows[2]["table"], "no way now");
-        assert_eq!(names(&answer["streams"], "stream"), json!(["teacher"]));
+        let json = json!({"room": "math", "tenant": "default", "streams": [
+            {"stream": "teacher", "origin": "a", "generation": "1.1", "edges": [
+                {"edge": "b", "verdict": "as_told", "table": ["a", "b"],
+                 "actual": [{"tracks": ["audio", "video"], "nodes": ["a", "b"], "receivers": 1}]},
+                {"edge": "c", "verdict": "not_pulled", "table": ["a", "c"], "actual": []},
+                {"edge": "d", "verdict": "silent", "table": [], "actual": []},
+            ]},
+        ]});
+        let expected = "\
+STREAM   EDGE  TRACKS        ACTUAL PATH                ROUTE TABLE
+teacher  b     audio, video  a → b                      same
+teacher  c     -             no viewers                 a → c
+teacher  d     -             no response from the edge  no path
+";
+        assert_eq!(trace(output::decode(&json).unwrap()), expected);
     }
 }

@@ -1,16 +1,18 @@
-//! `longspan key stream …`: keys that a teacher types into an encoder once. The controllers keep them.
+//! `longspan key stream …`: long-lived keys for encoders, stored by the controllers.
 
 use std::time::Duration;
 
 use clap::Subcommand;
-use longspan_command::{Context, Format, Outcome, http::escape, output};
+use longspan_api::{NewStreamKey, StreamKey, StreamKeyRequest};
+use longspan_command::{Context, Outcome, output, table};
 use longspan_proto::ids::{Room, Stream, Tenant};
-use serde_json::{Value, json};
+
+use super::tokens::{revoke, state, with_expiry};
 
 /// Stream keys.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Makes a key with which an encoder publishes one stream, and prints it, once
+    /// Create a key with which an encoder publishes one stream; it is shown only once
     Create {
         /// The room
         #[arg(long)]
@@ -18,21 +20,21 @@ pub enum Verb {
         /// The stream
         #[arg(long)]
         stream: Stream,
-        /// Who publishes with it; the same identity takes over its own stream
+        /// The publisher's identity; a new connection with the same identity takes over the stream
         #[arg(long)]
         identity: String,
-        /// Whose room it is
+        /// The room's tenant
         #[arg(long)]
         tenant: Option<Tenant>,
-        /// How long it is good, such as 8h or 180d; until it is revoked if it is not told
+        /// Expire after this time, such as 8h or 180d [default: never]
         #[arg(long, value_parser = output::duration)]
         ttl: Option<Duration>,
     },
-    /// Keys and what they open; never their secrets
+    /// List stream keys, without their secrets
     Ls,
-    /// Takes a key back; who publishes with it is disconnected within a minute
+    /// Revoke a stream key; a publisher that uses it is disconnected within a minute
     Revoke {
-        /// As `longspan key stream ls` prints it
+        /// The ID, as listed by `longspan key stream ls`
         id: String,
     },
 }
@@ -47,56 +49,37 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             tenant,
             ttl,
         } => {
-            let body = json!({
-                "room": room,
-                "stream": stream,
-                "identity": identity,
-                "tenant": tenant,
-                "ttl_s": ttl.map(|ttl| ttl.as_secs_f64()),
-                "owner": std::env::var("USER").ok(),
-            });
-            let answer = api.post("/stream-keys", &body).await?;
-            match context.format {
-                Format::Json => output::json(&answer),
-                Format::Table => {
-                    eprintln!(
-                        "longspan: the stream key of {room}/{stream} for the server rtmp://EDGE/live; it is shown only now:"
-                    );
-                    let key = answer["key"].as_str().unwrap_or_default();
-                    output::print(&format!("{key}\n"))
-                }
-            }
+            let body = StreamKeyRequest {
+                room: room.to_string(),
+                stream: stream.to_string(),
+                identity,
+                tenant: tenant.map(Into::into),
+                ttl_s: ttl.map(|ttl| ttl.as_secs_f64()),
+                owner: std::env::var("USER").ok(),
+            };
+            let json = api.send("/stream-keys", &body).await?;
+            output::show(context.format, &json, |NewStreamKey { key, .. }| {
+                eprintln!(
+                    "longspan: stream key for {room}/{stream} (server: rtmp://EDGE/live); it is shown only once:"
+                );
+                key + "\n"
+            })
         }
         Verb::Ls => {
-            let keys = output::items(api.get("/stream-keys").await?);
-            let keys: Vec<Value> = keys
-                .into_iter()
-                .map(|mut key| {
-                    let ends = key["ends_ms"].as_u64();
-                    key["ends"] = ends
-                        .map_or_else(|| "never".to_owned(), output::utc_time)
-                        .into();
-                    key
-                })
-                .collect();
-            let columns = [
-                ("ID", "/id"),
-                ("STATE", "/state"),
-                ("TENANT", "/tenant"),
-                ("ROOM", "/room"),
-                ("STREAM", "/stream"),
-                ("IDENTITY", "/identity"),
-                ("ENDS", "/ends"),
-            ];
-            output::list(context.format, &keys, &columns)
+            let expires = |key: &StreamKey| key.ends_ms.map_or("never".into(), output::utc_time);
+            let json = with_expiry(api.read("/stream-keys").await?, expires)?;
+            output::show(context.format, &json, |keys: Vec<StreamKey>| {
+                table! { key in &keys;
+                    "ID" => key.id,
+                    "STATE" => state(&key.state),
+                    "TENANT" => key.grant.tenant,
+                    "ROOM" => key.grant.room,
+                    "STREAM" => key.grant.stream,
+                    "IDENTITY" => key.grant.identity,
+                    "EXPIRES" => expires(key),
+                }
+            })
         }
-        Verb::Revoke { id } => {
-            let path = format!("/stream-keys/{}/revoke", escape(&id));
-            let answer = api.post(&path, &json!({})).await?;
-            match context.format {
-                Format::Json => output::json(&answer),
-                Format::Table => output::print(&format!("{id} opens nothing any more\n")),
-            }
-        }
+        Verb::Revoke { id } => revoke(context, "/stream-keys", &id).await,
     }
 }

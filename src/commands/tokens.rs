@@ -1,59 +1,60 @@
-//! `longspan token …`: with which machines join.
+//! `longspan token …`: join tokens.
 
 use clap::{Subcommand, ValueEnum};
-use longspan_command::{Context, Format, Outcome, http::escape, output};
-use longspan_proto::join_token::Role;
+use longspan_api::{CredentialState, JoinToken, JoinTokenRequest, NewJoinToken, Revoked, Role};
+use longspan_command::{Context, Format, Outcome, http::escape, output, table};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 /// Join tokens.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Makes a token and prints the command for the new machine
+    /// Create a join token and print the command to run on the new machine
     Create {
-        /// What the machine becomes
+        /// Role of the new machine
         #[arg(long, value_enum)]
         role: Kind,
-        /// Where it stands: a region as your cloud names it, a city (frankfurt, cn-shanghai), or any name with
+        /// Location of the new machine: a cloud region, a city (frankfurt, cn-shanghai), or any name with
         /// --country and --at
         #[arg(long)]
         region: String,
-        /// ISO 3166-1, such as SG; for a region that is not known
+        /// Country of a custom region (ISO 3166-1), such as SG
         #[arg(long, requires = "at")]
         country: Option<String>,
-        /// Its coordinates in degrees, such as 1.35,103.82; for a region that is not known
+        /// Coordinates of a custom region in degrees, such as 1.35,103.82
         #[arg(long, value_name = "LAT,LON", requires = "country", value_parser = coordinates, allow_hyphen_values = true)]
         at: Option<(f64, f64)>,
-        /// How long it opens, such as 10m or 1h
+        /// Expire after this time, such as 10m or 1h
         #[arg(long, default_value = "1h", value_parser = output::duration)]
         ttl: std::time::Duration,
-        /// How many machines may use it
+        /// Number of machines that can use the token
         #[arg(long, default_value_t = 1)]
         uses: u32,
     },
-    /// Tokens and who used them; never their secrets
+    /// List join tokens and the nodes that used them
     Ls,
-    /// Takes a token back; machines that joined with it stay
+    /// Revoke a join token; machines that have joined with it are not affected
     Revoke {
-        /// As `longspan token ls` prints it
+        /// The ID, as listed by `longspan token ls`
         id: String,
     },
 }
 
-/// As it is typed.
+/// The role on the command line.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub enum Kind {
-    /// A backbone node
+    /// Forwards media between nodes
     Relay,
-    /// A node near users
+    /// Serves users
     Edge,
-    /// Another controller
+    /// An additional controller
     Controller,
 }
 
 fn coordinates(text: &str) -> Result<(f64, f64), String> {
     let (lat, lon) = text
         .split_once(',')
-        .ok_or("write it as LAT,LON, such as 1.35,103.82")?;
+        .ok_or("expected LAT,LON, such as 1.35,103.82")?;
     Ok((output::number(lat.trim())?, output::number(lon.trim())?))
 }
 
@@ -73,75 +74,82 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 Kind::Edge => Role::Edge,
                 Kind::Controller => Role::Controller,
             };
-            let mut body = json!({
-                "role": role,
-                "region": region,
-                "ttl_s": ttl.as_secs_f64(),
-                "uses": uses,
-                "owner": std::env::var("USER").ok(),
-            });
-            if let (Some(country), Some((lat, lon))) = (country, at) {
-                body["country"] = country.into();
-                body["lat"] = lat.into();
-                body["lon"] = lon.into();
+            let body = JoinTokenRequest {
+                role,
+                region,
+                country,
+                city: None,
+                lat: at.map(|(lat, _)| lat),
+                lon: at.map(|(_, lon)| lon),
+                ttl_s: Some(ttl.as_secs_f64()),
+                uses: Some(uses),
+                owner: std::env::var("USER").ok(),
+            };
+            let mut json = api.send("/join-tokens", &body).await?;
+            let NewJoinToken {
+                controller,
+                token,
+                place,
+                ..
+            } = output::decode(&json)?;
+            let command = format!("longspan join {controller} --token {token}");
+            if context.format == Format::Json {
+                json["command"] = command.into();
+                return output::json(&json);
             }
-            let mut answer = api.post("/join-tokens", &body).await?;
-            let text = |field: &str| answer[field].as_str().unwrap_or_default().to_owned();
-            let command = format!(
-                "longspan join {} --token {}",
-                text("controller"),
-                text("token")
+            let location = [&place.city, &place.country].into_iter();
+            eprintln!(
+                "longspan: run this on the new machine within {} (region {}: {}):",
+                output::short_duration(ttl.as_millis() as u64),
+                place.region,
+                output::join(location.filter(|it| !it.is_empty()), ", ")
             );
-            match context.format {
-                Format::Json => {
-                    answer["command"] = command.into();
-                    output::json(&answer)
-                }
-                Format::Table => {
-                    let place = &answer["place"];
-                    eprintln!(
-                        "longspan: run this on the new machine within {} (region {}: {}, {}):",
-                        output::short_duration(ttl.as_millis() as u64),
-                        region,
-                        place["city"]
-                            .as_str()
-                            .filter(|city| !city.is_empty())
-                            .unwrap_or("its place"),
-                        place["country"].as_str().unwrap_or_default()
-                    );
-                    output::print(&format!("{command}\n"))
-                }
-            }
+            output::print(&format!("{command}\n"))
         }
         Verb::Ls => {
-            let tokens = output::items(api.get("/join-tokens").await?);
-            let tokens: Vec<Value> = tokens
-                .into_iter()
-                .map(|mut token| {
-                    let ends = token["ends_ms"].as_u64().unwrap_or_default();
-                    token["ends"] = output::utc_time(ends).into();
-                    token
-                })
-                .collect();
-            let columns = [
-                ("ID", "/id"),
-                ("STATE", "/state"),
-                ("ROLE", "/role"),
-                ("REGION", "/region"),
-                ("USES LEFT", "/uses_left"),
-                ("ENDS", "/ends"),
-                ("USED BY", "/used_by"),
-            ];
-            output::list(context.format, &tokens, &columns)
+            let expires = |token: &JoinToken| output::utc_time(token.ends_ms);
+            let json = with_expiry(api.read("/join-tokens").await?, expires)?;
+            output::show(context.format, &json, |tokens: Vec<JoinToken>| {
+                table! { token in &tokens;
+                    "ID" => token.id,
+                    "STATE" => state(&token.state),
+                    "ROLE" => token.role,
+                    "REGION" => token.region,
+                    "USES LEFT" => token.uses_left,
+                    "EXPIRES" => expires(token),
+                    "USED BY" => token.used_by,
+                }
+            })
         }
-        Verb::Revoke { id } => {
-            let path = format!("/join-tokens/{}/revoke", escape(&id));
-            let answer = api.post(&path, &json!({})).await?;
-            match context.format {
-                Format::Json => output::json(&answer),
-                Format::Table => output::print(&format!("{id} opens nothing any more\n")),
-            }
-        }
+        Verb::Revoke { id } => revoke(context, "/join-tokens", &id).await,
+    }
+}
+
+/// Revokes a join token or a stream key.
+pub async fn revoke(context: &Context, collection: &str, id: &str) -> Outcome {
+    let path = format!("{collection}/{}/revoke", escape(id));
+    let json = context.api()?.post(&path, &json!({})).await?;
+    output::show(context.format, &json, |Revoked { id, .. }| {
+        format!("{id}: revoked\n")
+    })
+}
+
+/// Adds `ends`, which `-o json` has beside the controller's fields.
+pub fn with_expiry<T: DeserializeOwned>(
+    mut items: Vec<Value>,
+    expires: impl Fn(&T) -> String,
+) -> Outcome<Value> {
+    for item in &mut items {
+        item["ends"] = expires(&output::decode(item)?).into();
+    }
+    Ok(items.into())
+}
+
+pub fn state(state: &CredentialState) -> &str {
+    match state {
+        CredentialState::Active => "active",
+        CredentialState::Expired => "expired",
+        other => other.as_str(),
     }
 }
 

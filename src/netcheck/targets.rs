@@ -2,10 +2,10 @@
 
 use std::{net::SocketAddr, path::Path, time::Duration};
 
+use longspan_api::Addresses;
 use longspan_command::{Context, Failure, Outcome, Role};
 use longspan_proto::control::{PingReply, PingRequest, nodes_client::NodesClient};
 use longspan_relay::tls::{read_certificates, read_key};
-use serde_json::Value;
 use tokio::{net::TcpStream, time::timeout};
 use tonic::transport::Identity;
 
@@ -48,31 +48,25 @@ pub struct Targets {
 pub async fn from_api(context: &Context) -> Outcome<Targets> {
     let api = context.api()?;
     let asked = unix_time();
-    let answer = api.get("/addresses").await?;
+    let answer: Addresses = api.read("/addresses").await?;
     let answered = unix_time();
-    let controllers_ms = answer["unix_ms"].as_u64().unwrap_or_default();
     let mut controllers = vec![Controller {
         url: api.base.trim_end_matches("/api/v1").to_owned(),
         reached: Ok(answered.saturating_sub(asked)),
-        clock_ms: Some(ahead_ms(asked, answered, controllers_ms)),
+        clock_ms: Some(ahead_ms(asked, answered, answer.unix_ms)),
     }];
-    let list = |name: &str| answer[name].as_array().cloned().unwrap_or_default();
-    for url in list("controllers").iter().filter_map(Value::as_str) {
+    for url in answer.controllers {
         controllers.push(Controller {
-            reached: open(url).await,
-            url: url.to_owned(),
+            reached: open(&url).await,
+            url,
             clock_ms: None,
         });
     }
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let relays = list("relays").into_iter().map(|relay| {
-        let quic = relay["quic"].as_array().into_iter().flatten();
-        Relay {
-            id: text(&relay["id"]),
-            region: text(&relay["region"]),
-            up: relay["up"] == true,
-            addresses: addresses(quic.filter_map(Value::as_str)),
-        }
+    let relays = answer.relays.into_iter().map(|relay| Relay {
+        id: relay.id,
+        region: relay.region,
+        up: relay.up,
+        addresses: addresses(relay.quic.iter().map(String::as_str)),
     });
     Ok(Targets {
         relays: relays.collect(),

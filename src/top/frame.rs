@@ -1,19 +1,20 @@
-//! The text of one picture: what runs, in as many lines as fit.
+//! The text of one screen, in as many lines as fit.
 
 use std::cmp::Reverse;
 
-use longspan_command::output;
-use serde_json::Value;
+use longspan_api::{Link, Node, NodeState, Role, Room};
+use longspan_command::output::{self, text};
+use serde::Deserialize;
 
-/// What comes first.
+/// The order of rows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Sort {
-    /// Who carries or serves most
+    /// Highest load first
     #[default]
     Load,
-    /// What is down, drained or loses packets
+    /// Problems first: down, drained or packet loss
     Trouble,
-    /// By name
+    /// Alphabetical
     Name,
 }
 
@@ -36,12 +37,12 @@ impl Sort {
     }
 }
 
-/// The answers of the controller at one time.
-#[derive(Debug, Default)]
-pub struct Answers {
-    pub nodes: Vec<Value>,
-    pub links: Vec<Value>,
-    pub rooms: Vec<Value>,
+/// The controller's state at one time.
+#[derive(Debug, Deserialize)]
+pub struct Snapshot {
+    pub nodes: Vec<Node>,
+    pub links: Vec<Link>,
+    pub rooms: Vec<Room>,
 }
 
 /// Columns and lines of a terminal.
@@ -63,19 +64,25 @@ struct Row {
     cells: Vec<String>,
 }
 
-impl Answers {
-    /// The picture. Without a size nothing is left out. A notice stands in its first line.
+impl Snapshot {
+    /// The screen. Without a size nothing is left out. A notice replaces its first line.
     pub fn draw(&self, sort: Sort, size: Option<Size>, notice: Option<&str>) -> String {
         let mut text = notice.map_or_else(|| self.summary(), str::to_owned) + "\n";
         let tables = [
             (
                 &[
-                    "NODE", "ROLE", "STATE", "TRACKS", "SENT TO", "VIEWERS", "MEMBERS",
+                    "NODE",
+                    "ROLE",
+                    "STATE",
+                    "TRACKS",
+                    "SUBSCRIPTIONS",
+                    "VIEWERS",
+                    "MEMBERS",
                 ][..],
                 self.nodes(),
             ),
             (
-                &["LINK FROM", "TO", "RTT MS", "LOSS %", "MBIT/S", "FULL %"],
+                &["LINK FROM", "TO", "RTT MS", "LOSS %", "MBIT/S", "USAGE %"],
                 self.links(),
             ),
             (
@@ -117,72 +124,64 @@ impl Answers {
     }
 
     fn summary(&self) -> String {
-        let role = |role: &str| {
-            self.nodes
-                .iter()
-                .filter(|node| node["role"] == role)
-                .count()
-        };
-        let down = self.nodes.iter().filter(|node| node["up"] == false).count();
-        let sum = |name: &str| -> u64 { self.nodes.iter().map(|node| number(&node[name])).sum() };
+        let nodes = self.nodes.iter();
+        let with_role = |role| nodes.clone().filter(|it| it.info.role == role).count();
         format!(
-            "relays {}, edges {}, down {down}; rooms {}, viewers {}, members {}",
-            role("relay"),
-            role("edge"),
+            "relays {}, edges {}, down {}; rooms {}, viewers {}, members {}",
+            with_role(Role::Relay),
+            with_role(Role::Edge),
+            nodes.clone().filter(|node| !node.up).count(),
             self.rooms.len(),
-            sum("viewers"),
-            sum("members"),
+            nodes.clone().map(|node| node.load.viewers).sum::<u64>(),
+            nodes.clone().map(|node| node.load.members).sum::<u64>(),
         )
     }
 
     fn nodes(&self) -> Vec<Row> {
-        let row = |node: &Value| {
-            let status = &node["status"];
-            let state = text(&node["state"]);
-            Row {
-                trouble: u64::from(state != "up") + u64::from(state == "down"),
-                load: number(&status["subscriptions"]),
-                cells: vec![
-                    cut(&text(&node["id"]), NAME),
-                    text(&node["role"]),
-                    state,
-                    text(&status["tracks"]),
-                    text(&status["subscriptions"]),
-                    text(&node["viewers"]),
-                    text(&node["members"]),
-                ],
-            }
+        let row = |node: &Node| Row {
+            trouble: match node.state {
+                NodeState::Up => 0,
+                NodeState::Down => 2,
+                _ => 1,
+            },
+            load: node.status.map_or(0, |it| it.subscriptions.into()),
+            cells: vec![
+                cut(&node.info.id, NAME),
+                node.info.role.to_string(),
+                node.state.to_string(),
+                text(&node.status.map(|it| it.tracks)),
+                text(&node.status.map(|it| it.subscriptions)),
+                node.load.viewers.to_string(),
+                node.load.members.to_string(),
+            ],
         };
         self.nodes.iter().map(row).collect()
     }
 
     fn links(&self) -> Vec<Row> {
-        let row = |link: &Value| {
-            let value = |name: &str| link[name].as_f64().unwrap_or_default();
-            let share = value("rate_mbps") / value("capacity_mbps").max(0.001);
-            let is_up = link["up"] == true;
-            let cells = match is_up {
-                true => [
-                    format!("{:.1}", value("rtt_ms")),
-                    format!("{:.1}", value("loss") * 100.0),
-                ],
-                false => ["down".to_owned(), "-".to_owned()],
+        let row = |Link { link, .. }: &Link| {
+            let (rtt, loss) = (link.rtt_ms.unwrap_or(0.0), link.loss.unwrap_or(0.0));
+            let (trouble, rtt, loss) = match link.up {
+                true => (
+                    (loss * 1_000.0) as u64,
+                    format!("{rtt:.1}"),
+                    output::percent(loss),
+                ),
+                false => (1_001, "down".to_owned(), "-".to_owned()),
             };
-            let [rtt, loss] = cells;
             Row {
-                trouble: if is_up {
-                    (value("loss") * 1_000.0) as u64
-                } else {
-                    1_001
-                },
-                load: (value("rate_mbps") * 1_000.0) as u64,
+                trouble,
+                load: (link.rate_mbps * 1_000.0) as u64,
                 cells: vec![
-                    cut(&text(&link["from"]), NAME),
-                    cut(&text(&link["to"]), NAME),
+                    cut(&link.from, NAME),
+                    cut(&link.to, NAME),
                     rtt,
                     loss,
-                    format!("{:.1}", value("rate_mbps")),
-                    format!("{:.0}", share * 100.0),
+                    format!("{:.1}", link.rate_mbps),
+                    format!(
+                        "{:.0}",
+                        100.0 * link.rate_mbps / link.capacity_mbps.max(0.001)
+                    ),
                 ],
             }
         };
@@ -190,21 +189,18 @@ impl Answers {
     }
 
     fn rooms(&self) -> Vec<Row> {
-        let row = |room: &Value| {
-            let edges = room["edges"].as_array().map_or(&[][..], Vec::as_slice);
-            let sum = |name: &str| -> u64 { edges.iter().map(|edge| number(&edge[name])).sum() };
-            let streams = room["streams"].as_array().map_or(0, Vec::len);
-            let users = sum("viewers") + sum("members");
+        let row = |room: &Room| {
+            let users = room.viewers() + room.members();
             Row {
                 // Users wait for a teacher.
-                trouble: u64::from(streams == 0 && users > 0),
+                trouble: u64::from(room.streams.is_empty() && users > 0),
                 load: users,
                 cells: vec![
-                    cut(&text(&room["room"]), NAME),
-                    streams.to_string(),
-                    sum("viewers").to_string(),
-                    sum("members").to_string(),
-                    edges.len().to_string(),
+                    cut(&room.room, NAME),
+                    room.streams.len().to_string(),
+                    room.viewers().to_string(),
+                    room.members().to_string(),
+                    room.edges.len().to_string(),
                 ],
             }
         };
@@ -238,50 +234,37 @@ fn cut(text: &str, length: usize) -> String {
     }
 }
 
-fn number(value: &Value) -> u64 {
-    value.as_u64().unwrap_or_default()
-}
-
-fn text(value: &Value) -> String {
-    output::cell(Some(value))
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
 
-    fn answers() -> Answers {
-        let node = |id: String, load: u64, state: &str| {
-            json!({"id": id, "role": "relay", "up": state != "down", "state": state, "viewers": 0,
-                   "members": 0, "status": {"tracks": 3, "subscriptions": load}})
+    fn snapshot() -> Snapshot {
+        let node = |n: u32| {
+            json!({
+                "id": format!("relay-{n:02}"), "role": "relay", "boot": "", "region": "", "zone": "", "country": "",
+                "city": "", "lat": 0, "lon": 0, "quic": [], "http": "", "rtmp": "", "admin": "", "version": "",
+                "attached": [], "up": n != 7, "state": if n == 7 { "down" } else { "up" }, "groups": [], "leads": 0,
+                "edges": 0, "rooms": 0, "viewers": 0, "members": 0, "publishers": 0,
+                "status": {"tracks": 3, "subscriptions": n, "relays": 0, "edges": 0},
+            })
         };
-        Answers {
-            nodes: (0..40)
-                .map(|n| {
-                    node(
-                        format!("relay-{n:02}"),
-                        n,
-                        if n == 7 { "down" } else { "up" },
-                    )
-                })
-                .collect(),
-            links: vec![
-                json!({"from": "a", "to": "b", "up": true, "rtt_ms": 35.04, "loss": 0.021,
-                               "rate_mbps": 50.0, "capacity_mbps": 200.0}),
-            ],
-            rooms: vec![
-                json!({"room": "a-room-with-a-very-long-name-indeed", "streams": [{}],
-                               "edges": [{"viewers": 4, "members": 2}, {"viewers": 1, "members": 0}]}),
-            ],
-        }
+        let json = json!({
+            "nodes": (0..40).map(node).collect::<Vec<_>>(),
+            "links": [{"from": "a", "to": "b", "net": "internet", "up": true, "rtt_ms": 35.04, "loss": 0.021,
+                       "rate_mbps": 50, "capacity_mbps": 200, "full": false, "price": 0, "neighbours": true,
+                       "overrides": [], "since_ms": 0}],
+            "rooms": [{"room": "a-room-with-a-very-long-name-indeed", "tenant": "default", "created_ms": 0,
+                       "streams": [], "edges": []}],
+        });
+        output::decode(&json).unwrap()
     }
 
     #[test]
-    fn a_picture_fits_the_terminal() {
+    fn a_screen_fits_the_terminal() {
         for (columns, lines) in [(80, 24), (80, 60), (40, 12), (1, 1)] {
-            let text = answers().draw(Sort::Load, Some(Size { columns, lines }), None);
+            let text = snapshot().draw(Sort::Load, Some(Size { columns, lines }), None);
             assert!(
                 text.lines().count() <= lines.max(2),
                 "{columns} {lines}:\n{text}"
@@ -291,7 +274,7 @@ mod tests {
                 "{text}"
             );
         }
-        let text = answers().draw(
+        let text = snapshot().draw(
             Sort::Load,
             Some(Size {
                 columns: 80,
@@ -314,9 +297,9 @@ mod tests {
     }
 
     #[test]
-    fn trouble_comes_first_if_asked() {
+    fn rows_are_sorted() {
         let first = |sort| {
-            let text = answers().draw(sort, None, None);
+            let text = snapshot().draw(sort, None, None);
             let node = text.lines().find(|line| line.starts_with("relay-"));
             node.expect("nodes")[..8].to_owned()
         };

@@ -1,4 +1,4 @@
-//! The terminal: pictures over each other, and keys without Enter.
+//! The terminal: screens drawn in place, and keys without Enter.
 
 use std::io::{Read, stdin, stdout};
 

@@ -1,12 +1,12 @@
 //! The command line as scripts see it: exit codes, one line on stderr, JSON.
 
+mod responses;
+
 use std::{
     fs,
-    io::{BufRead, BufReader, Write},
     net::TcpListener,
     path::{Path, PathBuf},
     process::{Command, Output, Stdio},
-    thread,
 };
 
 use serde_json::Value;
@@ -84,6 +84,21 @@ fn help_version_schema_and_completion_succeed() {
             .any(|key| key["key"] == "auth.jwt_keys" && key["reloads"] == true)
     );
     assert!(keys.iter().all(|key| key["key"] != "store.kind"));
+}
+
+#[test]
+fn the_version_names_the_commit() {
+    let (_, out, _) = run(&["--version"]);
+    let rest = out
+        .trim()
+        .strip_prefix(concat!("longspan ", env!("CARGO_PKG_VERSION")));
+    let commit = rest.expect(&out).trim_matches([' ', '(', ')']);
+    if crate::structure::root().join(".git").exists() {
+        let found = Command::new("git")
+            .args(["cat-file", "-t", commit])
+            .output();
+        assert_eq!(found.expect("git runs").stdout, b"commit\n", "{out}");
+    }
 }
 
 #[test]
@@ -269,203 +284,8 @@ fn without_a_controller_it_says_what_to_do() {
     refused(
         &["node", "ls", "--controller", &url],
         1,
-        &[&url, "refused", "lessons that run go on", "/readyz"],
+        &[&url, "refused", "streams are not affected", "/readyz"],
     );
-}
-
-/// Answers each request with what `answer` says for its path, until the test's process ends.
-fn controller(answer: fn(&str) -> (u16, &'static str)) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let url = format!("http://{}", listener.local_addr().expect("an address"));
-    thread::spawn(move || {
-        for stream in listener.incoming().map_while(Result::ok) {
-            let mut reader = BufReader::new(stream);
-            let mut request = String::new();
-            let read = reader.read_line(&mut request);
-            let mut header = String::new();
-            while read.is_ok() && reader.read_line(&mut header).is_ok_and(|n| n > 2) {
-                header.clear();
-            }
-            let (status, body) = answer(request.split(' ').nth(1).unwrap_or_default());
-            let text = format!(
-                "HTTP/1.1 {status} X\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
-                body.len()
-            );
-            let _ = reader.get_mut().write_all(text.as_bytes());
-        }
-    });
-    url
-}
-
-#[test]
-fn answers_become_tables_json_and_exit_codes() {
-    let url = controller(|path| match path {
-        "/api/v1/nodes" => (
-            200,
-            r#"[{"id":"hk-relay-1","role":"relay","region":"hk","state":"up"},{"id":"sg-edge-1","state":"down"}]"#,
-        ),
-        "/api/v1/nodes/hk-relay-1" => (200, r#"{"id":"hk-relay-1","region":"hk"}"#),
-        "/api/v1/nodes/hk-relay-2" => (
-            404,
-            r#"{"error":"not_found","message":"there is no node hk-relay-2 (did you mean hk-relay-1?)"}"#,
-        ),
-        "/api/v1/nodes/hk-relay-1/cordon" => {
-            (200, r#"{"target":"node hk-relay-1","changed":true}"#)
-        }
-        "/api/v1/routes/pin" => (
-            409,
-            r#"{"error":"refused","message":"no link from a to b is up"}"#,
-        ),
-        "/api/v1/links/a/b/cost" => (
-            400,
-            r#"{"error":"bad_request","message":"added_ms: 20000 is not within 0 … 10000"}"#,
-        ),
-        "/api/v1/links/a/b/price" => (
-            400,
-            r#"{"error":"bad_request","message":"price: -1 is not within 0 … 1000"}"#,
-        ),
-        "/api/v1/rooms/math%20101?tenant=default" => (
-            404,
-            r#"{"error":"not_found","message":"there is no room default/math 101"}"#,
-        ),
-        "/api/v1/rooms" => (
-            403,
-            r#"{"error":"forbidden","message":"not with this token"}"#,
-        ),
-        "/api/v1/links" => (503, r#"{"error":"unavailable","message":"nobody leads"}"#),
-        _ => (
-            401,
-            r#"{"error":"unauthorized","message":"a token is needed"}"#,
-        ),
-    });
-    let at = ["--controller", url.as_str()];
-    let with = |args: &[&'static str]| [args, &at[..]].concat();
-
-    let (code, out, errors) = run(&with(&["node", "ls"]));
-    assert_eq!(code, 0, "{errors}");
-    let lines: Vec<Vec<&str>> = out
-        .lines()
-        .map(|line| line.split_whitespace().collect())
-        .collect();
-    assert_eq!(lines[0][..3], ["ID", "ROLE", "REGION"]);
-    assert_eq!(lines[1][..5], ["hk-relay-1", "relay", "hk", "-", "up"]);
-    let (_, out, _) = run(&with(&["node", "show", "hk-relay-1", "-o", "json"]));
-    let node: Value = serde_json::from_str(&out).expect("JSON");
-    assert_eq!(node["region"], "hk");
-
-    refused(
-        &with(&["node", "show", "hk-relay-2"]),
-        3,
-        &["did you mean hk-relay-1?"],
-    );
-    refused(
-        &with(&["room", "show", "math 101"]),
-        3,
-        &["there is no room default/math 101"],
-    );
-    let why = ["--reason", "new cables"];
-    let cordon = [&["node", "cordon", "hk-relay-1"], &why[..]].concat();
-    let (code, out, errors) = run(&with(&cordon));
-    assert_eq!(
-        (code, out.trim()),
-        (0, "node hk-relay-1: cordoned"),
-        "{errors}"
-    );
-    refused(
-        &with(&[&["route", "pin", "a", "b"], &why[..]].concat()),
-        4,
-        &["no link from a to b is up"],
-    );
-    refused(
-        &with(&[&["link", "cost", "a", "b", "--add", "20s"], &why[..]].concat()),
-        2,
-        &["20000", "10000"],
-    );
-    for (price, word) in [
-        ("nan", "no number"),
-        ("dear", "no number"),
-        ("-1", "price: -1"),
-    ] {
-        let price = ["link", "price", "a", "b", price];
-        refused(&with(&[&price[..], &why[..]].concat()), 2, &[word]);
-    }
-    refused(&with(&["room", "ls"]), 4, &["not with this token"]);
-    refused(&with(&["link", "ls"]), 1, &["nobody leads"]);
-    refused(
-        &with(&["route", "table", "x"]),
-        4,
-        &["LONGSPAN_ADMIN_TOKEN"],
-    );
-}
-
-#[test]
-fn ways_are_told_as_frames_go() {
-    let url = controller(|path| match path {
-        "/api/v1/routes/explain?room=math&from=sg&tenant=default" => (
-            200,
-            r#"{"room":"math","streams":[{"stream":"teacher","why":{"from":"sg-edge-1","origin":"hk-edge-1",
-                "candidates":[{"rank":"primary","nodes":["sg-relay-1","hk-edge-1"],"legs":[]}],
-                "moves":[{"at_ms":0,"from":"sg-edge-1","before":["hk-relay-1"],"after":["sg-relay-1"],"reason":"r"}]}}]}"#,
-        ),
-        "/api/v1/routes/explain?room=quiet&from=sg&tenant=default" => {
-            (200, r#"{"room":"quiet","streams":[]}"#)
-        }
-        _ => (
-            200,
-            r#"{"node":"sg-edge-1","version":"1","routes":{"hk-relay-1":[{"nodes":["sg-relay-1","hk-relay-1"],"cost_ms":1.5}]}}"#,
-        ),
-    });
-    let route = |args: &[&str]| {
-        let (code, out, errors) = run(&[&["route"], args, &["--controller", &url]].concat());
-        assert_eq!(code, 0, "{errors}");
-        out
-    };
-    let why = route(&["explain", "math", "--from", "sg"]);
-    for line in [
-        "teacher: from hk-edge-1 to sg-edge-1\n",
-        " hk-edge-1 → sg-relay-1 → sg-edge-1 ",
-        "\n1970-01-01T00:00:00Z moved from hk-relay-1 → sg-edge-1 to sg-relay-1 → sg-edge-1: r\n",
-    ] {
-        assert!(why.contains(line), "{line:?} is not in {why}");
-    }
-    assert_eq!(
-        route(&["explain", "quiet", "--from", "sg"]),
-        "nobody publishes in quiet\n"
-    );
-    let table = route(&["table", "sg-edge-1"]);
-    let way = "hk-relay-1  1.5      hk-relay-1 → sg-relay-1 → sg-edge-1\n";
-    assert!(table.ends_with(way), "{table}");
-    let json = route(&["table", "sg-edge-1", "-o", "json"]);
-    let json: Value = serde_json::from_str(&json).expect("JSON");
-    assert_eq!(json["routes"]["hk-relay-1"][0]["nodes"][0], "sg-relay-1");
-}
-
-#[test]
-fn a_drain_ends_with_the_next_step() {
-    let url = controller(|path| match path {
-        "/api/v1/nodes/hk-relay-1" => (
-            200,
-            r#"{"role":"relay","state":"drained","override":{"kind":"drain"}}"#,
-        ),
-        "/api/v1/nodes/hk-relay-2" => (
-            200,
-            r#"{"role":"relay","state":"draining","override":{"kind":"drain"}}"#,
-        ),
-        _ => (200, "{}"),
-    });
-    let drain = |id| {
-        let args = ["node", "drain", id, "--reason", "r", "--deadline", "0s"];
-        run(&[&args[..], &["--controller", &url]].concat())
-    };
-    let (code, out, errors) = drain("hk-relay-1");
-    assert_eq!(code, 0, "{errors}");
-    let next = "stop it now; after its restart: longspan node undrain hk-relay-1 --reason …\n";
-    assert!(out.ends_with(next), "{out}");
-    let (code, _, errors) = drain("hk-relay-2");
-    assert_eq!(code, 1, "{errors}");
-    for command in ["show hk-relay-2 --watch", "undrain hk-relay-2 --reason"] {
-        assert!(errors.contains(command), "{errors}");
-    }
 }
 
 #[test]

@@ -82,14 +82,21 @@ fn crates_point_only_where_the_architecture_says() {
                 "proto", "tls", "relay", "media", "streams", "rtmp", "webrtc", "messages",
             ],
         ),
-        ("routing", vec!["proto", "topology"]),
-        ("controller", vec!["proto", "topology", "routing", "tls"]),
+        ("api", vec!["proto"]),
+        ("routing", vec!["proto", "api", "topology"]),
+        (
+            "controller",
+            vec!["proto", "api", "topology", "routing", "tls"],
+        ),
         ("lab", vec!["proto", "files"]),
         (
             "sim",
             vec!["proto", "topology", "relay", "routing", "controller", "lab"],
         ),
-        ("command", vec!["proto", "files", "tls", "roomlog", "lab"]),
+        (
+            "command",
+            vec!["proto", "api", "files", "tls", "roomlog", "lab"],
+        ),
         (
             "bench",
             vec![
@@ -117,6 +124,7 @@ fn crates_point_only_where_the_architecture_says() {
                 "edge",
                 "routing",
                 "controller",
+                "api",
                 "lab",
                 "command",
                 "bench",

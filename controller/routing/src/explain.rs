@@ -1,7 +1,8 @@
 //! Explains why a path is used: the alternatives with their cost terms, faster paths that a
 //! constraint rules out, and recent changes.
 
-use longspan_proto::ids::{Net, NodeId};
+use longspan_api::{Candidate, Explained, LinkCost, Rank, RuledOut, Switch};
+use longspan_proto::ids::NodeId;
 use longspan_topology::{
     cost::{Terms, attachment_us},
     graph::Transit,
@@ -9,102 +10,11 @@ use longspan_topology::{
     policy::Class,
     routes::Path,
 };
-use serde::Serialize;
 
-use super::{HOLD, Router, Switch, links::Delivery, pins, selection};
+use super::{HOLD, Router, pins, selection};
 
 /// Most path changes in an explanation.
 const MAX_MOVES: usize = 16;
-
-/// One link of a path with its cost terms in ms. It brings frames from `node` to the node before
-/// it.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct LinkCost {
-    /// The sending end: the next node towards the origin.
-    pub node: NodeId,
-    /// The net that it uses.
-    pub net: Net,
-    /// Half the round trip.
-    pub delay_ms: f64,
-    /// Receiver's clock minus sender's: the one-way delay plus the clock offset. Paths are compared
-    /// by it, because the sum of the offsets is the same for all paths between two nodes.
-    pub raw_delay_ms: f64,
-    /// 95th percentile of the jitter.
-    pub jitter_ms: f64,
-    /// Average delay for repairing lost packets.
-    pub repair_ms: f64,
-    /// Forwarding.
-    pub hop_ms: f64,
-    /// The operator's adjustment.
-    pub operator_ms: f64,
-    /// Price of a GB in the operator's currency.
-    pub price: f64,
-    /// How frames cross it.
-    pub delivery: Option<Delivery>,
-}
-
-/// One path to the origin.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Candidate {
-    /// The nodes crossed, the origin last.
-    pub nodes: Vec<NodeId>,
-    /// `primary`, `backup`, or `local`.
-    pub rank: &'static str,
-    /// Expected latency in ms, with the extra cost of an edge's standby relay: the sum of delay, jitter, repair,
-    /// forwarding, adjustment and that extra.
-    pub cost_ms: f64,
-    /// The part of it that is delay, in ms: of a primary path half the round trip. A backup's differs from that as the
-    /// delays in the frames' direction do.
-    pub delay_ms: f64,
-    /// The part of it that is jitter, in ms; the links' jitters add in quadrature.
-    pub jitter_ms: f64,
-    /// The part of it that is the operator's adjustment of its links, in ms.
-    pub operator_ms: f64,
-    /// The part of it that keeps tracks away from an edge's standby relay, in ms.
-    pub standby_ms: f64,
-    /// Its links, without the one from the last relay to the origin's edge.
-    #[serde(rename = "legs")]
-    pub links: Vec<LinkCost>,
-    /// Why it is not used; `None` for the path in use.
-    pub not_taken: Option<String>,
-}
-
-/// A faster path that a constraint rules out.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct RuledOut {
-    /// The nodes crossed, a relay that the origin is attached to last.
-    pub nodes: Vec<NodeId>,
-    /// Expected latency in ms.
-    pub cost_ms: f64,
-    /// The constraints, each with its node or link.
-    pub because: Vec<String>,
-}
-
-/// The answer to `routes/explain`.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Explained {
-    /// The node that receives the stream.
-    pub from: NodeId,
-    /// The node where the stream enters the backbone.
-    pub origin: NodeId,
-    /// The policy class as text.
-    pub class: String,
-    /// Latency budget within which the cheapest path wins. Without prices it has no effect.
-    pub budget_ms: u64,
-    /// The relays the origin is attached to.
-    pub attached: Vec<NodeId>,
-    /// The paths in the node's table, best first; empty if there is none.
-    pub candidates: Vec<Candidate>,
-    /// Faster paths that a constraint rules out.
-    pub ruled_out: Vec<RuledOut>,
-    /// Pins between the same ends that are ignored, with the reason.
-    pub passed_over_pins: Vec<String>,
-    /// Recent path changes between the same ends, the newest first.
-    pub moves: Vec<Switch>,
-    /// The path changes at most once in this many ms, and only for a gain of at least 3 %, 3 ms or
-    /// half its jitter, whichever is the largest.
-    pub hold_ms: u64,
-}
 
 impl Router {
     /// The path from `at` to a stream's origin by the present tables, as nodes without `at`; `None`
@@ -199,7 +109,7 @@ fn candidates(
 ) -> Vec<Candidate> {
     let local = || Candidate {
         nodes: vec![origin.clone()],
-        rank: "local",
+        rank: Rank::Local,
         cost_ms: 0.0,
         delay_ms: 0.0,
         jitter_ms: 0.0,
@@ -241,7 +151,11 @@ fn candidates(
             let beside_delay = total.jitter + total.repair + total.hop + total.operator;
             let candidate = Candidate {
                 nodes,
-                rank: if place == 0 { "primary" } else { "backup" },
+                rank: if place == 0 {
+                    Rank::Primary
+                } else {
+                    Rank::Backup
+                },
                 cost_ms: delay_ms + ms(beside_delay + attachment_us as i64),
                 delay_ms,
                 jitter_ms: ms(total.jitter),

@@ -30,6 +30,7 @@ use std::{
     time::Duration,
 };
 
+use longspan_api::{LinkMetrics, Switch};
 use longspan_proto::{ids::NodeId, time::Time};
 use longspan_topology::{
     graph::Graph,
@@ -37,11 +38,9 @@ use longspan_topology::{
     paths::IndexedPath,
     policy::{Class, Classes, TooManyClasses},
 };
-use serde::Serialize;
 
 pub use capacity::{BadCapacity, Capacities};
-pub use explain::Explained;
-pub use links::{Delivery, LinkView, Report};
+pub use links::Report;
 pub use member::Member;
 pub use overrides::{CostOverride, NodeOverride, Overrides};
 pub use pins::PinRefused;
@@ -63,25 +62,6 @@ pub struct Now {
 /// Most path changes that one computation reports individually; the rest is only counted. When a
 /// large relay fails, tens of thousands of pairs change.
 const MAX_REPORTED_SWITCHES: usize = 256;
-
-/// A change from one path to another.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Switch {
-    /// The time, in Unix ms.
-    pub at_ms: u64,
-    /// The policy class; 0 is the default.
-    pub class: u8,
-    /// Where the path begins.
-    pub from: NodeId,
-    /// Where the path ends.
-    pub to: NodeId,
-    /// The nodes of the old path after `from`.
-    pub before: Vec<NodeId>,
-    /// The nodes of the new path after `from`; empty if no path is left.
-    pub after: Vec<NodeId>,
-    /// The reason.
-    pub reason: String,
-}
 
 /// The result of a computation.
 #[derive(Debug, Default)]
@@ -280,7 +260,7 @@ impl Router {
     }
 
     /// All links in a fixed order.
-    pub fn links(&self) -> Vec<LinkView> {
+    pub fn links(&self) -> Vec<LinkMetrics> {
         self.network.view()
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use longspan_api::{Delivery, LinkMetrics};
 use longspan_proto::{
     ids::{Net, NodeId},
     time::Time,
@@ -10,7 +11,6 @@ use longspan_topology::{
     cost::{self, Terms},
     graph::{Link, Metrics, Weight},
 };
-use serde::Serialize;
 
 use super::{Overrides, usual_rtt::UsualRtt};
 
@@ -36,63 +36,6 @@ pub struct Report {
     pub rate_bps: u64,
     /// How the reporting end sends frames the other way; older nodes do not say.
     pub sends: Option<Delivery>,
-}
-
-/// How frames cross a link, as its sending end chose.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Delivery {
-    /// `streams`, `fragments` or `duplicate`.
-    pub mode: String,
-    /// The reason, with the figures behind it.
-    pub why: String,
-}
-
-/// A link as operators see it. Delays are in ms.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct LinkView {
-    /// The sending end.
-    pub from: NodeId,
-    /// The receiving end.
-    pub to: NodeId,
-    /// The net that it uses.
-    pub net: Net,
-    /// Whether packets arrive.
-    pub up: bool,
-    /// Smoothed round trip; `None` before the first measurement.
-    pub rtt_ms: Option<f64>,
-    /// Half the sum of both directions' raw delays, in which the clock offset cancels. If only one
-    /// is measured, half the round trip. The delay of a single direction is unknown without
-    /// synchronised clocks.
-    pub delay_ms: Option<f64>,
-    /// 95th percentile of the delay above its minimum.
-    pub jitter_ms: Option<f64>,
-    /// Average delay for repairing lost packets.
-    pub repair_ms: Option<f64>,
-    /// Forwarding at the receiving end.
-    pub hop_ms: Option<f64>,
-    /// The operator's adjustment.
-    pub operator_ms: Option<f64>,
-    /// The sum of delay, jitter, repair, forwarding and adjustment.
-    pub cost_ms: Option<f64>,
-    /// Share of packets lost, 0 … 1.
-    pub loss: Option<f64>,
-    /// How frames cross it.
-    pub delivery: Option<Delivery>,
-    /// Received rate in Mbit/s.
-    pub rate_mbps: f64,
-    /// Configured capacity in Mbit/s.
-    pub capacity_mbps: f64,
-    /// Its load is so high that new tracks avoid it.
-    pub full: bool,
-    /// Price of a GB in the operator's currency.
-    pub price: f64,
-    /// What the round trip usually is; `None` before the first measurement.
-    pub usual_rtt_ms: Option<f64>,
-    /// The two nodes are neighbours. A link of former neighbours carries nothing and counts as down.
-    pub neighbours: bool,
-    /// When packets began or ceased to arrive.
-    #[serde(skip)]
-    pub since: Time,
 }
 
 #[derive(Debug, Clone)]
@@ -344,7 +287,7 @@ impl Links {
         &self,
         capacity_bps: impl Fn(&NodeId, &NodeId, &Net) -> u64,
         overrides: &Overrides,
-    ) -> Vec<LinkView> {
+    ) -> Vec<LinkMetrics> {
         let ms = |us: f64| us / 1_000.0;
         let mut views = Vec::new();
         for (to, entries) in &self.entries {
@@ -364,7 +307,7 @@ impl Links {
                 let terms = entry.metrics;
                 let terms = terms.map(|m| cost::terms_with_override(&m, settings.cost));
                 let beside_delay = terms.map(|t| t.jitter + t.repair + t.hop + t.operator);
-                views.push(LinkView {
+                views.push(LinkMetrics {
                     from: from.clone(),
                     to: to.clone(),
                     net: net.clone(),

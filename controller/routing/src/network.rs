@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use longspan_api::LinkMetrics;
 use longspan_proto::{
     ids::{Net, NodeId},
     time::Time,
@@ -18,8 +19,8 @@ use longspan_topology::{
 };
 
 use super::{
-    Capacities, LinkView, Member, NodeOverride, Overrides, Report, Table, links::Links,
-    selection::Selection, table,
+    Capacities, Member, NodeOverride, Overrides, Report, Table, links::Links, selection::Selection,
+    table,
 };
 
 /// The present state of the backbone.
@@ -63,7 +64,7 @@ impl Network {
     }
 
     /// All links in a fixed order.
-    pub fn view(&self) -> Vec<LinkView> {
+    pub fn view(&self) -> Vec<LinkMetrics> {
         let capacity = |from: &NodeId, to: &NodeId, net: &Net| self.capacity(from, to, net);
         self.links.view(capacity, &self.overrides)
     }

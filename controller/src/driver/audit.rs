@@ -1,5 +1,6 @@
 //! The audit records (`audit/…` in the store): who changed what. They are numbered; the oldest are deleted.
 
+use longspan_api::AuditRecord;
 use longspan_proto::ids::NodeId;
 use serde_json::Value;
 
@@ -79,7 +80,7 @@ pub async fn write(store: &dyn Store, n: u64, record: &Value) -> Result<(), Erro
 }
 
 /// The newest `limit` records, the newest first.
-pub async fn read(store: &dyn Store, limit: usize) -> Result<Vec<Value>, Error> {
+pub async fn read(store: &dyn Store, limit: usize) -> Result<Vec<AuditRecord>, Error> {
     let snapshot = store.read(&prefix(), None).await?;
     let newest = snapshot.entries.iter().rev().take(limit);
     Ok(newest

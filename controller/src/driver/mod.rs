@@ -36,7 +36,7 @@ use crate::{
     limits::Limits,
     state::{
         Claim, ClaimError, CloseReason, Conn, Event, Granted, Join, MembershipRequest, MoveRequest,
-        MoveStarted, NodeMessage, OverrideRequest, PolicyRequest, PolicyView, RequestError,
+        MoveStarted, NodeMessage, OverrideRequest, PolicyRequest, RequestError, RoomPolicy,
         RoomTrace, State, record,
     },
     store::{Error, LeaseId, Store},
@@ -125,7 +125,7 @@ pub enum Message {
     /// An operator changes a room's policy.
     SetPolicy(
         PolicyRequest,
-        oneshot::Sender<Result<PolicyView, RequestError>>,
+        oneshot::Sender<Result<RoomPolicy, RequestError>>,
     ),
     /// The keys of users' tokens, for edges that joined by a token.
     UserKeys(UserKeys),

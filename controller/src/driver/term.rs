@@ -27,8 +27,8 @@ use super::{
 use crate::{
     clock::unix_ms,
     state::{
-        CallId, ClaimError, Conn, Granted, Input, MoveStarted, Now, PolicyView, RequestError,
-        RequestId, RoomTrace, State, StoreReply, key::Key,
+        CallId, ClaimError, Conn, Granted, Input, MoveStarted, Now, RequestError, RequestId,
+        RoomPolicy, RoomTrace, State, StoreReply, key::Key,
     },
     store::{Error, LeaseId, Revision, Store, Watch},
 };
@@ -55,7 +55,7 @@ pub(super) struct Term<'a> {
     pub(super) overrides: Requests<Result<bool, RequestError>>,
     pub(super) traces: Requests<Option<RoomTrace>>,
     pub(super) moves: Requests<Result<MoveStarted, RequestError>>,
-    pub(super) policies: Requests<Result<PolicyView, RequestError>>,
+    pub(super) policies: Requests<Result<RoomPolicy, RequestError>>,
 
     /// None while the store is lost.
     pub(super) watch: Option<Watch>,

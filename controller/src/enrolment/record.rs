@@ -7,6 +7,7 @@ use aws_lc_rs::{
     constant_time::verify_slices_are_equal,
     digest::{SHA256, digest},
 };
+pub use longspan_api::Place;
 use longspan_proto::{
     ids::NodeId,
     join_token::{JoinToken, Role},
@@ -15,21 +16,6 @@ use longspan_proto::{
 use serde::{Deserialize, Serialize};
 
 use crate::state::key::ROOT;
-
-/// Where a node runs.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Place {
-    /// The region's name.
-    pub region: String,
-    /// ISO 3166-1 alpha-2.
-    pub country: String,
-    /// For people.
-    pub city: String,
-    /// Degrees north.
-    pub lat: f64,
-    /// Degrees east.
-    pub lon: f64,
-}
 
 /// `join-tokens/{id}`
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

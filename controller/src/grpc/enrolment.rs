@@ -74,8 +74,8 @@ impl Server for Service {
         let address = address.map(|ip| ip.to_string()).unwrap_or_default();
         let (enrolment, enrolled, token) = self.take(request.into_inner(), &address).await?;
         let event = Event::NodeEnrolled {
-            node: enrolled.node.clone(),
-            role: enrolled.role.name(),
+            node: enrolled.node.to_string(),
+            role: enrolled.role.name().into(),
             token,
             address: address.clone(),
         };

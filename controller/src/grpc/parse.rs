@@ -497,7 +497,7 @@ fn link(report: control::LinkReport) -> Parsed<Report> {
             .take(MAX_DELIVERY_TEXT)
             .collect()
     };
-    let sends = (!report.sends_by.is_empty()).then(|| longspan_routing::Delivery {
+    let sends = (!report.sends_by.is_empty()).then(|| longspan_api::Delivery {
         mode: shown(&report.sends_by),
         why: shown(&report.sends_because),
     });

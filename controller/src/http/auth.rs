@@ -7,6 +7,7 @@ use axum::{
     middleware::Next,
     response::Response,
 };
+use longspan_api::ErrorCode;
 
 use super::{App, Failure};
 
@@ -25,12 +26,12 @@ fn check(headers: &HeaderMap, token: &str) -> Result<(), Failure> {
         metrics::counter!("longspan_rejected_total", "reason" => "admin_token").increment(1);
         Err(Failure::new(
             StatusCode::UNAUTHORIZED,
-            "unauthorized",
+            ErrorCode::Unauthorized,
             message,
         ))
     };
     let Some(header) = headers.get(header::AUTHORIZATION) else {
-        return refused("the admin token is missing: Authorization: Bearer TOKEN");
+        return refused("missing admin token (Authorization: Bearer TOKEN)");
     };
     // RFC 9110 §11.1: the scheme's case does not matter.
     let given = header.to_str().ok().and_then(|header| {
@@ -40,11 +41,11 @@ fn check(headers: &HeaderMap, token: &str) -> Result<(), Failure> {
             .then_some(given.trim())
     });
     let Some(given) = given else {
-        return refused("the Authorization header is not Bearer TOKEN");
+        return refused("invalid Authorization header: expected Bearer TOKEN");
     };
     // In constant time for tokens of the right length.
     match verify_slices_are_equal(given.as_bytes(), token.as_bytes()) {
         Ok(()) => Ok(()),
-        Err(_) => refused("the admin token is wrong"),
+        Err(_) => refused("invalid admin token"),
     }
 }

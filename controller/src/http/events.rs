@@ -1,50 +1,47 @@
-//! `GET /api/v1/events`: a stream of server-sent events (WHATWG HTML §9.2).
+//! Server-sent events (WHATWG HTML §9.2).
 
 use std::convert::Infallible;
 
 use axum::{
     extract::State,
-    response::sse::{Event, KeepAlive, Sse},
+    response::{
+        IntoResponse,
+        sse::{self, KeepAlive, Sse},
+    },
 };
-use futures_util::Stream;
+use futures_util::{StreamExt, stream};
+use longspan_api::{Event, EventsQuery};
 use serde_json::json;
-use tokio::sync::broadcast::error::RecvError;
+use tokio_stream::wrappers::{BroadcastStream, errors::BroadcastStreamRecvError::Lagged};
 
 use super::{
     App, Failure,
-    params::{Params, count},
+    input::{Query, within},
 };
 
-/// The most events from before that can be asked for: as many as are kept.
-const RECENT_MAX: usize = 500;
+/// As many as are kept.
+const MAX_RECENT: usize = 500;
 
-/// A reader that is too slow is sent the number of events that it missed.
-pub async fn events(
-    State(app): State<App>,
-    params: Params,
-) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Failure> {
-    let recent = count(&params, "recent", 0, RECENT_MAX)?;
-    let (recent, events) = app.handle.events.subscribe(recent);
-    let stream = futures_util::stream::unfold(
-        (recent, events, app.shutdown.clone()),
-        |(mut recent, mut events, shutdown)| async move {
-            if let Some(event) = recent.pop_front() {
-                let event = Event::default().data(event.to_string());
-                return Some((Ok(event), (recent, events, shutdown)));
-            }
-            let event = tokio::select! {
-                () = shutdown.cancelled() => return None,
-                event = events.recv() => event,
-            };
-            let json = match event {
-                Ok(event) => event.to_string(),
-                Err(RecvError::Lagged(missed)) => {
-                    json!({"t": "lagged", "missed": missed}).to_string()
-                }
-                Err(RecvError::Closed) => return None,
-            };
-            Some((Ok(Event::default().data(json)), (recent, events, shutdown)))
-        },
-    );
-    Ok(Sse::new(stream).keep_alive(KeepAlive::default()))
+/// Stream events
+///
+/// Server-sent events whose data is an `Event` in JSON. Each controller streams only its own events, so connect to
+/// the leader.
+#[utoipa::path(get, path = "/events", params(EventsQuery),
+    responses((status = OK, body = String, content_type = "text/event-stream")))]
+pub async fn stream_events(
+    app: State<App>,
+    Query(query): Query<EventsQuery>,
+) -> Result<impl IntoResponse, Failure> {
+    let recent = query
+        .recent
+        .map_or(Ok(0), |count| within("recent", count, 1..=MAX_RECENT))?;
+    let (past, new) = app.handle.events.subscribe(recent);
+    let new = BroadcastStream::new(new)
+        .map(|event| event.unwrap_or_else(|Lagged(missed)| json!(Event::Lagged { missed }).into()));
+    let new = query.follow.unwrap_or(true).then_some(new);
+    let events = stream::iter(past)
+        .chain(stream::iter(new).flatten())
+        .take_until(app.shutdown.clone().cancelled_owned())
+        .map(|event| Ok::<_, Infallible>(sse::Event::default().data(event.to_string())));
+    Ok(Sse::new(events).keep_alive(KeepAlive::default()))
 }

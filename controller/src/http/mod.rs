@@ -1,17 +1,19 @@
 //! HTTP for operators: JSON under `/api/v1/`, and the dashboard at `/`.
 //!
-//! Everything under `/api/v1/` except its description needs the admin token. `GET` changes nothing.
+//! Everything under `/api/v1/` except the OpenAPI document needs the admin token. `GET` changes nothing. The
+//! document is generated: a handler's name is its operation ID and its doc comment is its description.
 
-mod addresses;
+mod audit;
 mod auth;
-mod changed;
-mod changes;
+mod discovery;
 mod events;
-mod membership;
-mod openapi;
-mod params;
+mod failure;
+mod input;
+mod nodes;
+mod overrides;
 mod prometheus;
-mod reads;
+mod rooms;
+mod routes;
 mod stream_keys;
 mod tokens;
 
@@ -23,16 +25,25 @@ use axum::{
     http::{Method, StatusCode, Uri, header},
     middleware,
     response::{Html, IntoResponse, Response},
-    routing::{get, post},
+    routing::get,
 };
-use serde::Serialize;
+use longspan_api::{ErrorCode, ErrorResponse, Event};
+use longspan_proto::ids::NodeId;
 use tokio::{net::TcpListener, sync::oneshot};
 use tokio_util::sync::CancellationToken;
+use utoipa::{
+    OpenApi,
+    openapi::{
+        self, Content, Ref, RefOr, ResponseBuilder,
+        security::{Http, HttpAuthScheme, SecurityScheme},
+    },
+};
+use utoipa_axum::{router::OpenApiRouter, routes};
 
+use self::failure::{Failure, Reply};
 use crate::{
     driver::{Handle, Leadership, Message},
-    enrolment,
-    state::{self, RequestError},
+    enrolment, state,
 };
 
 /// The dashboard, built from `web/src`.
@@ -43,6 +54,7 @@ const LESSON: &str = include_str!("../../../web/dist/index.html");
 /// Shared by all handlers.
 #[derive(Clone)]
 pub struct App {
+    id: NodeId,
     handle: Handle,
     token: Arc<str>,
     /// This controller's URL for operators.
@@ -53,67 +65,9 @@ pub struct App {
     shutdown: CancellationToken,
 }
 
-/// An error answer.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Failure {
-    #[serde(skip)]
-    status: StatusCode,
-    error: &'static str,
-    message: String,
-    /// The URL of the controller that leads.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    leader: Option<String>,
-}
-
-impl Failure {
-    fn new(status: StatusCode, error: &'static str, message: impl Into<String>) -> Failure {
-        Failure {
-            status,
-            error,
-            message: message.into(),
-            leader: None,
-        }
-    }
-
-    fn bad(message: impl Into<String>) -> Failure {
-        Failure::new(StatusCode::BAD_REQUEST, "bad_request", message)
-    }
-
-    fn not_found(message: impl Into<String>) -> Failure {
-        Failure::new(StatusCode::NOT_FOUND, "not_found", message)
-    }
-}
-
-impl From<RequestError> for Failure {
-    fn from(why: RequestError) -> Failure {
-        match why {
-            RequestError::NotFound { what, near } => {
-                let hint = near.map(|near| format!(" (did you mean {near}?)"));
-                Failure::not_found(format!("{what}{}", hint.unwrap_or_default()))
-            }
-            RequestError::Refused(why) => Failure::new(StatusCode::CONFLICT, "refused", why),
-            RequestError::Unavailable(why) => {
-                Failure::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", why)
-            }
-        }
-    }
-}
-
-impl IntoResponse for Failure {
-    fn into_response(self) -> Response {
-        let status = self.status;
-        let mut response = (status, Json(&self)).into_response();
-        if status == StatusCode::UNAUTHORIZED {
-            let scheme = header::HeaderValue::from_static("Bearer");
-            let headers = response.headers_mut();
-            headers.insert(header::WWW_AUTHENTICATE, scheme);
-        }
-        response
-    }
-}
-
 impl App {
     pub fn new(
+        id: NodeId,
         handle: Handle,
         token: &str,
         (url, grpc_url): (Option<String>, &str),
@@ -121,6 +75,7 @@ impl App {
         shutdown: CancellationToken,
     ) -> App {
         App {
+            id,
             handle,
             token: token.into(),
             url,
@@ -148,75 +103,173 @@ impl App {
         answer.ok_or_else(|| self.not_leading())
     }
 
-    /// The error while this controller does not lead.
+    /// For changes that bypass the state: only the leader's events reach the audit log.
+    async fn require_leader(&self) -> Result<(), Failure> {
+        self.inspect(|_| ()).await
+    }
+
+    async fn report(&self, event: Event) {
+        // Fails only while the controller stops.
+        let _ = self.handle.messages.send(Message::Report(event)).await;
+    }
+
+    /// The error of a follower. Released Ansible playbooks match "controller NAME leads" and "nobody leads".
     fn not_leading(&self) -> Failure {
-        let unavailable =
-            |message| Failure::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", message);
         match &*self.handle.leadership.borrow() {
-            Leadership::Own => unavailable("this controller is stopping".to_owned()),
-            // The same URL as this controller's own is one that only works on the leader's machine.
-            Leadership::Other(leader) => match &leader.http {
-                Some(url) if self.url.as_ref() != Some(url) => Failure {
-                    leader: Some(url.clone()),
-                    ..unavailable(format!("controller {} leads; ask it", leader.id))
-                },
-                _ => unavailable(format!(
-                    "controller {} leads; ask it on its own machine, or set its controller.http_url",
-                    leader.id
-                )),
-            },
-            Leadership::Unknown(why) => unavailable(format!("nobody leads: {why}")),
+            Leadership::Own => Failure::unavailable("this controller is shutting down"),
+            Leadership::Other(leader) => {
+                // The same URL as this controller's own is one that only works on the leader's machine.
+                let url = leader.http.clone().filter(|_| leader.http != self.url);
+                let advice = match url {
+                    Some(_) => "send the request there",
+                    None => "run the command on its machine, or set its controller.http_url",
+                };
+                let message = format!("not the leader: controller {} leads; {advice}", leader.id);
+                let mut failure = Failure::unavailable(message);
+                failure.body.leader = url;
+                failure
+            }
+            Leadership::Unknown(why) => Failure::unavailable(format!("nobody leads: {why}")),
         }
     }
 }
 
+#[derive(OpenApi)]
+#[openapi(
+    info(
+        title = "Longspan operator API",
+        description = "Served by each controller on `controller.http_listen`. Every operation needs the admin token \
+            as a bearer token. A follower responds to most operations with 503 and the leader's URL."
+    ),
+    security(("admin" = [])),
+    components(schemas(ErrorResponse))
+)]
+struct Document;
+
+/// The operations, by the tag under which they are listed.
+fn operations() -> [(&'static str, OpenApiRouter<App>); 7] {
+    macro_rules! all {
+        ($($module:ident::$handler:ident),+) => {
+            OpenApiRouter::new()$(.routes(routes!($module::$handler)))+
+        };
+    }
+    [
+        (
+            "nodes",
+            all![
+                nodes::list_nodes,
+                nodes::get_node,
+                overrides::cordon_node,
+                overrides::uncordon_node,
+                overrides::drain_node,
+                overrides::undrain_node,
+                nodes::revoke_node,
+                nodes::unrevoke_node,
+                nodes::remove_node
+            ],
+        ),
+        (
+            "links",
+            all![
+                routes::list_links,
+                overrides::cordon_link,
+                overrides::uncordon_link,
+                overrides::set_link_cost,
+                overrides::set_link_price
+            ],
+        ),
+        (
+            "routes",
+            all![
+                routes::get_route_table,
+                routes::explain_route,
+                routes::get_topology,
+                overrides::pin_route,
+                overrides::unpin_route
+            ],
+        ),
+        (
+            "rooms",
+            all![
+                rooms::list_rooms,
+                rooms::get_room,
+                rooms::trace_room,
+                rooms::move_room,
+                rooms::list_groups,
+                rooms::list_policies,
+                rooms::get_policy,
+                rooms::set_policy
+            ],
+        ),
+        (
+            "credentials",
+            all![
+                tokens::list_join_tokens,
+                tokens::create_join_token,
+                tokens::revoke_join_token,
+                stream_keys::list_stream_keys,
+                stream_keys::create_stream_key,
+                stream_keys::revoke_stream_key
+            ],
+        ),
+        (
+            "activity",
+            all![
+                overrides::list_overrides,
+                audit::list_audit_records,
+                events::stream_events
+            ],
+        ),
+        (
+            "discovery",
+            all![
+                discovery::list_controllers,
+                discovery::list_addresses,
+                prometheus::list_prometheus_targets
+            ],
+        ),
+    ]
+}
+
+/// The routes under `/api/v1`, and their OpenAPI document.
+fn api() -> (Router<App>, openapi::OpenApi) {
+    let error = Content::new(Some(Ref::from_schema_name("ErrorResponse")));
+    let error = ResponseBuilder::new()
+        .description("Error")
+        .content("application/json", error)
+        .build();
+    let mut api = OpenApiRouter::new();
+    for (tag, mut tagged) in operations() {
+        let paths = tagged.get_openapi_mut().paths.paths.values_mut();
+        for operation in paths.flat_map(|path| path.get.iter_mut().chain(&mut path.post)) {
+            operation.tags = Some(vec![tag.to_owned()]);
+            let responses = &mut operation.responses.responses;
+            if let Some(RefOr::T(success)) = responses.get_mut("200") {
+                success.description = "Success".into();
+            }
+            responses.insert("default".into(), error.clone().into());
+        }
+        api = api.merge(tagged);
+    }
+    let mut document = Document::openapi();
+    let bearer = SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer));
+    let components = document.components.get_or_insert_default();
+    components.add_security_scheme("admin", bearer);
+    OpenApiRouter::with_openapi(document)
+        .nest("/api/v1", api)
+        .split_for_parts()
+}
+
 /// All routes.
 pub fn router(app: App) -> Router {
-    let guarded = Router::new()
-        .route("/nodes", get(reads::nodes))
-        .route("/nodes/{id}", get(reads::node))
-        .route("/nodes/{id}/{verb}", post(changes::node))
-        .route("/nodes/{id}/revoke", post(membership::revoke))
-        .route("/nodes/{id}/unrevoke", post(membership::unrevoke))
-        .route("/nodes/{id}/remove", post(membership::remove))
-        .route("/links", get(reads::links))
-        .route("/links/{from}/{to}/{verb}", post(changes::link))
-        .route("/rooms", get(reads::rooms))
-        .route("/rooms/{room}", get(reads::room))
-        .route("/rooms/{room}/trace", get(reads::trace))
-        .route("/rooms/{room}/move", post(changes::move_room))
-        .route(
-            "/rooms/{room}/policy",
-            get(reads::policy).post(changes::set_policy),
-        )
-        .route("/policies", get(reads::policies))
-        .route("/groups", get(reads::groups))
-        .route("/routes/table", get(reads::table))
-        .route("/routes/explain", get(reads::explain))
-        .route("/routes/{verb}", post(changes::pin))
-        .route("/overrides", get(reads::overrides))
-        .route("/topology", get(reads::topology))
-        .route("/join-tokens", get(tokens::list).post(tokens::create))
-        .route("/join-tokens/{id}/revoke", post(tokens::revoke))
-        .route(
-            "/stream-keys",
-            get(stream_keys::list).post(stream_keys::create),
-        )
-        .route("/stream-keys/{id}/revoke", post(stream_keys::revoke))
-        .route("/prometheus/targets", get(prometheus::targets))
-        .route("/addresses", get(addresses::addresses))
-        .route("/audit", get(reads::audit))
-        .route("/events", get(events::events))
-        .layer(DefaultBodyLimit::max(changes::MAX_BODY))
-        .route_layer(middleware::from_fn_with_state(app.clone(), auth::guard));
-    let api = Router::new()
-        .route("/openapi.json", get(openapi::document))
-        .merge(guarded);
-    Router::new()
+    let (api, document) = api();
+    let document = Arc::new(document);
+    api.layer(DefaultBodyLimit::max(input::MAX_BODY))
+        .route_layer(middleware::from_fn_with_state(app.clone(), auth::guard))
+        .route("/api/v1/openapi.json", get(async move || Json(document)))
         .route("/", get(async || page(DASHBOARD)))
         .route("/index.html", get(async || page(DASHBOARD)))
         .route("/lesson", get(async || page(LESSON)))
-        .nest("/api/v1", api)
         .fallback(missing)
         .method_not_allowed_fallback(wrong_method)
         .with_state(app)
@@ -235,14 +288,14 @@ fn page(html: &'static str) -> Response {
 }
 
 async fn missing(uri: Uri) -> Failure {
-    Failure::not_found(format!("there is nothing at {}", uri.path()))
+    Failure::not_found(format!("no such route: {}", uri.path()))
 }
 
 async fn wrong_method(method: Method, uri: Uri) -> Failure {
-    let message = format!("{method} is not served at {}", uri.path());
+    let message = format!("{method} is not allowed at {}", uri.path());
     Failure::new(
         StatusCode::METHOD_NOT_ALLOWED,
-        "method_not_allowed",
+        ErrorCode::MethodNotAllowed,
         message,
     )
 }

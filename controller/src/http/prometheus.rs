@@ -1,28 +1,34 @@
-//! Where Prometheus finds the metrics of relays and edges: the answer of its HTTP service discovery.
+//! Prometheus HTTP service discovery for relays and edges.
 
 use std::net::SocketAddr;
 
 use axum::{Json, extract::State};
-use serde_json::{Value, json};
+use longspan_api::{PrometheusLabels, PrometheusTarget};
 
-use super::{App, Failure};
+use super::{App, Failure, Reply};
 use crate::state::{
-    RequestError,
     key::ROOT,
     record::{self, Node},
 };
 
-/// `GET /prometheus/targets`. From the store, so that each controller knows it.
-pub async fn targets(State(app): State<App>) -> Result<Json<Value>, Failure> {
+/// List metrics endpoints for Prometheus HTTP service discovery
+///
+/// Every controller responds. Nodes whose `admin.listen` is a loopback address are omitted.
+#[utoipa::path(get, path = "/prometheus/targets",
+    responses((status = OK, body = Vec<PrometheusTarget>)))]
+pub async fn list_prometheus_targets(app: State<App>) -> Reply<Vec<PrometheusTarget>> {
     let nodes = app.handle.store.read(&format!("{ROOT}nodes/"), None).await;
-    let nodes = nodes.map_err(|why| RequestError::Unavailable(why.to_string()))?;
-    let nodes = nodes.entries.iter();
-    let nodes = nodes.filter_map(|entry| record::read::<Node>(&entry.value));
-    let targets = nodes.filter_map(|node| {
-        Some(json!({
-            "targets": [address(&node)?.to_string()],
-            "labels": { "role": record::role_name(node.role), "region": node.region, "node": node.id },
-        }))
+    let nodes = nodes.map_err(Failure::unavailable)?;
+    let targets = nodes.entries.iter().filter_map(|entry| {
+        let node: Node = record::read(&entry.value)?;
+        Some(PrometheusTarget {
+            targets: vec![address(&node)?.to_string()],
+            labels: PrometheusLabels {
+                role: record::role_name(node.role).into(),
+                region: node.region.into(),
+                node: node.id.into(),
+            },
+        })
     });
     Ok(Json(targets.collect()))
 }
@@ -47,6 +53,8 @@ fn address(node: &Node) -> Option<SocketAddr> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

@@ -1,7 +1,7 @@
 //! Cordoned and draining edges: their clients, and the edges that take them.
 
+use longspan_api::{ClientCounts, EdgeDrainPlan};
 use longspan_proto::{control, ids::NodeId};
-use serde::Serialize;
 
 use super::{
     Node, RequestError, State,
@@ -10,33 +10,6 @@ use super::{
 
 /// Other edges that a refusal names, each with the reason why it takes nobody.
 const MAX_NAMED: usize = 4;
-
-/// The clients of an edge, as it reported last.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
-pub struct ClientCounts {
-    /// Members who receive rooms' messages.
-    pub members: u64,
-    /// Viewers over FLV, MP4 and RTMP. HLS viewers only show in the edge's subscriptions.
-    pub viewers: u64,
-    /// Streams that are published there.
-    pub publishers: usize,
-}
-
-/// What draining an edge would do.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct EdgeDrainPlan {
-    /// The edge.
-    pub node: NodeId,
-    /// Its clients.
-    #[serde(flatten)]
-    pub load: ClientCounts,
-    /// Published streams, `tenant/room/stream`. They stay until their publishers end them.
-    pub streams: Vec<String>,
-    /// The edges that would take its members, the nearest first.
-    pub takers: Vec<NodeId>,
-    /// Why it would be refused without `force`.
-    pub refused: Option<String>,
-}
 
 impl State {
     /// The clients of a node; relays have none.
@@ -82,7 +55,7 @@ impl State {
                 .then(distance(a).total_cmp(&distance(b)))
         });
         Ok(EdgeDrainPlan {
-            node: edge.clone(),
+            node: edge.to_string(),
             load: self.client_counts(node),
             streams: streams.collect(),
             takers: takers.into_iter().map(|it| it.info.id.clone()).collect(),

@@ -23,7 +23,7 @@ use crate::store::Error;
 /// Nodes that are recorded as down in one commit.
 const AT_ONCE: usize = 50;
 /// Nodes are told of a controller for so long after it ran last.
-const CONTROLLER_KEPT: Duration = Duration::from_secs(30 * 24 * 3_600);
+pub const CONTROLLER_KEPT: Duration = Duration::from_secs(30 * 24 * 3_600);
 
 #[derive(Debug, Default)]
 pub(super) struct Membership {
@@ -103,7 +103,7 @@ impl State {
         let reason = revocation.reason.clone();
         if self.membership.reported.insert(id.clone()) {
             self.event(Event::NodeRefused {
-                node: id.clone(),
+                node: id.to_string(),
                 address: join.caller.address.clone(),
                 reason: reason.clone(),
             });
@@ -266,7 +266,7 @@ impl State {
                 };
                 let records = vec![(key, Some(record::write(&revocation)))];
                 let event = Event::NodeRevoked {
-                    node,
+                    node: node.to_string(),
                     reason,
                     owner,
                 };
@@ -282,7 +282,7 @@ impl State {
                 }
                 Some(_) => {
                     let event = Event::NodeUnrevoked {
-                        node,
+                        node: node.to_string(),
                         reason,
                         owner,
                     };
@@ -304,7 +304,7 @@ impl State {
                     return Err(self.no_member(&node));
                 }
                 let event = Event::NodeRemoved {
-                    node,
+                    node: node.to_string(),
                     reason,
                     owner,
                 };

@@ -20,7 +20,6 @@ mod claims;
 mod commit;
 mod directory;
 mod edge_drain;
-mod event;
 mod groups;
 mod io;
 pub mod key;
@@ -35,6 +34,7 @@ mod policies;
 mod preview;
 mod publishers;
 pub mod record;
+mod record_views;
 mod rooms;
 mod tables;
 mod takeover_grace;
@@ -66,12 +66,8 @@ use self::{
     rooms::{PublishedStream, Room, RoomEdge},
 };
 use crate::{limits::Limits, store::Revision};
-pub use edge_drain::{ClientCounts, EdgeDrainPlan};
-pub use event::Event;
-pub use groups::{GroupMemberView, GroupView, NodeGroup};
 pub use io::*;
-pub use preview::OverridePreview;
-pub use view::{LinkWithOverrides, MoveView, NodeView, RoomView};
+pub(crate) use membership::CONTROLLER_KEPT;
 
 /// The state of a leading controller.
 pub struct State {

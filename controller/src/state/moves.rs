@@ -132,10 +132,10 @@ impl State {
         };
         let actor = format!("operator {owner}");
         let event = Event::RoomMoveAsked {
-            room: name.clone(),
-            from,
-            to,
-            transfer_id,
+            room: name.to_string(),
+            from: from.to_string(),
+            to: to.to_string(),
+            transfer_id: transfer_id.to_string(),
             reason,
             owner,
         };
@@ -368,16 +368,16 @@ impl State {
         let room = name.clone();
         let event = match ended.failed {
             None => Event::RoomMoved {
-                room,
-                from,
-                to,
-                transfer_id,
+                room: room.to_string(),
+                from: from.to_string(),
+                to: to.to_string(),
+                transfer_id: transfer_id.to_string(),
             },
             Some(reason) => Event::RoomMoveFailed {
-                room,
-                from,
-                to,
-                transfer_id,
+                room: room.to_string(),
+                from: from.to_string(),
+                to: to.to_string(),
+                transfer_id: transfer_id.to_string(),
                 reason,
             },
         };

@@ -104,7 +104,7 @@ impl State {
             .insert(id.clone(), from.clone());
         if reported.as_ref() != Some(&from) {
             self.event(Event::NodeNameInUse {
-                node: id.clone(),
+                node: id.to_string(),
                 at: at.clone(),
                 refused: from.clone(),
             });

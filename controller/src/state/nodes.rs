@@ -159,7 +159,9 @@ impl State {
             ttl_ms: self.limits.lease_ttl.as_millis() as u32,
             connection: conn,
         };
-        self.event(Event::NodeJoined { node: id.clone() });
+        self.event(Event::NodeJoined {
+            node: id.to_string(),
+        });
         self.push(conn, to_node::Message::Welcome(welcome));
         let held_groups = std::mem::take(&mut join.groups);
         let has_routes = join.held.is_some();
@@ -227,7 +229,9 @@ impl State {
             node.conn = None;
             node.last_seen = now.time;
         }
-        self.event(Event::NodeLeft { node: id.clone() });
+        self.event(Event::NodeLeft {
+            node: id.to_string(),
+        });
         self.membership_changed(now);
         self.admit_newcomer(now, &id);
     }
@@ -240,7 +244,9 @@ impl State {
         if let Some(conn) = node.conn {
             self.conns.remove(&conn);
         }
-        self.event(Event::NodeGone { node: id.clone() });
+        self.event(Event::NodeGone {
+            node: id.to_string(),
+        });
         for (room, stream) in self.claims.held_by(id) {
             self.stream_ended(now, &room, &stream);
         }

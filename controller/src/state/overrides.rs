@@ -303,14 +303,14 @@ impl State {
         let event = match new {
             Some(new) => Event::OverrideSet {
                 target: target.to_string(),
-                kind: new.kind,
+                kind: new.kind.into(),
                 reason,
                 owner,
                 until_ms: new.until_ms,
             },
             None => Event::OverrideEnded {
                 target: target.to_string(),
-                kind: before.map(|before| before.kind),
+                kind: before.map(|before| before.kind.into()),
                 reason,
                 owner,
             },

@@ -164,14 +164,14 @@ impl State {
         let actor = format!("operator {}", policy.owner);
         let event = match policy.is_reset() {
             true => Event::RoomPolicyReset {
-                room: room.clone(),
+                room: room.to_string(),
                 reason: policy.reason,
                 owner: policy.owner,
             },
             false => Event::RoomPolicySet {
-                room: room.clone(),
+                room: room.to_string(),
                 retention: policy.retention,
-                paths: policy.paths,
+                paths: policy.paths.map(Into::into),
                 reason: policy.reason,
                 owner: policy.owner,
             },
@@ -292,7 +292,7 @@ impl State {
                 room: name.room.to_string(),
                 word: self.wire_version(policy).0,
                 group: group.0,
-                keep: Some(policy.retention.to_control()),
+                keep: Some(to_control(policy.retention)),
             };
             let record = self.group_record(group);
             let members = record.iter().flat_map(|group| group.all());
@@ -349,6 +349,14 @@ impl State {
     /// The retention that edges are sent with a room.
     pub(super) fn retention_of(&self, name: &RoomName) -> Option<control::Retention> {
         let policy = self.policies.by_room.get(name)?;
-        Some(policy.retention.to_control())
+        Some(to_control(policy.retention))
+    }
+}
+
+fn to_control(retention: Retention) -> control::Retention {
+    control::Retention {
+        messages: retention.messages,
+        bytes: retention.bytes,
+        age_ms: retention.age_ms,
     }
 }

@@ -2,65 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use longspan_proto::ids::{NodeId, Stream};
+use longspan_api::{OverridePreview, PathChange, StreamChange, StreamChanges};
+use longspan_proto::ids::NodeId;
 use longspan_routing::{HOLD, Router, Table};
-use serde::Serialize;
 
 use super::{Now, OverrideRequest, RequestError, State};
 
 /// The most streams that a preview names.
 const MAX_STREAMS: usize = 200;
-
-/// What an override would change.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct OverridePreview {
-    /// What it applies to, as text.
-    pub target: String,
-    /// Primary paths that would change.
-    pub paths: Vec<PathChange>,
-    /// Streams that would change theirs.
-    #[serde(flatten)]
-    pub streams: StreamChanges,
-}
-
-/// A path that would change.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct PathChange {
-    /// The first node.
-    pub from: NodeId,
-    /// The last node.
-    pub to: NodeId,
-    /// The nodes after `from` now.
-    pub before: Vec<NodeId>,
-    /// The nodes after `from` then; empty: there is no other path.
-    pub after: Vec<NodeId>,
-}
-
-/// Streams that would take another path to an edge.
-#[derive(Debug, Clone, Default, PartialEq, Serialize)]
-pub struct StreamChanges {
-    /// Some of them.
-    pub streams: Vec<StreamChange>,
-    /// How many more there are.
-    pub more_streams: usize,
-}
-
-/// A stream's path to an edge that would change.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct StreamChange {
-    /// The room.
-    pub room: String,
-    /// Its tenant.
-    pub tenant: String,
-    /// The stream.
-    pub stream: Stream,
-    /// The edge that receives it.
-    pub edge: NodeId,
-    /// The nodes from the origin to the edge now.
-    pub before: Vec<NodeId>,
-    /// The same then; empty: the edge gets the stream no more.
-    pub after: Vec<NodeId>,
-}
 
 impl State {
     /// What an override would change. Fails as the request itself would.

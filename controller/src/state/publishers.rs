@@ -65,11 +65,11 @@ impl State {
         self.claims.clear_uncertain(room, stream);
         let before = self.set_stream(room, stream, published);
         self.event(Event::StreamClaimed {
-            room: room.clone(),
-            stream: stream.clone(),
-            origin: claim.edge.clone(),
-            generation,
-            took_over: before.map(|before| before.record.origin),
+            room: room.to_string(),
+            stream: stream.to_string(),
+            origin: claim.edge.to_string(),
+            generation: generation.to_string(),
+            took_over: before.map(|before| before.record.origin.into()),
         });
         self.notify_room(room);
         self.place_room(now, room);
@@ -102,9 +102,9 @@ impl State {
         self.claims
             .remove_held(&published.record.origin, name, stream);
         self.event(Event::StreamEnded {
-            room: name.clone(),
-            stream: stream.clone(),
-            generation: published.record.generation,
+            room: name.to_string(),
+            stream: stream.to_string(),
+            generation: published.record.generation.to_string(),
         });
         self.notify_room(name);
     }

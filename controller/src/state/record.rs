@@ -6,10 +6,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+pub use longspan_api::{Retention, Revocation};
 use longspan_proto::{
-    control,
     ids::{BootId, Generation, NodeId, Region, Zone},
-    text::hex as hex_text,
     wire::{Role, ticket::Terms},
 };
 use longspan_routing as routing;
@@ -136,27 +135,6 @@ pub struct KnownNode {
     /// When it was seen last, Unix ms; none: it is here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub down_ms: Option<u64>,
-}
-
-/// `revoked/{id}`: certificates under this name are refused.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Revocation {
-    /// The operator's reason.
-    pub reason: String,
-    /// Who requested it.
-    pub owner: String,
-    /// Since when, Unix ms.
-    pub since_ms: u64,
-    /// SHA-256 of the one public key that is accepted, in hex: that of a machine which joined anew under this name.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub accepted_key: Option<String>,
-}
-
-impl Revocation {
-    /// Whether a certificate of this public key ([`longspan_tls::PeerCertificate::key`]) is good.
-    pub fn accepts(&self, key: Option<[u8; 32]>) -> bool {
-        key.is_some_and(|key| self.accepted_key.as_deref() == Some(&hex_text(&key)))
-    }
 }
 
 /// `tenants/{tenant}/rooms/{room}`: which placement group has the room's log.
@@ -299,36 +277,6 @@ impl PolicyClass {
         policy::Class {
             mode: self.mode,
             residency: self.countries().collect(),
-        }
-    }
-}
-
-/// How much of a room's log is kept. Where a limit is none, the group's own applies.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Retention {
-    /// The number of messages.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub messages: Option<u64>,
-    /// Their total size.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub bytes: Option<u64>,
-    /// The age of the oldest, by the log's time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub age_ms: Option<u64>,
-}
-
-impl Retention {
-    /// The same as a message to nodes.
-    pub fn to_control(self) -> control::Retention {
-        let Retention {
-            messages,
-            bytes,
-            age_ms,
-        } = self;
-        control::Retention {
-            messages,
-            bytes,
-            age_ms,
         }
     }
 }

@@ -97,7 +97,7 @@ impl State {
         };
         self.router.push_to(now.time + pause, &id);
         self.event(Event::TableRefused {
-            node: id,
+            node: id.to_string(),
             version: format_version(version),
             reason,
         });

@@ -5,16 +5,14 @@ use std::{
     time::Duration,
 };
 
+use longspan_api::{EdgeTrace, RoomTrace, StreamTrace, TracedPath, Verdict};
 use longspan_proto::{
     control::{self, ToNode, to_node},
     ids::{Generation, NodeId, RoomName, Stream},
     time::Time,
 };
 
-use super::{
-    EdgeTrace, Now, Output, RequestId, RoomTrace, State, StreamTrace, TracedPath, TracedTrack,
-    Verdict,
-};
+use super::{Now, Output, RequestId, State, TracedTrack};
 
 /// How long edges have to answer. The farthest answers within half a second; one that does not answer is
 /// shown as silent.

@@ -1,174 +1,22 @@
 //! Nodes, links and rooms as operators see them.
 
+use longspan_api::{
+    self as api, ClientCounts, Explained, LinkMetrics, MemberRole, NodeState, PathChange,
+    RelayDrainPlan, StreamPath,
+};
 use longspan_proto::{
     ids::{NodeId, Region, RoomName, Stream},
     time::Time,
 };
-use longspan_routing::{Explained, LinkView, NodeOverride, Router};
+use longspan_routing::{NodeOverride, Router};
 use longspan_topology::routes::Path;
-use serde::Serialize;
 
 use super::{
-    ClientCounts, GroupView, MoveStage, Node, NodeGroup, NodeStatus, PublishedStream, RequestError,
-    State,
+    Node, PublishedStream, RequestError, State,
     key::{self, Target},
-    preview::{PathChange, StreamChanges},
     record::{self, OverrideKind},
     tables::{TableState, format_version},
 };
-
-/// A node.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct NodeView {
-    /// Its record.
-    #[serde(flatten)]
-    pub info: record::Node,
-    /// It has a session.
-    pub up: bool,
-    /// `up`, `down`, `cordoned`, `draining`; `drained`: nothing is left on it; `revoked`: its certificates are refused.
-    pub state: &'static str,
-    /// The override in force.
-    #[serde(rename = "override")]
-    pub set: Option<record::Override>,
-    /// Its load, as last reported.
-    pub status: Option<NodeStatus>,
-    /// The id of its room log file, in hex; none: it keeps no logs.
-    pub disk: Option<String>,
-    /// The placement groups it is a member of.
-    pub groups: Vec<NodeGroup>,
-    /// How many of them it leads.
-    pub leads: usize,
-    /// How many edges have it as their best relay.
-    pub edges: usize,
-    /// How many rooms it serves.
-    pub rooms: usize,
-    /// Its clients.
-    #[serde(flatten)]
-    pub load: ClientCounts,
-    /// The version of the route table it was pushed last, `era.election.n`.
-    pub table_sent: Option<String>,
-    /// The version it accepted last.
-    pub table_acked: Option<String>,
-    /// The version it refused last, and why.
-    pub table_refused: Option<(String, String)>,
-    /// When its certificate ends, in words, if that is near.
-    pub certificate: Option<String>,
-    /// When it was seen last, Unix ms, if it is down; none: it is up, or nobody saw it go.
-    pub down_ms: Option<u64>,
-    /// Why certificates of this name are refused, but for that of a machine that joined anew.
-    pub revoked: Option<record::Revocation>,
-}
-
-/// A link with its overrides.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct LinkWithOverrides {
-    /// The link as it is measured.
-    #[serde(flatten)]
-    pub link: LinkView,
-    /// The cordon, cost and price in force.
-    pub overrides: Vec<record::Override>,
-    /// When packets began or ceased to arrive, Unix ms, as far as this controller knows.
-    pub since_ms: u64,
-}
-
-/// What draining a relay would change.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct DrainPlan {
-    /// The relay.
-    pub node: NodeId,
-    /// Its load now.
-    pub status: Option<NodeStatus>,
-    /// Primary paths that cross it now and would not any more.
-    pub paths: Vec<PathChange>,
-    /// Primary paths that would still cross it: there is no other.
-    pub stay: Vec<PathChange>,
-    /// Edges whose best relay it is. They would attach to others.
-    pub edges: Vec<NodeId>,
-    /// Placement groups in which another relay would replace it.
-    pub groups: Vec<NodeGroup>,
-    /// Streams that would take another path.
-    #[serde(flatten)]
-    pub streams: StreamChanges,
-}
-
-/// A stream of a room.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct StreamView {
-    /// Its name.
-    pub stream: Stream,
-    /// The edge of its publisher.
-    pub origin: NodeId,
-    /// `era.counter`.
-    pub generation: String,
-    /// The HLS media sequence number of group 0.
-    pub hls_base: u64,
-    /// When it was claimed, Unix ms.
-    pub claimed_ms: u64,
-}
-
-/// The path of one stream to one edge, by the route tables.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct StreamPath {
-    /// The stream.
-    pub stream: Stream,
-    /// The nodes from the origin to the edge; empty: there is no path now.
-    pub path: Vec<NodeId>,
-}
-
-/// An edge that serves a room.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct EdgeView {
-    /// Its name.
-    pub edge: NodeId,
-    /// Since when it serves the room, Unix ms.
-    pub since_ms: u64,
-    /// As last reported.
-    pub viewers: u32,
-    /// As last reported.
-    pub members: u32,
-    /// The path of each stream to it.
-    #[serde(rename = "ways")]
-    pub paths: Vec<StreamPath>,
-}
-
-/// A move that has not ended.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct MoveView {
-    /// The move.
-    #[serde(flatten)]
-    pub pending: record::PendingMove,
-    /// How far it is, as last reported.
-    pub stage: MoveStage,
-}
-
-/// A room.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct RoomView {
-    /// Its name.
-    pub room: String,
-    /// Its tenant.
-    pub tenant: String,
-    /// When it was created, Unix ms.
-    pub created_ms: u64,
-    /// The placement group that has its log.
-    pub group: Option<String>,
-    /// The move that brought it there, `era.counter`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub moved: Option<String>,
-    /// The move under way.
-    #[serde(rename = "move", skip_serializing_if = "Option::is_none")]
-    pub moving: Option<MoveView>,
-    /// How the last move ended.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub last_move: Option<record::LastMove>,
-    /// Its placement group; only in the view of a single room.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub placement: Option<GroupView>,
-    /// Its published streams.
-    pub streams: Vec<StreamView>,
-    /// The edges that serve it.
-    pub edges: Vec<EdgeView>,
-}
 
 /// Numbers for gauges.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -197,7 +45,7 @@ fn path_nodes(path: &Path) -> Vec<NodeId> {
 
 impl State {
     /// All nodes, ordered by name, also those that are gone and were not removed by an operator.
-    pub fn view_members(&self) -> Vec<NodeView> {
+    pub fn view_members(&self) -> Vec<api::Node> {
         let mut nodes = self.view_nodes();
         let gone = self.membership.known();
         let gone = gone.filter(|(id, _)| !self.nodes.contains_key(*id));
@@ -206,15 +54,19 @@ impl State {
         nodes
     }
 
-    fn view_gone(&self, known: &record::KnownNode) -> NodeView {
+    fn view_gone(&self, known: &record::KnownNode) -> api::Node {
         let id = &known.info.id;
         let revoked = self.membership.revocation(id).cloned();
         let is_out = revoked.as_ref().is_some_and(|it| it.accepted_key.is_none());
-        NodeView {
-            info: known.info.clone(),
+        api::Node {
+            info: (&known.info).into(),
             up: false,
-            state: if is_out { "revoked" } else { "down" },
-            set: self.overrides.node(id).cloned(),
+            state: if is_out {
+                NodeState::Revoked
+            } else {
+                NodeState::Down
+            },
+            set: self.overrides.node(id).map(Into::into),
             status: None,
             disk: None,
             groups: Vec::new(),
@@ -232,7 +84,7 @@ impl State {
     }
 
     /// All nodes with a session or a lease, ordered by name.
-    pub fn view_nodes(&self) -> Vec<NodeView> {
+    pub fn view_nodes(&self) -> Vec<api::Node> {
         let mut memberships = self.group_memberships();
         let nodes = self.nodes.values().map(|node| {
             let groups = memberships.remove(&node.info.id).unwrap_or_default();
@@ -242,17 +94,20 @@ impl State {
                 nacked,
                 ..
             } = &node.table;
-            NodeView {
-                info: node.info.clone(),
+            api::Node {
+                info: (&node.info).into(),
                 up: node.conn.is_some(),
                 state: self.node_state(node),
-                set: self.overrides.node(&node.info.id).cloned(),
+                set: self.overrides.node(&node.info.id).map(Into::into),
                 status: node.status,
                 disk: node
                     .disk
                     .filter(|disk| *disk != 0)
                     .map(|disk| format!("{disk:016x}")),
-                leads: groups.iter().filter(|group| group.role == "leader").count(),
+                leads: groups
+                    .iter()
+                    .filter(|group| group.role == MemberRole::Leader)
+                    .count(),
                 groups,
                 edges: self.edges_at(&node.info.id).count(),
                 rooms: node.rooms.len(),
@@ -284,14 +139,14 @@ impl State {
         })
     }
 
-    fn node_state(&self, node: &Node) -> &'static str {
+    fn node_state(&self, node: &Node) -> NodeState {
         let set = self.overrides.node(&node.info.id);
         match set.map(|set| &set.kind) {
-            _ if node.conn.is_none() => "down",
-            None => "up",
-            Some(OverrideKind::Drain { .. }) if self.is_drained(node) => "drained",
-            Some(OverrideKind::Drain { .. }) => "draining",
-            Some(_) => "cordoned",
+            _ if node.conn.is_none() => NodeState::Down,
+            None => NodeState::Up,
+            Some(OverrideKind::Drain { .. }) if self.is_drained(node) => NodeState::Drained,
+            Some(OverrideKind::Drain { .. }) => NodeState::Draining,
+            Some(_) => NodeState::Cordoned,
         }
     }
 
@@ -315,7 +170,7 @@ impl State {
     }
 
     /// What draining a relay would change.
-    pub fn view_drain(&self, relay: &NodeId) -> Result<DrainPlan, RequestError> {
+    pub fn view_drain(&self, relay: &NodeId) -> Result<RelayDrainPlan, RequestError> {
         let node = self.nodes.get(relay).ok_or_else(|| self.no_node(relay))?;
         if !node.is_relay() {
             let why = format!("{relay} is an edge: no path crosses it");
@@ -328,8 +183,8 @@ impl State {
             .insert(relay.clone(), NodeOverride::Draining);
         router.set_overrides(self.now.time, overrides);
         router.recompute(self.now, &self.routing_nodes());
-        let mut plan = DrainPlan {
-            node: relay.clone(),
+        let mut plan = RelayDrainPlan {
+            node: relay.to_string(),
             status: node.status,
             paths: Vec::new(),
             stay: Vec::new(),
@@ -361,10 +216,10 @@ impl State {
     }
 
     /// All links with their overrides.
-    pub fn view_links(&self) -> Vec<LinkWithOverrides> {
+    pub fn view_links(&self) -> Vec<api::Link> {
         let links = self.router.links().into_iter();
-        let view = |link: LinkView| LinkWithOverrides {
-            overrides: self.link_overrides(&link).cloned().collect(),
+        let view = |link: LinkMetrics| api::Link {
+            overrides: self.link_overrides(&link).map(Into::into).collect(),
             since_ms: self.unix_ms_of(link.since),
             link,
         };
@@ -377,7 +232,7 @@ impl State {
         self.now.unix_ms.saturating_sub(ago.as_millis() as u64)
     }
 
-    fn link_overrides(&self, link: &LinkView) -> impl Iterator<Item = &record::Override> {
+    fn link_overrides(&self, link: &LinkMetrics) -> impl Iterator<Item = &record::Override> {
         let applies = |to: &key::Link| {
             let net = to.net.as_ref();
             to.from == link.from && to.to == link.to && net.is_none_or(|net| *net == link.net)
@@ -398,31 +253,34 @@ impl State {
     }
 
     /// All rooms, ordered by name, without paths.
-    pub fn view_rooms(&self) -> Vec<RoomView> {
+    pub fn view_rooms(&self) -> Vec<api::Room> {
         let names = self.rooms.keys();
         names.filter_map(|name| self.view(name, false)).collect()
     }
 
     /// One room, with its placement group and the paths of its streams.
-    pub fn view_room(&self, name: &RoomName) -> Option<RoomView> {
+    pub fn view_room(&self, name: &RoomName) -> Option<api::Room> {
         self.view(name, true)
     }
 
-    fn view(&self, name: &RoomName, with_details: bool) -> Option<RoomView> {
+    fn view(&self, name: &RoomName, with_details: bool) -> Option<api::Room> {
         let room = self.rooms.get(name)?;
-        let streams = room.streams.iter().map(|(stream, published)| StreamView {
-            stream: stream.clone(),
-            origin: published.record.origin.clone(),
-            generation: published.record.generation.to_string(),
-            hls_base: published.record.hls_base,
-            claimed_ms: published.record.claimed_ms,
-        });
+        let streams = room
+            .streams
+            .iter()
+            .map(|(stream, published)| api::RoomStream {
+                stream: stream.clone(),
+                origin: published.record.origin.clone(),
+                generation: published.record.generation.to_string(),
+                hls_base: published.record.hls_base,
+                claimed_ms: published.record.claimed_ms,
+            });
         let edges = room.edges.iter().map(|(edge, serving)| {
             let path = |(stream, published): (&Stream, &PublishedStream)| StreamPath {
                 stream: stream.clone(),
                 path: self.path(published.record.class(), edge, &published.record.origin),
             };
-            EdgeView {
+            api::RoomEdge {
                 edge: edge.clone(),
                 since_ms: serving.since_ms,
                 viewers: serving.viewers,
@@ -434,17 +292,21 @@ impl State {
             }
         });
         let group = room.group.filter(|_| with_details);
-        Some(RoomView {
+        Some(api::Room {
             room: name.room.to_string(),
             tenant: name.tenant.to_string(),
             created_ms: room.created_ms,
             group: room.group.map(|group| group.to_string()),
             moved: room.moved.map(|transfer| transfer.to_string()),
-            moving: room.moving.clone().map(|pending| MoveView {
-                pending,
-                stage: room.stage,
+            moving: room.moving.as_ref().map(|pending| api::RoomMove {
+                transfer_id: pending.transfer_id.to_string(),
+                to: pending.to.to_string(),
+                reason: pending.reason.clone(),
+                owner: pending.owner.clone(),
+                since_ms: pending.since_ms,
+                stage: room.stage.clone(),
             }),
-            last_move: room.last_move.clone(),
+            last_move: room.last_move.as_ref().map(Into::into),
             placement: group.and_then(|group| self.view_group(group)),
             streams: streams.collect(),
             edges: edges.collect(),

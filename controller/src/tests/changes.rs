@@ -257,7 +257,7 @@ async fn bad_input_is_refused_and_named() {
             format!("{node}/cordon"),
             json!({}),
             400,
-            &["reason is missing"],
+            &["reason is required"],
         ),
         (
             format!("{node}/cordon"),
@@ -269,7 +269,7 @@ async fn bad_input_is_refused_and_named() {
             format!("{node}/cordon"),
             with("ttl_s", -5),
             400,
-            &["ttl_s", "-5", "within"],
+            &["ttl_s", "-5", "between"],
         ),
         (
             format!("{node}/cordon"),
@@ -293,13 +293,13 @@ async fn bad_input_is_refused_and_named() {
             format!("{node}/cordon"),
             with("reason", "a\nb"),
             400,
-            &["reason holds"],
+            &["reason contains"],
         ),
         (
             format!("{node}/drain"),
             with("deadline_s", 0),
             400,
-            &["deadline_s", "within"],
+            &["deadline_s", "between"],
         ),
         (
             format!("{node}/cordon"),
@@ -307,7 +307,7 @@ async fn bad_input_is_refused_and_named() {
             400,
             &["force"],
         ),
-        (format!("{node}/reboot"), why(), 404, &["reboot", "undrain"]),
+        (format!("{node}/reboot"), why(), 404, &["reboot"]),
         (
             "/api/v1/nodes/hk-rely-1/drain".into(),
             why(),
@@ -336,31 +336,31 @@ async fn bad_input_is_refused_and_named() {
             format!("{link}/cost"),
             with("factor", 0.05),
             400,
-            &["factor", "0.05", "0.1 … 100"],
+            &["factor", "0.05", "0.1 and 100"],
         ),
         (
             format!("{link}/cost"),
             with("factor", 101),
             400,
-            &["101", "0.1 … 100"],
+            &["101", "0.1 and 100"],
         ),
         (
             format!("{link}/cost"),
             json!({"reason": "r", "added_ms": 1, "factor": 2}),
             400,
-            &["one of them"],
+            &["mutually exclusive"],
         ),
         (
             format!("{link}/cordon"),
             with("added_ms", 1),
             400,
-            &["cost only"],
+            &["only apply to cost"],
         ),
         (
             format!("{link}/price"),
             with("price", -0.5),
             400,
-            &["price", "-0.5", "0 … 1000"],
+            &["price", "-0.5", "0 and 1000"],
         ),
         (
             format!("{link}/price"),
@@ -427,13 +427,13 @@ async fn bad_input_is_refused_and_named() {
             "/api/v1/routes/pin".into(),
             pin(json!(vec!["x"; 16])),
             400,
-            &["16 nodes"],
+            &["via", "not 16"],
         ),
         (
             "/api/v1/routes/pin".into(),
             json!({"reason": "r", "to": "a"}),
             400,
-            &["from is missing"],
+            &["missing field `from`"],
         ),
     ];
     for (path, body, code, words) in cases {
@@ -557,21 +557,21 @@ async fn room_policy_is_checked_shown_and_audited() {
 
     let both = json!({"reason": "x", "reset": true, "messages": 1});
     for (body, word) in [
-        (json!({"messages": 10}), "reason is missing"),
-        (why(), "nothing is asked"),
-        (both, "takes the whole policy back"),
+        (json!({"messages": 10}), "missing field `reason`"),
+        (why(), "nothing to change"),
+        (both, "reset cannot be combined"),
         (
             with("residency", json!(["cn"])),
-            "\"cn\": a country is two capital letters",
+            "\"cn\": expected two capital letters",
         ),
         (
             with("residency", json!(vec!["CN"; 33])),
-            "33 countries are named; at most 32",
+            "between 0 and 32, not 33",
         ),
         (with("mode", "party"), "party"),
         (with("messages", -1), "-1"),
         (with("bytes", 1_u64 << 53), "9007199254740991"),
-        (with("age_s", 1e10), "age_s: 10000000000 is not within 0 …"),
+        (with("age_s", 1e10), "age_s must be between 0 and"),
         (with("seconds", 1), "unknown field"),
     ] {
         let (status, answer) = controller.post(path, body).await;

@@ -270,11 +270,11 @@ async fn what_does_not_open_says_why() {
         (json!({"role": "relay", "region": "eu-west-1"}), "ie-dublin"),
         (
             json!({"role": "relay", "region": "sg", "uses": 0}),
-            "uses: 0",
+            "uses must be between",
         ),
         (
             json!({"role": "relay", "region": "moon", "country": "SG"}),
-            "belong together",
+            "must be set together",
         ),
     ] {
         let (status, answer) = world.controller.post("/api/v1/join-tokens", body).await;

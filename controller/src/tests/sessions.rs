@@ -276,18 +276,24 @@ async fn operators_need_the_token_and_get_json_errors() {
         assert!(!json["message"].as_str().unwrap().is_empty());
     }
     let document = controller.get("/api/v1/openapi.json").await;
-    for (path, verbs) in document["paths"].as_object().unwrap() {
-        let path = path.replace("{room}", "none");
-        if verbs.get("post").is_some() {
-            let (status, body) = controller.post(&path, serde_json::json!({})).await;
-            assert_eq!(status, 400, "{path} is described and not there: {body}");
-        }
-        if verbs.get("get").is_some() && !path.ends_with("/events") {
-            let (status, body) = controller.get_as(&path, Some(TOKEN)).await;
-            assert!(
-                status == 200 || !body.contains("there is nothing at"),
-                "{path} is described and not there"
-            );
+    for (path, methods) in document["paths"].as_object().unwrap() {
+        for (method, operation) in methods.as_object().unwrap() {
+            assert!(operation["operationId"].is_string(), "{method} {path}");
+            for status in ["200", "default"] {
+                let mut content = operation["responses"][status]["content"]
+                    .as_object()
+                    .unwrap()
+                    .values();
+                assert!(
+                    content.all(|it| it["schema"].is_object()),
+                    "{method} {path}"
+                );
+            }
+            let path = path.replace(['{', '}'], "");
+            let (status, body) = controller
+                .ask(&method.to_uppercase(), &path, None, "")
+                .await;
+            assert_eq!(status, 401, "{method} {path} needs the token: {body}");
         }
     }
     let audit = controller

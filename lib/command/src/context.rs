@@ -8,20 +8,22 @@ use std::{
     time::Duration,
 };
 
-use clap::{Args, ValueEnum};
+use clap::Args;
+use serde::de::DeserializeOwned;
 
 use crate::{
     failure::{Failure, Outcome},
     http::Api,
     installed::Controller,
     local::data_dir,
-    output, text_file,
+    output::{self, Format},
+    text_file,
 };
 
 /// The options of all commands.
 #[derive(Debug, Clone, Args)]
 pub struct Context {
-    /// How answers are printed
+    /// Output format
     #[arg(
         short = 'o',
         long = "output",
@@ -30,54 +32,49 @@ pub struct Context {
         default_value_t
     )]
     pub format: Format,
-    /// The controller's HTTP API, such as http://HOST:7480; without it the `up` of the data directory
+    /// URL of a controller, such as http://HOST:7480 [default: the local controller or `longspan up`]
     #[arg(
         long,
         global = true,
         value_name = "URL",
         env = "LONGSPAN_CONTROLLER",
-        help_heading = "Which backbone"
+        help_heading = "Backbone options"
     )]
     controller: Option<String>,
-    /// File with the operator's token for --controller; else LONGSPAN_ADMIN_TOKEN holds it
+    /// File that contains the admin token [default: the token in LONGSPAN_ADMIN_TOKEN]
     #[arg(
         long,
         global = true,
         value_name = "FILE",
-        help_heading = "Which backbone"
+        help_heading = "Backbone options"
     )]
     token_file: Option<PathBuf>,
-    /// The data directory of `up`; $XDG_STATE_HOME/longspan if it is not told. For `init` and `join`: where the
-    /// node's files go, /var/lib/longspan/ROLE for root
+    /// Data directory of `up`, `init` or `join` [default: $XDG_STATE_HOME/longspan; /var/lib/longspan/ROLE for
+    /// `init` and `join` as root]
     #[arg(
         long,
         global = true,
         value_name = "DIR",
         env = "LONGSPAN_DATA_DIR",
-        help_heading = "Which backbone"
+        help_heading = "Backbone options"
     )]
     data_dir: Option<PathBuf>,
-}
-
-/// How answers are printed.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
-pub enum Format {
-    /// For people
-    #[default]
-    Table,
-    /// For programs
-    Json,
 }
 
 /// The option of commands whose answer changes over time.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct Watch {
-    /// Asks again every second, until Ctrl-C
+    /// Refresh every second until Ctrl-C
     #[arg(short, long)]
     watch: bool,
 }
 
 impl Watch {
+    /// Whether `--watch` was given.
+    pub fn is_on(self) -> bool {
+        self.watch
+    }
+
     /// Calls `show` once, or with `--watch` every second.
     pub async fn repeat(self, show: impl AsyncFn() -> Outcome) -> Outcome {
         /// The controller needs well under a millisecond for each answer.
@@ -130,21 +127,33 @@ impl Context {
         }
     }
 
+    /// Gets an object from the operator API and prints it: as it came, or with `render`.
+    pub async fn show<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        watch: Watch,
+        render: fn(T) -> String,
+    ) -> Outcome {
+        let api = self.api()?;
+        let show = async || output::show(self.format, &api.get(path).await?, render);
+        watch.repeat(show).await
+    }
+
     /// The controller's operator API.
     pub fn api(&self) -> Outcome<Api> {
         if let Some(url) = &self.controller {
             let base = url.trim_end_matches('/').to_owned();
             if !base.contains("://") {
                 return Err(Failure::usage(format!(
-                    "--controller {url:?} is not a URL like http://127.0.0.1:7480"
+                    "invalid --controller {url:?}: expected a URL such as http://127.0.0.1:7480"
                 )));
             }
             return Ok(Api {
                 base: format!("{base}/api/v1"),
                 socket: None,
                 token: self.token()?,
-                hint: "no controller answers there; lessons that run go on; try another with \
-                       --controller; /readyz on its admin listener says what is wrong",
+                hint: "the controller is unreachable (live streams are not affected); try another with \
+                       --controller, or check /readyz on its admin listener",
             });
         }
         if let Some(controller) = self.controller_here()? {
@@ -152,15 +161,15 @@ impl Context {
                 base: format!("{}/api/v1", controller.url),
                 socket: None,
                 token: Some(self.token()?.unwrap_or(controller.token)),
-                hint: "does the controller of this machine run? Its log says more",
+                hint: "check that the local controller is running, and its log",
             });
         }
         let dir = self.data_dir()?;
         let running = data_dir::running(&dir)?.ok_or_else(|| {
             Failure::failed(format!(
-                "name a controller with --controller http://HOST:7480 or LONGSPAN_CONTROLLER, and \
-                 its token with --token-file or LONGSPAN_ADMIN_TOKEN; `longspan up` starts a trial \
-                 backbone, and none runs in {}",
+                "no controller found: set --controller http://HOST:7480 or LONGSPAN_CONTROLLER, and \
+                 --token-file or LONGSPAN_ADMIN_TOKEN; or start a trial backbone with `longspan up` \
+                 (none is running in {})",
                 dir.display()
             ))
         })?;
@@ -169,7 +178,7 @@ impl Context {
             base: format!("{}/api/v1", running.dashboard.trim_end_matches('/')),
             socket: None,
             token: Some(token),
-            hint: "`longspan lab node ls` says whether the controller runs",
+            hint: "check that the controller is running with `longspan lab node ls`",
         })
     }
 
@@ -177,7 +186,7 @@ impl Context {
         if let Some(file) = &self.token_file {
             return text_file::token(file).map(Some).map_err(|error| {
                 Failure::usage(format!(
-                    "cannot use --token-file {}: {error}",
+                    "cannot read --token-file {}: {error}",
                     file.display()
                 ))
             });

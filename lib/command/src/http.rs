@@ -14,10 +14,15 @@ use hyper_util::{
     client::legacy::Client,
     rt::{TokioExecutor, TokioIo},
 };
-use serde_json::Value;
+use longspan_api::ErrorResponse;
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::{Value, json};
 use tokio::net::UnixStream;
 
-use crate::failure::{Failure, Outcome};
+use crate::{
+    failure::{Failure, Kind, Outcome},
+    output::decode,
+};
 
 /// Time limit of a request. A person waits for it.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -41,22 +46,47 @@ pub async fn request(
     body: Option<&Value>,
     timeout: Duration,
 ) -> Outcome<Answer> {
-    send_request(None, method, url, token, body, timeout).await
+    within(timeout, url, async {
+        collect(url, open(None, method, url, token, body).await?).await
+    })
+    .await
 }
 
-/// Uses the Unix socket if there is one, and ignores the host of the URL then.
-async fn send_request(
+async fn within<T>(
+    timeout: Duration,
+    url: &str,
+    exchange: impl Future<Output = Outcome<T>>,
+) -> Outcome<T> {
+    let late = |_| Failure::failed(format!("{url}: no response within {} s", timeout.as_secs()));
+    tokio::time::timeout(timeout, exchange)
+        .await
+        .map_err(late)?
+}
+
+async fn collect(url: &str, response: Response<Incoming>) -> Outcome<Answer> {
+    let status = response.status();
+    let body = Limited::new(response.into_body(), MAX_ANSWER)
+        .collect()
+        .await;
+    let body = body.map_err(|error| Failure::failed(format!("{url}: {error}")))?;
+    Ok(Answer {
+        status,
+        body: body.to_bytes(),
+    })
+}
+
+/// Returns after the response's header. Uses the Unix socket if there is one, and ignores the URL's host then.
+async fn open(
     socket: Option<&Path>,
     method: Method,
     url: &str,
     token: Option<&str>,
     body: Option<&Value>,
-    timeout: Duration,
-) -> Outcome<Answer> {
+) -> Outcome<Response<Incoming>> {
     let failed = |why: &dyn std::fmt::Display| Failure::failed(format!("{url}: {why}"));
     if url.starts_with("https://") {
         return Err(Failure::usage(format!(
-            "{url}: operator verbs speak plain HTTP; reach the controller over loopback or a tunnel"
+            "{url}: HTTPS is not supported; connect to the controller over loopback or a tunnel"
         )));
     }
     let mut request = Request::builder()
@@ -73,33 +103,19 @@ async fn send_request(
     let request = request
         .body(Full::new(body))
         .map_err(|error| Failure::usage(format!("{url}: {error}")))?;
-    let exchange = async {
-        let response = match socket {
-            Some(path) => request_on_socket(path, request)
-                .await
-                .map_err(|error| failed(&*error))?,
-            None => {
-                let client = Client::builder(TokioExecutor::new()).build_http::<Full<Bytes>>();
-                client.request(request).await.map_err(|error| {
-                    // The message of hyper is only "client error (Connect)"; its source has the reason.
-                    let mut reason: &dyn std::error::Error = &error;
-                    while let Some(source) = reason.source() {
-                        reason = source;
-                    }
-                    failed(reason)
-                })?
-            }
-        };
-        let status = response.status();
-        let body = Limited::new(response.into_body(), MAX_ANSWER)
-            .collect()
-            .await;
-        let body = body.map_err(|error| failed(&*error))?.to_bytes();
-        Ok(Answer { status, body })
-    };
-    tokio::time::timeout(timeout, exchange)
-        .await
-        .unwrap_or_else(|_| Err(failed(&format!("no answer within {} s", timeout.as_secs()))))
+    if let Some(path) = socket {
+        let response = request_on_socket(path, request).await;
+        return response.map_err(|error| failed(&*error));
+    }
+    let client = Client::builder(TokioExecutor::new()).build_http::<Full<Bytes>>();
+    client.request(request).await.map_err(|error| {
+        // The message of hyper is only "client error (Connect)"; its source has the reason.
+        let mut reason: &dyn std::error::Error = &error;
+        while let Some(source) = reason.source() {
+            reason = source;
+        }
+        failed(reason)
+    })
 }
 
 /// Sends a request on a new connection to a Unix socket.
@@ -138,53 +154,150 @@ pub struct Api {
 impl Api {
     /// `GET`.
     pub async fn get(&self, path: &str) -> Outcome<Value> {
-        self.call(Method::GET, path, None).await
+        Ok(self.call(Method::GET, path, None).await?.1)
+    }
+
+    /// `GET` with a typed response.
+    pub async fn read<T: DeserializeOwned>(&self, path: &str) -> Outcome<T> {
+        decode(&self.get(path).await?)
     }
 
     /// `POST`.
     pub async fn post(&self, path: &str, body: &Value) -> Outcome<Value> {
-        self.call(Method::POST, path, Some(body)).await
+        Ok(self.call(Method::POST, path, Some(body)).await?.1)
     }
 
-    async fn request(&self, method: Method, url: &str, body: Option<&Value>) -> Outcome<Answer> {
-        let token = self.token.as_deref();
-        let socket = self.socket.as_deref();
-        let answer = send_request(socket, method, url, token, body, TIMEOUT).await;
-        answer.map_err(|failure| match failure.kind {
-            crate::failure::Kind::Failed => Failure::failed(format!("{failure}; {}", self.hint)),
-            _ => failure,
-        })
+    /// `POST` with a typed request. Null and false fields are left out, as an older controller may not know them.
+    pub async fn send(&self, path: &str, body: &impl Serialize) -> Outcome<Value> {
+        let mut body = json!(body);
+        if let Value::Object(fields) = &mut body {
+            fields.retain(|_, value| !matches!(value, Value::Null | Value::Bool(false)));
+        }
+        self.post(path, &body).await
     }
 
-    async fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Outcome<Value> {
+    /// The leader's API.
+    pub async fn leader(&self) -> Outcome<Api> {
+        // A small response that only a leader gives, in every version.
+        Ok(self.call(Method::GET, "/overrides", None).await?.0)
+    }
+
+    /// `GET` of server-sent events.
+    pub async fn stream(&self, path: &str) -> Outcome<EventStream> {
         let url = format!("{}{path}", self.base);
-        let mut answer = self.request(method.clone(), &url, body).await?;
-        let mut json: Option<Value> = serde_json::from_slice(&answer.body).ok();
-        // A controller that is not the leader names the leader. We follow only once.
-        let leader = json.as_ref().and_then(|json| json["leader"].as_str());
-        if answer.status == StatusCode::SERVICE_UNAVAILABLE
-            && let Some(leader) = leader
-        {
-            let url = format!("{}/api/v1{path}", leader.trim_end_matches('/'));
-            answer = self.request(method, &url, body).await?;
-            json = serde_json::from_slice(&answer.body).ok();
+        let request = open(
+            self.socket.as_deref(),
+            Method::GET,
+            &url,
+            self.token.as_deref(),
+            None,
+        );
+        let response = within(TIMEOUT, &url, request).await;
+        let response = response.map_err(|why| self.with_hint(why))?;
+        if !response.status().is_success() {
+            let answer = within(TIMEOUT, &url, collect(&url, response)).await?;
+            return Err(failure(&url, &answer));
         }
-        if answer.status.is_success() {
-            return json.ok_or_else(|| Failure::failed(format!("{url}: the answer is not JSON")));
-        }
-        let message = json
-            .as_ref()
-            .and_then(|json| json["message"].as_str())
-            .map_or_else(|| format!("{url}: HTTP {}", answer.status), str::to_owned);
-        Err(match answer.status {
-            StatusCode::NOT_FOUND => Failure::not_found(message),
-            StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY => Failure::usage(message),
-            StatusCode::UNAUTHORIZED => Failure::refused(format!(
-                "{message}; set LONGSPAN_ADMIN_TOKEN, or --token-file"
-            )),
-            StatusCode::FORBIDDEN | StatusCode::CONFLICT => Failure::refused(message),
-            _ => Failure::failed(message),
+        Ok(EventStream {
+            body: response.into_body(),
+            unread: Vec::new(),
         })
+    }
+
+    /// The API that responded, and its response.
+    async fn call(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Outcome<(Api, Value)> {
+        let mut api = self.clone();
+        let mut answer = api.request(method.clone(), path, body).await?;
+        // A follower names the leader. We follow only once.
+        if answer.status == StatusCode::SERVICE_UNAVAILABLE
+            && let Ok(ErrorResponse {
+                leader: Some(leader),
+                ..
+            }) = serde_json::from_slice(&answer.body)
+        {
+            api.base = format!("{}/api/v1", leader.trim_end_matches('/'));
+            answer = api.request(method, path, body).await?;
+        }
+        let url = format!("{}{path}", api.base);
+        if !answer.status.is_success() {
+            return Err(failure(&url, &answer));
+        }
+        match serde_json::from_slice(&answer.body) {
+            Ok(json) => Ok((api, json)),
+            Err(_) => Err(Failure::failed(format!("{url}: the response is not JSON"))),
+        }
+    }
+
+    async fn request(&self, method: Method, path: &str, body: Option<&Value>) -> Outcome<Answer> {
+        let url = format!("{}{path}", self.base);
+        let request = open(
+            self.socket.as_deref(),
+            method,
+            &url,
+            self.token.as_deref(),
+            body,
+        );
+        let answer = within(TIMEOUT, &url, async { collect(&url, request.await?).await });
+        answer.await.map_err(|why| self.with_hint(why))
+    }
+
+    fn with_hint(&self, failure: Failure) -> Failure {
+        match failure.kind {
+            Kind::Failed => Failure::failed(format!("{failure}; {}", self.hint)),
+            _ => failure,
+        }
+    }
+}
+
+fn failure(url: &str, answer: &Answer) -> Failure {
+    let message = match serde_json::from_slice(&answer.body) {
+        Ok(ErrorResponse { message, .. }) => message,
+        Err(_) => format!("{url}: HTTP {}", answer.status),
+    };
+    match answer.status {
+        StatusCode::NOT_FOUND => Failure::not_found(message),
+        StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY => Failure::usage(message),
+        StatusCode::UNAUTHORIZED => Failure::refused(format!(
+            "{message}; set LONGSPAN_ADMIN_TOKEN or --token-file"
+        )),
+        StatusCode::FORBIDDEN | StatusCode::CONFLICT => Failure::refused(message),
+        _ => Failure::failed(message),
+    }
+}
+
+/// Server-sent events (WHATWG HTML §9.2) as a controller writes them: each has one `data` line with JSON.
+pub struct EventStream {
+    body: Incoming,
+    unread: Vec<u8>,
+}
+
+impl EventStream {
+    /// The next event; `None` at the end of the stream.
+    pub async fn next(&mut self) -> Outcome<Option<Value>> {
+        let failed = |why: &dyn std::fmt::Display| Failure::failed(format!("event stream: {why}"));
+        loop {
+            while let Some(end) = self.unread.iter().position(|byte| *byte == b'\n') {
+                let line: Vec<u8> = self.unread.drain(..=end).collect();
+                if let Some(data) = line.strip_prefix(b"data:") {
+                    return serde_json::from_slice(data)
+                        .map(Some)
+                        .map_err(|why| failed(&why));
+                }
+            }
+            if self.unread.len() > MAX_ANSWER {
+                return Err(failed(&"a line is too long"));
+            }
+            let Some(frame) = self.body.frame().await else {
+                return Ok(None);
+            };
+            let frame = frame.map_err(|why| failed(&why))?;
+            self.unread.extend(frame.into_data().unwrap_or_default());
+        }
     }
 }
 

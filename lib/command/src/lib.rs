@@ -14,8 +14,9 @@ pub mod role;
 pub mod signals;
 pub mod text_file;
 
-pub use context::{Context, Format, Watch};
+pub use context::{Context, Watch};
 pub use failure::{Failure, Outcome};
+pub use output::Format;
 pub use role::Role;
 
 /// Runs an asynchronous command to its end.

@@ -1,19 +1,68 @@
-//! Prints answers as JSON or as tables, and parses values of options.
+//! Prints responses as JSON or as tables, and parses values of options.
 
 use std::{
+    fmt::Display,
     io::{ErrorKind, Write, stdout},
     time::Duration,
 };
 
-use serde_json::Value;
+use clap::ValueEnum;
+use longspan_proto::ids::NodeId;
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::{Value, json};
 
-use crate::{
-    Format,
-    failure::{Failure, Outcome},
-};
+use crate::failure::{Failure, Outcome};
+
+/// The output format.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+pub enum Format {
+    /// Tables and text
+    #[default]
+    Table,
+    /// JSON, for scripts
+    Json,
+}
 
 /// A column: its heading, and the JSON pointer (RFC 6901) of its values.
 pub type Column = (&'static str, &'static str);
+
+/// Formats a table with a row for each item: `table! { node in &nodes; "ID" => node.id, … }`.
+#[macro_export]
+macro_rules! table {
+    ($item:pat in $items:expr; $($heading:literal => $cell:expr,)+) => {{
+        let mut rows = vec![vec![$($heading.to_owned()),+]];
+        for $item in $items {
+            rows.push(vec![$($crate::output::text(&$cell)),+]);
+        }
+        $crate::output::table(&rows)
+    }};
+}
+
+/// Formats labelled values, one per line: `fields! { "ID" => node.id, … }`.
+#[macro_export]
+macro_rules! fields {
+    ($($label:literal => $value:expr,)+) => {
+        $crate::output::table(&[$(vec![concat!($label, ":").to_owned(), $crate::output::text(&$value)]),+])
+    };
+}
+
+/// Prints a response. JSON is passed on unchanged, with the fields that this version does not know.
+pub fn show<T: DeserializeOwned>(
+    format: Format,
+    response: &Value,
+    render: impl FnOnce(T) -> String,
+) -> Outcome {
+    match format {
+        Format::Json => json(response),
+        Format::Table => print(&render(decode(response)?)),
+    }
+}
+
+/// Reads a response as its type.
+pub fn decode<T: DeserializeOwned>(response: &Value) -> Outcome<T> {
+    T::deserialize(response)
+        .map_err(|why| Failure::failed(format!("unexpected response from the controller: {why}")))
+}
 
 /// Prints to standard output. A closed pipe (`| head`) is not an error.
 pub fn print(text: &str) -> Outcome {
@@ -71,7 +120,12 @@ pub fn items(answer: Value) -> Vec<Value> {
     }
 }
 
-/// Formats a value for a table.
+/// Formats any value for a table.
+pub fn text(value: &impl Serialize) -> String {
+    cell(Some(&json!(value)))
+}
+
+/// Formats a JSON value for a table.
 pub fn cell(value: Option<&Value>) -> String {
     match value {
         None | Some(Value::Null) => "-".to_owned(),
@@ -95,30 +149,39 @@ pub fn cell(value: Option<&Value>) -> String {
     }
 }
 
+/// Formats items with a separator between them.
+pub fn join(items: impl IntoIterator<Item = impl Display>, separator: &str) -> String {
+    let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
+    items.join(separator)
+}
+
 /// Formats a path in the given order.
-pub fn join_path(nodes: &Value) -> String {
-    let nodes: Vec<&str> = nodes
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str)
-        .collect();
-    if nodes.is_empty() {
-        "nothing".to_owned()
-    } else {
-        nodes.join(" → ")
+pub fn join_path(nodes: &[NodeId]) -> String {
+    match nodes {
+        [] => "no path".to_owned(),
+        nodes => nodes.join(" → "),
     }
 }
 
 /// Formats a path in the direction of the frames. The API lists nodes from the one next to `receiver` to the
 /// publisher.
-pub fn frame_path(nodes: &Value, receiver: &Value) -> String {
-    let mut path = nodes.as_array().cloned().unwrap_or_default();
-    path.reverse();
-    if path.last().is_some_and(|last| last != receiver) {
-        path.push(receiver.clone());
+pub fn frame_path(nodes: &[NodeId], receiver: &str) -> String {
+    let path = join_path(&nodes.iter().rev().cloned().collect::<Vec<_>>());
+    match nodes.first() {
+        Some(last) if last.as_str() != receiver => format!("{path} → {receiver}"),
+        _ => path,
     }
-    join_path(&path.into())
+}
+
+/// Formats a ratio as a percentage, without the sign.
+pub fn percent(ratio: f64) -> String {
+    format!("{:.1}", ratio * 100.0)
+}
+
+/// Formats a count with a regular noun: "1 viewer", "2 viewers".
+pub fn counted(count: impl Display, noun: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
 }
 
 /// Formats a Unix time in ms as UTC (RFC 3339).
@@ -136,20 +199,24 @@ pub fn duration(text: &str) -> Result<Duration, String> {
         "m" => 60.0,
         "h" => 3_600.0,
         "d" => 86_400.0,
-        _ => return Err("write it with its unit: 300ms, 90s, 30m, 8h or 90d".to_owned()),
+        _ => {
+            return Err(
+                "expected a number with a unit, such as 300ms, 90s, 30m, 8h or 90d".to_owned(),
+            );
+        }
     };
     number
         .parse::<f64>()
         .ok()
         .and_then(|number| Duration::try_from_secs_f64(number * seconds).ok())
-        .ok_or_else(|| format!("{number:?} is no number"))
+        .ok_or_else(|| format!("{number:?} is not a number"))
 }
 
 /// Parses a finite number, as JSON has no others.
 pub fn number(text: &str) -> Result<f64, String> {
     let number = text.parse().ok();
     let number = number.filter(|number: &f64| number.is_finite());
-    number.ok_or_else(|| format!("{text:?} is no number"))
+    number.ok_or_else(|| format!("{text:?} is not a number"))
 }
 
 /// Formats a duration for [`duration`], in the largest unit without a fraction.
@@ -173,11 +240,11 @@ pub fn size(text: &str) -> Result<u64, String> {
         "k" | "K" => 10,
         "m" | "M" => 20,
         "g" | "G" => 30,
-        _ => return Err("write it as 65536, 64k, 2M or 1G".to_owned()),
+        _ => return Err("expected a size such as 65536, 64k, 2M or 1G".to_owned()),
     };
     let number = number.parse::<u64>().ok();
     let bytes = number.and_then(|number| number.checked_mul(1 << shift));
-    bytes.ok_or_else(|| format!("{text:?} is no number of bytes"))
+    bytes.ok_or_else(|| format!("{text:?} is not a number of bytes"))
 }
 
 /// Formats a number of bytes for [`size`].
@@ -240,8 +307,6 @@ pub fn table(rows: &[Vec<String>]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
@@ -255,7 +320,7 @@ mod tests {
 
     #[test]
     fn paths_are_in_the_direction_of_the_frames() {
-        let printed = |nodes| frame_path(&nodes, &json!("sg-edge-1"));
+        let printed = |nodes| frame_path(&decode::<Vec<_>>(&nodes).unwrap(), "sg-edge-1");
         assert_eq!(
             printed(json!(["sg-relay-1", "hk-relay-1"])),
             "hk-relay-1 → sg-relay-1 → sg-edge-1"
@@ -265,7 +330,7 @@ mod tests {
             "sg-edge-1",
             "what is published there"
         );
-        assert_eq!(printed(json!([])), "nothing");
+        assert_eq!(printed(json!([])), "no path");
     }
 
     #[test]

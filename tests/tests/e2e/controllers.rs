@@ -183,5 +183,23 @@ async fn the_leading_controller_is_killed_and_no_route_changes() {
     let after = leader.leads("/api/v1/topology").await.expect("it leads")["routes"].clone();
     assert_eq!(after, before, "a new leader is no reason to move");
     assert_eq!(backbone.path("sg", "class", "teacher").await, way);
+
+    let follower = controllers.iter().find(|it| it.id != leader.id);
+    let url = format!("http://{}", follower.expect("a follower").http);
+    for (command, expected) in [
+        ("status", format!("{} (leader)", leader.id)),
+        ("status", "controller-1 (unreachable)".to_owned()),
+        (
+            "events --limit 500",
+            "node hk-relay-1: connected".to_owned(),
+        ),
+    ] {
+        let args: Vec<&str> = command.split(' ').chain(["--controller", &url]).collect();
+        let mut command = crate::cli::longspan(&args);
+        let output = command.env("LONGSPAN_ADMIN_TOKEN", TOKEN).output();
+        let output = output.expect("longspan runs");
+        let out = String::from_utf8_lossy(&output.stdout);
+        assert!(out.contains(&expected), "{expected} is not in {output:?}");
+    }
     drop(etcd);
 }

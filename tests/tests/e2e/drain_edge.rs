@@ -308,7 +308,7 @@ async fn its_publisher_stays_its_viewer_has_until_the_deadline_and_the_last_edge
         ended = draining => ended.expect("it ends"),
     };
     assert_eq!(code, 1, "{out}{errors}");
-    let left = "0 members, 0 viewers, 1 publisher (who stay until they end by themselves)";
+    let left = "0 members, 0 viewers, 1 publisher (publishers stay until they disconnect)";
     assert!(errors.contains(left), "{out}{errors}");
     assert!(out.contains("1 viewer, 1 publisher"), "{out}");
     runs_on(&mut far, 1_000).await;

@@ -96,7 +96,7 @@ async fn costs_add_up_and_changes_are_told_with_their_values() {
     adds_up(
         &explained,
         &[
-            "COST MS", "DELAY", "JITTER", "REPAIR", "HOPS", "ASKED", "STANDBY",
+            "COST MS", "DELAY", "JITTER", "REPAIR", "HOP", "ADDED", "STANDBY",
         ],
     );
 

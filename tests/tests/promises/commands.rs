@@ -9,11 +9,8 @@ use crate::cli::longspan;
 fn every_listed_command_and_flag_is_there() {
     let mut commands = Vec::new();
     walk("longspan", &mut commands);
-    // What every command has stands once.
-    let mut common = commands[0].options.clone();
-    for command in &commands {
-        common.retain(|option| command.options.contains(option));
-    }
+    // Global options are listed once. Commands that ignore them accept them without showing them.
+    let common = commands[0].options.clone();
     let mut found: Names = common.iter().map(|it| format!("longspan {it}")).collect();
     for Help { name, options, .. } in &commands {
         found.insert(name.clone());

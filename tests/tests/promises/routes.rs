@@ -150,8 +150,14 @@ fn described(document: &Value) -> Names {
             let queries = parameters.filter(|parameter| parameter["in"] == "query");
             let queries = queries.filter_map(|parameter| parameter["name"].as_str());
             names.extend(queries.map(|name| format!("{line} ?{name}")));
-            let body = &of["requestBody"]["content"]["application/json"]["schema"]["properties"];
-            let fields = body.as_object().into_iter().flatten();
+            let body = &of["requestBody"]["content"]["application/json"]["schema"];
+            let named = body["$ref"]
+                .as_str()
+                .and_then(|to| document.pointer(&to[1..]));
+            let fields = named.unwrap_or(body)["properties"]
+                .as_object()
+                .into_iter()
+                .flatten();
             names.extend(fields.map(|(name, _)| format!("{line} {name}")));
             names.insert(line);
         }

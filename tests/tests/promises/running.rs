@@ -123,6 +123,11 @@ async fn json(backbone: &Backbone) -> Result<(), String> {
             let answer = answer.expect("the edge answers").json();
             fields::add(&format!("GET {path}"), &answer, &mut found);
         }
+        let status = backbone.run(&["status", "-o", "json"]).1;
+        let status = serde_json::from_str(&status).expect("JSON");
+        fields::add("status", &status, &mut found);
+        let controllers = backbone.api("/api/v1/controllers").await;
+        fields::add("GET /api/v1/controllers", &controllers, &mut found);
         let topology = backbone.api("/api/v1/topology").await;
         fields::add("GET /api/v1/topology", &topology, &mut found);
         listed.is_in(&found)

@@ -1,11 +1,14 @@
 //! The pages under docs/reference are generated from the code. To update them:
 //!
 //! ```text
-//! LONGSPAN_UPDATE_DOCS=1 cargo test -p longspan-tests reference
+//! LONGSPAN_UPDATE_DOCS=1 dev/test reference
 //! ```
 
 mod configuration;
+mod edge_api;
+pub mod http;
 mod metrics;
+mod operator_api;
 
 use std::{env, fs};
 

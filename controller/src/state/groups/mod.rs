@@ -32,7 +32,6 @@ use super::{
     record,
 };
 use crate::store::Error;
-pub use view::{GroupMemberView, GroupView, NodeGroup};
 
 /// Events are gathered for this long before groups are reconciled: a relay that dies changes dozens of
 /// groups at once.
@@ -175,9 +174,9 @@ impl State {
             return disk;
         };
         self.event(Event::DiskRefused {
-            node: node.id.clone(),
+            node: node.id.to_string(),
             disk: format!("{disk:016x}"),
-            of,
+            of: of.to_string(),
         });
         0
     }
@@ -204,14 +203,14 @@ impl State {
         }
         if let Some(first) = restored.first() {
             self.event(Event::GroupsRestored {
-                node: id.clone(),
+                node: id.to_string(),
                 groups: restored.len(),
-                first: *first,
+                first: first.to_string(),
             });
         }
         if let Some(reason) = first_reason {
             self.event(Event::GroupsRefused {
-                node: id.clone(),
+                node: id.to_string(),
                 groups: refused,
                 reason,
             });

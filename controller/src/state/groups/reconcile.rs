@@ -93,7 +93,7 @@ impl State {
                         *loads.entry(new.node.clone()).or_default() += 1;
                     }
                     let event = Event::GroupChanged {
-                        group: *id,
+                        group: id.to_string(),
                         revision: record.revision,
                         reason,
                     };
@@ -133,7 +133,7 @@ impl State {
             let members = placement::create(&self.backbone(), requirements, count, &mut loads);
             let ids = self.new_group_ids(members.len());
             let event = Event::GroupsMade {
-                region: region.clone(),
+                region: region.to_string(),
                 groups: ids.iter().map(ToString::to_string).collect(),
             };
             let records = members.into_iter().map(|relays| new_group(&region, relays));

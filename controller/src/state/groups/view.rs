@@ -2,81 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use longspan_proto::ids::{Generation, NodeId, Region};
-use serde::Serialize;
+use longspan_api::{Group, GroupMember, GroupState, MemberRole, MemberStatus, NodeGroup};
+use longspan_proto::ids::{Generation, NodeId};
 
 use super::super::{State, key::GroupId, record};
 use crate::placement::{LeaderReport, MEMBERS, MemberState};
 
-/// A placement group.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct GroupView {
-    /// Its id, `era.counter`.
-    pub group: String,
-    /// The region whose rooms are placed in it.
-    pub region: Region,
-    /// `whole`; `changing`: members join or leave; `reduced`: fewer than three voting members are alive;
-    /// `stopped`: it has no leader.
-    pub state: &'static str,
-    /// The relay that leads.
-    pub leader: Option<NodeId>,
-    /// The leader's generation, `era.term`.
-    pub generation: Option<String>,
-    /// See [`record::Group::era`].
-    pub era: u16,
-    /// See [`record::Group::revision`].
-    pub revision: u64,
-    /// Its members, those that leave last.
-    pub members: Vec<GroupMemberView>,
-    /// Members that vote, as the leader reports.
-    pub voters: Vec<u64>,
-    /// Members that receive the log and do not vote yet, as the leader reports.
-    pub learners: Vec<u64>,
-    /// The number of rooms placed in it.
-    pub rooms: usize,
-    /// What the group waits for, or why it cannot be repaired.
-    pub waits: Option<String>,
-}
-
-/// A member of a group.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct GroupMemberView {
-    /// Its number in the group.
-    pub number: u64,
-    /// The relay.
-    pub node: NodeId,
-    /// `leader`, `voter`, `learner`; `none`: the leader does not name it.
-    pub role: &'static str,
-    /// `here`, `away`, `gone`, `draining`, `lost_disk`.
-    pub standing: &'static str,
-    /// It is being replaced.
-    pub leaving: bool,
-    /// The index up to which it has applied the log, as last reported.
-    pub applied: Option<u64>,
-    /// The rooms whose logs it has, as last reported.
-    pub rooms: Option<u32>,
-    /// Why it has stopped.
-    pub halted: Option<String>,
-}
-
-/// A relay's membership in a group.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct NodeGroup {
-    /// The group.
-    pub group: String,
-    /// Its number there; none: the relay reports the group, whose record does not name it.
-    pub number: Option<u64>,
-    /// `leader`, `voter`, `learner`, `none`.
-    pub role: &'static str,
-    /// It is being replaced.
-    pub leaving: bool,
-    /// Why it has stopped.
-    pub halted: Option<String>,
-}
-
 impl State {
     /// All groups, ordered by id.
-    pub fn view_groups(&self) -> Vec<GroupView> {
+    pub fn view_groups(&self) -> Vec<Group> {
         let mut rooms: BTreeMap<GroupId, usize> = BTreeMap::new();
         for group in self.rooms.values().filter_map(|room| room.group) {
             *rooms.entry(group).or_default() += 1;
@@ -86,7 +20,7 @@ impl State {
         ids.filter_map(view).collect()
     }
 
-    pub(in super::super) fn view_group(&self, id: GroupId) -> Option<GroupView> {
+    pub(in super::super) fn view_group(&self, id: GroupId) -> Option<Group> {
         let rooms = self.rooms.values().filter(|room| room.group == Some(id));
         self.group_view(id, rooms.count())
     }
@@ -100,7 +34,7 @@ impl State {
         Some((&leader.node, status.generation))
     }
 
-    fn group_view(&self, id: GroupId, rooms: usize) -> Option<GroupView> {
+    fn group_view(&self, id: GroupId, rooms: usize) -> Option<Group> {
         let known = self.groups.known.get(&id)?;
         let group = &known.record;
         let report = self.group_report(id);
@@ -109,16 +43,16 @@ impl State {
         let member = |leaving: bool| {
             move |member: &record::Member| {
                 let status = self.group_status(id, member);
-                GroupMemberView {
+                GroupMember {
                     number: member.number,
                     node: member.node.clone(),
                     role: role(report, member.number),
                     standing: match self.member_state(member, self.now.time) {
-                        MemberState::Present => "here",
-                        MemberState::Away => "away",
-                        MemberState::Draining => "draining",
-                        MemberState::Gone => "gone",
-                        MemberState::LostDisk => "lost_disk",
+                        MemberState::Present => MemberStatus::Up,
+                        MemberState::Away => MemberStatus::Away,
+                        MemberState::Draining => MemberStatus::Draining,
+                        MemberState::Gone => MemberStatus::Gone,
+                        MemberState::LostDisk => MemberStatus::LostDisk,
                     },
                     leaving,
                     applied: status.map(|status| status.applied),
@@ -128,7 +62,7 @@ impl State {
             }
         };
         let members = group.members.iter().map(member(false));
-        Some(GroupView {
+        Some(Group {
             group: id.to_string(),
             region: group.region.clone(),
             state: self.group_state(group, report),
@@ -151,9 +85,9 @@ impl State {
         Some(status.halted.clone()).filter(|why| !why.is_empty())
     }
 
-    fn group_state(&self, group: &record::Group, report: Option<&LeaderReport>) -> &'static str {
+    fn group_state(&self, group: &record::Group, report: Option<&LeaderReport>) -> GroupState {
         let Some(report) = report else {
-            return "stopped";
+            return GroupState::Stopped;
         };
         let votes = |m: &&record::Member| {
             report.voters.contains(&m.number) && self.member_state(m, self.now.time).is_alive()
@@ -164,9 +98,9 @@ impl State {
                 .iter()
                 .all(|m| report.voters.contains(&m.number));
         match group.all().filter(votes).count() {
-            ..MEMBERS => "reduced",
-            _ if is_settled => "whole",
-            _ => "changing",
+            ..MEMBERS => GroupState::Reduced,
+            _ if is_settled => GroupState::Healthy,
+            _ => GroupState::Changing,
         }
     }
 
@@ -180,8 +114,8 @@ impl State {
         states.fold([0; 3], |[all, reduced, stopped], state| {
             [
                 all + 1,
-                reduced + usize::from(state == "reduced"),
-                stopped + usize::from(state == "stopped"),
+                reduced + usize::from(state == GroupState::Reduced),
+                stopped + usize::from(state == GroupState::Stopped),
             ]
         })
     }
@@ -222,7 +156,7 @@ impl State {
                 memberships.entry(id).or_default().push(NodeGroup {
                     group: group.to_string(),
                     number: None,
-                    role: "none",
+                    role: MemberRole::None,
                     leaving: false,
                     halted: None,
                 });
@@ -232,11 +166,11 @@ impl State {
     }
 }
 
-fn role(report: Option<&LeaderReport>, number: u64) -> &'static str {
+fn role(report: Option<&LeaderReport>, number: u64) -> MemberRole {
     match report {
-        Some(report) if report.leader == number => "leader",
-        Some(report) if report.voters.contains(&number) => "voter",
-        Some(report) if report.learners.contains(&number) => "learner",
-        _ => "none",
+        Some(report) if report.leader == number => MemberRole::Leader,
+        Some(report) if report.voters.contains(&number) => MemberRole::Voter,
+        Some(report) if report.learners.contains(&number) => MemberRole::Learner,
+        _ => MemberRole::None,
     }
 }

@@ -1,13 +1,17 @@
 //! Inputs and outputs of the [`State`](super::State).
 //!
 //! * here: [`Input`], [`Output`], calls on the store, claims of streams.
-//! * [`node`]: what nodes report. [`operator`]: what operators request, and the answers.
+//! * [`node`]: what nodes report. [`operator`]: what operators request.
 
 mod node;
 mod operator;
 
 use std::{sync::Arc, time::Duration};
 
+pub use longspan_api::{
+    CertificateTimes, Event, MoveStage, MoveStarted, NodeStatus, PolicyState, RetentionLimits,
+    RoomPolicy, RoomTrace,
+};
 use longspan_proto::{
     control::{Directory, ToNode, UserKeys},
     ids::{Generation, NodeId, RoomName, Stream},
@@ -16,7 +20,6 @@ use longspan_proto::{
 pub use longspan_routing::Now;
 
 pub use self::{node::*, operator::*};
-use super::event::Event;
 use crate::store::{self, Batch, Entry, LeaseId, Revision, Snapshot, Txn};
 
 /// A node's session connection, numbered by the driver; never reused.
@@ -109,7 +112,7 @@ pub enum Output {
     /// Answer a request to move a room.
     AnswerMove(RequestId, Result<MoveStarted, RequestError>),
     /// Answer a policy request.
-    AnswerPolicy(RequestId, Result<PolicyView, RequestError>),
+    AnswerPolicy(RequestId, Result<RoomPolicy, RequestError>),
     /// Answer a trace; none: the room does not exist.
     AnswerTrace(RequestId, Option<Box<RoomTrace>>),
     /// Log and publish an event.

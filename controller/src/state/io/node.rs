@@ -1,9 +1,9 @@
 //! What nodes report.
 
+use longspan_api::{MoveStage, NodeStatus, RetentionLimits};
 use longspan_proto::ids::{Generation, NodeId, RoomName, Stream, Track};
 use longspan_routing::Report;
 use longspan_topology::routes::{Routes, Version};
-use serde::Serialize;
 
 use super::super::{
     key::GroupId,
@@ -122,30 +122,6 @@ pub enum NodeMessage {
     Traced(u64, Vec<TracedTrack>),
 }
 
-/// A node's load.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
-pub struct NodeStatus {
-    /// Subscriptions it serves.
-    pub subscriptions: u32,
-    /// Tracks it holds.
-    pub tracks: u32,
-    /// Relays connected to it.
-    pub relays: u32,
-    /// Edges connected to it.
-    pub edges: u32,
-    /// How long its certificate is valid; none: not reported.
-    pub certificate: Option<CertificateTimes>,
-}
-
-/// The end of a certificate, in Unix seconds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub struct CertificateTimes {
-    /// When it ends.
-    pub ends_s: u64,
-    /// From then on the end is near: it should have been renewed before.
-    pub late_s: u64,
-}
-
 /// A placement group as one of its members sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupStatus {
@@ -169,17 +145,6 @@ pub struct GroupStatus {
     pub halted: String,
     /// The most that the group retains of a room; none: not reported.
     pub most: Option<RetentionLimits>,
-}
-
-/// How much of a room's log is kept.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub struct RetentionLimits {
-    /// The number of messages.
-    pub messages: u64,
-    /// Their total size.
-    pub bytes: u64,
-    /// The age of the oldest, by the log's time.
-    pub age_ms: u64,
 }
 
 /// What the leader of a room's placement group reports of the room's policy.
@@ -222,17 +187,6 @@ pub enum MoveProgress {
         /// The earlier move.
         transfer_id: TransferId,
     },
-}
-
-/// The stage of a move that has not ended.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum MoveStage {
-    /// The room's group tries to reach the target group.
-    #[default]
-    Waiting,
-    /// The room is being handed over; its publishers are held back.
-    Closed,
 }
 
 /// The path of a track to the node that reports it.

@@ -1,17 +1,13 @@
-//! What operators request, and the answers.
+//! What operators request.
 
 use std::{collections::BTreeSet, time::Duration};
 
-use longspan_proto::ids::{NodeId, Region, RoomName, Stream, Track};
+use longspan_proto::ids::{NodeId, Region, RoomName};
 use longspan_topology::{graph::Country, policy::Mode};
-use serde::Serialize;
 
-use super::{
-    super::{
-        key::{GroupId, Target},
-        record::{self, OverrideKind, Retention},
-    },
-    RetentionLimits,
+use super::super::{
+    key::{GroupId, Target},
+    record::{OverrideKind, Retention},
 };
 
 /// Why an operator's request was not carried out.
@@ -108,22 +104,6 @@ pub enum MoveTarget {
     Group(GroupId),
 }
 
-/// A move has started.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct MoveStarted {
-    /// The room.
-    pub room: String,
-    /// Its tenant.
-    pub tenant: String,
-    /// The group that has the room's log.
-    pub from: String,
-    /// The group that is to have it.
-    pub to: String,
-    /// The move's id, `era.counter`.
-    #[serde(rename = "word")]
-    pub transfer_id: String,
-}
-
 /// A request to change a room's policy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PolicyRequest {
@@ -148,109 +128,4 @@ pub struct PathPolicyChange {
     pub mode: Option<Mode>,
     /// The countries that tracks may cross; empty: all.
     pub residency: Option<BTreeSet<Country>>,
-}
-
-/// How far a room's policy is in effect.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum PolicyState {
-    /// The room has no policy: it keeps what its group keeps.
-    Default,
-    /// The policy is in effect.
-    #[serde(rename = "holds")]
-    InEffect,
-    /// It exceeds the group's limits, which are in effect instead.
-    Clamped,
-    /// The room is not open; the policy takes effect with its first message.
-    NotOpen,
-    /// It is not in effect yet.
-    #[serde(rename = "waiting")]
-    Pending,
-}
-
-/// A room's policy, and what is in effect.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct PolicyView {
-    /// The room.
-    pub room: String,
-    /// Its tenant.
-    pub tenant: String,
-    /// How far the policy is in effect.
-    pub state: PolicyState,
-    /// What it waits for, or what the group did not allow.
-    pub why: Option<String>,
-    /// What is in effect, as the leader of the room's group reported last.
-    #[serde(rename = "holds")]
-    pub in_effect: Option<RetentionLimits>,
-    /// The group's limits, as its leader reported last. They apply to rooms without a policy.
-    #[serde(rename = "most")]
-    pub limits: Option<RetentionLimits>,
-    /// The stored policy.
-    #[serde(rename = "wished")]
-    pub policy: Option<record::Policy>,
-}
-
-/// The paths of a room's tracks.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct RoomTrace {
-    /// The room.
-    pub room: String,
-    /// Its tenant.
-    pub tenant: String,
-    /// Its streams, and `@room` (its messages) where its group has a leader.
-    pub streams: Vec<StreamTrace>,
-}
-
-/// The paths of one stream.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct StreamTrace {
-    /// The stream.
-    pub stream: Stream,
-    /// The edge or relay that publishes it.
-    pub origin: NodeId,
-    /// `era.counter`.
-    pub generation: String,
-    /// One entry for each edge that serves the room.
-    pub edges: Vec<EdgeTrace>,
-}
-
-/// The paths of one stream to one edge.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct EdgeTrace {
-    /// The edge.
-    pub edge: NodeId,
-    /// The path by the route tables, from the origin to the edge; empty: there is none now.
-    pub table: Vec<NodeId>,
-    /// The paths that the edge reports.
-    pub actual: Vec<TracedPath>,
-    /// The comparison of both.
-    pub verdict: Verdict,
-}
-
-/// A path that some tracks take.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct TracedPath {
-    /// The nodes from the origin to the edge; empty while no path is confirmed.
-    pub nodes: Vec<NodeId>,
-    /// The tracks.
-    pub tracks: Vec<Track>,
-    /// Their receivers at the edge.
-    pub receivers: u32,
-}
-
-/// How the reported paths compare with the route tables.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Verdict {
-    /// All tracks take the table's path.
-    #[serde(rename = "as_told")]
-    MatchesTable,
-    /// Some track takes another path: an edge receives it from a neighbour that had it already, or
-    /// nodes moved it before the tables changed.
-    #[serde(rename = "otherwise")]
-    Differs,
-    /// The edge subscribes to none of its tracks now: it has no viewers.
-    NotPulled,
-    /// The edge has no session, or did not answer.
-    Silent,
 }

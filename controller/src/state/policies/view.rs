@@ -1,34 +1,30 @@
 //! Policies of rooms as operators see them.
 
+use longspan_api::{PolicyState, RequestedPolicy, Retention, RetentionLimits, RoomPolicy};
 use longspan_proto::ids::{RoomName, Tenant};
 
-use super::super::{
-    PolicyState, PolicyView, RequestError, RetentionLimits, State, record::Retention,
-};
+use super::super::{RequestError, State};
 
-impl RetentionLimits {
-    /// What is in effect where these are the group's limits.
-    fn apply(self, requested: &Retention) -> RetentionLimits {
-        let bounded =
-            |requested: Option<u64>, limit: u64| requested.map_or(limit, |r| r.min(limit));
-        RetentionLimits {
-            messages: bounded(requested.messages, self.messages),
-            bytes: bounded(requested.bytes, self.bytes),
-            age_ms: bounded(requested.age_ms, self.age_ms),
-        }
+/// What is in effect under a group's limits.
+fn clamp(requested: &Retention, limits: RetentionLimits) -> RetentionLimits {
+    let bounded = |requested: Option<u64>, limit: u64| requested.map_or(limit, |r| r.min(limit));
+    RetentionLimits {
+        messages: bounded(requested.messages, limits.messages),
+        bytes: bounded(requested.bytes, limits.bytes),
+        age_ms: bounded(requested.age_ms, limits.age_ms),
     }
+}
 
-    fn allow(self, requested: &Retention) -> bool {
-        let is_within = |requested: Option<u64>, limit: u64| requested.is_none_or(|r| r <= limit);
-        is_within(requested.messages, self.messages)
-            && is_within(requested.bytes, self.bytes)
-            && is_within(requested.age_ms, self.age_ms)
-    }
+fn fits(requested: &Retention, limits: RetentionLimits) -> bool {
+    let is_within = |requested: Option<u64>, limit: u64| requested.is_none_or(|r| r <= limit);
+    is_within(requested.messages, limits.messages)
+        && is_within(requested.bytes, limits.bytes)
+        && is_within(requested.age_ms, limits.age_ms)
 }
 
 impl State {
     /// The policies of all rooms of a tenant, or of all tenants.
-    pub fn view_policies(&self, tenant: Option<&Tenant>) -> Vec<PolicyView> {
+    pub fn view_policies(&self, tenant: Option<&Tenant>) -> Vec<RoomPolicy> {
         let rooms = self.policies.by_room.keys();
         let of_tenant = rooms.filter(|room| tenant.is_none_or(|tenant| room.tenant == *tenant));
         of_tenant
@@ -37,7 +33,7 @@ impl State {
     }
 
     /// A room's policy, and what is in effect.
-    pub fn view_policy(&self, name: &RoomName) -> Result<PolicyView, RequestError> {
+    pub fn view_policy(&self, name: &RoomName) -> Result<RoomPolicy, RequestError> {
         let policy = self.policies.by_room.get(name);
         let room = self.rooms.get(name);
         if room.is_none() && policy.is_none() {
@@ -68,8 +64,8 @@ impl State {
                     let why = "no message has been sent in the room yet".to_owned();
                     (PolicyState::NotOpen, Some(why))
                 }
-                Some(Some(in_effect)) if *in_effect == limits.apply(&policy.retention) => {
-                    match limits.allow(&policy.retention) {
+                Some(Some(in_effect)) if *in_effect == clamp(&policy.retention, limits) => {
+                    match fits(&policy.retention, limits) {
                         true => (PolicyState::InEffect, None),
                         false => {
                             let why = "the retention exceeds the placement group's limit per room"
@@ -98,14 +94,14 @@ impl State {
                 (PolicyState::Pending, Some(why))
             }
         };
-        Ok(PolicyView {
+        Ok(RoomPolicy {
             room: name.room.to_string(),
             tenant: name.tenant.to_string(),
             state,
             why,
             in_effect,
             limits,
-            policy: policy.cloned(),
+            policy: policy.map(RequestedPolicy::from),
         })
     }
 

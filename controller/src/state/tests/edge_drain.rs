@@ -64,7 +64,7 @@ fn in_directory(world: &World, index: usize, conn: Conn, id: &str) -> (bool, boo
     (entry.draining, entry.cordoned, entry.drain_left_ms)
 }
 
-fn view(world: &World, id: &str) -> NodeView {
+fn view(world: &World, id: &str) -> api::Node {
     let nodes = world.state().view_nodes();
     let found = nodes.into_iter().find(|n| *n.info.id == *id);
     found.expect("it is known")
@@ -104,7 +104,7 @@ fn drain_and_its_remaining_time_are_in_the_directory() {
     let cordon = OverrideAction::Set(OverrideKind::Cordon);
     assert_eq!(set(&mut world, change("sg-edge-1", cordon)), CHANGED);
     assert_eq!(in_directory(&world, 0, hk, "sg-edge-1"), (false, true, 0));
-    assert_eq!(view(&world, "sg-edge-1").state, "cordoned");
+    assert_eq!(view(&world, "sg-edge-1").state.as_str(), "cordoned");
     assert_eq!(
         set(&mut world, change("hk-edge-1", OverrideAction::Undrain)),
         CHANGED
@@ -145,15 +145,15 @@ fn edge_is_drained_when_it_has_no_clients() {
     world
         .claim("hk-edge-1", ("class", "teacher"), "ann")
         .unwrap();
-    let load = ClientCounts {
+    let load = api::ClientCounts {
         members: 42,
         viewers: 3,
         publishers: 1,
     };
     assert_eq!(view(&world, "hk-edge-1").load, load);
-    assert_eq!(view(&world, "hk-edge-2").load, ClientCounts::default());
+    assert_eq!(view(&world, "hk-edge-2").load, api::ClientCounts::default());
     assert_eq!(set(&mut world, change("hk-edge-1", drain())), CHANGED);
-    let state = |world: &World| view(world, "hk-edge-1").state;
+    let state = |world: &World| view(world, "hk-edge-1").state.to_string();
     // The clients leave one after the other.
     world.receive(hk, watches("class", 0, 0));
     world.receive(hk, watches("talk", 0, 1));
@@ -208,7 +208,7 @@ fn last_edge_is_only_drained_with_force() {
     let mut forced = change("hk-edge-1", drain());
     forced.force = true;
     assert_eq!(set(&mut world, forced), CHANGED);
-    assert_eq!(view(&world, "hk-edge-1").state, "draining");
+    assert_eq!(view(&world, "hk-edge-1").state.as_str(), "draining");
 }
 
 #[test]

@@ -1,11 +1,13 @@
 //! Nodes that are gone stay on the list, revoked ones stay out, and a name has one process.
 
+use longspan_api::NodeState;
+
 use super::*;
 
 const LATER: Duration = Duration::from_secs(120);
 
 /// The state that operators see; none: the node is not on the list.
-fn seen(world: &World, index: usize, id: &str) -> Option<(&'static str, bool)> {
+fn seen(world: &World, index: usize, id: &str) -> Option<(NodeState, bool)> {
     let nodes = world.controllers[index].state.view_members();
     let found = nodes.into_iter().find(|seen| *seen.info.id == *id)?;
     Some((found.state, found.down_ms.is_some()))
@@ -31,22 +33,25 @@ fn a_node_that_is_gone_is_listed_until_it_is_removed_and_disturbs_nobody() {
     let relay = world.join("hk-relay-1", 1, 0);
     let other = world.join("sg-relay-1", 1, 0);
     world.settle();
-    assert_eq!(seen(&world, 0, "hk-relay-1"), Some(("up", false)));
+    assert_eq!(seen(&world, 0, "hk-relay-1"), Some((NodeState::Up, false)));
     assert!(matches!(
         change(&mut world, "hk-relay-1", MembershipAction::Remove),
         Err(RequestError::Refused(why)) if why.contains("is up")
     ));
     world.input(0, Input::Disconnected(relay));
-    assert_eq!(seen(&world, 0, "hk-relay-1"), Some(("down", true)));
+    assert_eq!(seen(&world, 0, "hk-relay-1"), Some((NodeState::Down, true)));
     world.advance_with_heartbeats(&[other], 30);
-    assert_eq!(seen(&world, 0, "hk-relay-1"), Some(("down", true)));
+    assert_eq!(seen(&world, 0, "hk-relay-1"), Some((NodeState::Down, true)));
     let routed = world.state().routing_nodes();
     assert_eq!(routed.len(), 1, "it is on the list only: {routed:?}");
 
     // A controller that leads later knows it, too.
     let next = world.elect();
     world.settle();
-    assert_eq!(seen(&world, next, "hk-relay-1"), Some(("down", true)));
+    assert_eq!(
+        seen(&world, next, "hk-relay-1"),
+        Some((NodeState::Down, true))
+    );
 
     let mut world = World::new();
     let relay = world.join("hk-relay-1", 1, 0);
@@ -63,7 +68,7 @@ fn a_node_that_is_gone_is_listed_until_it_is_removed_and_disturbs_nobody() {
     // It comes back, and is a node as before.
     world.join("hk-relay-1", 2, 0);
     world.settle();
-    assert_eq!(seen(&world, 0, "hk-relay-1"), Some(("up", false)));
+    assert_eq!(seen(&world, 0, "hk-relay-1"), Some((NodeState::Up, false)));
 }
 
 #[test]
@@ -85,7 +90,10 @@ fn a_revoked_node_loses_its_session_and_its_streams() {
     );
     let closed = &world.controllers[0].closed[&edge];
     assert!(matches!(closed, CloseReason::Revoked { reason, .. } if reason == "it was sold"));
-    assert_eq!(seen(&world, 0, "hk-edge-1"), Some(("revoked", false)));
+    assert_eq!(
+        seen(&world, 0, "hk-edge-1"),
+        Some((NodeState::Revoked, false))
+    );
     assert!(
         world
             .state()

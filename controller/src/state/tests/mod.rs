@@ -18,6 +18,7 @@ use std::{
     time::Duration,
 };
 
+use longspan_api as api;
 use longspan_proto::{
     control::{self, to_node},
     ids::{BootId, Generation, Net, NodeId, Room, RoomName, Stream, Tenant},
@@ -131,7 +132,7 @@ pub struct Controller {
     pub override_answers: BTreeMap<RequestId, Result<bool, RequestError>>,
     pub trace_answers: BTreeMap<RequestId, Option<RoomTrace>>,
     pub move_answers: BTreeMap<RequestId, Result<MoveStarted, RequestError>>,
-    pub policy_answers: BTreeMap<RequestId, Result<PolicyView, RequestError>>,
+    pub policy_answers: BTreeMap<RequestId, Result<RoomPolicy, RequestError>>,
     pub audit: Vec<serde_json::Value>,
     pub pushed: BTreeMap<Conn, Vec<to_node::Message>>,
     pub closed: BTreeMap<Conn, CloseReason>,

@@ -57,7 +57,7 @@ fn report(world: &mut World, index: usize, conn: Conn, ids: &[GroupId], report: 
     reconcile(world);
 }
 
-fn view(world: &World, index: usize, name: &str) -> RoomView {
+fn view(world: &World, index: usize, name: &str) -> api::Room {
     let state = &world.controllers[index].state;
     state.view_room(&room(name)).expect("it is there")
 }
@@ -151,7 +151,12 @@ fn room_moves_when_its_group_reports_it() {
     let last = room.last_move.expect("it ended");
     assert_eq!(
         (last.transfer_id, last.from, last.to, last.failed),
-        (transfer_id, from, to, None)
+        (
+            transfer_id.to_string(),
+            from.to_string(),
+            to.to_string(),
+            None
+        )
     );
     let state = world.room_sent(edge, "class").expect("edges are told");
     assert_eq!((state.group, state.moved), (to.0, transfer_id.0));

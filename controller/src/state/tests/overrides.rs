@@ -54,10 +54,10 @@ fn change_at(
     answer.expect("a change is answered")
 }
 
-fn state_of(world: &World, index: usize, id: &str) -> &'static str {
+fn state_of(world: &World, index: usize, id: &str) -> String {
     let nodes = world.controllers[index].state.view_nodes();
     let found = nodes.iter().find(|n| *n.info.id == *id);
-    found.expect("it is known").state
+    found.expect("it is known").state.to_string()
 }
 
 fn is_draining(world: &World, conn: Conn, id: &str) -> bool {

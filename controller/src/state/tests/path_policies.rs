@@ -33,14 +33,14 @@ fn request(
     at: usize,
     name: &str,
     paths: PathPolicyChange,
-) -> Result<PolicyView, RequestError> {
+) -> Result<RoomPolicy, RequestError> {
     let id = start_request(world, at, name, paths);
     world.settle();
     let answer = world.controllers[at].policy_answers.remove(&id);
     answer.expect("an answer")
 }
 
-fn class(view: PolicyView) -> u8 {
+fn class(view: RoomPolicy) -> u8 {
     let policy = view.policy.expect("a policy");
     policy.paths.expect("a path policy").number
 }
@@ -76,8 +76,9 @@ fn path_policy_applies_from_the_next_claim_on() {
     };
     let view = request(&mut world, 0, "class", lecture).unwrap();
     let paths = view.policy.unwrap().paths.unwrap();
-    assert_eq!((paths.number, paths.class.residency.len()), (2, 2));
-    assert_eq!(paths.terms().deadline_ms, 400);
+    assert_eq!((paths.number, paths.residency.len()), (2, 2));
+    let stored = world.state().path_policy_of(&room("class")).unwrap();
+    assert_eq!(stored.terms().deadline_ms, 400);
     // The default class needs no policy.
     let any = PathPolicyChange {
         mode: Some(Mode::Interactive),

@@ -40,7 +40,7 @@ fn request_at(
     id
 }
 
-fn request(world: &mut World, name: &str, retention: Option<Retention>) -> PolicyView {
+fn request(world: &mut World, name: &str, retention: Option<Retention>) -> RoomPolicy {
     let id = request_at(world, 0, name, retention);
     let answer = world.controllers[0].policy_answers.remove(&id);
     answer.expect("an answer").expect("it is taken")
@@ -86,7 +86,7 @@ fn report(world: &mut World, index: usize, conn: Conn, ids: &[GroupId], report: 
     reconcile(world);
 }
 
-fn view(world: &World, index: usize, name: &str) -> PolicyView {
+fn view(world: &World, index: usize, name: &str) -> RoomPolicy {
     let state = &world.controllers[index].state;
     state.view_policy(&room(name)).expect("it is known")
 }
@@ -176,8 +176,8 @@ fn policy_above_the_group_limits_is_clamped() {
     report(&mut world, 0, relays[0], &ids, policy_report);
     let now = view(&world, 0, "class");
     assert_eq!(
-        (now.state, now.in_effect),
-        (PolicyState::Clamped, Some(LIMITS)),
+        (&now.state, now.in_effect),
+        (&PolicyState::Clamped, Some(LIMITS)),
         "{now:?}"
     );
     assert_eq!(now.policy.unwrap().retention.messages, Some(5_000));
@@ -278,7 +278,8 @@ fn policy_follows_a_moved_room() {
 fn policy_survives_a_takeover() {
     let (mut world, _, _, ids) = led_groups();
     request(&mut world, "class", Some(messages(10)));
-    let first = view(&world, 0, "class").policy.expect("a policy");
+    let version = |view: RoomPolicy| key::parse_generation(&view.policy?.version);
+    let first = version(view(&world, 0, "class")).expect("a policy");
     let next = world.elect();
     world.settle();
     let relay = world.join_with(next, relay_with_disk("hk-relay-1", 1, 1));
@@ -286,17 +287,17 @@ fn policy_survives_a_takeover() {
     for _ in 0..30 {
         world.advance(Duration::from_millis(500));
     }
-    assert_eq!(policies_sent(&world, next, relay)[0].word, first.version.0);
+    assert_eq!(policies_sent(&world, next, relay)[0].word, first.0);
     // The store refuses the changes of the deposed controller.
     let id = request_at(&mut world, 0, "class", Some(messages(99)));
     let why = refused(&mut world, 0, id);
     assert!(why.contains("modified concurrently"), "{why}");
-    assert_eq!(view(&world, next, "class").policy, Some(first.clone()));
+    assert_eq!(version(view(&world, next, "class")), Some(first));
     // The new leader's policies have higher versions.
     let id = request_at(&mut world, next, "class", Some(messages(20)));
     let taken = world.controllers[next].policy_answers.remove(&id);
     let taken = taken.expect("an answer").expect("it is taken");
-    assert!(taken.policy.expect("a policy").version > first.version);
+    assert!(version(taken) > Some(first));
     let list = policies_sent(&world, next, relay);
     assert_eq!(list[0].keep.unwrap().messages, Some(20));
     let holds = RetentionLimits {

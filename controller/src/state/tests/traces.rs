@@ -60,13 +60,16 @@ fn trace_compares_route_tables_with_reported_paths() {
         .expect("a room");
     let teacher = &trace.streams[0];
     assert_eq!(teacher.stream, stream("teacher"));
-    let actual = teacher.edges.iter().map(|e| (e.edge.as_str(), e.verdict));
+    let actual = teacher
+        .edges
+        .iter()
+        .map(|e| (e.edge.as_str(), e.verdict.clone()));
     assert_eq!(
         actual.collect::<Vec<_>>(),
         [
-            ("bj-edge-1", Verdict::Differs),
-            ("de-edge-1", Verdict::Silent),
-            ("sg-edge-1", Verdict::MatchesTable),
+            ("bj-edge-1", api::Verdict::Differs),
+            ("de-edge-1", api::Verdict::Silent),
+            ("sg-edge-1", api::Verdict::MatchesTable),
         ]
     );
     let sg = &teacher.edges[2];

@@ -65,7 +65,7 @@ fn first_room_of_a_region_creates_its_groups() {
     let members = world.room_sent(edge, "class").unwrap().members.clone();
     assert_eq!(members[0], "hk-relay-3");
     assert_eq!(view(&world, 0, id).leader, Some(node("hk-relay-3")));
-    assert_eq!(view(&world, 0, id).state, "whole");
+    assert_eq!(view(&world, 0, id).state.as_str(), "whole");
 }
 
 #[test]
@@ -147,14 +147,14 @@ fn group_of_one_relay_grows_to_three() {
     assert_eq!(stored(&world, id).revision, 2, "the second has no vote yet");
     report_status(&mut world, 0, first, vec![status_of(id, 1, 1, 1, &[1, 2])]);
     assert_eq!(numbers(&stored(&world, id)), (vec![1, 2, 3], vec![]));
-    assert_eq!(view(&world, 0, id).state, "reduced");
+    assert_eq!(view(&world, 0, id).state.as_str(), "reduced");
     report_status(
         &mut world,
         0,
         first,
         vec![status_of(id, 1, 1, 1, &[1, 2, 3])],
     );
-    assert_eq!(view(&world, 0, id).state, "whole");
+    assert_eq!(view(&world, 0, id).state.as_str(), "whole");
     assert_eq!(stored(&world, id).born, [1]);
 }
 

@@ -113,7 +113,7 @@ pub fn led_groups() -> (World, [Conn; 3], Conn, Vec<GroupId>) {
     (world, relays, edge, ids)
 }
 
-fn view(world: &World, index: usize, id: GroupId) -> GroupView {
+fn view(world: &World, index: usize, id: GroupId) -> api::Group {
     let all = world.controllers[index].state.view_groups();
     let found = all.into_iter().find(|group| group.group == id.to_string());
     found.expect("it is known")
@@ -136,10 +136,10 @@ fn set_override(world: &mut World, target: &str, action: OverrideAction) {
 
 const DRAIN: OverrideAction = OverrideAction::Set(OverrideKind::Drain { deadline_ms: 0 });
 
-fn state_of(world: &World, id: &str) -> &'static str {
+fn state_of(world: &World, id: &str) -> String {
     let nodes = world.state().view_nodes();
     let found = nodes.iter().find(|n| *n.info.id == *id);
-    found.expect("it is known").state
+    found.expect("it is known").state.to_string()
 }
 
 fn number_of(world: &World, id: GroupId, relay: &str) -> u64 {

@@ -12,9 +12,13 @@ fn lost_member_is_replaced_after_the_grace_period() {
     world.input(0, Input::Disconnected(relays[2]));
     // The lease lasts 15 s, the grace period 10 s.
     world.advance_with_heartbeats(&live, 14);
-    assert_eq!(view(&world, 0, id).state, "whole", "its lease lives");
+    assert_eq!(
+        view(&world, 0, id).state.as_str(),
+        "whole",
+        "its lease lives"
+    );
     world.advance_with_heartbeats(&live, 9);
-    assert_eq!(view(&world, 0, id).state, "reduced");
+    assert_eq!(view(&world, 0, id).state.as_str(), "reduced");
     assert!(
         ids.iter().all(|id| stored(&world, *id).revision == 1),
         "a blip costs no member"
@@ -75,7 +79,7 @@ fn lost_member_is_replaced_after_the_grace_period() {
     );
     let group = stored(&world, id);
     assert_eq!((group.revision, numbers(&group)), (3, (members, vec![])));
-    assert_eq!(view(&world, 0, id).state, "whole");
+    assert_eq!(view(&world, 0, id).state.as_str(), "whole");
     assert!(
         groups_sent(&world, 0, conn)
             .iter()
@@ -152,7 +156,7 @@ fn relay_with_a_new_disk_becomes_a_new_member() {
         relays[0],
         vec![status_of(id, first, first, 2, &voters)],
     );
-    assert_eq!(view(&world, 0, id).state, "whole");
+    assert_eq!(view(&world, 0, id).state.as_str(), "whole");
     assert!(view(&world, 0, id).waits.is_none());
 }
 
@@ -167,7 +171,7 @@ fn no_member_is_replaced_without_leader_or_majority() {
     world.advance_with_heartbeats(&live, 30);
     assert_eq!(stored(&world, id).revision, 1);
     let seen = view(&world, 0, id);
-    assert_eq!(seen.state, "stopped");
+    assert_eq!(seen.state.as_str(), "stopped");
     assert!(
         seen.waits.as_ref().unwrap().contains("no member reports"),
         "{seen:?}"

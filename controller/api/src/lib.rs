@@ -1,0 +1,30 @@
+//! Request and response types of the operator API (`/api/v1`), shared by the controller and the CLI.
+//!
+//! The doc comments here are the descriptions in the OpenAPI document and in docs/reference/operator-api.md.
+//!
+//! Any CLI must work with any controller:
+//!
+//! * Responses ignore unknown fields, and enums keep unknown values as `Other`.
+//! * A field that is added to a response is an `Option` or has `#[serde(default)]`.
+//! * Requests reject unknown fields, so the CLI leaves out those that are null or false.
+
+#[macro_use]
+mod string_enum;
+
+mod credentials;
+mod discovery;
+mod error;
+mod events;
+mod groups;
+mod links;
+mod nodes;
+mod overrides;
+mod params;
+mod policies;
+mod rooms;
+mod routes;
+
+pub use self::{
+    credentials::*, discovery::*, error::*, events::*, groups::*, links::*, nodes::*, overrides::*,
+    params::*, policies::*, rooms::*, routes::*,
+};

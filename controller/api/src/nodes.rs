@@ -1,0 +1,184 @@
+//! Relays and edges.
+
+use longspan_proto::{ids::NodeId, text::hex};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::{NodeGroup, Override};
+
+/// A relay or an edge.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Node {
+    /// What it reported when it connected.
+    #[serde(flatten)]
+    pub info: NodeInfo,
+    /// Whether it has a session with the leader.
+    pub up: bool,
+    /// Its state.
+    pub state: NodeState,
+    /// The cordon or drain in effect.
+    #[serde(rename = "override")]
+    pub set: Option<Override>,
+    /// Its load, as last reported.
+    pub status: Option<NodeStatus>,
+    /// The ID of its room log file, in hex. Null if it stores no logs.
+    pub disk: Option<String>,
+    /// The placement groups it is a member of.
+    pub groups: Vec<NodeGroup>,
+    /// The number of placement groups in which it is the leader.
+    pub leads: usize,
+    /// The number of edges whose primary relay it is.
+    pub edges: usize,
+    /// The number of rooms it serves.
+    pub rooms: usize,
+    /// Its clients.
+    #[serde(flatten)]
+    pub load: ClientCounts,
+    /// The version of the last route table sent to it, `era.election.n`.
+    pub table_sent: Option<String>,
+    /// The version of the last route table it accepted.
+    pub table_acked: Option<String>,
+    /// The version of the last route table it rejected, and the reason.
+    #[schema(value_type = Option<Vec<String>>)]
+    pub table_refused: Option<(String, String)>,
+    /// A warning if its certificate expires soon or has expired.
+    pub certificate: Option<String>,
+    /// When it was last seen, Unix ms. Null if it is up, or if the time is unknown.
+    pub down_ms: Option<u64>,
+    /// The revocation of certificates with its name.
+    pub revoked: Option<Revocation>,
+}
+
+/// What a node reports about itself when it connects.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct NodeInfo {
+    /// Its name.
+    #[schema(value_type = String)]
+    pub id: NodeId,
+    /// Relay or edge.
+    pub role: Role,
+    /// A random ID that changes with each restart, in hex.
+    pub boot: String,
+    /// Its region.
+    pub region: String,
+    /// Its data centre within the region.
+    pub zone: String,
+    /// ISO 3166-1 alpha-2, or empty.
+    pub country: String,
+    /// Its city, for display.
+    pub city: String,
+    /// Latitude in degrees.
+    pub lat: f64,
+    /// Longitude in degrees.
+    pub lon: f64,
+    /// The addresses of its QUIC listener, in order of preference.
+    pub quic: Vec<String>,
+    /// An edge's public HTTP URL.
+    pub http: String,
+    /// An edge's public RTMP URL.
+    pub rtmp: String,
+    /// The URL of its admin listener.
+    pub admin: String,
+    /// Its Longspan version.
+    pub version: String,
+    /// The relays an edge is attached to, the primary first.
+    #[schema(value_type = Vec<String>)]
+    pub attached: Vec<NodeId>,
+}
+
+string_enum! {
+    /// The role of a machine.
+    Role {
+        /// Forwards tracks between nodes.
+        Relay = "relay",
+        /// Serves users.
+        Edge = "edge",
+        /// Runs the control plane.
+        Controller = "controller",
+    }
+}
+
+string_enum! {
+    /// The state of a node.
+    NodeState {
+        /// In service.
+        Up = "up",
+        /// Has no session with the leader.
+        Down = "down",
+        /// Takes no new traffic.
+        Cordoned = "cordoned",
+        /// Its traffic is moving to other nodes.
+        Draining = "draining",
+        /// Has no traffic left and can be stopped.
+        Drained = "drained",
+        /// Its certificates are rejected.
+        Revoked = "revoked",
+    }
+}
+
+/// A node's load.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NodeStatus {
+    /// Subscriptions it serves.
+    pub subscriptions: u32,
+    /// Tracks it holds.
+    pub tracks: u32,
+    /// Relays connected to it.
+    pub relays: u32,
+    /// Edges connected to it.
+    pub edges: u32,
+    /// The validity of its certificate, if reported.
+    pub certificate: Option<CertificateTimes>,
+}
+
+/// The validity of a certificate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CertificateTimes {
+    /// When it expires, Unix seconds.
+    pub ends_s: u64,
+    /// When its renewal is overdue, Unix seconds.
+    pub late_s: u64,
+}
+
+/// The clients of an edge, as last reported.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ClientCounts {
+    /// Members connected for room messages.
+    pub members: u64,
+    /// Viewers, except those of HLS, which only show as subscriptions.
+    pub viewers: u64,
+    /// Streams published at the edge.
+    pub publishers: usize,
+}
+
+/// Certificates with a node's name are rejected.
+// Also a stored record, `revoked/{id}`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Revocation {
+    /// The operator's reason.
+    pub reason: String,
+    /// The operator.
+    pub owner: String,
+    /// When it was revoked, Unix ms.
+    pub since_ms: u64,
+    /// SHA-256 of the public key of a machine that rejoined with this name, in hex. Only that key is accepted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub accepted_key: Option<String>,
+}
+
+impl Revocation {
+    /// Whether a certificate is accepted, given the SHA-256 of its public key.
+    pub fn accepts(&self, key: Option<[u8; 32]>) -> bool {
+        key.is_some_and(|key| self.accepted_key.as_deref() == Some(&hex(&key)))
+    }
+}
+
+/// Revokes, unrevokes or removes a node.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct MembershipRequest {
+    /// The reason, for the audit log. At most 512 bytes.
+    pub reason: String,
+    /// The operator, for the audit log.
+    pub owner: Option<String>,
+}

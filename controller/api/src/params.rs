@@ -1,0 +1,90 @@
+//! Path and query parameters.
+
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+/// The path of a node.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub struct NodePath {
+    /// The node's name.
+    pub id: String,
+}
+
+/// The path of one direction of a link.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub struct LinkPath {
+    /// The sending node.
+    pub from: String,
+    /// The receiving node.
+    pub to: String,
+}
+
+/// The path of a room.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub struct RoomPath {
+    /// The room's name.
+    pub room: String,
+}
+
+/// The path of a join token or a stream key.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub struct CredentialPath {
+    /// The ID, as listed.
+    pub id: String,
+}
+
+/// Selects the tenant of a room.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct TenantQuery {
+    /// The room's tenant. Default: `default`.
+    pub tenant: Option<String>,
+}
+
+/// Filters a list by tenant.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct TenantFilter {
+    /// List only this tenant's rooms.
+    pub tenant: Option<String>,
+}
+
+/// Selects a route table.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct TableQuery {
+    /// The node's name.
+    pub node: String,
+}
+
+/// Selects the paths to explain.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct ExplainQuery {
+    /// The room's name.
+    pub room: String,
+    /// The receiving node, or a region that has an edge.
+    pub from: String,
+}
+
+/// Limits the audit log.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct AuditQuery {
+    /// The maximum number of records, 1 to 1000. Default: 100.
+    pub limit: Option<usize>,
+}
+
+/// Selects events.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct EventsQuery {
+    /// Send this many past events first, 1 to 500. Default: none.
+    pub recent: Option<usize>,
+    /// Keep the stream open for new events. Default: true.
+    pub follow: Option<bool>,
+}

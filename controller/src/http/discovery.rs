@@ -1,0 +1,115 @@
+//! Where controllers and relays are, for `longspan status` and `longspan netcheck`.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use axum::{Json, extract::State, http::Uri};
+use futures_util::future::join_all;
+use longspan_api::{Addresses, Controller, Controllers, RelayAddresses, Role};
+use tokio::{net::TcpStream, time::timeout};
+
+use super::{App, Failure, Reply};
+use crate::{
+    clock::unix_ms,
+    driver::Leadership,
+    enrolment::known_controllers,
+    state::{
+        CONTROLLER_KEPT,
+        key::{Key, ROOT},
+        record,
+    },
+};
+
+/// How long the store and other controllers have to respond. Twice this is well within the CLI's 10 s.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// List the controllers and their leader
+///
+/// Every controller responds, also a follower and one that cannot reach the store.
+#[utoipa::path(get, path = "/controllers", responses((status = OK, body = Controllers)))]
+pub async fn list_controllers(app: State<App>) -> Json<Controllers> {
+    let (mut urls, store_error) = match announced(&app).await {
+        Ok(urls) => (
+            urls,
+            app.handle.store_lost.borrow().as_deref().map(Into::into),
+        ),
+        Err(why) => (BTreeMap::new(), Some(why)),
+    };
+    let own = app.id.to_string();
+    urls.insert(own.clone(), app.grpc_url.to_string());
+    let leader = match &*app.handle.leadership.borrow() {
+        Leadership::Own => Some(own.clone()),
+        Leadership::Other(leader) => {
+            urls.insert(leader.id.to_string(), leader.url.clone());
+            Some(leader.id.to_string())
+        }
+        Leadership::Unknown(_) => None,
+    };
+    let controllers = urls.into_iter().map(|(id, url)| async {
+        let reachable = if id == own {
+            Some(true)
+        } else {
+            accepts_connections(&url).await
+        };
+        Controller { id, url, reachable }
+    });
+    Json(Controllers {
+        leader,
+        store_error,
+        controllers: join_all(controllers).await,
+    })
+}
+
+/// The URLs of the controllers that have run recently, by name.
+async fn announced(app: &App) -> Result<BTreeMap<String, String>, String> {
+    let prefix = format!("{ROOT}controllers/");
+    let read = timeout(TIMEOUT, app.handle.store.read(&prefix, None)).await;
+    let read = read.map_err(|_| format!("no response within {} s", TIMEOUT.as_secs()))?;
+    let entries = read.map_err(|why| why.to_string())?.entries;
+    let since_ms = unix_ms().saturating_sub(CONTROLLER_KEPT.as_millis() as u64);
+    let urls = entries.iter().filter_map(|entry| {
+        let Key::Controller(id) = Key::parse(&entry.key)? else {
+            return None;
+        };
+        let stored: record::Controller = record::read(&entry.value)?;
+        (stored.seen_ms >= since_ms).then(|| (id.into(), stored.url))
+    });
+    Ok(urls.collect())
+}
+
+async fn accepts_connections(url: &str) -> Option<bool> {
+    let uri: Uri = url.parse().ok().filter(|_| has_address(url))?;
+    let host = uri.host()?.trim_matches(['[', ']']);
+    let connect = TcpStream::connect((host, uri.port_u16()?));
+    Some(matches!(timeout(TIMEOUT, connect).await, Ok(Ok(_))))
+}
+
+/// Without `controller.grpc_url` a controller may only know that it listens on all addresses.
+fn has_address(url: &str) -> bool {
+    !url.contains("://0.0.0.0:") && !url.contains("://[::]:")
+}
+
+/// List the addresses of controllers and relays
+#[utoipa::path(get, path = "/addresses", responses((status = OK, body = Addresses)))]
+pub async fn list_addresses(app: State<App>) -> Reply<Addresses> {
+    let nodes = app.inspect(|state| state.view_nodes()).await?.into_iter();
+    let relays = nodes.filter(|node| node.info.role == Role::Relay);
+    let relays = relays.map(|relay| RelayAddresses {
+        id: relay.info.id.into(),
+        region: relay.info.region,
+        up: relay.up,
+        quic: relay.info.quic,
+    });
+    // Without enrolment, other controllers are known only to their operators.
+    let mut controllers = match &app.enrolment {
+        None => vec![app.grpc_url.to_string()],
+        Some(enrolment) => known_controllers(enrolment, &*app.handle.store)
+            .await
+            .map_err(Failure::unavailable)?,
+    };
+    controllers.retain(|url| has_address(url));
+    Ok(Json(Addresses {
+        unix_ms: unix_ms(),
+        controllers,
+        relays: relays.collect(),
+    }))
+}

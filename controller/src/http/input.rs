@@ -1,0 +1,117 @@
+//! Parsing and validation of requests. Unlike axum's, these extractors reject with a [`Failure`].
+
+use std::{fmt::Display, ops::RangeInclusive, str::FromStr, time::Duration};
+
+use axum::{
+    body::Bytes,
+    extract::{self, FromRequest, FromRequestParts, Request},
+    http::request::Parts,
+};
+use longspan_api::{ErrorCode, RoomPath, TenantQuery};
+use longspan_proto::ids::{NameError, RoomName, Tenant};
+use serde::de::DeserializeOwned;
+
+use super::Failure;
+
+/// The longest body, reason and owner, in bytes.
+pub const MAX_BODY: usize = 16 * 1_024;
+const MAX_REASON: usize = 512;
+const MAX_OWNER: usize = 128;
+
+/// A JSON body, whatever its content type. An empty one counts as `{}`, so that the error names the missing field.
+pub struct Body<T>(pub T);
+
+impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
+    type Rejection = Failure;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, Failure> {
+        let bytes = Bytes::from_request(request, state).await;
+        let bytes = bytes.map_err(|why| Failure::new(why.status(), ErrorCode::BadRequest, why))?;
+        let json: &[u8] = if bytes.is_empty() { b"{}" } else { &bytes };
+        let body = serde_json::from_slice(json).map(Body);
+        body.map_err(|why| Failure::bad(format!("invalid request body: {why}")))
+    }
+}
+
+/// Query parameters.
+pub struct Query<T>(pub T);
+
+impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Failure> {
+        let query = extract::Query::try_from_uri(&parts.uri);
+        Ok(Query(query.map_err(|why| Failure::bad(why.body_text()))?.0))
+    }
+}
+
+/// The room in the path, with the tenant in the query.
+pub struct NamedRoom(pub RoomName);
+
+impl<S: Send + Sync> FromRequestParts<S> for NamedRoom {
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Failure> {
+        let path = extract::Path::<RoomPath>::from_request_parts(parts, state).await;
+        let path = path.map_err(Failure::bad)?;
+        let Query(TenantQuery { tenant }) = Query::from_request_parts(parts, state).await?;
+        room_name(&path.room, tenant.as_deref()).map(NamedRoom)
+    }
+}
+
+pub fn parsed<T: FromStr<Err = NameError>>(text: &str) -> Result<T, Failure> {
+    text.parse().map_err(Failure::bad)
+}
+
+pub fn room_name(room: &str, tenant: Option<&str>) -> Result<RoomName, Failure> {
+    Ok(RoomName {
+        room: parsed(room)?,
+        tenant: tenant.map_or_else(|| Ok(Tenant::default_tenant()), parsed)?,
+    })
+}
+
+pub fn within<T: PartialOrd + Display>(
+    name: &str,
+    value: T,
+    range: RangeInclusive<T>,
+) -> Result<T, Failure> {
+    if range.contains(&value) {
+        return Ok(value);
+    }
+    let (min, max) = range.into_inner();
+    Err(Failure::bad(format!(
+        "{name} must be between {min} and {max}, not {value}"
+    )))
+}
+
+pub fn seconds(name: &str, value: f64, min: Duration, max: Duration) -> Result<Duration, Failure> {
+    within(name, value, min.as_secs_f64()..=max.as_secs_f64()).map(Duration::from_secs_f64)
+}
+
+/// The reason and the owner for the audit log.
+pub fn reason_and_owner(reason: &str, owner: Option<&str>) -> Result<(String, String), Failure> {
+    let reason = one_line("reason", reason.trim(), MAX_REASON)?;
+    if reason.is_empty() {
+        return Err(Failure::bad("reason is required for the audit log"));
+    }
+    let owner = match one_line("owner", owner.unwrap_or_default().trim(), MAX_OWNER)? {
+        "" => "unnamed",
+        owner => owner,
+    };
+    Ok((reason.to_owned(), owner.to_owned()))
+}
+
+fn one_line<'a>(name: &str, text: &'a str, limit: usize) -> Result<&'a str, Failure> {
+    let len = text.len();
+    if len > limit {
+        return Err(Failure::bad(format!(
+            "{name} is {len} bytes long; the limit is {limit}"
+        )));
+    }
+    match text.chars().find(|c| c.is_control()) {
+        Some(found) => Err(Failure::bad(format!(
+            "{name} contains the control character {found:?}"
+        ))),
+        None => Ok(text),
+    }
+}

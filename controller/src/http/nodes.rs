@@ -1,0 +1,82 @@
+//! Nodes and their membership in the backbone.
+
+use axum::{
+    Json,
+    extract::{Path, State},
+};
+use longspan_api::{self as api, Change, Node, NodePath};
+use longspan_proto::ids::NodeId;
+
+use super::{
+    App, Reply,
+    input::{Body, parsed, reason_and_owner},
+};
+use crate::{
+    driver::Message,
+    state::{MembershipAction, MembershipRequest},
+};
+
+/// List nodes, including those that are down
+#[utoipa::path(get, path = "/nodes", responses((status = OK, body = Vec<Node>)))]
+pub async fn list_nodes(State(app): State<App>) -> Reply<Vec<Node>> {
+    app.inspect(|state| state.view_members()).await.map(Json)
+}
+
+/// Get a node
+#[utoipa::path(get, path = "/nodes/{id}", params(NodePath), responses((status = OK, body = Node)))]
+pub async fn get_node(State(app): State<App>, Path(node): Path<NodePath>) -> Reply<Node> {
+    let id = node.id;
+    let node = app.inspect(move |state| {
+        let mut nodes = state.view_members().into_iter();
+        let node = nodes.find(|node| *node.info.id == *id);
+        node.ok_or_else(|| state.no_node(&id))
+    });
+    Ok(Json(node.await??))
+}
+
+/// Revoke a node's certificates
+///
+/// The node is disconnected everywhere within seconds and cannot reconnect.
+#[utoipa::path(post, path = "/nodes/{id}/revoke", params(NodePath),
+    request_body = api::MembershipRequest, responses((status = OK, body = Change)))]
+pub async fn revoke_node(app: State<App>, node: Path<NodePath>, body: Request) -> Reply<Change> {
+    change(&app, &node, MembershipAction::Revoke, body).await
+}
+
+/// Accept a revoked node's certificates again
+#[utoipa::path(post, path = "/nodes/{id}/unrevoke", params(NodePath),
+    request_body = api::MembershipRequest, responses((status = OK, body = Change)))]
+pub async fn unrevoke_node(app: State<App>, node: Path<NodePath>, body: Request) -> Reply<Change> {
+    change(&app, &node, MembershipAction::Unrevoke, body).await
+}
+
+/// Remove a node that is down from the list
+///
+/// A revocation stays in effect.
+#[utoipa::path(post, path = "/nodes/{id}/remove", params(NodePath),
+    request_body = api::MembershipRequest, responses((status = OK, body = Change)))]
+pub async fn remove_node(app: State<App>, node: Path<NodePath>, body: Request) -> Reply<Change> {
+    change(&app, &node, MembershipAction::Remove, body).await
+}
+
+type Request = Body<api::MembershipRequest>;
+
+async fn change(
+    app: &App,
+    node: &NodePath,
+    action: MembershipAction,
+    Body(body): Request,
+) -> Reply<Change> {
+    let node: NodeId = parsed(&node.id)?;
+    let (reason, owner) = reason_and_owner(&body.reason, body.owner.as_deref())?;
+    let target = format!("node {node}");
+    let request = MembershipRequest {
+        node,
+        action,
+        reason,
+        owner,
+    };
+    let changed = app.request(|reply| Message::Membership(request, reply));
+    let changed = changed.await??;
+    Ok(Json(Change { target, changed }))
+}

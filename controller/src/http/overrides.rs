@@ -1,0 +1,300 @@
+//! Overrides: cordons, drains, costs, prices and pins. Each change has a reason and an audit record.
+
+use std::{ops::RangeInclusive, time::Duration};
+
+use axum::{
+    Json,
+    extract::{Path, State},
+};
+use longspan_api::{
+    Change, LinkPath, LinkRequest, ListedOverride, NodePath, NodeRequest, OverrideResult,
+    PinRequest,
+};
+use longspan_proto::ids::NodeId;
+
+use super::{
+    App, Failure, Reply,
+    input::{Body, parsed, reason_and_owner, seconds, within},
+};
+use crate::{
+    clock::unix_ms,
+    driver::Message,
+    state::{
+        OverrideAction::{self, Clear, Set},
+        OverrideRequest,
+        key::{Link, Target},
+        record::OverrideKind,
+    },
+};
+
+/// A shorter time is a typing error.
+const MIN_TTL: Duration = Duration::from_secs(1);
+/// What lasts longer belongs in the configuration.
+const MAX_TTL: Duration = Duration::from_secs(90 * 24 * 3_600);
+/// The default and the longest deadline of a drain.
+const DEFAULT_DEADLINE: Duration = Duration::from_secs(600);
+const MAX_DEADLINE: Duration = Duration::from_secs(24 * 3_600);
+/// What can be added to a link's cost: more than any path costs.
+const ADDED_MS: RangeInclusive<f64> = 0.0..=10_000.0;
+const FACTORS: RangeInclusive<f64> = 0.1..=100.0;
+/// Prices per GB. Routing adds those of a path's links, at most four, in millionths in 32 bits.
+const PRICES: RangeInclusive<f64> = 0.0..=1_000.0;
+/// The most nodes of a pinned path after the first. Routing allows fewer.
+const MAX_PIN: usize = 16;
+
+type Outcome = Reply<OverrideResult>;
+
+/// List the overrides in effect
+#[utoipa::path(get, path = "/overrides", responses((status = OK, body = Vec<ListedOverride>)))]
+pub async fn list_overrides(State(app): State<App>) -> Reply<Vec<ListedOverride>> {
+    let overrides = app.inspect(|state| {
+        let overrides = state.overrides().map(|(target, set)| ListedOverride {
+            target: target.to_string(),
+            set: set.into(),
+        });
+        overrides.collect()
+    });
+    overrides.await.map(Json)
+}
+
+/// Cordon a node
+///
+/// Routes no longer cross a cordoned relay, and no new users are sent to a cordoned edge.
+#[utoipa::path(post, path = "/nodes/{id}/cordon", params(NodePath),
+    request_body = NodeRequest, responses((status = OK, body = OverrideResult)))]
+pub async fn cordon_node(app: State<App>, id: Path<NodePath>, body: Body<NodeRequest>) -> Outcome {
+    node(&app, &id, Set(OverrideKind::Cordon), body.0).await
+}
+
+/// Uncordon a node
+#[utoipa::path(post, path = "/nodes/{id}/uncordon", params(NodePath),
+    request_body = NodeRequest, responses((status = OK, body = OverrideResult)))]
+pub async fn uncordon_node(
+    app: State<App>,
+    id: Path<NodePath>,
+    body: Body<NodeRequest>,
+) -> Outcome {
+    node(&app, &id, OverrideAction::Uncordon, body.0).await
+}
+
+/// Drain a node
+///
+/// Traffic moves off the relay or edge. Its `state` becomes `drained` when nothing is left.
+#[utoipa::path(post, path = "/nodes/{id}/drain", params(NodePath),
+    request_body = NodeRequest, responses((status = OK, body = OverrideResult)))]
+pub async fn drain_node(app: State<App>, id: Path<NodePath>, body: Body<NodeRequest>) -> Outcome {
+    if body.0.dry_run {
+        let id: NodeId = parsed(&id.id)?;
+        let plan = app.inspect(move |state| match state.is_edge(&id) {
+            true => state.view_edge_drain(&id).map(OverrideResult::EdgeDrain),
+            false => state.view_drain(&id).map(OverrideResult::RelayDrain),
+        });
+        return Ok(Json(plan.await??));
+    }
+    let deadline = match body.0.deadline_s {
+        None => DEFAULT_DEADLINE,
+        Some(s) => seconds("deadline_s", s, MIN_TTL, MAX_DEADLINE)?,
+    };
+    let deadline_ms = unix_ms() + deadline.as_millis() as u64;
+    node(&app, &id, Set(OverrideKind::Drain { deadline_ms }), body.0).await
+}
+
+/// Cancel a drain
+#[utoipa::path(post, path = "/nodes/{id}/undrain", params(NodePath),
+    request_body = NodeRequest, responses((status = OK, body = OverrideResult)))]
+pub async fn undrain_node(app: State<App>, id: Path<NodePath>, body: Body<NodeRequest>) -> Outcome {
+    node(&app, &id, OverrideAction::Undrain, body.0).await
+}
+
+async fn node(app: &App, node: &NodePath, action: OverrideAction, body: NodeRequest) -> Outcome {
+    let is_drain = matches!(action, Set(OverrideKind::Drain { .. }));
+    if !is_drain && (body.force || body.deadline_s.is_some()) {
+        return Err(Failure::bad("force and deadline_s only apply to drain"));
+    }
+    let target = Target::Node(parsed(&node.id)?);
+    let mut request = request(
+        target,
+        action,
+        body.reason,
+        body.owner,
+        body.ttl_s,
+        body.dry_run,
+    )?;
+    request.force = body.force;
+    submit(app, request, body.dry_run).await
+}
+
+/// Cordon one direction of a link
+///
+/// Route tables no longer use it. A node with no other path still falls back to it as a last resort.
+#[utoipa::path(post, path = "/links/{from}/{to}/cordon", params(LinkPath),
+    request_body = LinkRequest, responses((status = OK, body = OverrideResult)))]
+pub async fn cordon_link(
+    app: State<App>,
+    ends: Path<LinkPath>,
+    body: Body<LinkRequest>,
+) -> Outcome {
+    link(
+        &app,
+        &ends,
+        Target::Cordon,
+        Set(OverrideKind::Cordon),
+        body.0,
+    )
+    .await
+}
+
+/// Uncordon one direction of a link
+#[utoipa::path(post, path = "/links/{from}/{to}/uncordon", params(LinkPath),
+    request_body = LinkRequest, responses((status = OK, body = OverrideResult)))]
+pub async fn uncordon_link(
+    app: State<App>,
+    ends: Path<LinkPath>,
+    body: Body<LinkRequest>,
+) -> Outcome {
+    link(
+        &app,
+        &ends,
+        Target::Cordon,
+        OverrideAction::Uncordon,
+        body.0,
+    )
+    .await
+}
+
+/// Adjust the cost of one direction of a link
+///
+/// Without `added_ms` and `factor`, the adjustment is removed.
+#[utoipa::path(post, path = "/links/{from}/{to}/cost", params(LinkPath),
+    request_body = LinkRequest, responses((status = OK, body = OverrideResult)))]
+pub async fn set_link_cost(
+    app: State<App>,
+    ends: Path<LinkPath>,
+    body: Body<LinkRequest>,
+) -> Outcome {
+    let action = match (body.0.added_ms, body.0.factor) {
+        (None, None) => Clear,
+        (Some(ms), None) => Set(OverrideKind::CostAdded {
+            added_us: (within("added_ms", ms, ADDED_MS)? * 1_000.0) as u64,
+        }),
+        (None, Some(factor)) => Set(OverrideKind::CostFactor {
+            factor: within("factor", factor, FACTORS)?,
+        }),
+        _ => return Err(Failure::bad("added_ms and factor are mutually exclusive")),
+    };
+    link(&app, &ends, Target::Cost, action, body.0).await
+}
+
+/// Set the price of one direction of a link
+///
+/// The cheapest path within a room's latency budget is chosen. Without `price`, the link is free again.
+#[utoipa::path(post, path = "/links/{from}/{to}/price", params(LinkPath),
+    request_body = LinkRequest, responses((status = OK, body = OverrideResult)))]
+pub async fn set_link_price(
+    app: State<App>,
+    ends: Path<LinkPath>,
+    body: Body<LinkRequest>,
+) -> Outcome {
+    let price = body.0.price.map(|price| within("price", price, PRICES));
+    let action = price
+        .transpose()?
+        .map_or(Clear, |price| Set(OverrideKind::Price { price }));
+    link(&app, &ends, Target::Price, action, body.0).await
+}
+
+async fn link(
+    app: &App,
+    ends: &LinkPath,
+    target: fn(Link) -> Target,
+    action: OverrideAction,
+    body: LinkRequest,
+) -> Outcome {
+    let target = target(Link {
+        from: parsed(&ends.from)?,
+        to: parsed(&ends.to)?,
+        net: body.net.as_deref().map(parsed).transpose()?,
+    });
+    if !matches!(target, Target::Cost(_)) && body.added_ms.or(body.factor).is_some() {
+        return Err(Failure::bad("added_ms and factor only apply to cost"));
+    }
+    if !matches!(target, Target::Price(_)) && body.price.is_some() {
+        return Err(Failure::bad("price only applies to the price operation"));
+    }
+    let request = request(
+        target,
+        action,
+        body.reason,
+        body.owner,
+        body.ttl_s,
+        body.dry_run,
+    )?;
+    submit(app, request, body.dry_run).await
+}
+
+/// Pin the path from a node to a relay
+#[utoipa::path(post, path = "/routes/pin",
+    request_body = PinRequest, responses((status = OK, body = OverrideResult)))]
+pub async fn pin_route(app: State<App>, Body(body): Body<PinRequest>) -> Outcome {
+    within("the length of via", body.via.len(), 0..=MAX_PIN - 1)?;
+    let nodes = body.via.iter().chain([&body.to]).map(|node| parsed(node));
+    let nodes = nodes.collect::<Result<_, _>>()?;
+    route(&app, Set(OverrideKind::Pin { nodes }), body).await
+}
+
+/// Unpin the path from a node to a relay
+#[utoipa::path(post, path = "/routes/unpin",
+    request_body = PinRequest, responses((status = OK, body = OverrideResult)))]
+pub async fn unpin_route(app: State<App>, Body(body): Body<PinRequest>) -> Outcome {
+    route(&app, Clear, body).await
+}
+
+async fn route(app: &App, action: OverrideAction, body: PinRequest) -> Outcome {
+    let target = Target::Pin(parsed(&body.from)?, parsed(&body.to)?);
+    let request = request(
+        target,
+        action,
+        body.reason,
+        body.owner,
+        body.ttl_s,
+        body.dry_run,
+    )?;
+    submit(app, request, body.dry_run).await
+}
+
+fn request(
+    target: Target,
+    action: OverrideAction,
+    reason: Option<String>,
+    owner: Option<String>,
+    ttl_s: Option<f64>,
+    dry_run: bool,
+) -> Result<OverrideRequest, Failure> {
+    // A dry run is not audited, so it needs no reason.
+    let reason = reason
+        .as_deref()
+        .unwrap_or(if dry_run { "preview" } else { "" });
+    let (reason, owner) = reason_and_owner(reason, owner.as_deref())?;
+    if ttl_s.is_some() && !matches!(action, Set(_)) {
+        return Err(Failure::bad("ttl_s only applies when setting an override"));
+    }
+    let ttl = ttl_s.map(|s| seconds("ttl_s", s, MIN_TTL, MAX_TTL));
+    Ok(OverrideRequest {
+        target,
+        action,
+        reason,
+        owner,
+        ttl: ttl.transpose()?,
+        force: false,
+    })
+}
+
+async fn submit(app: &App, request: OverrideRequest, dry_run: bool) -> Outcome {
+    if dry_run {
+        let preview = app.inspect(move |state| state.preview_override(&request));
+        return Ok(Json(OverrideResult::Preview(preview.await??)));
+    }
+    let target = request.target.to_string();
+    let changed = app.request(|reply| Message::Override(request, reply));
+    let changed = changed.await??;
+    Ok(Json(OverrideResult::Applied(Change { target, changed })))
+}

@@ -1,0 +1,181 @@
+//! Rooms, their placement groups and their policies.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use axum::{Json, extract::State};
+use longspan_api::{
+    self as api, Group, MoveStarted, Retention, Room, RoomPath, RoomPolicy, RoomTrace,
+    TenantFilter, TenantQuery,
+};
+use longspan_proto::{ids::Tenant, wire::ticket::MAX_COUNTRIES};
+use longspan_topology::{
+    graph::{self, Country},
+    policy::Mode,
+};
+
+use super::{
+    App, Failure, Reply,
+    input::{Body, NamedRoom, Query, parsed, reason_and_owner, seconds, within},
+};
+use crate::{
+    driver::Message,
+    state::{MoveRequest, MoveTarget, PathPolicyChange, PolicyRequest, key::parse_generation},
+};
+
+/// The highest retention that can be requested: any number that is exact in JSON, and ten years. The limits of
+/// groups are far lower.
+const MAX_RETENTION: u64 = (1 << 53) - 1;
+const MAX_AGE: Duration = Duration::from_secs(10 * 365 * 24 * 3_600);
+
+/// List rooms
+#[utoipa::path(get, path = "/rooms", params(TenantFilter), responses((status = OK, body = Vec<Room>)))]
+pub async fn list_rooms(app: State<App>, Query(only): Query<TenantFilter>) -> Reply<Vec<Room>> {
+    let mut rooms = app.inspect(|state| state.view_rooms()).await?;
+    rooms.retain(|room| only.tenant.as_ref().is_none_or(|it| room.tenant == *it));
+    Ok(Json(rooms))
+}
+
+/// Get a room with its placement group and the paths of its streams
+#[utoipa::path(get, path = "/rooms/{room}", params(RoomPath, TenantQuery),
+    responses((status = OK, body = Room)))]
+pub async fn get_room(app: State<App>, NamedRoom(name): NamedRoom) -> Reply<Room> {
+    let room = app.inspect(move |state| state.view_room(&name).ok_or_else(|| state.no_room(&name)));
+    Ok(Json(room.await??))
+}
+
+/// Compare the paths that a room's edges report with the route tables
+#[utoipa::path(get, path = "/rooms/{room}/trace", params(RoomPath, TenantQuery),
+    responses((status = OK, body = RoomTrace)))]
+pub async fn trace_room(app: State<App>, NamedRoom(name): NamedRoom) -> Reply<RoomTrace> {
+    let room = name.clone();
+    match app.request(|reply| Message::Trace(room, reply)).await? {
+        Some(trace) => Ok(Json(trace)),
+        None => Err(app.inspect(move |state| state.no_room(&name)).await?.into()),
+    }
+}
+
+/// List placement groups
+#[utoipa::path(get, path = "/groups", responses((status = OK, body = Vec<Group>)))]
+pub async fn list_groups(app: State<App>) -> Reply<Vec<Group>> {
+    app.inspect(|state| state.view_groups()).await.map(Json)
+}
+
+/// Move a room's message log to another placement group
+///
+/// Members stay connected. The room shows the progress in `move` and the result in `last_move`.
+#[utoipa::path(post, path = "/rooms/{room}/move", params(RoomPath, TenantQuery),
+    request_body = api::MoveRequest, responses((status = OK, body = MoveStarted)))]
+pub async fn move_room(
+    app: State<App>,
+    NamedRoom(room): NamedRoom,
+    Body(body): Body<api::MoveRequest>,
+) -> Reply<MoveStarted> {
+    let to = match (body.region, body.group) {
+        (None, None) => MoveTarget::Any,
+        (Some(region), None) => MoveTarget::Region(parsed(&region)?),
+        (None, Some(group)) => MoveTarget::Group(parse_generation(&group).ok_or_else(|| {
+            Failure::bad(format!(
+                "invalid group {group:?}: expected an ID such as 1.7"
+            ))
+        })?),
+        _ => return Err(Failure::bad("region and group are mutually exclusive")),
+    };
+    let (reason, owner) = reason_and_owner(&body.reason, body.owner.as_deref())?;
+    let request = MoveRequest {
+        room,
+        to,
+        reason,
+        owner,
+    };
+    let started = app.request(|reply| Message::MoveRoom(request, reply));
+    Ok(Json(started.await??))
+}
+
+/// List the policies of all rooms that have one
+#[utoipa::path(get, path = "/policies", params(TenantFilter),
+    responses((status = OK, body = Vec<RoomPolicy>)))]
+pub async fn list_policies(
+    app: State<App>,
+    Query(only): Query<TenantFilter>,
+) -> Reply<Vec<RoomPolicy>> {
+    let tenant = only.tenant.as_deref().map(parsed::<Tenant>).transpose()?;
+    let policies = app.inspect(move |state| state.view_policies(tenant.as_ref()));
+    policies.await.map(Json)
+}
+
+/// Get a room's message retention and routing policy
+#[utoipa::path(get, path = "/rooms/{room}/policy", params(RoomPath, TenantQuery),
+    responses((status = OK, body = RoomPolicy)))]
+pub async fn get_policy(app: State<App>, NamedRoom(name): NamedRoom) -> Reply<RoomPolicy> {
+    let policy = app.inspect(move |state| state.view_policy(&name));
+    Ok(Json(policy.await??))
+}
+
+/// Set a room's message retention and routing policy
+///
+/// The room does not have to exist yet. Retention is capped at the limits of its placement group. `mode` and
+/// `residency` apply to streams published from now on.
+#[utoipa::path(post, path = "/rooms/{room}/policy", params(RoomPath, TenantQuery),
+    request_body = api::PolicyRequest, responses((status = OK, body = RoomPolicy)))]
+pub async fn set_policy(
+    app: State<App>,
+    NamedRoom(room): NamedRoom,
+    Body(body): Body<api::PolicyRequest>,
+) -> Reply<RoomPolicy> {
+    let limit = |name, value: Option<u64>| value.map(|it| within(name, it, 0..=MAX_RETENTION));
+    let age = body
+        .age_s
+        .map(|s| seconds("age_s", s, Duration::ZERO, MAX_AGE));
+    let retention = Retention {
+        messages: limit("messages", body.messages).transpose()?,
+        bytes: limit("bytes", body.bytes).transpose()?,
+        age_ms: age.transpose()?.map(|age| age.as_millis() as u64),
+    };
+    let paths = PathPolicyChange {
+        mode: body.mode.map(mode).transpose()?,
+        residency: body.residency.as_deref().map(residency).transpose()?,
+    };
+    let is_empty = retention == Retention::default() && paths == PathPolicyChange::default();
+    if body.reset != is_empty {
+        return Err(Failure::bad(match body.reset {
+            true => "reset cannot be combined with other settings",
+            false => "nothing to change: set messages, bytes, age_s, mode, residency or reset",
+        }));
+    }
+    let (reason, owner) = reason_and_owner(&body.reason, body.owner.as_deref())?;
+    let request = PolicyRequest {
+        room,
+        retention: (!body.reset).then_some(retention),
+        paths,
+        force: body.force,
+        reason,
+        owner,
+    };
+    let policy = app.request(|reply| Message::SetPolicy(request, reply));
+    Ok(Json(policy.await??))
+}
+
+fn mode(mode: api::Mode) -> Result<Mode, Failure> {
+    match mode {
+        api::Mode::Interactive => Ok(Mode::Interactive),
+        api::Mode::Lecture => Ok(Mode::Lecture),
+        api::Mode::Broadcast => Ok(Mode::Broadcast),
+        api::Mode::Other(other) => Err(Failure::bad(format!(
+            "invalid mode {other:?}: expected interactive, lecture or broadcast"
+        ))),
+    }
+}
+
+fn residency(countries: &[String]) -> Result<BTreeSet<Country>, Failure> {
+    within(
+        "the length of residency",
+        countries.len(),
+        0..=MAX_COUNTRIES,
+    )?;
+    let parse = |text: &String| {
+        let expected = "expected two capital letters (ISO 3166-1), such as CN";
+        graph::country(text)
+            .ok_or_else(|| Failure::bad(format!("invalid country {text:?}: {expected}")))
+    };
+    countries.iter().map(parse).collect()
+}

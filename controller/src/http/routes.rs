@@ -1,0 +1,112 @@
+//! Links, and the routes that are computed from them.
+
+use axum::{Json, extract::State};
+use longspan_api::{
+    ExplainQuery, Link, RoomExplanation, RouteTable, StreamExplanation, TablePath, TableQuery,
+    TenantQuery, Topology,
+};
+use longspan_proto::ids::{NodeId, Region};
+use longspan_topology::routes::Path;
+
+use super::{
+    App, Failure, Reply,
+    input::{Query, parsed, room_name},
+};
+use crate::state::RequestError;
+
+/// List links, one entry per direction
+#[utoipa::path(get, path = "/links", responses((status = OK, body = Vec<Link>)))]
+pub async fn list_links(app: State<App>) -> Reply<Vec<Link>> {
+    app.inspect(|state| state.view_links()).await.map(Json)
+}
+
+/// Get a node's route table
+#[utoipa::path(get, path = "/routes/table", params(TableQuery),
+    responses((status = OK, body = RouteTable)))]
+pub async fn get_route_table(
+    app: State<App>,
+    Query(query): Query<TableQuery>,
+) -> Reply<RouteTable> {
+    let id: NodeId = parsed(&query.node)?;
+    let table = app.inspect(move |state| {
+        let Some(table) = state.router().table(&id) else {
+            return Err(match state.knows(&id) {
+                true => Failure::not_found(format!("{id} has no route table yet")),
+                false => state.no_node(&id).into(),
+            });
+        };
+        let view = |path: &Path| TablePath {
+            nodes: nodes(path),
+            nets: path.hops.iter().map(|hop| hop.net.to_string()).collect(),
+            cost_ms: path.cost_us as f64 / 1_000.0,
+        };
+        let routes = table.paths.iter();
+        let routes = routes.map(|(to, paths)| (to.to_string(), paths.iter().map(view).collect()));
+        Ok(RouteTable {
+            node: query.node,
+            version: state.view_version(),
+            routes: routes.collect(),
+        })
+    });
+    Ok(Json(table.await??))
+}
+
+/// Explain why a room's streams take their paths to a node
+#[utoipa::path(get, path = "/routes/explain", params(ExplainQuery, TenantQuery),
+    responses((status = OK, body = RoomExplanation)))]
+pub async fn explain_route(
+    app: State<App>,
+    Query(ExplainQuery { room, from }): Query<ExplainQuery>,
+    Query(TenantQuery { tenant }): Query<TenantQuery>,
+) -> Reply<RoomExplanation> {
+    let name = room_name(&room, tenant.as_deref())?;
+    let id: NodeId = parsed(&from)?;
+    let explained = app.inspect(move |state| {
+        let edge_in_region = || state.edge_in(&Region::new(&from).ok()?);
+        let Some(node) = state.knows(&id).then_some(id).or_else(edge_in_region) else {
+            return Err(RequestError::NotFound {
+                what: format!("{from} is neither a node nor a region with an edge"),
+                near: match state.no_node(&from) {
+                    RequestError::NotFound { near, .. } => near,
+                    _ => None,
+                },
+            });
+        };
+        let streams = state.view_explained(&name, &node);
+        let streams = streams.ok_or_else(|| state.no_room(&name))?.into_iter();
+        let streams = streams.map(|(stream, why)| StreamExplanation {
+            stream: stream.into(),
+            why,
+        });
+        Ok(RoomExplanation {
+            room,
+            tenant: name.tenant.into(),
+            from: node.into(),
+            streams: streams.collect(),
+        })
+    });
+    Ok(Json(explained.await??))
+}
+
+/// Get nodes, links and primary paths in one response
+#[utoipa::path(get, path = "/topology", responses((status = OK, body = Topology)))]
+pub async fn get_topology(app: State<App>) -> Reply<Topology> {
+    let topology = app.inspect(|state| {
+        let routes = state.router().tables().map(|(from, table)| {
+            let paths = table.paths.iter();
+            let primary = paths.filter_map(|(to, paths)| Some((to.clone(), nodes(paths.first()?))));
+            (from.clone(), primary.collect())
+        });
+        Topology {
+            version: state.view_version(),
+            nodes: state.view_nodes(),
+            links: state.view_links(),
+            routes: routes.collect(),
+        }
+    });
+    topology.await.map(Json)
+}
+
+fn nodes(path: &Path) -> Vec<NodeId> {
+    path.hops.iter().map(|hop| hop.node.clone()).collect()
+}

@@ -1,0 +1,85 @@
+//! Events in words.
+
+use longspan_api::Event;
+use longspan_command::output::{counted, frame_path};
+
+use super::overrides::summary;
+
+/// The object that an event is about, and what happened to it.
+#[rustfmt::skip]
+pub fn describe(event: Event) -> (String, String) {
+    use Event::*;
+    let about = |kind: &str, name: &str, message: &str| (format!("{kind} {name}"), message.to_owned());
+    match event {
+        Leading { era, .. } => ("leader".into(), format!("elected in era {era}")),
+        StoreLost => ("store".into(), "unreachable".into()),
+        EraRaised { era } => ("store".into(), format!("lost records; era raised to {era}")),
+        Lagged { missed } => ("event stream".into(), format!("{} skipped", counted(missed, "event"))),
+
+        NodeJoined { node } => about("node", &node, "connected"),
+        NodeLeft { node } => about("node", &node, "disconnected"),
+        NodeGone { node } => about("node", &node, "lease expired or process restarted"),
+        NodeRevoked { node, reason, owner } => about("node", &node, &format!("revoked by {owner}: {reason}")),
+        NodeUnrevoked { node, reason, owner } => about("node", &node, &format!("unrevoked by {owner}: {reason}")),
+        NodeRemoved { node, reason, owner } => about("node", &node, &format!("removed by {owner}: {reason}")),
+        NodeRefused { node, address, reason } =>
+            about("node", &node, &format!("connection from {address} rejected; the node is revoked: {reason}")),
+        NodeNameInUse { node, at, refused } =>
+            about("node", &node, &format!("connection from {refused} rejected; the name is in use at {at}")),
+        NodeEnrolled { node, role, token, address } =>
+            about("node", &node, &format!("joined as {role} from {address} with token {token}")),
+        DiskRefused { node, disk, of } => about("node", &node, &format!("disk ID {disk} is already used by {of}")),
+        TableRefused { node, version, reason } =>
+            about("node", &node, &format!("rejected route table {version}: {reason}")),
+
+        JoinTokenMade { token, role, region, uses, owner } => {
+            let machines = counted(uses, role.as_str());
+            about("join token", &token, &format!("created by {owner} for {machines} in {region}"))
+        }
+        JoinTokenRevoked { token } => about("join token", &token, "revoked"),
+        StreamKeyMade { key, room, stream, identity, owner } =>
+            (format!("stream key {key} ({room}/{stream})"), format!("created by {owner} for {identity}")),
+        StreamKeyRevoked { key } => about("stream key", &key, "revoked"),
+
+        StreamClaimed { room, stream, origin, generation, took_over } => {
+            let replaced = took_over.map(|edge| format!(", replacing the publisher at {edge}")).unwrap_or_default();
+            (format!("stream {room}/{stream}"), format!("published at {origin}, generation {generation}{replaced}"))
+        }
+        StreamEnded { room, stream, generation } =>
+            (format!("stream {room}/{stream}"), format!("ended, generation {generation}")),
+
+        GroupsMade { region, groups } =>
+            about("region", &region, &format!("placement groups created: {}", groups.join(", "))),
+        GroupChanged { group, reason, .. } => about("group", &group, &reason),
+        GroupsRestored { node, groups, .. } =>
+            about("node", &node, &format!("{} restored from its disk", counted(groups, "placement group"))),
+        GroupsRefused { node, groups, reason } =>
+            about("node", &node, &format!("{} on its disk rejected: {reason}", counted(groups, "placement group"))),
+
+        RoomMoveAsked { room, from, to, reason, owner, .. } =>
+            about("room", &room, &format!("move from group {from} to {to} started by {owner}: {reason}")),
+        RoomMoved { room, from, to, .. } => about("room", &room, &format!("moved from group {from} to {to}")),
+        RoomMoveFailed { room, from, to, reason, .. } =>
+            about("room", &room, &format!("move from group {from} to {to} failed: {reason}")),
+        RoomPolicySet { room, reason, owner, .. } => about("room", &room, &format!("policy set by {owner}: {reason}")),
+        RoomPolicyReset { room, reason, owner } => about("room", &room, &format!("policy reset by {owner}: {reason}")),
+
+        OverrideSet { target, kind, reason, owner, .. } => {
+            let message = format!("{} set by {owner}: {reason}", summary(&kind, &target));
+            (target, message)
+        }
+        OverrideEnded { target, kind, reason, owner } => {
+            let what = kind.map_or_else(|| "override".into(), |kind| summary(&kind, &target));
+            match owner.is_empty() {
+                true => (target, format!("{what} expired")),
+                false => (target, format!("{what} removed by {owner}: {reason}")),
+            }
+        }
+        RouteSwitched(switch) => (
+            format!("route from {} to {}", switch.to, switch.from),
+            format!("now {}: {}", frame_path(&switch.after, &switch.from), switch.reason),
+        ),
+        TablesPushed { version, nodes } =>
+            about("route tables", &version, &format!("sent to {}", counted(nodes, "node"))),
+    }
+}

@@ -1,0 +1,312 @@
+//! `longspan status`
+
+use longspan_api::{
+    Controller, Controllers, Group, GroupState, Link, Node, NodeState, OverrideKind, Role, Room,
+};
+use longspan_command::{
+    Context, Format, Outcome, Watch,
+    failure::Kind,
+    fields,
+    http::Api,
+    output::{self, counted, percent, utc_time},
+    table,
+};
+use serde::Serialize;
+use serde_json::json;
+
+use super::{nodes, overrides};
+
+/// The packet loss that viewers notice on a long link, and that at which streams leave it. As in the dashboard.
+const LOSS_WARNING: f64 = 0.02;
+const LOSS_CRITICAL: f64 = 0.1;
+/// With the summary, this many fit in a terminal of 24 lines.
+const MAX_PROBLEMS: usize = 15;
+
+/// Show the health of the backbone and what needs attention
+///
+/// Summarizes controllers, nodes, links and rooms. Exits with 1 if no leader responds.
+#[derive(Debug, clap::Args)]
+pub struct Options {
+    #[command(flatten)]
+    watch: Watch,
+}
+
+/// The output of `-o json`.
+#[derive(Debug, Default, Serialize)]
+struct Status {
+    leader: Option<String>,
+    /// Empty if the controller is too old to list them.
+    controllers: Vec<Controller>,
+    /// These three are null without a leader.
+    nodes: Option<NodeCounts>,
+    links: Option<LinkCounts>,
+    rooms: Option<RoomCounts>,
+    /// The worst first.
+    problems: Vec<Problem>,
+}
+
+#[derive(Debug, Serialize)]
+struct NodeCounts {
+    relays: usize,
+    edges: usize,
+    up: usize,
+}
+
+#[derive(Debug, Serialize)]
+struct LinkCounts {
+    total: usize,
+    up: usize,
+    degraded: usize,
+}
+
+#[derive(Debug, Serialize)]
+struct RoomCounts {
+    total: usize,
+    streams: usize,
+    viewers: u64,
+    members: u64,
+}
+
+#[derive(Debug, Serialize)]
+struct Problem {
+    severity: Severity,
+    object: String,
+    message: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Severity {
+    Critical,
+    Warning,
+    /// An operator has taken something out of service.
+    Info,
+}
+
+pub async fn run(options: Options, context: &Context) -> Outcome {
+    let api = context.api()?;
+    let show = async || {
+        let mut status = Status::default();
+        match api.read("/controllers").await {
+            Ok(controllers) => status.add_controllers(controllers),
+            Err(why) if why.kind == Kind::NotFound => {}
+            Err(why) => return Err(why),
+        }
+        let result = status.add_backbone(&api).await;
+        if let Err(why) = &result {
+            status.report(Severity::Critical, "control plane", why.to_string());
+        }
+        status.problems.sort_by_key(|problem| problem.severity);
+        match context.format {
+            Format::Json => output::json(&json!(status))?,
+            Format::Table => output::print(&status.text())?,
+        }
+        // A watch continues through an election.
+        if options.watch.is_on() {
+            Ok(())
+        } else {
+            result
+        }
+    };
+    options.watch.repeat(show).await
+}
+
+impl Status {
+    fn report(&mut self, severity: Severity, object: &str, message: String) {
+        let object = object.to_owned();
+        self.problems.push(Problem {
+            severity,
+            object,
+            message,
+        });
+    }
+
+    fn add_controllers(&mut self, all: Controllers) {
+        if let Some(why) = all.store_error {
+            self.report(Severity::Critical, "store", why);
+        }
+        for Controller { id, url, reachable } in &all.controllers {
+            if *reachable == Some(false) {
+                let message = format!("unreachable at {url}");
+                self.report(Severity::Warning, &format!("controller {id}"), message);
+            }
+        }
+        (self.leader, self.controllers) = (all.leader, all.controllers);
+    }
+
+    async fn add_backbone(&mut self, api: &Api) -> Outcome {
+        let (nodes, mut links, rooms, groups): (Vec<Node>, Vec<Link>, Vec<Room>, Vec<Group>) = tokio::try_join!(
+            api.read("/nodes"),
+            api.read("/links"),
+            api.read("/rooms"),
+            api.read("/groups")
+        )?;
+        nodes.iter().for_each(|node| self.check_node(node));
+        let with_role = |role| nodes.iter().filter(|it| it.info.role == role).count();
+        self.nodes = Some(NodeCounts {
+            relays: with_role(Role::Relay),
+            edges: with_role(Role::Edge),
+            up: nodes.iter().filter(|node| node.up).count(),
+        });
+
+        links.retain(|it| it.link.neighbours);
+        // The links of a node that is down are part of that problem.
+        let is_down = |id: &str| nodes.iter().any(|it| !it.up && *it.info.id == *id);
+        let others = links
+            .iter()
+            .filter(|it| !is_down(&it.link.from) && !is_down(&it.link.to));
+        others.for_each(|link| self.check_link(link));
+        let up = links.iter().filter(|it| it.link.up);
+        self.links = Some(LinkCounts {
+            total: links.len(),
+            up: up.clone().count(),
+            degraded: up.filter_map(link_fault).count(),
+        });
+
+        groups.iter().for_each(|group| self.check_group(group));
+        self.rooms = Some(RoomCounts {
+            total: rooms.len(),
+            streams: rooms.iter().map(|room| room.streams.len()).sum(),
+            viewers: rooms.iter().map(Room::viewers).sum(),
+            members: rooms.iter().map(Room::members).sum(),
+        });
+        Ok(())
+    }
+
+    fn check_node(&mut self, node: &Node) {
+        let object = format!("node {}", node.info.id);
+        let severity = match node.state {
+            NodeState::Up => None,
+            // A node that was cordoned or drained is down for maintenance.
+            NodeState::Down if node.set.is_none() => Some(Severity::Critical),
+            NodeState::Down | NodeState::Other(_) => Some(Severity::Warning),
+            _ => Some(Severity::Info),
+        };
+        if let Some(severity) = severity {
+            let reason = node
+                .set
+                .as_ref()
+                .map(|set| format!(" ({}: {})", set.owner, set.reason));
+            self.report(
+                severity,
+                &object,
+                nodes::state(node) + &reason.unwrap_or_default(),
+            );
+        }
+        if let Some(warning) = &node.certificate {
+            self.report(Severity::Warning, &object, format!("certificate {warning}"));
+        }
+        if let Some((version, why)) = &node.table_refused
+            && node.table_sent.as_ref() == Some(version)
+        {
+            self.report(
+                Severity::Warning,
+                &object,
+                format!("rejected its route table: {why}"),
+            );
+        }
+    }
+
+    fn check_link(&mut self, link: &Link) {
+        let mut object = format!("link {} → {}", link.link.from, link.link.to);
+        if *link.link.net != *"internet" {
+            object += &format!(" ({})", link.link.net);
+        }
+        let mut set = link.overrides.iter();
+        if let Some(cordon) = set.find(|set| set.effect.kind == OverrideKind::Cordon) {
+            self.report(Severity::Info, &object, overrides::details(cordon));
+        } else if let Some((severity, message)) = link_fault(link) {
+            self.report(severity, &object, message);
+        }
+    }
+
+    fn check_group(&mut self, group: &Group) {
+        let (severity, fault) = match group.state {
+            _ if group.rooms == 0 => return,
+            GroupState::Stopped => (Severity::Critical, "no leader"),
+            GroupState::Reduced => (Severity::Warning, "fewer than 3 replicas"),
+            _ => return,
+        };
+        let message = format!(
+            "{fault} for the messages of {}",
+            counted(group.rooms, "room")
+        );
+        self.report(
+            severity,
+            &format!("group {} ({})", group.group, group.region),
+            message,
+        );
+    }
+
+    fn text(&self) -> String {
+        let controllers = self.controllers.iter().map(|it| match it.reachable {
+            _ if self.leader.as_ref() == Some(&it.id) => format!("{} (leader)", it.id),
+            Some(false) => format!("{} (unreachable)", it.id),
+            _ => it.id.clone(),
+        });
+        let nodes = self.nodes.as_ref().map(|it| {
+            let (relays, edges) = (counted(it.relays, "relay"), counted(it.edges, "edge"));
+            format!(
+                "{} of {} up ({relays}, {edges})",
+                it.up,
+                it.relays + it.edges
+            )
+        });
+        let links = self
+            .links
+            .as_ref()
+            .map(|it| format!("{} of {} up, {} degraded", it.up, it.total, it.degraded));
+        let rooms = self.rooms.as_ref().map(|it| {
+            let (viewers, members) = (counted(it.viewers, "viewer"), counted(it.members, "member"));
+            format!(
+                "{} ({}, {viewers}, {members})",
+                it.total,
+                counted(it.streams, "stream")
+            )
+        });
+        let summary = fields! {
+            "Controllers" => output::join(controllers, ", "),
+            "Nodes" => nodes,
+            "Links" => links,
+            "Rooms" => rooms,
+        };
+        let problems = table! { problem in self.problems.iter().take(MAX_PROBLEMS);
+            "SEVERITY" => problem.severity,
+            "OBJECT" => problem.object,
+            "PROBLEM" => problem.message,
+        };
+        match self.problems.len() {
+            0 => format!("{summary}\nNothing needs attention.\n"),
+            1..=MAX_PROBLEMS => format!("{summary}\n{problems}"),
+            all => format!(
+                "{summary}\n{problems}and {} more; -o json lists all\n",
+                all - MAX_PROBLEMS
+            ),
+        }
+    }
+}
+
+fn link_fault(Link { link, since_ms, .. }: &Link) -> Option<(Severity, String)> {
+    let loss = link.loss.unwrap_or_default();
+    if !link.up {
+        Some((
+            Severity::Critical,
+            format!("down since {}", utc_time(*since_ms)),
+        ))
+    } else if loss >= LOSS_WARNING {
+        let severity = if loss >= LOSS_CRITICAL {
+            Severity::Critical
+        } else {
+            Severity::Warning
+        };
+        Some((severity, format!("{} % packet loss", percent(loss))))
+    } else if link.full {
+        let (rate, capacity) = (link.rate_mbps, link.capacity_mbps);
+        Some((
+            Severity::Warning,
+            format!("near capacity: {rate:.1} of {capacity} Mbit/s"),
+        ))
+    } else {
+        None
+    }
+}

@@ -1,0 +1,12 @@
+//! docs/reference/operator-api.md, from the document that a controller serves.
+
+use super::{check, http};
+use crate::e2e::backbone::Backbone;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_operator_api_reference_is_up_to_date() {
+    let backbone = Backbone::start(&["--regions", "hk", "--no-sample"]);
+    let document = backbone.api("/api/v1/openapi.json").await;
+    let page = http::render(&document, "/api/v1/openapi.json");
+    check("docs/reference/operator-api.md", &page);
+}
