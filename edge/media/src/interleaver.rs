@@ -1,55 +1,8 @@
 //! Puts the samples of a video and an audio track in timestamp order.
 
-use std::time::Duration;
-
 use longspan_proto::time::Time;
 
-use super::{GroupStart, Kind, Sample, track_queue::TrackQueue};
-
-/// How long a sample waits for the other track, and a group for the rest of the group before it.
-/// Both tracks take the same path, so one that is later than this is not worth delaying the other.
-pub const MAX_WAIT: Duration = Duration::from_millis(150);
-
-/// The most samples held per track. When full, the oldest ones no longer wait.
-pub const MAX_HELD: usize = 1_024;
-
-/// An event of a track's subscription.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum TrackEvent {
-    /// A group begins.
-    Group(GroupStart),
-    /// A sample of a group.
-    Sample {
-        /// The group.
-        group: u64,
-        /// The sample's index in the group.
-        index: u64,
-        /// The sample.
-        sample: Sample,
-    },
-    /// The group is complete.
-    End {
-        /// The group.
-        group: u64,
-    },
-    /// The rest of the group will not come.
-    Dropped {
-        /// The group.
-        group: u64,
-    },
-}
-
-impl TrackEvent {
-    /// The group's number.
-    pub fn group(&self) -> u64 {
-        match self {
-            TrackEvent::Group(start) => start.group,
-            TrackEvent::Sample { group, .. }
-            | TrackEvent::End { group }
-            | TrackEvent::Dropped { group } => *group,
-        }
-    }
-}
+use super::{Kind, MAX_WAIT, Sample, TrackEvent, track_queue::TrackQueue};
 
 /// Interleaves the samples of a video and an audio track.
 ///

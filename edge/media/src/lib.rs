@@ -32,6 +32,7 @@ mod split;
 #[cfg(test)]
 mod testing;
 mod timeline;
+mod track_event;
 mod track_queue;
 pub mod video;
 
@@ -46,7 +47,7 @@ pub use gap_filler::{
 };
 pub use grouper::{AUDIO_GROUP, Grouper, GrouperOutput, MAX_GROUP_SPAN, MIN_VIDEO_GROUP};
 pub use ingest::{Ingest, IngestError, Ingested};
-pub use interleaver::{Interleaver, MAX_HELD, MAX_WAIT, TrackEvent};
+pub use interleaver::Interleaver;
 pub use packet::{Codec, Content, Packet};
 pub use payload::{MAX_CONFIG, MAX_SAMPLE, PayloadError};
 pub use rendition_grouper::{Leader, RenditionGrouper};
@@ -54,4 +55,6 @@ pub use sample::{GroupStart, Kind, Sample};
 pub use silence::Silence;
 pub use split::{Reassembler, split};
 pub use timeline::{MAX_JUMP, SPLICE_GAP, Timeline};
+pub use track_event::TrackEvent;
+pub use track_queue::{MAX_HELD, MAX_WAIT};
 pub use video::{VideoCodec, VideoConfig, VideoConfigError, black_frame, h264};

@@ -1,10 +1,20 @@
 //! One track's samples in order, from groups that may arrive at the same time.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
 
 use longspan_proto::time::Time;
 
-use super::{GroupStart, Kind, MAX_HELD, MAX_WAIT, Sample, TrackEvent};
+use super::{GroupStart, Kind, Sample, TrackEvent};
+
+/// How long a sample waits for the other track, and a group for the rest of the group before it.
+/// Both tracks take the same path, so one that is later than this is not worth delaying the other.
+pub const MAX_WAIT: Duration = Duration::from_millis(150);
+
+/// The most samples held per track. When full, the oldest ones no longer wait.
+pub const MAX_HELD: usize = 1_024;
 
 /// Gives one track's samples group by group. An incomplete group is abandoned when the next one has
 /// waited [`MAX_WAIT`]. After a missing video sample everything up to the next key frame is skipped,

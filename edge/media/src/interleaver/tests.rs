@@ -1,7 +1,9 @@
+use std::time::Duration;
+
 use proptest::prelude::*;
 
 use super::*;
-use crate::testing::sample;
+use crate::{GroupStart, MAX_HELD, testing::sample};
 
 fn begin(group: u64, ms: u64) -> TrackEvent {
     TrackEvent::Group(GroupStart {
