@@ -63,7 +63,9 @@ impl State {
             session: claim.session,
         };
         self.claims.clear_uncertain(room, stream);
+        // The store's watch may have delivered this claim before its commit returned.
         let before = self.set_stream(room, stream, published);
+        let before = before.filter(|before| before.record.generation != generation);
         self.event(Event::StreamClaimed {
             room: room.to_string(),
             stream: stream.to_string(),
