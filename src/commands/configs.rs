@@ -108,7 +108,7 @@ pub fn run(verb: Verb, context: &Context) -> Outcome {
                     ("ROLES", "/roles"),
                     ("DEFAULT", "/default"),
                     ("REQUIRED", "/required"),
-                    ("RELOADS", "/reloads"),
+                    ("RELOADABLE", "/reloads"),
                     ("DESCRIPTION", "/doc"),
                 ],
             )

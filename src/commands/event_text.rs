@@ -11,7 +11,7 @@ pub fn describe(event: Event) -> (String, String) {
     use Event::*;
     let about = |kind: &str, name: &str, message: &str| (format!("{kind} {name}"), message.to_owned());
     match event {
-        Leading { era, .. } => ("leader".into(), format!("elected in era {era}")),
+        Leading { .. } => ("leader".into(), "elected; earlier events are not available".into()),
         StoreLost => ("store".into(), "unreachable".into()),
         EraRaised { era } => ("store".into(), format!("lost records; era raised to {era}")),
         Lagged { missed } => ("event stream".into(), format!("{} skipped", counted(missed, "event"))),
@@ -75,10 +75,14 @@ pub fn describe(event: Event) -> (String, String) {
                 false => (target, format!("{what} removed by {owner}: {reason}")),
             }
         }
-        RouteSwitched(switch) => (
-            format!("route from {} to {}", switch.to, switch.from),
-            format!("now {}: {}", frame_path(&switch.after, &switch.from), switch.reason),
-        ),
+        RouteSwitched(switch) => {
+            let class = if switch.class == 0 { String::new() } else { format!(" (policy class {})", switch.class) };
+            let message = match switch.after.is_empty() {
+                true => switch.reason,
+                false => format!("now {}: {}", frame_path(&switch.after, &switch.from), switch.reason),
+            };
+            (format!("route from {} to {}{class}", switch.to, switch.from), message)
+        }
         TablesPushed { version, nodes } =>
             about("route tables", &version, &format!("sent to {}", counted(nodes, "node"))),
     }

@@ -27,7 +27,8 @@ const CHECK_LEADER_EVERY: Duration = Duration::from_secs(2);
 
 /// Show recent events: nodes, streams, route changes and operators' actions
 ///
-/// The leader keeps its last 500 events in memory. For a durable record of changes, use `longspan audit ls`.
+/// The leader keeps its last 500 events in memory, and a new leader starts with none. For a durable record of
+/// changes, use `longspan audit ls`.
 /// With `-o json`, each line is one JSON object.
 #[derive(Debug, clap::Args)]
 pub struct Events {
@@ -37,26 +38,48 @@ pub struct Events {
     /// Number of past events to show, up to 500
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_RECENT)))]
     limit: u16,
+    /// Show only events whose type starts with one of these, such as `node,stream`
+    #[arg(long = "type", value_delimiter = ',', value_name = "TYPE")]
+    types: Vec<String>,
 }
 
-pub async fn run(Events { follow, limit }: Events, context: &Context) -> Outcome {
+pub async fn run(options: Events, context: &Context) -> Outcome {
+    let Events {
+        follow,
+        limit,
+        types,
+    } = options;
+    let is_selected = |event: &Value| {
+        let t = header(event).t;
+        types.is_empty() || types.iter().any(|wanted| t.starts_with(wanted))
+    };
+    let recent = if types.is_empty() || follow {
+        limit
+    } else {
+        MAX_RECENT
+    };
     let api = context.api()?;
     let leader = api.leader().await;
     let source = leader.clone().unwrap_or_else(|_| api.clone());
-    let path = format!("/events?recent={limit}&follow={follow}");
+    let path = format!("/events?recent={recent}&follow={follow}");
     let mut stream = source.stream(&path).await?;
     if let Err(why) = leader {
         eprintln!("longspan: showing only this controller's events: {why}");
     }
     if follow {
-        return follow_leader(&api, source, stream, context.format).await;
+        return follow_leader(&api, source, stream, context.format, is_selected).await;
     }
-    for _ in 0..limit {
-        match timeout(QUIET, stream.next()).await.unwrap_or(Ok(None))? {
-            Some(event) if print(&event, context.format).is_continue() => {}
-            _ => break,
-        }
+    let mut events = Vec::new();
+    while events.len() < recent.into()
+        && let Some(event) = timeout(QUIET, stream.next()).await.unwrap_or(Ok(None))?
+    {
+        events.push(event);
     }
+    events.retain(is_selected);
+    let mut newest = events
+        .iter()
+        .skip(events.len().saturating_sub(limit.into()));
+    let _ = newest.try_for_each(|event| print(event, context.format));
     Ok(())
 }
 
@@ -66,6 +89,7 @@ async fn follow_leader(
     mut source: Api,
     mut stream: EventStream,
     format: Format,
+    is_selected: impl Fn(&Value) -> bool,
 ) -> Outcome {
     let mut newest_ms = 0;
     loop {
@@ -74,7 +98,7 @@ async fn follow_leader(
         let printing = async {
             while let Ok(Some(event)) = stream.next().await {
                 let at_ms = header(&event).at_ms;
-                if at_ms.is_none_or(|at_ms| at_ms > printed_ms) {
+                if is_selected(&event) && at_ms.is_none_or(|at_ms| at_ms > printed_ms) {
                     newest_ms = newest_ms.max(at_ms.unwrap_or_default());
                     print(&event, format)?;
                 }

@@ -282,7 +282,7 @@ fn show(
         "State" => format!("{state} since {}", output::utc_time(since_ms)),
         "Neighbours" => link.neighbours,
         "RTT" => ms(link.rtt_ms),
-        "Usual RTT" => ms(link.usual_rtt_ms),
+        "Baseline RTT" => ms(link.usual_rtt_ms),
         "Cost" => ms(link.cost_ms),
         "  Delay" => ms(cost.map(|cost| cost.delay)),
         "  Jitter" => ms(link.jitter_ms),

@@ -156,7 +156,7 @@ fn show(room: Room) -> String {
         "STREAM" => stream.stream,
         "ORIGIN" => stream.origin,
         "GENERATION" => stream.generation,
-        "HLS BASE" => stream.hls_base,
+        "HLS SEQUENCE" => stream.hls_base,
     };
     let edges = table! { edge in &room.edges;
         "EDGE" => edge.edge,

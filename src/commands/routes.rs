@@ -220,7 +220,7 @@ fn ruled_out(why: &Explained) -> String {
     let paths = why.ruled_out.iter().map(|path| {
         let (nodes, cost) = (frame_path(&path.nodes, &why.from), tenths(path.cost_ms));
         format!(
-            "ruled out: {nodes}, {cost} ms: {}\n",
+            "excluded: {nodes}, {cost} ms: {}\n",
             path.because.join("; ")
         )
     });

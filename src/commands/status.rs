@@ -228,7 +228,7 @@ impl Status {
             _ => return,
         };
         let message = format!(
-            "{fault} for the messages of {}",
+            "{fault} (affects messages in {})",
             counted(group.rooms, "room")
         );
         self.report(

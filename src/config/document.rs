@@ -5,7 +5,9 @@ mod file;
 
 use std::{
     collections::BTreeMap,
-    env, fmt,
+    env,
+    ffi::OsString,
+    fmt,
     net::SocketAddr,
     path::{Path, PathBuf},
 };
@@ -85,6 +87,22 @@ impl Document {
         document.check_required()?;
         document.resolve_paths();
         Ok(document)
+    }
+
+    /// Warnings about environment variables that look like a misspelt key. Others may belong to anything.
+    pub fn misspelt(variables: impl Iterator<Item = (OsString, OsString)>) -> Vec<String> {
+        let known: Vec<String> = keys::KEYS.iter().map(Key::variable).collect();
+        let names = variables.filter_map(|(name, _)| name.into_string().ok());
+        let unknown = names.filter(|name| name.starts_with("LONGSPAN_") && !known.contains(name));
+        let warn = |name: String| {
+            let near = known
+                .iter()
+                .find(|it| strsim::damerau_levenshtein(it, &name) <= 2)?;
+            Some(format!(
+                "the environment variable {name} is ignored (did you mean {near}?)"
+            ))
+        };
+        unknown.filter_map(warn).collect()
     }
 
     pub fn role(&self) -> Role {
@@ -299,7 +317,7 @@ fn check(key: &Key, value: &Value) -> Result<(), String> {
     if fits {
         Ok(())
     } else {
-        Err(format!("it must be {}", key.kind.name()))
+        Err(format!("expected {}", key.kind.name()))
     }
 }
 

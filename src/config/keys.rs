@@ -187,7 +187,7 @@ pub const KEYS: &[Key] = &[
     key("limits.rooms", Kind::Number, EDGE, "Maximum number of rooms in use at this edge").or("2000"),
     key("limits.publishers", Kind::Number, EDGE, "Maximum number of streams published at this edge").or("500"),
     key("limits.transcodes", Kind::Number, EDGE, "Maximum number of streams whose audio is transcoded between AAC and Opus at once (default: 5 per core)"),
-    key("limits.members", Kind::Number, EDGE, "Maximum number of WebSocket connections to rooms' messages").or("20000"),
+    key("limits.members", Kind::Number, EDGE, "Maximum number of room members (WebSocket connections)").or("20000"),
     key("limits.http_connections", Kind::Number, EDGE, "Maximum number of HTTP and HTTPS connections; further ones are closed").or("20000"),
     key("limits.rtmp_connections", Kind::Number, EDGE, "Maximum number of RTMP and RTMPS connections; further ones are closed").or("5000"),
     key("limits.webrtc_connecting", Kind::Number, EDGE, "Maximum number of WebRTC sessions whose clients have not connected yet").or("1000"),

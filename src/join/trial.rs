@@ -15,6 +15,8 @@ use crate::config::{self, Document};
 
 /// How long a node may take until it works: a relay's room log joins its groups within a few seconds.
 const PATIENCE: Duration = Duration::from_secs(45);
+/// After this long the user is told what the node is waiting for.
+const SILENCE: Duration = Duration::from_secs(8);
 /// How often it is asked.
 const ASK: Duration = Duration::from_millis(250);
 
@@ -37,7 +39,7 @@ pub fn run(node: &Node, folder: &Folder) -> Outcome {
 }
 
 async fn works(node: &Node, child: &Child, admin: &str) -> Outcome {
-    let began = Instant::now();
+    let (began, mut has_reported) = (Instant::now(), false);
     loop {
         if !child.state().is_alive() {
             return Err(Failure::failed(format!(
@@ -60,6 +62,13 @@ async fn works(node: &Node, child: &Child, admin: &str) -> Outcome {
                 PATIENCE.as_secs(),
                 child.log.display()
             )));
+        }
+        if began.elapsed() > SILENCE && !std::mem::replace(&mut has_reported, true) {
+            eprintln!(
+                "longspan: waiting up to {} s for {}: {why_not}",
+                PATIENCE.as_secs(),
+                node.id
+            );
         }
         sleep(ASK).await;
     }

@@ -30,6 +30,12 @@ pub fn check_values(document: &Document) -> Outcome {
 
 /// Checks a configuration with the files that it names. Returns what may be wrong.
 pub async fn check(document: &Document) -> Outcome<Vec<String>> {
+    let mut warnings = Document::misspelt(std::env::vars_os());
+    warnings.extend(check_role(document).await?);
+    Ok(warnings)
+}
+
+async fn check_role(document: &Document) -> Outcome<Vec<String>> {
     match document.role() {
         Role::Relay => {
             let config: config::Relay = document.parse()?;

@@ -105,6 +105,9 @@ async fn serve(document: Document, options: &Options) -> Outcome {
         }
     };
     let filter = log::init(&log)?;
+    for why in Document::misspelt(std::env::vars_os()) {
+        tracing::warn!("{why}");
+    }
     open_files::raise();
     let admin = Admin::bind(admin.listen, role).await?;
     let url = admin.url();

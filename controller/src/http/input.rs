@@ -1,6 +1,11 @@
 //! Parsing and validation of requests. Unlike axum's, these extractors reject with a [`Failure`].
 
-use std::{fmt::Display, ops::RangeInclusive, str::FromStr, time::Duration};
+use std::{
+    fmt::Display,
+    ops::{Deref, RangeInclusive},
+    str::FromStr,
+    time::Duration,
+};
 
 use axum::{
     body::Bytes,
@@ -45,6 +50,26 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
     }
 }
 
+/// Path parameters.
+pub struct Path<T>(pub T);
+
+impl<T> Deref for Path<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
+    }
+}
+
+impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T> {
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Failure> {
+        let path = extract::Path::from_request_parts(parts, state).await;
+        Ok(Path(path.map_err(Failure::bad)?.0))
+    }
+}
+
 /// The room in the path, with the tenant in the query.
 pub struct NamedRoom(pub RoomName);
 
@@ -52,8 +77,7 @@ impl<S: Send + Sync> FromRequestParts<S> for NamedRoom {
     type Rejection = Failure;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Failure> {
-        let path = extract::Path::<RoomPath>::from_request_parts(parts, state).await;
-        let path = path.map_err(Failure::bad)?;
+        let Path::<RoomPath>(path) = Path::from_request_parts(parts, state).await?;
         let Query(TenantQuery { tenant }) = Query::from_request_parts(parts, state).await?;
         room_name(&path.room, tenant.as_deref()).map(NamedRoom)
     }

@@ -1,15 +1,12 @@
 //! Nodes and their membership in the backbone.
 
-use axum::{
-    Json,
-    extract::{Path, State},
-};
+use axum::{Json, extract::State};
 use longspan_api::{self as api, Change, Node, NodePath};
 use longspan_proto::ids::NodeId;
 
 use super::{
     App, Reply,
-    input::{Body, parsed, reason_and_owner},
+    input::{Body, Path, parsed, reason_and_owner},
 };
 use crate::{
     driver::Message,

@@ -2,10 +2,7 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
-use axum::{
-    Json,
-    extract::{Path, State},
-};
+use axum::{Json, extract::State};
 use longspan_api::{
     Change, LinkPath, LinkRequest, ListedOverride, NodePath, NodeRequest, OverrideResult,
     PinRequest,
@@ -14,7 +11,7 @@ use longspan_proto::ids::NodeId;
 
 use super::{
     App, Failure, Reply,
-    input::{Body, parsed, reason_and_owner, seconds, within},
+    input::{Body, Path, parsed, reason_and_owner, seconds, within},
 };
 use crate::{
     clock::unix_ms,

@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use axum::{
-    Json,
-    extract::{Path, State},
-};
+use axum::{Json, extract::State};
 use longspan_api::{
     self as api, CredentialPath, CredentialState, ErrorCode, Event, NewStreamKey, Revoked,
     StreamGrant, StreamKeyRequest,
@@ -17,7 +14,7 @@ use longspan_proto::{
 
 use super::{
     App, Failure, Reply,
-    input::{Body, parsed, room_name, seconds, within},
+    input::{Body, Path, parsed, room_name, seconds, within},
 };
 use crate::{
     clock::unix_ms,

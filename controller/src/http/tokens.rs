@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use axum::{
-    Json,
-    extract::{Path, State},
-};
+use axum::{Json, extract::State};
 use longspan_api::{
     self as api, CredentialPath, CredentialState, ErrorCode, Event, JoinToken, JoinTokenRequest,
     NewJoinToken, Place, Revoked,
@@ -18,7 +15,7 @@ use longspan_topology::{
 
 use super::{
     App, Failure, Reply,
-    input::{Body, parsed, seconds, within},
+    input::{Body, Path, parsed, seconds, within},
 };
 use crate::{
     clock::unix_ms,

@@ -96,7 +96,7 @@ pub struct Rendition {
     /// The language (BCP 47), if the publisher reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub language: Option<String>,
-    /// The name for people, if the publisher reports it.
+    /// Display name, if the publisher reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
     /// The first video track's video at a lower resolution (simulcast), for viewers with less bandwidth.
@@ -153,7 +153,7 @@ pub struct AudioTrack {
     #[serde(with = "base64_bytes")]
     #[schema(value_type = String, content_encoding = "base64")]
     pub config: Bytes,
-    /// Of the decoded audio, in Hz.
+    /// Sample rate of the decoded audio, in Hz.
     pub sample_rate: u32,
     /// Decoded channels.
     pub channels: u8,

@@ -25,7 +25,7 @@ use super::{
 };
 use crate::shared::Shared;
 
-/// Play a stream as an endless FLV or MP4 file
+/// Play a stream as HTTP-FLV or fragmented MP4
 #[utoipa::path(get, path = "/live/{room}/{file}", operation_id = "play_live", tag = "media",
     params(
         ("room" = String, Path, description = "Room name"),

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::shared::Shared;
 
-/// Join a room's messages
+/// Send and receive a room's messages
 ///
 /// Upgrades to a WebSocket. The subprotocol selects JSON or CBOR.
 #[utoipa::path(get, path = "/rooms/{room}/messages", operation_id = "join_messages", tag = "rooms",

@@ -31,7 +31,7 @@ type SessionPath = Path<(String, String, String)>;
 /// Publish a stream by WHIP
 ///
 /// Accepts a stream key in place of a token.
-#[utoipa::path(post, path = "/whip/{room}/{stream}", operation_id = "publish_whip", tag = "webrtc",
+#[utoipa::path(post, path = "/whip/{room}/{stream}", operation_id = "publish_whip", tag = "WebRTC",
     params(("room" = String, Path, description = "Room name"), ("stream" = String, Path, description = "Stream name")),
     request_body(description = "The SDP offer", content = String, content_type = "application/sdp"),
     responses(
@@ -61,7 +61,7 @@ pub(super) async fn publish(
 /// Play a stream by WHEP
 ///
 /// The stream need not be published yet.
-#[utoipa::path(post, path = "/whep/{room}/{stream}", operation_id = "play_whep", tag = "webrtc",
+#[utoipa::path(post, path = "/whep/{room}/{stream}", operation_id = "play_whep", tag = "WebRTC",
     params(("room" = String, Path, description = "Room name"), ("stream" = String, Path, description = "Stream name")),
     request_body(description = "The SDP offer", content = String, content_type = "application/sdp"),
     responses(
@@ -91,7 +91,7 @@ pub(super) async fn play(
 macro_rules! session_operations {
     ($path:literal, $change:ident, $end:ident) => {
         /// Restart ICE, or trickle candidates
-        #[utoipa::path(patch, path = $path, tag = "webrtc", security(()),
+        #[utoipa::path(patch, path = $path, tag = "WebRTC", security(()),
             params(
                 ("room" = String, Path, description = "Room name"),
                 ("stream" = String, Path, description = "Stream name"),
@@ -109,7 +109,7 @@ macro_rules! session_operations {
         }
 
         /// End a session
-        #[utoipa::path(delete, path = $path, tag = "webrtc", security(()),
+        #[utoipa::path(delete, path = $path, tag = "WebRTC", security(()),
             params(
                 ("room" = String, Path, description = "Room name"),
                 ("stream" = String, Path, description = "Stream name"),

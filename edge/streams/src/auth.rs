@@ -110,7 +110,7 @@ pub enum Denied {
     #[error("the token is not valid: {0}")]
     Invalid(String),
     /// The token is valid, but does not allow this.
-    #[error("the token does not allow it: {0}")]
+    #[error("the token does not grant access: {0}")]
     Forbidden(String),
     /// The application does not allow it; with its reason.
     #[error("the application denied access: {0}")]

@@ -76,7 +76,7 @@ impl Direction {
     fn verb(self) -> &'static str {
         match self {
             Direction::In => "accepts",
-            Direction::Out => "gives",
+            Direction::Out => "sends",
         }
     }
 }
@@ -285,7 +285,7 @@ mod tests {
     fn what_cannot_be_taken_is_named() {
         let refused = |offer: &str| accepted(offer).err().map(|error| error.to_string());
         let vp8 = refused(&offer(&[("VP8", "")])).unwrap();
-        assert!(vp8.contains("not in H.264"), "{vp8}");
+        assert!(vp8.contains("not H.264"), "{vp8}");
         for broken in [
             "",
             "hello",

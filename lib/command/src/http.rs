@@ -221,6 +221,7 @@ impl Api {
             }) = serde_json::from_slice(&answer.body)
         {
             api.base = format!("{}/api/v1", leader.trim_end_matches('/'));
+            api.hint = "the leader is unreachable; if it has failed, another controller takes over within seconds";
             answer = api.request(method, path, body).await?;
         }
         let url = format!("{}{path}", api.base);

@@ -12,7 +12,7 @@ groups:
         annotations:
           summary: "{{ $labels.role }} {{ or $labels.node $labels.instance }} is down"
           description: Check the process, its log and the host. Traffic has failed over to other nodes.
-          runbook: docs/operating.md#a-node-does-not-answer
+          runbook: docs/operating.md#a-node-does-not-respond
 
       - alert: LongspanLinkDown
         expr: longspan_link_up == 0
@@ -21,7 +21,7 @@ groups:
         annotations:
           summary: Link from {{ $labels.from }} to {{ $labels.to }} over {{ $labels.net }} is down
           description: Streams are rerouted. Check UDP connectivity between the two hosts, and contact the network provider.
-          runbook: docs/operating.md#a-link-is-bad
+          runbook: docs/operating.md#a-link-is-down-or-degraded
 
       - alert: LongspanLinkDegraded
         expr: longspan_link_loss_ratio > 0.02 and longspan_link_up == 1
@@ -30,7 +30,7 @@ groups:
         annotations:
           summary: Link from {{ $labels.from }} to {{ $labels.to }} has {{ $value | humanizePercentage }} packet loss
           description: Streams use a better path where one exists. Contact the network provider; raise the link's cost if it persists.
-          runbook: docs/operating.md#a-link-is-bad
+          runbook: docs/operating.md#a-link-is-down-or-degraded
 
       - alert: LongspanNoLeader
         expr: absent(longspan_leader == 1)
@@ -39,7 +39,7 @@ groups:
         annotations:
           summary: No controller is the leader
           description: Active streams continue, but new ones cannot start. Check `/readyz` on each controller.
-          runbook: docs/operating.md#no-controller-answers
+          runbook: docs/operating.md#no-controller-responds
 
       - alert: LongspanStoreDown
         expr: longspan_leader == 1 and longspan_store_up == 0
@@ -48,7 +48,7 @@ groups:
         annotations:
           summary: The leader cannot write to its store
           description: Active streams continue, but new ones cannot start. Check `/readyz` on {{ $labels.instance }}.
-          runbook: docs/operating.md#no-controller-answers
+          runbook: docs/operating.md#no-controller-responds
 
       - alert: LongspanRoutesStale
         expr: longspan_config_age_seconds > 60
@@ -57,7 +57,7 @@ groups:
         annotations:
           summary: Node {{ or $labels.node $labels.instance }} has had no controller updates for {{ $value | humanizeDuration }}
           description: The node keeps using its last route table. Check that it can reach the controllers on TCP port 7440.
-          runbook: docs/operating.md#no-controller-answers
+          runbook: docs/operating.md#no-controller-responds
 
       # Automatically renewed certificates have at least six days left, with the default `tls.lifetime_hours`.
       - alert: LongspanCertificateExpiresSoon
@@ -67,7 +67,7 @@ groups:
         annotations:
           summary: The certificate of {{ or $labels.node $labels.instance }} expires in {{ $value | humanizeDuration }}
           description: Replace it, or check the node's log for renewal errors. Other nodes reject an expired certificate.
-          runbook: docs/operating.md#a-certificate-ends
+          runbook: docs/operating.md#a-certificate-expires
 
       # Only if there were enough relays for three replicas.
       - alert: LongspanRoomLogReduced
@@ -79,7 +79,7 @@ groups:
         annotations:
           summary: Some room message logs have fewer than three replicas
           description: Restore the missing relay or add one. `longspan room groups` shows the under-replicated placement groups.
-          runbook: docs/operating.md#rooms-take-no-messages
+          runbook: docs/operating.md#messages-cannot-be-published
 
       - alert: LongspanRoomLogStopped
         expr: longspan_placement_groups_stopped > 0 and longspan_leader == 1
@@ -88,7 +88,7 @@ groups:
         annotations:
           summary: Some rooms cannot accept messages
           description: Their placement group lost quorum. Restore one of the missing relays, which `longspan room groups` lists.
-          runbook: docs/operating.md#rooms-take-no-messages
+          runbook: docs/operating.md#messages-cannot-be-published
 
       - alert: LongspanDiskFailing
         expr: longspan_log_disk_up == 0
@@ -114,7 +114,7 @@ groups:
         annotations:
           summary: A link to {{ or $labels.node $labels.instance }} is at capacity
           description: Tracks are rerouted. Add capacity, or set the link's actual capacity in `links.capacities`.
-          runbook: docs/operating.md#a-link-is-bad
+          runbook: docs/operating.md#a-link-is-down-or-degraded
 
       - alert: LongspanFramesDropped
         expr: sum by (instance, node, reason) (rate(longspan_frames_dropped_total{reason!="duplicate"}[5m])) > 1

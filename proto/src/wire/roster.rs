@@ -133,7 +133,7 @@ mod tests {
         assert!(of(128, MAX_MEMBER).is_ok());
         assert_eq!(
             of(129, MAX_MEMBER).unwrap_err().to_string(),
-            "names' bytes is 16512; the limit is 16384"
+            "total name length is 16512; the limit is 16384"
         );
     }
 

@@ -90,7 +90,7 @@ fn unknown_keys_are_refused_with_a_suggestion() {
 fn invalid_values_are_refused() {
     let error = refused(&RELAY.replace("[admin]", "[admin]\nlisten = \"localhost\""));
     assert!(
-        error.contains("admin.listen = localhost: it must be ip:port"),
+        error.contains("admin.listen = localhost: expected ip:port"),
         "{error}"
     );
     let error = refused(&RELAY.replace("id = \"hk-relay-1\"", ""));
@@ -102,7 +102,7 @@ fn invalid_values_are_refused() {
     assert!(
         error
             .to_string()
-            .contains("LONGSPAN_NODE_LAT=\"north\": it must be number")
+            .contains("LONGSPAN_NODE_LAT=\"north\": expected number")
     );
     // A name that the key list cannot judge.
     let document = load(RELAY.replace("\"hk\"", "\"Hong Kong\""), &[], &[]).expect("keys fit");
@@ -228,7 +228,7 @@ fn errors_name_the_line() {
         (
             RELAY.replace("\"hk\"", "\"hk\"\nlat = \"22,3\""),
             5,
-            "node.lat = 22,3: it must be number",
+            "node.lat = 22,3: expected number",
         ),
         (
             RELAY.replace("region", "regoin"),
@@ -252,5 +252,23 @@ fn errors_name_the_line() {
     assert!(
         error.to_string().contains("relay.toml, line 4: "),
         "{error}"
+    );
+}
+
+#[test]
+fn misspelt_variables_get_a_warning_and_foreign_ones_do_not() {
+    let names = [
+        "LONGSPAN_LIMITS_VIEWER",
+        "LONGSPAN_LIMITS_VIEWERS",
+        "LONGSPAN_CONTROLLER",
+        "LONGSPAN_ADMIN_TOKEN",
+        "LONGSPAN_KEY",
+        "PATH",
+    ];
+    assert_eq!(
+        Document::misspelt(names.into_iter().map(|name| (name.into(), "7".into()))),
+        [
+            "the environment variable LONGSPAN_LIMITS_VIEWER is ignored (did you mean LONGSPAN_LIMITS_VIEWERS?)"
+        ]
     );
 }

@@ -211,7 +211,7 @@ fn paths_are_shown_in_the_direction_of_the_frames() {
             "a → b uses fragments: loss",
             "b → c uses fragments: loss",
             "a pin is ignored",
-            "ruled out: a → d → c, 21 ms: d is cordoned; full",
+            "excluded: a → d → c, 21 ms: d is cordoned; full",
             "and 3 more; -o json lists all",
             "1970-01-01T00:00:00Z switched from a → c to no path: r",
         ],
@@ -332,7 +332,7 @@ Rooms:        0 (0 streams, 0 viewers, 0 members)
 SEVERITY  OBJECT               PROBLEM
 critical  node c               down since 1970-01-01T00:00:00Z
 critical  link b → a (leased)  down since 1970-01-01T00:00:00Z
-critical  group 1.1 (hk)       no leader for the messages of 2 rooms
+critical  group 1.1 (hk)       no leader (affects messages in 2 rooms)
 warning   controller c3        unreachable at c3
 warning   node a               certificate expires in 5 h
 warning   link a → b           2.0 % packet loss
@@ -388,6 +388,11 @@ fn events_are_the_leaders_and_one_line_each() {
 1970-01-01T00:00:00Z  recording_started   {"at_ms":0,"t":"recording_started"}
 "#;
     assert_eq!(controller.output("events"), expected);
+    let first = expected.split_inclusive('\n').next().unwrap();
+    assert_eq!(
+        controller.output("events --type stream,node --limit 1"),
+        first
+    );
     let lines = events.map(|event| format!("{event}\n")).concat();
     assert_eq!(controller.output("events -o json"), lines);
 }

@@ -208,7 +208,7 @@ async fn its_members_move_and_lose_and_repeat_nothing() {
     let (code, out, errors) = beside(&backbone, &args).await.expect("it ends");
     assert_eq!(code, 0, "{out}{errors}");
     assert!(
-        out.contains(&format!("{} is drained: stop it now", hk.edge)),
+        out.contains(&format!("{} is drained and can be stopped", hk.edge)),
         "{out}"
     );
     assert_eq!(state(&backbone, &hk.edge).await["state"], "drained");

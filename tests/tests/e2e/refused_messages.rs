@@ -85,7 +85,7 @@ async fn each_is_named_with_its_limit_and_the_connection_stays() {
         (
             Message::text("not json"),
             "invalid",
-            "not an object in JSON",
+            "expected an object in JSON",
             None,
             None,
         ),
@@ -93,14 +93,14 @@ async fn each_is_named_with_its_limit_and_the_connection_stays() {
         (
             text(json!([1])),
             "invalid",
-            "not an object in JSON",
+            "expected an object in JSON",
             None,
             None,
         ),
         (
             text(json!({ "t": "sing" })),
             "unknown_type",
-            "\"sing\"; hello, pub and ping",
+            "\"sing\"; expected hello, pub or ping",
             None,
             None,
         ),
@@ -135,7 +135,7 @@ async fn each_is_named_with_its_limit_and_the_connection_stays() {
         (
             text(publish(1, json!({ "class": "loud" }))),
             "wrong_class",
-            "\"loud\"; log, state",
+            "\"loud\"; expected log, state",
             n1,
             None,
         ),
@@ -222,7 +222,7 @@ async fn a_wrong_beginning_is_answered_and_a_right_one_still_possible() {
     let mut member = Member::connect(&http, "talk").await.expect("connected");
     let text = |value: Value| Message::text(value.to_string());
     for (message, slug, why) in [
-        (publish(1, json!({})), "not_joined", "say hello"),
+        (publish(1, json!({})), "not_joined", "send hello"),
         (
             json!({ "t": "hello" }),
             "invalid",

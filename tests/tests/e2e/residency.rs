@@ -46,7 +46,7 @@ async fn a_lesson_goes_around_a_country_that_it_may_not_cross() {
     let (code, _, errors) = set("CN,Singapore");
     assert_eq!(code, 2, "{errors}");
     assert!(
-        errors.contains("\"Singapore\": a country is two capital letters"),
+        errors.contains("\"Singapore\": expected two capital letters"),
         "{errors}"
     );
 }

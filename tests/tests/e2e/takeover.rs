@@ -185,7 +185,7 @@ async fn one_identity_takes_over_and_another_is_refused() {
         ("hk", &bert, "already has a publisher"),
         ("cn-shanghai", &bert, "already has a publisher"),
         ("hk", &with(&watcher), "canPublish is false"),
-        ("hk", &String::new(), "a token is needed"),
+        ("hk", &String::new(), "a token is required"),
         ("hk", &with("garbage"), "the token is not valid"),
     ] {
         let mut other = school.publish(region, 90, access);

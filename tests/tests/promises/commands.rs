@@ -77,6 +77,13 @@ impl Help {
         for line in lines.skip(1) {
             let said = line.trim_start();
             let indent = line.len() - said.len();
+            // Where all descriptions are short, they start on their entry's line.
+            let (said, description) = match said.split_once("  ") {
+                Some((entry, description)) if indent <= 6 => {
+                    (entry, vec![description.trim_start()])
+                }
+                _ => (said, Vec::new()),
+            };
             if let (0, Some(heading)) = (indent, line.strip_suffix(':')) {
                 section = heading;
             } else if section == "Commands" {
@@ -86,7 +93,7 @@ impl Help {
             } else if section == "Arguments" && indent == 2 {
                 arguments += 1;
                 let argument = said.trim_matches(['[', ']', '<', '>', '.']);
-                entries.push((format!("{arguments}:{argument}"), Vec::new()));
+                entries.push((format!("{arguments}:{argument}"), description));
             } else if said.starts_with('-') && matches!(indent, 2 | 6) {
                 let (short, long) = match said.split_once(", ") {
                     Some((short, long)) => (Some(short), long),
@@ -98,7 +105,7 @@ impl Help {
                     Some((flag, _)) => format!("{flag} VALUE"),
                     None => long.to_owned(),
                 };
-                entries.push((flag, Vec::new()));
+                entries.push((flag, description));
             } else if let Some((_, more)) = entries.last_mut() {
                 more.push(said);
             }

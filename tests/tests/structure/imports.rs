@@ -9,9 +9,8 @@ use std::{
 use super::{Crate, crates, sources};
 
 /// Files that import each other, by crate. These numbers may only shrink; other crates have none.
-const IN_CIRCLES: [(&str, usize); 6] = [
+const IN_CIRCLES: [(&str, usize); 5] = [
     ("bench", 3),
-    ("command", 2),
     ("relay", 7),
     ("roomlog", 5),
     ("root", 2),

@@ -29,16 +29,16 @@ fn errors_name_what_is_wrong() {
     let cases = [
         (
             "{",
-            "invalid: not a message in JSON: EOF while parsing an object at line 1 column 1",
+            "invalid: invalid JSON message: EOF while parsing an object at line 1 column 1",
         ),
-        ("[]", "invalid: not a message: not an object in JSON"),
+        ("[]", "invalid: invalid message: expected an object in JSON"),
         (
             r#"["ping"]"#,
-            "invalid: not a message: not an object in JSON",
+            "invalid: invalid message: expected an object in JSON",
         ),
         (
             r#"{"n":1}"#,
-            "invalid: not a message in JSON: missing field `t` at line 1 column 7",
+            "invalid: invalid JSON message: missing field `t` at line 1 column 7",
         ),
         (
             r#"{"t":"sing","n":4}"#,
@@ -46,7 +46,7 @@ fn errors_name_what_is_wrong() {
         ),
         (
             r#"{"t":"ping","x":1}"#,
-            "invalid: not a message in JSON: unknown field `x`, expected `t` at line 1 column 15",
+            "invalid: invalid JSON message: unknown field `x`, expected `t` at line 1 column 15",
         ),
         (
             r#"{"t":"hello","session":"12"}"#,
@@ -58,7 +58,7 @@ fn errors_name_what_is_wrong() {
         ),
         (
             r#"{"t":"pub","n":3,"topic":"a"}"#,
-            "invalid n 3: not a message in JSON: missing field `class` at line 1 column 29",
+            "invalid n 3: invalid JSON message: missing field `class` at line 1 column 29",
         ),
         (
             r#"{"t":"pub","n":3,"class":"loud","topic":"a"}"#,
@@ -78,7 +78,7 @@ fn errors_name_what_is_wrong() {
         ),
         (
             r#"{"t":"pub","n":-3,"class":"log","topic":"a"}"#,
-            "invalid: not a message in JSON: invalid value: integer `-3`, expected u64 at line 1 column 17",
+            "invalid: invalid JSON message: invalid value: integer `-3`, expected u64 at line 1 column 17",
         ),
         (
             r#"{"t":"pub","n":9007199254740992,"class":"log","topic":"a"}"#,
@@ -86,7 +86,7 @@ fn errors_name_what_is_wrong() {
         ),
         (
             r#"{"t":"pub","n":3,"class":"log","topic":"a","mood":"b"}"#,
-            "invalid n 3: not a message in JSON: unknown field `mood`, expected one of `t`, `n`, `class`, `topic`, `key`, `if`, `body` at line 1 column 49",
+            "invalid n 3: invalid JSON message: unknown field `mood`, expected one of `t`, `n`, `class`, `topic`, `key`, `if`, `body` at line 1 column 49",
         ),
     ];
     for (text, want) in cases {
@@ -156,7 +156,7 @@ fn bodies_that_json_cannot_express_are_refused() {
     let deeper = (0..300).fold(Cbor::Null, |inner, _| Cbor::Array(vec![inner]));
     assert_eq!(
         refused(deeper),
-        "not a message in CBOR: it is nested too deep"
+        "invalid CBOR message: it is nested too deep"
     );
 }
 
@@ -166,7 +166,7 @@ fn cbor_that_is_not_one_whole_message_is_refused() {
     let message = |bytes: &[u8]| decode(Encoding::Cbor, bytes).unwrap_err().message;
     assert_eq!(
         message(&whole[..whole.len() - 1]),
-        "not a message in CBOR: it ends early"
+        "invalid CBOR message: it is truncated"
     );
     let two = [&whole[..], &whole].concat();
     assert_eq!(

@@ -74,7 +74,7 @@ fn video_grants_are_applied() {
     let other = admit(with("video.room", json!("physics")), Verb::Watch).unwrap_err();
     assert_eq!(
         other.to_string(),
-        r#"the token does not allow it: it is for the room "physics""#
+        r#"the token does not grant access: it is for the room "physics""#
     );
 }
 
@@ -126,7 +126,7 @@ fn invalid_tokens_are_refused_with_the_reason() {
     let other = sign(&claims(), "another secret of at least 32 bytes");
     assert_eq!(
         refused(&other),
-        "the token is not valid: its signature is wrong"
+        "the token is not valid: its signature is invalid"
     );
     let unknown = sign(&with("iss", json!("nobody")), SECRET);
     assert!(refused(&unknown).contains("is unknown"));

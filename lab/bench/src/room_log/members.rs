@@ -343,7 +343,10 @@ mod tests {
         timeout(DELIVERY_TIMEOUT, counting).await.unwrap();
         assert_eq!((sum.delivered, sum.skipped, sum.duplicates), (3, 1, 0));
         let disconnects: Vec<_> = sum.disconnects.into_iter().collect();
-        assert_eq!(disconnects, [("the edge closed".to_owned(), 1)]);
+        assert_eq!(
+            disconnects,
+            [("the edge closed the connection".to_owned(), 1)]
+        );
         drop(members);
         edge.await.unwrap();
     }
