@@ -1,6 +1,12 @@
 //! Helpers for the tests of every crate. The tests of the whole system are in `tests/main.rs`.
 
-use std::time::Duration;
+use std::{
+    net::{Ipv4Addr, SocketAddr, TcpListener},
+    ops::Range,
+    process,
+    sync::atomic::{AtomicU32, Ordering},
+    time::Duration,
+};
 
 use tokio::time::{Instant, sleep_until};
 
@@ -9,6 +15,25 @@ use tokio::time::{Instant, sleep_until};
 const INTERVAL_FACTOR: u32 = 50;
 const MIN_INTERVAL: Duration = Duration::from_millis(5);
 const MAX_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Below the ports that the kernel assigns, and below those of `up --port-base auto`.
+const PORTS: Range<u16> = 10_000..20_000;
+
+/// A free TCP address for a server that binds it later, or again after a restart. A port that the kernel had assigned
+/// could be given to another socket meanwhile.
+pub fn free_address() -> SocketAddr {
+    static TRIED: AtomicU32 = AtomicU32::new(0);
+    // Processes start far apart.
+    let first = process::id().wrapping_mul(3_571);
+    let next = |_| {
+        let offset = first.wrapping_add(TRIED.fetch_add(1, Ordering::Relaxed)) % PORTS.len() as u32;
+        SocketAddr::from((Ipv4Addr::LOCALHOST, PORTS.start + offset as u16))
+    };
+    let mut addresses = PORTS.map(next);
+    addresses
+        .find(|address| TcpListener::bind(address).is_ok())
+        .expect("a free port")
+}
 
 /// The result of a check in [`eventually`]: `false` and `None` mean "not yet".
 pub trait Check {

@@ -1,12 +1,13 @@
 //! A real etcd for tests. It uses free ports and is killed when dropped.
 
 use std::{
-    net::{Ipv4Addr, TcpListener},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::Arc,
     time::{Duration, Instant},
 };
+
+use longspan_tests::free_address;
 
 use super::{
     Error, Store,
@@ -78,14 +79,7 @@ impl Server {
 
     /// A cluster that does not run yet.
     fn prepare(program: &str, members: usize, options: &[&str]) -> Vec<Server> {
-        // All ports are held until all are chosen, so that none is chosen twice.
-        let mut held = Vec::new();
-        let mut url = || {
-            let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
-            let address = listener.local_addr().expect("an address");
-            held.push(listener);
-            format!("http://{address}")
-        };
+        let url = || format!("http://{}", free_address());
         let server = |n| Server {
             program: program.into(),
             options: options.iter().map(|o| o.to_string()).collect(),
@@ -100,7 +94,6 @@ impl Server {
         let mut servers: Vec<Server> = (0..members).map(server).collect();
         let all = servers.iter().map(|s| format!("{}={}", s.name, s.peer));
         let all = all.collect::<Vec<String>>().join(",");
-        drop(held);
         for server in &mut servers {
             server.cluster.clone_from(&all);
         }

@@ -2,13 +2,12 @@
 
 use std::{
     fs::{self, File},
-    net::{SocketAddr, TcpListener},
     path::Path,
     process::{Command, Stdio},
     time::Duration,
 };
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, free_address};
 use tempfile::TempDir;
 
 use super::{
@@ -17,12 +16,6 @@ use super::{
     http, media,
     process::{Process, signal},
 };
-
-fn free() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0")
-        .and_then(|listener| listener.local_addr())
-        .expect("a free port")
-}
 
 /// An etcd of the test's own, on free ports.
 pub struct Etcd {
@@ -41,7 +34,10 @@ impl Etcd {
 
     /// One that does not run yet.
     fn new() -> Etcd {
-        let (client, peer) = (format!("http://{}", free()), format!("http://{}", free()));
+        let (client, peer) = (
+            format!("http://{}", free_address()),
+            format!("http://{}", free_address()),
+        );
         let data = tempfile::tempdir().expect("a temporary directory");
         Etcd {
             process: None,
@@ -231,7 +227,7 @@ async fn an_etcd_that_is_not_there_is_named_and_tried_again() {
     const TOKEN: &str = "0123456789abcdef";
     let mut etcd = Etcd::new();
     let folder = tempfile::tempdir().expect("a temporary directory");
-    let (api, log) = (free(), folder.path().join("log.txt"));
+    let (api, log) = (free_address(), folder.path().join("log.txt"));
     fs::write(folder.path().join("token"), TOKEN).expect("written");
     let config = format!(
         "[controller]\nid = \"controller-1\"\ngrpc_listen = \"127.0.0.1:0\"\nhttp_listen = \"{api}\"\n\
