@@ -50,11 +50,11 @@ fn errors_name_what_is_wrong() {
         ),
         (
             r#"{"t":"hello","session":"12"}"#,
-            "invalid_session: session is to be 128 random bits as 32 hexadecimal digits",
+            "invalid_session: session must be 128 random bits as 32 hexadecimal digits",
         ),
         (
             r#"{"t":"hello","session":"+00102030405060708090a0b0c0d0e0f"}"#,
-            "invalid_session: session is to be 128 random bits as 32 hexadecimal digits",
+            "invalid_session: session must be 128 random bits as 32 hexadecimal digits",
         ),
         (
             r#"{"t":"pub","n":3,"topic":"a"}"#,
