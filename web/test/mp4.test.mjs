@@ -67,6 +67,7 @@ test("codecs are read from moov as a MIME type names them", () => {
   };
   const long = (n) => [0x80, 0x80, 0x80, n];
   const read = (...entries) => codecs(new Uint8Array(box("moov", box("mvhd"), ...entries.map(track))));
+  assert.deepEqual(read(box("Opus", Buffer.alloc(28), box("dOps", Buffer.alloc(11)))), ["opus"]);
   assert.deepEqual(read(avc1(0x64, 0, 0x0a), esds(0x40, [0x12, 0x10], long)), ["avc1.64000a", "mp4a.40.2"]);
   assert.deepEqual(read(esds(0x40, [0x2b, 0x92])), ["mp4a.40.5"]);
   assert.deepEqual(read(esds(0x40, [0xf9, 0x48])), ["mp4a.40.42"], "an escaped object type");

@@ -5,7 +5,7 @@ import { load } from "./module.mjs";
 const { LEAVING_MS, Leavers, MAX_TILES, programmesOf, tilesOf, tileWidth } = await load("classroom/stage-plan.ts");
 
 const on = (...members) => members.map((member) => ({ member, stage: { audio: true, video: true, name: member.toUpperCase() } }));
-const plan = (more) => tilesOf({ streams: [], stage: [], programme: null, me: ["me"], isPublishing: false, audience: "mp4", isMultiplexed: false, isHere: () => true, nameOf: (it) => it, ...more });
+const plan = (more) => tilesOf({ streams: [], group: 0, stage: [], programme: null, me: ["me"], isPublishing: false, audience: "mp4", isMultiplexed: false, isHere: () => true, nameOf: (it) => it, ...more });
 const streams = (tiles) => tiles.map(({ stream }) => stream);
 
 test("one programme at a time, then who is on stage, in the order they came", () => {
@@ -27,6 +27,12 @@ test("a shared screen comes first, under its member's name", () => {
   const [screen, camera] = plan({ streams: ["anna", "anna-screen"], stage: on("anna") });
   assert.deepEqual([screen.stream, screen.name, screen.isScreen, camera.stream], ["anna-screen", "ANNA", true, "anna"]);
   assert.deepEqual(streams(plan({ streams: ["anna-screen"] })), ["anna-screen"], "a programme, if she is not on stage");
+});
+
+test("a breakout room and the main room do not get each other's streams", () => {
+  const all = ["anna~g1", "anna~g1-screen", "ben~g2", "lesson", "li"];
+  assert.deepEqual(streams(plan({ streams: all, group: 1, stage: on("anna") })), ["anna~g1-screen", "anna~g1"]);
+  assert.deepEqual(streams(plan({ streams: all, stage: on("li") })), ["lesson", "li"]);
 });
 
 test("who is called and does not send yet has a place", () => {

@@ -12,20 +12,40 @@ export interface Page { page: number; pages?: number; deck?: string; title?: str
 export interface Stroke { points: number[]; color: string; width: number }
 /** A raised hand; the entry's `at` is when it was raised. `hand/MEMBER` */
 export interface Hand { name?: string; note?: string }
-/** A member on stage, with or without audio and video. `stage/MEMBER` */
-export interface Stage { audio: boolean; video: boolean; name?: string }
+/** A member on stage, who may send audio and video or not. `order`: the key's first revision, if it was rewritten. `stage/MEMBER` */
+export interface Stage { audio: boolean; video: boolean; name?: string; order?: number }
 /** Mutes everyone except the listed members and those on stage with audio. `room/mute` */
 export interface Mute { all: boolean; except?: string[] }
 /** Whether chat is enabled for students. `room/chat` */
 export interface ChatRule { open: boolean }
-/** A chat message. */
-export interface Chat { text: string; name?: string }
+/** A chat message; with `group`, for the members of that breakout room. */
+export interface Chat { text: string; name?: string; group?: string }
 /** The open poll. `poll/open` */
 export interface Poll { id: string; question: string; options: string[]; open: boolean }
 /** A member's vote; replaced by its vote in the next poll. `vote/MEMBER` */
 export interface Vote { poll: string; option: number }
-/** The open breakout rooms. `breakout/open` */
-export interface Breakout { rooms: { room: string; title?: string }[]; until?: number }
+/** A camera or microphone: `on`, switched `off`, or why it cannot be used. */
+export type DeviceState = typeof DEVICE_STATES[number];
+/**
+ * What a member reports about itself. It is the field `status` of `vote/MEMBER`: the only key that every student's token
+ * can write without raising a hand.
+ */
+export interface Status {
+  name?: string;
+  /** In a room without tokens: the name of its current connection, if that is not `MEMBER` any more. */
+  alias?: string;
+  /** The breakout room that it is in. */
+  group?: string;
+  camera?: DeviceState;
+  microphone?: DeviceState;
+  speaking?: boolean;
+  /** The generation of its stream that `camera`, `microphone` and `speaking` describe. */
+  generation?: string;
+  /** The code of the error that keeps it from watching over WebRTC. */
+  fallback?: string;
+}
+/** The open breakout rooms; `inside`: they are groups within this room. `breakout/open` */
+export interface Breakout { rooms: { room: string; title?: string }[]; until?: number; inside?: boolean }
 /** The breakout room of a member. `breakout/to/MEMBER` */
 export interface Seat { room: string }
 
@@ -34,9 +54,12 @@ export const MAX_POINTS = 1_000;
 /** Maximum options per poll. */
 export const MAX_OPTIONS = 10;
 
+const DEVICE_STATES = ["on", "off", "busy", "missing", "denied", "unsupported", "failed"] as const;
+
 const state = <T>(topic: string, key: string, body: T | null): Typed<T> => ({ topic, class: "state", key, body });
 
-export const say = (text: string, name?: string): Typed<Chat> => ({ topic: "chat", class: "log", body: { text, ...(name && { name }) } });
+export const say = (text: string, name?: string, group?: string): Typed<Chat> => (
+  { topic: "chat", class: "log", body: { text, ...(name && { name }), ...(group && { group }) } });
 export const chatRule = (open: boolean) => state<ChatRule>("room", "room/chat", { open });
 export const mute = (body: Mute | null) => state("room", "room/mute", body);
 
@@ -51,6 +74,12 @@ export const raiseHand = (member: string, body: Hand = {}) => state("hand", `han
 export const lowerHand = (member: string) => state<Hand>("hand", `hand/${member}`, null);
 /** A null body removes the member from the stage. */
 export const stage = (member: string, body: Stage | null) => state("stage", `stage/${member}`, body);
+/** Mutes or unmutes a member, who keeps its place; null if it is not on stage. Fails with `conflict` if the key changed meanwhile. */
+export function allowAudio(from: State, member: string, audio: boolean): Typed<Stage> | null {
+  const entry = from.get(`stage/${member}`);
+  if (!entry) return null;
+  return { ...stage(member, { ...entry.body as Stage, audio, order: orderOf(entry) }), if: entry.revision };
+}
 
 /**
  * The name of the stream that a member publishes on stage. Characters that are invalid in a stream name are escaped
@@ -66,6 +95,8 @@ export const screenOf = (member: string) => `${streamOf(member)}-screen`;
 
 export const ask = (body: Poll | null) => state("poll", "poll/open", body);
 export const vote = (member: string, body: Vote) => state("vote", `vote/${member}`, body);
+/** A member's status, together with its vote, which shares the key. */
+export const report = (member: string, status: Status, vote: Vote | null) => state<Partial<Vote> & { status: Status }>("vote", `vote/${member}`, { ...vote, status });
 
 export const divide = (body: Breakout | null) => state("breakout", "breakout/open", body);
 export const seat = (member: string, body: Seat | null) => state("breakout", `breakout/to/${member}`, body);
@@ -80,10 +111,12 @@ const isNumber = (value: unknown): value is number => typeof value === "number" 
 export const pageOf = (from: State) => read<Page>(from, "board/page", ({ page }) => Number.isSafeInteger(page) && page >= 1);
 export const muteOf = (from: State) => read<Mute>(from, "room/mute", ({ all, except }) => typeof all === "boolean" && (except === undefined || Array.isArray(except)));
 export const isChatOpen = (from: State) => read<ChatRule>(from, "room/chat", ({ open }) => typeof open === "boolean")?.open ?? true;
+/** Unless mute all exempts the member: on stage its own `audio` decides, and off stage mute all. */
 export const isMuted = (from: State, member: string) => {
+  const audio = read<Stage>(from, `stage/${member}`, ({ audio }) => typeof audio === "boolean")?.audio;
   const rule = muteOf(from);
-  if (rule === null || !rule.all || (rule.except ?? []).includes(member)) return false;
-  return read<Stage>(from, `stage/${member}`, ({ audio }) => audio === true) === null;
+  if (rule?.all && rule.except?.includes(member)) return false;
+  return audio === undefined ? rule?.all === true : !audio;
 };
 
 export const isStroke = (body: any): body is Stroke => (
@@ -101,9 +134,34 @@ export function handsOf(from: State): { member: string; since: number; hand: Han
 }
 
 const isStage = (body: any) => typeof body === "object" && body !== null && (body.name === undefined || typeof body.name === "string");
+const orderOf = ({ body, revision }: Entry) => {
+  const order = (body as Partial<Stage> | null)?.order;
+  return isNumber(order) ? order : revision;
+};
 /** The members on stage, in the order they joined it. */
 export function stageOf(from: State): { member: string; stage: Stage }[] {
-  return under(from, "stage/").filter(({ entry }) => isStage(entry.body)).map(({ rest, entry }) => ({ member: rest, stage: entry.body as Stage }));
+  return under(from, "stage/").filter(({ entry }) => isStage(entry.body)).sort((a, b) => orderOf(a.entry) - orderOf(b.entry))
+    .map(({ rest, entry }) => ({ member: rest, stage: entry.body as Stage }));
+}
+
+/** Identifies a member's invitation to the stage, also across muting; null if it has none. */
+export function invitationOf(from: State, member: string): number | null {
+  const entry = from.get(`stage/${member}`);
+  return entry ? orderOf(entry) : null;
+}
+
+/** The valid fields of a member's status. */
+export function statusOf(from: State, member: string): Status {
+  const status = read<{ status: object }>(from, `vote/${member}`, (body) => typeof body.status === "object" && body.status !== null)?.status ?? {};
+  return Object.fromEntries(Object.entries(status).filter(([field, value]) => {
+    if (field === "camera" || field === "microphone") return DEVICE_STATES.includes(value);
+    return typeof value === (field === "speaking" ? "boolean" : "string");
+  }));
+}
+
+export function voteOf(from: State, member: string): Vote | null {
+  const body = read<Vote>(from, `vote/${member}`, ({ poll, option }) => typeof poll === "string" && isNumber(option));
+  return body && { poll: body.poll, option: body.option };
 }
 
 export const pollOf = (from: State) => read<Poll>(from, "poll/open", ({ id, question, options }) => (
@@ -115,7 +173,7 @@ export function countOf(from: State, { id, options }: Poll): number[] {
   const counts = options.map(() => 0);
   for (const { entry } of under(from, "vote/")) {
     const { poll, option } = (entry.body ?? {}) as Partial<Vote>;
-    if (poll === id && option !== undefined && counts[option] !== undefined) counts[option] += 1;
+    if (poll === id && isNumber(option) && counts[option] !== undefined) counts[option] += 1;
   }
   return counts;
 }

@@ -10,7 +10,7 @@ import { Outbox, type Settled } from "./outbox.js";
 import { PRESENCE, presenceOf, type Presence } from "./presence.js";
 import { ProtocolError, Reader, type ReaderEvent } from "./reader.js";
 import { EdgeSelector } from "./edge-selector.js";
-import { parse, type FromEdge, type Message, type ToEdge } from "./wire.js";
+import { parse, type FromEdge, type HistoryEntry, type Message, type ToEdge } from "./wire.js";
 
 /**
  * Timeouts for opening a connection and for the `welcome` that follows. An edge that cannot admit a
@@ -54,6 +54,8 @@ export type Phase = "connecting" | "open" | "reconnecting" | "closed";
 export type RoomEvent =
   | ReaderEvent
   | { type: "status"; phase: Phase; url: string | null; member: string | null; error: LongspanError | null }
+  /** The newest `log` messages from before the member joined, oldest first. Only with the option `history`. */
+  | { type: "history"; messages: HistoryEntry[] }
   /** The active edge is draining. The client switches to another edge automatically. */
   | { type: "goaway"; deadlineMs: number; alternatives: string[] }
   /** The room's members changed. Emitted after the `ev` or `state` event that carries the change. */
@@ -276,6 +278,7 @@ export class Core {
       return this.renew(link, new LongspanError("session_expired", `the session expired: the room has its messages only up to number ${welcome.n}`));
     }
     const events = this.reader.begin(welcome);
+    if (welcome.history) this.outputs.push({ do: "tell", event: { type: "history", messages: welcome.history } });
     if (this.reader.log !== null) this.status("open", null);
     this.loaded(events);
   }

@@ -35,6 +35,9 @@ export interface Ev {
   body: unknown;
 }
 
+/** A `log` message from before the member joined. */
+export type HistoryEntry = Required<Pick<Ev, "seq" | "from" | "at" | "topic" | "body">>;
+
 /** The latest message for a key. */
 export interface Entry {
   /** The `seq` of the message that wrote it, for `if`. */
@@ -66,7 +69,7 @@ export type ToEdge =
 
 type State = Record<string, Entry>;
 export type FromEdge =
-  | { t: "welcome"; member: string; log: string; seq: number; n: number; state?: State; more: boolean; limits: Limits }
+  | { t: "welcome"; member: string; log: string; seq: number; n: number; state?: State; more: boolean; history?: HistoryEntry[]; limits: Limits }
   | { t: "state"; log: string; seq: number; state: State; more: boolean }
   | { t: "ack"; n: number; seq?: number }
   /** `skipped`: how many messages among them and before the first were left out. */
@@ -90,6 +93,7 @@ export function parse(text: string): FromEdge | null {
   switch (message.t) {
     case "welcome":
       if (!isText(message.member, message.log) || !isCount(message.seq, message.n) || !isLimits(message.limits)) return null;
+      if (message.history !== undefined && !isHistory(message.history)) return null;
       return message.state === undefined || isState(message.state) ? { ...message, more: message.more === true } : null;
     case "state": return isText(message.log) && isCount(message.seq) && isState(message.state) ? { ...message, more: message.more === true } : null;
     case "ack": return isCount(message.n) && (message.seq === undefined || isCount(message.seq)) ? message : null;
@@ -114,6 +118,7 @@ const isCount = (...values: unknown[]) => values.every((value) => Number.isSafeI
 const isObject = (value: unknown): value is Record<string, unknown> => typeof value === "object" && value !== null;
 const isLimits = (it: unknown) => isObject(it) && isCount(it.body, it.rate, it.burst, it.unanswered);
 const isEv = (it: unknown) => isObject(it) && isText(it.from, it.topic, it.class) && (it.class === "ephemeral" || isCount(it.seq));
+const isHistory = (it: unknown) => Array.isArray(it) && it.every((entry) => isObject(entry) && isText(entry.from, entry.topic) && isCount(entry.seq, entry.at));
 const isState = (it: unknown) => isObject(it) && Object.values(it).every((entry) => isObject(entry) && isCount(entry.revision));
 const ev = ({ seq, from, at, class: kind, topic, key, body }: Ev): Ev => (
   { ...(kind !== "ephemeral" && { seq }), from, at, class: kind, topic, ...(key != null && { key }), body });

@@ -9,12 +9,12 @@ import { within } from "./backbone.mjs";
 import { WebSocket } from "./socket.mjs";
 
 export class Page {
-  #next = 0;
-  #waiting = new Map();
+  /** The requests in flight, shared by the browser's pages. */
+  #calls = { last: 0, waiting: new Map() };
   #session;
 
-  /** Starts the browser and opens `url`. */
-  static async open(url, size = "1280,800") {
+  /** Starts the browser and opens `url`. `script` runs before the page's own. */
+  static async open(url, size = "1280,800", script = "") {
     const page = new Page();
     page.profile = await mkdtemp(join(tmpdir(), "longspan-chromium-"));
     page.process = spawn("chromium", [
@@ -39,13 +39,30 @@ export class Page {
       page.socket = new WebSocket(await within("chromium is there", devtools));
       await within("DevTools answers", new Promise((resolve) => { page.socket.onopen = resolve; }));
       page.socket.onmessage = ({ data }) => page.#answered(JSON.parse(data));
-      const { targetId } = await page.call("Target.createTarget", { url });
-      page.#session = (await page.call("Target.attachToTarget", { targetId, flatten: true })).sessionId;
+      await page.#attach(url, script, false);
     } catch (error) {
       await page.close();
       throw error;
     }
     return page;
+  }
+
+  /** Opens another window of the same browser, which ends with this page. */
+  async window(url, script = "") {
+    const page = new Page();
+    page.socket = this.socket;
+    page.#calls = this.#calls;
+    await page.#attach(url, script, true);
+    return page;
+  }
+
+  async #attach(url, script, newWindow) {
+    const { targetId } = await this.call("Target.createTarget", { url: script ? "about:blank" : url, ...(newWindow && { newWindow }) });
+    this.#session = (await this.call("Target.attachToTarget", { targetId, flatten: true })).sessionId;
+    if (!script) return;
+    await this.call("Page.enable");
+    await this.call("Page.addScriptToEvaluateOnNewDocument", { source: script });
+    await this.call("Page.navigate", { url });
   }
 
   /** Evaluates an expression in the page. */
@@ -66,15 +83,15 @@ export class Page {
   async screenshot() { return Buffer.from((await this.call("Page.captureScreenshot", { format: "png" })).data, "base64"); }
 
   call(method, params) {
-    const id = ++this.#next;
-    const answer = new Promise((resolve, reject) => this.#waiting.set(id, { resolve, reject }));
+    const id = ++this.#calls.last;
+    const answer = new Promise((resolve, reject) => this.#calls.waiting.set(id, { resolve, reject }));
     this.socket.send(JSON.stringify({ id, method, params, ...(this.#session && { sessionId: this.#session }) }));
     return within(`${method} is answered`, answer);
   }
 
   #answered({ id, result, error }) {
-    const waiting = this.#waiting.get(id);
-    this.#waiting.delete(id);
+    const waiting = this.#calls.waiting.get(id);
+    this.#calls.waiting.delete(id);
     if (error) waiting?.reject(new Error(error.message));
     else waiting?.resolve(result);
   }

@@ -61,3 +61,21 @@ test("a member's stream has its name, written so that every name is possible", (
   assert.deepEqual(["ms-li", "anna@school.example", "m-0123456789abcdef"].map(streamOf), ["ms-li", "anna@school.example", "m-0123456789abcdef"]);
   assert.deepEqual([streamOf("李"), streamOf("@room"), streamOf("a b"), streamOf("a~20b"), screenOf("anna")], ["~e6~9d~8e", "~40room", "a~20b", "a~7e20b", "anna-screen"]);
 });
+
+test("a muted speaker keeps its place and its invitation", () => {
+  const { allowAudio, invitationOf, isMuted, stage, stageOf } = classroom;
+  const both = ["ann", "ben"].map((member) => stage(member, { audio: true, video: true }));
+  const muting = allowAudio(stateOf(...both), "ann", false);
+  const state = stateOf(...both, muting);
+  assert.deepEqual([muting.if, isMuted(state, "ann"), isMuted(state, "ben"), invitationOf(state, "ann")], [1, true, false, 1]);
+  assert.deepEqual(stageOf(state).map(({ member }) => member), ["ann", "ben"]);
+  assert.equal(allowAudio(state, "cy", true), null);
+});
+
+test("a status shares its key with a vote, and its invalid fields are ignored", () => {
+  const { countOf, report, statusOf, voteOf } = classroom;
+  const vote = { poll: "p", option: 1 };
+  const state = stateOf(report("ann", { camera: "busy", microphone: "<b>", name: {}, speaking: true }, vote), report("ben", {}, null));
+  assert.deepEqual([statusOf(state, "ann"), voteOf(state, "ann"), voteOf(state, "ben")], [{ camera: "busy", speaking: true }, vote, null]);
+  assert.deepEqual(countOf(state, { id: "p", options: ["a", "b"] }), [0, 1]);
+});

@@ -9,7 +9,7 @@ const INPUTS = {
   pictures: ["-re", "-f", "lavfi", "-i", "testsrc2=size=320x180:rate=25"],
   sound: ["-re", "-f", "lavfi", "-i", "sine=frequency=440"],
 };
-const CODING = ["-c:v", "libx264", "-preset", "ultrafast", "-g", "25", "-pix_fmt", "yuv420p", "-c:a", "aac"];
+const CODING = ["-c:v", "libx264", "-preset", "ultrafast", "-g", "25", "-pix_fmt", "yuv420p"];
 
 export class Edge {
   #kinds = "";
@@ -18,18 +18,28 @@ export class Edge {
   #viewers = new Map();
   /** Runs before the page's own script. */
   script = "";
+  /** The error with which media requests are refused, as 503. */
+  refusal = null;
+  /** The URLs of all requests. */
+  requests = [];
+  /** The path under which a proxy serves it. */
+  static PATH = "/school";
   /** The number of media requests. */
   opened = 0;
 
   static async start() {
     const it = new Edge();
-    it.server = createServer((request, answer) => it.#answer(new URL(request.url, "http://edge").pathname, answer));
+    it.server = createServer(({ url }, answer) => {
+      it.requests.push(url);
+      const { pathname } = new URL(url, "http://edge");
+      void it.#answer(pathname.startsWith(Edge.PATH) ? pathname.slice(Edge.PATH.length) : "", answer);
+    });
     await new Promise((resolve) => it.server.listen(0, "127.0.0.1", resolve));
-    it.http = `http://127.0.0.1:${it.server.address().port}`;
+    it.http = `http://127.0.0.1:${it.server.address().port}${Edge.PATH}`;
     return it;
   }
 
-  /** Plays `kinds` ("pictures", "sound", "pictures and sound") to all from now on, a new init segment first.
+  /** Plays `kinds` ("pictures", "sound", "pictures and sound", "sound in Opus") to all from now on, a new init segment first.
    *  `change` may give another box for each. */
   play(kinds, change = (box) => box) {
     this.#kinds = kinds;
@@ -55,6 +65,7 @@ export class Edge {
     if (path === "/rooms/room/events") {
       return answer.setHeader("content-type", "text/event-stream").write(`event: room\ndata: ${JSON.stringify(room)}\n\n`);
     }
+    if (this.refusal && /^\/(live|hls|whep)\//.test(path)) return answer.writeHead(503).end(JSON.stringify({ error: this.refusal, message: "no" }));
     if (path !== "/live/room/teacher.mp4") return answer.writeHead(404).end();
     this.opened += 1;
     answer.on("close", () => {
@@ -67,7 +78,7 @@ export class Edge {
   #fill(answer) {
     this.#viewers.get(answer)?.kill();
     const inputs = Object.keys(INPUTS).filter((kind) => this.#kinds.includes(kind)).flatMap((kind) => INPUTS[kind]);
-    const process = spawn("ffmpeg", ["-nostdin", "-loglevel", "error", ...inputs, ...CODING,
+    const process = spawn("ffmpeg", ["-nostdin", "-loglevel", "error", ...inputs, ...CODING, "-c:a", this.#kinds.includes("Opus") ? "libopus" : "aac",
       "-movflags", "empty_moov+default_base_moof+frag_every_frame", "-f", "mp4", "pipe:1"], { stdio: ["ignore", "pipe", "inherit"] });
     this.#viewers.set(answer, process);
     let rest = Buffer.alloc(0);

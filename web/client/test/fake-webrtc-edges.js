@@ -36,8 +36,8 @@ export class Edge {
     this.sessions.clear();
   }
 
-  async answer(path, { method = "GET", headers = {}, body }) {
-    this.requests.push({ method, path, headers });
+  async answer(path, search, { method = "GET", headers = {}, body }) {
+    this.requests.push({ method, path, search, headers, body });
     if (this.state === "gone") throw new TypeError("connection refused");
     if (this.state === "frozen") await new Promise(() => {});
     if (path === "/edges") return Response.json(edges.filter(({ isListed }) => isListed).map(({ url }) => ({ http: url })));
@@ -74,11 +74,11 @@ export const edges = ["https://edge-1.test", "https://edge-2.test"].map((url) =>
 
 const real = window.fetch;
 window.fetch = (url, init = {}) => {
-  const { origin, pathname } = new URL(url, location.href);
+  const { origin, pathname, search } = new URL(url, location.href);
   const edge = edges.find((it) => it.url === origin);
   if (!edge) return real(url, init);
   return new Promise((resolve, reject) => {
     init.signal?.addEventListener("abort", () => reject(init.signal.reason));
-    edge.answer(pathname, init).then(resolve, reject);
+    edge.answer(pathname, search, init).then(resolve, reject);
   });
 };

@@ -2,48 +2,25 @@
 // teacher the rest.
 
 import assert from "node:assert/strict";
-import { createHmac } from "node:crypto";
-import { readFile } from "node:fs/promises";
-import { join } from "node:path";
 import { test } from "node:test";
 import * as classroom from "../dist/classroom.js";
 import { connect } from "../dist/index.js";
 import { Backbone, within } from "./backbone.mjs";
 import { WebSocket } from "./socket.mjs";
-
-const DOC = new URL("../../../docs/classroom.md", import.meta.url);
-
-/** The claims that the page shows, by their subject. */
-async function claims() {
-  const found = new Map();
-  for (const [, json] of (await readFile(DOC, "utf8")).matchAll(/```json\n(\{"sub"[^`]*)```/g)) {
-    const claim = JSON.parse(json);
-    found.set(claim.sub, claim);
-  }
-  return found;
-}
-
-/** A JWT (RFC 7515, HS256). */
-function sign(id, secret, claim) {
-  const part = (it) => Buffer.from(JSON.stringify(it)).toString("base64url");
-  const text = `${part({ alg: "HS256", typ: "JWT", kid: id })}.${part({ ...claim, exp: Math.floor(Date.now() / 1_000) + 600 })}`;
-  return `${text}.${createHmac("sha256", secret).update(text).digest("base64url")}`;
-}
+import { tokenOf } from "./tokens.mjs";
 
 test("students and teachers may publish what the schema says", async () => {
   const backbone = await Backbone.start(["cn-shanghai", "hk", "sg"]);
   try {
-    const [, id, secret] = /^(\S+) = "(.+)"$/m.exec(await readFile(join(backbone.data, "jwt-keys.toml"), "utf8"));
-    const known = await claims();
-    const join_ = (sub) => connect({ urls: [backbone.edge("hk").http], room: "math", token: sign(id, secret, known.get(sub)), WebSocket });
-    const [anna, li] = [join_("anna"), join_("ms-li")];
+    const join = async (sub) => connect({ urls: [backbone.edge("hk").http], room: "math", token: await tokenOf(backbone, sub), WebSocket });
+    const [anna, li] = [await join("anna"), await join("ms-li")];
     await within("both are in the room", () => anna.phase === "open" && li.phase === "open");
     assert.deepEqual([anna.member, li.member], ["anna", "ms-li"]);
 
-    const { raiseHand, lowerHand, stage, say, chatRule, mute, turnTo, stroke, drawing, ask, vote, divide, seat } = classroom;
+    const { raiseHand, lowerHand, stage, say, chatRule, mute, turnTo, stroke, drawing, ask, vote, divide, seat, report } = classroom;
     const line = { points: [0, 0, 9, 9], color: "#000", width: 40 };
     const poll = { id: "p", question: "?", options: ["yes", "no"], open: true };
-    const everybody = (me) => [say("hello"), raiseHand(me), vote(me, { poll: "p", option: 0 }), lowerHand(me)];
+    const everybody = (me) => [say("hello"), raiseHand(me), vote(me, { poll: "p", option: 0 }), report(me, { camera: "off" }, null), lowerHand(me)];
     const teacher = [
       chatRule(true), mute({ all: true }), mute(null), lowerHand("anna"), stage("anna", { audio: true, video: true }), stage("anna", null),
       turnTo({ page: 2 }), stroke(2, "a", line), drawing("ms-li", { ...line, page: 2 }), stroke(2, "a", null),
@@ -57,7 +34,12 @@ test("students and teachers may publish what the schema says", async () => {
     // She was refused a lot, and is as good as before.
     const { seq } = await anna.publish(say("still here"));
     await within("the teacher hears her", () => li.seq >= seq);
-    for (const client of [anna, li]) client.close();
+    let history;
+    const late = connect({ urls: [backbone.edge("sg").http], room: "math", token: await tokenOf(backbone, "anna", "ben"), history: true, WebSocket });
+    late.on("history", ({ messages }) => { history = messages.map(({ from, body }) => `${from}: ${body.text}`); });
+    await within("a latecomer is in the room", () => late.phase === "open");
+    assert.deepEqual(history, ["anna: hello", "ms-li: hello", "anna: still here"]);
+    for (const client of [anna, li, late]) client.close();
   } finally {
     await backbone.stop();
   }

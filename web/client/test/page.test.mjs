@@ -1,23 +1,45 @@
 // The classroom page in Chromium, with a teacher, a student and a latecomer.
 
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { readFile } from "node:fs/promises";
 import { test } from "node:test";
 import { Backbone, within } from "./backbone.mjs";
 import { Page } from "./chromium.mjs";
+import { tokenOf } from "./tokens.mjs";
+
+const DEVICES = await readFile(new URL("devices.js", import.meta.url), "utf8");
+
+/** In the expressions, `$` finds an element, and `seen` gives its text if it is rendered. */
+const run = (page, expression) => page.eval(`{
+  const $ = (it) => document.querySelector(it);
+  const seen = (it) => ($(it)?.checkVisibility() ? $(it).innerText : null);
+  ${expression} }`);
+const is = (page, what, expression) => within(what, () => run(page, `document.readyState === "complete" && !!$("#raise") && (${expression})`));
+/** Clicks as soon as there is something to click on. */
+const click = (page, where) => is(page, `${where} can be clicked`, `[$(${JSON.stringify(where)})].some((it) => it && !it.hidden && !it.disabled && !it.click())`);
+const say = (page, text) => run(page, `$("#text").value = ${JSON.stringify(text)}; $("#compose").requestSubmit()`);
+
+/** Returns a function that opens a URL in another window of one browser. */
+function browser(undo) {
+  let first;
+  return async (url, script) => {
+    const page = await (first ? first.window(url, script) : Page.open(url, undefined, script));
+    if (!first) undo.push(() => page.close());
+    first ??= page;
+    await is(page, "the page is in the room", "!$('#raise').disabled");
+    return page;
+  };
+}
 
 test("a teacher, a student and a latecomer see the same hands, stage, board and poll", async () => {
   const backbone = await Backbone.start(["cn-shanghai", "hk", "sg"]);
   const undo = [() => backbone.stop()];
   try {
-    const open = async (region, as) => {
-      const page = await Page.open(`${backbone.edge(region).http}/classroom/math${as}`);
-      undo.push(() => page.close());
-      await within("the page is in the room", () => page.eval("document.getElementById('raise')?.disabled === false"));
-      return page;
-    };
+    const window = browser(undo);
+    const open = (region, as) => window(`${backbone.edge(region).http}/classroom/math${as}`);
     const [teacher, student] = [await open("hk", "?as=teacher"), await open("sg", "")];
-    const is = (page, what, expression) => within(what, () => page.eval(expression));
-    const click = (page, where) => page.eval(`document.querySelector(${JSON.stringify(where)}).click(); 1`);
+    assert.deepEqual(await run(student, "['#room', '#edge', '#connection'].map(seen)"), [null, null, null], "a student has no operator's controls");
 
     await click(student, "#raise");
     await is(teacher, "the hand is in the teacher's list", "document.querySelectorAll('#hands li[data-member]').length === 1");
@@ -29,9 +51,14 @@ test("a teacher, a student and a latecomer see the same hands, stage, board and 
     await is(student, "the student is on stage and may speak", "!!document.querySelector('#stage li[data-member] .me') && document.getElementById('rule').hidden");
     await is(teacher, "the hand is lowered", "document.querySelector('#hands li[data-member]') === null");
 
-    await teacher.eval("document.getElementById('question').value = '2 + 2?'; document.getElementById('options').value = '3, 4'; document.getElementById('ask').requestSubmit(); 1");
-    await is(student, "the question is asked", "document.querySelectorAll('#poll .option').length === 2");
+    await teacher.eval("document.getElementById('question').value = '2 + 2?'; document.getElementById('options').value = '1,500\\n4'; document.getElementById('ask').requestSubmit(); 1");
+    await click(teacher, "#poll .option:nth-of-type(1)");
+    await is(teacher, "her own answer is counted", "$('#poll .option').lastChild.textContent === '1'");
+    await say(teacher, "Read <b>this</b>: https://a.test/x.");
+    await is(student, "the link is a link", "$('#messages a')?.href === 'https://a.test/x' && $('#messages').textContent.includes('<b>this</b>')");
+    await is(student, "the poll comes forward without its counts", "seen('#poll .option')?.trim() === '1,500' && seen('#poll-count') === 'new'");
     await click(student, "#poll .option:nth-of-type(2)");
+    await is(student, "the counts follow the vote", "$('#poll .option').lastChild.textContent === '1'");
     await is(teacher, "the answer is counted", "document.querySelectorAll('#poll .option')[1]?.lastChild.textContent === '1'");
 
     // A stroke drawn with the pointer appears on the other page.
@@ -41,7 +68,15 @@ test("a teacher, a student and a latecomer see the same hands, stage, board and 
     await pointer("mousePressed", width / 4);
     for (let at = width / 4; at < width / 2; at += 8) await pointer("mouseMoved", at);
     await pointer("mouseReleased", width / 2);
-    await is(student, "the stroke is there", "document.getElementById('board').dataset.strokes === '1'");
+    const strokes = async (count) => {
+      for (const page of [teacher, student]) await is(page, `the board is in front with ${count} strokes`, `seen('#board') !== null && $('#board').dataset.strokes === '${count}'`);
+    };
+    await strokes(1);
+    await click(teacher, "#eraser");
+    for (const type of ["mousePressed", "mouseReleased"]) await pointer(type, width / 3);
+    await strokes(0);
+    await click(teacher, "#undo");
+    await strokes(1);
     await click(teacher, "#page-on");
     await is(student, "the page is turned", "document.getElementById('page').dataset.page === '2' && document.getElementById('board').dataset.strokes === '0'");
     await is(teacher, "the teacher sees it turned", "document.getElementById('page').dataset.page === '2'");
@@ -50,15 +85,15 @@ test("a teacher, a student and a latecomer see the same hands, stage, board and 
     await is(student, "the chat is closed", "document.getElementById('text').disabled");
 
     const late = await open("sg", "");
-    await is(late, "a late one sees the page, its stroke, the stage, the poll and the rule", `
+    await is(late, "a late one sees the page, its stroke, the stage, the poll, the chat and its rule", `
       document.getElementById('page').dataset.page === '1' && document.getElementById('board').dataset.strokes === '1'
       && document.querySelectorAll('#stage li[data-member]').length === 1 && document.querySelectorAll('#poll .option').length === 2
-      && document.getElementById('text').disabled`);
+      && document.getElementById('text').disabled && $('#messages').textContent.includes('Read')`);
 
     // Breakout rooms are opened for the present members, and closed again.
-    await is(teacher, "three are here", "document.getElementById('here').textContent === '3 online'");
+    await is(teacher, "three are here", "document.getElementById('here').textContent === '3 here'");
     await click(teacher, "#divide");
-    await is(student, "the student is told where to go", "!document.getElementById('where').hidden && /classroom.math-[12]$/.test(document.getElementById('where').href)");
+    await is(student, "the student is told where to go", "!document.getElementById('where').hidden && /group=math-[12]$/.test(document.getElementById('where').href)");
     await is(late, "the other one is in the other room", "!document.getElementById('where').hidden");
     assert.notEqual(await late.eval("document.getElementById('where').href"), await student.eval("document.getElementById('where').href"));
     await is(teacher, "the teacher sees both groups filled", "document.querySelectorAll('#groups li').length === 2 && !document.getElementById('groups').textContent.includes('empty')");
@@ -72,4 +107,83 @@ test("a teacher, a student and a latecomer see the same hands, stage, board and 
   } finally {
     for (const it of undo.reverse()) await it();
   }
+});
+
+test("with the documented tokens a student speaks, is muted and removed in a hidden tab, and speaks in a breakout room", async (t) => {
+  const backbone = await Backbone.start(["hk"]);
+  const undo = [() => backbone.stop()];
+  t.after(async () => { for (const it of undo.reverse()) await it(); });
+  const { http, rtmp } = backbone.edge("hk");
+  const window = browser(undo);
+  const open = async (...member) => window(`${http}/classroom/math?token=${await tokenOf(backbone, ...member)}`, DEVICES);
+  const [teacher, anna] = [await open("ms-li"), await open("anna")];
+  const captures = (kinds) => is(anna, `she captures "${kinds}"`, `capturing() === "${kinds}"`);
+  const [invite, remove] = ["#members [data-member=anna] button", "#stage [data-member=anna] [data-action=remove]"];
+
+  // Invited without a raised hand, and removed before she has answered.
+  await click(teacher, invite);
+  await captures("audio,video");
+  await anna.turn("minimized");
+  await click(teacher, remove);
+  await captures("");
+  await anna.turn("normal");
+  await is(anna, "the dialog is closed", "!$('#studio').open");
+
+  await run(anna, "broken.video = 'NotReadableError'");
+  await click(teacher, invite);
+  await is(anna, "she is told about her camera", "seen('#studio-problem')?.includes('Camera is in use')");
+  await click(anna, "#go");
+  await is(teacher, "the teacher hears her, and is told why there is no video", `
+    $('.tile[data-stream=anna] video.front')?.currentTime > 0 && seen('.tile .placeholder') === 'anna' && seen('.tile .warning').includes('Camera is in use')`);
+  await is(teacher, "the teacher sees who is speaking", "!!$('.tile.speaking')");
+  assert.deepEqual(await run(anna, "['#mic', '#camera', '#share', '#devices', '#leave'].map(seen)"), ["Mute", "Start video", "Share screen", "Settings", "Leave stage"]);
+  await run(anna, "broken.video = null");
+  await click(anna, "#camera");
+  await is(teacher, "the placeholder is gone", "seen('.tile .placeholder') === null");
+  await click(anna, "#camera");
+  await captures("audio");
+  await say(anna, "hello");
+  await is(teacher, "the message is there", "$('#messages').textContent === 'annahello'");
+  await run(teacher, "window.isOld = true; location.reload()");
+  await is(teacher, "after a reload there are the placeholder and the chat, once", "!window.isOld && seen('.tile .placeholder') === 'anna' && $('#messages').textContent === 'annahello'");
+
+  await run(anna, "unplug('audio')");
+  await is(anna, "she is warned", "seen('#warning') === 'Microphone is not connected.'");
+  await click(anna, "#devices");
+  await click(anna, "#go");
+  await is(anna, "the warning goes with a new microphone", "capturing() === 'audio' && $('#warning').textContent === ''");
+
+  const encoder = spawn("ffmpeg", ["-re", "-f", "lavfi", "-i", "testsrc2=size=160x90:rate=10", "-c:v", "libx264", "-preset", "veryfast", "-bf", "2", "-g", "10",
+    "-pix_fmt", "yuv420p", "-f", "flv", `${rtmp}/live/math/lesson`], { stdio: "ignore" });
+  undo.push(() => encoder.kill("SIGKILL"));
+  for (const page of [anna, teacher]) await is(page, "the fallback from WebRTC is explained", "seen('#delayed')?.includes('B-frames')");
+
+  await click(anna, "#share");
+  await captures("audio,audio,video");
+  await anna.turn("minimized");
+  for (const [button, kinds] of [["#mute-all", "muted,muted,video"], ["[data-action=unmute]", "audio,audio,video"], ["[data-action=mute]", "muted,muted,video"], [remove, ""]]) {
+    await click(teacher, button);
+    await captures(kinds);
+  }
+  // Her timers do not run, so this takes the worker's.
+  backbone.longspan("lab", "node", "restart", backbone.edge("hk").id);
+  await say(teacher, "back");
+  await is(anna, "the hidden page has reconnected", "$('#messages').textContent.includes('back')");
+  await anna.turn("normal");
+
+  // The link works as a link, and mute all does not reach a breakout room.
+  await is(teacher, "both are here", "$('#here').textContent === '2 here'");
+  await click(teacher, "#divide");
+  await is(anna, "she gets a link", "!$('#where').hidden");
+  await run(anna, "location.href = $('#where').href");
+  await click(anna, "#teach");
+  await click(anna, "#go");
+  await is(anna, "she speaks in her group", "seen('#sending') === 'You are on stage.' && capturing() === 'audio,video'");
+  await say(anna, "among us");
+  await is(teacher, "the main room gets nothing of it", "$('#messages .group')?.hidden && !$('.tile[data-stream^=anna]')");
+  await click(teacher, "#groups a");
+  await is(teacher, "the teacher visits the group", "$('.tile[data-stream^=anna] video.front')?.currentTime > 0 && seen('#messages .group')?.includes('among us')");
+  await anna.turn("minimized");
+  await click(teacher, "#divide");
+  await captures("");
 });

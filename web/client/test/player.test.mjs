@@ -36,10 +36,11 @@ async function open(t, media, change, script = "") {
 test("a new init segment in a running stream changes the codecs", async (t) => {
   const { edge, plays } = await open(t, "pictures");
   await plays("pictures");
-  for (const kinds of ["pictures and sound", "pictures", "sound", "pictures and sound"]) {
+  for (const kinds of ["pictures and sound", "pictures", "sound", "sound in Opus", "pictures and sound"]) {
     edge.play(kinds);
     await plays(kinds);
   }
+  assert.ok(edge.requests.includes("/school/live/room/teacher.mp4?audio=opus"));
   assert.equal(edge.opened, 1, "over one connection");
 });
 
@@ -96,6 +97,16 @@ test("unsupported codecs are named, and later supported media is played", async 
   edge.play("pictures and sound");
   await plays("pictures and sound");
   assert.equal(await notice(), "");
+
+  // Beyond the transcoding limit the other transports are tried, and the tile gives the reason.
+  const note = () => page.eval("document.querySelector('.tile .note').textContent");
+  edge.refusal = "too_many_transcodes";
+  edge.server.closeAllConnections();
+  await within("the reason is shown", async () => (await note()).includes("limit for audio conversion"));
+  await within("WebRTC is tried", () => edge.requests.includes("/school/whep/room/teacher"));
+  edge.refusal = null;
+  await plays("pictures and sound");
+  assert.equal(await note(), "");
 });
 
 test("playback returns to the live edge after gaps, jumps and a suspended page", async (t) => {

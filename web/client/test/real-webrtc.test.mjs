@@ -20,4 +20,11 @@ test("a camera goes on over another network, and at another edge when its own is
   backbone.longspan("lab", "node", "kill", shanghai.id);
   await within("both are at the other edge", () => page.eval(`publisher.url === ${JSON.stringify(hk.http)} && viewer.url === publisher.url`));
   await plays(page);
+
+  // Chromium encodes fewer simulcast layers of a small source, and leaves out the last ones.
+  const arrives = (width) => within(`a source of ${width} pixels arrives at that size`, () => page.eval(`document.querySelector("video.front")?.videoWidth === ${width}`));
+  await page.eval("publisher.replace({ audio: true, video: { width: 640, height: 360 } })");
+  await arrives(640);
+  await page.eval("publisher.media.getVideoTracks()[0].applyConstraints({ width: 400, height: 224 })");
+  await arrives(400);
 });

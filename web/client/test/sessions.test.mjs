@@ -212,3 +212,11 @@ test("after close nothing happens", () => {
   it.tell({ on: "close" }).run(60_000);
   assert.deepEqual([it.sessions.size, it.phases.at(-1), it.core.due()], [0, "closed", Infinity]);
 });
+
+test("a renewed session replaces the old one at the same edge, without a gap", () => {
+  const it = start({ worksWhen: "connected" });
+  const before = it.used;
+  assert.equal(it.tell({ on: "renew" }).sessions.size, 2);
+  it.run(10_000);
+  assert.deepEqual([it.log, it.sessions.size, it.sessions.has(before), it.phases], [[A, A], 1, false, ["open", "open"]]);
+});

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { endpoint, offer, restart, withFragment } from "../dist/media/signalling.js";
+import { edgeOf, endpoint, offer, restart, withFragment, withStereo } from "../dist/media/signalling.js";
 
 const never = new AbortController().signal;
 const EDGE = "https://a.test/whep/math/anna";
@@ -60,4 +60,16 @@ test("an ICE restart sends the new credentials, and puts the edge's into its ans
   const moved = withFragment(ANSWER, `${result.fragment}a=candidate:2 1 udp 1 192.0.2.2 8189 typ host\r\n`);
   assert.ok(!moved.includes("192.0.2.1") && moved.includes("192.0.2.2"), moved);
   assert.equal((await restart(edge({ status: 412 }).fetch, { url: EDGE, etag: null, sdp: ANSWER }, OFFER, undefined, never)).status, 412);
+});
+
+test("a session keeps the path under which a proxy serves its edge", async () => {
+  for (const location of ["/whep/math/anna/1", "https://a.test/school/whep/math/anna/1"]) {
+    const { url } = await offer(edge({ headers: { location } }).fetch, "https://a.test/school/whep/math/anna?x=1", "", undefined, never);
+    assert.deepEqual([url, edgeOf(url)], ["https://a.test/school/whep/math/anna/1", "https://a.test/school"]);
+  }
+});
+
+test("a viewer's offer requests stereo for Opus, once", () => {
+  const sdp = (more) => `a=rtpmap:111 opus/48000/2\r\na=fmtp:11 x=1\r\na=fmtp:111 minptime=10;sprop-stereo=1${more}\r\n`;
+  assert.deepEqual([withStereo(sdp("")), withStereo(sdp(";stereo=1"))], [sdp(";stereo=1"), sdp(";stereo=1")]);
 });

@@ -59,6 +59,12 @@ test("a camera is switched off and on in the same session", async (t) => {
   const requests = await page.eval("edges[0].requests.filter(({ path }) => path.startsWith('/whip')).map(({ method }) => method)");
   // On a busy machine a session falls silent; it is replaced only after an attempt to restart it.
   assert.match(requests.join(), /^POST($|,PATCH)/);
+  const offer = (protocol) => `edges.flatMap((it) => it.requests).findLast(({ method, path }) => method === 'POST' && path.startsWith('/${protocol}'))`;
+  assert.match(await page.eval(`${offer("whep")}.body`), /[ ;]stereo=1/);
+
+  assert.equal(await page.eval(`${offer("whip")}.search`), "");
+  await page.eval("navigator.mediaDevices.getUserMedia({ video: true }).then((it) => { it.getTracks()[0].contentHint = 'detail'; return publisher.replace(it); })");
+  await within("a screen in the camera's place is announced as one", () => page.eval(`${offer("whip")}.search === '?content=screen'`));
 });
 
 test("a microphone without a camera is heard, and a camera that comes later is seen", async (t) => {
@@ -67,4 +73,17 @@ test("a microphone without a camera is heard, and a camera that comes later is s
   await within("the sound is played", () => page.eval("viewer.transport === 'webrtc' && document.querySelector('video.front').currentTime > 0.5"));
   await page.eval("publisher.replace({ audio: true, video: true })");
   await plays(page);
+
+  /** Publishes camera and microphone after `fault`, and returns what is left out and why. */
+  const degraded = async (fault) => {
+    await page.eval(`publisher.close(); log.length = 0; { ${fault} } publish(); 1`);
+    await within("the rest is published", () => page.eval("publisher.phase === 'open'"));
+    return page.eval("log.filter(({ type }) => type === 'degraded').map(({ kind, error }) => kind + ' ' + error.code).join()");
+  };
+  await page.eval("window.real = navigator.mediaDevices.getUserMedia.bind(navigator.mediaDevices), 1");
+  const fails = (kind, name) => `navigator.mediaDevices.getUserMedia = (it) => it.${kind} ? Promise.reject(new DOMException("", "${name}")) : real(it);`;
+  assert.equal(await degraded(fails("video", "NotReadableError")), "video media_busy");
+  assert.equal(await degraded(fails("audio", "NotFoundError")), "audio media_missing");
+  assert.equal(await degraded("navigator.mediaDevices.getUserMedia = real; RTCRtpSender.getCapabilities = () => ({ codecs: [] });"), "video unsupported_codec");
+  assert.doesNotMatch(await page.eval("edges[0].requests.findLast(({ path, body }) => body && path.startsWith('/whip')).body"), /m=video/);
 });

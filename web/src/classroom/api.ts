@@ -35,7 +35,7 @@ export function roomEvents(base: string, name: string, onRoom: (room: RoomInfo) 
 
 /** Calls `onSwitch` for each route switch that the controller reports, until the response ends. */
 export const switches = (token: string, onSwitch: (it: Switch) => void) =>
-  followEvents<{ t: string } & Switch>("/api/v1/events", token, (event) => { if (event.t === "route_switched") onSwitch(event); });
+  followEvents<{ t: string } & Switch>("api/v1/events", token, (event) => { if (event.t === "route_switched") onSwitch(event); });
 
-export const topology = (token: string) => get<Topology>("/api/v1/topology", token);
-export const rooms = (token: string) => get<{ room: string; tenant?: string }[]>("/api/v1/rooms", token);
+export const topology = (token: string) => get<Topology>("api/v1/topology", token);
+export const rooms = (token: string) => get<{ room: string; tenant?: string }[]>("api/v1/rooms", token);

@@ -1,11 +1,17 @@
 // What the tabs of a lesson share.
 
+import type { DeviceState, Status, Vote } from "../../client/src/classroom";
 import type { Client, Message, Presence } from "../../client/src/index";
+import { byId } from "../shared/dom";
+import type { Group } from "./breakout";
+import { GUEST } from "./roster";
 import { t } from "./text";
 
 /** What the tabs need of the lesson. */
 export interface LessonContext {
   readonly state: Client["state"];
+  /** The message log that `state` is from; "" before the first state, and once the connection is closed for good. */
+  readonly log: string;
   /** The name of this page's member: that of its first connection. */
   readonly me: string;
   /** All names that this page's member has had, the newest first: in an open room each connection gets a new one. */
@@ -16,19 +22,45 @@ export interface LessonContext {
   /** The name that the user typed; "" if none, or if the token has one. */
   readonly name: string;
   readonly room: string;
+  /** The breakout room that this page is in; null: the main room. */
+  readonly group: Group | null;
   readonly present: Presence;
+  /** The present members. */
+  readonly roster: ReadonlyMap<string, Status>;
+  /** The generation of each published stream. */
+  readonly streams: ReadonlyMap<string, string>;
+  /** A member's name as it is shown. */
+  nameOf(member: string): string;
   /** Publishes a message. An error is shown in the chat. Returns whether it was published. */
   publish(message: Message): Promise<boolean>;
+  /** Changes fields of this member's status. */
+  report(status: Status): void;
+  vote(vote: Vote): void;
+  /** Enters a breakout room; null: the main room. */
+  enter(group: string | null): void;
+  /** Shows a tab to a student who is not typing. Returns whether it did. */
+  bringForward(tab: "board" | "poll"): boolean;
   /** Says something to readers of the screen. */
   announce(text: string): void;
 }
 
 /** Sets the number on a tab; hidden if there is none. */
 export function badge(id: string, text: string | number): void {
-  const it = document.getElementById(id)!;
+  const it = byId(id);
   it.textContent = String(text);
   it.hidden = !text;
 }
 
-/** A member's name as it is shown: the random names of open rooms are shortened. */
-export const nameOf = (member: string) => member.replace(/^m-([0-9a-f]{4})[0-9a-f]{12}$/, (_, digits: string) => t("guest", digits));
+/** The random names of open rooms are shortened. */
+export const shortName = (member: string) => member.replace(GUEST, (_, digits: string) => t("guest", digits));
+
+/** A sentence for each device that cannot be used. */
+export function deviceProblems({ camera, microphone }: Status): string[] {
+  const describe = (device: "camera" | "mic", state?: DeviceState) => (!state || state === "on" || state === "off" ? [] : [t(`device.${state}`, t(device))]);
+  return [...describe("mic", microphone), ...describe("camera", camera)];
+}
+
+/** Why WebRTC cannot be used, by the error's code. */
+export function fallbackReason(code: string): string {
+  return code === "unsupported_by_webrtc" || code === "blocked" || code === "unsupported_codec" || code === "too_many_transcodes" ? t(`fallback.${code}`) : t("fallback.other");
+}

@@ -1,58 +1,92 @@
 // Camera and microphone: which ones, how they look and sound. Nothing is sent before the user says so.
 
-import { CAMERA, LongspanError, openMedia } from "../../client/src/index";
+import type { DeviceState } from "../../client/src/classroom";
+import { CAMERA, type LongspanError, openAvailableMedia } from "../../client/src/index";
+import { byId } from "../shared/dom";
+import { deviceProblems } from "./context";
 import { Meter } from "./meter";
-import { hasText, t } from "./text";
+import { t } from "./text";
 
-const el = <T extends HTMLElement>(id: string) => document.getElementById(id) as T;
+export type Device = "camera" | "microphone";
+/** Why a device that is wanted cannot be used. */
+export type Problems = Partial<Record<Device, DeviceState>>;
+export interface Opened { media: MediaStream | null; problems: Problems }
+
 /** The choice of no camera. */
 const NONE = "none";
+const MICROPHONE = { echoCancellation: true, noiseSuppression: true, autoGainControl: true };
+const STATES: Record<string, DeviceState> = { media_busy: "busy", media_missing: "missing", media_denied: "denied" };
+
+export const tracksOf = (media: MediaStream | null, device: Device) => (device === "camera" ? media?.getVideoTracks() : media?.getAudioTracks()) ?? [];
+export function stop(media: MediaStream | null): void { for (const track of media?.getTracks() ?? []) track.stop(); }
 
 export class DeviceDialog {
-  private readonly dialog = el<HTMLDialogElement>("studio");
-  private readonly preview = el<HTMLVideoElement>("preview");
-  private readonly problem = el("studio-problem");
-  private readonly cameras = el<HTMLSelectElement>("cameras");
-  private readonly mics = el<HTMLSelectElement>("mics");
-  private readonly go = el<HTMLButtonElement>("go");
-  private readonly again = el<HTMLButtonElement>("try-again");
-  private media: MediaStream | null = null;
+  private readonly dialog = byId<HTMLDialogElement>("studio");
+  private readonly preview = byId<HTMLVideoElement>("preview");
+  private readonly problem = byId("studio-problem");
+  private readonly selects = { camera: byId<HTMLSelectElement>("cameras"), microphone: byId<HTMLSelectElement>("mics") };
+  private readonly go = byId<HTMLButtonElement>("go");
+  private readonly again = byId("try-again");
+  /** The devices that the user chose, by ID; "": the default. */
+  private readonly chosen = { camera: "", microphone: "" };
+  private wantsCamera = true;
+  private shown: Opened | null = null;
   /** What the page sends meanwhile: its tracks are not ended here. */
   private sent: MediaStream | null = null;
   private meter: Meter | null = null;
-  private answer: ((media: MediaStream | null) => void) | null = null;
+  private answer: ((opened: Opened | null) => void) | null = null;
   private asked = 0;
 
-  constructor() {
-    for (const select of [this.cameras, this.mics]) select.addEventListener("change", () => void this.acquire());
-    this.go.addEventListener("click", () => this.close(this.media));
+  /** `onProblems` is called after each attempt to open the devices. */
+  constructor(private readonly onProblems: (problems: Problems) => void) {
+    for (const device of ["camera", "microphone"] as const) {
+      this.selects[device].addEventListener("change", () => {
+        const { value } = this.selects[device];
+        if (device === "camera") this.wantsCamera = value !== NONE;
+        if (value !== NONE) this.chosen[device] = value;
+        void this.acquire();
+      });
+    }
+    this.go.addEventListener("click", () => this.close(this.shown));
     this.again.addEventListener("click", () => void this.acquire());
-    el("not-now").addEventListener("click", () => this.close(null));
+    byId("not-now").addEventListener("click", () => this.cancel());
     // The Escape key.
     this.dialog.addEventListener("cancel", (event) => {
       event.preventDefault();
-      this.close(null);
+      this.cancel();
     });
+    navigator.mediaDevices?.addEventListener("devicechange", () => { if (this.shown) void this.listDevices(); });
   }
 
   /** What the user chose; null: nothing. `sent` is what the page sends already. */
-  async open(title: string, sent: MediaStream | null): Promise<MediaStream | null> {
+  async open(title: string, sent: Opened | null): Promise<Opened | null> {
     if (this.answer) return null;
-    el("studio-title").textContent = title;
+    byId("studio-title").textContent = title;
     this.go.textContent = t(sent ? "use" : "start");
-    this.sent = sent;
-    const answer = new Promise<MediaStream | null>((resolve) => { this.answer = resolve; });
+    this.sent = sent?.media ?? null;
+    if (sent) this.wantsCamera = tracksOf(sent.media, "camera").length > 0 || sent.problems.camera !== undefined;
+    const answer = new Promise<Opened | null>((resolve) => { this.answer = resolve; });
     // Browsers older than the element's methods show it in the page.
     if (this.dialog.showModal) this.dialog.showModal();
     else this.dialog.setAttribute("open", "");
-    this.meter = new Meter((level) => { el<HTMLMeterElement>("level").value = level; });
-    if (sent) await this.show(sent);
-    else await this.acquire();
+    this.meter = new Meter((level) => { byId<HTMLMeterElement>("level").value = level; });
+    void (sent && !sent.problems.microphone ? this.show(sent) : this.acquire());
     return answer;
   }
 
-  /** The chosen camera alone. */
-  camera(): Promise<MediaStream> { return openMedia({ video: { ...CAMERA, ...chosen(this.cameras) } }); }
+  /** Closes the dialog and releases the devices, also those that the browser grants later. */
+  cancel(): void { if (this.answer) this.close(null); }
+
+  /** Opens the chosen devices, or the default ones in place of those that were unplugged. */
+  async openDevices(...devices: Device[]): Promise<Opened> {
+    const isChosen = devices.some((device) => this.chosen[device]);
+    const present = isChosen ? (await navigator.mediaDevices.enumerateDevices()).map(({ deviceId }) => deviceId) : [];
+    const constraints = (device: Device, defaults: MediaTrackConstraints) => (
+      devices.includes(device) && { ...defaults, ...(this.chosen[device] && present.includes(this.chosen[device]) && { deviceId: { exact: this.chosen[device] } }) });
+    const { media, errors } = await openAvailableMedia({ audio: constraints("microphone", MICROPHONE), video: constraints("camera", CAMERA) });
+    const stateOf = ({ code }: LongspanError) => STATES[code] ?? "failed";
+    return { media, problems: { ...(errors.audio && { microphone: stateOf(errors.audio) }), ...(errors.video && { camera: stateOf(errors.video) }) } };
+  }
 
   private async acquire(): Promise<void> {
     const asked = ++this.asked;
@@ -61,65 +95,57 @@ export class DeviceDialog {
     this.problem.textContent = t("asking");
     // Phones open one camera at a time.
     this.release(null);
-    const audio = { echoCancellation: true, noiseSuppression: true, autoGainControl: true, ...chosen(this.mics) };
-    const video = this.cameras.value === NONE ? false : { ...CAMERA, ...chosen(this.cameras) };
-    try {
-      const media = await openMedia({ audio, video }).catch((error: LongspanError) => {
-        // Without a camera one can still speak.
-        if (error.code !== "media_missing" || !video) throw error;
-        return openMedia({ audio });
-      });
-      if (asked !== this.asked || !this.answer) return stop(media);
-      await this.show(media);
-    } catch (error) {
-      if (asked !== this.asked) return;
-      const { code, message } = error as LongspanError;
-      const key = `error.${code}`;
-      this.problem.textContent = hasText(key) ? t(key) : t("error.other", message);
-      this.again.hidden = false;
-      this.again.focus();
+    const opened = await (this.wantsCamera ? this.openDevices("microphone", "camera") : this.openDevices("microphone"));
+    if (asked !== this.asked) return stop(opened.media);
+    for (const track of opened.media?.getTracks() ?? []) track.addEventListener("ended", () => { if (opened === this.shown) void this.acquire(); });
+    this.onProblems(opened.problems);
+    await this.show(opened);
+  }
+
+  private async show(opened: Opened): Promise<void> {
+    const { media, problems } = opened;
+    this.shown = opened;
+    this.preview.srcObject = media;
+    this.meter?.listen(media);
+    await this.listDevices();
+    if (opened !== this.shown) return;
+    const sentences = deviceProblems(problems);
+    if (Object.values(problems).includes("denied")) sentences.push(t("allowDevices"));
+    if (sentences.length > 0 && media) sentences.push(t(problems.microphone ? "joinWithCamera" : "joinWithMic"));
+    this.problem.textContent = navigator.mediaDevices ? sentences.join(" ") : t("error.insecure_page");
+    this.again.hidden = sentences.length === 0;
+    this.go.disabled = !media;
+    (media ? this.go : this.again).focus();
+  }
+
+  /** The names of devices are known once the browser allowed their use. */
+  private async listDevices(): Promise<void> {
+    const devices = await navigator.mediaDevices?.enumerateDevices() ?? [];
+    for (const [device, kind] of [["camera", "videoinput"], ["microphone", "audioinput"]] as const) {
+      const options = devices.filter((it) => it.kind === kind && it.deviceId).map(({ label, deviceId }, i) => new Option(label || `${i + 1}`, deviceId));
+      if (device === "camera") options.push(new Option(t("noCamera"), NONE));
+      this.selects[device].replaceChildren(...options);
+      const [track] = tracksOf(this.shown?.media ?? null, device);
+      this.selects[device].value = track ? track.getSettings().deviceId ?? options[0]?.value ?? "" : NONE;
     }
   }
 
-  private async show(media: MediaStream): Promise<void> {
-    this.media = media;
-    this.preview.srcObject = media;
-    this.meter?.listen(media);
-    // The names of devices are known once the browser allowed their use.
-    const devices = await navigator.mediaDevices.enumerateDevices();
-    fill(this.cameras, devices, "videoinput", media.getVideoTracks()[0]);
-    fill(this.mics, devices, "audioinput", media.getAudioTracks()[0]);
-    this.problem.textContent = "";
-    this.go.disabled = false;
-    this.go.focus();
-  }
-
-  private close(media: MediaStream | null): void {
+  private close(opened: Opened | null): void {
     this.asked += 1;
     this.meter?.close();
     this.meter = null;
-    this.release(media);
+    this.release(opened?.media ?? null);
     if (this.dialog.close) this.dialog.close();
     else this.dialog.removeAttribute("open");
-    this.answer?.(media);
+    this.answer?.(opened);
     this.answer = null;
   }
 
   /** Ends what was shown, but for what is used on. */
   private release(kept: MediaStream | null): void {
-    if (this.media !== kept && this.media !== this.sent) stop(this.media);
-    this.media = null;
+    const media = this.shown?.media ?? null;
+    if (media !== kept && media !== this.sent) stop(media);
+    this.shown = null;
     this.preview.srcObject = null;
   }
 }
-
-const chosen = ({ value }: HTMLSelectElement) => (value && value !== NONE ? { deviceId: { exact: value } } : {});
-
-function fill(select: HTMLSelectElement, devices: MediaDeviceInfo[], kind: MediaDeviceKind, used: MediaStreamTrack | undefined): void {
-  const options = devices.filter((device) => device.kind === kind && device.deviceId).map(({ label, deviceId }, i) => new Option(label || `${i + 1}`, deviceId));
-  if (kind === "videoinput") options.push(new Option(t("noCamera"), NONE));
-  select.replaceChildren(...options);
-  select.value = used?.getSettings().deviceId ?? NONE;
-}
-
-function stop(media: MediaStream | null): void { for (const track of media?.getTracks() ?? []) track.stop(); }

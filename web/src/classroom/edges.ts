@@ -1,5 +1,6 @@
 // The edges that this page knows, and which of them are best for the user.
 
+import { edgeAt } from "./address";
 import type { EdgeInfo } from "./api";
 
 export type KnownEdge = EdgeInfo & { up: boolean };
@@ -18,11 +19,7 @@ export class Edges {
   }
 
   /** The edge at a URL, which may have a path. */
-  at(url: string | null): KnownEdge | undefined {
-    if (!url) return undefined;
-    const { origin } = new URL(url);
-    return this.all.find(({ http }) => http && new URL(http).origin === origin);
-  }
+  at(url: string | null): KnownEdge | undefined { return url ? edgeAt(this.all, url) : undefined; }
 
   /** A region's city; its name if no edge tells one. */
   cityOf(region: string): string { return this.all.find((edge) => edge.region === region)?.city || region; }

@@ -1,29 +1,48 @@
-// Breakout rooms. All members stay in the main room too, so that they can be called back.
+// Opening, entering and closing breakout rooms.
 
 import * as schema from "../../client/src/classroom";
-import { element } from "../shared/dom";
-import { nameOf, type LessonContext } from "./context";
+import { byId, h, update } from "../shared/dom";
+import { userToken } from "./api";
+import { groupsFor, groupsOf, seatFor } from "./breakout";
+import type { LessonContext } from "./context";
 import { t } from "./text";
 
 export class Groups {
-  private readonly list = document.getElementById("groups")!;
-  private readonly where = document.getElementById("where") as HTMLAnchorElement;
-  private readonly count = document.getElementById("group-count") as HTMLSelectElement;
-  private readonly divide = document.getElementById("divide") as HTMLButtonElement;
-  private drawn = "";
+  private readonly list = byId("groups");
+  private readonly where = byId<HTMLAnchorElement>("where");
+  private readonly count = byId<HTMLSelectElement>("group-count");
+  private readonly divide = byId("divide");
+
+  /** This page's URL in a breakout room; null: in the main room. */
+  static linkTo(group: string | null): string {
+    const url = new URL(location.href);
+    if (group === null) url.searchParams.delete("group");
+    else url.searchParams.set("group", group);
+    return url.href;
+  }
 
   constructor(private readonly lesson: LessonContext) {
     this.divide.addEventListener("click", () => void (schema.breakoutOf(lesson.state) ? this.callBack() : this.send()));
+    for (const it of [this.list, this.where]) {
+      it.addEventListener("click", (event) => {
+        const link = (event.target as Element).closest("a");
+        if (!link || link.target) return;
+        // Without a reload, which would cost a guest its name.
+        event.preventDefault();
+        lesson.enter(new URL(link.href).searchParams.get("group"));
+      });
+    }
   }
 
   /** Distributes the present members evenly, without the teacher. */
   private async send(): Promise<void> {
-    const { room, names, present } = this.lesson;
+    const { room, names, roster } = this.lesson;
     const count = Number(this.count.value);
     const rooms = Array.from({ length: count }, (_, i) => ({ room: `${room}-${i + 1}`, title: t("group", i + 1) }));
-    if (!await this.lesson.publish(schema.divide({ rooms }))) return;
-    const members = present.members.filter((member) => !names.includes(member));
-    await Promise.all(members.map((member, i) => this.lesson.publish(schema.seat(member, { room: rooms[i % count]!.room }))));
+    const members = [...roster.keys()].filter((member) => !names.includes(member));
+    // Seats first: without one, a member may enter any group.
+    await Promise.all(members.map((member, i) => this.lesson.publish(schema.seat(member, { room: `${room}-${i % count + 1}` }))));
+    await this.lesson.publish(schema.divide({ rooms, inside: true }));
   }
 
   private async callBack(): Promise<void> {
@@ -33,27 +52,33 @@ export class Groups {
   }
 
   draw(): void {
-    const { state, me, names, edge, present, isTeacher } = this.lesson;
-    const breakout = schema.breakoutOf(state);
-    const mine = breakout && names.map((name) => schema.seatOf(state, name)).find((seat) => seat !== null);
-    this.where.hidden = !mine;
-    if (mine) {
-      this.where.textContent = t("yourGroup", mine.room);
-      this.where.href = `${edge}/classroom/${encodeURIComponent(mine.room)}${location.search}`;
-    }
-    this.divide.textContent = breakout ? t("callBack") : t("divide");
-    this.divide.classList.toggle("on", breakout !== null);
-    this.count.disabled = breakout !== null;
+    const { state, names, group, roster, isTeacher } = this.lesson;
+    const groups = groupsOf(state);
+    const allowed = groupsFor(state, names, isTeacher);
+    // A student who came after the rooms were opened is offered the smallest one.
     const seats = schema.seatsOf(state);
-    const drawn = JSON.stringify([breakout, seats, me, isTeacher, present.count, document.documentElement.lang]);
-    if (drawn === this.drawn) return;
-    this.drawn = drawn;
-    const lines = (breakout?.rooms ?? []).map(({ room, title }) => {
-      const members = seats.filter(({ seat }) => seat.room === room).map(({ member }) => nameOf(member));
-      const item = element("li", "");
-      item.append(element("span", String(title ?? room)), element("span", members.join(", ") || t("nobody"), "name dim"));
-      return item;
+    const size = (room: string) => seats.filter(({ seat }) => seat.room === room).length;
+    const mine = isTeacher ? undefined : seatFor(state, names) ?? [...groups].sort((a, b) => size(a.room) - size(b.room))[0];
+    this.where.hidden = !group && !mine;
+    if (group || mine) Object.assign(this.where, group ? this.link(null) : this.link(mine?.room ?? null));
+    update(this.where, [group ? t("inGroup", group.title) : t("yourGroup", mine?.title ?? "")]);
+    this.divide.textContent = groups.length > 0 ? t("callBack") : t("divide");
+    this.divide.classList.toggle("on", groups.length > 0);
+    this.count.disabled = groups.length > 0;
+    const rows = groups.map(({ room, title }) => {
+      const inside = [...roster].filter(([, status]) => status.group === room).map(([member]) => member);
+      const expected = seats.filter(({ member, seat }) => seat.room === room && !inside.includes(member)).map(({ member }) => t("notJoined", this.lesson.nameOf(member)));
+      const members = [...inside.map((member) => this.lesson.nameOf(member)), ...expected].join(", ");
+      const mayJoin = room !== group?.room && allowed.some((it) => it.room === room);
+      return h("li", {}, h("span", {}, title), h("span", { class: "members dim" }, members || t("nobody")), mayJoin && h("a", this.link(room), t("joinGroup")));
     });
-    this.list.replaceChildren(...lines, ...(lines.length === 0 ? [element("li", t("together"), "none")] : []));
+    update(this.list, rows.length > 0 ? rows : [h("li", { class: "none" }, t("together"))]);
+  }
+
+  /** An application may open real rooms instead of groups, which work where no token is needed. */
+  private link(room: string | null): { href: string; target: string } {
+    const { state, edge } = this.lesson;
+    if (room === null || userToken !== null || schema.breakoutOf(state)?.inside) return { href: Groups.linkTo(room), target: "" };
+    return { href: `${edge}/classroom/${encodeURIComponent(room)}${location.search}`, target: "_blank" };
   }
 }

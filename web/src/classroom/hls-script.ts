@@ -1,5 +1,7 @@
 // Loads hls.js, which is larger than the page, when the first picture needs it.
 
+import { after } from "../../client/src/timers";
+
 /** Its path at an edge and its hash, from the build. */
 declare const HLS_SCRIPT: { path: string; integrity: string };
 
@@ -22,7 +24,7 @@ async function fromAny(edges: readonly string[]): Promise<unknown> {
   for (const edge of edges) {
     const attempt = from(edge);
     attempts.push(attempt);
-    const patience = attempts.length === 1 ? [new Promise((resolve) => setTimeout(resolve, PATIENCE_MS))] : [];
+    const patience = attempts.length === 1 ? [new Promise<void>((resolve) => after(PATIENCE_MS, resolve))] : [];
     if (await Promise.race([Promise.any(attempts), attempt, ...patience]).catch(() => null)) break;
   }
   return Promise.any(attempts);

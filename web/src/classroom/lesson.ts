@@ -1,87 +1,105 @@
 // The lesson: the room's messages by the reference schema (docs/classroom.md), sent and received
 // with web/client. Each tab draws from the room's state and keeps none of its own.
+//
+// A hidden page gets no animation frames, so only `draw` waits for one. Every other effect of a message is in `update`.
 
 import * as schema from "../../client/src/classroom";
-import { connect, LongspanError, type Client, type Ev, type Message, type Presence } from "../../client/src/index";
+import { type Client, connect, type Ev, type LongspanError, type Message, type Presence } from "../../client/src/index";
+import { byId } from "../shared/dom";
 import { Tabs } from "../shared/tabs";
 import { userToken } from "./api";
 import { Board } from "./board";
+import { type Group, groupsFor } from "./breakout";
 import { Chat } from "./chat";
+import { type LessonContext, shortName } from "./context";
 import { Groups } from "./groups";
-import { Hands } from "./hands";
+import { OwnStatus } from "./own-status";
+import { People } from "./people";
 import { PollTab } from "./poll";
-import type { LessonContext } from "./context";
 import { canTeach } from "./role";
+import { rosterOf } from "./roster";
 import { t } from "./text";
+
+const NOBODY: Presence = { count: 0, members: [], isWhole: true, joins: 0, leaves: 0 };
 
 export class Lesson implements LessonContext {
   me = "";
   names: string[] = [];
   edge = "";
-  private client: Client | null = null;
   room = "";
-  private readonly role = document.getElementById("role") as HTMLSelectElement;
-  private readonly typedName = document.getElementById("name") as HTMLInputElement;
-  private readonly announcement = document.getElementById("announcement")!;
-  private readonly rule = document.getElementById("rule")!;
-  private readonly count = document.getElementById("here")!;
-  private readonly compose = document.getElementById("compose")!;
+  log = "";
+  group: Group | null = null;
+  present = NOBODY;
+  roster = new Map<string, schema.Status>();
+  streams: ReadonlyMap<string, string> = new Map();
+  private client: Client | null = null;
+  private own: OwnStatus | null = null;
+  /** The breakout room that the user entered. It is in the URL, so that a reload returns there. */
+  private wantedGroup = new URLSearchParams(location.search).get("group");
+  private readonly role = byId<HTMLSelectElement>("role");
+  private readonly typedName = byId<HTMLInputElement>("name");
+  private readonly rule = byId("rule");
   private readonly chat = new Chat(this);
   private readonly board = new Board(this);
-  private readonly hands = new Hands(this);
-  private readonly tabs = [this.chat, this.hands, new Groups(this), this.board, new PollTab(this)];
+  private readonly poll = new PollTab(this);
+  private readonly panels = [this.chat, new People(this), new Groups(this), this.board, this.poll];
+  private readonly tabs = new Tabs(byId("tabs"), () => {
+    // The board needs room to write.
+    byId("main").classList.toggle("writing", !byId("panel-board").hidden);
+    this.draw();
+  });
+  private canUpdate = true;
   private canDraw = true;
 
   /** `changed` is called after each change of the room's state. */
   constructor(private readonly changed: () => void) {
-    new Tabs(document.querySelector("[role=tablist]")!, () => {
-      // The board needs room to write.
-      document.querySelector("main")!.classList.toggle("writing", !document.getElementById("panel-board")!.hidden);
-      this.draw();
-    });
     const asked = new URLSearchParams(location.search).get("as");
     const mayTeach = userToken === null ? null : canTeach(userToken);
     this.role.value = asked === "teacher" || (asked === null && mayTeach) ? "teacher" : "student";
-    this.role.addEventListener("change", () => this.draw());
+    for (const it of [this.role, this.typedName]) it.addEventListener("change", () => this.update());
     // A token says who it is.
-    document.getElementById("who")!.hidden = userToken !== null && mayTeach !== null;
-    this.typedName.parentElement!.hidden = userToken !== null;
-    this.draw();
+    byId("who").hidden = userToken !== null && mayTeach !== null;
+    byId("name-field").hidden = userToken !== null;
+    this.update();
   }
 
   get state(): Client["state"] { return this.client?.state ?? new Map(); }
-  get present(): Presence { return this.client?.presence ?? { count: 0, members: [], isWhole: true, joins: 0, leaves: 0 }; }
   get isTeacher(): boolean { return this.role.value === "teacher"; }
   get name(): string { return this.typedName.value.trim(); }
 
+  /** With tokens, a member cannot choose its name. */
+  nameOf(member: string): string { return (userToken === null && this.roster.get(member)?.name) || shortName(member); }
+
   /** Joins a room, or moves to the first of these edges. */
   join(room: string, edges: string[]): void {
-    if (edges.length === 0) return;
-    this.edge = edges[0]!;
-    if (this.client && this.room === room) return this.client.use(edges);
-    this.client?.close();
-    this.chat.clear();
-    this.room = room;
-    this.me = "";
-    this.names = [];
-    const client = this.client = connect({ urls: edges, room, ...(userToken && { token: userToken }) });
-    client.on("ev", (event) => { if (client === this.client) this.receive(event); });
-    client.on("state", () => this.draw());
-    client.on("presence", () => this.draw());
-    client.on("gap", ({ from, to }) => this.chat.note(t("gap", from, to)));
-    client.on("error", ({ error }) => {
-      // A room that is new takes a moment; the client waits for it.
-      if (client === this.client && error.code !== "unavailable") this.chat.note(error.message);
-    });
-    client.on("status", ({ member, error, phase }) => {
+    if (edges[0] === undefined) return;
+    this.edge = edges[0];
+    if (this.client && this.room === room) {
+      this.client.use(edges);
+      return;
+    }
+    const before = this.client;
+    const client = connect({ urls: edges, room, history: true, ...(userToken && { token: userToken }), onEvent: (event) => {
       if (client !== this.client) return;
-      // `me` keeps the first name.
-      if (member !== null) this.me ||= member;
-      if (member !== null && !this.names.includes(member)) this.names.unshift(member);
-      this.compose.dataset.member = member ?? "";
-      if (phase === "closed" && error) this.chat.note(t("roomLeft", error.message));
-      this.draw();
-    });
+      switch (event.type) {
+        case "ev": return this.receive(event);
+        case "history": return this.chat.restore(event.messages);
+        case "gap": return this.chat.note(t("gap", event.from, event.to));
+        // A room that is new takes a moment; the client waits for it.
+        case "error": return event.error.code === "unavailable" ? undefined : this.chat.note(event.error.message);
+        case "presence": this.present = event.presence; break;
+        case "state":
+          this.log = event.log;
+          this.own?.loaded();
+          break;
+        case "status": this.connected(event.member, event.phase === "closed" ? event.error : null);
+      }
+      this.update();
+    } });
+    Object.assign(this, { client, room, me: "", names: [], log: "", present: NOBODY, own: null });
+    before?.close();
+    this.chat.open(room);
+    this.update();
   }
 
   async publish(message: Message): Promise<boolean> {
@@ -94,36 +112,79 @@ export class Lesson implements LessonContext {
     }
   }
 
-  /** The streams that are published now. */
-  published(streams: ReadonlySet<string>): void {
-    const isNew = [...streams].join() !== [...this.hands.streams].join();
-    this.hands.streams = streams;
-    if (isNew) this.draw();
+  report(status: schema.Status): void { this.own?.change(status); }
+  vote(vote: schema.Vote): void { if (this.own) void this.publish(this.own.withVote(vote)); }
+
+  enter(group: string | null): void {
+    this.wantedGroup = group;
+    history.replaceState(null, "", Groups.linkTo(group));
+    this.update();
   }
 
-  announce(text: string): void { this.announcement.textContent = text; }
+  /** The streams that are published now, with their generations. */
+  published(streams: ReadonlyMap<string, string>): void {
+    if ([...streams].join() !== [...this.streams].join()) this.update();
+    this.streams = streams;
+  }
+
+  bringForward(tab: "board" | "poll"): boolean {
+    const isShown = !this.isTeacher && !this.chat.isTyping;
+    if (isShown) this.tabs.show(`tab-${tab}`);
+    return isShown;
+  }
+
+  announce(text: string): void { byId("announcement").textContent = text; }
+
+  private connected(member: string | null, fatal: LongspanError | null): void {
+    if (member !== null && this.client) {
+      // `me` keeps the first name.
+      this.me ||= member;
+      this.own ??= new OwnStatus(this.client, member);
+      if (!this.names.includes(member)) this.names.unshift(member);
+    }
+    byId("compose").dataset.member = member ?? "";
+    if (!fatal) return;
+    this.log = "";
+    this.chat.note(t("roomLeft", fatal.message));
+  }
 
   private receive(event: Ev): void {
     if (event.topic === "chat" && event.class === "log") this.chat.receive(event);
-    else if (event.class === "ephemeral") this.board.receive(event);
-    else this.draw();
+    if (event.topic === "board") this.board.receive(event);
+    if (event.topic === "poll") this.poll.receive();
+    if (event.class === "state") this.update();
+    else if (event.class === "log") this.draw();
+  }
+
+  /** Acts on the room's state, once per batch of messages. */
+  update(): void {
+    if (!this.canUpdate) return;
+    this.canUpdate = false;
+    queueMicrotask(() => {
+      this.canUpdate = true;
+      this.roster = rosterOf(this.state, this.present.members);
+      this.group = groupsFor(this.state, this.names, this.isTeacher).find(({ room }) => room === this.wantedGroup) ?? null;
+      if (this.log && this.wantedGroup !== null && !this.group) this.enter(null);
+      this.report({ name: this.name || undefined, alias: this.names[0] === this.me ? undefined : this.names[0], group: this.group?.room });
+      this.changed();
+      this.draw();
+    });
   }
 
   /** Draws everything again, at most once a frame. */
-  draw(): void {
+  private draw(): void {
     if (!this.canDraw) return;
     this.canDraw = false;
     requestAnimationFrame(() => {
       this.canDraw = true;
-      const panel = this.rule.parentElement!;
-      panel.classList.toggle("student", !this.isTeacher);
-      panel.classList.toggle("teacher-here", this.isTeacher);
-      for (const tab of this.tabs) tab.draw();
-      this.rule.hidden = !schema.isMuted(this.state, this.me);
-      this.rule.textContent = this.isTeacher ? t("mutedTeacher") : t("muted");
-      const { count } = this.present;
-      this.count.textContent = count > 0 ? t("here", count) : "";
-      this.changed();
+      const { state, me, isTeacher, group, present } = this;
+      byId("class").classList.toggle("student", !isTeacher);
+      byId("class").classList.toggle("teacher-here", isTeacher);
+      for (const panel of this.panels) panel.draw();
+      const isAllMuted = schema.muteOf(state)?.all ?? false;
+      this.rule.hidden = group !== null || !(schema.isMuted(state, me) || (isTeacher && isAllMuted));
+      this.rule.textContent = t(!isAllMuted ? "mutedYou" : isTeacher ? "mutedTeacher" : "muted");
+      byId("here").textContent = present.count > 0 ? t("here", present.count) : "";
     });
   }
 }

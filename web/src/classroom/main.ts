@@ -5,36 +5,40 @@
 import * as schema from "../../client/src/classroom";
 import { EdgeSelector } from "../../client/src/edge-selector";
 import type { Transport, WatchEvent } from "../../client/src/index";
+import { after, type Cancel } from "../../client/src/timers";
+import { byId, update } from "../shared/dom";
 import { chooseLanguage } from "../shared/texts";
 import * as tokens from "../shared/token";
+import { addressOf } from "./address";
 import * as api from "./api";
 import { audienceTransport } from "./audience";
 import { keepAwake } from "./awake";
+import { streamIn } from "./breakout";
 import { Connection } from "./connection";
-import { nameOf } from "./context";
+import { fallbackReason } from "./context";
 import { Edges } from "./edges";
 import { Lesson } from "./lesson";
-import { Stage } from "./stage";
-import { Leavers, programmesOf, tilesOf } from "./stage-plan";
+import { mediaOf } from "./roster";
+import { Stage, type StageTile } from "./stage";
+import { Leavers, programmesOf, type Tile, tilesOf } from "./stage-plan";
 import { Studio } from "./studio";
-import { t, translate } from "./text";
+import { city, t, translate } from "./text";
 
 const REFRESH_MS = 1_000;
 
-const el = <T extends HTMLElement>(id: string) => document.getElementById(id) as T;
 const ui = {
-  room: el<HTMLSelectElement>("room"), stream: el<HTMLSelectElement>("stream"), edge: el<HTMLSelectElement>("edge"),
-  status: el("status"), from: el("from"), transport: el("transport"),
+  room: byId<HTMLSelectElement>("room"), stream: byId<HTMLSelectElement>("stream"), edge: byId<HTMLSelectElement>("edge"),
+  status: byId("status"), from: byId("from"), transport: byId("transport"),
 };
 
 const fragment = new URLSearchParams(location.hash.slice(1));
 const via = new URLSearchParams(location.search).get("via");
-const adminToken = tokens.token();
-const classroom = /^\/classroom\/([^/]+)/.exec(location.pathname);
-const fixedRoom = classroom ? decodeURIComponent(classroom[1]!) : null;
-const onController = fixedRoom === null;
-el("dashboard").hidden = !onController;
-el<HTMLDetailsElement>("connection").open = onController;
+const address = addressOf(location.href);
+const onController = address === null;
+const adminToken = onController ? tokens.token() : null;
+byId("room-name").textContent = address?.room ?? "";
+byId("dashboard").hidden = !onController;
+byId<HTMLDetailsElement>("connection").open = onController;
 
 const edges = new Edges();
 const connection = new Connection(edges);
@@ -50,7 +54,7 @@ const stage = new Stage({
   }),
 });
 const lesson = new Lesson(() => {
-  studio.draw();
+  studio.update();
   show();
 });
 const studio = new Studio(lesson, {
@@ -59,9 +63,9 @@ const studio = new Studio(lesson, {
   live: () => { stage.muted = false; },
 });
 
-chooseLanguage(el<HTMLSelectElement>("language"), (language) => {
+chooseLanguage(byId<HTMLSelectElement>("language"), (language) => {
   translate(language);
-  lesson.draw();
+  lesson.update();
   stage.draw();
   connection.draw();
 });
@@ -69,6 +73,9 @@ chooseLanguage(el<HTMLSelectElement>("language"), (language) => {
 /** The edge in use: that of the first picture. */
 const edgeInUse = () => edges.at(stage.url);
 const edgeName = (url: string) => edges.at(url)?.id ?? url;
+
+/** Edges and paths are no concern of students. */
+const showsNetwork = () => onController || lesson.isTeacher;
 
 function receive(event: WatchEvent): void {
   if (event.type === "delay") connection.delay(event.endToEndMs, event.bufferMs);
@@ -79,7 +86,7 @@ function receive(event: WatchEvent): void {
 
 function fill(select: HTMLSelectElement, options: { value: string; text: string }[], wanted?: string | null): void {
   // One choice is none.
-  select.parentElement!.hidden = options.length < 2 && select !== ui.room;
+  select.parentElement!.hidden = select === ui.room ? !onController : options.length < 2 || (select === ui.edge && !showsNetwork());
   const key = JSON.stringify(options);
   if (select.dataset.options === key) return;
   const keep = wanted ?? select.value;
@@ -97,15 +104,15 @@ async function refresh(): Promise<void> {
     const rooms = await api.rooms(adminToken);
     fill(ui.room, rooms.map(({ room }) => ({ value: room, text: room })), ui.room.value || fragment.get("room"));
   } else {
-    fill(ui.room, [{ value: fixedRoom, text: fixedRoom }]);
+    fill(ui.room, [{ value: address.room, text: address.room }]);
     // Any edge lists all of them; the one that served the page may be lost.
-    edges.update(await api.edges("").catch(() => api.edges((edgeInUse() ?? edges.get(selector.current() ?? ""))?.http ?? "")));
+    edges.update(await api.edges(address.edge).catch(() => api.edges((edgeInUse() ?? edges.get(selector.current() ?? ""))?.http ?? address.edge)));
   }
-  const here = edges.all.find(({ http }) => http && new URL(http).host === location.host);
+  const here = edges.at(address?.edge ?? null) ?? edges.all.find(({ http }) => http && new URL(http).host === location.host);
   // On the controller's page: a region far from the sample's publisher, so that the path is
   // interesting.
   const first = here ?? edges.all.find((edge) => edge.region === "sg") ?? edges.all[0];
-  fill(ui.edge, edges.all.map(({ id, region, city, up }) => ({ value: id, text: `${region} (${up ? city || id : t("edgeDown")})` })),
+  fill(ui.edge, edges.all.map((edge) => ({ value: edge.id, text: `${city(edge.city) || edge.region} (${edge.up ? edge.id : t("edgeDown")})` })),
     ui.edge.value || fragment.get("edge") || first?.id);
 }
 
@@ -137,11 +144,11 @@ function follow(): void {
     mine.close();
     // Whether the edge in use is lost is for the player to decide; until then it is asked again.
     const pause = edgeInUse() === edge ? REFRESH_MS : selector.failed();
-    setTimeout(() => {
+    after(pause, () => {
       if (eventsOf !== key) return;
       eventsOf = "";
       follow();
-    }, pause);
+    });
   });
   lesson.join(ui.room.value, [edge, ...order.filter(({ id }) => id !== edge.id)].map(({ http }) => http).filter(Boolean));
 }
@@ -163,21 +170,28 @@ function show(): void {
   const known = room?.room === ui.room.value ? room : null;
   const onStage = schema.stageOf(lesson.state);
   const streams = leavers.without(performance.now(), known?.streams.map(({ stream }) => stream) ?? [], onStage);
-  const { count, members, isWhole } = lesson.present;
-  const isHere = (member: string) => !isWhole || members.includes(member);
-  lesson.published(new Set(streams));
-  const programmes = programmesOf(streams, onStage);
+  const { count, isWhole } = lesson.present;
+  const { roster, me } = lesson;
+  const group = lesson.group?.number ?? 0;
+  const isHere = (member: string) => !isWhole || (roster.has(member) && roster.get(member)?.group === lesson.group?.room);
+  const speaksInGroup = (member: string) => streams.includes(streamIn(member, group)) || (member === me && studio.isLive);
+  const speakers = group === 0 ? onStage : [...roster.keys()].filter(speaksInGroup).map((member) => ({ member, stage: { audio: true, video: true } }));
+  lesson.published(new Map(known?.streams.filter(({ stream }) => streams.includes(stream)).map(({ stream, generation }) => [stream, generation])));
+  const programmes = group === 0 ? programmesOf(streams, onStage) : [];
   fill(ui.stream, programmes.map((stream) => ({ value: stream, text: stream })), ui.stream.value || fragment.get("stream"));
+  byId("connection").hidden = !showsNetwork();
   const order = urls();
   audience = audienceTransport({ via, members: count, isTeacher: lesson.isTeacher }, audience);
   const tiles = tilesOf({
-    streams, stage: onStage, programme: ui.stream.value || null, isHere, me: lesson.names, nameOf,
+    streams, group, stage: speakers, programme: ui.stream.value || null, isHere, me: lesson.names, nameOf: (member) => lesson.nameOf(member),
     isPublishing: studio.isLive, audience, isMultiplexed: order.every((url) => url.startsWith("https:")),
   });
   document.title = ui.room.value ? `${ui.room.value} · Longspan` : "Longspan";
   if (order.length === 0) return;
   studio.use(order);
-  stage.show(ui.room.value, known ? tiles : [], order, studio.streams);
+  stage.emptyText = group === 0 ? "nothing" : "quietGroup";
+  stage.show(ui.room.value, known ? tiles.map(withMedia) : [], order, studio.streams);
+  showFallback(speakers.map(({ member }) => member));
   if (stage.url !== null) ui.from.textContent = edgeName(stage.url);
   ui.transport.textContent = stage.transport === null ? "–" : { webrtc: "WebRTC", mp4: "MP4", hls: "HLS" }[stage.transport];
   const stream = known?.streams.find(({ stream }) => stream === stage.stream);
@@ -186,15 +200,33 @@ function show(): void {
   if (known.edge === edgeInUse()?.id) connection.show(known.edge, stream);
 }
 
+function withMedia(tile: Tile): StageTile {
+  const { member, stream, isScreen, isMine } = tile;
+  if (member === null || isScreen) return { ...tile, media: {} };
+  const media = mediaOf(schema.statusOf(lesson.state, member), lesson.streams.get(stream));
+  // Only the teacher is shown why another member's device is off.
+  const seen = (state?: schema.DeviceState) => (state && state !== "on" && (isMine || !lesson.isTeacher) ? "off" : state);
+  const isMuted = !lesson.group && schema.isMuted(lesson.state, member);
+  return { ...tile, media: { ...media, camera: seen(media.camera), microphone: isMuted ? "off" : seen(media.microphone) } };
+}
+
+/** A speaker who cannot watch over WebRTC answers late. The teacher is told too: the cause may be her encoder. */
+function showFallback(speakers: string[]): void {
+  const { fallback } = stage;
+  lesson.report({ fallback: speakers.includes(lesson.me) ? fallback : undefined });
+  const other = lesson.isTeacher ? speakers.find((member) => member !== lesson.me && lesson.roster.get(member)?.fallback) : undefined;
+  const theirs = other === undefined ? "" : t("delayedFor", lesson.nameOf(other), fallbackReason(lesson.roster.get(other)?.fallback ?? ""));
+  update(byId("delayed"), [fallback ? t("delayed", fallbackReason(fallback)) : theirs].filter(Boolean));
+}
+
 async function loop(): Promise<void> {
-  clearTimeout(timer);
   void checkEdge();
   let problem = "";
   try {
     await refresh();
   } catch (error) {
     // The page goes on with what it knows: streams do not need the controller.
-    problem = (error as Error).message;
+    problem = showsNetwork() ? (error as Error).message : t("reconnecting");
   }
   if (!problem && !ui.room.value) problem = t("noRoom");
   if (!problem && edges.size === 0) problem = t("noEdge");
@@ -202,18 +234,19 @@ async function loop(): Promise<void> {
   ui.status.className = problem ? "bad" : "";
   follow();
   show();
-  timer = window.setTimeout(loop, REFRESH_MS);
+  cancelLoop?.();
+  cancelLoop = after(REFRESH_MS, loop);
 }
-let timer = 0;
+let cancelLoop: Cancel | undefined;
 
 async function followSwitches(token: string): Promise<void> {
   for (;;) {
     await api.switches(token, (it) => connection.journal.reason(it)).catch(() => { /* asked again */ });
-    await new Promise((resolve) => setTimeout(resolve, REFRESH_MS));
+    await new Promise<void>((resolve) => after(REFRESH_MS, resolve));
   }
 }
 
 keepAwake();
 for (const select of [ui.room, ui.stream, ui.edge]) select.addEventListener("change", () => void loop());
-if (onController && adminToken) void followSwitches(adminToken);
+if (adminToken) void followSwitches(adminToken);
 void loop();

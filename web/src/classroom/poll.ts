@@ -1,48 +1,61 @@
-// A poll: a question, and the votes for each option.
+// A poll: a question, and the votes for each option. A student sees them after voting.
 
 import * as schema from "../../client/src/classroom";
-import { element } from "../shared/dom";
+import { byId, element } from "../shared/dom";
 import { badge, type LessonContext } from "./context";
+import { optionsOf } from "./poll-options";
 import { t } from "./text";
 
 export class PollTab {
-  private readonly poll = document.getElementById("poll")!;
+  private readonly poll = byId("poll");
   private drawn = "";
+  /** The ID of the poll that was last brought forward. */
+  private shown = "";
 
   constructor(private readonly lesson: LessonContext) {
-    const question = document.getElementById("question") as HTMLInputElement;
-    const options = document.getElementById("options") as HTMLInputElement;
-    document.getElementById("ask")!.addEventListener("submit", async (event) => {
+    const question = byId<HTMLInputElement>("question");
+    const options = byId<HTMLTextAreaElement>("options");
+    byId("ask").addEventListener("submit", async (event) => {
       event.preventDefault();
-      const answers = options.value.split(/[,，]/).map((it) => it.trim()).filter(Boolean).slice(0, schema.MAX_OPTIONS);
-      if (!question.value.trim() || answers.length < 2) return;
+      const answers = optionsOf(options.value);
+      const isValid = question.value.trim() !== "" && answers.length >= 2 && answers.length <= schema.MAX_OPTIONS;
+      byId("ask-problem").textContent = isValid ? "" : t("pollIncomplete", schema.MAX_OPTIONS);
+      if (!isValid) return;
       const id = crypto.getRandomValues(new Uint32Array(1))[0]!.toString(16);
       if (await lesson.publish(schema.ask({ id, question: question.value.trim(), options: answers, open: true }))) question.value = options.value = "";
     });
   }
 
+  /** The teacher has changed the poll. */
+  receive(): void {
+    const poll = schema.pollOf(this.lesson.state);
+    if (poll?.open && poll.id !== this.shown && this.lesson.bringForward("poll")) this.shown = poll.id;
+  }
+
   draw(): void {
     const { state, me, isTeacher } = this.lesson;
     const poll = schema.pollOf(state);
-    const counts = poll ? schema.countOf(state, poll) : [];
-    const all = counts.reduce((sum, count) => sum + count, 0);
+    const vote = schema.voteOf(state, me);
+    const mine = vote?.poll === poll?.id ? vote?.option : undefined;
+    const counts = poll && (isTeacher || !poll.open || mine !== undefined) ? schema.countOf(state, poll) : null;
+    const all = counts?.reduce((sum, count) => sum + count, 0) ?? 0;
     badge("poll-count", poll?.open ? all || t("newPoll") : "");
-    const mine = state.get(`vote/${me}`)?.body as schema.Vote | undefined;
     const drawn = JSON.stringify([poll, counts, mine, isTeacher, document.documentElement.lang]);
     if (drawn === this.drawn) return;
     this.drawn = drawn;
     if (!poll) return this.poll.replaceChildren(element("p", t("notAsked"), "dim"));
     const options = poll.options.map((text, option) => {
-      const it = element("button", "", "option", () => void this.lesson.publish(schema.vote(me, { poll: poll.id, option })));
-      const count = counts[option] ?? 0;
-      it.append(element("span", text), element("span", String(count)));
-      it.style.setProperty("--share", `${all ? 100 * count / all : 0}%`);
+      const it = element("button", "", "option", () => this.lesson.vote({ poll: poll.id, option }));
+      const count = counts?.[option];
+      it.append(element("span", text), element("span", String(count ?? "")));
+      it.style.setProperty("--share", `${count ? 100 * count / all : 0}%`);
       it.disabled = !poll.open;
-      it.ariaPressed = String(mine?.poll === poll.id && mine.option === option);
+      it.ariaPressed = String(mine === option);
       return it;
     });
     const row = element("div", "", "row");
-    row.append(element("span", `${all === 1 ? t("oneAnswer") : t("manyAnswers", all)}${poll.open ? "" : ` · ${t("closed")}`}`, "dim"));
+    const total = !counts ? t("voteFirst") : all === 1 ? t("oneAnswer") : t("manyAnswers", all);
+    row.append(element("span", `${total}${poll.open ? "" : ` · ${t("closed")}`}`, "dim"));
     if (isTeacher) {
       row.append(
         element("button", poll.open ? t("closePoll") : t("openPoll"), "", () => void this.lesson.publish(schema.ask({ ...poll, open: !poll.open }))),

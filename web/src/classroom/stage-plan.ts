@@ -2,6 +2,7 @@
 
 import type { Transport } from "../../client/src/index";
 import { screenOf, streamOf, type Stage } from "../../client/src/classroom";
+import { isOfGroup, screenIn, streamIn } from "./breakout";
 
 /** Most pictures at once. */
 export const MAX_TILES = 12;
@@ -26,7 +27,9 @@ export interface Tile {
 export interface Situation {
   /** The streams that are published. */
   streams: readonly string[];
-  /** Members on stage, the first one first. */
+  /** The number of the breakout room that this page is in; 0: the main room. */
+  group: number;
+  /** Members on stage, the first one first; in a breakout room, those who publish there. */
   stage: readonly { member: string; stage: Stage }[];
   /** The programme that the user chose, if any. */
   programme: string | null;
@@ -43,29 +46,29 @@ export interface Situation {
   nameOf(member: string): string;
 }
 
-export function tilesOf({ streams, stage, programme, isHere, me, isPublishing, audience, isMultiplexed, nameOf }: Situation): Tile[] {
-  const programmes = programmesOf(streams, stage);
+export function tilesOf({ streams, group, stage, programme, isHere, me, isPublishing, audience, isMultiplexed, nameOf }: Situation): Tile[] {
+  const programmes = group > 0 ? [] : programmesOf(streams, stage);
   const shown = programmes.find((stream) => stream === programme) ?? programmes[0];
   const tiles: Omit<Tile, "transports">[] = [];
   // Screens come first: they hold text.
   for (const { member, stage: { name } } of stage) {
-    if (streams.includes(screenOf(member))) tiles.push({ stream: screenOf(member), member, name: name ?? nameOf(member), isScreen: true, isLive: true, isMine: me.includes(member) });
+    if (streams.includes(screenIn(member, group))) tiles.push({ stream: screenIn(member, group), member, name: name ?? nameOf(member), isScreen: true, isLive: true, isMine: me.includes(member) });
   }
   if (shown !== undefined) tiles.push({ stream: shown, member: null, name: nameOf(shown), isScreen: false, isLive: true, isMine: false });
   for (const { member, stage: { name } } of stage) {
-    const isLive = streams.includes(streamOf(member));
+    const isLive = streams.includes(streamIn(member, group));
     // Who was called and has left takes no place.
-    if (isLive || isHere(member)) tiles.push({ stream: streamOf(member), member, name: name ?? nameOf(member), isScreen: false, isLive, isMine: me.includes(member) });
+    if (isLive || isHere(member)) tiles.push({ stream: streamIn(member, group), member, name: name ?? nameOf(member), isScreen: false, isLive, isMine: me.includes(member) });
   }
   // Who is called hears the question in time, before the camera is on.
-  const best = isPublishing || stage.some(({ member }) => me.includes(member)) ? "webrtc" : audience;
+  const best = isPublishing || group > 0 || stage.some(({ member }) => me.includes(member)) ? "webrtc" : audience;
   return tiles.slice(0, MAX_TILES).map((tile, i) => ({ ...tile, transports: transportsOf(i, best, isMultiplexed) }));
 }
 
 /** Streams that belong to nobody on stage: one of them is shown at a time. */
 export function programmesOf(streams: readonly string[], stage: Situation["stage"]): string[] {
   const theirs = streamsOf(stage);
-  return streams.filter((stream) => !theirs.includes(stream));
+  return streams.filter((stream) => !theirs.includes(stream) && !isOfGroup(stream));
 }
 
 const streamsOf = (stage: Situation["stage"]) => stage.flatMap(({ member }) => [streamOf(member), screenOf(member)]);

@@ -1,8 +1,10 @@
 // The stage: a tile for each stream, watched with `longspan-client`.
 
 import { watch, type Problem, type Transport, type Viewer, type WatchEvent } from "../../client/src/index";
-import { element, h } from "../shared/dom";
+import type { Status } from "../../client/src/classroom";
+import { byId, element, h, update } from "../shared/dom";
 import { userToken } from "./api";
+import { deviceProblems } from "./context";
 import { loadHlsJs } from "./hls-script";
 import { icon } from "./icons";
 import { tileWidth, type Tile } from "./stage-plan";
@@ -18,21 +20,28 @@ export interface StageEvents {
   changed(): void;
 }
 
+/** A tile, and what its member reports about the camera and the microphone. */
+export type StageTile = Tile & { media: Status };
+
 interface Shown {
-  tile: Tile;
+  tile: StageTile;
   figure: HTMLElement;
   picture: HTMLElement;
+  placeholder: HTMLElement;
   caption: HTMLElement;
   note: HTMLElement;
+  warning: HTMLElement;
   enlarge: HTMLElement;
   viewer: Viewer | null;
   problem: Problem | null;
+  /** The code of the viewer's newest error. */
+  error: string | null;
 }
 
 export class Stage {
-  private readonly tiles = document.getElementById("tiles")!;
-  private readonly notice = document.getElementById("notice")!;
-  private readonly sound = document.getElementById("unmute") as HTMLButtonElement;
+  private readonly tiles = byId("tiles");
+  private readonly notice = byId("notice");
+  private readonly sound = byId("unmute");
   private readonly shown = new Map<string, Shown>();
   private room = "";
   private urls: string[] = [];
@@ -41,6 +50,8 @@ export class Stage {
   /** The stream that the user enlarged; "": none, though there is a screen. */
   private enlarged: string | null = null;
   private first: Shown | null = null;
+  /** What is shown while there are no tiles. */
+  emptyText: "nothing" | "quietGroup" = "nothing";
 
   constructor(private readonly events: StageEvents) {
     this.sound.addEventListener("click", () => {
@@ -57,6 +68,12 @@ export class Stage {
   /** The stream of the first tile that is watched. */
   get stream(): string | null { return this.first?.tile.stream ?? null; }
 
+  /** The code of the error because of which a tile plays over another transport than the WebRTC that it prefers. */
+  get fallback(): string | undefined {
+    const fallsBack = ({ tile, viewer, error }: Shown) => error && tile.transports[0] === "webrtc" && viewer?.transport && viewer.transport !== "webrtc";
+    return [...this.shown.values()].find(fallsBack)?.error ?? undefined;
+  }
+
   get muted(): boolean { return this.isMuted; }
   set muted(muted: boolean) {
     this.isMuted = muted;
@@ -65,7 +82,7 @@ export class Stage {
   }
 
   /** Shows these tiles, from the first of these edges that works. `mine` has what this page sends, by stream. */
-  show(room: string, tiles: readonly Tile[], urls: string[], mine: ReadonlyMap<string, MediaStream>): void {
+  show(room: string, tiles: readonly StageTile[], urls: string[], mine: ReadonlyMap<string, MediaStream>): void {
     const names = new Set(tiles.map(({ stream }) => stream));
     for (const [stream, shown] of this.shown) if (room !== this.room || !names.has(stream)) this.remove(stream, shown);
     this.room = room;
@@ -85,19 +102,29 @@ export class Stage {
     const big = all.length < 2 ? undefined : this.enlarged === null ? all.find(({ tile }) => tile.isScreen) : this.shown.get(this.enlarged);
     this.tiles.classList.toggle("focused", big !== undefined);
     this.resize();
+    // What concerns the whole stage is written across it, and everything else in its tile.
+    const general = all.map(({ problem }) => problem).find((it) => it?.code === "tap" || (all.length === 1 && it?.code !== "refused"));
     for (const shown of all) {
-      const { tile, figure, caption, enlarge, note, problem } = shown;
+      const { tile, figure, placeholder, caption, enlarge, note, problem } = shown;
       const name = tile.isScreen ? t("screenOf", tile.name) : tile.isMine ? t("you", tile.name) : tile.name;
-      if (caption.textContent !== name) caption.textContent = name;
+      const { camera = "on", microphone = "on", speaking = false } = tile.media;
+      const isSpeaking = speaking && microphone === "on";
+      const audio = microphone !== "on" ? { class: "audio is-off", "aria-label": t("isMuted") } : isSpeaking && { class: "audio speaking", "aria-label": t("isSpeaking") };
+      update(caption, [audio && h("span", { role: "img", ...audio }, icon("mic")), name]);
+      figure.classList.toggle("speaking", isSpeaking);
       figure.classList.toggle("big", shown === big);
       enlarge.hidden = all.length < 2;
       enlarge.ariaLabel = shown === big ? t("shrink") : t("enlarge", name);
       enlarge.ariaPressed = String(shown === big);
-      const text = !tile.isLive && !tile.isMine ? t("coming", tile.name) : problem && shown !== this.first ? describe(problem) : "";
+      const isComing = !tile.isLive && !tile.isMine;
+      const problems = deviceProblems(tile.media).join(" ");
+      const text = isComing ? `${t("coming", tile.name)} ${problems}`.trim() : problem && problem !== general ? describe(problem) : "";
       if (note.textContent !== text) note.textContent = text;
+      placeholder.hidden = isComing || (camera === "on" && (shown.viewer !== null || shown.picture.childElementCount > 0));
+      update(placeholder, text || placeholder.hidden ? [] : [h("b", {}, tile.name)]);
+      shown.warning.textContent = isComing ? "" : problems;
     }
-    const problem = this.first?.problem ?? all.find(({ problem }) => problem?.code === "tap")?.problem ?? null;
-    const text = all.length === 0 ? t("nothing") : problem ? describe(problem) : "";
+    const text = all.length === 0 ? t(this.emptyText) : general ? describe(general) : "";
     if (this.notice.textContent !== text) this.notice.textContent = text;
     this.notice.hidden = text === "";
     this.drawSound();
@@ -114,8 +141,10 @@ export class Stage {
     this.tiles.style.setProperty("--tile", `${Math.floor(fits)}px`);
   }
 
-  private add(tile: Tile): Shown {
+  private add(tile: StageTile): Shown {
     const picture = h("div", { class: "picture" });
+    const placeholder = h("div", { class: "placeholder", hidden: true });
+    const warning = element("p", "", "warning");
     const caption = element("figcaption", "");
     const note = element("p", "", "note");
     const enlarge = element("button", "", "enlarge", () => {
@@ -123,8 +152,8 @@ export class Stage {
       this.draw();
     });
     enlarge.append(icon("enlarge"));
-    const figure = h("figure", { class: "tile", "data-stream": tile.stream }, picture, note, caption, enlarge);
-    const shown = { tile, figure, picture, caption, note, enlarge, viewer: null, problem: null };
+    const figure = h("figure", { class: "tile", "data-stream": tile.stream }, picture, placeholder, note, warning, caption, enlarge);
+    const shown = { tile, figure, picture, placeholder, caption, note, warning, enlarge, viewer: null, problem: null, error: null };
     this.shown.set(tile.stream, shown);
     this.tiles.append(figure);
     return shown;
@@ -137,7 +166,7 @@ export class Stage {
     if (mine !== null || tile.isMine || !tile.isLive) {
       shown.viewer?.close();
       shown.viewer = null;
-      shown.problem = null;
+      shown.problem = shown.error = null;
       let video = picture.querySelector("video");
       if (mine === null || mine.getVideoTracks().length === 0) return picture.replaceChildren();
       if (!video) {
@@ -167,6 +196,7 @@ export class Stage {
       shown.problem = event.problem;
       this.draw();
     }
+    if (event.type === "status") shown.error = event.error?.code ?? null;
     if (event.type === "silenced" && !this.isMuted) this.muted = true;
     if (event.type === "moved" || event.type === "status") this.events.changed();
     if (shown === this.first) this.events.first(event);
@@ -179,14 +209,15 @@ export class Stage {
     if (this.enlarged === stream) this.enlarged = null;
   }
 
-  /** Until somebody touched the page there is no sound: the button says so, and is large. */
+  /** Until somebody touched the page there is no sound: the button says so, and stands out. */
   private drawSound(): void {
     const isAsking = this.isMuted && !this.wasTouched;
-    const text = isAsking ? t("tapSound") : this.isMuted ? t("unmute") : t("mute");
+    const text = isAsking ? t("tapSound") : t("speaker");
+    this.sound.ariaPressed = String(!this.isMuted);
     this.sound.hidden = ![...this.shown.values()].some(({ viewer }) => viewer !== null);
     this.sound.className = `${isAsking ? "asking" : ""} ${this.isMuted ? "is-off" : ""}`;
     if (this.sound.textContent !== text) this.sound.replaceChildren(icon("sound"), element("span", text));
   }
 }
 
-const describe = ({ code, detail }: Problem) => t(code, detail);
+const describe = ({ code, detail, reason }: Problem) => (reason === "too_many_transcodes" ? t("transcodeLimit") : t(code, detail));

@@ -1,13 +1,19 @@
 // What this page sends: the member's camera and microphone under the member's name, and a shared screen beside it.
 
 import * as schema from "../../client/src/classroom";
-import { publish, type LongspanError, type Publisher, type PublishEvent } from "../../client/src/index";
+import { type LongspanError, publish, type Publisher, type PublishEvent } from "../../client/src/index";
+import { byId } from "../shared/dom";
 import { userToken } from "./api";
+import { screenIn, streamIn } from "./breakout";
 import type { LessonContext } from "./context";
-import { DeviceDialog } from "./device-dialog";
-import { icon, type Icon } from "./icons";
-import { element } from "../shared/dom";
-import { t, type Key } from "./text";
+import { type Device, DeviceDialog, type Opened, type Problems, stop, tracksOf } from "./device-dialog";
+import { Meter } from "./meter";
+import { drawControls } from "./studio-controls";
+import { type Key, t } from "./text";
+
+/** The level of `Meter` that counts as speech (-42 dB), and the pause that ends it. Each change is a message to the room. */
+const SPEECH_LEVEL = 0.36;
+const SPEECH_PAUSE_MS = 2_000;
 
 export interface StudioEvents {
   /** The edges, best first. */
@@ -19,33 +25,32 @@ export interface StudioEvents {
 }
 
 export class Studio {
-  private readonly dialog = new DeviceDialog();
-  private readonly sending = document.getElementById("sending")!;
-  private readonly buttons = Object.fromEntries(["teach", "mic", "camera", "share", "devices", "leave"].map((id) => (
-    [id, document.getElementById(id) as HTMLButtonElement]))) as Record<"teach" | "mic" | "camera" | "share" | "devices" | "leave", HTMLButtonElement>;
+  private readonly dialog = new DeviceDialog((problems) => {
+    // The teacher learns why an invited student does not appear.
+    if (!this.isLive && !this.lesson.isTeacher) this.problems = problems;
+    this.update();
+  });
   private publisher: Publisher | null = null;
   private screen: Publisher | null = null;
-  /** What the publisher sends. Its tracks belong to this page, which ends them. */
+  /** What the two publishers send. The tracks belong to this page, which ends them. */
   private media: MediaStream | null = null;
+  private screenMedia: MediaStream | null = null;
+  private meter: Meter | null = null;
+  private problems: Problems = {};
   private isMicOn = true;
-  /** The call on stage that was answered, by its revision: each one is asked once. */
-  private answered = 0;
+  private isSpeaking = false;
+  private hasEncoder = true;
+  /** As of the last update: the room, the number of the breakout room, the message log and the invitation to the stage. */
+  private last = { room: "", group: 0, log: "", invitation: null as number | null };
 
   constructor(private readonly lesson: LessonContext, private readonly events: StudioEvents) {
-    const { teach, mic, camera, share, devices, leave } = this.buttons;
-    teach.addEventListener("click", () => void this.ask(lesson.isTeacher ? "teachTitle" : "invited"));
-    mic.addEventListener("click", () => {
-      this.isMicOn = !this.isMicOn;
-      this.note(this.isMicOn ? "micOn" : "micOff");
-      this.draw();
-    });
-    camera.addEventListener("click", () => void this.toggleCamera());
-    share.addEventListener("click", () => void (this.screen ? this.stopScreen() : this.shareScreen()));
-    devices.addEventListener("click", () => void this.changeDevices());
-    leave.addEventListener("click", () => {
-      if (lesson.isTeacher) void lesson.publish(schema.stage(lesson.me, null));
-      this.leave("left");
-    });
+    const on = (id: string, run: () => unknown) => byId(id).addEventListener("click", run);
+    on("teach", () => this.ask(lesson.isTeacher || lesson.group ? "teachTitle" : "invited"));
+    on("mic", () => this.toggleMic());
+    on("camera", () => this.toggleCamera());
+    on("share", () => (this.screen ? this.stopScreen() : this.shareScreen()));
+    on("devices", () => this.changeDevices());
+    on("leave", () => this.leave(t("left")));
   }
 
   get isLive(): boolean { return this.publisher !== null; }
@@ -54,8 +59,8 @@ export class Studio {
   get streams(): Map<string, MediaStream> {
     const streams = new Map<string, MediaStream>();
     const { me } = this.lesson;
-    if (this.publisher && this.media) streams.set(schema.streamOf(me), this.media);
-    if (this.screen?.media) streams.set(schema.screenOf(me), this.screen.media);
+    if (this.media) streams.set(streamIn(me, this.last.group), this.media);
+    if (this.screenMedia) streams.set(screenIn(me, this.last.group), this.screenMedia);
     return streams;
   }
 
@@ -65,155 +70,186 @@ export class Studio {
     this.screen?.use(urls);
   }
 
-  draw(): void {
-    const { state, me, isTeacher } = this.lesson;
-    const call = me === "" ? undefined : state.get(`stage/${me}`);
-    const isCalled = call !== undefined;
-    if (this.isLive && !isCalled && !isTeacher && me !== "") this.leave("left");
-    if (isCalled && !this.isLive && !isTeacher && call.revision > this.answered) {
-      this.answered = call.revision;
-      void this.ask("invited");
-    }
-    const { teach, mic, camera, share, devices, leave } = this.buttons;
-    teach.hidden = this.isLive || me === "" || !(isTeacher || isCalled);
-    teach.replaceChildren(icon("camera"), element("span", isTeacher ? t("teach") : t("back")));
-    for (const it of [mic, camera, leave, devices]) it.hidden = !this.isLive;
-    share.hidden = !this.isLive || !navigator.mediaDevices?.getDisplayMedia;
-    const isMuted = schema.isMuted(state, me);
-    for (const track of this.media?.getAudioTracks() ?? []) track.enabled = this.isMicOn && !isMuted;
-    const hasPicture = (this.media?.getVideoTracks().length ?? 0) > 0;
-    show(mic, "mic", "mic", this.isMicOn && !isMuted);
-    mic.disabled = isMuted;
-    show(camera, "camera", "camera", hasPicture);
-    show(share, "screen", "shareScreen", this.screen !== null);
-    show(devices, "settings", "devices", true);
-    show(leave, "leave", "leave", true);
+  /** Makes what is sent agree with the room's state. It must not wait for anything: the page may be hidden. */
+  update(): void {
+    const { state, me, room, log, isTeacher } = this.lesson;
+    const group = this.lesson.group?.number ?? 0;
+    const invitation = group > 0 ? null : schema.invitationOf(state, me);
+    const before = this.last;
+    // Nobody could remove a student who has lost the room's messages for good.
+    const maySpeak = me !== "" && (isTeacher || (log !== "" && (group > 0 || invitation !== null)));
+    const isRemoved = before.invitation !== null && invitation === null && log === before.log;
+    if (room !== before.room || group !== before.group) this.release(t("left"));
+    else if (!maySpeak || (isRemoved && this.isLive)) this.release(t(isRemoved ? "removed" : "left"));
+    this.last = { room, group, log, invitation };
+    // A log that was lost has taken the teacher's key with it.
+    if (this.isLive && log !== "" && log !== before.log && invitation === null) this.announce();
+    if (maySpeak && !isTeacher && !this.isLive && invitation !== null && invitation !== before.invitation) void this.ask("invited");
+
+    const isMuted = group === 0 && schema.isMuted(state, me);
+    const mayShow = this.hasEncoder && (isTeacher || invitation === null || schema.stageOf(state).find((it) => it.member === me)?.stage.video !== false);
+    for (const track of tracksOf(this.media, "microphone")) track.enabled = this.isMicOn && !isMuted;
+    for (const track of tracksOf(this.screenMedia, "microphone")) track.enabled = !isMuted;
+    if (!mayShow) this.stopScreen();
+    if (!mayShow && tracksOf(this.media, "camera").length > 0) this.setDevice("camera", []);
+
+    const stateOf = (device: Device): schema.DeviceState | undefined => (
+      this.problems[device] ?? (!this.isLive ? undefined : tracksOf(this.media, device).some(({ enabled }) => enabled) ? "on" : "off"));
+    const [camera, microphone] = [stateOf("camera"), stateOf("microphone")];
+    const generation = this.isLive ? this.lesson.streams.get(streamIn(me, group)) : undefined;
+    this.lesson.report({ camera, microphone, speaking: (this.isSpeaking && microphone === "on") || undefined, generation });
+    drawControls({
+      join: this.isLive || !maySpeak ? null : group > 0 ? "speak" : isTeacher ? "teach" : "back",
+      isLive: this.isLive, camera, microphone, isMuted, mayShow, isSharing: this.screen !== null,
+    });
   }
 
   /** Shows the devices, and goes on stage if the user wants to. */
   private async ask(title: Key): Promise<void> {
-    const media = await this.dialog.open(t(title), null);
-    if (media && !this.isLive) this.goLive(media);
-    this.draw();
+    const opened = await this.dialog.open(t(title), null);
+    if (!opened?.media) return;
+    this.isMicOn = true;
+    const publisher = this.publish(streamIn(this.lesson.me, this.last.group), opened.media, "camera", (event) => {
+      if (publisher === this.publisher) this.receive(event);
+    });
+    this.publisher = publisher;
+    let spokeAt = -Infinity;
+    this.meter = new Meter((level) => {
+      if (level >= SPEECH_LEVEL) spokeAt = performance.now();
+      const wasSpeaking = this.isSpeaking;
+      this.isSpeaking = performance.now() - spokeAt < SPEECH_PAUSE_MS;
+      if (this.isSpeaking !== wasSpeaking) this.update();
+    });
+    note("");
+    this.take(opened);
+    this.announce();
+    this.events.live();
+  }
+
+  /** The teacher invites herself: so everybody sees her name, and her place on the stage. */
+  private announce(): void {
+    const { lesson } = this;
+    if (!lesson.isTeacher || this.last.group > 0) return;
+    void lesson.publish(schema.stage(lesson.me, { audio: true, video: tracksOf(this.media, "camera").length > 0, ...(lesson.name && { name: lesson.name }) }));
   }
 
   private async changeDevices(): Promise<void> {
-    const media = await this.dialog.open(t("devices"), this.media);
-    if (media && media !== this.media) await this.send(media);
-    this.draw();
+    const opened = await this.dialog.open(t("devices"), { media: this.media, problems: this.problems });
+    if (opened?.media && opened.media !== this.media) this.take(opened);
   }
 
-  private goLive(media: MediaStream): void {
-    const { lesson } = this;
-    this.media = media;
-    this.isMicOn = true;
-    const publisher = this.publisher = this.publish(schema.streamOf(lesson.me), media, (event) => {
-      if (publisher !== this.publisher) return;
-      if (event.type === "status") this.report(event.phase, event.error);
-      if (event.type === "ended") this.note("deviceEnded", t(event.kind === "audio" ? "mic" : "camera"));
-    });
-    // The teacher calls herself: so everybody sees her name, and her place on the stage.
-    if (lesson.isTeacher) {
-      void lesson.publish(schema.stage(lesson.me, { audio: true, video: media.getVideoTracks().length > 0, ...(lesson.name && { name: lesson.name }) }));
-    }
-    this.events.live();
-    this.events.changed();
+  private publish(stream: string, media: MediaStream, content: "camera" | "screen", onEvent: (event: PublishEvent) => void): Publisher {
+    return publish({ urls: this.events.urls(), room: this.lesson.room, stream, media, content, onEvent, ...(userToken && { token: userToken }) });
   }
 
-  private publish(stream: string, media: MediaStream, onEvent: (event: PublishEvent) => void): Publisher {
-    return publish({ urls: this.events.urls(), room: this.lesson.room, stream, media, onEvent, ...(userToken && { token: userToken }) });
+  private receive(event: PublishEvent): void {
+    if (event.type === "ended") this.setDevice(event.kind === "audio" ? "microphone" : "camera", [], "missing");
+    if (event.type === "degraded") this.withoutEncoder();
+    if (event.type !== "status") return;
+    const { phase, error } = event;
+    if (phase === "closed" && error) this.leave(describe(error));
+    else if (phase === "open") note(t("live"));
+    else if (error) note(describe(error));
+    else if (phase === "reconnecting") note(t("reconnecting"));
   }
 
-  private report(phase: Publisher["phase"], error: LongspanError | null): void {
-    if (phase === "closed" && error) {
-      this.leave(null);
-      this.sending.textContent = describe(error);
-    } else if (phase === "open") this.note("live");
-    else if (error) this.sending.textContent = describe(error);
-    else if (phase === "reconnecting") this.note("reconnecting");
+  private withoutEncoder(): void {
+    this.hasEncoder = false;
+    this.setDevice("camera", [], "unsupported");
   }
 
-  private leave(why: Key | null): void {
-    this.stopScreen();
-    this.publisher?.close();
-    stop(this.media);
-    this.publisher = this.media = null;
-    if (why) this.note(why);
-    this.draw();
-    this.events.changed();
+  private leave(why: string): void {
+    this.release(why);
+    this.changed();
+  }
+
+  /** Stops sending, and releases every device, including those of an open dialog. */
+  private release(why: string): void {
+    const { lesson, publisher, last } = this;
+    this.dialog.cancel();
+    this.problems = {};
+    if (!publisher) return;
+    const { screen, media, screenMedia, meter } = this;
+    this.publisher = this.screen = this.media = this.screenMedia = this.meter = null;
+    this.isSpeaking = false;
+    for (const it of [media, screenMedia]) stop(it);
+    for (const it of [publisher, screen, meter]) it?.close();
+    note(why);
+    if (lesson.isTeacher && lesson.room === last.room && last.group === 0) void lesson.publish(schema.stage(lesson.me, null));
+  }
+
+  private async toggleMic(): Promise<void> {
+    const isOpen = tracksOf(this.media, "microphone").length > 0;
+    this.isMicOn = !isOpen || !this.isMicOn;
+    if (!isOpen) await this.openDevice("microphone");
+    this.changed();
   }
 
   /** A camera that is off is released, so that its light goes out. */
   private async toggleCamera(): Promise<void> {
-    const { media } = this;
-    if (!media) return;
-    const [picture] = media.getVideoTracks();
-    if (picture) {
-      await this.send(new MediaStream(media.getAudioTracks()));
-      this.note("cameraOff");
-    } else {
-      const camera = await this.dialog.camera().catch((error: LongspanError) => {
-        this.sending.textContent = describe(error);
-        return null;
-      });
-      if (!camera) return;
-      if (media !== this.media) return stop(camera);
-      await this.send(new MediaStream([...media.getAudioTracks(), ...camera.getVideoTracks()]));
-      this.note("cameraOn");
-    }
-    this.draw();
+    if (tracksOf(this.media, "camera").length > 0) this.setDevice("camera", []);
+    else await this.openDevice("camera");
   }
 
-  /** Sends something else, and ends the tracks that are not sent any more. */
-  private async send(media: MediaStream): Promise<void> {
-    const before = this.media?.getTracks() ?? [];
+  private async openDevice(device: Device): Promise<void> {
+    const { publisher } = this;
+    const { media, problems } = await this.dialog.openDevices(device);
+    if (publisher && publisher === this.publisher) this.setDevice(device, tracksOf(media, device), problems[device]);
+    else stop(media);
+  }
+
+  private setDevice(device: Device, tracks: MediaStreamTrack[], problem?: schema.DeviceState): void {
+    const other = tracksOf(this.media, device === "camera" ? "microphone" : "camera");
+    this.take({ media: new MediaStream([...other, ...tracks]), problems: { ...this.problems, [device]: problem } });
+  }
+
+  /** Sends other tracks, and ends those that are not sent any more. */
+  private take({ media, problems }: Opened): void {
+    for (const track of this.media?.getTracks() ?? []) if (!media?.getTracks().includes(track)) track.stop();
     this.media = media;
-    await this.publisher?.replace(media);
-    for (const track of before) if (!media.getTracks().includes(track)) track.stop();
-    this.events.changed();
+    this.problems = { ...problems, ...(!this.hasEncoder && { camera: "unsupported" }) };
+    this.meter?.listen(media);
+    // Before the tracks are sent, so that a muted microphone stays muted.
+    this.changed();
+    // It fails only for a connection that has closed meanwhile, and the next one gets the new tracks.
+    if (media && media === this.media) this.publisher?.replace(media).catch(() => {});
   }
 
   private async shareScreen(): Promise<void> {
+    const { publisher } = this;
     // The user may change their mind: that is no error.
     const media = await navigator.mediaDevices.getDisplayMedia({ video: { frameRate: { max: 15 } }, audio: true }).catch(() => null);
-    if (!media || !this.isLive) return stop(media);
+    if (!media || !publisher || publisher !== this.publisher || this.screen) return stop(media);
     // Text stays sharp, and moves less smoothly.
     for (const track of media.getVideoTracks()) track.contentHint = "detail";
-    const screen = this.screen = this.publish(schema.screenOf(this.lesson.me), media, (event) => {
+    const screen = this.publish(screenIn(this.lesson.me, this.last.group), media, "screen", (event) => {
       if (screen !== this.screen) return;
-      if (event.type === "media") this.events.changed();
-      if (event.type === "status" && event.phase === "closed" && event.error) {
-        this.sending.textContent = describe(event.error);
-        this.stopScreen();
-      }
+      const error = event.type === "degraded" || (event.type === "status" && event.phase === "closed") ? event.error : null;
+      if (error?.code === "unsupported_codec") this.withoutEncoder();
+      else if (error) note(describe(error));
       // The browser has a button of its own that ends it.
-      if (event.type === "ended" && event.kind === "video") this.stopScreen();
+      if (error || (event.type === "ended" && event.kind === "video")) this.stopScreen();
     });
-    this.draw();
-    this.events.changed();
+    [this.screen, this.screenMedia] = [screen, media];
+    this.changed();
   }
 
   private stopScreen(): void {
-    const { screen } = this;
+    const { screen, screenMedia } = this;
     if (!screen) return;
-    this.screen = null;
-    stop(screen.media);
+    this.screen = this.screenMedia = null;
+    stop(screenMedia);
     screen.close();
-    this.draw();
-    this.events.changed();
+    this.changed();
   }
 
-  private note(key: Key, ...values: string[]): void { this.sending.textContent = t(key, ...values); }
+  private changed(): void {
+    this.update();
+    this.events.changed();
+  }
 }
 
-function stop(media: MediaStream | null): void { for (const track of media?.getTracks() ?? []) track.stop(); }
-
-function show(button: HTMLButtonElement, name: Icon, label: Key, isOn: boolean): void {
-  button.classList.toggle("is-off", !isOn);
-  button.ariaPressed = button.id === "leave" || button.id === "devices" ? null : String(isOn);
-  button.title = button.ariaLabel = t(label);
-  if (button.childElementCount === 0) button.append(icon(name));
-}
+function note(text: string): void { byId("sending").textContent = text; }
 
 /** A publishing error, with advice where there is any. */
 function describe({ code, message }: LongspanError): string {

@@ -54,7 +54,7 @@ export interface StreamChange { room: string; tenant: string; stream: string; ed
 /** The answer to a dry run. Which fields there are depends on what is asked. */
 export interface Preview {
   paths?: PathChange[]; stay?: PathChange[]; streams?: StreamChange[] | string[]; more_streams?: number;
-  edges?: string[]; groups?: unknown[];
+  edges?: string[]; groups?: unknown[]; warnings?: string[];
   takers?: string[]; members?: number; viewers?: number; publishers?: number; refused?: string | null;
 }
 
@@ -63,7 +63,7 @@ const escape = encodeURIComponent;
 export class Api {
   constructor(readonly token: string) {}
 
-  private get<T>(path: string): Promise<T> { return request<T>(`/api/v1${path}`, this.token); }
+  private get<T>(path: string): Promise<T> { return request<T>(`api/v1${path}`, this.token); }
 
   nodes = () => this.get<Node[]>("/nodes");
   links = () => this.get<Link[]>("/links");
@@ -75,9 +75,9 @@ export class Api {
 
   /** Asks for a change, or for its dry run. */
   post = <T>(path: string[], body: object) =>
-    request<T>(`/api/v1/${path.map(escape).join("/")}`, this.token, body);
+    request<T>(`api/v1/${path.map(escape).join("/")}`, this.token, body);
 
   /** The latest events, and each that follows, until the connection ends. */
   events = (recent: number, onEvent: (event: Event) => void) =>
-    followEvents<Event>(`/api/v1/events?recent=${recent}`, this.token, onEvent);
+    followEvents<Event>(`api/v1/events?recent=${recent}`, this.token, onEvent);
 }

@@ -57,7 +57,7 @@ export const chinese: Record<Key, string> = {
   "moves.nothing": "没有流或路径受到影响。", "moves.streams": "切换路径的流：{0}",
   "moves.lost": "无法到达某个边缘节点的流：{0}", "moves.paths": "变更的路径：{0}",
   "moves.stay": "保持不变的路径（无替代路径）：{0}", "moves.edges": "改接其他中继的边缘节点：{0}",
-  "moves.groups": "迁往其他中继的放置组：{0}", "moves.members": "重定向到 {1} 的成员：{0}",
+  "moves.groups": "该中继将退出的放置组：{0}", "moves.members": "重定向到 {1} 的成员：{0}",
   "moves.viewers": "可保留至排空期限的观众：{0}", "moves.publishers": "保留至推流结束的发布者：{0}",
   "moves.refused": "该请求将被拒绝：{0}", "moves.list": "显示明细", "moves.back": "流量可能会重新经过此处。",
 

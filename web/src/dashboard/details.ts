@@ -94,7 +94,7 @@ function ofRoom(tenant: string, name: string, view: View): Details | null {
     children: [
       room.streams.length === 0 && h("p", { class: "dim" }, t("noStream")),
       // The lesson's page takes the token from this tab.
-      watch && h("p", {}, h("a", { href: `/lesson#room=${encodeURIComponent(name)}` }, t("watch"))),
+      watch && h("p", {}, h("a", { href: `lesson#room=${encodeURIComponent(name)}` }, t("watch"))),
       ...(view.trace?.streams ?? []).map(ofStream),
     ],
   };

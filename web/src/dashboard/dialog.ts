@@ -108,6 +108,7 @@ export function moves(answers: Preview[]): Child[] {
     streams.length > lost.length && h("li", {}, t("moves.streams", streams.length - lost.length + more)),
     paths.length > 0 && h("li", {}, t("moves.paths", paths.length)), stay.length > 0 && h("li", {}, t("moves.stay", stay.length)),
     edges.length > 0 && h("li", {}, t("moves.edges", edges.join(", "))), groups.length > 0 && h("li", {}, t("moves.groups", groups.length)),
+    ...all(({ warnings }) => warnings).map((warning) => h("li", { class: "state bad" }, warning)),
   ];
   if (!lines.some(Boolean)) return [t("moves.nothing")];
   const rows = [...streams.map(ofStream), ...[...paths, ...stay].map(ofPath)];

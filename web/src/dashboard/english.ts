@@ -55,7 +55,7 @@ export const english = {
   "moves.nothing": "No streams or paths are affected.", "moves.streams": "Streams rerouted: {0}",
   "moves.lost": "Streams that lose their path to an edge: {0}", "moves.paths": "Paths changed: {0}",
   "moves.stay": "Paths unchanged (no alternative): {0}", "moves.edges": "Edges reattached to another relay: {0}",
-  "moves.groups": "Placement groups moved to another relay: {0}", "moves.members": "Members redirected to {1}: {0}",
+  "moves.groups": "Placement groups that the relay leaves: {0}", "moves.members": "Members redirected to {1}: {0}",
   "moves.viewers": "Viewers that can stay until the deadline: {0}", "moves.publishers": "Publishers that stay until their streams end: {0}",
   "moves.refused": "This request will be rejected: {0}", "moves.list": "Show details", "moves.back": "Traffic may be routed through it again.",
 

@@ -27,7 +27,7 @@ const el = <T extends Element = HTMLElement>(id: string) => document.getElementB
 
 // Addresses with a room or an edge were those of the lesson's page.
 const fragment = new URLSearchParams(location.hash.slice(1));
-if (["room", "edge", "stream"].some((name) => fragment.has(name))) location.replace(`/lesson${location.search}${location.hash}`);
+if (["room", "edge", "stream"].some((name) => fragment.has(name))) location.replace(`lesson${location.search}${location.hash}`);
 else start();
 
 function start(): void {

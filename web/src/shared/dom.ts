@@ -1,5 +1,8 @@
 // Creating elements. Text is always text, never HTML.
 
+/** An element of the page's HTML. */
+export const byId = <T extends HTMLElement = HTMLElement>(id: string) => document.getElementById(id) as T;
+
 /** Creates an element with text, a class and a click handler. */
 export function element<K extends keyof HTMLElementTagNameMap>(name: K, text: string, kind = "", click?: () => void): HTMLElementTagNameMap[K] {
   const it = document.createElement(name);

@@ -17,6 +17,9 @@ export class Tabs {
     }
   }
 
+  /** Shows a tab by its element's ID, and leaves the focus where it is. */
+  show(id: string): void { this.choose(this.tabs.findIndex((tab) => tab.id === id)); }
+
   private choose(at: number): void {
     for (const [i, tab] of this.tabs.entries()) {
       tab.setAttribute("aria-selected", String(i === at));

@@ -8,7 +8,7 @@ const answers = new Map<string, { at: number; isListed: Promise<boolean | null> 
 /** Edges that were in their own lists. Others have another address than users see, and tell nothing. */
 const listed = new Set<string>();
 
-/** Asks the edge at an origin. False only if it is drained. */
+/** Asks the edge at a URL. False only if it is drained. */
 export async function takesUsers(edge: string): Promise<boolean> {
   const known = answers.get(edge);
   const answer = known && performance.now() - known.at < FRESH_MS ? known : { at: performance.now(), isListed: ask(edge) };

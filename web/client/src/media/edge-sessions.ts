@@ -1,5 +1,6 @@
 // The driver of `Sessions`: WebRTC sessions at edges, and timers. It decides nothing.
 
+import { Alarm, type Cancel, every } from "../timers.js";
 import { takesUsers } from "./edge-list.js";
 import { Sessions, type Failure, type Input, type SessionsPhase } from "./sessions.js";
 import { Peer } from "./peer.js";
@@ -13,6 +14,8 @@ export interface EdgeSessionsOptions {
   room: string;
   stream: string;
   token?: Token | undefined;
+  /** The query of the next offer's URL, with its question mark. */
+  query?(): string;
   /** Adds what is sent or received. */
   prepare(connection: RTCPeerConnection): void;
   /** This session is used from now on; `why` as in `Output`. */
@@ -30,8 +33,8 @@ export class EdgeSessions {
   private readonly peers = new Map<number, Peer>();
   private current: Peer | null = null;
   private readonly used = new WeakSet<Peer>();
-  private timer: ReturnType<typeof setTimeout> | undefined;
-  private readonly leaving: ReturnType<typeof setInterval>;
+  private readonly alarm = new Alarm(() => this.handle({ on: "timer" }));
+  private readonly stopChecks: Cancel = every(LEAVING_MS, () => void this.checkLeaving());
   private readonly listening = new AbortController();
   private isRunning = false;
 
@@ -44,7 +47,6 @@ export class EdgeSessions {
     (navigator as { connection?: EventTarget }).connection?.addEventListener("change", changed, { signal });
     // The edge ends the sessions of a page that is left at once.
     addEventListener("pagehide", ({ persisted }) => { if (!persisted) this.close(); }, { signal });
-    this.leaving = setInterval(() => void this.checkLeaving(), LEAVING_MS);
   }
 
   /** The session in use. */
@@ -53,11 +55,13 @@ export class EdgeSessions {
   /** The edges there are now, best first. */
   use(urls: readonly string[]): void { this.handle({ on: "edges", urls }); }
 
+  /** Replaces the session in use with a new one, make before break. */
+  renew(): void { this.handle({ on: "renew" }); }
+
   close(): void {
     this.handle({ on: "close" });
     this.listening.abort();
-    clearInterval(this.leaving);
-    clearTimeout(this.timer);
+    this.stopChecks();
   }
 
   private handle(input: Input): void {
@@ -74,13 +78,11 @@ export class EdgeSessions {
       }
     }
     this.isRunning = false;
-    clearTimeout(this.timer);
-    const due = this.core.due();
-    if (due < Infinity) this.timer = setTimeout(() => this.handle({ on: "timer" }), Math.max(0, Math.ceil(due - performance.now())));
+    this.alarm.set(this.core.due());
   }
 
   private async open(session: number, edge: string): Promise<void> {
-    const { protocol, room, stream, token, prepare } = this.options;
+    const { protocol, room, stream, token, query, prepare } = this.options;
     const report = (input: Input) => queueMicrotask(() => this.handle(input));
     const failed = (code: string, message: string) => report({ on: "ended", session, failure: { status: 0, code, message } });
     let peer: Peer;
@@ -98,7 +100,7 @@ export class EdgeSessions {
     this.peers.set(session, peer);
     try {
       const current = typeof token === "function" ? await token() : token;
-      await peer.open(endpoint(edge, protocol, room, stream), current);
+      await peer.open(endpoint(edge, protocol, room, stream) + (query?.() ?? ""), current);
     } catch (error) {
       failed("token_missing", `failed to get a token: ${(error as Error).message}`);
     }

@@ -1,7 +1,10 @@
 // A connection to an edge's live fragmented MP4. Splits it into boxes and reads the origin's clock
 // of each fragment. Media is buffered until a sink takes it.
 
+import { LongspanError } from "../error.js";
+import { after } from "../timers.js";
 import { BoxReader, codecs, decodeTime, producerTime, timescales } from "./mp4.js";
+import { refusal } from "./signalling.js";
 
 /** Most media buffered before a sink takes it, in bytes. More makes the feed fail. */
 const MAX_BUFFERED = 64 << 20;
@@ -17,7 +20,7 @@ export interface MediaInfo { init: Uint8Array[]; codecs: string[]; scales: Map<n
 export interface FeedEvents {
   /** Media arrived; `originMs`: the origin's wall clock of it, or null if unknown. */
   media(originMs: number | null): void;
-  ended(why: string): void;
+  ended(why: LongspanError): void;
 }
 
 /** Receives the media of a feed. */
@@ -39,11 +42,12 @@ export class Feed {
   private closed = false;
 
   constructor(url: Promise<string>, private readonly events: FeedEvents) {
-    const timeout = setTimeout(() => this.stop.abort(new Error(`no response within ${ANSWER_MS} ms`)), ANSWER_MS);
-    this.read(url, () => clearTimeout(timeout))
-      .then(() => "the edge closed the stream", (error: Error) => error.message)
+    const cancelTimeout = after(ANSWER_MS, () => this.stop.abort(new Error(`no response within ${ANSWER_MS} ms`)));
+    const lost = (message: string) => new LongspanError("connection_lost", message);
+    this.read(url, cancelTimeout)
+      .then(() => lost("the edge closed the stream"), (error: Error) => (error instanceof LongspanError ? error : lost(error.message)))
       .then((why) => {
-        clearTimeout(timeout);
+        cancelTimeout();
         if (!this.closed) events.ended(why);
       });
   }
@@ -64,8 +68,8 @@ export class Feed {
     const response = await fetch(await url, { redirect: "error", signal: this.stop.signal });
     gotResponse();
     if (!response.ok || !response.body) {
-      const body = await response.json().catch(() => ({})) as { message?: string };
-      throw new Error(body.message ?? `HTTP ${response.status}`);
+      const { code, message } = await refusal(response);
+      throw new LongspanError(code, message);
     }
     const boxes = new BoxReader();
     const reader = response.body.getReader();

@@ -1,8 +1,10 @@
 // Fetches a stream's HLS files from whichever edge answers. All edges have the same files under the same names, so a
 // request that one does not answer is repeated at the next, and the player plays on from its buffer.
 
+import { after, type Cancel } from "../timers.js";
 import type { Token } from "./edge-sessions.js";
 import { join } from "./mp4.js";
+import { type Refusal, refusal } from "./signalling.js";
 
 /** After this long without a byte the next edge is asked, too. A part comes every 334 ms, and players hold four. */
 export const SILENCE_MS = 700;
@@ -29,8 +31,14 @@ export class HlsEdges {
   private preferred: string | undefined;
   private currentToken: Promise<string | undefined> | null = null;
 
-  /** `folder`: `hls/ROOM/STREAM`. `moved` is called with each edge that is asked first from then on. */
-  constructor(private readonly folder: string, private readonly token: Token | undefined, private readonly moved: (edge: string, why: string) => void) {}
+  /**
+   * `folder`: `hls/ROOM/STREAM`. `moved` is called with each edge that is asked first from then on, and
+   * `failed` when no edge can serve a file.
+   */
+  constructor(
+    private readonly folder: string, private readonly token: Token | undefined,
+    private readonly moved: (edge: string, why: string) => void, private readonly failed?: (why: Refusal) => void,
+  ) {}
 
   /** The edges there are now, best first. The one in use stays unless another one has become the best. */
   use(urls: readonly string[]): void {
@@ -44,6 +52,7 @@ export class HlsEdges {
   /** `file`: its name and query. Rejects only if the application gives no token. */
   async get(file: string, signal: AbortSignal): Promise<Answer> {
     const answer = await this.race(await this.withToken(file), signal);
+    if (answer.status === 503) this.failed?.(await refusal(new Response(answer.body, { status: 503 })));
     if (answer.status !== 401 || typeof this.token !== "function") return answer;
     // It has expired. Asking the application for each request would be six times a second.
     this.currentToken = null;
@@ -69,18 +78,18 @@ export class HlsEdges {
     const patience = file.includes(".m3u8") && !file.includes("_HLS_part=") ? SEGMENTS_SILENCE_MS : SILENCE_MS;
     const asked = new Set<string>();
     const done = new AbortController();
-    let silence: ReturnType<typeof setTimeout> | undefined;
+    let cancelWait: Cancel | undefined;
     return new Promise((resolve) => {
       const finish = (answer: Answer, why = "") => {
         if (done.signal.aborted) return;
         done.abort();
-        clearTimeout(silence);
+        cancelWait?.();
         if (answer.status === 200) this.move(inUse, answer.edge, why);
         resolve(answer);
       };
       const wait = () => {
-        clearTimeout(silence);
-        if (!done.signal.aborted) silence = setTimeout(askNext, patience);
+        cancelWait?.();
+        if (!done.signal.aborted) cancelWait = after(patience, askNext);
       };
       const askNext = () => { if (others.length > 0 && asked.size < MAX_PARALLEL) void ask(others.shift()!); };
       const ask = async (edge: string) => {
@@ -91,7 +100,7 @@ export class HlsEdges {
         // What it refuses, others would refuse, too.
         if (edge === inUse && answer.status > 0 && answer.status < 500) return finish(answer, "drained");
         if (answer.status === 200 && !asked.has(inUse)) return finish(answer, "connection lost");
-        if (answer.status === 200) return void setTimeout(() => finish(answer, "no data"), GRACE_MS);
+        if (answer.status === 200) return void after(GRACE_MS, () => finish(answer, "no data"));
         asked.delete(edge);
         askNext();
         if (asked.size === 0) finish(answer);

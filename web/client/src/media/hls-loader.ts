@@ -1,6 +1,7 @@
 // Takes the place of hls.js's own requests, which know one edge only.
 
 import type { HlsConfig, Loader, LoaderCallbacks, LoaderConfiguration, LoaderContext, LoaderStats } from "hls.js";
+import { after, type Cancel } from "../timers.js";
 import type { HlsEdges } from "./hls-edges.js";
 
 /** Where hls.js believes the files to be, whichever edge has them. Nothing is requested there (RFC 6761 §6.4). */
@@ -17,7 +18,7 @@ export function loaderOf(edges: HlsEdges): HlsConfig["loader"] {
     /** Null once hls.js has been told how it ended. */
     private callbacks: LoaderCallbacks<LoaderContext> | null = null;
     private readonly request = new AbortController();
-    private timer: ReturnType<typeof setTimeout> | undefined;
+    private cancelTimeout: Cancel | undefined;
     private age = 0;
 
     load(context: LoaderContext, { loadPolicy }: LoaderConfiguration, callbacks: LoaderCallbacks<LoaderContext>): void {
@@ -25,7 +26,7 @@ export function loaderOf(edges: HlsEdges): HlsConfig["loader"] {
       this.context = context;
       this.callbacks = callbacks;
       stats.loading.start = performance.now();
-      this.timer = setTimeout(() => this.end()?.onTimeout(stats, context, null), loadPolicy.maxLoadTimeMs);
+      this.cancelTimeout = after(loadPolicy.maxLoadTimeMs, () => this.end()?.onTimeout(stats, context, null));
       const fail = (code: number, text: string) => this.end()?.onError({ code, text }, context, null, stats);
       edges.get(context.url.slice(FOLDER.length), this.request.signal).then(({ status, body, age }) => {
         if (status !== 200) return fail(status, new TextDecoder().decode(body) || "no edge is reachable");
@@ -51,7 +52,7 @@ export function loaderOf(edges: HlsEdges): HlsConfig["loader"] {
     private end(): LoaderCallbacks<LoaderContext> | null {
       const { callbacks } = this;
       this.callbacks = null;
-      clearTimeout(this.timer);
+      this.cancelTimeout?.();
       this.request.abort();
       return callbacks;
     }

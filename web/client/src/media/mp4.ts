@@ -79,7 +79,7 @@ export function timescales(moov: Uint8Array): Map<number, number> {
 }
 
 /**
- * The codecs of a `moov`'s tracks, as in a MIME type (RFC 6381 §3.3): `avc1.64001f`, `mp4a.40.2`.
+ * The codecs of a `moov`'s tracks, as in a MIME type (RFC 6381 §3.3): `avc1.64001f`, `mp4a.40.2`, `opus`.
  * Of others only the sample entry's name is given.
  */
 export function codecs(moov: Uint8Array): string[] {
@@ -95,6 +95,7 @@ export function codecs(moov: Uint8Array): string[] {
     }
     if (entry.type === "hvc1") return hevc(child(entry.data, "hvcC", 8 + 78).subarray(8));
     if (entry.type === "av01") return av1(child(entry.data, "av1C", 8 + 78).subarray(8));
+    if (entry.type === "Opus") return "opus";
     return entry.type === "mp4a" ? `mp4a.${audioObject(child(entry.data, "esds", 8 + 28))}` : entry.type;
   });
 }

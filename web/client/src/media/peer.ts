@@ -1,6 +1,7 @@
 // One WebRTC session at an edge: its RTCPeerConnection, and the HTTP requests about it.
 
-import { end, offer, restart, withFragment, type Refusal, type Session } from "./signalling.js";
+import { type Cancel, every } from "../timers.js";
+import { edgeOf, end, offer, restart, withFragment, withStereo, type Refusal, type Session } from "./signalling.js";
 
 /** How often received bytes are read, and after how long without any the session is silent. Backbones reroute within 300 ms. */
 const CHECK_MS = 200;
@@ -27,7 +28,7 @@ export class Peer {
   /** How often in a row nothing came. Counted, because a suspended device makes no checks. */
   private silentChecks = 0;
   private isFlowing = false;
-  private readonly checks: ReturnType<typeof setInterval>;
+  private readonly stopChecks: Cancel;
 
   /**
    * `counted`: whose received bytes say that it works. A viewer counts media; a publisher everything, for the edge
@@ -43,7 +44,7 @@ export class Peer {
       if (connection.connectionState === "failed") this.end({ status: 0, code: "blocked", message: "lost the connection to the edge" });
       if (connection.connectionState === "closed") this.end({ status: 0, code: "ended", message: "the edge closed the session" });
     };
-    this.checks = setInterval(() => void this.check(), CHECK_MS);
+    this.stopChecks = every(CHECK_MS, () => void this.check());
   }
 
   /** Offers the session to an edge. Candidates need not be sent: the edge has a public address, and learns ours from the checks. */
@@ -51,7 +52,7 @@ export class Peer {
     this.token = token;
     const { connection } = this;
     try {
-      await connection.setLocalDescription();
+      await this.createOffer({});
       const answer = await offer(fetch, url, connection.localDescription!.sdp, token, AbortSignal.timeout(ANSWER_MS));
       if (!("sdp" in answer)) return this.end(answer);
       // Closed while the edge answered.
@@ -70,7 +71,7 @@ export class Peer {
     try {
       const before = connection.remoteDescription?.sdp;
       if (session && before && connection.signalingState === "stable") {
-        await connection.setLocalDescription(await connection.createOffer({ iceRestart: true }));
+        await this.createOffer({ iceRestart: true });
         const answer = await restart(fetch, session, connection.localDescription!.sdp, this.token, this.stop.signal);
         if ("fragment" in answer) {
           session.etag = answer.etag;
@@ -84,16 +85,21 @@ export class Peer {
     if (!this.stop.signal.aborted) this.events.restarted(isDone);
   }
 
-  /** The origin of the edge that has the session, which may be another one than was asked. */
-  get edge(): string | null { return this.session && new URL(this.session.url).origin; }
+  /** The URL of the edge that has the session, which may be another one than was asked. */
+  get edge(): string | null { return this.session && edgeOf(this.session.url); }
 
   close(): void {
     if (this.stop.signal.aborted) return;
-    clearInterval(this.checks);
+    this.stopChecks();
     if (this.session) end(fetch, this.session, this.token);
     this.stop.abort();
     this.connection.onconnectionstatechange = null;
     this.connection.close();
+  }
+
+  private async createOffer(options: RTCOfferOptions): Promise<void> {
+    const { sdp = "" } = await this.connection.createOffer(options);
+    await this.connection.setLocalDescription({ type: "offer", sdp: this.counted === "inbound-rtp" ? withStereo(sdp) : sdp });
   }
 
   private end(failure: Refusal): void {

@@ -1,5 +1,7 @@
 // What a video element plays, as the screen sees it; and the two that the browser plays by itself: a WebRTC session, and HLS.
 
+import { after, type Cancel } from "../timers.js";
+
 /** Something that plays in a video element. */
 export interface Playback {
   /** False: sound alone, so no picture is waited for. */
@@ -17,24 +19,24 @@ const PICTURE_MS = 1_500;
 
 /** A stream of tracks; `ended` is called when it is not shown any more. */
 export class StreamPlayback implements Playback {
-  private readonly timer: ReturnType<typeof setTimeout>;
+  private readonly cancelTimer: Cancel;
 
   constructor(private readonly video: HTMLVideoElement, private readonly stream: MediaStream, private readonly ended: () => void) {
     video.srcObject = stream;
-    this.timer = setTimeout(() => {
+    this.cancelTimer = after(PICTURE_MS, () => {
       const [picture] = stream.getVideoTracks();
       if (!picture?.muted || video.readyState > 0 || stream.getAudioTracks().length === 0) return;
       stream.removeTrack(picture);
       picture.addEventListener("unmute", () => stream.addTrack(picture), { once: true });
       // Loads it anew.
       video.srcObject = stream;
-    }, PICTURE_MS);
+    });
   }
   get hasPictures(): boolean { return this.stream.getVideoTracks().length > 0; }
   originTime(): null { return null; }
   check(): void {}
   close(): void {
-    clearTimeout(this.timer);
+    this.cancelTimer();
     if (this.video.srcObject === this.stream) this.video.srcObject = null;
     this.ended();
   }

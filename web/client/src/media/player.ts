@@ -1,10 +1,12 @@
 // Plays a live MP4 from whichever edge delivers it: `failover` decides, `feed` connects, `screen`
 // shows.
 
+import type { LongspanError } from "../error.js";
+import { Alarm } from "../timers.js";
 import { Failover } from "./failover.js";
 import { Feed, type MediaInfo, type Sink, type Stamp } from "./feed.js";
 import type { Screen } from "./screen.js";
-import { LiveSource, Timeline } from "./timeline.js";
+import { playsInMp4, Timeline } from "./timeline.js";
 
 /** The URLs of a stream and of its health at an edge, with a token. */
 export interface Addresses { stream(edge: string): Promise<string>; health(edge: string): Promise<string> }
@@ -14,6 +16,8 @@ export interface PlayerEvents {
   moved(edge: string, from: string | null, why: string): void;
   /** Nothing has come yet. */
   waiting(why: string): void;
+  /** An edge refused or ended a connection, and no other one delivers. */
+  failed(why: LongspanError): void;
 }
 
 /** An edge that delivers for this long is live, even if its origin's clock seems older. Replaying what it had takes less. */
@@ -29,7 +33,7 @@ export class Player {
   private readonly connections = new Map<string, Connection>();
   /** The origin's wall clock of the newest media of the edge in use, in ms. */
   private newest = -Infinity;
-  private timer: ReturnType<typeof setTimeout> | undefined;
+  private readonly alarm = new Alarm(() => this.step());
   /** The connection whose media is shown. */
   private shown: Connection | null = null;
 
@@ -47,7 +51,7 @@ export class Player {
   close(): void {
     this.core.reset();
     for (const edge of [...this.connections.keys()]) this.drop(edge);
-    clearTimeout(this.timer);
+    this.alarm.set(Infinity);
   }
 
   private step(): void {
@@ -58,9 +62,7 @@ export class Player {
       else if (action.do === "probe") void this.probe(action.edge);
       else this.take(action.edge, action.from, action.why);
     }
-    clearTimeout(this.timer);
-    const due = this.core.due();
-    if (due < Infinity) this.timer = setTimeout(() => this.step(), Math.max(0, due - performance.now()));
+    this.alarm.set(this.core.due());
   }
 
   private connect(edge: string): void {
@@ -73,7 +75,8 @@ export class Player {
           if (this.connections.get(edge) !== connection) return;
           this.connections.delete(edge);
           this.core.lost(performance.now(), edge, "connection lost");
-          if (this.core.edge === null) this.events.waiting(why);
+          if (this.core.edge === null) this.events.waiting(why.message);
+          if (![...this.connections.values()].some((it) => it === this.shown)) this.events.failed(why);
           this.step();
         },
       }),
@@ -119,7 +122,7 @@ class ScreenSink implements Sink {
   constructor(private readonly screen: Screen) {}
 
   begin(media: MediaInfo): void {
-    const unknown = media.codecs.filter((codec) => !LiveSource?.isTypeSupported(`video/mp4; codecs="${codec}"`));
+    const unknown = media.codecs.filter((codec) => !playsInMp4(codec));
     this.timeline = null;
     if (unknown.length > 0) this.screen.refuse(unknown.join(", "));
     else this.screen.show((video, failed) => this.timeline = new Timeline(video, media, failed));

@@ -1,9 +1,12 @@
 // `publish`: a camera, microphone or screen as a stream of a room, over WebRTC.
 
+import { LongspanError } from "../error.js";
+import { type Cancel, every } from "../timers.js";
+import { CAMERA, KINDS, type Kind, openAvailableMedia, openMedia } from "./devices.js";
 import { EdgeSessions, type Token } from "./edge-sessions.js";
 import { Emitter } from "./emitter.js";
-import { LongspanError } from "../error.js";
 import type { SessionsPhase } from "./sessions.js";
+import { type Content, layersOf, RIDS, type Size } from "./simulcast.js";
 
 export interface PublishOptions {
   /** Edge URLs (`https://edge-1.example`) in order of preference. The client fails over to the next one. */
@@ -14,6 +17,8 @@ export interface PublishOptions {
   token?: Token;
   /** The media to publish, or `getUserMedia` constraints. Default: camera and microphone. */
   media?: MediaStream | MediaStreamConstraints;
+  /** What the video shows. When frames stop, viewers keep the last one of a `screen`, and get black for a `camera`. Default: inferred from the track. */
+  content?: "camera" | "screen";
   /** Receives all events, in order. */
   onEvent?: (event: PublishEvent) => void;
 }
@@ -24,30 +29,15 @@ export type PublishEvent =
   /** The published media changed. Use it for a local preview. */
   | { type: "media"; media: MediaStream }
   /** A device was unplugged, or the user stopped sharing the screen. */
-  | { type: "ended"; kind: "audio" | "video" };
+  | { type: "ended"; kind: "audio" | "video" }
+  /** One kind cannot be published, and the other continues: its device did not open, or the browser has no H.264 encoder. */
+  | { type: "degraded"; kind: "audio" | "video"; error: LongspanError };
 
-/**
- * Simulcast layers, lowest resolution first, with their maximum bitrates (RFC 8853). Each viewer receives the layer
- * that fits its bandwidth.
- */
-const LAYERS: RTCRtpEncodingParameters[] = [
-  { rid: "l", scaleResolutionDownBy: 4, maxBitrate: 150_000 },
-  { rid: "m", scaleResolutionDownBy: 2, maxBitrate: 500_000 },
-  { rid: "h", scaleResolutionDownBy: 1, maxBitrate: 1_800_000 },
-];
-
-/** The default camera constraints: 720p at 30 fps. */
-export const CAMERA: MediaTrackConstraints = { width: { ideal: 1280 }, height: { ideal: 720 }, frameRate: { ideal: 30, max: 30 } };
+/** How often the source's resolution is checked. Tracks have no event for a window that is resized or a phone that is rotated. */
+const RESIZE_CHECK_MS = 1_000;
 
 /** Publishes a stream, failing over between edges automatically until it is closed. */
 export function publish(options: PublishOptions): Publisher { return new Publisher(options); }
-
-/** Requests camera and microphone access. Rejects with a `LongspanError` whose `code` identifies the cause. */
-export async function openMedia(constraints: MediaStreamConstraints): Promise<MediaStream> {
-  const { mediaDevices } = navigator;
-  if (!mediaDevices) throw new LongspanError("insecure_page", "camera and microphone access requires HTTPS");
-  return mediaDevices.getUserMedia(constraints).catch((error: DOMException) => { throw deviceError(error); });
-}
 
 export class Publisher extends Emitter<PublishEvent> {
   phase: PublishPhase = "connecting";
@@ -55,107 +45,175 @@ export class Publisher extends Emitter<PublishEvent> {
   url: string | null = null;
   /** The published media; null until the browser grants access. */
   media: MediaStream | null = null;
-  private readonly tracks: Record<"audio" | "video", MediaStreamTrack | null> = { audio: null, video: null };
+  private readonly tracks: Record<Kind, MediaStreamTrack | null> = { audio: null, video: null };
   private readonly senders = new Set<RTCPeerConnection>();
+  /** The layers that were last applied to each sender. */
+  private readonly fitted = new WeakMap<RTCRtpSender, string>();
   /** Tracks that were asked for here, and end here. */
   private readonly own = new Set<MediaStreamTrack>();
   private sessions: EdgeSessions | null = null;
+  private urls: string[];
+  private content: Content = "camera";
+  private canSendVideo = h264Codecs().length > 0;
+  private readonly stopChecks: Cancel = every(RESIZE_CHECK_MS, () => { for (const it of this.connections()) void this.fitLayers(it); });
 
   /** Use `publish`. */
   constructor(private readonly options: PublishOptions) {
     super(options.onEvent);
+    this.urls = options.urls;
     queueMicrotask(() => void this.start());
   }
 
   /** Replaces the published tracks without interruption. If `media` has no audio or no video, that track stops being sent. */
   async replace(media: MediaStream | MediaStreamConstraints): Promise<void> {
     const isOwn = !(media instanceof MediaStream);
-    const next = isOwn ? await openMedia(media) : media;
+    await this.take(isOwn ? await openMedia(media) : media, isOwn);
+  }
+
+  /** Updates the edge URLs, in order of preference. */
+  use(urls: string[]): void {
+    this.urls = urls;
+    this.sessions?.use(urls);
+  }
+
+  /** Stops publishing and releases the devices that this publisher opened. */
+  close(): void { this.end(null); }
+
+  private async start(): Promise<void> {
+    const { media: wanted = { audio: true, video: CAMERA } } = this.options;
+    // `replace` may have been called already.
+    if (wanted instanceof MediaStream) await this.take(this.media ?? wanted, false);
+    else {
+      const { media, errors } = await openAvailableMedia(wanted);
+      if (!media) return this.end(errors.audio ?? errors.video ?? new LongspanError("media_failed", "neither audio nor video was requested"));
+      await this.take(media, true);
+      for (const kind of KINDS) if (errors[kind] && this.phase !== "closed") this.emit({ type: "degraded", kind, error: errors[kind] });
+    }
+    this.connect();
+  }
+
+  private async take(media: MediaStream, isOwn: boolean): Promise<void> {
     if (this.phase === "closed") {
-      if (isOwn) for (const track of next.getTracks()) track.stop();
+      if (isOwn) for (const track of media.getTracks()) track.stop();
       return;
     }
     const before = [...this.own];
     this.own.clear();
-    this.media = next;
-    for (const kind of ["audio", "video"] as const) {
-      const track = next.getTracks().find((it) => it.kind === kind) ?? null;
+    this.media = media;
+    for (const kind of KINDS) {
+      const track = media.getTracks().find((it) => it.kind === kind) ?? null;
       this.tracks[kind] = track;
       if (!track) continue;
       if (isOwn) this.own.add(track);
       track.addEventListener("ended", () => { if (this.tracks[kind] === track) this.emit({ type: "ended", kind }); });
     }
-    await Promise.all([...this.senders].map((connection) => this.send(connection)));
-    for (const track of before) if (!next.getTracks().includes(track)) track.stop();
-    this.emit({ type: "media", media: next });
+    const content = this.options.content ?? contentOf(this.tracks.video);
+    // An edge learns the content from the offer, and WHIP has one offer per session.
+    const isNewContent = content !== this.content;
+    this.content = content;
+    if (isNewContent) this.sessions?.renew();
+    await Promise.all(this.connections().map((connection) => this.send(connection)));
+    for (const track of before) if (!media.getTracks().includes(track)) track.stop();
+    this.emit({ type: "media", media });
+    if (!this.canSendVideo) this.dropVideo();
   }
 
-  /** Updates the edge URLs, in order of preference. */
-  use(urls: string[]): void { this.sessions?.use(urls); }
-
-  /** Stops publishing and releases the devices that this publisher opened. */
-  close(): void {
-    if (this.phase === "closed") return;
-    this.sessions?.close();
-    this.end(null);
+  /** Continues with audio alone, if there is any. */
+  private dropVideo(): void {
+    const { audio, video } = this.tracks;
+    if (!video) return;
+    const error = new LongspanError("unsupported_codec", "this browser has no H.264 encoder, so it cannot publish video");
+    if (!audio && !this.sessions) return this.end(error);
+    this.tracks.video = null;
+    if (this.own.delete(video)) video.stop();
+    this.emit({ type: "degraded", kind: "video", error });
   }
 
-  private async start(): Promise<void> {
-    const { urls, room, stream, token, media = { audio: true, video: CAMERA } } = this.options;
-    try {
-      await this.replace(media);
-    } catch (error) {
-      return this.end(error as LongspanError);
-    }
+  private connect(): void {
     if (this.phase === "closed") return;
+    const { room, stream, token } = this.options;
     this.sessions = new EdgeSessions({
       protocol: "whip", room, stream, token,
+      query: () => (this.content === "screen" ? "?content=screen" : ""),
       prepare: (connection) => this.prepare(connection),
       use: () => {},
       retire: (peer) => peer.close(),
       tell: (phase, url, error) => {
         const failure = error && new LongspanError(error.code, error.message);
-        if (phase === "closed") return this.end(failure);
+        if (phase === "closed") return failure?.code === "unsupported_codec" && this.canSendVideo ? this.connectWithoutVideo() : this.end(failure);
         [this.phase, this.url] = [phase, url];
         this.emit({ type: "status", phase, url, error: failure });
       },
     });
-    this.sessions.use(urls);
+    this.sessions.use(this.urls);
+  }
+
+  /** Firefox lists H.264 among its capabilities even if it has no encoder to offer. */
+  private connectWithoutVideo(): void {
+    this.sessions?.close();
+    this.sessions = null;
+    this.canSendVideo = false;
+    this.dropVideo();
+    this.connect();
   }
 
   private end(error: LongspanError | null): void {
     if (this.phase === "closed") return;
-    for (const track of this.own) track.stop();
     [this.phase, this.url] = ["closed", null];
+    this.sessions?.close();
+    this.stopChecks();
+    for (const track of this.own) track.stop();
     this.emit({ type: "status", phase: "closed", url: null, error });
   }
 
   /** Both kinds are offered, though one may be sent only later: WHIP has no second offer. */
   private prepare(connection: RTCPeerConnection): void {
-    const stream = new MediaStream();
-    connection.addTransceiver("audio", { direction: "sendonly", streams: [stream] });
-    const video = connection.addTransceiver("video", { direction: "sendonly", streams: [stream], sendEncodings: LAYERS });
-    // Edges take H.264, which every browser sends.
-    const codecs = RTCRtpSender.getCapabilities("video")?.codecs.filter(({ mimeType }) => /h264|rtx/i.test(mimeType)) ?? [];
-    if (codecs.some(({ mimeType }) => /h264/i.test(mimeType))) video.setCodecPreferences?.(codecs);
+    const streams = [new MediaStream()];
+    connection.addTransceiver("audio", { direction: "sendonly", streams });
+    if (this.canSendVideo) {
+      const sendEncodings = layersOf(sizeOf(this.tracks.video), this.content, RIDS.length).map((layer, i) => ({ ...layer, rid: RIDS[i] }));
+      const video = connection.addTransceiver("video", { direction: "sendonly", streams, sendEncodings });
+      video.setCodecPreferences?.([...h264Codecs(), ...videoCodecs(/rtx/i)]);
+    }
     this.senders.add(connection);
-    connection.addEventListener("connectionstatechange", () => { if (connection.connectionState === "closed") this.senders.delete(connection); });
     void this.send(connection);
   }
 
+  private connections(): RTCPeerConnection[] {
+    for (const connection of this.senders) if (connection.signalingState === "closed") this.senders.delete(connection);
+    return [...this.senders];
+  }
+
   private async send(connection: RTCPeerConnection): Promise<void> {
-    if (connection.connectionState === "closed") return void this.senders.delete(connection);
     const [audio, video] = connection.getTransceivers();
     await Promise.all([audio?.sender.replaceTrack(this.tracks.audio), video?.sender.replaceTrack(this.tracks.video)]);
+    await this.fitLayers(connection);
+  }
+
+  private async fitLayers(connection: RTCPeerConnection): Promise<void> {
+    const sender = connection.getTransceivers()[1]?.sender;
+    if (!sender?.track || !connection.remoteDescription) return;
+    const parameters = sender.getParameters();
+    const layers = layersOf(sizeOf(sender.track), this.content, parameters.encodings.length);
+    if (this.fitted.get(sender) === JSON.stringify(layers)) return;
+    parameters.encodings = parameters.encodings.map((encoding, i) => ({ ...encoding, ...layers[i] }));
+    // Otherwise a busy processor scales the source down, below the size that the layers were chosen for.
+    parameters.degradationPreference = "maintain-resolution";
+    // After a failure the next check tries again.
+    await sender.setParameters(parameters).then(() => this.fitted.set(sender, JSON.stringify(layers)), () => {});
   }
 }
 
-/** Error names: W3C Media Capture and Streams §10.2. */
-function deviceError({ name, message }: DOMException): LongspanError {
-  switch (name) {
-    case "NotAllowedError": case "SecurityError": return new LongspanError("media_denied", "permission to use the camera or microphone was denied");
-    case "NotFoundError": case "OverconstrainedError": return new LongspanError("media_missing", "camera or microphone not found");
-    case "NotReadableError": case "AbortError": return new LongspanError("media_busy", "the camera or microphone is in use by another application");
-    default: return new LongspanError("media_failed", message);
-  }
+const videoCodecs = (name: RegExp) => globalThis.RTCRtpSender?.getCapabilities("video")?.codecs.filter(({ mimeType }) => name.test(mimeType)) ?? [];
+/** Edges accept no other video codec over WebRTC. */
+const h264Codecs = () => videoCodecs(/h264/i);
+
+function sizeOf(track: MediaStreamTrack | null): Size {
+  const { width, height } = track?.getSettings() ?? {};
+  // One layer is right for any size.
+  return width && height ? { width, height } : { width: 320, height: 180 };
+}
+
+function contentOf(track: MediaStreamTrack | null): Content {
+  return track && (track.getSettings().displaySurface || ["detail", "text"].includes(track.contentHint)) ? "screen" : "camera";
 }

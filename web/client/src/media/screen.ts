@@ -2,6 +2,7 @@
 // prepared on the hidden one, and the last picture stays until the first new one is there. Playback
 // that failed is restarted in the same way.
 
+import { after, type Cancel, every } from "../timers.js";
 import type { Playback } from "./playback.js";
 import { Backoff } from "./recovery.js";
 
@@ -12,9 +13,9 @@ const MAX_STILL = 3;
 /**
  * Why playback is interrupted. `waiting`: no media has arrived yet. `tap`: autoplay is blocked until a user gesture.
  * `unsupported`: the browser cannot play `detail`. `restarting`: playback failed and is being retried. `stalled`: no new
- * frames are arriving. `refused`: no edge will serve the stream.
+ * frames are arriving. `refused`: no edge will serve the stream, and `reason` is the error's code.
  */
-export interface Problem { code: "waiting" | "tap" | "unsupported" | "restarting" | "stalled" | "refused"; detail: string }
+export interface Problem { code: "waiting" | "tap" | "unsupported" | "restarting" | "stalled" | "refused"; detail: string; reason?: string }
 
 export interface ScreenEvents {
   /** The first picture of something new is there, or its first sound. */
@@ -38,8 +39,8 @@ export class Screen {
   /** The newest playback; null if it cannot be played. */
   private target: Playback | null = null;
   private readonly backoff = new Backoff();
-  private restart: ReturnType<typeof setTimeout> | undefined;
-  private readonly checks: ReturnType<typeof setInterval>;
+  private cancelRestart: Cancel | undefined;
+  private readonly stopChecks: Cancel;
   private readonly listening = new AbortController();
   private isMuted = true;
   private lastReport = 0;
@@ -55,24 +56,24 @@ export class Screen {
       this.watchFrames(video);
       video.addEventListener("timeupdate", () => this.played(video), { signal });
     }
-    this.checks = setInterval(() => {
+    this.stopChecks = every(CHECK_MS, () => {
       this.checkStill();
       this.check();
-    }, CHECK_MS);
+    });
     // Phones pause hidden videos, and some browsers play nothing before a click.
     for (const event of ["visibilitychange", "click"]) document.addEventListener(event, () => this.check(), { signal });
   }
 
   /** Prepares something new, and shows it with its first picture. */
   show(start: Start): void {
-    clearTimeout(this.restart);
+    this.cancelRestart?.();
     this.next?.close();
     const playback: Playback = start(this.back, (why) => {
       // Errors of something that is being replaced do not matter.
       if (playback !== this.target) return;
       const pause = this.backoff.failed(performance.now());
       if (pause > 0) this.events.problem({ code: "restarting", detail: why });
-      this.restart = setTimeout(() => this.show(start), pause);
+      this.cancelRestart = after(pause, () => this.show(start));
     });
     this.next = this.target = playback;
     this.play(this.back);
@@ -80,7 +81,7 @@ export class Screen {
 
   /** What was to be shown cannot be played. */
   refuse(detail: string): void {
-    clearTimeout(this.restart);
+    this.cancelRestart?.();
     this.next?.close();
     this.next = this.target = null;
     this.events.problem({ code: "unsupported", detail });
@@ -88,8 +89,8 @@ export class Screen {
 
   /** Ends playback and removes the elements. */
   close(): void {
-    clearTimeout(this.restart);
-    clearInterval(this.checks);
+    this.cancelRestart?.();
+    this.stopChecks();
     this.listening.abort();
     this.next?.close();
     this.current?.close();

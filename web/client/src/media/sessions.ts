@@ -47,6 +47,8 @@ export type Input =
   | { on: "ended"; session: number; failure: Failure }
   /** The device has another network, or woke up. */
   | { on: "network" }
+  /** What an offer says has changed: the sessions are to be replaced. */
+  | { on: "renew" }
   | { on: "timer" }
   | { on: "close" };
 
@@ -79,6 +81,8 @@ export class Sessions {
   private last = 0;
   /** The session in use is to be replaced, though it may work. */
   private isMoving = false;
+  /** The session in use has to be replaced, at its own edge if no other one is better. */
+  private isOutdated = false;
   private why = "";
   private nextAttempt = -Infinity;
   private failures = 0;
@@ -105,6 +109,7 @@ export class Sessions {
       case "leaving": if (input.session === this.current) this.leave(session!.edge); break;
       case "ended": this.ended(now, input.session, session!, input.failure); break;
       case "network": this.network(now); break;
+      case "renew": this.renew(); break;
       case "close": this.close(null); break;
       case "timer":
     }
@@ -140,6 +145,13 @@ export class Sessions {
     this.isMoving = true;
     this.why = "the edge is shutting down";
     this.selector.selectAfter(edge);
+    this.nextAttempt = -Infinity;
+  }
+
+  private renew(): void {
+    for (const id of [...this.sessions.keys()]) if (id !== this.current) this.drop(id);
+    this.isMoving = this.isOutdated = this.current !== null;
+    this.why = "";
     this.nextAttempt = -Infinity;
   }
 
@@ -223,7 +235,7 @@ export class Sessions {
     const [id, { edge }] = better;
     this.current = id;
     this.currentSince = now;
-    this.isMoving = false;
+    this.isMoving = this.isOutdated = false;
     this.error = null;
     this.nextAttempt = -Infinity;
     this.selector.select(edge);
@@ -245,7 +257,7 @@ export class Sessions {
     const edge = this.selector.current();
     if (edge === null || isTried(edge)) return;
     // No other edge took it: it stays where it works.
-    if (this.isMoving && edge === current?.edge && !this.isLost(now, current)) {
+    if (this.isMoving && !this.isOutdated && edge === current?.edge && !this.isLost(now, current)) {
       this.isMoving = false;
       return;
     }

@@ -32,6 +32,15 @@ const FRAGMENT = "application/trickle-ice-sdpfrag";
 export const endpoint = (edge: string, protocol: "whip" | "whep", room: string, stream: string) =>
   `${edge.replace(/^ws/, "http").replace(/\/$/, "")}/${protocol}/${encodeURIComponent(room)}/${encodeURIComponent(stream)}`;
 
+/** The URL of the edge that has a session, which may have a path: the inverse of `endpoint`. */
+export const edgeOf = (sessionUrl: string) => /^(.*)\/wh[ie]p(?:\/[^/]+){3}$/.exec(sessionUrl)?.[1] ?? new URL(sessionUrl).origin;
+
+/** An offer that requests stereo Opus (RFC 7587 §7.1). Without it, Chromium decodes to mono. */
+export function withStereo(sdp: string): string {
+  const type = /^a=rtpmap:(\d+) opus\//im.exec(sdp)?.[1];
+  return sdp.replace(new RegExp(`^a=fmtp:${type} .*`, "m"), (line) => (/[ ;]stereo=/.test(line) ? line : `${line};stereo=1`));
+}
+
 export async function offer(fetch: Fetch, url: string, sdp: string, token: string | undefined, signal: AbortSignal): Promise<Session | Refusal> {
   for (let redirects = 0; ; redirects++) {
     let response: Response;
@@ -48,7 +57,9 @@ export async function offer(fetch: Fetch, url: string, sdp: string, token: strin
     if (!response.ok) return refusal(response);
     const location = response.headers.get("location");
     if (!location) return { status: response.status, code: "no_location", message: "the edge's response has no Location header" };
-    return { url: new URL(location, response.url || url).href, etag: response.headers.get("etag"), sdp: await response.text() };
+    // An edge without a `public_url` does not know the path under which a proxy serves it.
+    const prefix = /^\/wh[ie]p\//.test(location) ? new URL(response.url || url).pathname.replace(/\/wh[ie]p(\/[^/]+){2}$/, "") : "";
+    return { url: new URL(prefix + location, response.url || url).href, etag: response.headers.get("etag"), sdp: await response.text() };
   }
 }
 
@@ -95,7 +106,8 @@ export function withFragment(sdp: string, fragment: string): string {
 const headers = (type: string | null, token: string | undefined): Record<string, string> => (
   { ...(type && { "content-type": type }), ...(token && { authorization: `Bearer ${token}` }) });
 
-async function refusal(response: Response): Promise<Refusal> {
+/** The error in a response of an edge. */
+export async function refusal(response: Response): Promise<Refusal> {
   const { status } = response;
   const body = await response.json().catch(() => ({})) as { error?: unknown; message?: unknown };
   const seconds = Number(response.headers.get("retry-after") ?? NaN);

@@ -18,6 +18,9 @@ const MAX_QUEUED = 64 << 20;
 /** iPhones have a source that also tells when it wants media; what comes at other times it takes too. */
 export const LiveSource: typeof MediaSource | undefined = globalThis.MediaSource ?? (globalThis as { ManagedMediaSource?: typeof MediaSource }).ManagedMediaSource;
 
+/** Whether the browser plays a codec in live MP4. */
+export const playsInMp4 = (codec: string) => LiveSource?.isTypeSupported(`video/mp4; codecs="${codec}"`) ?? false;
+
 export class Timeline implements Playback {
   private readonly source = new LiveSource!();
   private readonly url = URL.createObjectURL(this.source);
@@ -44,7 +47,7 @@ export class Timeline implements Playback {
     video.src = this.url;
   }
 
-  get hasPictures(): boolean { return this.media.codecs.some((codec) => !codec.startsWith("mp4a")); }
+  get hasPictures(): boolean { return this.media.codecs.some((codec) => !/^(mp4a|opus)/.test(codec)); }
 
   append(data: Uint8Array): void {
     if (this.hasEnded) return;

@@ -4,12 +4,14 @@ import type { Token } from "./edge-sessions.js";
 import { EdgeSessions } from "./edge-sessions.js";
 import { Emitter } from "./emitter.js";
 import { LongspanError } from "../error.js";
+import { Alarm } from "../timers.js";
 import { HlsEdges, httpOf } from "./hls-edges.js";
 import { HlsJsPlayback } from "./hls-js.js";
 import { HlsPlayback, playsHls, StreamPlayback } from "./playback.js";
 import { Player } from "./player.js";
 import { Screen, type Problem } from "./screen.js";
-import { LiveSource } from "./timeline.js";
+import { refusal } from "./signalling.js";
+import { LiveSource, playsInMp4 } from "./timeline.js";
 import { TransportChoice, type Transport } from "./transport-choice.js";
 
 export type { Problem } from "./screen.js";
@@ -47,6 +49,9 @@ export type WatchEvent =
 /** Plays a stream, failing over between edges and transports automatically until it is closed. */
 export function watch(options: WatchOptions): Viewer { return new Viewer(options); }
 
+/** The error of an edge that would have to convert the stream's audio for a transport, and is at its limit. */
+const TRANSCODE_LIMIT = "too_many_transcodes";
+
 /** What brings the stream here. */
 interface Source { use(urls: readonly string[]): void; close(): void }
 interface Run { source: Source; screen: Screen; layer: HTMLElement }
@@ -61,8 +66,9 @@ export class Viewer extends Emitter<WatchEvent> {
   private readonly runs = new Map<Transport, Run>();
   private readonly edges = new Map<Transport, string>();
   private readonly listening = new AbortController();
-  private timer: ReturnType<typeof setTimeout> | undefined;
-  private error: LongspanError | null = null;
+  private readonly alarm = new Alarm(() => this.decide());
+  /** Why a transport failed, until it plays again; the newest last. */
+  private readonly errors = new Map<Transport, LongspanError>();
   private isMuted = true;
   /** The layers above each other: the newest one shown is on top. */
   private layers = 0;
@@ -99,7 +105,7 @@ export class Viewer extends Emitter<WatchEvent> {
 
   close(): void {
     this.listening.abort();
-    clearTimeout(this.timer);
+    this.alarm.set(Infinity);
     for (const transport of [...this.runs.keys()]) this.end(transport);
   }
 
@@ -115,9 +121,7 @@ export class Viewer extends Emitter<WatchEvent> {
     const { running } = this.choice;
     for (const transport of [...this.runs.keys()]) if (!running.includes(transport)) this.end(transport);
     for (const transport of running) if (!this.runs.has(transport)) this.start(transport);
-    clearTimeout(this.timer);
-    const due = this.choice.due();
-    if (due < Infinity) this.timer = setTimeout(() => this.decide(), Math.max(0, Math.ceil(due - performance.now())));
+    this.alarm.set(this.choice.due());
   }
 
   private start(transport: Transport): void {
@@ -131,7 +135,7 @@ export class Viewer extends Emitter<WatchEvent> {
       shown: () => this.shown(transport),
       delay: (endToEndMs, bufferMs) => { if (isSeen()) this.emit({ type: "delay", endToEndMs, bufferMs }); },
       problem: (problem) => {
-        if (isSeen() || (this.transport === null && transport === this.choice.running[0])) this.emit({ type: "problem", problem });
+        if (isSeen() || (this.transport === null && transport === this.choice.running[0])) this.report(problem);
         // What the publisher sends next may be playable.
         if (problem?.code === "unsupported") this.lose(transport, new LongspanError("unsupported", `this browser cannot play ${problem.detail}`), "hide");
       },
@@ -158,6 +162,7 @@ export class Viewer extends Emitter<WatchEvent> {
     const isNew = this.transport !== transport;
     this.transport = transport;
     this.phase = "playing";
+    this.errors.delete(transport);
     const run = this.runs.get(transport);
     if (run) run.layer.style.zIndex = String(++this.layers);
     // Ends the one that was seen before.
@@ -165,11 +170,14 @@ export class Viewer extends Emitter<WatchEvent> {
     this.muted = this.isMuted;
     if (isNew) this.moved(transport, this.edges.get(transport) ?? this.urls[0]!, "");
     if (isNew) this.status();
+    // Another transport may have reported a problem.
+    if (isNew) this.report(transport === "webrtc" && !playsH264() ? { code: "unsupported", detail: "H.264" } : null);
   }
 
   /** A transport shows nothing any more: it goes on trying (`hide`), is tried again later, or never. */
   private lose(transport: Transport, error: LongspanError, then: "hide" | "later" | "never"): void {
-    this.error = error;
+    this.errors.delete(transport);
+    this.errors.set(transport, error);
     if (this.transport === transport) [this.transport, this.phase] = [null, "connecting"];
     // It may be the one that is calling this.
     queueMicrotask(() => {
@@ -177,13 +185,30 @@ export class Viewer extends Emitter<WatchEvent> {
       const now = performance.now();
       this.decide(() => then === "hide" ? this.choice.hide(now, transport) : this.choice.fail(now, transport, then === "never"));
       this.status();
-      if (this.runs.size === 0) this.emit({ type: "problem", problem: { code: "refused", detail: error.message } });
-      else if (this.transport === null && this.runs.size === 1 && error.code !== "unsupported") this.emit({ type: "problem", problem: { code: "waiting", detail: error.message } });
+      if (this.runs.size === 0) this.report(refused(error));
+      else if (this.transport === null && error.code === TRANSCODE_LIMIT) this.report(refused(error));
+      else if (this.transport === null && this.runs.size === 1 && error.code !== "unsupported") this.report({ code: "waiting", detail: error.message });
     });
   }
 
+  /** Starts the next transport at once if this one needs a conversion that the edge refuses. Other errors are retried. */
+  private failed(transport: Transport, { code, message }: { code: string; message: string }): void {
+    if (code !== TRANSCODE_LIMIT || !this.runs.has(transport)) return;
+    this.lose(transport, new LongspanError(code, message), this.isReplaced(transport) ? "later" : "hide");
+  }
+
+  private isReplaced(transport: Transport): boolean { return this.transport !== null && this.transport !== transport; }
+
+  /** While nothing plays, the transcoding limit is the cause of what the retries report. */
+  private report(problem: Problem | null): void {
+    const limit = [...this.errors.values()].find(({ code }) => code === TRANSCODE_LIMIT);
+    const isRetry = problem?.code === "waiting" || problem?.code === "restarting" || problem?.code === "stalled";
+    this.emit({ type: "problem", problem: limit && isRetry && this.transport === null ? refused(limit) : problem });
+  }
+
   private status(): void {
-    const { phase, transport, url, error } = this;
+    const { phase, transport, url } = this;
+    const error = [...this.errors.values()].at(-1) ?? null;
     this.emit({ type: "status", phase, transport, url, error });
   }
 
@@ -199,7 +224,7 @@ export class Viewer extends Emitter<WatchEvent> {
     const { room, stream, token } = this.options;
     const sessions = new EdgeSessions({
       protocol: "whep", room, stream, token,
-      prepare: (connection) => { for (const kind of ["audio", "video"]) connection.addTransceiver(kind, { direction: "recvonly" }); },
+      prepare: (connection) => { for (const kind of playsH264() ? ["audio", "video"] : ["audio"]) connection.addTransceiver(kind, { direction: "recvonly" }); },
       use: (peer, why) => {
         screen.show((video) => new StreamPlayback(video, peer.received, () => peer.close()));
         if (peer.edge) this.moved("webrtc", peer.edge, why);
@@ -208,8 +233,7 @@ export class Viewer extends Emitter<WatchEvent> {
       retire: () => {},
       tell: (phase, _, error) => {
         if (!error) return;
-        const isReplaced = this.transport !== null && this.transport !== "webrtc";
-        this.lose("webrtc", new LongspanError(error.code, error.message), phase === "closed" ? "never" : isReplaced ? "later" : "hide");
+        this.lose("webrtc", new LongspanError(error.code, error.message), phase === "closed" ? "never" : this.isReplaced("webrtc") ? "later" : "hide");
       },
     });
     return { use: (urls) => sessions.use(urls), close: () => sessions.close() };
@@ -217,21 +241,23 @@ export class Viewer extends Emitter<WatchEvent> {
 
   private mp4(screen: Screen): Source {
     const { room, stream } = this.options;
-    const player = new Player(screen, {
-      stream: (edge) => this.address(edge, `live/${encodeURIComponent(room)}/${encodeURIComponent(stream)}.mp4`),
+    // The edge then need not convert a browser's audio to AAC.
+    const query: Record<string, string> = playsInMp4("opus") ? { audio: "opus" } : {};
+    return new Player(screen, {
+      stream: (edge) => this.address(edge, `live/${encodeURIComponent(room)}/${encodeURIComponent(stream)}.mp4`, query),
       health: (edge) => this.address(edge, `rooms/${encodeURIComponent(room)}`),
     }, {
       moved: (edge, _, why) => this.moved("mp4", edge, why),
-      waiting: (detail) => this.emit({ type: "problem", problem: { code: "waiting", detail } }),
+      waiting: (detail) => { if (!this.isReplaced("mp4")) this.report({ code: "waiting", detail }); },
+      failed: (why) => this.failed("mp4", why),
     });
-    return player;
   }
 
   private hls(screen: Screen): Source {
     const { room, stream, token, hlsJs } = this.options;
     const folder = `hls/${encodeURIComponent(room)}/${encodeURIComponent(stream)}`;
     if (!hlsJs || !LiveSource) return this.nativeHls(screen, folder);
-    const edges = new HlsEdges(folder, token, (edge, why) => this.moved("hls", edge, why));
+    const edges = new HlsEdges(folder, token, (edge, why) => this.moved("hls", edge, why), (why) => this.failed("hls", why));
     screen.show((video, failed) => new HlsJsPlayback(video, hlsJs, edges, failed));
     // Requests end with the screen's playback.
     return { use: (urls) => edges.use(urls), close: () => {} };
@@ -249,15 +275,25 @@ export class Viewer extends Emitter<WatchEvent> {
       screen.show((video, failed) => {
         const at = tried++ % urls.length;
         this.moved("hls", urls[at]!, at > 0 ? "connection lost" : "");
-        return new HlsPlayback(video, playlists[at]!, failed);
+        return new HlsPlayback(video, playlists[at]!, (why) => {
+          failed(why);
+          // The element does not report the edge's response.
+          void fetch(playlists[at]!).then(refusal).then((it) => this.failed("hls", it), () => {});
+        });
       });
     };
     return { use: (urls) => void use(urls), close: () => {} };
   }
 
-  private async address(edge: string, path: string): Promise<string> {
+  private async address(edge: string, path: string, query: Record<string, string> = {}): Promise<string> {
     const { token } = this.options;
     const current = typeof token === "function" ? await token() : token;
-    return `${httpOf(edge)}/${path}${current ? `?token=${encodeURIComponent(current)}` : ""}`;
+    const search = String(new URLSearchParams({ ...query, ...(current && { token: current }) }));
+    return `${httpOf(edge)}/${path}${search && `?${search}`}`;
   }
 }
+
+const refused = ({ code, message }: LongspanError): Problem => ({ code: "refused", detail: message, reason: code });
+
+/** A browser that decodes H.264 in no transport still gets the audio over WebRTC. */
+const playsH264 = () => playsInMp4("avc1.42e01f") || playsHls() || (RTCRtpReceiver.getCapabilities("video")?.codecs.some(({ mimeType }) => /h264/i.test(mimeType)) ?? false);

@@ -1,0 +1,17 @@
+// The tokens of docs/classroom.md, as they stand there.
+
+import { createHmac } from "node:crypto";
+import { readFile } from "node:fs/promises";
+import { join } from "node:path";
+
+const DOC = new URL("../../../docs/classroom.md", import.meta.url);
+
+/** A JWT (RFC 7515, HS256) with the claims of "anna" or "ms-li", for the member `sub`. */
+export async function tokenOf(backbone, example, sub = example) {
+  const [, id, secret] = /^(\S+) = "(.+)"$/m.exec(await readFile(join(backbone.data, "jwt-keys.toml"), "utf8"));
+  const examples = [...(await readFile(DOC, "utf8")).matchAll(/```json\n(\{"sub"[^`]*)```/g)].map(([, json]) => JSON.parse(json));
+  const claims = { ...examples.find((it) => it.sub === example), sub, exp: Math.floor(Date.now() / 1_000) + 3_600 };
+  const part = (it) => Buffer.from(JSON.stringify(it)).toString("base64url");
+  const text = `${part({ alg: "HS256", typ: "JWT", kid: id })}.${part(claims)}`;
+  return `${text}.${createHmac("sha256", secret).update(text).digest("base64url")}`;
+}

@@ -1,0 +1,34 @@
+// Publishes this member's status when it changes. The status shares its key with the member's vote.
+
+import { report, type Status, statusOf, type Vote, voteOf } from "../../client/src/classroom";
+import type { Client, Message } from "../../client/src/index";
+
+export class OwnStatus {
+  private status: Status = {};
+  /** The vote cast on this page, which may not be in the state yet. */
+  private vote: Vote | null = null;
+  /** The status that the room has or will have, as JSON; null before the state is loaded. */
+  private published: string | null = null;
+
+  constructor(private readonly client: Pick<Client, "state" | "publish">, private readonly member: string) {}
+
+  /** The state was replaced. A page with nothing to report only corrects its group: the rest may be from another tab. */
+  loaded(): void { this.published = JSON.stringify({ group: statusOf(this.client.state, this.member).group }); }
+
+  change(fields: Status): void {
+    Object.assign(this.status, fields);
+    const json = JSON.stringify(this.status);
+    if (this.published === null || json === this.published) return;
+    this.published = json;
+    // The lesson works without it, as it must where a token has no grant for votes.
+    this.client.publish(this.message()).catch(() => {});
+  }
+
+  /** The message that casts a vote and keeps the status. */
+  withVote(vote: Vote): Message {
+    this.vote = vote;
+    return this.message();
+  }
+
+  private message(): Message { return report(this.member, { ...this.status }, this.vote ?? voteOf(this.client.state, this.member)); }
+}

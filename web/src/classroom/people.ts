@@ -1,0 +1,136 @@
+// The people in the room: raised hands, the stage and everybody else. The teacher invites, mutes and removes them.
+
+import * as schema from "../../client/src/classroom";
+import { byId, type Child, element, h, update } from "../shared/dom";
+import { badge, deviceProblems, fallbackReason, type LessonContext } from "./context";
+import { icon } from "./icons";
+import { mediaOf } from "./roster";
+import { MAX_TILES } from "./stage-plan";
+import { type Key, t } from "./text";
+
+/** Most members listed at once; the search finds the others. */
+const MAX_LISTED = 100;
+/** The search is offered from this many members on. */
+const MIN_SEARCHED = 10;
+
+type Action = "invite" | "lower" | "remove" | "mute" | "unmute";
+
+export class People {
+  private readonly raise = byId<HTMLButtonElement>("raise");
+  private readonly muteAll = byId("mute-all");
+  private readonly search = byId<HTMLInputElement>("search");
+  private readonly panel = byId("panel-hands");
+  /** The time of the newest hand that was announced. */
+  private announced = 0;
+
+  constructor(private readonly lesson: LessonContext) {
+    this.raise.addEventListener("click", () => {
+      const { me, name } = lesson;
+      void lesson.publish(this.isRaised() ? schema.lowerHand(me) : schema.raiseHand(me, name ? { name } : {}));
+    });
+    this.muteAll.addEventListener("click", () => this.setAllMuted(!schema.muteOf(lesson.state)?.all));
+    this.search.addEventListener("input", () => this.draw());
+    this.panel.addEventListener("click", ({ target }) => {
+      const button = (target as Element).closest<HTMLElement>("[data-action]");
+      const member = button?.closest("li")?.dataset.member;
+      if (button && member !== undefined) this.act(button.dataset.action as Action, member);
+    });
+    // For how long each hand has been raised.
+    setInterval(() => { if (!this.panel.hidden) this.draw(); }, 1_000);
+  }
+
+  draw(): void {
+    const { state, me, isTeacher, streams, group } = this.lesson;
+    const [hands, stage] = [schema.handsOf(state), schema.stageOf(state)];
+    badge("hands-count", hands.length);
+    this.raise.disabled = me === "";
+    // Who speaks needs no hand.
+    this.raise.hidden = isTeacher || streams.has(schema.streamOf(me));
+    update(this.raise, [icon("hand"), element("span", this.isRaised() ? t("lower") : t("raise"))]);
+    this.raise.ariaPressed = String(this.isRaised());
+    this.raise.classList.toggle("on", this.isRaised());
+    const isAllMuted = schema.muteOf(state)?.all ?? false;
+    this.muteAll.textContent = isAllMuted ? t("unmuteAll") : t("muteAll");
+    this.muteAll.classList.toggle("on", isAllMuted);
+
+    const newest = hands.at(-1);
+    if (isTeacher && newest && this.announced > 0 && newest.since > this.announced) this.lesson.announce(t("handRaised", this.nameOf(newest.member, newest.hand.name)));
+    this.announced = Math.max(this.announced, newest?.since ?? 1);
+
+    const isFull = stage.filter(({ member }) => this.lesson.roster.has(member)).length >= MAX_TILES;
+    const invite = (kind?: string) => this.button("invite", "invite", { class: kind, disabled: isFull, title: isFull && t("stageFull", MAX_TILES) });
+    list("hands", "noHand", hands.map(({ member, since, hand }) => (
+      this.row(member, hand.name, h("time", {}, minutesSince(since)), invite("main"), this.button("lower", "lowerTheirs")))));
+    list("stage", "nobodyOnStage", stage.map(({ member, stage: { name } }) => this.speaker(member, name)));
+    const listed = new Set([...hands, ...stage].map(({ member }) => member));
+    const others = [...this.lesson.roster].filter(([member]) => !listed.has(member)).map(([member, status]) => ({ member, status, name: this.nameOf(member) }));
+    this.search.hidden = others.length < MIN_SEARCHED && this.search.value === "";
+    const wanted = this.search.value.trim().toLowerCase();
+    const found = others.filter(({ name }) => name.toLowerCase().includes(wanted)).sort((a, b) => a.name.localeCompare(b.name));
+    const more = wanted ? found.length - MAX_LISTED : this.lesson.present.isWhole ? others.length - MAX_LISTED : this.lesson.present.count - others.length;
+    list("members", "nobodyElse", [
+      ...found.slice(0, MAX_LISTED).map(({ member, status }) => this.row(member, undefined, member !== me && !group && !status.group && invite())),
+      ...(more > 0 ? [h("li", { class: "none" }, t("more", more))] : []),
+    ]);
+  }
+
+  private speaker(member: string, name: string | undefined): HTMLElement {
+    const { state, streams, roster, isTeacher } = this.lesson;
+    const generation = streams.get(schema.streamOf(member));
+    const status = schema.statusOf(state, member);
+    const media = mediaOf(status, generation);
+    const isMuted = schema.isMuted(state, member);
+    const isSilent = isMuted || (media.microphone ?? "on") !== "on";
+    const problems = isTeacher ? [...deviceProblems(media), ...(status.fallback ? [t("delayed", fallbackReason(status.fallback))] : [])] : [];
+    const label = t(isSilent ? "isMuted" : media.speaking ? "isSpeaking" : "mic");
+    return this.row(member, name,
+      generation === undefined ? h("span", { class: "dim" }, t(roster.has(member) ? "notYet" : "absent"))
+        : h("span", { class: isSilent ? "audio is-off" : media.speaking ? "audio speaking" : "audio", role: "img", "aria-label": label, title: label }, icon("mic")),
+      this.button("remove", "offStage"), isMuted ? this.button("unmute", "unmute") : this.button("mute", "mute"),
+      problems.length > 0 && h("p", { class: "problem" }, problems.join(" ")));
+  }
+
+  private row(member: string, given: unknown, ...children: Child[]): HTMLElement {
+    const [name, isMe] = [this.nameOf(member, given), member === this.lesson.me];
+    return h("li", { "data-member": member }, h("span", { class: isMe ? "name me" : "name" }, isMe ? t("you", name) : name), ...children);
+  }
+
+  private button(action: Action, text: Key, attributes = {}): Child {
+    return this.lesson.isTeacher && h("button", { type: "button", "data-action": action, ...attributes }, t(text));
+  }
+
+  private nameOf(member: string, given?: unknown): string { return typeof given === "string" ? given : this.lesson.nameOf(member); }
+  private isRaised(): boolean { return this.lesson.state.has(`hand/${this.lesson.me}`); }
+
+  private act(action: Action, member: string): void {
+    const { lesson } = this;
+    const hand = schema.handsOf(lesson.state).find((it) => it.member === member)?.hand;
+    const name = hand?.name ?? lesson.roster.get(member)?.name;
+    if (action === "invite") void lesson.publish(schema.stage(member, { audio: true, video: true, ...(typeof name === "string" && { name }) }));
+    if (hand && (action === "invite" || action === "lower")) void lesson.publish(schema.lowerHand(member));
+    if (action === "remove") void lesson.publish(schema.stage(member, null));
+    if (action === "mute" || action === "unmute") this.allowAudio(member, action === "unmute");
+  }
+
+  /** Those on stage are exempt from the rule until their own key says otherwise. A teacher wrote her own key, and stays exempt. */
+  private setAllMuted(isMuted: boolean): void {
+    const { state, me } = this.lesson;
+    void this.lesson.publish(schema.mute(isMuted ? { all: true, except: [me] } : null));
+    for (const { member, stage } of schema.stageOf(state)) {
+      const isTeacher = member === me || state.get(`stage/${member}`)?.from === member;
+      if (!isTeacher && stage.audio === isMuted) this.allowAudio(member, !isMuted);
+    }
+  }
+
+  private allowAudio(member: string, audio: boolean): void {
+    const message = schema.allowAudio(this.lesson.state, member, audio);
+    if (message) void this.lesson.publish(message);
+  }
+}
+
+function list(id: string, empty: Key, rows: HTMLElement[]): void { update(byId(id), rows.length > 0 ? rows : [h("li", { class: "none" }, t(empty))]); }
+
+function minutesSince(time: number): string {
+  const seconds = Math.max(0, Math.round((Date.now() - time) / 1_000));
+  return `${Math.floor(seconds / 60)}:${String(seconds % 60).padStart(2, "0")}`;
+}
