@@ -5,7 +5,7 @@ import { load } from "./module.mjs";
 const { LEAVING_MS, Leavers, MAX_TILES, programmesOf, tilesOf, tileWidth } = await load("classroom/stage-plan.ts");
 
 const on = (...members) => members.map((member) => ({ member, stage: { audio: true, video: true, name: member.toUpperCase() } }));
-const plan = (more) => tilesOf({ streams: [], group: 0, stage: [], programme: null, me: ["me"], isPublishing: false, audience: "mp4", isMultiplexed: false, isHere: () => true, nameOf: (it) => it, ...more });
+const plan = (more) => tilesOf({ streams: [], notForWebrtc: [], group: 0, stage: [], programme: null, me: ["me"], isPublishing: false, audience: "mp4", isMultiplexed: false, isHere: () => true, nameOf: (it) => it, ...more });
 const streams = (tiles) => tiles.map(({ stream }) => stream);
 
 test("one programme at a time, then who is on stage, in the order they came", () => {
@@ -54,6 +54,11 @@ test("a large class gets the whole stage by HLS as far as connections reach; who
   assert.equal(best({ isMultiplexed: true }), "hls hls hls hls hls");
   assert.equal(best({}), "hls hls hls hls webrtc");
   assert.equal(best({ stage: on("a", "me"), streams: ["a"] }), "webrtc webrtc");
+});
+
+test("a speaker watches a stream with B-frames over MP4, and knows it; the audience loses nothing", () => {
+  const lesson = (isPublishing) => plan({ streams: ["lesson"], notForWebrtc: ["lesson"], isPublishing }).map(({ transports, isDelayed }) => [transports[0], isDelayed]);
+  assert.deepEqual([lesson(true), lesson(false)], [[["mp4", true]], [["mp4", false]]]);
 });
 
 test("tiles are as large as they fit", () => {

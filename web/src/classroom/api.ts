@@ -7,7 +7,7 @@ export interface EdgeInfo {
   id: string; region: string; country: string; city: string;
   lat: number; lon: number; http: string; rtmp: string;
 }
-export interface TrackInfo { name: string; kind: string; codec: string }
+export interface TrackInfo { name: string; kind: string; codec: string; b_frames?: boolean }
 export interface StreamInfo {
   stream: string; origin: string; generation: string;
   tracks: TrackInfo[]; viewers: number; path: Hop[] | null;

@@ -123,10 +123,13 @@ export class DeviceDialog {
     const devices = await navigator.mediaDevices?.enumerateDevices() ?? [];
     for (const [device, kind] of [["camera", "videoinput"], ["microphone", "audioinput"]] as const) {
       const options = devices.filter((it) => it.kind === kind && it.deviceId).map(({ label, deviceId }, i) => new Option(label || `${i + 1}`, deviceId));
+      const [track] = tracksOf(this.shown?.media ?? null, device);
+      const used = track ? track.getSettings().deviceId ?? "" : NONE;
+      // Browsers list no devices if the permission was for one use only.
+      if (track && !options.some(({ value }) => value === used)) options.push(new Option(track.label, used));
       if (device === "camera") options.push(new Option(t("noCamera"), NONE));
       this.selects[device].replaceChildren(...options);
-      const [track] = tracksOf(this.shown?.media ?? null, device);
-      this.selects[device].value = track ? track.getSettings().deviceId ?? options[0]?.value ?? "" : NONE;
+      this.selects[device].value = used;
     }
   }
 

@@ -182,8 +182,10 @@ function show(): void {
   byId("connection").hidden = !showsNetwork();
   const order = urls();
   audience = audienceTransport({ via, members: count, isTeacher: lesson.isTeacher }, audience);
+  const needsMp4 = ({ kind, codec, b_frames }: api.TrackInfo) => kind === "video" && (b_frames || !codec.startsWith("avc1"));
+  const notForWebrtc = known?.streams.filter(({ tracks }) => tracks.some(needsMp4)).map(({ stream }) => stream) ?? [];
   const tiles = tilesOf({
-    streams, group, stage: speakers, programme: ui.stream.value || null, isHere, me: lesson.names, nameOf: (member) => lesson.nameOf(member),
+    streams, notForWebrtc, group, stage: speakers, programme: ui.stream.value || null, isHere, me: lesson.names, nameOf: (member) => lesson.nameOf(member),
     isPublishing: studio.isLive, audience, isMultiplexed: order.every((url) => url.startsWith("https:")),
   });
   document.title = ui.room.value ? `${ui.room.value} · Longspan` : "Longspan";

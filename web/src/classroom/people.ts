@@ -86,7 +86,7 @@ export class People {
     return this.row(member, name,
       generation === undefined ? h("span", { class: "dim" }, t(roster.has(member) ? "notYet" : "absent"))
         : h("span", { class: isSilent ? "audio is-off" : media.speaking ? "audio speaking" : "audio", role: "img", "aria-label": label, title: label }, icon("mic")),
-      this.button("remove", "offStage"), isMuted ? this.button("unmute", "unmute") : this.button("mute", "mute"),
+      this.button("remove", "offStage"), isMuted ? this.button("unmute", "unmute") : member !== this.lesson.me && this.button("mute", "mute"),
       problems.length > 0 && h("p", { class: "problem" }, problems.join(" ")));
   }
 

@@ -22,11 +22,15 @@ export interface Tile {
   isMine: boolean;
   /** How it is watched, best first. */
   transports: Transport[];
+  /** Whether it is wanted over WebRTC, which cannot play it. */
+  isDelayed: boolean;
 }
 
 export interface Situation {
   /** The streams that are published. */
   streams: readonly string[];
+  /** Those whose video WebRTC cannot play. An edge does not refuse viewers who come before it knows that. */
+  notForWebrtc: readonly string[];
   /** The number of the breakout room that this page is in; 0: the main room. */
   group: number;
   /** Members on stage, the first one first; in a breakout room, those who publish there. */
@@ -46,10 +50,10 @@ export interface Situation {
   nameOf(member: string): string;
 }
 
-export function tilesOf({ streams, group, stage, programme, isHere, me, isPublishing, audience, isMultiplexed, nameOf }: Situation): Tile[] {
+export function tilesOf({ streams, notForWebrtc, group, stage, programme, isHere, me, isPublishing, audience, isMultiplexed, nameOf }: Situation): Tile[] {
   const programmes = group > 0 ? [] : programmesOf(streams, stage);
   const shown = programmes.find((stream) => stream === programme) ?? programmes[0];
-  const tiles: Omit<Tile, "transports">[] = [];
+  const tiles: Omit<Tile, "transports" | "isDelayed">[] = [];
   // Screens come first: they hold text.
   for (const { member, stage: { name } } of stage) {
     if (streams.includes(screenIn(member, group))) tiles.push({ stream: screenIn(member, group), member, name: name ?? nameOf(member), isScreen: true, isLive: true, isMine: me.includes(member) });
@@ -62,7 +66,11 @@ export function tilesOf({ streams, group, stage, programme, isHere, me, isPublis
   }
   // Who is called hears the question in time, before the camera is on.
   const best = isPublishing || group > 0 || stage.some(({ member }) => me.includes(member)) ? "webrtc" : audience;
-  return tiles.slice(0, MAX_TILES).map((tile, i) => ({ ...tile, transports: transportsOf(i, best, isMultiplexed) }));
+  return tiles.slice(0, MAX_TILES).map((tile, i) => {
+    const transports = transportsOf(i, best, isMultiplexed);
+    const isDelayed = transports[0] === "webrtc" && notForWebrtc.includes(tile.stream);
+    return { ...tile, isDelayed, transports: isDelayed ? ["mp4", "hls"] : transports };
+  });
 }
 
 /** Streams that belong to nobody on stage: one of them is shown at a time. */

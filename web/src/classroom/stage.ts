@@ -70,6 +70,7 @@ export class Stage {
 
   /** The code of the error because of which a tile plays over another transport than the WebRTC that it prefers. */
   get fallback(): string | undefined {
+    if ([...this.shown.values()].some(({ tile }) => tile.isDelayed)) return "unsupported_by_webrtc";
     const fallsBack = ({ tile, viewer, error }: Shown) => error && tile.transports[0] === "webrtc" && viewer?.transport && viewer.transport !== "webrtc";
     return [...this.shown.values()].find(fallsBack)?.error ?? undefined;
   }
@@ -132,7 +133,8 @@ export class Stage {
 
   /** Phones show the class below the stage, which takes less than half of the height. */
   private resize(): void {
-    const { clientWidth: width, clientHeight: height } = this.tiles;
+    // `clientWidth` may be rounded up, and a row that is a fraction too wide wraps.
+    const { width, height } = this.tiles.getBoundingClientRect();
     const isNarrow = matchMedia(NARROW).matches;
     const isFocused = this.tiles.classList.contains("focused");
     const count = this.shown.size - (isFocused ? 1 : 0);

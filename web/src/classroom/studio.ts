@@ -84,7 +84,9 @@ export class Studio {
     this.last = { room, group, log, invitation };
     // A log that was lost has taken the teacher's key with it.
     if (this.isLive && log !== "" && log !== before.log && invitation === null) this.announce();
-    if (maySpeak && !isTeacher && !this.isLive && invitation !== null && invitation !== before.invitation) void this.ask("invited");
+    // Returning from a breakout room is no new invitation.
+    const isInvited = invitation !== null && invitation !== before.invitation && group === before.group;
+    if (isInvited && maySpeak && !isTeacher && !this.isLive) void this.ask("invited");
 
     const isMuted = group === 0 && schema.isMuted(state, me);
     const mayShow = this.hasEncoder && (isTeacher || invitation === null || schema.stageOf(state).find((it) => it.member === me)?.stage.video !== false);
