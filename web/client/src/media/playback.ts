@@ -1,6 +1,6 @@
 // What a video element plays, as the screen sees it; and the two that the browser plays by itself: a WebRTC session, and HLS.
 
-import { after, type Cancel } from "../timers.js";
+import { type Cancel, every } from "../timers.js";
 
 /** Something that plays in a video element. */
 export interface Playback {
@@ -16,18 +16,28 @@ export interface Playback {
 
 /** How long a stream may have no picture before its sound is played alone: elements wait for a picture otherwise. */
 const PICTURE_MS = 1_500;
+/** A track that receives packets gets this many times as long. They may be only padding. */
+const PATIENT_CHECKS = 3;
 
 /** A stream of tracks; `ended` is called when it is not shown any more. */
 export class StreamPlayback implements Playback {
-  private readonly cancelTimer: Cancel;
+  private readonly stopChecks: Cancel;
+  /** Waits for the first frame of a video track that was set aside. */
+  private probe: HTMLVideoElement | null = null;
 
   constructor(private readonly video: HTMLVideoElement, private readonly stream: MediaStream, private readonly ended: () => void) {
     video.srcObject = stream;
-    this.cancelTimer = after(PICTURE_MS, () => {
+    let checks = 0;
+    this.stopChecks = every(PICTURE_MS, () => {
       const [picture] = stream.getVideoTracks();
-      if (!picture?.muted || video.readyState > 0 || stream.getAudioTracks().length === 0) return;
+      if (!picture || video.readyState > 0 || stream.getAudioTracks().length === 0) return this.stopChecks();
+      if (!picture.muted && ++checks < PATIENT_CHECKS) return;
       stream.removeTrack(picture);
-      picture.addEventListener("unmute", () => stream.addTrack(picture), { once: true });
+      this.probe = Object.assign(document.createElement("video"), { muted: true, srcObject: new MediaStream([picture]) });
+      this.probe.onloadedmetadata = () => {
+        stream.addTrack(picture);
+        this.closeProbe();
+      };
       // Loads it anew.
       video.srcObject = stream;
     });
@@ -36,9 +46,14 @@ export class StreamPlayback implements Playback {
   originTime(): null { return null; }
   check(): void {}
   close(): void {
-    this.cancelTimer();
+    this.stopChecks();
+    this.closeProbe();
     if (this.video.srcObject === this.stream) this.video.srcObject = null;
     this.ended();
+  }
+  private closeProbe(): void {
+    if (this.probe) this.probe.srcObject = null;
+    this.probe = null;
   }
 }
 

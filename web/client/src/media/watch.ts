@@ -187,7 +187,7 @@ export class Viewer extends Emitter<WatchEvent> {
       this.status();
       if (this.runs.size === 0) this.report(refused(error));
       else if (this.transport === null && error.code === TRANSCODE_LIMIT) this.report(refused(error));
-      else if (this.transport === null && this.runs.size === 1 && error.code !== "unsupported") this.report({ code: "waiting", detail: error.message });
+      else if (this.transport === null && this.runs.size === 1 && this.runs.has(transport) && error.code !== "unsupported") this.report({ code: "waiting", detail: error.message });
     });
   }
 
