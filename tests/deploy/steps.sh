@@ -40,12 +40,12 @@ within() {
   done
 }
 
-# play PLAYBOOK [OPTION…]: its output is shown if it fails.
+# play PLAYBOOK [OPTION…]: runs it with $ansible. Its output is shown if it fails.
 play() {
   local log=$logs/$1.log
-  timeout 900 ansible-playbook "$MACHINES/ansible/$1" "${@:2}" >"$log" 2>&1 && return
-  grep -A 3 -E '^(fatal|ERROR)' "$log" | cut -c 1-2000 >&2 || tail -n 20 "$log" >&2
-  fail "ansible-playbook ansible/$*"
+  timeout 900 "$ansible" "$MACHINES/ansible/$1" "${@:2}" >"$log" 2>&1 && return
+  grep -A 3 -E '^(fatal|\[?ERROR)' "$log" | cut -c 1-2000 >&2 || tail -n 20 "$log" >&2
+  fail "$ansible ansible/$*"
 }
 
 # unchanged PLAYBOOK [OPTION…]: runs it again, which must find nothing to do.

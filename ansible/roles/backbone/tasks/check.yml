@@ -12,7 +12,7 @@
     fail_msg: "{{ inventory_hostname }}: {{ longspan_faults | replace('\n', '; ') }}"
     quiet: true
   vars:
-    longspan_faults: "{{ lookup('template', 'faults.j2') | trim }}"
+    longspan_faults: "{{ lookup('template', 'faults.j2') | default('', true) | trim }}"
 
 - name: Inspect the host
   ansible.builtin.shell: |
@@ -32,4 +32,4 @@
     fail_msg: "{{ inventory_hostname }}: {{ longspan_faults | replace('\n', '; ') }}"
     quiet: true
   vars:
-    longspan_faults: "{{ lookup('template', 'machine_faults.j2') | trim }}"
+    longspan_faults: "{{ lookup('template', 'machine_faults.j2') | default('', true) | trim }}"

@@ -16,7 +16,7 @@
 
 - name: Check that there is a leader
   ansible.builtin.assert:
-    that: longspan_leader or longspan_asked.results | rejectattr('rc', 'equalto', 100) | list == []
+    that: longspan_leader != '' or longspan_asked.results | rejectattr('rc', 'equalto', 100) | list == []
     fail_msg: "No controller is the leader: {{ longspan_asked.results | map(attribute='stderr') | select | join('; ') }}"
     quiet: true
   run_once: true

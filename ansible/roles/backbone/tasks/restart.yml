@@ -12,4 +12,4 @@
 
 - name: Wait for the node to recover
   when: not ansible_check_mode
-  ansible.builtin.import_tasks: wait.yml
+  ansible.builtin.include_tasks: wait.yml

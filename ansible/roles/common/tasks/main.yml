@@ -13,7 +13,7 @@
 
 - name: Install Longspan
   when:
-    - longspan_machine.nodes or 'monitoring' in group_names
+    - longspan_machine.nodes | length > 0 or 'monitoring' in group_names
     # upgrade.yml replaces an installed one, machine by machine.
     - "'longspan' not in longspan_installed"
   ansible.builtin.include_tasks: package.yml
