@@ -76,14 +76,13 @@ pub struct Ready {
 
 impl Ready {
     /// The error says why not. A controller that does not lead is ready too: it sends nodes to the leader.
-    /// The leader is not ready while its store accepts no writes.
+    /// No controller is ready while it cannot use the store.
     pub fn check(&self) -> Result<(), String> {
         match &*self.leadership.borrow() {
-            Leadership::Own => match &*self.store_lost.borrow() {
+            Leadership::Own | Leadership::Other(_) => match &*self.store_lost.borrow() {
                 Some(why) => Err(format!("the store is unavailable: {why}")),
                 None => Ok(()),
             },
-            Leadership::Other(_) => Ok(()),
             Leadership::Unknown(why) => Err(why.to_string()),
         }
     }
@@ -248,6 +247,9 @@ impl Config {
     /// Checks what can be told before the start: the token, certificates and keys.
     pub fn check(&self) -> Result<(), BindError> {
         self.secure()?;
+        if let StoreConfig::Etcd(etcd) = &self.store {
+            etcd.read().map_err(BindError::Store)?;
+        }
         enrolment(self, "").map(drop).map_err(BindError::Tls)
     }
 

@@ -55,12 +55,18 @@ pub async fn run(drain: Drain, context: &Context) -> Outcome {
     let (api, id) = (context.api()?, &drain.id);
     let node = format!("/nodes/{}", escape(id));
     let path = format!("{node}/drain");
+    let dry_run = NodeRequest {
+        dry_run: true,
+        ..NodeRequest::default()
+    };
+    let planned = api.send(&path, &dry_run).await?;
     if drain.dry_run {
-        let body = NodeRequest {
-            dry_run: true,
-            ..NodeRequest::default()
-        };
-        return output::show(context.format, &api.send(&path, &body).await?, plan);
+        return output::show(context.format, &planned, plan);
+    }
+    if let Ok(OverrideResult::RelayDrain(plan)) = output::decode(&planned) {
+        for warning in plan.warnings {
+            eprintln!("longspan: warning: {warning}");
+        }
     }
     let body = NodeRequest {
         reason: drain.reason,
@@ -177,7 +183,8 @@ fn relay_plan(plan: &RelayDrainPlan) -> String {
         "Edges to reattach" => plan.edges,
         "Placement groups to leave" => plan.groups.len(),
     };
-    format!("{paths}\n{rest}")
+    let warnings = plan.warnings.iter().map(|it| format!("\nWarning: {it}\n"));
+    format!("{paths}\n{rest}{}", warnings.collect::<String>())
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use super::overrides::summary;
 pub fn describe(event: Event) -> (String, String) {
     use Event::*;
     let about = |kind: &str, name: &str, message: &str| (format!("{kind} {name}"), message.to_owned());
+    let revoked = |owner: &str| if owner.is_empty() { "revoked".into() } else { format!("revoked by {owner}") };
     match event {
         Leading { .. } => ("leader".into(), "elected; earlier events are not available".into()),
         StoreLost => ("store".into(), "unreachable".into()),
@@ -36,10 +37,10 @@ pub fn describe(event: Event) -> (String, String) {
             let machines = counted(uses, role.as_str());
             about("join token", &token, &format!("created by {owner} for {machines} in {region}"))
         }
-        JoinTokenRevoked { token } => about("join token", &token, "revoked"),
+        JoinTokenRevoked { token, owner } => about("join token", &token, &revoked(&owner)),
         StreamKeyMade { key, room, stream, identity, owner } =>
             (format!("stream key {key} ({room}/{stream})"), format!("created by {owner} for {identity}")),
-        StreamKeyRevoked { key } => about("stream key", &key, "revoked"),
+        StreamKeyRevoked { key, owner } => about("stream key", &key, &revoked(&owner)),
 
         StreamClaimed { room, stream, origin, generation, took_over } => {
             let replaced = took_over.map(|edge| format!(", replacing the publisher at {edge}")).unwrap_or_default();

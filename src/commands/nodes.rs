@@ -43,9 +43,9 @@ pub enum Verb {
     Revoke(Target),
     /// Accept a revoked node's certificates again
     Unrevoke(Target),
-    /// Remove a node that is down from the list; a revocation stays in effect
+    /// Remove a node or a controller that is down; a revocation stays in effect
     Rm {
-        /// The relay or edge
+        /// The relay, edge or controller
         id: String,
         /// Reason for the audit log
         #[arg(long, value_name = "TEXT", default_value = "decommissioned")]

@@ -24,14 +24,23 @@ pub struct Reason {
 /// The option for the operator who makes a change.
 #[derive(Debug, Args)]
 pub struct Owner {
-    /// Operator name for the audit log [default: $USER]
+    /// Operator name for the audit log [default: your login name]
     #[arg(long, value_name = "NAME", env = "LONGSPAN_OPERATOR")]
     owner: Option<String>,
 }
 
 impl Owner {
     pub fn name(&self) -> Option<String> {
-        self.owner.clone().or_else(|| env::var("USER").ok())
+        let login = || login_name(|name| env::var(name).ok());
+        self.owner.clone().or_else(login)
+    }
+}
+
+/// The user who runs the command, also through sudo.
+fn login_name(variable: impl Fn(&str) -> Option<String>) -> Option<String> {
+    match variable("USER").or_else(|| variable("LOGNAME")) {
+        Some(user) if user != "root" => Some(user),
+        root => variable("SUDO_USER").or(root),
     }
 }
 
@@ -118,6 +127,22 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn the_operator_is_the_user_behind_sudo() {
+        for (variables, expected) in [
+            (&[("USER", "root"), ("SUDO_USER", "ann")][..], Some("ann")),
+            (&[("USER", "ben"), ("SUDO_USER", "ann")], Some("ben")),
+            (&[("LOGNAME", "root")], Some("root")),
+            (&[], None),
+        ] {
+            let name = login_name(|name| {
+                let found = variables.iter().find(|(known, _)| *known == name)?;
+                Some(found.1.to_owned())
+            });
+            assert_eq!(name.as_deref(), expected);
+        }
+    }
 
     #[test]
     fn values_have_their_unit() {

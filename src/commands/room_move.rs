@@ -52,7 +52,10 @@ pub async fn run(options: Move, context: &Context) -> Outcome {
         api: &api,
         format: context.format,
         path: name.path(""),
-        advice: format!("{name} is still moving: watch it with longspan room show {name} --watch"),
+        advice: format!(
+            "{name} is still moving: watch it with longspan room show {name} --tenant {} --watch",
+            name.tenant
+        ),
     };
     let check = |room| progress(room, &started.transfer_id);
     wait.until(|| options.deadline, check).await

@@ -22,9 +22,9 @@ use super::{overrides::Owner, wait::POLL_INTERVAL};
 pub struct Policy {
     /// The room [default: list all rooms that have a policy]
     room: Option<String>,
-    /// The room's tenant
-    #[arg(long, default_value = "default")]
-    tenant: String,
+    /// The room's tenant [default: `default`; in the list, all tenants]
+    #[arg(long)]
+    tenant: Option<String>,
     /// Retain at most this many messages
     #[arg(long, value_name = "N", group = "setting", requires = "reason")]
     messages: Option<u64>,
@@ -69,15 +69,16 @@ pub struct Policy {
 }
 
 pub async fn run(policy: Policy, context: &Context) -> Outcome {
-    let (api, tenant) = (context.api()?, escape(&policy.tenant));
+    let (api, tenant) = (context.api()?, policy.tenant.as_deref());
+    let query = tenant.map_or_else(String::new, |it| format!("?tenant={}", escape(it)));
     let Some(room) = &policy.room else {
         if policy.reason.is_some() {
             return Err(Failure::usage("setting a policy requires a room"));
         }
-        let path = format!("/policies?tenant={tenant}");
+        let path = format!("/policies{query}");
         return context.show(&path, policy.watch, list).await;
     };
-    let path = format!("/rooms/{}/policy?tenant={tenant}", escape(room));
+    let path = format!("/rooms/{}/policy{query}", escape(room));
     let Some(body) = request(&policy) else {
         return context.show(&path, policy.watch, show).await;
     };
@@ -90,9 +91,11 @@ pub async fn run(policy: Policy, context: &Context) -> Outcome {
         }
         if started.elapsed() >= policy.deadline {
             return Err(Failure::failed(format!(
-                "{room}: the policy is saved, but after {} s it is {}; check it with longspan room policy {room}",
+                "{room}: the policy is saved, but after {} s it is {}; check it with longspan room policy {room} \
+                 --tenant {}",
                 policy.deadline.as_secs(),
-                status(&current)
+                status(&current),
+                current.tenant
             )));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -153,6 +156,7 @@ fn show(room: RoomPolicy) -> String {
 fn list(rooms: Vec<RoomPolicy>) -> String {
     table! { room in &rooms;
         "ROOM" => room.room,
+        "TENANT" => room.tenant,
         "MESSAGES" => retention(room).messages,
         "BYTES" => retention(room).bytes.map(output::short_size),
         "AGE" => retention(room).age_ms.map(output::short_duration),
@@ -251,7 +255,7 @@ mod tests {
             "wished": {"word": "1.1", "bytes": 2 << 20, "age_ms": 86_400_000, "reason": "law", "owner": "ann",
                        "since_ms": 0, "ways": {"class": 1, "mode": "lecture", "residency": ["CN", "HK"]}}});
         let text = list(vec![output::decode(&room).unwrap()]);
-        let row = "math  -         2M     24h  lecture, within CN, HK  ann    law     pending: no leader\n";
+        let row = "math  default  -         2M     24h  lecture, within CN, HK  ann    law     pending: no leader\n";
         assert!(text.ends_with(row), "{text}");
     }
 }

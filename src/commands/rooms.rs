@@ -47,7 +47,7 @@ pub struct Name {
     room: String,
     /// The room's tenant
     #[arg(long, default_value = "default")]
-    tenant: String,
+    pub tenant: String,
 }
 
 impl std::fmt::Display for Name {

@@ -7,7 +7,10 @@ use longspan_api::{NewStreamKey, StreamKey, StreamKeyRequest};
 use longspan_command::{Context, Outcome, output, table};
 use longspan_proto::ids::{Room, Stream, Tenant};
 
-use super::tokens::{revoke, state, with_expiry};
+use super::{
+    overrides::Owner,
+    tokens::{revoke, state, with_expiry},
+};
 
 /// Stream keys.
 #[derive(Debug, Subcommand)]
@@ -29,6 +32,8 @@ pub enum Verb {
         /// Expire after this time, such as 8h or 180d [default: never]
         #[arg(long, value_parser = output::duration)]
         ttl: Option<Duration>,
+        #[command(flatten)]
+        owner: Owner,
     },
     /// List stream keys, without their secrets
     Ls,
@@ -36,6 +41,8 @@ pub enum Verb {
     Revoke {
         /// The ID, as listed by `longspan key stream ls`
         id: String,
+        #[command(flatten)]
+        owner: Owner,
     },
 }
 
@@ -48,6 +55,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             identity,
             tenant,
             ttl,
+            owner,
         } => {
             let body = StreamKeyRequest {
                 room: room.to_string(),
@@ -55,7 +63,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 identity,
                 tenant: tenant.map(Into::into),
                 ttl_s: ttl.map(|ttl| ttl.as_secs_f64()),
-                owner: std::env::var("USER").ok(),
+                owner: owner.name(),
             };
             let json = api.send("/stream-keys", &body).await?;
             output::show(context.format, &json, |NewStreamKey { key, .. }| {
@@ -80,6 +88,6 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 }
             })
         }
-        Verb::Revoke { id } => revoke(context, "/stream-keys", &id).await,
+        Verb::Revoke { id, owner } => revoke(context, "/stream-keys", &id, &owner).await,
     }
 }

@@ -1,10 +1,14 @@
 //! `longspan token …`: join tokens.
 
 use clap::{Subcommand, ValueEnum};
-use longspan_api::{CredentialState, JoinToken, JoinTokenRequest, NewJoinToken, Revoked, Role};
+use longspan_api::{
+    CredentialState, JoinToken, JoinTokenRequest, NewJoinToken, RevokeRequest, Revoked, Role,
+};
 use longspan_command::{Context, Format, Outcome, http::escape, output, table};
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::Value;
+
+use super::overrides::Owner;
 
 /// Join tokens.
 #[derive(Debug, Subcommand)]
@@ -30,6 +34,8 @@ pub enum Verb {
         /// Number of machines that can use the token
         #[arg(long, default_value_t = 1)]
         uses: u32,
+        #[command(flatten)]
+        owner: Owner,
     },
     /// List join tokens and the nodes that used them
     Ls,
@@ -37,6 +43,8 @@ pub enum Verb {
     Revoke {
         /// The ID, as listed by `longspan token ls`
         id: String,
+        #[command(flatten)]
+        owner: Owner,
     },
 }
 
@@ -68,6 +76,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             at,
             ttl,
             uses,
+            owner,
         } => {
             let role = match role {
                 Kind::Relay => Role::Relay,
@@ -83,7 +92,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 lon: at.map(|(_, lon)| lon),
                 ttl_s: Some(ttl.as_secs_f64()),
                 uses: Some(uses),
-                owner: std::env::var("USER").ok(),
+                owner: owner.name(),
             };
             let mut json = api.send("/join-tokens", &body).await?;
             let NewJoinToken {
@@ -121,14 +130,15 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 }
             })
         }
-        Verb::Revoke { id } => revoke(context, "/join-tokens", &id).await,
+        Verb::Revoke { id, owner } => revoke(context, "/join-tokens", &id, &owner).await,
     }
 }
 
 /// Revokes a join token or a stream key.
-pub async fn revoke(context: &Context, collection: &str, id: &str) -> Outcome {
+pub async fn revoke(context: &Context, collection: &str, id: &str, owner: &Owner) -> Outcome {
     let path = format!("{collection}/{}/revoke", escape(id));
-    let json = context.api()?.post(&path, &json!({})).await?;
+    let owner = owner.name();
+    let json = context.api()?.send(&path, &RevokeRequest { owner }).await?;
     output::show(context.format, &json, |Revoked { id, .. }| {
         format!("{id}: revoked\n")
     })

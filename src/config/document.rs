@@ -16,7 +16,10 @@ use longspan_command::{Failure, Outcome, Role, failure::hint};
 use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 
-use super::keys::{self, Key, Kind, OPTIONAL_SECTIONS};
+use super::{
+    keys::{self, Key, Kind, OPTIONAL_SECTIONS},
+    values::{self, Fault},
+};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Source {
@@ -109,6 +112,23 @@ impl Document {
         self.role
     }
 
+    /// Fails for a value with which the role cannot work. Returns the errors of values that it can work in spite of.
+    pub fn check_values(&self) -> Outcome<Vec<Failure>> {
+        let mut tolerated = Vec::new();
+        for key in keys::of(self.role) {
+            let Some(value) = self.get(key.path) else {
+                continue;
+            };
+            let failure = |why| self.failure_at(key.path, format!("{} = {value}: {why}", key.path));
+            match values::check(self.role, key.path, value) {
+                Ok(()) => {}
+                Err(Fault::Fatal(why)) => return Err(failure(why)),
+                Err(Fault::Tolerated(why)) => tolerated.push(failure(why)),
+            }
+        }
+        Ok(tolerated)
+    }
+
     /// Converts the document into the configuration of its role.
     pub fn parse<T: DeserializeOwned>(&self) -> Outcome<T> {
         let table = || Value::Table(self.table.clone());
@@ -170,7 +190,7 @@ impl Document {
                 check(key, &value).map_err(|why| {
                     let value = match key.kind {
                         Kind::Secret => "…".to_owned(),
-                        _ => show(&value),
+                        _ => value.to_string(),
                     };
                     self.failure_at(&path, format!("{path} = {value}: {why}"))
                 })?;
@@ -314,10 +334,16 @@ fn check(key: &Key, value: &Value) -> Result<(), String> {
         (Kind::Flag, Value::Boolean(_)) => true,
         _ => false,
     };
-    if fits {
-        Ok(())
-    } else {
-        Err(format!("expected {}", key.kind.name()))
+    let expected = key.kind.name();
+    match (key.kind, value) {
+        _ if fits => Ok(()),
+        (Kind::Number | Kind::Flag, Value::String(text)) if parse_plain(key, text).is_some() => {
+            Err(format!("expected {expected}, without quotes"))
+        }
+        (Kind::Texts | Kind::Addresses, Value::String(_)) => {
+            Err(format!("expected {expected}, in square brackets"))
+        }
+        _ => Err(format!("expected {expected}")),
     }
 }
 
@@ -330,28 +356,51 @@ fn trim_texts(value: Value) -> Value {
     }
 }
 
-/// Parses the value of a variable or of `--set`. Lists are separated by commas.
+/// Parses the value of a variable or of `--set`. Lists are separated by commas. Quotes and a list's brackets are
+/// accepted: they are copied from TOML, and `docker --env-file` keeps them.
 fn parse(key: &Key, text: &str) -> Result<Value, String> {
     // Files with variables that were saved on Windows have `\r` at the end of each value.
     let text = text.trim();
-    let list = || {
-        let items = text.split(',').map(str::trim);
-        let items = items.filter(|item| !item.is_empty());
-        Value::Array(items.map(|item| Value::String(item.to_owned())).collect())
+    let quotes_belong_to_it = match key.kind {
+        Kind::Secret => true,
+        Kind::Path => Path::new(text).exists(),
+        _ => matches!(key.path, "store.user" | "store.prefix"),
+    };
+    let text = if quotes_belong_to_it {
+        text
+    } else {
+        unquote(text)
     };
     let value = match key.kind {
-        Kind::Text | Kind::Secret | Kind::Path | Kind::Address => Value::String(text.to_owned()),
-        Kind::Addresses | Kind::Texts => list(),
-        Kind::Number => text
-            .parse()
-            .map(Value::Float)
-            .unwrap_or_else(|_| Value::String(text.to_owned())),
-        Kind::Flag => text
-            .parse()
-            .map(Value::Boolean)
-            .unwrap_or_else(|_| Value::String(text.to_owned())),
+        Kind::Addresses | Kind::Texts => {
+            // An IPv6 address starts with a bracket too, but ends with its port.
+            let items = enclosed(text, '[', ']').unwrap_or(text).split(',');
+            let items = items.map(unquote).filter(|item| !item.is_empty());
+            Value::Array(items.map(Value::from).collect())
+        }
+        _ => parse_plain(key, text).unwrap_or_else(|| text.into()),
     };
     check(key, &value).map(|()| value)
+}
+
+/// The number or flag in a text, if the key takes one.
+fn parse_plain(key: &Key, text: &str) -> Option<Value> {
+    match key.kind {
+        Kind::Number => text.parse().ok().map(Value::Float),
+        Kind::Flag => text.parse().ok().map(Value::Boolean),
+        _ => None,
+    }
+}
+
+/// Removes blanks and one pair of quotes around a whole text.
+fn unquote(text: &str) -> &str {
+    let text = text.trim();
+    let inside = |quote| enclosed(text, quote, quote).filter(|it| !it.contains(quote));
+    inside('"').or_else(|| inside('\'')).unwrap_or(text).trim()
+}
+
+fn enclosed(text: &str, open: char, close: char) -> Option<&str> {
+    text.strip_prefix(open)?.strip_suffix(close)
 }
 
 fn show(value: &Value) -> String {

@@ -5,6 +5,7 @@
 
 pub mod document;
 pub mod keys;
+pub mod values;
 
 use std::{
     collections::BTreeMap,

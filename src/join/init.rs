@@ -22,6 +22,7 @@ use super::{
     files::{self, Folder},
     store::Etcd,
 };
+use crate::config::values;
 
 /// The id of the first key of users' tokens.
 const KEY_ID: &str = "app";
@@ -33,7 +34,7 @@ const LIFETIME: Duration = Duration::from_secs(365 * 24 * 3_600);
 #[derive(Debug, Clone, clap::Args)]
 pub struct Init {
     /// Host name or IP address at which all other machines reach this one
-    #[arg(long, value_name = "HOST")]
+    #[arg(long, value_name = "HOST", value_parser = values::parse_host)]
     advertise: String,
     /// Controller name
     #[arg(long, value_name = "NAME", default_value = "controller-1")]
@@ -60,12 +61,7 @@ fn read_authority(dir: &Path) -> Outcome<Pair> {
 
 /// Runs `longspan init`.
 pub fn run(init: &Init, context: &Context) -> Outcome {
-    let host = init.advertise.trim();
-    if host.is_empty() || host.contains(['/', ' ']) || host.contains("://") {
-        return Err(Failure::usage(format!(
-            "--advertise {host:?} is not a valid host, such as ctl.example.org or 203.0.113.5"
-        )));
-    }
+    let host = init.advertise.as_str();
     let folder = Folder::open(context.given_data_dir(), Role::Controller)?;
     if let Some(node) = folder.node(Role::Controller)? {
         return Err(Failure::refused(format!(

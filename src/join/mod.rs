@@ -25,7 +25,7 @@ use longspan_proto::{
 };
 
 use self::{files::Folder, user_tls::UserTls};
-use crate::role;
+use crate::{config::values, role};
 
 /// Join this machine to a backbone, with a token from `longspan token create`
 #[derive(Debug, Clone, clap::Args)]
@@ -41,10 +41,10 @@ pub struct Join {
     #[arg(long, value_name = "NAME")]
     name: Option<NodeId>,
     /// IP address or host name at which other machines reach this one (default: the address that the controller sees)
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", value_parser = values::parse_host)]
     advertise: Option<String>,
     /// Public URL of this edge, such as https://HOST
-    #[arg(long, value_name = "URL")]
+    #[arg(long, value_name = "URL", value_parser = values::parse_public_url)]
     public_url: Option<String>,
     /// Public certificate chain of this edge (PEM); enables HTTPS and RTMPS
     #[arg(long, value_name = "FILE", requires = "tls_key")]

@@ -1,13 +1,13 @@
 //! What would keep a role from starting, or from its work, without starting it: `longspan config validate`.
 
 use std::{
-    collections::BTreeMap,
     fs::{self, File},
-    net::{SocketAddr, TcpListener, UdpSocket},
+    io,
+    net::{IpAddr, SocketAddr, TcpListener, UdpSocket},
     path::{Path, PathBuf},
 };
 
-use longspan_command::{Failure, Outcome, Role};
+use longspan_command::{Failure, Outcome, Role, jwt_keys};
 use longspan_edge::auth::Auth;
 use longspan_lab::world::World;
 use longspan_proto::wire;
@@ -19,17 +19,34 @@ use crate::{
     log,
 };
 
-/// Checks the values of a configuration alone.
+/// Checks the values of a configuration, but not the files that it names.
 pub fn check_values(document: &Document) -> Outcome {
+    let node = |config: config::Relay, role| {
+        log::parse(&config.log.level)?;
+        node::convert(config, role, String::new()).map(drop)
+    };
+    let tolerated = document.check_values()?;
     match document.role() {
-        Role::Relay => document.parse::<config::Relay>().map(drop),
-        Role::Edge => document.parse::<config::Edge>().map(drop),
-        Role::Controller => document.parse::<config::Controller>().map(drop),
+        Role::Relay => node(document.parse()?, wire::Role::Relay)?,
+        Role::Edge => {
+            let config: config::Edge = document.parse()?;
+            edge::webhook(&config.auth)?;
+            super::edge_limits::limits(&config)?;
+            node(config.relay, wire::Role::Edge)?;
+        }
+        Role::Controller => {
+            let config: config::Controller = document.parse()?;
+            log::parse(&config.log.level)?;
+            controller::capacities(&config.links)?;
+            config.tls.as_ref().map(controller::lifetime).transpose()?;
+        }
     }
+    tolerated.into_iter().next().map_or(Ok(()), Err)
 }
 
 /// Checks a configuration with the files that it names. Returns what may be wrong.
 pub async fn check(document: &Document) -> Outcome<Vec<String>> {
+    check_values(document)?;
     let mut warnings = Document::misspelt(std::env::vars_os());
     warnings.extend(check_role(document).await?);
     Ok(warnings)
@@ -48,8 +65,6 @@ async fn check_role(document: &Document) -> Outcome<Vec<String>> {
             let mut warnings = check_node(&config.relay, wire::Role::Edge).await?;
             warnings.extend(edge::lacks_url(&config));
             Auth::new(&edge::auth(&config.auth)?).map_err(Failure::failed)?;
-            edge::webhook(&config.auth)?;
-            super::edge_limits::limits(&config)?;
             PublicTls::open(&config)?;
             if let Some(file) = config.sample.and_then(|sample| sample.file) {
                 readable("sample.file", &file)?;
@@ -65,17 +80,26 @@ async fn check_role(document: &Document) -> Outcome<Vec<String>> {
                 ("admin.listen", config.relay.admin.listen),
             ];
             tcp(&listeners.into_iter().chain(secure).collect::<Vec<_>>())?;
+            if let Some(webrtc) = config.webrtc.listen {
+                let quic = config.relay.quic.listen;
+                udp(&[("quic.listen", quic), ("webrtc.listen", webrtc)])?;
+            }
             Ok(warnings)
         }
         Role::Controller => {
             let config: config::Controller = document.parse()?;
-            log::parse(&config.log.level)?;
+            if let Some(file) = &config.auth.jwt_keys {
+                jwt_keys::read(file)?;
+            }
             tcp(&[
                 ("controller.grpc_listen", config.controller.grpc_listen),
                 ("controller.http_listen", config.controller.http_listen),
                 ("admin.listen", config.admin.listen),
             ])?;
             if let config::Store::Embedded { path, .. } = &config.store {
+                if path.exists() {
+                    readable("store.path", path)?;
+                }
                 let folder = Path::new(".").join(path);
                 let folder = folder.parent().filter(|folder| !folder.is_dir());
                 if let Some(folder) = folder {
@@ -91,9 +115,7 @@ async fn check_role(document: &Document) -> Outcome<Vec<String>> {
 }
 
 async fn check_node(config: &config::Relay, role: wire::Role) -> Outcome<Vec<String>> {
-    log::parse(&config.log.level)?;
-    let listen = config.quic.listen;
-    UdpSocket::bind((listen.ip(), 0)).map_err(|error| no_address("quic.listen", listen, &error))?;
+    udp(&[("quic.listen", config.quic.listen)])?;
     tcp(&[("admin.listen", config.admin.listen)])?;
     if let Some(dir) = &config.data.dir {
         writable("data.dir", dir)?;
@@ -105,13 +127,24 @@ async fn check_node(config: &config::Relay, role: wire::Role) -> Outcome<Vec<Str
     config.check().await.map_err(Failure::failed)
 }
 
+fn tcp(all: &[(&str, SocketAddr)]) -> Outcome {
+    listeners(all, |ip| TcpListener::bind((ip, 0)).map(drop))
+}
+
+fn udp(all: &[(&str, SocketAddr)]) -> Outcome {
+    listeners(all, |ip| UdpSocket::bind((ip, 0)).map(drop))
+}
+
 /// Listeners must have addresses of this machine, and none twice. Whether a port is free changes from minute to
 /// minute, and the role that is checked may run.
-fn tcp(listeners: &[(&str, SocketAddr)]) -> Outcome {
-    let mut taken = BTreeMap::new();
-    for (key, listen) in listeners {
-        TcpListener::bind((listen.ip(), 0)).map_err(|error| no_address(key, *listen, &error))?;
-        if let Some(other) = taken.insert(*listen, key).filter(|_| listen.port() != 0) {
+fn listeners(all: &[(&str, SocketAddr)], bind: impl Fn(IpAddr) -> io::Result<()>) -> Outcome {
+    for (at, (key, listen)) in all.iter().enumerate() {
+        bind(listen.ip()).map_err(|error| {
+            Failure::failed(format!(
+                "{key} = {listen}: cannot listen on this address: {error}"
+            ))
+        })?;
+        if let Some((other, _)) = all[..at].iter().find(|(_, it)| overlap(*it, *listen)) {
             return Err(Failure::usage(format!(
                 "{key} = {listen} conflicts with {other}: each listener needs its own port"
             )));
@@ -120,10 +153,10 @@ fn tcp(listeners: &[(&str, SocketAddr)]) -> Outcome {
     Ok(())
 }
 
-fn no_address(key: &str, listen: SocketAddr, error: &std::io::Error) -> Failure {
-    Failure::failed(format!(
-        "{key} = {listen}: cannot listen on this address: {error}"
-    ))
+fn overlap(a: SocketAddr, b: SocketAddr) -> bool {
+    let has_wildcard = a.ip().is_unspecified() || b.ip().is_unspecified();
+    let share_an_address = a.ip() == b.ip() || (has_wildcard && a.is_ipv4() == b.is_ipv4());
+    share_an_address && a.port() == b.port() && a.port() != 0
 }
 
 fn readable(key: &str, file: &Path) -> Outcome {

@@ -69,12 +69,7 @@ pub fn convert(config: config::Controller) -> Outcome<controller::Config> {
             (StoreConfig::Etcd(super::etcd::convert(etcd)), clear_leases)
         }
     };
-    let config::Links {
-        capacity_mbps,
-        capacities,
-    } = config.links;
-    let capacities = Capacities::read(capacity_mbps, &capacities)
-        .map_err(|why| Failure::usage(format!("links.capacities: {why}")))?;
+    let capacities = capacities(&config.links)?;
     let token_file = config.admin.token_file.unwrap_or_default();
     Ok(controller::Config {
         id: config.controller.id,
@@ -101,16 +96,29 @@ pub fn convert(config: config::Controller) -> Outcome<controller::Config> {
     })
 }
 
+pub fn capacities(links: &config::Links) -> Outcome<Capacities> {
+    let read = |key, rules: &[String]| {
+        Capacities::read(links.capacity_mbps, rules)
+            .map_err(|why| Failure::usage(format!("{key}: {why}")))
+    };
+    read("links.capacity_mbps", &[])?;
+    read("links.capacities", &links.capacities)
+}
+
 /// How long a certificate may be valid, in hours: from half a minute to ten years.
 const LIFETIME: RangeInclusive<f64> = 0.008..=87_600.0;
 
-fn enrolment(tls: &config::Tls, user_keys: Option<PathBuf>) -> Outcome<Option<EnrolmentConfig>> {
+pub fn lifetime(tls: &config::Tls) -> Outcome<Duration> {
     super::node::check_range("tls.lifetime_hours", tls.lifetime_hours, &LIFETIME)?;
+    Ok(Duration::from_secs_f64(tls.lifetime_hours * 3_600.0))
+}
+
+fn enrolment(tls: &config::Tls, user_keys: Option<PathBuf>) -> Outcome<Option<EnrolmentConfig>> {
     let ca_key = tls.ca_key.as_deref().map(tls::read_key).transpose();
     let ca_key = ca_key.map_err(Failure::failed)?;
     Ok(Some(EnrolmentConfig {
         ca_key: ca_key.map(|key| String::from_utf8_lossy(&key).into_owned()),
-        lifetime: Duration::from_secs_f64(tls.lifetime_hours * 3_600.0),
+        lifetime: lifetime(tls)?,
         user_keys,
         renew_own: tls.renew,
     }))

@@ -30,8 +30,9 @@ pub async fn bind(
     let limits = limits(&config)?;
     let warnings = lacks_url(&config);
     let mut node = node::prepare(config.relay, wire::Role::Edge, admin_url)?;
-    node.http_url = config.http.public_url.unwrap_or_default();
-    node.rtmp_url = config.rtmp.public_url.unwrap_or_default();
+    let base = |url: Option<String>| url.unwrap_or_default().trim_end_matches('/').to_owned();
+    node.http_url = base(config.http.public_url);
+    node.rtmp_url = base(config.rtmp.public_url);
     if let Some(why) = open_files::shortfall(limits.http_connections + limits.rtmp_connections) {
         tracing::warn!("{why}");
     }

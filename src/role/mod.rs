@@ -83,6 +83,10 @@ pub type Reload = Box<dyn Fn(&Document) -> Outcome + Send + Sync>;
 
 pub fn run(role: Role, options: &Options) -> Outcome {
     let document = Document::load(&options.config, Some(role), &options.set)?;
+    for fault in document.check_values()? {
+        // Not through the log, whose filter may be the invalid value.
+        eprintln!("longspan: warning: {fault}");
+    }
     let runtime = Runtime::new().map_err(Failure::failed)?;
     runtime.block_on(serve(document, options))
 }

@@ -151,6 +151,56 @@ async fn a_token_that_opens_nothing_says_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_audit_log_names_who_created_and_revoked_credentials() {
+    let controller = Controller::start().await;
+    let run = |line: String| {
+        let args: Vec<&str> = line.split(' ').collect();
+        controller.run(&args).expect("it succeeds")
+    };
+    for (noun, options) in [
+        ("token", "--role edge --region sg"),
+        (
+            "key stream",
+            "--room math --stream teacher --identity ms-li",
+        ),
+    ] {
+        let created = run(format!("{noun} create {options} --owner ann"));
+        let id = created["id"].as_str().expect("an ID");
+        run(format!("{noun} revoke {id} --owner ben"));
+    }
+    let actors = eventually("four records", BOUND, async || {
+        let records = run("audit ls".to_owned());
+        let records = records.as_array()?.iter().rev();
+        let records = records.filter(|record| record["what"]["t"] != "leading");
+        let actors: Vec<Value> = records.map(|record| record["actor"].clone()).collect();
+        (actors.len() == 4).then_some(actors)
+    });
+    assert_eq!(actors.await, ["operator ann", "operator ben"].repeat(2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn listings_cover_all_tenants() {
+    let controller = Controller::start().await;
+    let run = |line: &str| {
+        let args: Vec<&str> = line.split(' ').collect();
+        controller.run(&args).expect("it succeeds")
+    };
+    for tenant in ["default", "school"] {
+        run(&format!(
+            "room policy math --tenant {tenant} --messages 5 --reason law --detach"
+        ));
+    }
+    let tenants = |line| -> Vec<Value> {
+        let rooms = run(line);
+        let rooms = rooms.as_array().expect("a list").iter();
+        rooms.map(|room| room["tenant"].clone()).collect()
+    };
+    assert_eq!(tenants("room policy"), ["default", "school"]);
+    assert_eq!(tenants("room policy --tenant school"), ["school"]);
+    assert_eq!(run("room policy math")["tenant"], "default");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_may_be_signed_elsewhere() {
     let controller = Controller::start().await;
     let (machine, token) = (

@@ -1,6 +1,7 @@
 //! Single roles with files of their own: what they refuse at the start, and what `/readyz` says.
 
 mod files;
+mod values;
 
 use std::{
     io::{BufRead, BufReader},

@@ -156,6 +156,13 @@ pub struct StreamKey {
     pub ends_ms: Option<u64>,
 }
 
+/// Revokes a join token or a stream key.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct RevokeRequest {
+    /// The operator, for the audit log.
+    pub owner: Option<String>,
+}
+
 /// A join token or a stream key was revoked.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Revoked {

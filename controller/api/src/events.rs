@@ -90,8 +90,12 @@ pub enum Event {
         uses: u32,
         owner: String,
     },
-    /// An operator revoked a join token.
-    JoinTokenRevoked { token: String },
+    /// An operator revoked a join token. `owner` is empty in records of earlier releases.
+    JoinTokenRevoked {
+        token: String,
+        #[serde(default)]
+        owner: String,
+    },
     /// An operator created the stream key with the ID `key`.
     StreamKeyMade {
         key: String,
@@ -100,8 +104,12 @@ pub enum Event {
         identity: String,
         owner: String,
     },
-    /// An operator revoked a stream key.
-    StreamKeyRevoked { key: String },
+    /// An operator revoked a stream key. `owner` is empty in records of earlier releases.
+    StreamKeyRevoked {
+        key: String,
+        #[serde(default)]
+        owner: String,
+    },
     /// A machine at `address` joined with a token and received a certificate.
     NodeEnrolled {
         node: String,

@@ -189,6 +189,9 @@ pub struct RelayDrainPlan {
     pub edges: Vec<NodeId>,
     /// Placement groups that it would leave.
     pub groups: Vec<NodeGroup>,
+    /// What no other relay can take over, and the consequences.
+    #[serde(default)]
+    pub warnings: Vec<String>,
     /// Streams that would be rerouted.
     #[serde(flatten)]
     pub streams: StreamChanges,

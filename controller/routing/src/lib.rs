@@ -336,6 +336,10 @@ impl Router {
         let pins = pins::resolve(network, &selection.paths);
         let pinned = |from, to| pins.get(&(from, to)).copied();
         selection.select(now.time, graph, pinned, |moved| {
+            // An adopted path has not failed: its links are not known yet.
+            if moved.after.is_none() && !network.links.has_reported(&graph.names()[moved.from]) {
+                return;
+            }
             if routed.switches.len() < MAX_REPORTED_SWITCHES {
                 routed.switches.push(switch(now, class, graph, &moved));
             } else {

@@ -226,6 +226,11 @@ impl Links {
         known.into_iter().flatten().all(|up| up)
     }
 
+    /// Whether a node has reported its links.
+    pub fn has_reported(&self, node: &NodeId) -> bool {
+        self.entries.contains_key(node)
+    }
+
     /// The reported nets between two nodes.
     pub fn nets(&self, from: &NodeId, to: &NodeId) -> Vec<Net> {
         let nets = self.entries.get(to).and_then(|entries| entries.get(from));

@@ -39,12 +39,13 @@ pub fn entry(controller: &NodeId, at_ms: u64, event: &Event) -> Option<Value> {
         Event::GroupsMade { .. } | Event::GroupChanged { .. } | Event::GroupsRestored { .. } => {
             event
         }
-        Event::JoinTokenMade { .. }
-        | Event::JoinTokenRevoked { .. }
-        | Event::NodeEnrolled { .. }
-        | Event::StreamKeyMade { .. }
-        | Event::StreamKeyRevoked { .. }
-        | Event::NodeRefused { .. } => event,
+        Event::JoinTokenMade { owner, .. }
+        | Event::JoinTokenRevoked { owner, .. }
+        | Event::StreamKeyMade { owner, .. }
+        | Event::StreamKeyRevoked { owner, .. } => {
+            return Some(record::audit(at_ms, &format!("operator {owner}"), event));
+        }
+        Event::NodeEnrolled { .. } | Event::NodeRefused { .. } => event,
         // The start of a move is written with the room's record.
         Event::RoomMoved { .. } | Event::RoomMoveFailed { .. } => event,
         Event::GroupsRefused { .. } | Event::DiskRefused { .. } => event,

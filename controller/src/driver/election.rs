@@ -81,6 +81,7 @@ pub async fn campaign(
     ttl: Duration,
     clear: bool,
     leadership: &watch::Sender<Leadership>,
+    store_lost: &watch::Sender<Option<Arc<str>>>,
 ) -> Result<Elected, Error> {
     let store = &**shared;
     loop {
@@ -102,7 +103,9 @@ pub async fn campaign(
                     tracing::error!("{why}");
                 }
                 leadership.send_replace(new);
-                wait_for_change(store, now, entry.revision).await?;
+                let changed = wait_for_change(store, now, entry.revision, store_lost).await;
+                store_lost.send_replace(None);
+                changed?;
             }
             (_, None) => match stand(store, candidate, ttl).await {
                 Ok(won) => {
@@ -206,18 +209,21 @@ async fn leader(store: &dyn Store) -> Result<(Revision, Option<(Entry, record::E
 }
 
 /// Waits until the leader's record of revision `elected` is deleted or replaced. While the store is lost, the
-/// leader stays.
+/// leader stays, and `store_lost` has the reason.
 async fn wait_for_change(
     store: &dyn Store,
     since: Revision,
     elected: Revision,
+    store_lost: &watch::Sender<Option<Arc<str>>>,
 ) -> Result<(), Error> {
     let mut end = pin!(wait_for_end(store, since));
     loop {
         if let Ok(ended) = tokio::time::timeout(CHECK_LEADER_EVERY, &mut end).await {
             return ended;
         }
-        if let Ok((_, found)) = leader(store).await
+        let read = leader(store).await;
+        store_lost.send_replace(read.as_ref().err().map(|why| why.to_string().into()));
+        if let Ok((_, found)) = read
             && found.is_none_or(|(entry, _)| entry.revision != elected)
         {
             return Ok(());

@@ -142,7 +142,7 @@ pub struct Handle {
     pub messages: mpsc::Sender<Message>,
     /// Which controller leads.
     pub leadership: watch::Receiver<Leadership>,
-    /// Why the store accepts no writes, while this controller leads.
+    /// Why the store accepts no writes from the leader, or does not respond to a follower.
     pub store_lost: watch::Receiver<Option<Arc<str>>>,
     /// Events as JSON.
     pub events: feed::Feed,
@@ -250,8 +250,14 @@ impl Driver {
             let result = {
                 let store = self.store.clone();
                 let ttl = self.limits.election_ttl;
-                let campaign =
-                    election::campaign(&store, &self.candidate, ttl, clear, &self.leadership);
+                let campaign = election::campaign(
+                    &store,
+                    &self.candidate,
+                    ttl,
+                    clear,
+                    &self.leadership,
+                    &self.store_lost,
+                );
                 tokio::pin!(campaign);
                 loop {
                     tokio::select! {

@@ -201,7 +201,11 @@ fn controllers(
     members: &BTreeMap<NodeId, Member>,
     announced: &BTreeMap<NodeId, stored::Controller>,
 ) -> Vec<String> {
-    let joined = members.values().filter_map(|member| member.url.clone());
+    // The address that a controller joined with counts only until it announces its current one.
+    let joined = members
+        .iter()
+        .filter(|(id, _)| !announced.contains_key(*id));
+    let joined = joined.filter_map(|(_, member)| member.url.clone());
     let announced = announced.values().map(|controller| controller.url.clone());
     let others: BTreeSet<String> = joined.chain(announced).collect();
     let others = others.into_iter().filter(|url| *url != enrolment.url);

@@ -59,6 +59,20 @@ pub async fn list_controllers(app: State<App>) -> Json<Controllers> {
     })
 }
 
+/// Whether a controller of this name runs: it is this one, or it accepts connections at an address of its own.
+pub(super) async fn is_running_controller(app: &App, id: &str) -> Result<bool, Failure> {
+    if *app.id == *id {
+        return Ok(true);
+    }
+    let mut urls = announced(app).await.map_err(Failure::unavailable)?;
+    // Its replacement may have taken over the address.
+    let url = urls.remove(id);
+    match url.filter(|url| !urls.values().any(|other| other == url)) {
+        Some(url) => Ok(accepts_connections(&url).await == Some(true)),
+        None => Ok(false),
+    }
+}
+
 /// The URLs of the controllers that have run recently, by name.
 async fn announced(app: &App) -> Result<BTreeMap<String, String>, String> {
     let prefix = format!("{ROOT}controllers/");

@@ -118,11 +118,15 @@ pub fn reason_and_owner(reason: &str, owner: Option<&str>) -> Result<(String, St
     if reason.is_empty() {
         return Err(Failure::bad("reason is required for the audit log"));
     }
-    let owner = match one_line("owner", owner.unwrap_or_default().trim(), MAX_OWNER)? {
-        "" => "unnamed",
-        owner => owner,
-    };
-    Ok((reason.to_owned(), owner.to_owned()))
+    Ok((reason.to_owned(), operator(owner)?))
+}
+
+/// The owner for the audit log.
+pub fn operator(owner: Option<&str>) -> Result<String, Failure> {
+    match one_line("owner", owner.unwrap_or_default().trim(), MAX_OWNER)? {
+        "" => Ok("unnamed".to_owned()),
+        owner => Ok(owner.to_owned()),
+    }
 }
 
 fn one_line<'a>(name: &str, text: &'a str, limit: usize) -> Result<&'a str, Failure> {

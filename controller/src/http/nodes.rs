@@ -6,11 +6,12 @@ use longspan_proto::ids::NodeId;
 
 use super::{
     App, Reply,
+    discovery::is_running_controller,
     input::{Body, Path, parsed, reason_and_owner},
 };
 use crate::{
     driver::Message,
-    state::{MembershipAction, MembershipRequest},
+    state::{MembershipAction, MembershipRequest, RequestError},
 };
 
 /// List nodes, including those that are down
@@ -47,12 +48,17 @@ pub async fn unrevoke_node(app: State<App>, node: Path<NodePath>, body: Request)
     change(&app, &node, MembershipAction::Unrevoke, body).await
 }
 
-/// Remove a node that is down from the list
+/// Remove a node or a controller that is down
 ///
 /// A revocation stays in effect.
 #[utoipa::path(post, path = "/nodes/{id}/remove", params(NodePath),
     request_body = api::MembershipRequest, responses((status = OK, body = Change)))]
 pub async fn remove_node(app: State<App>, node: Path<NodePath>, body: Request) -> Reply<Change> {
+    app.require_leader().await?;
+    if is_running_controller(&app, &node.id).await? {
+        let why = format!("{} is a running controller: stop it first", node.id);
+        return Err(RequestError::Refused(why).into());
+    }
     change(&app, &node, MembershipAction::Remove, body).await
 }
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use axum::{Json, extract::State};
 use longspan_api::{
-    self as api, CredentialPath, CredentialState, ErrorCode, Event, NewStreamKey, Revoked,
-    StreamGrant, StreamKeyRequest,
+    self as api, CredentialPath, CredentialState, ErrorCode, Event, NewStreamKey, RevokeRequest,
+    Revoked, StreamGrant, StreamKeyRequest,
 };
 use longspan_proto::{
     ids::{RoomName, Stream},
@@ -14,7 +14,7 @@ use longspan_proto::{
 
 use super::{
     App, Failure, Reply,
-    input::{Body, Path, parsed, room_name, seconds, within},
+    input::{Body, Path, operator, parsed, room_name, seconds, within},
 };
 use crate::{
     clock::unix_ms,
@@ -33,6 +33,7 @@ pub async fn create_stream_key(
     app: State<App>,
     Body(body): Body<StreamKeyRequest>,
 ) -> Reply<NewStreamKey> {
+    let owner = operator(body.owner.as_deref())?;
     let room = room_name(&body.room, body.tenant.as_deref())?;
     let stream: Stream = parsed(&body.stream)?;
     if stream.is_reserved() {
@@ -60,7 +61,7 @@ pub async fn create_stream_key(
         room: room.to_string(),
         stream: body.stream.clone(),
         identity: body.identity.clone(),
-        owner: body.owner.unwrap_or_else(|| "unnamed".to_owned()),
+        owner,
     };
     app.report(event).await;
     Ok(Json(NewStreamKey {
@@ -93,11 +94,13 @@ pub async fn list_stream_keys(app: State<App>) -> Reply<Vec<api::StreamKey>> {
 ///
 /// A publisher that uses it is disconnected within a minute.
 #[utoipa::path(post, path = "/stream-keys/{id}/revoke", params(CredentialPath),
-    responses((status = OK, body = Revoked)))]
+    request_body = Option<RevokeRequest>, responses((status = OK, body = Revoked)))]
 pub async fn revoke_stream_key(
     app: State<App>,
     Path(path): Path<CredentialPath>,
+    Body(body): Body<RevokeRequest>,
 ) -> Reply<Revoked> {
+    let owner = operator(body.owner.as_deref())?;
     let id = path.id;
     if !StreamKey::is_id(&id) {
         return Err(Failure::bad(format!("invalid stream key ID {id:?}")));
@@ -107,8 +110,8 @@ pub async fn revoke_stream_key(
     if !revoked.map_err(failure)? {
         return Err(Failure::not_found(format!("stream key {id} not found")));
     }
-    app.report(Event::StreamKeyRevoked { key: id.clone() })
-        .await;
+    let key = id.clone();
+    app.report(Event::StreamKeyRevoked { key, owner }).await;
     Ok(Json(Revoked { id, revoked: true }))
 }
 

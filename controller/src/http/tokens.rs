@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::{Json, extract::State};
 use longspan_api::{
     self as api, CredentialPath, CredentialState, ErrorCode, Event, JoinToken, JoinTokenRequest,
-    NewJoinToken, Place, Revoked,
+    NewJoinToken, Place, RevokeRequest, Revoked,
 };
 use longspan_proto::{ids::Region, join_token::Role};
 use longspan_topology::{
@@ -15,7 +15,7 @@ use longspan_topology::{
 
 use super::{
     App, Failure, Reply,
-    input::{Body, Path, parsed, seconds, within},
+    input::{Body, Path, operator, parsed, seconds, within},
 };
 use crate::{
     clock::unix_ms,
@@ -35,6 +35,7 @@ pub async fn create_join_token(
     app: State<App>,
     Body(body): Body<JoinTokenRequest>,
 ) -> Reply<NewJoinToken> {
+    let owner = operator(body.owner.as_deref())?;
     let role = match &body.role {
         api::Role::Relay => Role::Relay,
         api::Role::Edge => Role::Edge,
@@ -68,7 +69,7 @@ pub async fn create_join_token(
         role: body.role.clone(),
         region: place.region.clone(),
         uses,
-        owner: body.owner.unwrap_or_else(|| "unnamed".to_owned()),
+        owner,
     };
     app.report(event).await;
     Ok(Json(NewJoinToken {
@@ -106,19 +107,21 @@ pub async fn list_join_tokens(app: State<App>) -> Reply<Vec<JoinToken>> {
 ///
 /// Machines that have joined with it are not affected.
 #[utoipa::path(post, path = "/join-tokens/{id}/revoke", params(CredentialPath),
-    responses((status = OK, body = Revoked)))]
+    request_body = Option<RevokeRequest>, responses((status = OK, body = Revoked)))]
 pub async fn revoke_join_token(
     app: State<App>,
     Path(path): Path<CredentialPath>,
+    Body(body): Body<RevokeRequest>,
 ) -> Reply<Revoked> {
+    let owner = operator(body.owner.as_deref())?;
     app.require_leader().await?;
     let (id, store) = (path.id, &*app.handle.store);
     let is_id = id.len() == 8 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
     if !is_id || !enrolment::revoke(store, &id).await.map_err(failure)? {
         return Err(Failure::not_found(format!("join token {id} not found")));
     }
-    app.report(Event::JoinTokenRevoked { token: id.clone() })
-        .await;
+    let token = id.clone();
+    app.report(Event::JoinTokenRevoked { token, owner }).await;
     Ok(Json(Revoked { id, revoked: true }))
 }
 

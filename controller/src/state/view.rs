@@ -190,6 +190,7 @@ impl State {
             stay: Vec::new(),
             edges: self.edges_at(relay).cloned().collect(),
             groups: self.group_memberships().remove(relay).unwrap_or_default(),
+            warnings: self.drain_warnings(relay),
             streams: self.stream_changes(&router),
         };
         for (from, table) in self.router.tables() {

@@ -179,6 +179,30 @@ async fn a_further_controller_gets_what_opens_the_etcd() {
 }
 
 #[tokio::test]
+async fn a_controller_that_moved_is_listed_at_its_new_address_only() {
+    let server = test_etcd::Server::start(&test_etcd::programs()[0]).await;
+    let store = || StoreConfig::Etcd(EtcdConfig::open_to_all(vec![server.endpoint()]));
+    let world = World::with(|config| config.store = store()).await;
+    let token = json!({"role": "controller", "region": "sg"});
+    let (token, key) = (world.token(token).await, KeyPair::generate().unwrap());
+    world.enrol(&token, &key, "controller-2").await.unwrap();
+    let joined = world.controller.get("/api/v1/addresses").await;
+    assert_eq!(
+        joined["controllers"].as_array().unwrap().len(),
+        2,
+        "{joined}"
+    );
+
+    let moved = Running::start(Running::config("controller-2", store())).await;
+    let expected = json!([joined["controllers"][0], moved.grpc]);
+    let is_current = |all: &Value| all["controllers"] == expected;
+    world
+        .controller
+        .until("/api/v1/addresses", is_current)
+        .await;
+}
+
+#[tokio::test]
 async fn what_does_not_open_says_why() {
     let world = World::new().await;
     let key = || KeyPair::generate().unwrap();

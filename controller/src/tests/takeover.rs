@@ -222,3 +222,42 @@ async fn operators_are_sent_to_the_leader() {
         "{result}"
     );
 }
+
+#[tokio::test]
+async fn only_a_stopped_controller_is_removed() {
+    let etcd = test_etcd::Server::start(&test_etcd::programs()[0]).await;
+    let leader = start("controller-1", &etcd).await;
+    let standby = start("controller-2", &etcd).await;
+    let both = |all: &serde_json::Value| all["controllers"].as_array().unwrap().len() == 2;
+    leader.until("/api/v1/controllers", both).await;
+    let remove = async |id: &str| {
+        let body = serde_json::json!({"reason": "retired"});
+        leader
+            .post(&format!("/api/v1/nodes/{id}/remove"), body)
+            .await
+    };
+    for id in ["controller-1", "controller-2"] {
+        let (status, answer) = remove(id).await;
+        assert_eq!(status, 409, "{id}: {answer}");
+    }
+    standby.stop().await;
+    let (status, answer) = remove("controller-2").await;
+    assert_eq!(status, 200, "{answer}");
+}
+
+#[tokio::test]
+async fn a_standby_is_not_ready_while_etcd_is_down() {
+    let mut etcd = test_etcd::Server::start(&test_etcd::programs()[0]).await;
+    let _leader = start("controller-1", &etcd).await;
+    let standby = start("controller-2", &etcd).await;
+    let until_ready_is = async |expected: bool| {
+        let mut every = tokio::time::interval(Duration::from_millis(50));
+        while standby.ready.check().is_ok() != expected {
+            every.tick().await;
+        }
+    };
+    etcd.kill();
+    super::soon(until_ready_is(false)).await;
+    etcd.run();
+    super::soon(until_ready_is(true)).await;
+}

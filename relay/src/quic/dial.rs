@@ -110,6 +110,7 @@ async fn keep_connected(
     let attempts = async {
         let mut redial = Redial::default();
         let mut last_error = String::new();
+        let mut last_connected = Instant::now();
         for round in 0usize.. {
             // The other end may have dialed, or a connection may be left from an earlier task.
             let connected = shared.peers.get(&node);
@@ -126,10 +127,13 @@ async fn keep_connected(
                 // An edge looks for another relay at once, not after the next attempt.
                 shared.set_reachable(&node, false);
                 redial.disconnected(began.elapsed());
+                last_connected = Instant::now();
             } else if let Err(error) = attempt(&shared, &tasks, &node, round).await {
                 shared.set_reachable(&node, false);
                 // Logged when the reason changes, not for each attempt.
-                if error != last_error {
+                if last_connected.elapsed() < limits::DIAL_QUIET {
+                    tracing::debug!(peer = %node, "cannot connect yet: {error}");
+                } else if error != last_error {
                     tracing::warn!(peer = %node, "cannot connect: {error}");
                     last_error = error;
                 }
@@ -207,7 +211,7 @@ async fn dial(
         }
         Err(_) => {
             let refusal = Refusal::Timeout(patience);
-            refusal.log(address);
+            refusal.count();
             failed(refusal)
         }
     }

@@ -71,6 +71,9 @@ pub const REDIAL_MAX: Duration = Duration::from_secs(5);
 pub const REDIAL_BESIDE_MAX: Duration = Duration::from_secs(1);
 /// After a connection that lasted so long the pauses start again.
 pub const REDIAL_RESET: Duration = Duration::from_secs(10);
+/// A neighbour that does not respond is not warned about for this long. One that has stopped, as after the health
+/// check of `longspan join`, remains a neighbour until its lease of 15 s ends.
+pub const DIAL_QUIET: Duration = Duration::from_secs(20);
 /// How long a connection is kept after the table ceased to name the neighbour: its tracks move first.
 pub const UNWANTED: Duration = Duration::from_secs(30);
 /// The least size of a datagram on any network: 1,280 B (IPv6's minimum) less IPv6 and UDP headers.

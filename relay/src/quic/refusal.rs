@@ -120,6 +120,11 @@ impl Refusal {
         } else {
             tracing::debug!(peer = %address, "connection failed: {self}");
         }
+        self.count();
+    }
+
+    /// Counts the refusal.
+    pub fn count(&self) {
         metrics::counter!("longspan_rejected_total", "reason" => self.reason()).increment(1);
     }
 }

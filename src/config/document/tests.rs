@@ -90,7 +90,7 @@ fn unknown_keys_are_refused_with_a_suggestion() {
 fn invalid_values_are_refused() {
     let error = refused(&RELAY.replace("[admin]", "[admin]\nlisten = \"localhost\""));
     assert!(
-        error.contains("admin.listen = localhost: expected ip:port"),
+        error.contains("admin.listen = \"localhost\": expected ip:port"),
         "{error}"
     );
     let error = refused(&RELAY.replace("id = \"hk-relay-1\"", ""));
@@ -114,6 +114,62 @@ fn invalid_values_are_refused() {
         error.contains("Hong Kong") && error.contains("a-z"),
         "{error}"
     );
+}
+
+#[test]
+fn quotes_in_the_file_are_shown() {
+    for (line, expected) in [
+        (
+            "threads = \"2\"",
+            "quic.threads = \"2\": expected number, without quotes",
+        ),
+        (
+            "repair = \"true\"",
+            "quic.repair = \"true\": expected true or false, without quotes",
+        ),
+        (
+            "advertise = \"192.0.2.1:1\"",
+            "\"192.0.2.1:1\": expected list of ip:port, in square brackets",
+        ),
+    ] {
+        let error = refused(&format!("{RELAY}[quic]\n{line}"));
+        assert!(error.ends_with(expected), "{error}");
+    }
+}
+
+#[test]
+fn quotes_in_variables_and_flags_are_accepted() {
+    for (path, text, expected) in [
+        ("node.city", "\"Hong Kong\"", "Hong Kong"),
+        ("node.city", "Xi'an", "Xi'an"),
+        ("node.lat", "'22.3'", "22.3"),
+        ("quic.repair", "\"false\"", "false"),
+        ("quic.listen", "\"[::1]:1\"", "[::1]:1"),
+        ("data.dir", "\"/srv/relay\"", "/srv/relay"),
+        ("quic.advertise", "[::1]:1,[::2]:2", "[::1]:1, [::2]:2"),
+        (
+            "quic.advertise",
+            "[\"[::1]:1\", '[::2]:2']",
+            "[::1]:1, [::2]:2",
+        ),
+        (
+            "controller.urls",
+            "\"http://a,http://b\"",
+            "http://a, http://b",
+        ),
+        (
+            "controller.urls",
+            "\"http://a\",\"http://b\"",
+            "http://a, http://b",
+        ),
+        // Existing passwords and prefixes must keep their meaning.
+        ("store.password", "\"secret\"", "\"secret\""),
+        ("store.prefix", "'school'", "'school'"),
+    ] {
+        let key = keys::KEYS.iter().find(|key| key.path == path);
+        let value = parse(key.expect("a key"), text).expect(text);
+        assert_eq!(show(&value), expected);
+    }
 }
 
 #[test]
@@ -228,7 +284,7 @@ fn errors_name_the_line() {
         (
             RELAY.replace("\"hk\"", "\"hk\"\nlat = \"22,3\""),
             5,
-            "node.lat = 22,3: expected number",
+            "node.lat = \"22,3\": expected number",
         ),
         (
             RELAY.replace("region", "regoin"),

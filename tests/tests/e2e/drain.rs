@@ -23,6 +23,12 @@ async fn a_relay_is_drained_and_no_picture_is_missing() {
     runs_on(&mut viewer, 3_000).await;
     runs_on(&mut in_hk, 1_000).await;
 
+    let no_spare = "left with 2 of 3 replicas";
+    eventually("the dry run warns", patience, async || {
+        let (_, plan, _) = backbone.run(&["node", "drain", &hk.relay, "--dry-run"]);
+        plan.contains(no_spare).then_some(())
+    })
+    .await;
     let plan = backbone.run(&["node", "drain", &hk.relay, "--dry-run", "-o", "json"]);
     let plan: Value = serde_json::from_str(&plan.1).unwrap_or_else(|e| panic!("{e}: {plan:?}"));
     assert_eq!(plan["edges"][0], hk.edge.as_str(), "{plan:#}");
@@ -69,6 +75,7 @@ async fn a_relay_is_drained_and_no_picture_is_missing() {
     );
     assert_eq!(told.status.code(), Some(0), "{out}{errors}");
     assert!(out.contains("drained"), "{out}");
+    assert!(errors.contains(no_spare), "{errors}");
     runs_on(&mut viewer, 2_000).await;
     runs_on(&mut in_hk, 2_000).await;
     let nodes = backbone.api("/api/v1/nodes").await;

@@ -7,6 +7,7 @@
 //! * `room_placement`: which group a room is placed in. `push`: what relays and rooms are sent.
 //! * `view`: what operators see.
 
+mod drain;
 mod push;
 mod reconcile;
 mod room_placement;

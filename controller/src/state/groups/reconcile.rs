@@ -17,7 +17,7 @@ use crate::placement::{
 };
 
 /// Rooms have no residency yet: their logs may be kept in every country.
-const ANYWHERE: &BTreeSet<Country> = &BTreeSet::new();
+pub(super) const ANYWHERE: &BTreeSet<Country> = &BTreeSet::new();
 
 impl State {
     /// Repairs and creates groups, and sends what changed to relays and rooms.
@@ -175,7 +175,7 @@ impl State {
         loads
     }
 
-    fn backbone(&self) -> Backbone<'_> {
+    pub(super) fn backbone(&self) -> Backbone<'_> {
         let relays = self.nodes.values().filter(|n| n.is_relay());
         let sites = relays.map(|node| Site {
             id: node.info.id.clone(),

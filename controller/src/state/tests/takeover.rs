@@ -71,6 +71,32 @@ fn new_leader_starts_with_the_paths_in_use() {
 }
 
 #[test]
+fn no_path_is_reported_lost_before_its_edge_has_reported_links() {
+    let mut world = World::new();
+    triangle(&mut world, 0, None);
+    let edge = world.join("hk-edge-1", 1, 0);
+    let links = NodeMessage::Links(vec![report("hk-relay-1", 1)]);
+    world.input(0, Input::Received(edge, links));
+    let relay = world.state().nodes[&node("hk-relay-1")].conn.unwrap();
+    let links = [("bj-relay-1", 19), ("sg-relay-1", 19), ("hk-edge-1", 1)];
+    let links = NodeMessage::Links(links.map(|(from, ms)| report(from, ms)).into());
+    world.input(0, Input::Received(relay, links));
+    world.advance(Duration::from_secs(1));
+    let held = world.table(edge).unwrap();
+    assert!(!held.paths.is_empty());
+
+    let second = world.elect();
+    world.settle();
+    let lease = world.controllers[second].state.nodes[&node("hk-edge-1")].lease;
+    let mut joins = join("hk-edge-1", 1, lease);
+    (joins.held, joins.carries) = (Some(held), true);
+    world.join_with(second, joins);
+    triangle(&mut world, second, None);
+    let router = world.controllers[second].state.router();
+    assert_eq!(router.switches().next(), None);
+}
+
+#[test]
 fn records_that_expired_while_no_controller_ran_are_restored() {
     let mut world = World::new();
     let [bj, ..] = triangle(&mut world, 0, None);

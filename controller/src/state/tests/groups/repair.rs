@@ -245,3 +245,33 @@ fn draining_relay_leaves_its_groups_even_without_a_replacement() {
         Some((4, "hk-relay-1"))
     );
 }
+
+#[test]
+fn a_drain_is_warned_of_what_no_other_relay_can_take_over() {
+    let (mut world, ..) = led_groups();
+    let warnings = |world: &World| {
+        let plan = world.state().view_drain(&node("hk-relay-1")).unwrap();
+        plan.warnings.join("\n")
+    };
+    let expect = |world: &World, part: &str| {
+        assert!(warnings(world).contains(part), "{}", warnings(world));
+    };
+    expect(&world, "in 3 of its placement groups");
+    expect(&world, "2 of 3 replicas");
+
+    world.join_with(0, relay_with_disk("hk-relay-4", 1, 4));
+    assert_eq!(warnings(&world), "");
+    set_override(
+        &mut world,
+        "hk-relay-4",
+        OverrideAction::Set(OverrideKind::Cordon),
+    );
+    expect(&world, "2 of 3 replicas");
+
+    set_override(&mut world, "hk-relay-4", DRAIN);
+    set_override(&mut world, "hk-relay-3", DRAIN);
+    expect(&world, "1 of 3 replicas");
+    set_override(&mut world, "hk-relay-2", DRAIN);
+    expect(&world, "accept no messages");
+    expect(&world, "no other relay is in service");
+}

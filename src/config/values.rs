@@ -1,0 +1,167 @@
+//! Values that have the right type but cannot work, in the configuration and in the flags of `init` and `join`.
+
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+
+use longspan_command::Role;
+use toml::Value;
+use tracing::level_filters::LevelFilter;
+
+/// The longest text, in bytes, and the most addresses that a controller accepts from a node.
+const MAX_TEXT: usize = 512;
+const MAX_ADDRESSES: usize = 16;
+
+const HTTP: [&str; 2] = ["https", "http"];
+const RTMP: [&str; 2] = ["rtmp", "rtmps"];
+
+/// What is wrong with a value.
+#[derive(Debug)]
+pub enum Fault {
+    /// The role cannot do its work.
+    Fatal(String),
+    /// The value is wrong, but the role can work: it starts with a warning.
+    Tolerated(String),
+}
+
+/// Checks the value of a key, which has the key's type.
+pub fn check(role: Role, key: &str, value: &Value) -> Result<(), Fault> {
+    use Fault::{Fatal, Tolerated};
+    let text = value.as_str().unwrap_or_default();
+    let number = value.as_float().or(value.as_integer().map(|it| it as f64));
+    let within = |least: f64, most: f64| {
+        let fits = number.is_some_and(|it| (least..=most).contains(&it));
+        require(fits, &format!("it must be between {least} and {most}"))
+    };
+    let items = value.as_array().into_iter().flatten();
+    let items: Vec<&str> = items.filter_map(Value::as_str).collect();
+    match key {
+        "node.lat" => within(-90.0, 90.0).map_err(Fatal),
+        "node.lon" => within(-180.0, 180.0).map_err(Fatal),
+        "node.city" => short(text).map_err(Fatal),
+        "quic.advertise" if items.len() > MAX_ADDRESSES => {
+            Err(Fatal(format!("the limit is {MAX_ADDRESSES} addresses")))
+        }
+        // No node dials an edge.
+        "quic.advertise" if role == Role::Edge => each(&items, socket).map_err(Tolerated),
+        "quic.advertise" => alternatives(&items, socket),
+        "webrtc.addresses" => each(&items, host).map_err(Tolerated),
+        "controller.urls" | "store.endpoints" => alternatives(&items, |it| url(it, HTTP)),
+        "controller.grpc_url" | "controller.http_url" | "http.public_url" => {
+            base_url(text, HTTP).map_err(Fatal)
+        }
+        "rtmp.public_url" => base_url(text, RTMP).map_err(Fatal),
+        "auth.webhook" => url(text, HTTP).map_err(Fatal),
+        "limits.rooms" => require(number != Some(0.0), "no room could be used").map_err(Tolerated),
+        "messages.goaway_seconds" => within(0.0, 86_400.0).map_err(Tolerated),
+        "log.level" => log_filter(text).map_err(Tolerated),
+        _ => Ok(()),
+    }
+}
+
+/// Parses `--public-url`.
+pub fn parse_public_url(text: &str) -> Result<String, String> {
+    base_url(text.trim(), HTTP).map(|()| text.trim().to_owned())
+}
+
+/// Parses `--advertise`.
+pub fn parse_host(text: &str) -> Result<String, String> {
+    host(text.trim()).map(|()| text.trim().to_owned())
+}
+
+type Checked = Result<(), String>;
+
+fn require(holds: bool, otherwise: &str) -> Checked {
+    holds.then_some(()).ok_or_else(|| otherwise.to_owned())
+}
+
+fn each(items: &[&str], check: impl Fn(&str) -> Checked) -> Checked {
+    let named = |item: &&str| check(item).map_err(|why| format!("{item}: {why}"));
+    items.iter().try_for_each(named)
+}
+
+/// A list whose items are tried in turn, so that one valid item is enough.
+fn alternatives(items: &[&str], check: impl Fn(&str) -> Checked) -> Result<(), Fault> {
+    each(items, &check).map_err(|why| match items.iter().any(|item| check(item).is_ok()) {
+        true => Fault::Tolerated(why),
+        false => Fault::Fatal(why),
+    })
+}
+
+fn short(text: &str) -> Checked {
+    require(
+        text.len() <= MAX_TEXT,
+        &format!("the limit is {MAX_TEXT} bytes"),
+    )
+}
+
+/// An IP address or a name that other machines can connect to.
+fn host(text: &str) -> Checked {
+    match text.parse::<IpAddr>() {
+        Ok(ip) => require(
+            !ip.is_unspecified() && !ip.is_multicast(),
+            "other machines cannot connect to this address",
+        ),
+        Err(_) => require(
+            is_name(text),
+            "expected a host name or an IP address, without a scheme or port",
+        ),
+    }
+}
+
+/// Internationalized names are accepted, as browsers do.
+fn is_name(text: &str) -> bool {
+    let is_allowed = |c: char| c.is_alphanumeric() || "-._".contains(c);
+    !text.is_empty() && text.chars().all(is_allowed)
+}
+
+fn socket(text: &str) -> Checked {
+    let address: SocketAddr = text.parse().map_err(|_| "expected ip:port")?;
+    require(
+        address.port() != 0,
+        "other machines cannot connect to port 0",
+    )?;
+    host(&address.ip().to_string())
+}
+
+fn url(text: &str, schemes: [&str; 2]) -> Checked {
+    let [one, other] = schemes;
+    let is_known = |scheme: &str| schemes.iter().any(|it| it.eq_ignore_ascii_case(scheme));
+    let (_, rest) = text
+        .split_once("://")
+        .filter(|(scheme, _)| is_known(scheme))
+        .ok_or_else(|| format!("expected a URL that starts with {one}:// or {other}://"))?;
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    let address = authority.rsplit('@').next().unwrap_or_default();
+    let (host, port) = match address.rsplit_once(':') {
+        Some((host, port)) if !address.ends_with(']') => (host, port),
+        _ => (address, ""),
+    };
+    let ipv6 = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+    // A link-local address has its zone after `%`.
+    let ipv6 = ipv6.and_then(|it| it.split('%').next()?.parse::<Ipv6Addr>().ok());
+    require(ipv6.is_some() || is_name(host), "the URL has no valid host")?;
+    let is_port = port.is_empty() || port.parse::<u16>().is_ok_and(|port| port != 0);
+    require(is_port, "the port must be between 1 and 65535")
+}
+
+/// A URL that is advertised, and to which paths are appended.
+fn base_url(text: &str, schemes: [&str; 2]) -> Checked {
+    url(text, schemes)?;
+    require(
+        !text.contains(['?', '#']),
+        "the URL must not have a query or a fragment",
+    )?;
+    short(text)
+}
+
+/// `tracing` reads a misspelt level as the name of a module, and then logs nothing.
+fn log_filter(text: &str) -> Checked {
+    let selects_something = |directive: &str| {
+        directive.trim().parse::<LevelFilter>().is_ok()
+            || directive.contains(['=', ':', '['])
+            || directive.contains("longspan")
+    };
+    require(
+        text.split(',').any(selects_something),
+        "nothing would be logged; use error, warn, info, debug or trace",
+    )
+}
