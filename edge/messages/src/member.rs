@@ -34,6 +34,8 @@ const BATCH: usize = 128;
 const BATCH_BYTES: usize = 16 << 10;
 /// Approximate bytes in one part of the state.
 const STATE_BYTES: usize = 16 << 10;
+/// Approximate bytes of history in a welcome: some 200 chat messages. Older ones are left out.
+const HISTORY_BYTES: usize = 32 << 10;
 
 /// What to do for a member.
 #[derive(Debug)]
@@ -86,6 +88,8 @@ pub struct Member {
     gaps: Vec<Time>,
     /// See [`Cursor::skipping`].
     skips: bool,
+    /// See [`Member::with_history`].
+    history: bool,
     /// The highest message number that was forwarded to the leader.
     last_forwarded: u64,
     /// Numbers after it that this edge refused: the first and the last.
@@ -155,6 +159,7 @@ impl Member {
             errors: 0,
             gaps: Vec::new(),
             skips: false,
+            history: false,
             last_forwarded: 0,
             refused_range: None,
             before_last: (0, None),
@@ -166,6 +171,11 @@ impl Member {
     /// ([`Cursor::skipping`]).
     pub fn skipping(self, skips: bool) -> Member {
         Member { skips, ..self }
+    }
+
+    /// Whether the welcome has the room's newest `log` messages ([`View::history`]).
+    pub fn with_history(self, history: bool) -> Member {
+        Member { history, ..self }
     }
 
     /// The member's name, once it has joined.
@@ -501,6 +511,7 @@ impl Member {
             session: hello.session,
             cursor: cursor.skipping(self.skips),
         };
+        let history = (self.history && hello.resume.is_none()).then(|| view.history(HISTORY_BYTES));
         let seq = hello.resume.map_or(view.seq(), |resume| resume.seq);
         let mut parts = state.into_iter();
         let first = parts.next();
@@ -511,6 +522,7 @@ impl Member {
             n: hello.acknowledged,
             state: first,
             more: parts.len() > 0,
+            history,
             limits: wire::Limits {
                 body: MAX_BODY,
                 rate: self.limits.rate,

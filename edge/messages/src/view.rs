@@ -15,7 +15,7 @@ use longspan_proto::wire::{
 };
 use longspan_roomlog::{Retention, Snapshot};
 
-use super::wire::{Event, StateEntry};
+use super::wire::{Event, HistoryEntry, StateEntry};
 
 /// The field that is read of the presence summary of a large room.
 #[derive(serde::Deserialize)]
@@ -392,6 +392,23 @@ impl View {
         self.events
             .front()
             .map_or(self.seq + 1, |event| event.message().seq)
+    }
+
+    /// The newest `log` messages that the room retains, oldest first: as many as fit into about `bytes`.
+    pub fn history(&self, bytes: usize) -> Vec<HistoryEntry> {
+        let newest_first = || self.events.iter().rev().map(|event| event.message());
+        let mut size = 0;
+        let mut history: Vec<_> = newest_first()
+            .take(self.retention.count_retained(newest_first()))
+            .filter(|message| message.class == Class::Log)
+            .take_while(|message| {
+                size += message.body.len() + 128;
+                size <= bytes
+            })
+            .map(HistoryEntry::from)
+            .collect();
+        history.reverse();
+        history
     }
 
     /// The current state in parts of about `bytes`, at least one.

@@ -5,9 +5,12 @@ use std::{sync::Arc, time::Duration};
 use axum::{
     Json,
     extract::{Path, State, rejection::PathRejection},
-    response::sse::{Event, KeepAlive, Sse},
+    response::{
+        IntoResponse,
+        sse::{Event, KeepAlive, Sse},
+    },
 };
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{StreamExt, stream};
 use longspan_proto::ids;
 use longspan_streams::{
     Action, Permit, Protocol, drain::alternatives, rooms::Room, subscribe::WatchError,
@@ -60,7 +63,7 @@ pub(super) async fn events(
     State(shared): State<Arc<Shared>>,
     path: RoomPath,
     caller: Caller,
-) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, ApiError> {
+) -> Result<impl IntoResponse, ApiError> {
     let (permit, room) = open(&shared, path, &caller).await?;
     let stopped = shared.streams.stop.clone().cancelled_owned();
     let events = stream::unfold((shared, room, None), async |(shared, room, last)| {
@@ -69,7 +72,10 @@ pub(super) async fn events(
         Some((event, (shared, room, Some(now))))
     });
     let events = events.take_until(permit.expired()).take_until(stopped);
-    Ok(Sse::new(events).keep_alive(KeepAlive::default()))
+    // Otherwise nginx holds events back until its buffer is full.
+    let unbuffered = [("x-accel-buffering", "no")];
+    let events = Sse::new(events).keep_alive(KeepAlive::default());
+    Ok((unbuffered, events))
 }
 
 /// List the edges that admit users

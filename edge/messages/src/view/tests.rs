@@ -121,6 +121,23 @@ fn retention_binds_members_that_resume_and_not_those_that_stayed() {
 }
 
 #[test]
+fn the_history_has_the_newest_log_messages_within_the_retention() {
+    let mut view = view();
+    for (seq, key) in (1..).zip([None, None, Some("k"), None]) {
+        view.apply(message(seq, key, "x"));
+    }
+    let seqs =
+        |view: &View, bytes| -> Vec<u64> { view.history(bytes).iter().map(|it| it.seq).collect() };
+    assert_eq!(seqs(&view, 1 << 20), [1, 2, 4]);
+    assert_eq!(seqs(&view, 300), [2, 4]);
+    view.set_retention(Retention {
+        messages: 2,
+        ..Retention::ALL
+    });
+    assert_eq!(seqs(&view, 1 << 20), [4]);
+}
+
+#[test]
 fn retention_counts_bytes_and_age_like_the_log() {
     let mut view = view();
     for (seq, at) in (1..=4).zip([0, 1_000, 2_000, 3_000]) {

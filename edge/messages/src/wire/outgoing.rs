@@ -31,6 +31,9 @@ pub enum Outgoing {
         state: Option<BTreeMap<String, StateEntry>>,
         /// Whether more of the state follows in `state` messages.
         more: bool,
+        /// The newest retained `log` messages up to `seq`, oldest first; only on request, and not after a resume.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        history: Option<Vec<HistoryEntry>>,
         /// What this edge allows.
         limits: Limits,
     },
@@ -119,6 +122,33 @@ impl From<&Envelope> for StateEntry {
     fn from(message: &Envelope) -> StateEntry {
         StateEntry {
             revision: message.revision,
+            from: message.from.clone(),
+            at: message.at,
+            topic: message.topic.clone(),
+            body: Body::from_bytes(&message.body),
+        }
+    }
+}
+
+/// A `log` message from before a member joined.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct HistoryEntry {
+    /// Its position in the log.
+    pub seq: u64,
+    /// The member that published it.
+    pub from: String,
+    /// The time it was published, in ms since the Unix epoch.
+    pub at: u64,
+    /// The topic.
+    pub topic: String,
+    /// The body.
+    pub body: Body,
+}
+
+impl From<&Envelope> for HistoryEntry {
+    fn from(message: &Envelope) -> HistoryEntry {
+        HistoryEntry {
+            seq: message.seq,
             from: message.from.clone(),
             at: message.at,
             topic: message.topic.clone(),
