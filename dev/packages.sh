@@ -6,8 +6,8 @@ top=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 target=$(cd "$top" && realpath -m "${CARGO_TARGET_DIR:-target}")
 [ -d "$HOME/.cargo/bin" ] && PATH="$HOME/.cargo/bin:$PATH"
 
-# aws-lc needs a C compiler.
-build_packages=(gcc libc6-dev make ca-certificates)
+# aws-lc needs a C compiler, and libopus also CMake.
+build_packages=(gcc libc6-dev make cmake ca-certificates)
 
 say() { printf '\033[1m%s\033[0m\n' "$*" >&2; }
 fail() { printf 'error: %s\n' "$*" >&2; exit 1; }

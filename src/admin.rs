@@ -14,6 +14,7 @@ use axum::{
     routing::get,
 };
 use longspan_command::{Failure, Outcome, Role};
+use longspan_task::essential;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use serde_json::{Value, json};
 use tokio::{net::TcpListener, time::interval};
@@ -101,7 +102,7 @@ impl Admin {
                 metrics.run_upkeep();
             }
         });
-        tokio::spawn(upkeep);
+        tokio::spawn(essential("metrics upkeep", upkeep));
         let router = Router::new()
             .route("/healthz", get(async || "ok\n"))
             .route("/readyz", get(readyz))

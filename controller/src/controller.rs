@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use longspan_task::essential;
 use longspan_tls::{Certificate, authority::Authority};
 use rustls::ServerConfig;
 use tokio::{net::TcpListener, sync::watch};
@@ -191,21 +192,37 @@ impl Controller {
         } = self.config;
         if let (Some(enrolment), Some(secure)) = (&self.enrolment, &self.secure) {
             let keep = enrolment::keep_own(enrolment.clone(), secure.own.clone());
-            tokio::spawn(shutdown.clone().run_until_cancelled_owned(keep));
+            tokio::spawn(
+                shutdown
+                    .clone()
+                    .run_until_cancelled_owned(essential("certificate renewal", keep)),
+            );
         }
         if let Some(file) = self.enrolment.as_ref().and_then(|it| it.user_keys.clone()) {
             let handle = self.handle.clone();
             let keep = async move { driver::user_keys::keep(handle, &file).await };
-            tokio::spawn(shutdown.clone().run_until_cancelled_owned(keep));
+            tokio::spawn(
+                shutdown
+                    .clone()
+                    .run_until_cancelled_owned(essential("user keys", keep)),
+            );
         }
         if let Some(url) = self.announced {
             let (store, id) = (self.handle.store.clone(), self.config.id.clone());
             let keep = async move { driver::announce::keep(&*store, &id, &url).await };
-            tokio::spawn(shutdown.clone().run_until_cancelled_owned(keep));
+            tokio::spawn(
+                shutdown
+                    .clone()
+                    .run_until_cancelled_owned(essential("announcement", keep)),
+            );
         }
         if let Some(secure) = &self.secure {
             let show = show_certificate(secure.own.clone());
-            tokio::spawn(shutdown.clone().run_until_cancelled_owned(show));
+            tokio::spawn(
+                shutdown
+                    .clone()
+                    .run_until_cancelled_owned(essential("certificate metrics", show)),
+            );
         }
         let nodes = grpc::Service::new(self.handle.clone(), limits);
         let joining = grpc::enrolment::Service::new(self.handle.clone(), self.enrolment.clone());

@@ -9,6 +9,7 @@ use longspan_streams::{
     auth::{self, Auth},
     webhook::{self, Webhook},
 };
+use longspan_task::essential;
 use longspan_tls::Certificate;
 use metrics::{Unit, describe_gauge, gauge};
 use tokio::time::{sleep, timeout};
@@ -152,21 +153,27 @@ impl Edge {
         } = &*shared;
         let tasks = &streams.tasks;
         let node_stop = CancellationToken::new();
-        let node = tokio::spawn(node.run(node_stop.clone()));
-        tasks.spawn(streams.clone().run());
+        let node = tokio::spawn(essential("node", node.run(node_stop.clone())));
+        tasks.spawn(essential("streams", streams.clone().run()));
         let router = http::router(shared.clone());
         for listener in listeners.http {
             let (shared, router) = (shared.clone(), router.clone());
             let serve = move |accepted| http::serve(shared.clone(), accepted, router.clone());
-            tasks.spawn(listener.serve(streams.clone(), serve));
+            tasks.spawn(essential(
+                "listener",
+                listener.serve(streams.clone(), serve),
+            ));
         }
         for listener in listeners.rtmp {
             let shared = streams.clone();
             let serve = move |accepted| serve_rtmp(shared.clone(), accepted);
-            tasks.spawn(listener.serve(streams.clone(), serve));
+            tasks.spawn(essential(
+                "listener",
+                listener.serve(streams.clone(), serve),
+            ));
         }
         if let Some(webrtc) = webrtc {
-            tasks.spawn(webrtc.clone().run());
+            tasks.spawn(essential("WebRTC socket", webrtc.clone().run()));
         }
         tokio::select! {
             () = messages.follow_admission() => {}

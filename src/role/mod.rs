@@ -23,6 +23,7 @@ use longspan_command::{
     signals::{Signal, Signals},
     text_file,
 };
+use longspan_task::essential;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
@@ -123,20 +124,24 @@ async fn serve(document: Document, options: &Options) -> Outcome {
     // The admin listener stops last, so that it reports the state of a drain until the end.
     let admin_stop = CancellationToken::new();
     let address = admin.url();
-    let report = service_manager::report(bound.ready.clone());
+    let report = essential("watchdog", service_manager::report(bound.ready.clone()));
     tokio::spawn(shutdown.clone().run_until_cancelled_owned(report));
-    let admin = tokio::spawn(admin.run(bound.ready, bound.debug, admin_stop.clone()));
+    let admin = admin.run(bound.ready, bound.debug, admin_stop.clone());
+    let admin = tokio::spawn(essential("admin listener", admin));
     tracing::info!(%role, version = env!("CARGO_PKG_VERSION"), admin = %address, "started");
     let certificate: Option<Arc<Reread>> = bound.certificate.map(Arc::new);
     if let Some(reread) = &certificate
         && let Some((files, renewal)) = tls_of(&document, bound.controllers)?
     {
-        let keep = certificate::keep(files, renewal, reread.clone());
+        let keep = essential(
+            "certificate renewal",
+            certificate::keep(files, renewal, reread.clone()),
+        );
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(keep));
     }
     let public = bound.public_certificate.map(Arc::new);
     if let Some(public) = public.clone() {
-        let watch = certificate::watch(public);
+        let watch = essential("certificate watch", certificate::watch(public));
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(watch));
     }
     let mut running = tokio::spawn(bound.run);

@@ -3,10 +3,13 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
-use opus_pure::{MAX_PACKET_SAMPLES, OpusDecoder};
+use opus::{Channels, Decoder as OpusDecoder};
 use rusty_aac::AacDecoder;
 
 use super::{CHANNELS, RATE, frames_to_micros};
+
+/// The samples of the longest Opus packet: 120 ms (RFC 6716 §3.2.5).
+const MAX_PACKET_SAMPLES: usize = 5_760;
 
 /// Decoded audio.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -38,7 +41,7 @@ enum Codec {
         config: Bytes,
     },
     Opus {
-        decoder: Box<OpusDecoder>,
+        decoder: OpusDecoder,
         buffer: Vec<f32>,
     },
 }
@@ -54,9 +57,10 @@ impl Decoder {
     }
 
     pub(super) fn opus() -> Decoder {
-        let decoder = OpusDecoder::new(RATE as i32, CHANNELS).expect("a rate and channels of Opus");
+        let decoder =
+            OpusDecoder::new(RATE, Channels::Stereo).expect("a rate and channels of Opus");
         let codec = Codec::Opus {
-            decoder: Box::new(decoder),
+            decoder,
             buffer: vec![0.0; MAX_PACKET_SAMPLES * CHANNELS],
         };
         Decoder { codec, last: None }
@@ -85,8 +89,7 @@ impl Decoder {
             return Pcm::default();
         };
         if let Codec::Opus { decoder, buffer } = &mut self.codec {
-            let guess = catch_unwind(AssertUnwindSafe(|| decoder.decode(&[], frames, buffer)));
-            if let Ok(Ok(frames)) = guess {
+            if let Ok(frames) = decoder.decode_float(&[], &mut buffer[..frames * CHANNELS], false) {
                 let samples = buffer[..frames * CHANNELS].to_vec();
                 return Pcm { rate, samples };
             }
@@ -103,7 +106,7 @@ impl Decoder {
         if let Ok(decoded) = catch_unwind(AssertUnwindSafe(|| codec.decode(packet))) {
             return decoded;
         }
-        tracing::error!("an audio decoder panicked; it starts anew");
+        tracing::error!("an audio decoder panicked; it is restarted");
         self.codec = match &self.codec {
             Codec::Aac { config, .. } => Decoder::aac(config).codec,
             Codec::Opus { .. } => Decoder::opus().codec,
@@ -123,7 +126,7 @@ impl Codec {
                 })
             }
             Codec::Opus { decoder, buffer } => {
-                let frames = decoder.decode(packet, MAX_PACKET_SAMPLES, buffer).ok()?;
+                let frames = decoder.decode_float(packet, buffer, false).ok()?;
                 Some(Pcm {
                     rate: RATE,
                     samples: buffer[..frames * CHANNELS].to_vec(),

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use longspan_media::AudioCodec;
-use opus_pure::{Application, MAX_PACKET_BYTES, OpusEncoder};
+use opus::{Application, Bitrate, Channels, Encoder as OpusEncoder};
 use rusty_aac::{AacEncoder, AacEncoderConfig};
 
 use super::{AAC_BITRATE, CHANNELS, OPUS_BITRATE, RATE};
@@ -10,12 +10,16 @@ use super::{AAC_BITRATE, CHANNELS, OPUS_BITRATE, RATE};
 /// Samples of an Opus packet: 20 ms, as browsers send it.
 const OPUS_FRAME: usize = 960;
 
+/// The longest Opus packet of one frame, in bytes (RFC 6716 §3.2.1).
+const MAX_PACKET_BYTES: usize = 1_276;
+
 /// Samples of an AAC frame.
 const AAC_FRAME: usize = 1_024;
 
 /// Encodes one track.
 pub(super) enum Encoder {
-    Opus(Box<OpusEncoder>),
+    /// With its delay in samples.
+    Opus(OpusEncoder, usize),
     Aac(AacWindow),
 }
 
@@ -23,10 +27,13 @@ impl Encoder {
     pub(super) fn new(codec: AudioCodec) -> Encoder {
         match codec {
             AudioCodec::Opus => {
-                let encoder = OpusEncoder::new(RATE as i32, CHANNELS, Application::Audio);
-                let mut encoder = encoder.expect("a rate and channels of Opus");
-                encoder.bitrate_bps = OPUS_BITRATE;
-                Encoder::Opus(Box::new(encoder))
+                let opus = || {
+                    let mut encoder = OpusEncoder::new(RATE, Channels::Stereo, Application::Audio)?;
+                    encoder.set_bitrate(Bitrate::Bits(OPUS_BITRATE))?;
+                    let delay = encoder.get_lookahead()?;
+                    opus::Result::Ok(Encoder::Opus(encoder, delay as usize))
+                };
+                opus().expect("valid settings of Opus")
             }
             AudioCodec::Aac => Encoder::Aac(AacWindow::default()),
         }
@@ -35,7 +42,7 @@ impl Encoder {
     /// How many samples of each channel a packet has.
     pub(super) fn frame(&self) -> usize {
         match self {
-            Encoder::Opus(_) => OPUS_FRAME,
+            Encoder::Opus(..) => OPUS_FRAME,
             Encoder::Aac(_) => AAC_FRAME,
         }
     }
@@ -43,7 +50,7 @@ impl Encoder {
     /// By how many samples the decoded audio is later than what was encoded.
     pub(super) fn delay(&self) -> usize {
         match self {
-            Encoder::Opus(encoder) => encoder.lookahead(),
+            Encoder::Opus(_, delay) => *delay,
             Encoder::Aac(_) => AAC_FRAME,
         }
     }
@@ -51,20 +58,18 @@ impl Encoder {
     /// Takes the next [`frame`](Encoder::frame) in interleaved stereo. Returns the packets that are ready, in order.
     pub(super) fn encode(&mut self, frame: &[f32]) -> Vec<Bytes> {
         match self {
-            Encoder::Opus(encoder) => {
-                let mut packet = vec![0; MAX_PACKET_BYTES];
-                let length = encoder.encode(frame, OPUS_FRAME, &mut packet);
+            Encoder::Opus(encoder, _) => {
                 // It fails only for frames of another length.
-                packet.truncate(length.unwrap_or(0));
-                vec![packet.into()]
+                let packet = encoder.encode_vec_float(frame, MAX_PACKET_BYTES);
+                vec![packet.unwrap_or_default().into()]
             }
             Encoder::Aac(window) => window.encode(frame),
         }
     }
 }
 
-/// Frames that are encoded at once.
-const BATCH: usize = 3;
+/// Frames that are encoded at once. Each batch costs four more frames of CPU time, and delays the audio by its length.
+const BATCH: usize = 8;
 
 /// Frames before them that the encoder needs: the overlap of its transform, and how loud it was before.
 const BEFORE: usize = 2;

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use longspan_task::essential;
 use rustls::ServerConfig;
 use tokio::{
     net::TcpListener,
@@ -28,7 +29,8 @@ impl Listener {
     /// Takes a listener over.
     pub fn new(listener: TcpListener, config: Arc<ServerConfig>) -> Listener {
         let (done, ready) = mpsc::channel(HANDSHAKES);
-        let accepting = tokio::spawn(accept(listener, TlsAcceptor::from(config), done));
+        let accepting = accept(listener, TlsAcceptor::from(config), done);
+        let accepting = tokio::spawn(essential("TLS listener", accepting));
         Listener {
             ready,
             accepting: accepting.abort_handle(),

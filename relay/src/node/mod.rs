@@ -23,6 +23,7 @@ use std::{
 };
 
 use longspan_proto::{ids::NodeId, wire::Role};
+use longspan_task::essential;
 use longspan_topology::{graph, routes::Routes};
 use parking_lot::Mutex;
 use tokio::{
@@ -168,7 +169,7 @@ impl Node {
                 let task: Service = task;
                 tokio::select! {
                     () = stop.cancelled() => {}
-                    () = task => {}
+                    () = essential("node", task) => {}
                 }
             });
         };
@@ -186,7 +187,7 @@ impl Node {
         run(Box::pin(keep_routes(shared.clone())));
         run(Box::pin(metrics::keep(shared.clone())));
         for service in self.services {
-            work.spawn(service);
+            work.spawn(essential("node service", service));
         }
 
         shutdown.cancelled().await;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use longspan_task::essential;
 use tokio::{sync::Semaphore, task::JoinSet};
 use tokio_util::task::TaskTracker;
 
@@ -16,12 +17,9 @@ pub(crate) async fn accept(shared: Arc<Shared>, tasks: TaskTracker) {
     let handshakes = Arc::new(Semaphore::new(shared.config.limits.handshakes));
     let workers = shared.endpoint.workers.iter();
     let accepting = workers.map(|worker| {
-        accept_at(
-            worker.quic.clone(),
-            handshakes.clone(),
-            shared.clone(),
-            tasks.clone(),
-        )
+        let (quic, handshakes) = (worker.quic.clone(), handshakes.clone());
+        let accepting = accept_at(quic, handshakes, shared.clone(), tasks.clone());
+        essential("QUIC listener", accepting)
     });
     let mut accepting: JoinSet<()> = accepting.collect();
     while accepting.join_next().await.is_some() {}

@@ -7,6 +7,7 @@ use std::{
 };
 
 use longspan_proto::{ids::NodeId, wire::Role};
+use longspan_task::essential;
 use tokio::time::Instant;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -36,12 +37,9 @@ pub(crate) async fn keep_neighbours(
         for node in &wanted {
             dialing.entry(node.clone()).or_insert_with(|| {
                 let stop = stop.child_token();
-                tasks.spawn(keep_connected(
-                    shared.clone(),
-                    tasks.clone(),
-                    node.clone(),
-                    stop.clone(),
-                ));
+                let keep =
+                    keep_connected(shared.clone(), tasks.clone(), node.clone(), stop.clone());
+                tasks.spawn(essential("dialing", keep));
                 stop
             });
         }

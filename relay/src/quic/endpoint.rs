@@ -10,6 +10,7 @@ use std::{
 
 use aws_lc_rs::hmac;
 use longspan_files::Readers;
+use longspan_task::essential;
 use longspan_tls::Certificate;
 use quinn::{
     ClientConfig, EndpointConfig, Runtime, ServerConfig,
@@ -116,13 +117,11 @@ pub(crate) fn bind(
             endpoint.clone(),
             Some(server.clone()),
             probes.clone(),
-            Arc::new(Pinned(runtime.clone())),
+            Arc::new(Pinned::new(runtime.clone())),
         )?;
         let writers = Arc::new(Writers::default());
-        runtime.spawn(
-            end.clone()
-                .run_until_cancelled_owned(writers.clone().run(engine.clone())),
-        );
+        let writing = essential("QUIC writers", writers.clone().run(engine.clone()));
+        runtime.spawn(end.clone().run_until_cancelled_owned(writing));
         Ok(Worker {
             runtime,
             quic,
@@ -148,12 +147,19 @@ fn start(
 ) -> io::Result<(tokio::runtime::Handle, Arc<dyn quinn::AsyncUdpSocket>)> {
     if config.threads == 0 {
         let runtime = tokio::runtime::Handle::current();
-        return Ok((runtime.clone(), Pinned(runtime).wrap_udp_socket(socket)?));
+        return Ok((
+            runtime.clone(),
+            Pinned::new(runtime).wrap_udp_socket(socket)?,
+        ));
     }
     let (runtime, thread) = thread::start(index, end.clone())?;
     let fd = socket.as_raw_fd();
-    let socket = Batching::new(Pinned(runtime.clone()).wrap_udp_socket(socket)?, fd, thread);
-    runtime.spawn(socket.clone().run());
+    let socket = Batching::new(
+        Pinned::new(runtime.clone()).wrap_udp_socket(socket)?,
+        fd,
+        thread,
+    );
+    runtime.spawn(essential("UDP batching", socket.clone().run()));
     Ok((runtime, socket))
 }
 

@@ -3,8 +3,19 @@
 //! Its tasks run in the order in which they were woken. So a frame is written to its receivers, then their drivers make
 //! packets, then those leave together (`batch`), without a wake-up of another thread in between.
 
-use std::{io, net::UdpSocket, pin::Pin, sync::Arc, thread, time::Instant};
+use std::{
+    io,
+    net::UdpSocket,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread,
+    time::Instant,
+};
 
+use longspan_task::essential;
 use quinn::{AsyncTimer, AsyncUdpSocket, TokioRuntime};
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::CancellationToken;
@@ -30,20 +41,36 @@ pub(super) fn start(
 
 /// Makes QUIC run its drivers on one runtime, from wherever a connection is made.
 #[derive(Debug)]
-pub(super) struct Pinned(pub Handle);
+pub(super) struct Pinned {
+    runtime: Handle,
+    /// The first driver is the endpoint's. Each later one serves a single connection.
+    has_endpoint: AtomicBool,
+}
+
+impl Pinned {
+    pub(super) fn new(runtime: Handle) -> Pinned {
+        Pinned {
+            runtime,
+            has_endpoint: AtomicBool::new(false),
+        }
+    }
+}
 
 impl quinn::Runtime for Pinned {
     fn new_timer(&self, at: Instant) -> Pin<Box<dyn AsyncTimer>> {
-        let _inside = self.0.enter();
+        let _inside = self.runtime.enter();
         TokioRuntime.new_timer(at)
     }
 
     fn spawn(&self, driver: Pin<Box<dyn Future<Output = ()> + Send>>) {
-        self.0.spawn(driver);
+        match self.has_endpoint.swap(true, Ordering::Relaxed) {
+            false => self.runtime.spawn(essential("QUIC endpoint", driver)),
+            true => self.runtime.spawn(driver),
+        };
     }
 
     fn wrap_udp_socket(&self, socket: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
-        let _inside = self.0.enter();
+        let _inside = self.runtime.enter();
         TokioRuntime.wrap_udp_socket(socket)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::thread::JoinHandle;
 
+use longspan_task::ExitOnPanic;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
@@ -53,7 +54,10 @@ impl DiskWriter {
     pub fn start(disk: Disk) -> (DiskWriter, mpsc::UnboundedReceiver<DiskEvent>) {
         let (jobs, queue) = mpsc::channel(WRITE_QUEUE);
         let (events, receiver) = mpsc::unbounded_channel();
-        let thread = std::thread::spawn(move || run(disk, queue, &events));
+        let thread = std::thread::spawn(move || {
+            let _guard = ExitOnPanic("room log writer");
+            run(disk, queue, &events);
+        });
         (DiskWriter { jobs, thread }, receiver)
     }
 

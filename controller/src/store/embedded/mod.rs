@@ -20,6 +20,7 @@ use std::{
     time::Duration,
 };
 
+use longspan_task::essential;
 use futures_util::{FutureExt, future::BoxFuture};
 use longspan_proto::backoff::Backoff;
 use longspan_proto::time::Time;
@@ -102,7 +103,7 @@ impl Embedded {
             backoff: Backoff::default(),
             watchers: Vec::new(),
         };
-        tokio::spawn(task.run(opened, queue));
+        tokio::spawn(essential("embedded store", task.run(opened, queue)));
         Ok(Embedded(requests))
     }
 

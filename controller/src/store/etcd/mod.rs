@@ -13,6 +13,7 @@ mod watch;
 
 use std::{sync::Arc, time::Duration};
 
+use longspan_task::essential;
 use etcd_client::{GetOptions, LeaseGrantOptions};
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::sync::mpsc;
@@ -158,7 +159,7 @@ impl Store for Etcd {
             next: from,
             batches,
         };
-        tokio::spawn(watcher.run());
+        tokio::spawn(essential("etcd watch", watcher.run()));
         Watch(watch)
     }
 

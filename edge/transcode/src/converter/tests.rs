@@ -1,5 +1,5 @@
 use longspan_media::converted::aac_track;
-use opus_pure::{Application, MAX_PACKET_BYTES, OpusEncoder};
+use opus::{Application, Channels, Encoder as OpusEncoder};
 use proptest::prelude::*;
 use rusty_aac::{AacEncoder, AacEncoderConfig, audio_specific_config_bytes};
 
@@ -43,12 +43,10 @@ fn aac(audio: &[f32], rate: u32, channels: u16) -> Vec<Sample> {
 
 /// As a browser publishes it, in packets of 20 ms.
 fn opus(audio: &[f32]) -> Vec<Sample> {
-    let mut encoder = OpusEncoder::new(48_000, 2, Application::Voip).unwrap();
-    let delay = frames_to_micros(encoder.lookahead() as u64, RATE);
+    let mut encoder = OpusEncoder::new(48_000, Channels::Stereo, Application::Voip).unwrap();
+    let delay = frames_to_micros(encoder.get_lookahead().unwrap() as u64, RATE);
     let packets = audio.chunks_exact(960 * 2).enumerate().map(|(n, frame)| {
-        let mut packet = vec![0; MAX_PACKET_BYTES];
-        let length = encoder.encode(frame, 960, &mut packet).unwrap();
-        packet.truncate(length);
+        let packet = encoder.encode_vec_float(frame, 1_500).unwrap();
         sample(START + n as u64 * 20_000 - delay, packet)
     });
     packets.collect()
