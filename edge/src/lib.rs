@@ -18,4 +18,4 @@ pub use edge::{Edge, Handle};
 pub use http::openapi;
 pub use listeners::Addresses;
 pub use longspan_streams::{auth, webhook};
-pub use longspan_webrtc::Config as WebRtc;
+pub use longspan_webrtc::{Addresses as WebRtcAddresses, Config as WebRtc};

@@ -4,11 +4,12 @@ use std::{net::SocketAddr, ops::RangeInclusive, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use longspan_command::{Failure, Outcome, jwt_keys, open_files};
-use longspan_edge::{Config, Edge, Handle, Tls, WebRtc, auth, sample, webhook};
+use longspan_edge::{Config, Edge, Handle, Tls, WebRtc, WebRtcAddresses, auth, sample, webhook};
 use longspan_proto::{
     ids::{RoomName, Tenant},
     wire,
 };
+use longspan_task::essential;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -29,6 +30,7 @@ pub async fn bind(
     let public = PublicTls::open(&config)?;
     let limits = limits(&config)?;
     let warnings = lacks_url(&config);
+    let webrtc = webrtc(&config);
     let mut node = node::prepare(config.relay, wire::Role::Edge, admin_url)?;
     let base = |url: Option<String>| url.unwrap_or_default().trim_end_matches('/').to_owned();
     node.http_url = base(config.http.public_url);
@@ -46,7 +48,7 @@ pub async fn bind(
             http: config.http.tls_listen,
             rtmp: config.rtmp.tls_listen,
         }),
-        webrtc: Some(webrtc(&config.webrtc)),
+        webrtc: Some(webrtc),
         auth: auth(&config.auth)?,
         webhook: webhook(&config.auth)?,
         limits,
@@ -112,7 +114,11 @@ fn keep_user_keys(
         };
         user_keys::keep(node, &file, apply).await;
     };
-    tokio::spawn(shutdown.clone().run_until_cancelled_owned(keep));
+    tokio::spawn(
+        shutdown
+            .clone()
+            .run_until_cancelled_owned(essential("user keys", keep)),
+    );
 }
 
 /// What users cannot be told, because the edge listens on all addresses of its machine.
@@ -133,12 +139,16 @@ pub fn lacks_url(config: &config::Edge) -> Vec<String> {
         .collect()
 }
 
-fn webrtc(config: &config::WebRtc) -> WebRtc {
+fn webrtc(edge: &config::Edge) -> WebRtc {
+    let (config, advertised) = (&edge.webrtc, edge.relay.quic.advertise.iter());
     let default = SocketAddr::from(([0, 0, 0, 0], WEBRTC_PORT));
     WebRtc {
         listen: config.listen.unwrap_or(default),
         required: config.listen.is_some(),
-        addresses: config.addresses.clone(),
+        addresses: match config.addresses.is_empty() {
+            true => WebRtcAddresses::WithInterfaces(advertised.map(SocketAddr::ip).collect()),
+            false => WebRtcAddresses::Only(config.addresses.clone()),
+        },
     }
 }
 

@@ -1,5 +1,7 @@
 //! Helpers for the tests of every crate. The tests of the whole system are in `tests/main.rs`.
 
+pub mod hls;
+
 use std::{
     net::{Ipv4Addr, SocketAddr, TcpListener},
     ops::Range,

@@ -74,6 +74,16 @@ pub struct Catalog {
     /// The groups at which a decoder config changed: the newest [`MAX_BREAKS`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hls_breaks: Vec<u64>,
+    /// The HLS target duration in seconds, once the first group is complete. Absent in catalogs of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hls_target: Option<u64>,
+    /// The newest groups that follow a group of several HLS segments, each with the number of additional segments
+    /// before it in the generation.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hls_splits: Vec<(u64, u64)>,
+    /// The transcoding limit of the publisher's edge, while it keeps this stream from being transcoded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transcoding_limit: Option<usize>,
     /// The publisher's program, from its metadata.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encoder: Option<String>,
@@ -241,6 +251,9 @@ impl Default for Catalog {
             hls_base: 0,
             hls_discontinuity: None,
             hls_breaks: Vec::new(),
+            hls_target: None,
+            hls_splits: Vec::new(),
+            transcoding_limit: None,
             encoder: None,
             opus: None,
             renditions: Vec::new(),
@@ -317,6 +330,14 @@ impl Catalog {
     pub fn published_audio(&self) -> AudioCodec {
         match self.opus {
             Some(OpusTrack { published: true }) => AudioCodec::Opus,
+            _ => AudioCodec::Aac,
+        }
+    }
+
+    /// The same for the audio track in `tracks`, which may be a [chosen](Catalog::choose) rendition.
+    pub fn source_audio(&self) -> AudioCodec {
+        match self.audio() {
+            Some(audio) if audio.name == AudioCodec::Aac.track() => self.published_audio(),
             _ => AudioCodec::Aac,
         }
     }

@@ -2,13 +2,15 @@
 //!
 //! Many players look for tracks only when they start, and stall when one of them ends or another
 //! begins. So missing audio is replaced by silence, and video before the first frame by a black frame.
-//! (The last frame of a camera that was switched off is repeated by the publisher's edge.) Decoder
+//! (The publisher's edge replaces video that stops.) Decoder
 //! configs change only at key frames.
 
 use bytes::Bytes;
 
 use super::{
-    Catalog, GroupStart, Kind, Sample, Silence, TrackInfo, aac, silence,
+    Catalog, GroupStart, Kind, Sample, Silence, TrackInfo, aac,
+    converted::RATE,
+    opus, silence,
     video::{black_frame, black_track},
 };
 
@@ -105,7 +107,13 @@ impl GapFiller {
     /// The viewers' catalog from the next key frame on. An audio config that came with the audio is
     /// newer than the publisher's catalog, which comes on another track.
     pub fn viewer_catalog(&self, published: &Catalog) -> Catalog {
-        let mut catalog = with_both_tracks(published);
+        // Viewers get a new header whenever their catalog differs.
+        let mut catalog = Catalog {
+            hls_target: None,
+            hls_splits: Vec::new(),
+            transcoding_limit: None,
+            ..with_both_tracks(published)
+        };
         if let Some(config) = &self.received_config {
             catalog.set_config(Kind::Audio, config);
         }
@@ -126,12 +134,30 @@ impl GapFiller {
             return;
         }
         self.decodable = None;
-        let parsed = aac::Config::parse(config).ok();
+        let (silence, frame_duration) = match aac::Config::parse(config) {
+            Ok(parsed) => (Silence::new(&parsed), parsed.frame_duration()),
+            Err(_) if *config == opus::CONFIG => {
+                (Some(Silence::opus()), Silence::opus().frame_duration())
+            }
+            Err(_) => (None, 0),
+        };
         self.audio = Some(AudioFormat {
             config: config.clone(),
-            silence: parsed.as_ref().and_then(Silence::new),
-            frame_duration: parsed.map_or(0, |parsed| parsed.frame_duration()),
+            silence,
+            frame_duration,
         });
+    }
+
+    /// Silence for the gap before an Opus packet, after packet loss or discontinuous transmission. Media Source
+    /// Extensions stall at a gap. Transcoded audio has none.
+    pub fn silence_before(&self, sample: &Sample) -> Vec<Sample> {
+        let from = self
+            .audio_end
+            .filter(|_| self.is_opus())
+            .unwrap_or(sample.timestamp);
+        // A longer gap is filled as the video advances.
+        let from = from.max(sample.timestamp.saturating_sub(2 * AUDIO_MISSING_AFTER));
+        Silence::opus().in_gap(from, sample.timestamp).collect()
     }
 
     /// Takes the timestamp of a video frame. Returns silence up to it if audio is missing.
@@ -207,12 +233,20 @@ impl GapFiller {
             })
     }
 
+    fn is_opus(&self) -> bool {
+        self.audio
+            .as_ref()
+            .is_some_and(|it| it.config == opus::CONFIG)
+    }
+
     fn frame_duration(&self) -> u64 {
         self.audio.as_ref().map_or(0, |audio| audio.frame_duration)
     }
 
     fn set_audio_end(&mut self, last: &Sample) {
-        self.audio_end = Some(last.timestamp + self.frame_duration());
+        let samples = opus::samples(&last.data).filter(|_| self.is_opus());
+        let duration = samples.map(|samples| u64::from(samples) * 1_000_000 / u64::from(RATE));
+        self.audio_end = Some(last.timestamp + duration.unwrap_or(self.frame_duration()));
     }
 }
 

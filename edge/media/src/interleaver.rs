@@ -1,8 +1,10 @@
 //! Puts the samples of a video and an audio track in timestamp order.
 
+use std::time::Duration;
+
 use longspan_proto::time::Time;
 
-use super::{Kind, MAX_WAIT, Sample, TrackEvent, track_queue::TrackQueue};
+use super::{AUDIO_MISSING_AFTER, Kind, MAX_WAIT, Sample, TrackEvent, track_queue::TrackQueue};
 
 /// Interleaves the samples of a video and an audio track.
 ///
@@ -20,6 +22,8 @@ pub struct Interleaver {
     tracks: [Option<TrackQueue>; 2],
     /// The lowest group that counts; `None` before the first video group.
     first: Option<u64>,
+    /// Until then video waits for audio longer than [`MAX_WAIT`].
+    audio_due: Time,
 }
 
 impl Interleaver {
@@ -31,7 +35,14 @@ impl Interleaver {
                 audio.then(|| TrackQueue::new(Kind::Audio)),
             ],
             first: None,
+            audio_due: Time::ZERO,
         }
+    }
+
+    /// The audio was requested only `now`, or is transcoded from now on. It has [`AUDIO_MISSING_AFTER`] to catch up
+    /// with the cached video, which would otherwise be played with silence.
+    pub fn await_audio(&mut self, now: Time) {
+        self.audio_due = now + Duration::from_micros(AUDIO_MISSING_AFTER);
     }
 
     /// Adds and removes tracks. A track that stays keeps its samples.
@@ -100,7 +111,10 @@ impl Interleaver {
         let (timestamp, since) = self.tracks[kind as usize].as_ref()?.head()?;
         let other = self.tracks[kind.other() as usize].as_ref()?;
         let waits = other.head().is_none() && !other.is_past(timestamp);
-        waits.then(|| since + MAX_WAIT)
+        waits.then(|| match kind {
+            Kind::Video => self.audio_due.max(since + MAX_WAIT),
+            Kind::Audio => since + MAX_WAIT,
+        })
     }
 }
 

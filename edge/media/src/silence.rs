@@ -1,8 +1,8 @@
-//! Silent AAC frames, for a stream without audio.
+//! Silent audio frames, for a stream without audio.
 
 use bytes::Bytes;
 
-use super::{AudioTrack, Catalog, Kind, Sample, aac};
+use super::{AudioTrack, Catalog, Kind, Sample, aac, converted::RATE, opus};
 
 /// The audio track of a stream that has none. It takes sample rate and channels from the publisher's
 /// metadata, so that a microphone that is switched on later needs no new decoder config.
@@ -32,7 +32,10 @@ pub(super) fn track(catalog: &Catalog) -> AudioTrack {
 /// Makes silent samples for one decoder config.
 #[derive(Debug, Clone)]
 pub struct Silence {
-    config: aac::Config,
+    /// In Hz.
+    rate: u32,
+    /// Samples of a frame.
+    length: u32,
     frame: Bytes,
 }
 
@@ -40,16 +43,38 @@ impl Silence {
     /// `None` for kinds of AAC with another frame syntax.
     pub fn new(config: &aac::Config) -> Option<Silence> {
         Some(Silence {
-            config: *config,
+            rate: config.core_rate,
+            length: config.frame_samples,
             frame: silent_frame(config)?,
         })
+    }
+
+    /// For Opus.
+    pub fn opus() -> Silence {
+        Silence {
+            rate: RATE,
+            length: opus::FRAME_SAMPLES,
+            frame: opus::SILENCE,
+        }
+    }
+
+    /// The duration of a frame in µs.
+    pub fn frame_duration(&self) -> u64 {
+        u64::from(self.length) * 1_000_000 / u64::from(self.rate)
+    }
+
+    /// The frames that best fill a gap in the publisher's audio, in µs.
+    pub fn in_gap(&self, from: u64, to: u64) -> impl Iterator<Item = Sample> + use<> {
+        let (step, data) = (self.frame_duration(), self.frame.clone());
+        (from..to.saturating_sub(step / 2))
+            .step_by(step as usize)
+            .map(move |timestamp| Sample::audio(timestamp, data.clone()))
     }
 
     /// The frames that begin from `from` until before `to`, in µs. They begin at multiples of their
     /// length, so that consecutive calls leave no gap.
     pub fn between(&self, from: u64, to: u64) -> impl Iterator<Item = Sample> + use<> {
-        let rate = u64::from(self.config.core_rate);
-        let length = u64::from(self.config.frame_samples);
+        let (rate, length) = (u64::from(self.rate), u64::from(self.length));
         let first = (from * rate + 500_000) / 1_000_000;
         let data = self.frame.clone();
         (first.next_multiple_of(length)..)

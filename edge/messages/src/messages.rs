@@ -18,6 +18,7 @@ use longspan_streams::{
     metrics::Session,
     rooms::{Room, TooMany},
 };
+use longspan_task::essential;
 use metrics::{Unit, describe_counter, describe_histogram};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
@@ -101,13 +102,15 @@ impl Messages {
     }
 
     /// Admits a member and serves its WebSocket. `socket`: the connection, if the room's hub may write to it
-    /// directly. `skips`: state that was overwritten since may be left out.
+    /// directly. `skips`: state that was overwritten since may be left out. `history`: the welcome has the newest
+    /// `log` messages.
     pub fn accept(
         self: &Arc<Self>,
         permit: Permit,
         upgrade: WebSocketUpgrade,
         socket: Option<Arc<SharedSocket>>,
         skips: bool,
+        history: bool,
     ) -> Result<Response, JoinRefused> {
         let (context, access) = (self.context.clone(), &permit.access);
         let (upgrade, encoding) =
@@ -141,7 +144,7 @@ impl Messages {
                     session: Session::new(WEBSOCKET, room),
                     socket,
                     encoding,
-                    member: member.skipping(skips),
+                    member: member.skipping(skips).with_history(history),
                     membership,
                     hidden,
                 };
@@ -166,7 +169,7 @@ impl Messages {
             let (messages, running) = (self.clone(), hub.clone());
             streams.tasks.spawn(async move {
                 let remove_if_empty = || messages.remove_if_empty(&running);
-                running.run(&messages.context, remove_if_empty).await;
+                essential("room hub", running.run(&messages.context, remove_if_empty)).await;
             });
             hub
         });

@@ -47,14 +47,20 @@ impl Caller {
         self.pairs().any(|pair| pair == "skips=1")
     }
 
+    /// `history=1` in the query: the member requests the room's newest `log` messages.
+    pub(crate) fn history(&self) -> bool {
+        self.pairs().any(|pair| pair == "history=1")
+    }
+
     /// The whole query; empty without one.
     pub(super) fn query(&self) -> &str {
         self.query.as_deref().unwrap_or_default()
     }
 
-    /// `track=NAME` in the query: the rendition that a viewer has chosen.
-    pub(super) fn track(&self) -> Option<&str> {
-        self.pairs().find_map(|pair| pair.strip_prefix("track="))
+    /// The value of a query parameter.
+    pub(super) fn parameter(&self, name: &str) -> Option<&str> {
+        self.pairs()
+            .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
     }
 
     /// The query parameter with the token: its name and the token.

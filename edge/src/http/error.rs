@@ -170,6 +170,7 @@ impl From<WatchError> for ApiError {
             }
             WatchError::TooManyViewers { limit }
             | WatchError::TooManyStreams { limit }
+            | WatchError::TooManyTranscodes { limit }
             | WatchError::TooManyRooms(TooMany { limit }) => {
                 (StatusCode::SERVICE_UNAVAILABLE, Some(*limit))
             }

@@ -193,7 +193,10 @@ async fn playlist(
     let token = caller.query_token();
     let query = token.map_or_else(String::new, |(name, token)| format!("{name}={token}"));
     let wait = streams.limits.first_frame;
-    let refusal = |error| refusal(error, streams, stream);
+    let refusal = |error| match feed.refusal() {
+        Some(refusal) => refusal.into(),
+        None => refusal(error, streams, stream),
+    };
     let (content, lifetime) = if name == Name::Multivariant {
         let bit_rate = |track: &Track| {
             let rendition = streams.running_hls(permit, Some(track.clone()));
@@ -209,6 +212,8 @@ async fn playlist(
             .map_err(refusal)?;
         (playlist.text, playlist.lifetime)
     };
+    // Its playlist would say that the stream has ended.
+    feed.refusal().map_or(Ok(()), Err)?;
     // Players themselves ask each time.
     let lifetime = lifetime.max(PLAYLIST_LIFETIME);
     let caching = format!("max-age=0, s-maxage={lifetime}");

@@ -31,6 +31,8 @@ use crate::shared::Shared;
         ("room" = String, Path, description = "Room name"),
         ("file" = String, Path, description = "`STREAM.flv` or `STREAM.mp4`"),
         ("track" = Option<String>, Query, description = "A rendition to play instead of the first track of its kind"),
+        ("audio" = Option<String>, Query, description = "`opus`: the player also decodes Opus in MP4, and gets the \
+            publisher's own audio codec. Default: `aac`"),
     ),
     responses(
         (status = OK, description = "The stream, until it ends", content((Vec<u8> = "video/x-flv"), (Vec<u8> = "video/mp4"))),
@@ -45,8 +47,9 @@ pub(super) async fn file(
 ) -> Result<Response, ApiError> {
     let Path((room, file)) = path?;
     let (stream, format, content_type) = split(&file)?;
+    let format = with_audio(format, caller.parameter("audio"))?;
     let action = Action::Watch(Room::new(&room)?, ids::Stream::new(stream)?);
-    let rendition = caller.track().map(Track::new).transpose()?;
+    let rendition = caller.parameter("track").map(Track::new).transpose()?;
     let streams = &shared.streams;
     let permit = streams
         .authorize(caller.credential(Protocol::http(format.name())), action)
@@ -82,6 +85,18 @@ fn split(file: &str) -> Result<(&str, Format, &'static str), ApiError> {
         "unknown_format",
         format!("{file:?} has an unsupported extension; live streams are served as .flv and .mp4"),
     ))
+}
+
+fn with_audio(format: Format, audio: Option<&str>) -> Result<Format, ApiError> {
+    match (format, audio) {
+        (_, None | Some("aac")) => Ok(format),
+        (Format::Mp4, Some("opus")) => Ok(Format::Mp4WithOpus),
+        (_, Some(other)) => Err(ApiError::new(
+            StatusCode::BAD_REQUEST,
+            "invalid_query",
+            format!("audio={other:?} is not supported here; use aac, or opus with .mp4"),
+        )),
+    }
 }
 
 type Piece = Result<Bytes, Infallible>;

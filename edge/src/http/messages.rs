@@ -29,6 +29,7 @@ use crate::shared::Shared;
     params(
         ("room" = String, Path, description = "Room name"),
         ("skips" = Option<u8>, Query, description = "`1`: state that was overwritten since may be left out"),
+        ("history" = Option<u8>, Query, description = "`1`: the welcome has the newest retained `log` messages"),
     ),
     responses((status = SWITCHING_PROTOCOLS, description = "The WebSocket is open"), Errors))]
 pub(super) async fn open(
@@ -48,7 +49,7 @@ pub(super) async fn open(
     let socket = socket.map(|Extension(socket)| socket);
     Ok(shared
         .messages
-        .accept(permit, upgrade, socket, caller.skips())?)
+        .accept(permit, upgrade, socket, caller.skips(), caller.history())?)
 }
 
 impl From<JoinRefused> for ApiError {

@@ -39,10 +39,18 @@ fn routes() -> OpenApiRouter<Arc<Shared>> {
         .routes(routes!(hls::file))
         .routes(routes!(hls::rendition));
     let webrtc = OpenApiRouter::new()
-        .routes(routes!(webrtc::publish))
-        .routes(routes!(webrtc::play))
-        .routes(routes!(webrtc::change_whip, webrtc::end_whip))
-        .routes(routes!(webrtc::change_whep, webrtc::end_whep))
+        .routes(routes!(webrtc::publish, webrtc::check_whip))
+        .routes(routes!(webrtc::play, webrtc::check_whep))
+        .routes(routes!(
+            webrtc::show_whip,
+            webrtc::change_whip,
+            webrtc::end_whip
+        ))
+        .routes(routes!(
+            webrtc::show_whep,
+            webrtc::change_whep,
+            webrtc::end_whep
+        ))
         // The handlers have a lower limit, and name it.
         .layer(DefaultBodyLimit::max(2 * MAX_OFFER));
     let elsewhere = || from_fn(redirect::to_other_edge);

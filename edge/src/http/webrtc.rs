@@ -7,6 +7,7 @@ use axum::{
     http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
+use longspan_media::VideoSource;
 use longspan_proto::ids::{Room, Stream};
 use longspan_streams::Action;
 use longspan_webrtc::{
@@ -32,7 +33,12 @@ type SessionPath = Path<(String, String, String)>;
 ///
 /// Accepts a stream key in place of a token.
 #[utoipa::path(post, path = "/whip/{room}/{stream}", operation_id = "publish_whip", tag = "WebRTC",
-    params(("room" = String, Path, description = "Room name"), ("stream" = String, Path, description = "Stream name")),
+    params(
+        ("room" = String, Path, description = "Room name"),
+        ("stream" = String, Path, description = "Stream name"),
+        ("content" = Option<String>, Query, description = "`screen`: viewers keep the last image when video stops. \
+            Default: `camera`, where they get black"),
+    ),
     request_body(description = "The SDP offer", content = String, content_type = "application/sdp"),
     responses(
         (status = CREATED, description = "The SDP answer", body = String, content_type = "application/sdp",
@@ -54,7 +60,16 @@ pub(super) async fn publish(
         .await?;
     check_type(&headers, SDP)?;
     shared.streams.admission.admit(WHIP)?;
-    let opened = server(&shared)?.publish(permit, body).await?;
+    let source = caller
+        .parameter("content")
+        .map(str::parse::<VideoSource>)
+        .transpose();
+    let source = source.map_err(|error| {
+        ApiError::new(StatusCode::BAD_REQUEST, "invalid_query", error.to_string())
+    })?;
+    let opened = server(&shared)?
+        .publish(permit, body, source.unwrap_or_default())
+        .await?;
     Ok(created(&shared, &format!("/whip/{room}/{stream}"), opened))
 }
 
@@ -87,9 +102,32 @@ pub(super) async fn play(
     Ok(created(&shared, &format!("/whep/{room}/{stream}"), opened))
 }
 
-/// Declares the operations on a session's URL, which are the same for WHIP and WHEP. The URL is the credential.
+/// Declares the operations that are the same for WHIP and WHEP. A session's URL is its credential.
 macro_rules! session_operations {
-    ($path:literal, $change:ident, $end:ident) => {
+    ($endpoint:literal, $check:ident, $path:literal, $show:ident, $change:ident, $end:ident) => {
+        /// Check the endpoint
+        #[utoipa::path(get, path = $endpoint, tag = "WebRTC", security(()),
+            params(
+                ("room" = String, Path, description = "Room name"),
+                ("stream" = String, Path, description = "Stream name"),
+            ),
+            responses((status = NO_CONTENT, description = "It accepts offers"), Errors))]
+        pub(super) async fn $check(app: App, path: Names) -> Result<Response, ApiError> {
+            check(app, path)
+        }
+
+        /// Check a session
+        #[utoipa::path(get, path = $path, tag = "WebRTC", security(()),
+            params(
+                ("room" = String, Path, description = "Room name"),
+                ("stream" = String, Path, description = "Stream name"),
+                ("session" = String, Path, description = "From the `Location` header"),
+            ),
+            responses((status = NO_CONTENT, description = "The session exists"), Errors))]
+        pub(super) async fn $show(app: App, path: SessionPath) -> Result<Response, ApiError> {
+            show(app, path)
+        }
+
         /// Restart ICE, or trickle candidates
         #[utoipa::path(patch, path = $path, tag = "WebRTC", security(()),
             params(
@@ -122,8 +160,43 @@ macro_rules! session_operations {
     };
 }
 
-session_operations!("/whip/{room}/{stream}/{session}", change_whip, end_whip);
-session_operations!("/whep/{room}/{stream}/{session}", change_whep, end_whep);
+session_operations!(
+    "/whip/{room}/{stream}",
+    check_whip,
+    "/whip/{room}/{stream}/{session}",
+    show_whip,
+    change_whip,
+    end_whip
+);
+session_operations!(
+    "/whep/{room}/{stream}",
+    check_whep,
+    "/whep/{room}/{stream}/{session}",
+    show_whep,
+    change_whep,
+    end_whep
+);
+
+/// An endpoint has no representation, but answers `GET` with success (RFC 9725 §4.1). Players recognize WHEP by the
+/// content type.
+fn check(State(shared): App, path: Names) -> Result<Response, ApiError> {
+    let Path((room, stream)) = path?;
+    Room::new(&room)?;
+    Stream::new(&stream)?;
+    server(&shared)?;
+    Ok((StatusCode::NO_CONTENT, [(header::CONTENT_TYPE, SDP)]).into_response())
+}
+
+fn show(State(shared): App, Path((_, _, session)): SessionPath) -> Result<Response, ApiError> {
+    let version = server(&shared)?
+        .version(&session)
+        .ok_or(ChangeError::Unknown)?;
+    let headers = [
+        (header::ETAG, etag(&version)),
+        (header::CACHE_CONTROL, "no-store".to_owned()),
+    ];
+    Ok((StatusCode::NO_CONTENT, headers).into_response())
+}
 
 /// Trickles candidates, which an edge does not need, or restarts ICE.
 async fn change(

@@ -10,7 +10,7 @@ use longspan_media::{
     Catalog, Kind,
     hls::{
         Availability, BitRate, Directives, Name, PlaylistOptions, Segmenter, SegmenterOutput,
-        Window, multivariant,
+        Window, multivariant, other_playlists,
     },
 };
 use longspan_proto::{ids::Track, time::Time};
@@ -95,6 +95,8 @@ struct Content {
     window: Window,
     /// Of the newest segment.
     catalog: Option<Catalog>,
+    /// The rendition that it is made of.
+    rendition: Option<Track>,
     /// The current playlist and its delta update, without a query.
     rendered: [Option<Arc<SharedText>>; 2],
 }
@@ -116,14 +118,22 @@ impl Content {
         }
     }
 
-    fn playlist(&mut self, options: PlaylistOptions<'_>) -> Option<Arc<SharedText>> {
-        let shared = |text: String| Arc::new(SharedText::new(text.into()));
-        if !options.query.is_empty() {
-            return self.window.playlist_with(options).map(shared);
+    fn playlist(&mut self, query: &str, skip: bool) -> Option<Arc<SharedText>> {
+        let render = || {
+            let others = &other_playlists(self.catalog.as_ref()?, self.rendition.as_ref());
+            let text = self.window.playlist_with(PlaylistOptions {
+                query,
+                skip,
+                others,
+            })?;
+            Some(Arc::new(SharedText::new(text.into())))
+        };
+        if !query.is_empty() {
+            return render();
         }
-        let rendered = &mut self.rendered[usize::from(options.skip)];
+        let rendered = &mut self.rendered[usize::from(skip)];
         if rendered.is_none() {
-            *rendered = self.window.playlist_with(options).map(shared);
+            *rendered = render();
         }
         rendered.clone()
     }
@@ -178,6 +188,7 @@ impl Feed for HlsFeed {
     /// After the stream has ended, the playlist says so for as long as it is requested.
     async fn run(&self, mut reader: Reader) {
         let is_rendition = reader.selection().rendition.is_some();
+        self.content.lock().rendition = reader.selection().rendition.clone();
         let mut current: Option<Segmenter> = None;
         while let Some(event) = reader.next().await {
             match (event, &mut current) {
@@ -189,7 +200,8 @@ impl Feed for HlsFeed {
                     _,
                 ) => {
                     self.finish(current.take());
-                    let new = Segmenter::new(generation, &catalog);
+                    let target = Some(self.content.lock().window.target()).filter(|it| *it > 0);
+                    let new = Segmenter::new(generation, &catalog).continuing(target);
                     let audio_only = is_rendition && !catalog.has(Kind::Video);
                     current = Some(if audio_only { new.audio_only() } else { new });
                 }
@@ -242,8 +254,7 @@ impl HlsFeed {
         };
         let mut content = self.content.lock();
         let target = content.window.target();
-        let skip = directives.skip;
-        let text = content.playlist(PlaylistOptions { query, skip });
+        let text = content.playlist(query, directives.skip);
         Ok(Playlist {
             text: text.ok_or(PlaylistError::Silent)?,
             lifetime: if is_listed {

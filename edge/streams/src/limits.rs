@@ -17,7 +17,7 @@ pub struct Limits {
     /// Streams published here at once.
     pub publishers: usize,
     /// Streams published here whose audio is transcoded at once. Viewers of further streams that need the other
-    /// codec have no audio until a slot is free.
+    /// codec are rejected.
     pub transcodes: usize,
     /// The buffer that the viewers of a stream share, for each format in use.
     pub ring: ring::Limits,
@@ -50,8 +50,8 @@ impl Default for Limits {
             streams: 1_000,
             rooms: 2_000,
             publishers: 500,
-            // About half of the machine: Opus to AAC takes up to a tenth of a core.
-            transcodes: 5 * available_parallelism().map_or(1, NonZero::get),
+            // About half of the machine: Opus to AAC takes 3 % of a core.
+            transcodes: 16 * available_parallelism().map_or(1, NonZero::get),
             ring: ring::Limits::default(),
             // In a lecture a late frame is better than none, until the next group is of more use.
             budget: Duration::from_secs(4),

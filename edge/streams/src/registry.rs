@@ -170,12 +170,13 @@ impl Registry {
             .into_iter()
             .flatten()
         {
-            let Status { path, catalog } = entry.status.lock().clone();
+            let Status { path, catalog, .. } = entry.status.lock().clone();
             let catalog = catalog.filter(|_| entry.selection.rendition.is_none());
             watched.viewers += if entry.has_sessions { entry.users() } else { 0 };
             watched.status = Status {
                 path: watched.status.path.or(path),
                 catalog: watched.status.catalog.or(catalog),
+                refusal: None,
             };
         }
         watched
@@ -211,6 +212,11 @@ impl<F> FeedRef<F> {
     /// For the feed's own task, which is no user.
     pub(crate) fn parts(&self) -> (Arc<F>, Arc<Entry>) {
         (self.feed.clone(), self.entry.clone())
+    }
+
+    /// Why the feed has ended although its stream continues.
+    pub fn refusal(&self) -> Option<WatchError> {
+        self.entry.status.lock().refusal.clone()
     }
 
     /// Completes when the feed has ended. Its viewers must be disconnected then.

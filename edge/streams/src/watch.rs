@@ -1,7 +1,8 @@
 //! The way out of an edge: subscriptions, the feeds that share them, and the admission of viewers.
 
-use std::{sync::Arc, time::Duration};
+use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
+use futures_util::FutureExt;
 use longspan_media::Catalog;
 use longspan_proto::ids::{RoomName, Stream, Track};
 use tokio::sync::OwnedSemaphorePermit;
@@ -65,13 +66,17 @@ impl Streams {
         let (shared, reader) = self.registry.get_or_insert(selection, create)?;
         if let Some(reader) = reader {
             let (streams, (feed, entry)) = (self.clone(), shared.parts());
+            let Selection { room, stream, .. } = selection.clone();
             self.tasks.spawn(async move {
                 tokio::select! {
-                    () = feed.run(reader) => {}
+                    // After a panic its viewers reconnect, to a new feed.
+                    _ = AssertUnwindSafe(feed.run(reader)).catch_unwind() => {}
                     () = streams.registry.remove_when_unused(&entry, linger) => {}
                     () = streams.admission.wait_until_drain_expired() => {}
                     () = streams.stop.cancelled() => {}
                 }
+                // Viewers who reconnect learn from the current catalog why the feed has ended.
+                streams.catalogs.forget(&room, &stream);
                 streams.registry.remove(&entry);
                 feed.close();
             });
@@ -113,7 +118,7 @@ impl Streams {
             return Err(WatchError::Unavailable { room });
         };
         if origin(&state, stream).is_none() {
-            return Err(WatchError::unknown_stream(selection));
+            return Err(WatchError::unknown_stream(name, stream));
         }
         let Some(chosen) = &selection.rendition else {
             return Ok(());

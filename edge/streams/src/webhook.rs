@@ -174,6 +174,15 @@ impl Hook {
             status if status.is_client_error() => {
                 Ok(Err(Denied::Refused(message(status, response).await)))
             }
+            // Usually `http://` for `https://`, or a login page. `allow_unanswered` must not admit everybody.
+            status if status.is_redirection() => {
+                tracing::error!(url = %without_query(&self.config.url), %status,
+                    "the webhook redirects, so everybody is denied; set auth.webhook to the final URL");
+                let why = format!(
+                    "it responded with {status}, a redirect: auth.webhook is misconfigured"
+                );
+                Ok(Err(Denied::Refused(why)))
+            }
             status => Err(format!("it responded with {status}")),
         }
     }

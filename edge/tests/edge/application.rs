@@ -9,7 +9,7 @@ use axum::{
     Json, Router,
     extract::State,
     http::StatusCode,
-    response::{IntoResponse, Response},
+    response::{IntoResponse, Redirect, Response},
     routing::post,
 };
 use longspan_edge::webhook;
@@ -33,6 +33,7 @@ async fn answer(State(asked): State<Asked>, Json(question): Json<Value>) -> Resp
     match question["identity"].as_str().unwrap() {
         "ben" => (StatusCode::FORBIDDEN, refusal).into_response(),
         "broken" => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+        "moved" => Redirect::permanent("https://app.example.org/longspan").into_response(),
         "slow" => std::future::pending().await,
         _ => StatusCode::NO_CONTENT.into_response(),
     }
@@ -140,6 +141,8 @@ async fn an_application_without_an_answer_denies_or_allows_as_configured() {
     edge.change_webhook(config);
     assert_eq!(visit(&edge, "slow").await, (200, Value::Null));
     assert_eq!(visit(&edge, "broken").await, (200, Value::Null));
+    // A redirect is an error in the configuration, which must not admit everybody.
+    assert_eq!(visit(&edge, "moved").await, (403, json!("webhook_denied")));
     drop(application);
     assert_eq!(visit(&edge, "anna").await, (200, Value::Null));
 }

@@ -2,6 +2,7 @@
 
 use std::{path::Path, time::Duration};
 
+use longspan_edge::Limits;
 use longspan_media::{
     AudioCodec, Codec, Content, Kind, Packet, Sample,
     flv::{Demuxer, Loop},
@@ -16,13 +17,15 @@ use longspan_streams::{
     auth::Verb,
     publish::{Options, Publisher},
 };
-use opus_pure::{Application, MAX_PACKET_BYTES, MAX_PACKET_SAMPLES, OpusDecoder, OpusEncoder};
+use opus::{Application, Channels, Decoder as OpusDecoder, Encoder as OpusEncoder};
+use serde_json::json;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     backbone::{Backbone, PATIENCE},
-    client::{LESSON, run, spawn},
+    client::{LESSON, get, get_once_there, publish, run, spawn},
+    webrtc::offer,
 };
 
 /// The type of FLV tags with video.
@@ -90,15 +93,15 @@ async fn browsers_hear_encoders_that_send_aac() {
     ]);
     let (mut aac, first) = subscribe(&edge, "audio").await;
     let (mut opus, mut next) = subscribe(&edge, "opus").await;
-    let mut decoder = OpusDecoder::new(48_000, 1).unwrap();
-    let mut buffer = vec![0.0; MAX_PACKET_SAMPLES];
+    let mut decoder = OpusDecoder::new(48_000, Channels::Mono).unwrap();
+    let mut buffer = vec![0.0; 960];
     let (mut heard, mut groups) = (Vec::new(), Vec::new());
     while heard.len() < 3 * 48_000 {
         let (group, sample) = next;
         if groups.last().is_none_or(|(last, _)| *last != group) {
             groups.push((group, sample.timestamp));
         }
-        let frames = decoder.decode(&sample.data, buffer.len(), &mut buffer);
+        let frames = decoder.decode_float(&sample.data, &mut buffer, false);
         heard.extend_from_slice(&buffer[..frames.unwrap()]);
         next = next_sample(&mut opus).await.expect("the stream goes on");
     }
@@ -121,7 +124,7 @@ async fn browsers_hear_encoders_that_send_aac() {
 /// Publishes the frames of the sample lesson, and a tone of 440 Hz in Opus.
 async fn publish_opus(mut publisher: Publisher) {
     let mut tags = Loop::new(&std::fs::read(LESSON).unwrap(), None).unwrap();
-    let mut encoder = OpusEncoder::new(48_000, 1, Application::Audio).unwrap();
+    let mut encoder = OpusEncoder::new(48_000, Channels::Mono, Application::Audio).unwrap();
     let started = Instant::now();
     let mut demuxer = Demuxer::default();
     let mut packets = 0;
@@ -131,9 +134,7 @@ async fn publish_opus(mut publisher: Publisher) {
         while Duration::from_millis(20 * packets) <= due {
             let tone = |n: u64| (n as f32 * 440.0 * std::f32::consts::TAU / 48_000.0).sin() / 2.0;
             let frame: Vec<f32> = (packets * 960..(packets + 1) * 960).map(tone).collect();
-            let mut packet = vec![0; MAX_PACKET_BYTES];
-            let length = encoder.encode(&frame, 960, &mut packet).unwrap();
-            packet.truncate(length);
+            let packet = encoder.encode_vec_float(&frame, 1_500).unwrap();
             let packet = Packet {
                 track: 0,
                 timestamp: packets as i64 * 20_000,
@@ -155,16 +156,101 @@ async fn publish_opus(mut publisher: Publisher) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn players_hear_browsers_that_send_opus() {
-    let edge = Backbone::open().await;
-    let permit = Permit::internal(Protocol::http("whip"), Verb::Publish, room(), stream(), "");
+/// Publishes a stream in the room `math` as a browser does, until dropped.
+async fn browser(edge: &Backbone, stream: &str) -> AbortOnDropHandle<()> {
+    let stream = Stream::new(stream).unwrap();
+    let permit = Permit::internal(Protocol::http("whip"), Verb::Publish, room(), stream, "");
     let publisher = edge
         .edge
         .streams()
         .publish(permit, Options::default())
         .await;
-    let _publisher = AbortOnDropHandle::new(tokio::spawn(publish_opus(publisher.unwrap())));
+    AbortOnDropHandle::new(tokio::spawn(publish_opus(publisher.unwrap())))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn beyond_the_transcoding_limit_players_are_told_why_or_take_opus() {
+    let mut limits = Limits::default();
+    limits.streams.transcodes = 1;
+    let edge = Backbone::with(true, limits).await;
+    let first = browser(&edge, "ben").await;
+    let _second = browser(&edge, "teacher").await;
+    let _encoder = publish(&edge.rtmp("math/anna"));
+    get_once_there(&edge, "/hls/math/ben/index.m3u8").await;
+    for path in [
+        "/live/math/teacher.flv",
+        "/live/math/teacher.mp4",
+        "/hls/math/teacher/index.m3u8",
+    ] {
+        let refused = get(&edge, path).await;
+        let error = refused.json();
+        assert_eq!(
+            (refused.status, &error["error"]),
+            (503, &json!("too_many_transcodes")),
+            "{path}"
+        );
+        assert!(
+            error["message"]
+                .as_str()
+                .unwrap()
+                .contains("limits.transcodes")
+        );
+    }
+    let (_, _, complaints) = run(&["-i", &edge.rtmp("math/teacher"), "-f", "null", "-"]).await;
+    assert!(complaints.contains("limits.transcodes"), "{complaints}");
+
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("opus");
+    listen(&edge.http("/live/math/teacher.mp4?audio=opus"), &file).await;
+    let pitches = pitches(&file);
+    assert!(
+        pitches
+            .iter()
+            .filter(|hertz| (430..450).contains(*hertz))
+            .count()
+            >= 12,
+        "{pitches:?}"
+    );
+    // A stream in AAC stays as it is.
+    listen(&edge.http("/live/math/anna.mp4?audio=opus"), &file).await;
+    assert_eq!(
+        get(&edge, "/live/math/teacher.flv?audio=opus").await.status,
+        400
+    );
+
+    drop(first);
+    get_once_there(&edge, "/hls/math/teacher/index.m3u8").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn beyond_the_transcoding_limit_webrtc_viewers_are_told_why() {
+    let mut limits = Limits::default();
+    limits.streams.transcodes = 0;
+    let edge = Backbone::with(true, limits).await;
+    let _encoder = spawn(&[
+        "-re",
+        "-f",
+        "lavfi",
+        "-i",
+        "sine",
+        "-c:a",
+        "aac",
+        "-f",
+        "flv",
+        &edge.rtmp("math/anna"),
+    ]);
+    get_once_there(&edge, "/hls/math/anna/index.m3u8").await;
+    let refused = offer(&edge).await;
+    assert_eq!(
+        (refused.status, &refused.json()["error"]),
+        (503, &json!("too_many_transcodes"))
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn players_hear_browsers_that_send_opus() {
+    let edge = Backbone::open().await;
+    let _publisher = browser(&edge, "teacher").await;
     let folder = tempfile::tempdir().unwrap();
     for (n, url) in [
         edge.http("/live/math/teacher.flv"),

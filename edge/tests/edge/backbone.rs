@@ -304,7 +304,7 @@ impl Backbone {
             webrtc: Some(WebRtc {
                 listen: ([127, 0, 0, 1], 0).into(),
                 required: true,
-                addresses: Vec::new(),
+                addresses: longspan_edge::WebRtcAddresses::WithInterfaces(Vec::new()),
             }),
             auth: auth_config(open),
             webhook,

@@ -130,13 +130,23 @@ pub async fn packets(input: &str, frames: usize) -> Vec<String> {
 #[derive(Debug)]
 pub struct Answer {
     pub status: u16,
+    /// In lower case.
     pub headers: String,
+    head: String,
     pub body: Vec<u8>,
 }
 
 impl Answer {
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|_| panic!("no JSON: {self:?}"))
+    }
+
+    pub fn location(&self) -> String {
+        let mut lines = self.head.lines();
+        lines
+            .find_map(|line| line.strip_prefix("location: "))
+            .unwrap()
+            .to_owned()
     }
 
     pub fn text(&self) -> &str {
@@ -171,10 +181,13 @@ async fn answer(mut tcp: TcpStream) -> Answer {
     read.expect("an answer in time").unwrap();
     let end = bytes.windows(4).position(|four| four == b"\r\n\r\n");
     let body = bytes.split_off(end.expect("a head") + 4);
-    let headers = String::from_utf8(bytes).unwrap().to_lowercase();
+    longspan_tests::hls::check_response(&body);
+    let head = String::from_utf8(bytes).unwrap();
+    let headers = head.to_lowercase();
     Answer {
         status: headers[9..12].parse().unwrap(),
         headers,
+        head,
         body,
     }
 }

@@ -24,6 +24,7 @@ mod refused;
 mod rtmp;
 mod secure;
 mod skipping;
+mod stopped_video;
 mod stream_keys;
 mod viewers;
 mod webrtc;

@@ -9,7 +9,7 @@ use tokio::process::{Child, Command};
 
 use super::{
     backbone::{Backbone, PATIENCE},
-    client::{Answer, get_once_there, get_until, packets, post, token},
+    client::{Answer, get, get_once_there, get_until, packets, post, token},
     expiry::ending_in,
     stream_keys::KEY,
 };
@@ -23,7 +23,7 @@ const OFFER: &str = "v=0\r\no=- 1 2 IN IP4 127.0.0.1\r\ns=-\r\nt=0 0\r\na=group:
     a=rtpmap:96 H264/90000\r\n\
     a=fmtp:96 level-asymmetry-allowed=1;packetization-mode=1;profile-level-id=42e01f\r\n";
 
-async fn offer(edge: &Backbone) -> Answer {
+pub async fn offer(edge: &Backbone) -> Answer {
     post(edge, "/whep/math/anna", "application/sdp", OFFER).await
 }
 
@@ -43,6 +43,28 @@ async fn an_offer_above_the_limit_is_told_to_come_again() {
         refused.headers.contains("retry-after"),
         "{}",
         refused.headers
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn endpoints_and_sessions_answer_get() {
+    let edge = Backbone::open().await;
+    for path in ["/whip/math/anna", "/whep/math/anna"] {
+        assert_eq!(get(&edge, path).await.status, 204);
+    }
+    let session = offer(&edge).await.location();
+    assert_eq!(get(&edge, &session).await.status, 204);
+    assert_eq!(get(&edge, "/whep/math/anna/ended").await.status, 404);
+    let refused = post(
+        &edge,
+        "/whip/math/anna?content=film",
+        "application/sdp",
+        OFFER,
+    )
+    .await;
+    assert_eq!(
+        (refused.status, &refused.json()["error"]),
+        (400, &json!("invalid_query"))
     );
 }
 

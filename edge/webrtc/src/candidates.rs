@@ -11,12 +11,20 @@ use str0m::{
 /// The most addresses in an answer. Browsers try each.
 const MAX_ADDRESSES: usize = 8;
 
-/// Host candidates (RFC 8445 §5.1.1) for the UDP port `bound`, then for the TCP port `tcp`. `announced` are the addresses that the operator names, for a
-/// machine that does not know how others reach it. Otherwise they are those of the machine's interfaces.
+/// The addresses that clients are offered.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Addresses {
+    /// These and no others.
+    Only(Vec<IpAddr>),
+    /// Those of the machine's interfaces, after these: behind NAT no interface has the public one.
+    WithInterfaces(Vec<IpAddr>),
+}
+
+/// Host candidates (RFC 8445 §5.1.1) for the UDP port `bound`, then for the TCP port `tcp`.
 pub(super) fn candidates(
     bound: SocketAddr,
     tcp: SocketAddr,
-    announced: &[IpAddr],
+    announced: &Addresses,
 ) -> Vec<Candidate> {
     let host = |address| Candidate::host(address, Protocol::Udp).ok();
     let udp = addresses(bound, announced).into_iter().filter_map(host);
@@ -31,11 +39,34 @@ pub(super) fn candidates(
     udp.chain(tcp).collect()
 }
 
-fn addresses(bound: SocketAddr, announced: &[IpAddr]) -> Vec<SocketAddr> {
+/// Whether no client on the internet can reach any of them.
+pub(super) fn are_private(candidates: &[Candidate]) -> bool {
+    candidates.iter().all(|it| match it.addr().ip() {
+        IpAddr::V4(ip) => ip.is_private() || ip.is_link_local(),
+        IpAddr::V6(ip) => ip.is_unique_local(),
+    })
+}
+
+fn addresses(bound: SocketAddr, announced: &Addresses) -> Vec<SocketAddr> {
     let addresses = match announced {
-        [] if bound.ip().is_unspecified() => interfaces(bound.is_ipv6()),
-        [] => vec![bound.ip()],
-        announced => announced.to_vec(),
+        Addresses::Only(only) => only.clone(),
+        Addresses::WithInterfaces(advertised) => {
+            let own = match bound.ip().is_unspecified() {
+                true => interfaces(bound.is_ipv6()),
+                false => vec![bound.ip()],
+            };
+            let is_served = |ip: &&IpAddr| {
+                let has_family = ip.is_ipv4() || bound.is_ipv6();
+                has_family && !ip.is_loopback() && !ip.is_unspecified() && !bound.ip().is_loopback()
+            };
+            let mut all: Vec<IpAddr> = Vec::new();
+            for ip in advertised.iter().filter(is_served).chain(&own) {
+                if !all.contains(ip) {
+                    all.push(*ip);
+                }
+            }
+            all
+        }
     };
     let hosts = addresses.into_iter().take(MAX_ADDRESSES);
     hosts.map(|ip| SocketAddr::new(ip, bound.port())).collect()
@@ -61,24 +92,45 @@ fn interfaces(with_ipv6: bool) -> Vec<IpAddr> {
 mod tests {
     use super::*;
 
+    fn offered(bound: &str, announced: Addresses) -> Vec<String> {
+        let addresses = addresses(bound.parse().unwrap(), &announced);
+        addresses.iter().map(SocketAddr::to_string).collect()
+    }
+
+    fn public() -> Vec<IpAddr> {
+        vec!["203.0.113.7".parse().unwrap()]
+    }
+
     #[test]
-    fn named_addresses_replace_those_of_the_machine() {
-        let ips = |bound: &str, announced: &[IpAddr]| {
-            let addresses = addresses(bound.parse().unwrap(), announced);
-            let addresses = addresses.iter().map(SocketAddr::to_string);
-            addresses.collect::<Vec<_>>()
-        };
-        let public = ["203.0.113.7".parse().unwrap()];
-        assert_eq!(ips("0.0.0.0:8189", &public), ["203.0.113.7:8189"]);
-        assert_eq!(ips("10.0.0.1:8189", &[]), ["10.0.0.1:8189"]);
-        assert!(!ips("0.0.0.0:8189", &[]).is_empty());
+    fn configured_addresses_replace_those_of_the_machine() {
+        assert_eq!(
+            offered("0.0.0.0:8189", Addresses::Only(public())),
+            ["203.0.113.7:8189"]
+        );
+    }
+
+    #[test]
+    fn the_advertised_address_comes_before_those_of_the_machine() {
+        let both = |bound| offered(bound, Addresses::WithInterfaces(public()));
+        assert_eq!(both("10.0.0.1:8189"), ["203.0.113.7:8189", "10.0.0.1:8189"]);
+        assert_eq!(both("203.0.113.7:8189"), ["203.0.113.7:8189"]);
+        assert_eq!(both("127.0.0.1:8189"), ["127.0.0.1:8189"]);
+        let all = both("0.0.0.0:8189");
+        assert!(all.len() > 1 && all[0] == "203.0.113.7:8189", "{all:?}");
+    }
+
+    #[test]
+    fn private_addresses_are_recognized() {
+        let bound = "10.0.0.1:8189".parse().unwrap();
+        let of = |advertised| candidates(bound, bound, &Addresses::WithInterfaces(advertised));
+        assert!(are_private(&of(Vec::new())) && !are_private(&of(public())));
     }
 
     #[test]
     fn udp_is_preferred_to_tcp() {
         let told = |http: &str| {
             let [udp, http] = ["0.0.0.0:8189", http].map(|it| it.parse().unwrap());
-            let candidates = candidates(udp, http, &["203.0.113.7".parse().unwrap()]);
+            let candidates = candidates(udp, http, &Addresses::Only(public()));
             candidates
                 .iter()
                 .map(|it| (it.to_sdp_string(), it.prio()))

@@ -32,6 +32,7 @@ mod whip;
 mod worker;
 
 pub use self::{
+    candidates::Addresses,
     fragment::{Credentials, MAX_FRAGMENT, of_answer as fragment_of},
     offer::{MAX_OFFER, OfferError},
     server::{ChangeError, Config, OpenError, Opened, Server},

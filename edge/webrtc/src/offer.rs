@@ -6,8 +6,8 @@ use str0m::{
     Candidate, IceCreds, Rtc, RtcConfig,
     bwe::Bitrate,
     change::SdpOffer,
-    format::Codec,
-    media::{MediaKind, Mid, Pt},
+    format::{Codec, FormatParams},
+    media::{Frequency, MediaKind, Mid, Pt},
     rtp::{Extension, ExtensionMap},
 };
 
@@ -26,6 +26,9 @@ const AUDIO_REORDERING: usize = 10;
 /// The payload types of Constrained High and its packets that are sent again, which str0m uses for nothing else. The
 /// client's offer replaces them.
 const CONSTRAINED_HIGH_NUMBERS: (u8, u8) = (37, 38);
+
+/// The usual payload type of Opus.
+const OPUS_NUMBER: u8 = 111;
 
 /// Why an offer is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -167,10 +170,21 @@ fn config(direction: Direction, credentials: IceCreds) -> RtcConfig {
         .set_ice_lite(true)
         .set_local_ice_credentials(credentials)
         .clear_codecs()
-        .enable_opus(true, false)
         .enable_h264(true)
         .set_extension_map(extensions())
         .set_reordering_size_audio(AUDIO_REORDERING);
+    // Without these parameters Opus is mono (RFC 7587 §6.1).
+    let stereo = FormatParams {
+        min_p_time: Some(10),
+        use_inband_fec: Some(true),
+        stereo: Some(true),
+        sprop_stereo: Some(true),
+        ..FormatParams::default()
+    };
+    let (number, rate) = (OPUS_NUMBER.into(), Frequency::FORTY_EIGHT_KHZ);
+    config
+        .codec_config()
+        .add_config(number, None, Codec::Opus, rate, Some(2), stereo);
     // Constrained High, which Safari prefers. str0m knows the other profiles of browsers by itself.
     let (number, resent) = CONSTRAINED_HIGH_NUMBERS;
     config
@@ -271,6 +285,10 @@ mod tests {
             assert!(negotiated.video.is_some() && negotiated.audio.is_some());
             let answer = negotiated.answer;
             assert!(answer.contains("192.0.2.1 8189 typ host"), "{answer}");
+            assert!(
+                answer.contains(";stereo=1") && answer.contains("sprop-stereo=1"),
+                "{answer}"
+            );
             let streams = answer
                 .lines()
                 .filter_map(|line| line.strip_prefix("a=msid:"));

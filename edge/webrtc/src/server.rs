@@ -3,7 +3,7 @@
 use std::{
     collections::HashMap,
     io,
-    net::{IpAddr, SocketAddr},
+    net::SocketAddr,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -12,6 +12,7 @@ use std::{
 };
 
 use longspan_streams::{Permit, Streams, metrics, publish::Refused, subscribe::WatchError};
+use longspan_task::essential;
 use parking_lot::Mutex;
 use rand::distr::{Alphanumeric, SampleString};
 use str0m::{Candidate, IceCreds};
@@ -23,7 +24,7 @@ use tokio::{
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
-    candidates::candidates,
+    candidates::{Addresses, candidates},
     offer::{Direction, Line, OfferError, accept},
     routes::{Routes, SessionId, named_by},
     session::{Session, Side},
@@ -48,8 +49,8 @@ pub struct Config {
     pub listen: SocketAddr,
     /// Whether the edge fails to start without that port. Otherwise it runs without WebRTC.
     pub required: bool,
-    /// The addresses at which clients reach it; if empty, those of the machine.
-    pub addresses: Vec<IpAddr>,
+    /// The addresses at which clients reach it.
+    pub addresses: Addresses,
 }
 
 /// All sessions of an edge.
@@ -165,9 +166,8 @@ impl Server {
         let workers = (0..cores.min(MAX_WORKERS)).map(|_| {
             let (commands, queue) = mpsc::channel(MAX_COMMANDS);
             let (socket, routes, stop) = (socket.clone(), routes.clone(), streams.stop.clone());
-            streams
-                .tasks
-                .spawn(Worker::run(socket, routes, queue, stop));
+            let worker = Worker::run(socket, routes, queue, stop);
+            streams.tasks.spawn(essential("WebRTC worker", worker));
             commands
         });
         Ok(Server {
@@ -288,7 +288,7 @@ impl Server {
         let entry = Entry {
             session: Session::new(negotiated.rtc, side, self.candidates.clone(), now),
             connecting: Some(connecting),
-            meter,
+            meter: Box::new(move |bytes| meter.sent(bytes)),
             guard: Box::new(guard),
         };
         self.routes.add_name(stun_name.clone(), id);

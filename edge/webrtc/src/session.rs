@@ -54,7 +54,7 @@ pub(super) struct Session {
     is_over: bool,
     /// A viewer needs a key frame.
     needs_key_frame: bool,
-    /// Where a STUN message was answered.
+    /// Where the client was last heard from.
     client_address: Option<SocketAddr>,
     /// Bytes that have not been counted yet.
     sent: usize,
@@ -91,6 +91,11 @@ impl Session {
     /// Whether ICE has found a way to the client, but DTLS failed.
     pub(super) fn failed_handshake(&self) -> bool {
         self.is_reachable && !self.has_connected
+    }
+
+    /// The addresses that the client was offered.
+    pub(super) fn candidates(&self) -> &[Candidate] {
+        &self.candidates
     }
 
     pub(super) fn is_over(&self) -> bool {
@@ -135,6 +140,11 @@ impl Session {
         };
         let input = Input::Receive(now, received);
         if self.rtc.accepts(&input) {
+            // ICE gives up on a client without consent checks, such as GStreamer. Its media shows that it is there.
+            if self.has_connected && self.absent_until.is_some() && !routes::is_stun(bytes) {
+                self.absent_until = Some(now + ABSENCE);
+                self.client_address = Some(from).filter(|_| protocol == Protocol::Udp);
+            }
             self.handle(input, now, outbox);
         }
     }
@@ -143,6 +153,10 @@ impl Session {
         if self.absent_until.is_some_and(|until| until <= now) {
             self.is_over = true;
         } else {
+            // A static screen sends no frame that would trigger the request.
+            if let (Side::Publisher(receiver), true) = (&mut self.side, self.has_connected) {
+                receiver.request_key_frame(&mut self.rtc, now);
+            }
             self.handle(Input::Timeout(now), now, outbox);
         }
     }

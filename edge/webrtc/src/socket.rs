@@ -92,19 +92,71 @@ impl Socket {
 
     /// Waits while the kernel's buffer is full. Other errors lose the datagrams, as the network may.
     pub(super) async fn send(&self, burst: &Burst) {
+        // Only a failure shows that a route has no segmentation offload (IPsec, no checksum offload). quinn-udp
+        // switches it off then.
+        if burst.bytes.len() > burst.size && self.max_burst() > 1 {
+            let sent = self.transmit(burst, &burst.bytes).await;
+            if sent || self.max_burst() > 1 {
+                return;
+            }
+        }
+        for datagram in burst.bytes.chunks(burst.size) {
+            self.transmit(burst, datagram).await;
+        }
+    }
+
+    /// Sends some datagrams of a burst with one system call. Returns whether that succeeded.
+    async fn transmit(&self, burst: &Burst, contents: &[u8]) -> bool {
         let transmit = quinn_udp::Transmit {
             destination: burst.to,
             ecn: None,
-            contents: &burst.bytes,
-            segment_size: (burst.bytes.len() > burst.size).then_some(burst.size),
+            contents,
+            segment_size: (contents.len() > burst.size).then_some(burst.size),
             src_ip: burst.from,
         };
         let send = || {
             self.state
                 .try_send(UdpSockRef::from(&self.socket), &transmit)
         };
-        if let Err(error) = self.socket.async_io(Interest::WRITABLE, send).await {
+        let sent = self.socket.async_io(Interest::WRITABLE, send).await;
+        if let Err(error) = &sent {
             tracing::debug!(%error, to = %burst.to, "datagrams not sent");
+        }
+        sent.is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn bursts_arrive_where_segmentation_offload_fails() {
+        let loopback = SocketAddr::from(([127, 0, 0, 1], 0));
+        let sender = Socket::bind(loopback).await.unwrap();
+        let receiver = UdpSocket::bind(loopback).await.unwrap();
+        // The kernel takes no more than 128 segments, and fails as it does on such a route.
+        for count in [140, 3] {
+            let burst = Burst {
+                to: receiver.local_addr().unwrap(),
+                from: None,
+                size: 1,
+                bytes: (0..count).collect(),
+            };
+            sender.send(&burst).await;
+            assert_eq!(sender.max_burst(), 1);
+            for expected in 0..count {
+                let mut datagram = [0; 2];
+                let received = timeout(Duration::from_secs(30), receiver.recv(&mut datagram));
+                assert_eq!(
+                    (received.await.unwrap().unwrap(), datagram[0]),
+                    (1, expected)
+                );
+            }
         }
     }
 }

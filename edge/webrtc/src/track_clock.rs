@@ -1,13 +1,20 @@
 //! The times of what a browser sends. Each track, and each simulcast layer, has its own clock with an arbitrary start
 //! (RFC 3550 §5.1); sender reports say which of their times belong together. Pure. All times are in µs.
 
-use longspan_media::Kind;
+use longspan_media::{AUDIO_MISSING_AFTER, Kind};
 
 /// How far a frame moves with each frame towards its place beside the audio: not visible.
 const STEP: i64 = 1_000;
 
-/// A larger difference is no measurement: the browser's wall clock was set.
-const MAX_CORRECTION: i64 = 1_000_000;
+/// A larger difference is no measurement: the browser's wall clock was set. Or it is a pause of the audio, which
+/// `Ingest` corrects.
+const MAX_CORRECTION: i64 = AUDIO_MISSING_AFTER as i64;
+
+/// Audio that comes this much later than its timestamp says has paused, unless the network has stalled.
+const MIN_PAUSE: i64 = 200_000;
+
+/// Video that has not come for this long is off.
+const VIDEO_OFF: u64 = 1_500_000;
 
 /// Identifies a clock: 0 for the audio, then each layer of the video.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,6 +35,10 @@ struct Clock {
     offset: Option<i64>,
     /// The browser's wall clock at its time 0.
     wall: Option<i64>,
+    /// The wall clock in its newest sender report.
+    reported: Option<u64>,
+    /// When its last frame arrived, and how much later than its mapped time that was.
+    last: Option<(u64, i64)>,
 }
 
 /// Maps all clocks to one timeline, which begins with the session.
@@ -37,18 +48,39 @@ pub(super) struct TrackClocks(Vec<Clock>);
 impl TrackClocks {
     /// A sender report: the browser's wall clock at a time of the track.
     pub(super) fn report(&mut self, id: ClockId, wall: u64, time: u64) {
-        self.clock(id).wall = Some(wall as i64 - time as i64);
+        let clock = self.clock(id);
+        if clock.reported.replace(wall) != Some(wall) {
+            clock.wall = Some(wall as i64 - time as i64);
+        }
     }
 
     /// Maps the time of a frame that arrived at `arrived`.
     pub(super) fn map(&mut self, id: ClockId, time: u64, arrived: u64) -> u64 {
         let first = arrived as i64 - time as i64;
         let mut offset = *self.clock(id).offset.get_or_insert(first);
-        if let Some(error) = self.error(id) {
-            offset += error.clamp(-STEP, STEP);
-            self.clock(id).offset = Some(offset);
-        }
+        let pause = self.pause(id, arrived, first - offset).unwrap_or(0);
+        offset += pause + self.error(id).map_or(0, |error| error.clamp(-STEP, STEP));
+        let clock = self.clock(id);
+        clock.offset = Some(offset);
+        clock.wall = clock.wall.map(|wall| wall + pause);
+        clock.last = Some((arrived, first - offset));
         (time as i64 + offset).max(0) as u64
+    }
+
+    /// For how long the audio's clock stood still before a frame that is `late`. It counts samples, and a browser has
+    /// none while its microphone is changed or its track is removed.
+    fn pause(&self, id: ClockId, arrived: u64, late: i64) -> Option<i64> {
+        let (audio, video) = self.0.split_first().filter(|_| id == ClockId(0))?;
+        let (before, late_before) = audio.last?;
+        let pause = late - late_before;
+        // A network that stalls holds up the video, too.
+        let video = video.iter().filter_map(|clock| clock.last).max();
+        let is_stall = video.is_some_and(|(at, video_late)| {
+            let is_off = at + VIDEO_OFF < before;
+            let is_live = at > before.midpoint(arrived) && video_late < late - pause / 2;
+            !is_off && !is_live
+        });
+        (pause >= MIN_PAUSE && !is_stall).then_some(pause)
     }
 
     fn clock(&mut self, ClockId(at): ClockId) -> &mut Clock {
@@ -91,6 +123,30 @@ mod tests {
         // A wall clock that was set says nothing.
         clocks.report(video, 1_700_000_100_000_000, video_start);
         assert_eq!(clocks.map(video, video_start + 4_000_000, 0), 4_050_000);
+    }
+
+    /// The time of the first audio frame after 8 s without audio, whose clock stood still.
+    fn after_a_pause(video_until: u64) -> u64 {
+        let mut clocks = TrackClocks::default();
+        let [audio, video] = [Kind::Audio, Kind::Video].map(|kind| ClockId::new(kind, 0));
+        for now in (0..10_000_000).step_by(20_000) {
+            if now <= 2_000_000 {
+                clocks.report(audio, 1_700_000_000_000_000, 0);
+                clocks.map(audio, now, now);
+            }
+            if now <= video_until {
+                clocks.report(video, 1_700_000_000_000_000, 0);
+                assert_eq!(clocks.map(video, now, now), now);
+            }
+        }
+        clocks.map(audio, 2_020_000, 10_000_000)
+    }
+
+    #[test]
+    fn audio_continues_in_time_after_a_pause_but_not_after_a_stalled_network() {
+        assert_eq!(after_a_pause(u64::MAX), 10_000_000);
+        assert_eq!(after_a_pause(0), 10_000_000);
+        assert_eq!(after_a_pause(2_000_000), 2_020_000);
     }
 
     #[test]

@@ -26,18 +26,19 @@ impl Server {
     pub async fn play(&self, permit: Permit, offer: String) -> Result<Opened, OpenError> {
         let streams = &self.streams;
         let selection = Selection {
-            audio: AudioCodec::Opus,
+            audio: Some(AudioCodec::Opus),
             waits: true,
             ..permit.select(None)?
         };
         let seat = streams.admit_viewer(&permit)?;
-        let feed = streams.feed(&selection, streams.limits.linger, RtcFeed::new)?;
         let room = streams
             .rooms
             .get(&selection.room)
             .map_err(WatchError::from)?;
+        let feed = streams.feed(&selection, streams.limits.linger, RtcFeed::new)?;
         if let Some(catalog) = streams.catalog(&room, &selection.stream).await {
             check_playable(&catalog)?;
+            selection.check_transcoding(&catalog)?;
         }
         let feed_closed = feed.closed();
         let side =
@@ -66,6 +67,12 @@ fn check_playable(catalog: &Catalog) -> Result<(), OpenError> {
              or its tune to zerolatency, or watch over HLS or MP4"
                 .to_owned(),
         )),
-        _ => Ok(()),
+        _ => match catalog.audio().filter(|_| catalog.opus.is_none()) {
+            Some(audio) => Err(OpenError::Unplayable(format!(
+                "the stream's audio is {}, which cannot be transcoded for WebRTC; watch it over HLS or MP4",
+                audio.codec
+            ))),
+            None => Ok(()),
+        },
     }
 }

@@ -3,7 +3,9 @@
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use bytes::Bytes;
-use longspan_media::{AudioCodec, Codec, Content, Kind, Packet, VideoCodec, h264::AccessUnit};
+use longspan_media::{
+    AudioCodec, Codec, Content, Kind, Packet, VideoCodec, VideoSource, h264::AccessUnit,
+};
 use longspan_streams::{
     Permit, Protocol,
     metrics::rejected,
@@ -26,21 +28,28 @@ pub const WHIP: Protocol = Protocol {
     ..Protocol::http("whip")
 };
 
-const OPTIONS: Options = Options {
-    simulcast: true,
-    // A WebRTC client claims its stream before it has connected. A page that moves ends its old session itself.
-    overlap: Duration::from_secs(5),
-};
+/// A WebRTC client claims its stream before it has connected. A page that moves ends its old session itself.
+const OVERLAP: Duration = Duration::from_secs(5);
 
 impl Server {
     /// Accepts a publisher's offer.
-    pub async fn publish(&self, permit: Permit, offer: String) -> Result<Opened, OpenError> {
+    pub async fn publish(
+        &self,
+        permit: Permit,
+        offer: String,
+        source: VideoSource,
+    ) -> Result<Opened, OpenError> {
+        let options = Options {
+            simulcast: true,
+            source,
+            overlap: OVERLAP,
+        };
         // An invalid offer must not take the stream over, so it is checked before the claim.
         let (frames, media) = mpsc::channel(MAX_WAITING);
         let side = |video, _| Side::Publisher(Receiver::new(video, frames));
         let (opened, session) = self.open(&permit, offer, Direction::In, side).await?;
         // Dropping `media` ends the session.
-        let publisher = self.streams.publish(permit, OPTIONS).await?;
+        let publisher = self.streams.publish(permit, options).await?;
         self.streams.tasks.spawn(run(publisher, media, session));
         Ok(opened)
     }

@@ -2,18 +2,17 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
-    sync::Arc,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::{Arc, Once},
     time::{Duration, Instant},
 };
 
-use longspan_streams::{
-    clock::sleep_until_some,
-    metrics::{Meter, rejected},
-};
+use longspan_streams::{clock::sleep_until_some, metrics::rejected};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    candidates::are_private,
     offer::OfferError,
     outbox::Outbox,
     routes::{Routes, SessionId},
@@ -44,6 +43,9 @@ const MAX_TIMEOUTS: usize = 16;
 /// How much is taken in before it is sent.
 const BATCH: usize = 64;
 
+/// The warning about private addresses is logged once.
+static ONLY_PRIVATE: Once = Once::new();
+
 /// What a worker is to do.
 pub(super) enum Command {
     Open(SessionId, Box<Entry>),
@@ -65,7 +67,8 @@ pub(super) struct Entry {
     pub(super) session: Session,
     /// Until the client has connected.
     pub(super) connecting: Option<OwnedSemaphorePermit>,
-    pub(super) meter: Meter,
+    /// Counts the bytes sent.
+    pub(super) meter: Box<dyn Fn(usize) + Send>,
     /// Dropped with the session.
     pub(super) guard: Box<dyn Send>,
 }
@@ -86,7 +89,7 @@ struct Running {
     /// Its entry in `timeouts`.
     timeout: Instant,
     connecting: Option<OwnedSemaphorePermit>,
-    meter: Meter,
+    meter: Box<dyn Fn(usize) + Send>,
     _guard: Box<dyn Send>,
 }
 
@@ -96,6 +99,18 @@ struct Feed {
 }
 
 impl Worker {
+    fn new(socket: Arc<Socket>, routes: Arc<Routes>, frames: Frames) -> Worker {
+        Worker {
+            outbox: Outbox::new(socket.max_burst()),
+            socket,
+            routes,
+            sessions: HashMap::new(),
+            feeds: HashMap::new(),
+            timeouts: BTreeSet::new(),
+            frames,
+        }
+    }
+
     /// Runs until `stop`.
     pub(super) async fn run(
         socket: Arc<Socket>,
@@ -104,15 +119,7 @@ impl Worker {
         stop: CancellationToken,
     ) {
         let (frames, mut new_frames) = mpsc::channel(MAX_FRAMES);
-        let mut worker = Worker {
-            outbox: Outbox::new(socket.max_burst()),
-            socket,
-            routes,
-            sessions: HashMap::new(),
-            feeds: HashMap::new(),
-            timeouts: BTreeSet::new(),
-            frames,
-        };
+        let mut worker = Worker::new(socket, routes, frames);
         loop {
             let timeout = worker.timeouts.first().map(|(at, _)| *at);
             tokio::select! {
@@ -250,16 +257,22 @@ impl Worker {
         }
     }
 
-    /// Works on a session, and removes it if that ended it.
+    /// Works on a session, and removes it if that ended it. A panic ends only this session.
     fn with<T>(
         &mut self,
         id: SessionId,
         work: impl FnOnce(&mut Session, &mut Outbox) -> T,
     ) -> Option<T> {
         let running = self.sessions.get_mut(&id)?;
-        let result = work(&mut running.session, &mut self.outbox);
+        let work = AssertUnwindSafe(|| work(&mut running.session, &mut self.outbox));
+        let Ok(result) = catch_unwind(work) else {
+            rejected("webrtc_panic");
+            tracing::error!("a WebRTC session panicked and is closed");
+            self.remove(id);
+            return None;
+        };
         if let sent @ 1.. = running.session.take_sent() {
-            running.meter.sent(sent);
+            (running.meter)(sent);
         }
         if running.session.take_key_frame_request()
             && let Side::Viewer(player) = running.session.side()
@@ -295,6 +308,14 @@ impl Worker {
                 );
             } else {
                 rejected("webrtc_never_connected");
+                if are_private(running.session.candidates()) {
+                    ONLY_PRIVATE.call_once(|| {
+                        tracing::warn!(
+                            "a WebRTC client did not connect, and this edge offers only private addresses; if users \
+                             come from the internet, set webrtc.addresses to its public address"
+                        );
+                    });
+                }
             }
         }
         if let Side::Viewer(player) = running.session.side() {
@@ -321,5 +342,37 @@ impl Worker {
         for burst in self.outbox.take() {
             self.socket.send(&burst).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use str0m::Rtc;
+
+    use super::*;
+    use crate::receiver::Receiver;
+
+    #[tokio::test]
+    async fn a_panic_costs_one_session() {
+        str0m::crypto::from_feature_flags().install_process_default();
+        let socket = Socket::bind(([127, 0, 0, 1], 0).into()).await.unwrap();
+        let mut worker = Worker::new(Arc::new(socket), Arc::default(), mpsc::channel(1).0);
+        let (now, [failing, other]) = (Instant::now(), [1, 2].map(SessionId));
+        let ended = CancellationToken::new();
+        for id in [failing, other] {
+            let side = Side::Publisher(Receiver::new(None, mpsc::channel(1).0));
+            let entry = Entry {
+                session: Session::new(Rtc::new(now), side, Vec::new(), now),
+                connecting: None,
+                meter: Box::new(|_| {}),
+                guard: Box::new((id == failing).then(|| ended.clone().drop_guard())),
+            };
+            worker.open(id, entry, now);
+        }
+        assert_eq!(worker.with(failing, |_, _| panic!("in str0m")), None::<()>);
+        assert!(ended.is_cancelled());
+        assert_eq!(worker.with(failing, |_, _| ()), None);
+        assert_eq!(worker.with(other, |_, _| ()), Some(()));
+        assert_eq!(worker.timeouts.len(), 1);
     }
 }

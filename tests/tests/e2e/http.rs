@@ -35,10 +35,9 @@ pub async fn get_as(url: &str, token: Option<&str>) -> Result<Answer, String> {
             .collect()
             .await
             .map_err(|e| format!("{url}: {e}"))?;
-        Ok(Answer {
-            status,
-            body: body.to_bytes(),
-        })
+        let body = body.to_bytes();
+        longspan_tests::hls::check_response(&body);
+        Ok(Answer { status, body })
     };
     tokio::time::timeout(Duration::from_secs(20), work)
         .await

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::join;
-use longspan_tests::eventually;
+use longspan_tests::{eventually, hls::Versions};
 use tokio::{
     io::copy_bidirectional,
     net::{TcpListener, TcpStream},
@@ -142,13 +142,14 @@ async fn two_edges_give_the_same_parts() {
 
     // Follow the stream for some segments, as a player does: the hinted part and the playlist with it are requested
     // before they exist.
-    let mut compared = BTreeSet::new();
+    let (mut compared, mut versions) = (BTreeSet::new(), Versions::default());
     while compared.len() < 3 {
         let hint = playlist.hint.clone().expect("a hint");
         let (sequence, index) = segment_of(&hint);
         let reload = format!("{far}/index.m3u8?_HLS_msn={sequence}&_HLS_part={index}");
         let (reloaded, part) = join(get(&reload), get(&format!("{far}/{hint}"))).await;
         playlist = Playlist::parse(String::from_utf8(reloaded.to_vec()).expect("text"));
+        versions.check(&playlist.text);
         // A busy machine may be several parts further.
         let next = playlist.hint.as_deref().map(segment_of);
         assert!(next > Some((sequence, index)), "{hint}: {}", playlist.text);

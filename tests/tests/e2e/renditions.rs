@@ -47,12 +47,15 @@ async fn hls_players_choose_a_sound() {
         },
     )
     .await;
-    for (url, streams, is_loud) in [
-        (format!("{base}/index.m3u8"), "audio+video", true),
-        (format!("{base}/audio-1/index.m3u8"), "audio", false),
+    for (url, other, streams, is_loud) in [
+        (format!("{base}/index.m3u8"), "audio-1", "audio+video", true),
+        (format!("{base}/audio-1/index.m3u8"), "..", "audio", false),
     ] {
+        let report = format!("#EXT-X-RENDITION-REPORT:URI=\"{other}/index.m3u8\"");
         eventually(&format!("segments at {url}"), BOUND, async || {
-            (http::get(&url).await.ok()?.status == 200).then_some(())
+            String::from_utf8_lossy(&http::get(&url).await.ok()?.body)
+                .contains(&report)
+                .then_some(())
         })
         .await;
         let [kinds, volume] = tokio::task::spawn_blocking(move || [kinds(&url), volume(&url)])

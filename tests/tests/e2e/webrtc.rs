@@ -245,7 +245,7 @@ async fn bad_requests_are_refused_with_the_reason() {
             415,
             "application/sdp",
         ),
-        (whep, "{}".to_owned(), 405, "POST"),
+        (whep, "{ method: 'PUT' }".to_owned(), 405, "POST"),
         (
             "/whip/math/@own",
             sdp("POST", "application/sdp", "v=0"),

@@ -2,11 +2,13 @@
 
 use std::{process::Command, time::Duration};
 
+use futures_util::future::join_all;
 use longspan_tests::eventually;
 
 use super::{
     backbone::Backbone,
     chromium::Browser,
+    flv::Viewer,
     media::{new_ffmpeg, program},
     process::Process,
     turn,
@@ -14,6 +16,9 @@ use super::{
 };
 
 const BOUND: Duration = Duration::from_secs(60);
+
+/// Longer than ICE waits for a consent check (15 s) and the edge for an absent client (20 s) together.
+const BEYOND_TIMEOUTS_MS: u32 = 40_000;
 
 fn ffmpeg(url: &str) -> Process {
     let mut command = new_ffmpeg();
@@ -47,21 +52,6 @@ fn gstreamer(url: &str, kind: &'static rcgen::SignatureAlgorithm) -> Process {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ffmpeg_publishes_to_every_kind_of_player() {
-    reaches_every_player(ffmpeg).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn aiortc_publishes_to_every_kind_of_player() {
-    reaches_every_player(aiortc).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn gstreamer_publishes_to_every_kind_of_player() {
-    reaches_every_player(|url| gstreamer(url, &rcgen::PKCS_ECDSA_P256_SHA256)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn gstreamer_with_an_rsa_certificate_is_refused_and_counted() {
     let backbone = Backbone::start(&["--no-sample", "--regions", "sg"]);
     let edge = backbone.region("sg");
@@ -73,23 +63,60 @@ async fn gstreamer_with_an_rsa_certificate_is_refused_and_counted() {
     .await;
 }
 
-async fn reaches_every_player(publish: fn(&str) -> Process) {
+#[tokio::test(flavor = "multi_thread")]
+async fn every_client_reaches_every_kind_of_player_and_outlasts_all_timeouts() {
     let _turn = turn::take().await;
     let backbone = Backbone::start(&["--no-sample", "--regions", "cn-beijing,sg"]);
     let (beijing, singapore) = (backbone.region("cn-beijing"), backbone.region("sg"));
     let browser = Browser::start().await;
     let mut student = page(&browser, &singapore.http).await;
-    // After the browser, whose start would take the machine from the handshake.
-    let mut publisher = publish(&format!("{}/whip/math/anna", beijing.http));
-    let whep = format!("{}/whep/math/anna", singapore.http);
-    let answer = watch(&mut student, &whep).await;
-    assert_eq!(answer["status"], 201, "{answer}");
-    sees_and_hears(&mut student, "a picture and a sound by WHEP").await;
-    every_player_hears(&singapore, "math/anna").await;
+    // After the browser, whose start would take the machine from the handshakes.
+    let url = |stream| format!("{}/whip/math/{stream}", beijing.http);
+    let mut publishers = [
+        ("ffmpeg", ffmpeg(&url("ffmpeg"))),
+        ("aiortc", aiortc(&url("aiortc"))),
+        (
+            "gstreamer",
+            gstreamer(&url("gstreamer"), &rcgen::PKCS_ECDSA_P256_SHA256),
+        ),
+    ];
+    let played = join_all(publishers.each_ref().map(async |(stream, _)| {
+        let url = format!("{}/live/math/{stream}.flv", singapore.http);
+        let mut viewer = eventually(stream, BOUND, async || Viewer::open(&url).await.ok()).await;
+        loop {
+            let frame = viewer.next_video(BOUND).await;
+            let frame = frame.unwrap_or_else(|| panic!("{stream} was disconnected"));
+            if frame.timestamp >= BEYOND_TIMEOUTS_MS {
+                break;
+            }
+        }
+    }));
+    let heard = async {
+        for (stream, _) in &publishers {
+            let answer = watch(
+                &mut student,
+                &format!("{}/whep/math/{stream}", singapore.http),
+            )
+            .await;
+            assert_eq!(answer["status"], 201, "{answer}");
+            sees_and_hears(
+                &mut student,
+                &format!("video and audio of {stream} by WHEP"),
+            )
+            .await;
+            student.eval("pc.close()").await;
+            every_player_hears(&singapore, &format!("math/{stream}")).await;
+        }
+    };
+    tokio::join!(played, heard);
 
-    assert!(publisher.is_running(), "the publisher goes on");
-    publisher.signal("INT");
-    eventually("the stream ends with its publisher", BOUND, async || {
+    let room = backbone.room("sg", "math").await;
+    assert_eq!(room["streams"].as_array().map(Vec::len), Some(3), "{room}");
+    for (stream, publisher) in &mut publishers {
+        assert!(publisher.is_running(), "{stream} continues");
+        publisher.signal("INT");
+    }
+    eventually("the streams end with their publishers", BOUND, async || {
         let room = backbone.room("sg", "math").await;
         room["streams"].as_array()?.is_empty().then_some(())
     })

@@ -66,7 +66,7 @@ impl Talk {
         while late.hear("evs").await["skipped"].is_null() {}
         let mut ahead = Socket::open(&at, JSON).await;
         ahead.ask(resume("0c", 1 << 40), "state").await;
-        let mut fresh = Socket::open(&at, JSON).await;
+        let mut fresh = Socket::open(&format!("{at}?history=1"), JSON).await;
         fresh.ask(hello("0d"), "welcome").await;
 
         let others = [binary, late, ahead, fresh].into_iter();

@@ -7,7 +7,7 @@ use super::{
     track_format::timescale,
     track_id,
 };
-use crate::{AudioTrack, Catalog, TrackInfo, VideoTrack};
+use crate::{AudioTrack, Catalog, TrackInfo, VideoTrack, opus};
 
 /// The init segment (`ftyp`, `moov`) of a stream. The same catalog gives the same bytes.
 pub fn init(catalog: &Catalog) -> Bytes {
@@ -112,7 +112,7 @@ fn put_media(out: &mut BytesMut, track: &TrackInfo) {
                 out.put_u32(1);
                 match track {
                     TrackInfo::Video(video) => put_visual_sample_entry(out, video),
-                    TrackInfo::Audio(audio) => put_mp4a(out, audio),
+                    TrackInfo::Audio(audio) => put_audio_sample_entry(out, audio),
                 }
             });
             // Empty: all samples are in the fragments.
@@ -144,9 +144,10 @@ fn put_visual_sample_entry(out: &mut BytesMut, video: &VideoTrack) {
     });
 }
 
-/// `mp4a` (ISO/IEC 14496-14 §5.6).
-fn put_mp4a(out: &mut BytesMut, audio: &AudioTrack) {
-    put_box(out, b"mp4a", |out| {
+/// `mp4a` (ISO/IEC 14496-14 §5.6) or `Opus`, with the decoder config.
+fn put_audio_sample_entry(out: &mut BytesMut, audio: &AudioTrack) {
+    let is_opus = audio.config == opus::CONFIG;
+    put_box(out, if is_opus { b"Opus" } else { b"mp4a" }, |out| {
         out.put_bytes(0, 6);
         out.put_u16(1); // data reference
         out.put_bytes(0, 8);
@@ -155,7 +156,10 @@ fn put_mp4a(out: &mut BytesMut, audio: &AudioTrack) {
         out.put_u32(0);
         // 16.16 fixed point. A higher rate is in the decoder config only (ISO/IEC 14496-12 §12.2.3).
         out.put_u32(u16::try_from(audio.sample_rate).map_or(0, |rate| u32::from(rate) << 16));
-        put_full_box(out, b"esds", 0, 0, |out| put_es_descriptor(out, audio));
+        match is_opus {
+            true => put_box(out, b"dOps", |out| out.put_slice(&audio.config)),
+            false => put_full_box(out, b"esds", 0, 0, |out| put_es_descriptor(out, audio)),
+        }
     });
 }
 

@@ -8,7 +8,7 @@ use super::{
     fragment::{TrackRun, put_fragment},
     track_id,
 };
-use crate::{Catalog, GroupStart, Kind, Sample, aac};
+use crate::{Catalog, GroupStart, Kind, Sample, aac, opus};
 
 /// The duration of the first video frame, in µs, if the catalog has no frame rate.
 const DEFAULT_VIDEO_DURATION: u64 = 40_000;
@@ -29,8 +29,8 @@ pub struct LiveMuxer {
     /// Of the last video frame, in µs.
     video_duration: u64,
     last_video: Option<u64>,
-    /// Audio samples per audio frame.
-    audio_frame: u64,
+    /// Audio samples per audio frame. `None` for Opus, where each packet has its own length.
+    audio_frame: Option<u32>,
     /// Where the last audio frame ended, in audio samples.
     audio_end: u64,
 }
@@ -49,7 +49,7 @@ impl LiveMuxer {
                 .filter(|rate| *rate >= 1.0)
                 .map_or(DEFAULT_VIDEO_DURATION, |rate| (1_000_000.0 / rate) as u64),
             last_video: None,
-            audio_frame: audio.map_or(1_024, |config| config.frame_samples.into()),
+            audio_frame: audio.map(|config| config.frame_samples),
             audio_end: 0,
         }
     }
@@ -75,7 +75,8 @@ impl LiveMuxer {
                 let begin = self.format.to_audio_samples(sample.timestamp);
                 let follows = begin.abs_diff(self.audio_end) <= 1;
                 let begin = if follows { self.audio_end } else { begin };
-                self.audio_end = begin + self.audio_frame;
+                let length = self.audio_frame.or_else(|| opus::samples(&sample.data));
+                self.audio_end = begin + u64::from(length.unwrap_or(opus::FRAME_SAMPLES));
                 sample.timestamp = self.format.audio_samples_to_micros(begin);
                 self.format.audio_samples_to_micros(self.audio_end)
             }

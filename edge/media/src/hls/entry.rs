@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Name, Part, Segment, part::PART_TARGET};
+use super::{Name, Part, Segment};
 
 /// A segment, or the parts that are here of one.
 #[derive(Debug)]
@@ -62,12 +62,6 @@ impl Entry {
             generation: self.segment.generation,
             sequence: self.segment.sequence,
         }
-    }
-
-    /// The parts before the first one that is too long to be listed.
-    pub(super) fn short_parts(&self) -> &[HeldPart] {
-        let long = self.parts.iter().position(|it| it.duration > PART_TARGET);
-        &self.parts[..long.unwrap_or(self.parts.len())]
     }
 
     /// The name of one of its parts.

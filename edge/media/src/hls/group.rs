@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{GroupStart, Sample, TrackEvent};
+use crate::{GroupStart, MAX_GROUP_SPAN, Sample, TrackEvent};
 
 /// The groups of one track that are not in a finished segment.
 #[derive(Debug, Default)]
@@ -21,6 +21,8 @@ pub(super) struct Group {
     pub(super) samples: Vec<Sample>,
     /// How many samples were taken.
     taken: u64,
+    /// The decode time of the last sample, in µs.
+    last: Option<u64>,
     /// Between the last two samples, in µs.
     interval: u64,
     pub(super) ended: bool,
@@ -60,10 +62,14 @@ impl Track {
         start.map_or(0, |start| start.origin_time)
     }
 
-    /// The decode time at which the first group after this one begins.
-    pub(super) fn next_start(&self, number: u64) -> Option<u64> {
-        let (_, next) = self.groups.range(number + 1..).next()?;
-        next.timestamp()
+    /// Where a complete group ends, in µs: where the next one begins. Otherwise its last sample lasts as long as the
+    /// one before it, and the playlist shows a gap for the missing groups.
+    pub(super) fn end(&self, number: u64) -> Option<u64> {
+        let group = self.groups.get(&number)?;
+        let last = group.last?;
+        let next = self.groups.get(&(number + 1)).and_then(Group::timestamp);
+        let next = next.filter(|next| next.saturating_sub(last) <= MAX_GROUP_SPAN);
+        Some(next.unwrap_or(last + group.interval))
     }
 }
 
@@ -82,8 +88,8 @@ impl Group {
                 self.broken |= index > expected;
                 if index == expected && !self.broken {
                     let bytes = sample.data.len();
-                    if let Some(last) = self.samples.last() {
-                        self.interval = sample.timestamp.saturating_sub(last.timestamp);
+                    if let Some(last) = self.last.replace(sample.timestamp) {
+                        self.interval = sample.timestamp.saturating_sub(last);
                     }
                     self.samples.push(sample);
                     return bytes;
@@ -124,11 +130,5 @@ impl Group {
     fn timestamp(&self) -> Option<u64> {
         let first = self.samples.first().map(|s| s.timestamp);
         self.start.map(|s| s.timestamp).or(first)
-    }
-
-    /// The end if no group follows: the last sample lasts as long as the one before it.
-    pub(super) fn estimated_end(&self) -> u64 {
-        let last = self.samples.last().map_or(0, |last| last.timestamp);
-        last + self.interval
     }
 }

@@ -8,6 +8,8 @@
 //! playlist, which describes it: players that begin with `index.m3u8` save a round trip.
 
 mod audio;
+#[cfg(test)]
+mod conformance;
 mod directives;
 mod entry;
 mod group;
@@ -18,13 +20,15 @@ mod part;
 mod playlist;
 mod segment;
 mod segmenter;
+mod target;
 mod window;
 
 pub use directives::{DirectiveError, Directives};
-pub use multivariant::multivariant;
+pub use multivariant::{multivariant, other_playlists};
 pub use name::Name;
 pub use part::{MAX_PARTS, PART_TARGET};
 pub use playlist::PlaylistOptions;
 pub use segment::{Part, Segment, SegmenterOutput};
 pub use segmenter::{GIVE_UP_AFTER, MAX_PENDING, Segmenter};
+pub use target::{SplitCounter, extra_segments};
 pub use window::{Availability, BitRate, LISTED, LISTED_TARGETS, MAX_BYTES, Window};

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use longspan_proto::ids::Track;
 
 use super::{BitRate, Name};
-use crate::{Catalog, Rendition, TrackInfo};
+use crate::{Catalog, Kind, Rendition, TrackInfo};
 
 /// Lists the first tracks, the smaller resolution, and the audio tracks to choose. Other frames are not listed:
 /// players would change to them as the network changes.
@@ -23,7 +23,7 @@ pub fn multivariant(
         query => format!("?{query}"),
     };
     let uri = |track: &Track| format!("{track}/{}{query}", Name::Playlist);
-    let mut out = String::from("#EXTM3U\n#EXT-X-INDEPENDENT-SEGMENTS\n");
+    let mut out = String::from("#EXTM3U\n");
     let renditions = || catalog.renditions.iter();
     let sounds = renditions().filter(|it| matches!(it.track, TrackInfo::Audio(_)));
     let mut group = "";
@@ -45,6 +45,19 @@ pub fn multivariant(
         }
     }
     out
+}
+
+/// The other media playlists of the multivariant playlist, relative to that of the rendition `own`, or to the first one.
+pub fn other_playlists(catalog: &Catalog, own: Option<&Track>) -> Vec<String> {
+    let up = if own.is_some() { "../" } else { "" };
+    let renditions = catalog.renditions.iter();
+    let listed = renditions.filter(|it| it.layer || it.track.kind() == Kind::Audio);
+    let names = listed
+        .map(|it| it.track.name())
+        .filter(|name| Some(*name) != own);
+    let first = own.map(|_| format!("{up}{}", Name::Playlist));
+    let others = names.map(|name| format!("{up}{name}/{}", Name::Playlist));
+    first.into_iter().chain(others).collect()
 }
 
 fn put_sound(out: &mut String, number: usize, sound: &Rendition, uri: &str) {
@@ -119,7 +132,6 @@ mod tests {
         assert_eq!(
             multivariant(&testing::catalog(), OWN, |_| None, "token=T"),
             "#EXTM3U\n\
-             #EXT-X-INDEPENDENT-SEGMENTS\n\
              #EXT-X-STREAM-INF:BANDWIDTH=900000,AVERAGE-BANDWIDTH=800000,\
              CODECS=\"avc1.64001e,mp4a.40.2\",RESOLUTION=640x360,FRAME-RATE=25.000\n\
              index.m3u8?token=T\n"
@@ -151,8 +163,12 @@ mod tests {
             rendition(TrackInfo::Video(small), true),
             rendition(TrackInfo::Audio(second), false),
         ];
+        let others = |own: Option<&Track>| other_playlists(&catalog, own);
+        assert_eq!(others(None), ["video-1/index.m3u8", "audio-1/index.m3u8"]);
+        let of_layer = ["../index.m3u8", "../audio-1/index.m3u8"];
+        assert_eq!(others(Some(&track("video-1"))), of_layer);
         let playlist = multivariant(&catalog, OWN, |_| None, "");
-        let lines: Vec<&str> = playlist.lines().skip(2).collect();
+        let lines: Vec<&str> = playlist.lines().skip(1).collect();
         let codecs = "CODECS=\"avc1.64001e,mp4a.40.2\"";
         assert_eq!(
             lines,

@@ -39,13 +39,13 @@ pub(super) struct OpenSegment {
     pub(super) number: u64,
     /// The track whose samples divide it into parts: audio only where there is no video.
     pub(super) leading: Kind,
-    pub(super) parts: Vec<Bytes>,
+    parts: Vec<Bytes>,
     /// Bytes of published samples in the parts.
     pub(super) sample_bytes: usize,
     /// Up to the last part, without data.
     segment: Segment,
     /// In µs of the stream's timeline.
-    start: u64,
+    pub(super) start: u64,
     format: Arc<SegmentFormat>,
     audio: SegmentAudio,
 }
@@ -71,7 +71,7 @@ impl OpenSegment {
     }
 
     /// Where the last part ends, in µs of the stream's timeline.
-    fn end(&self) -> u64 {
+    pub(super) fn end(&self) -> u64 {
         self.start + self.segment.duration
     }
 
@@ -82,7 +82,10 @@ impl OpenSegment {
             TrackRun {
                 kind: Kind::Video,
                 samples: video,
-                end: cut.end,
+                end: match self.leading {
+                    Kind::Video => cut.next_sample,
+                    Kind::Audio => cut.end,
+                },
             },
             TrackRun {
                 kind: Kind::Audio,
@@ -110,15 +113,21 @@ impl OpenSegment {
         }
     }
 
-    /// The complete segment.
-    pub(super) fn finish(&self) -> Segment {
-        let data = match &self.parts[..] {
-            [only] => only.clone(),
-            parts => parts.concat().into(),
-        };
-        Segment {
-            data,
+    /// Returns the complete segment. Further parts belong to the next one.
+    pub(super) fn finish(&mut self, target: u64) -> Segment {
+        let finished = Segment {
+            target,
+            data: match &self.parts[..] {
+                [only] => only.clone(),
+                parts => parts.concat().into(),
+            },
             ..self.segment.clone()
-        }
+        };
+        self.start = self.end();
+        self.parts.clear();
+        self.segment.sequence = finished.sequence.saturating_add(1);
+        self.segment.origin_time = finished.origin_time.saturating_add(finished.duration);
+        self.segment.duration = 0;
+        finished
     }
 }

@@ -22,6 +22,8 @@ pub struct PlaylistOptions<'a> {
     pub query: &'a str,
     /// The player has an earlier version and wants a delta update (RFC 8216bis §6.2.5.1).
     pub skip: bool,
+    /// The URIs of the stream's other media playlists.
+    pub others: &'a [String],
 }
 
 /// A playlist that is being written. (Writing to a `String` cannot fail.)
@@ -73,12 +75,8 @@ impl Window {
         }
         if self.has_ended() {
             writer.out.push_str("#EXT-X-ENDLIST\n");
-        } else if let Some(next) = self.hinted_part() {
-            let query = &writer.query;
-            let _ = writeln!(
-                writer.out,
-                "#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"{next}{query}\""
-            );
+        } else if self.has_parts() {
+            writer.put_hints(options.others)?;
         }
         Some(writer.out)
     }
@@ -101,44 +99,49 @@ impl Writer<'_> {
     fn put_head(&mut self, listed: &[&Entry], skipped: usize) -> Option<()> {
         let first = &listed.first()?.segment;
         let target = self.window.target();
-        let gaps = listed
-            .windows(2)
-            .any(|pair| pair[1].segment.sequence > pair[0].segment.sequence + 1);
-        // EXT-X-SKIP needs version 9, EXT-X-GAP version 8, EXT-X-MAP without I-frames version 6 (RFC 8216bis §8).
-        let version = match (skipped, gaps) {
-            (1.., _) => 9,
-            (0, true) => 8,
-            (0, false) => 7,
-        };
+        // EXT-X-SKIP needs version 9, EXT-X-MAP without I-frames version 6 (RFC 8216bis §8).
+        let version = if skipped > 0 { 9 } else { 7 };
         let _ = write!(
             self.out,
             "#EXTM3U\n\
              #EXT-X-VERSION:{version}\n\
              #EXT-X-TARGETDURATION:{target}\n\
              #EXT-X-MEDIA-SEQUENCE:{}\n\
-             #EXT-X-DISCONTINUITY-SEQUENCE:{}\n\
-             #EXT-X-INDEPENDENT-SEGMENTS\n",
+             #EXT-X-DISCONTINUITY-SEQUENCE:{}\n",
             first.sequence, first.discontinuity
         );
-        if self.window.has_parts() && !self.window.has_ended() {
+        if self.window.has_parts() {
             let (hold_back, boundary) = (HOLD_BACK * target, SKIP_BOUNDARY * target);
+            let (part, part_hold_back) =
+                (seconds(PART_TARGET), seconds(PART_HOLD_BACK * PART_TARGET));
             let _ = write!(
                 self.out,
-                "#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES,CAN-SKIP-UNTIL={boundary},HOLD-BACK={hold_back}"
+                "#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES,CAN-SKIP-UNTIL={boundary},HOLD-BACK={hold_back},\
+                 PART-HOLD-BACK={part_hold_back:.3}\n\
+                 #EXT-X-PART-INF:PART-TARGET={part:.3}\n"
             );
-            if self.first_with_parts.is_some() {
-                let part_target = seconds(PART_TARGET);
-                let hold_back = seconds(PART_HOLD_BACK * PART_TARGET);
-                let _ = write!(
-                    self.out,
-                    ",PART-HOLD-BACK={hold_back:.3}\n#EXT-X-PART-INF:PART-TARGET={part_target:.3}"
-                );
-            }
-            self.out.push('\n');
         }
         if let Some(last) = skipped.checked_sub(1).and_then(|last| listed.get(last)) {
             let count = last.segment.sequence - first.sequence + 1;
             let _ = writeln!(self.out, "#EXT-X-SKIP:SKIPPED-SEGMENTS={count}");
+        }
+        Some(())
+    }
+
+    /// The next part, and how far the other playlists are. Their segments have the same numbers and times as these.
+    fn put_hints(&mut self, others: &[String]) -> Option<()> {
+        let (next, query) = (self.window.next_part()?, &self.query);
+        let _ = writeln!(
+            self.out,
+            "#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"{next}{query}\""
+        );
+        let (sequence, part) = self.window.last_listed()?;
+        let part = part.map_or_else(String::new, |part| format!(",LAST-PART={part}"));
+        for uri in others {
+            let _ = writeln!(
+                self.out,
+                "#EXT-X-RENDITION-REPORT:URI=\"{uri}{query}\",LAST-MSN={sequence}{part}"
+            );
         }
         Some(())
     }
@@ -186,7 +189,7 @@ impl Writer<'_> {
         {
             return;
         }
-        for (index, part) in entry.short_parts().iter().enumerate() {
+        for (index, part) in entry.parts.iter().enumerate() {
             let (seconds, name, query) = (seconds(part.duration), entry.part(index), &self.query);
             let independent = if part.independent {
                 ",INDEPENDENT=YES"

@@ -3,15 +3,18 @@
 use bytes::Bytes;
 use longspan_proto::ids::Generation;
 
-/// A segment: the video and the audio group with the same number.
+/// A segment: the video and the audio group with the same number, or a piece of them if they are too long.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Segment {
     /// The stream's generation.
     pub generation: Generation,
-    /// The media sequence number: the catalog's `hls_base` plus the group's number.
+    /// The media sequence number: the catalog's `hls_base` plus the group's number and the
+    /// [extra segments](super::extra_segments) before it.
     pub sequence: u64,
     /// In µs.
     pub duration: u64,
+    /// The target duration of a playlist that begins with it, in seconds. Set once it is complete.
+    pub target: u64,
     /// Wall clock at the publisher's edge when the first sample arrived there, in µs since the Unix epoch.
     pub origin_time: u64,
     /// The init segment it needs.

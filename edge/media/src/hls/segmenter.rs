@@ -9,7 +9,8 @@ use super::{
     Segment, SegmenterOutput, audio,
     group::Track,
     open_segment::{OpenSegment, SegmentFormat},
-    part::{Cut, MAX_PARTS, PART_TARGET, samples_in_part},
+    part::{Cut, Ends},
+    target,
 };
 use crate::{
     AUDIO_MISSING_AFTER, Catalog, Kind, MAX_WAIT, Sample, TrackEvent, black_frame,
@@ -34,7 +35,7 @@ pub const MAX_PENDING: usize = 64 << 20;
 ///
 /// A part is complete when the video frame that follows it and the audio up to there have come; the last one, and
 /// the segment, when both tracks have begun the next group. So durations are exact, and the same on every edge.
-/// An incomplete video group makes no segment, and the playlist shows a gap. Every segment has both tracks, as in
+/// A group that is too long for the target duration makes several segments. An incomplete video group makes no segment, and the playlist shows a gap. Every segment has both tracks, as in
 /// [`with_both_tracks`].
 ///
 /// A part waits [`AUDIO_MISSING_AFTER`] for late audio, then has silence instead. The next ones wait [`MAX_WAIT`],
@@ -53,6 +54,12 @@ pub struct Segmenter {
     open: Option<OpenSegment>,
     /// The lowest group number that is not ignored, after the first segment began.
     next: Option<u64>,
+    /// The group after the last one whose segments were all made.
+    continues_at: Option<u64>,
+    /// How many more segments than groups there were.
+    extra_segments: u64,
+    /// The playlist's target duration in seconds, once it has one.
+    target: Option<u64>,
     /// Bytes of samples in unfinished segments.
     pending: usize,
     /// When the last event came.
@@ -87,6 +94,9 @@ impl Segmenter {
             tracks: Default::default(),
             open: None,
             next: None,
+            continues_at: None,
+            extra_segments: 0,
+            target: None,
             pending: 0,
             now: Time::ZERO,
             waits_for_segment: None,
@@ -102,6 +112,11 @@ impl Segmenter {
             audio_only: true,
             ..self
         }
+    }
+
+    /// The same for a playlist that has segments already, and this target duration in seconds.
+    pub fn continuing(self, target: Option<u64>) -> Segmenter {
+        Segmenter { target, ..self }
     }
 
     /// Sets the publisher's catalog.
@@ -174,13 +189,31 @@ impl Segmenter {
                 Next::Drop => self.close(number),
                 Next::Part(cut) => {
                     self.make_part(number, cut);
-                    if cut.last {
-                        let segment = self.open.as_ref().map(OpenSegment::finish);
-                        self.outputs.extend(segment.map(SegmenterOutput::Segment));
-                        self.close(number);
+                    if cut.ends != Ends::Part {
+                        self.finish_segment(number, cut.ends);
                     }
                 }
             }
+        }
+    }
+
+    fn finish_segment(&mut self, number: u64, ends: Ends) {
+        let Some(open) = &mut self.open else {
+            return;
+        };
+        // The catalog comes on another track, and has no target if the publisher's edge is of an earlier release.
+        let target = *self.target.get_or_insert(match self.published.hls_target {
+            Some(_) => target::of_catalog(&self.published),
+            None => target::of_first_group(open.end() - open.start),
+        });
+        self.outputs
+            .push_back(SegmenterOutput::Segment(open.finish(target)));
+        self.pending -= std::mem::take(&mut open.sample_bytes);
+        if ends == Ends::Group {
+            self.continues_at = Some(number + 1);
+            self.close(number);
+        } else {
+            self.extra_segments += 1;
         }
     }
 
@@ -256,41 +289,23 @@ impl Segmenter {
     fn cut(&self, number: u64, leading: Kind, late: bool, ended: bool) -> Option<Cut> {
         let track = &self.tracks[leading as usize];
         let group = track.groups.get(&number)?;
-        let made = self.open.as_ref().map_or(0, |open| open.parts.len());
-        let times = || group.samples.iter().map(|sample| sample.timestamp);
-        let (start, last) = (times().next()?, times().next_back()?);
-        let cut = |samples, end, last| Cut {
-            leading,
-            samples,
-            start,
-            end,
-            last,
+        let times = group.samples.iter().map(|sample| sample.timestamp);
+        let (segment_start, start) = match &self.open {
+            Some(open) => (open.start, open.end()),
+            None => times.clone().next().map(|first| (first, first))?,
         };
-        if made + 1 < MAX_PARTS
-            && let Some(samples) = samples_in_part(times())
-        {
-            let end = times().nth(samples)?;
-            return Some(cut(samples, end.max(start), false));
-        }
+        let target = target::of_catalog(&self.published).min(self.target.unwrap_or(u64::MAX));
+        let split = segment_start + target::split_after(target);
         // Groups may come in another order. Without the next one, the end is not known.
         let next_begun = late || track.groups.contains_key(&(number + 1));
-        let complete = group.ended && next_begun || !self.published.has(leading);
-        if !ended && !complete {
-            return None;
-        }
-        let all = group.samples.len();
-        let end = track.next_start(number);
-        let end = end.unwrap_or_else(|| group.estimated_end()).max(start);
-        // Two parts where one would be too long.
-        if end - start > PART_TARGET && last > start && end.saturating_sub(last) <= PART_TARGET {
-            return Some(cut(all - 1, last, false));
-        }
-        Some(cut(all, end, true))
+        let complete = ended || (group.ended && next_begun) || !self.published.has(leading);
+        let end = track.end(number).filter(|_| complete);
+        Cut::next(leading, start, split.max(start + 1_000), times, end)
     }
 
     fn must_wait_for_audio(&mut self, number: u64, cut: Cut) -> bool {
         let [video, audio] = &self.tracks;
-        let complete = if cut.last {
+        let complete = if cut.ends == Ends::Group {
             audio.is_complete(number)
         } else {
             audio.is_complete_until(number, cut.end)
@@ -315,7 +330,7 @@ impl Segmenter {
             group.map_or_else(Vec::new, |group| {
                 if kind == cut.leading {
                     group.take(cut.samples)
-                } else if cut.last {
+                } else if cut.ends == Ends::Group {
                     group.take(group.samples.len())
                 } else {
                     group.take_until(cut.end)
@@ -364,10 +379,16 @@ impl Segmenter {
         self.format = Some(format.clone());
         // Late groups with lower numbers have no place any more.
         self.next = Some(number);
+        if self.continues_at != Some(number) {
+            let counted = target::extra_segments(&self.published, number);
+            self.extra_segments = self.extra_segments.max(counted);
+        }
+        let sequence = self.published.hls_base.saturating_add(number);
         let segment = Segment {
             generation: self.generation,
-            sequence: self.published.hls_base.saturating_add(number),
+            sequence: sequence.saturating_add(self.extra_segments),
             duration: 0,
+            target: 0,
             origin_time,
             init: format.init.clone(),
             discontinuity: self.published.discontinuity(number),

@@ -39,7 +39,7 @@ pub struct Window {
     /// The segment of which only parts are here.
     open: Option<Entry>,
     bytes: usize,
-    /// The longest duration ever listed, in whole seconds.
+    /// The target duration in seconds: that of the first segment.
     target: u64,
     /// The first number in the last playlist. Later playlists do not begin before it.
     first: u64,
@@ -109,9 +109,9 @@ impl Window {
         } else if !self.can_follow(&segment) {
             return false;
         }
-        // Each duration, rounded to the nearest second, is at most the target (§4.3.3.1).
-        let seconds = (segment.duration + 500_000) / 1_000_000;
-        self.target = self.target.max(seconds).max(1);
+        if self.target == 0 {
+            self.target = segment.target;
+        }
         let open = self.open.take();
         let open = open.filter(|open| open.is(&segment) && open.bytes() == segment.data.len());
         let mut entry = open.unwrap_or_else(|| Entry::new(segment.clone()));
@@ -167,7 +167,7 @@ impl Window {
             };
         };
         let open = self.listed_open();
-        let open = open.map(|open| (open.segment.sequence, open.short_parts().len()));
+        let open = open.map(|open| (open.segment.sequence, open.parts.len()));
         let complete = last.segment.sequence;
         // An index after a segment's last part is the next segment's first part.
         let (sequence, part) = match part {
@@ -227,12 +227,10 @@ impl Window {
     pub(super) fn listed_open(&self) -> Option<&Entry> {
         let open = self.open.as_ref().filter(|_| !self.ended)?;
         let last = self.held.back()?;
-        let follows = is_listable_before(&last.segment, &open.segment);
-        (follows && !open.short_parts().is_empty()).then_some(open)
+        is_listable_before(&last.segment, &open.segment).then_some(open)
     }
 
-    /// The number of the first segment whose parts are listed; `None` after the end. None is listed before one with a part that is too
-    /// long, since parts are removed in order.
+    /// The number of the first segment whose parts are listed; `None` after the end.
     pub(super) fn first_with_parts(&self) -> Option<u64> {
         if self.ended {
             return None;
@@ -243,24 +241,14 @@ impl Window {
         let complete = self.listed().take_while(|entry| {
             let near = distance < span;
             distance += entry.segment.duration;
-            near && !entry.parts.is_empty() && entry.short_parts().len() == entry.parts.len()
+            near && !entry.parts.is_empty()
         });
         let first = complete.last().or(open)?;
         Some(first.segment.sequence)
     }
 
-    /// The part after the last one that is listed. Where it is too long to be listed, players may still have it.
-    /// hls.js takes a playlist with parts but without a hint for another one.
-    pub(super) fn hinted_part(&self) -> Option<Name> {
-        self.first_with_parts()?;
-        match &self.open {
-            Some(open) => Some(open.part(open.short_parts().len())),
-            None => self.next_part(),
-        }
-    }
-
     /// The part that comes next.
-    fn next_part(&self) -> Option<Name> {
+    pub(super) fn next_part(&self) -> Option<Name> {
         if let Some(open) = &self.open {
             return Some(open.part(open.parts.len()));
         }
@@ -300,12 +288,18 @@ impl Window {
         }
     }
 
+    /// The sequence number of the newest segment that is listed, and the index of its last part.
+    pub(super) fn last_listed(&self) -> Option<(u64, Option<usize>)> {
+        let last = self.listed_open().or(self.held.back())?;
+        Some((last.segment.sequence, last.parts.len().checked_sub(1)))
+    }
+
     /// Whether any part ever came.
     pub(super) fn has_parts(&self) -> bool {
         self.has_parts
     }
 
-    /// The longest duration ever listed, in whole seconds.
+    /// The target duration in seconds; 0 before the first segment.
     pub fn target(&self) -> u64 {
         self.target
     }

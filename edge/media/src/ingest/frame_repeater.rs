@@ -1,30 +1,75 @@
-//! Repeats the last key frame of a camera that is off. So players continue with the audio, and new viewers find
-//! a recent key frame.
+//! Replaces video that has stopped: with black for a camera, with its last image for a screen. So players continue
+//! with the audio, and new viewers find a recent key frame.
 
-use crate::Sample;
+use std::str::FromStr;
 
-/// A camera is off if no video comes for this long while audio does, in µs of the wall clock.
-const CAMERA_OFF_AFTER: u64 = 1_000_000;
+use crate::{Sample, VideoCodec, black_frame};
 
-/// The same if no audio comes either. Longer, because the publisher's network may only be slow, and players have
-/// some seconds in their buffers.
+/// Video has stopped if no frame comes for this long while audio does, in µs of the wall clock. Chromium sends a
+/// static screen once a second.
+const STOPPED_AFTER: u64 = 1_250_000;
+
+/// The same for a camera if no audio comes either. Longer, because the publisher's network may only be slow, and
+/// players have some seconds in their buffers.
 const SILENT_PUBLISHER_AFTER: u64 = 5_000_000;
 
-/// How often the frame is repeated, in µs: about once per group.
-const PERIOD: u64 = 1_000_000;
+/// How often a screen's image is repeated, in µs: about once per group.
+const SCREEN_PERIOD: u64 = 1_000_000;
 
-/// A camera with a low frame rate, such as slides, is off only after this many frame intervals.
+/// How often a black frame is sent, in µs: at least once per HLS part, which waits for the next frame.
+const BLACK_PERIOD: u64 = 250_000;
+
+/// A camera with a low frame rate is off only after this many frame intervals.
 const MAX_INTERVALS: u64 = 4;
 
-/// Repeats the last key frame. Times are wall clock times in µs.
+/// The most frames and bytes that are repeated to restore a screen's image. Beyond them it is the key frame alone.
+const MAX_FRAMES: usize = 256;
+const MAX_BYTES: usize = 4 << 20;
+
+/// What a publisher's video shows.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum VideoSource {
+    /// It is off when no frames come. Nobody may see its last image.
+    #[default]
+    Camera,
+    /// It is unchanged when no frames come.
+    Screen,
+}
+
+/// The name of no [`VideoSource`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("content={0:?} is unknown; use camera or screen")]
+pub struct UnknownVideoSource(String);
+
+impl FromStr for VideoSource {
+    type Err = UnknownVideoSource;
+
+    fn from_str(name: &str) -> Result<VideoSource, UnknownVideoSource> {
+        match name {
+            "camera" => Ok(VideoSource::Camera),
+            "screen" => Ok(VideoSource::Screen),
+            other => Err(UnknownVideoSource(other.to_owned())),
+        }
+    }
+}
+
+/// Times are wall clock times in µs.
 #[derive(Debug, Default)]
 pub(super) struct FrameRepeater {
-    key_frame: Option<Sample>,
+    pub(super) source: VideoSource,
+    /// The frame interval that the publisher has announced.
+    pub(super) announced_interval: u64,
+    /// A screen's newest key frame, and the frames after it unless they are too many.
+    image: Vec<Sample>,
+    image_bytes: usize,
+    /// `image` has all frames up to the newest one.
+    is_complete: bool,
+    has_key_frame: bool,
     last_video: u64,
     /// Between the last two video frames.
     interval: u64,
     last_audio: u64,
-    /// When the frame was last repeated; `None` while the camera sends.
+    /// When video was last replaced; `None` while the publisher's is played.
     last_repeat: Option<u64>,
 }
 
@@ -34,50 +79,86 @@ impl FrameRepeater {
         self.last_audio = wall;
     }
 
-    /// A video frame came. Returns whether viewers can decode it: after a repeated frame only from the next
-    /// key frame on.
+    /// A video frame came. Returns whether viewers can decode it: after frames that lack its references, only from
+    /// the next key frame on.
     pub(super) fn video(&mut self, frame: &Sample, wall: u64) -> bool {
-        if self.key_frame.is_some() {
+        if self.has_key_frame {
             self.interval = wall.saturating_sub(self.last_video);
         }
         self.last_video = wall;
-        if frame.key {
-            self.key_frame = Some(frame.clone());
+        self.has_key_frame |= frame.key;
+        if self.source == VideoSource::Screen {
+            self.keep(frame);
+        }
+        if frame.key || self.is_complete {
             self.last_repeat = None;
         }
         self.last_repeat.is_none()
     }
 
-    /// Whether the camera is off, and the key frame was repeated.
+    fn keep(&mut self, frame: &Sample) {
+        if frame.key {
+            (self.image, self.image_bytes) = (vec![frame.clone()], frame.data.len());
+            self.is_complete = true;
+            return;
+        }
+        self.image_bytes += frame.data.len();
+        // Reordered frames cannot be given new timestamps one by one.
+        let is_in_order = self
+            .image
+            .first()
+            .is_some_and(|key| key.composition == frame.composition);
+        self.is_complete &=
+            is_in_order && self.image.len() < MAX_FRAMES && self.image_bytes <= MAX_BYTES;
+        match self.is_complete {
+            true => self.image.push(frame.clone()),
+            false => self.image.truncate(1),
+        }
+    }
+
+    /// Whether the publisher's video is being replaced.
     pub(super) fn is_repeating(&self) -> bool {
         self.last_repeat.is_some()
     }
 
-    /// When to repeat the frame.
+    /// Whether it is replaced by black.
+    pub(super) fn is_black(&self) -> bool {
+        self.is_repeating() && self.source == VideoSource::Camera
+    }
+
+    /// When to call [`repeat`](FrameRepeater::repeat).
     pub(super) fn due(&self) -> Option<u64> {
-        self.key_frame.as_ref()?;
-        if let Some(last_repeat) = self.last_repeat {
-            return Some(last_repeat + PERIOD);
-        }
-        let wait = if self.last_audio < self.last_video + CAMERA_OFF_AFTER / 2 {
-            SILENT_PUBLISHER_AFTER
-        } else {
-            CAMERA_OFF_AFTER
+        let interval = self.interval.max(self.announced_interval);
+        let wait = match self.last_audio < self.last_video + STOPPED_AFTER / 2 {
+            true => SILENT_PUBLISHER_AFTER,
+            false => STOPPED_AFTER,
         };
-        Some(self.last_video + wait.max(self.interval * MAX_INTERVALS))
+        self.has_key_frame
+            .then(|| match (self.last_repeat, self.source) {
+                (Some(last), VideoSource::Camera) => last + BLACK_PERIOD,
+                (Some(last), VideoSource::Screen) => last + SCREEN_PERIOD,
+                // The publisher's next frame can follow a complete image, so repeating it early loses nothing.
+                (None, _) if self.is_complete => self.last_video + STOPPED_AFTER,
+                (None, _) => self.last_video + wait.max(interval * MAX_INTERVALS),
+            })
     }
 
     pub(super) fn has_recent_audio(&self, wall: u64) -> bool {
-        wall < self.last_audio + PERIOD
+        wall < self.last_audio + SCREEN_PERIOD
     }
 
-    /// The key frame with this timestamp, in µs of media time.
-    pub(super) fn repeat(&mut self, wall: u64, timestamp: u64) -> Option<Sample> {
+    /// The frames to insert, a key frame first. They are 1 ms apart, from `timestamp` on, in µs of media time.
+    pub(super) fn repeat(&mut self, codec: VideoCodec, wall: u64, timestamp: u64) -> Vec<Sample> {
         self.last_repeat = Some(wall);
-        Some(Sample {
+        if self.source == VideoSource::Camera {
+            return vec![black_frame(codec, timestamp)];
+        }
+        let frames = self.image.iter().zip((timestamp..).step_by(1_000));
+        let retimed = |(frame, timestamp): (&Sample, u64)| Sample {
             timestamp,
-            ..self.key_frame.clone()?
-        })
+            ..frame.clone()
+        };
+        frames.map(retimed).collect()
     }
 }
 
@@ -90,6 +171,13 @@ mod tests {
         sample(Kind::Video, 0, key)
     }
 
+    fn screen() -> FrameRepeater {
+        FrameRepeater {
+            source: VideoSource::Screen,
+            ..FrameRepeater::default()
+        }
+    }
+
     #[test]
     fn distinguishes_a_camera_that_is_off_from_a_slow_network() {
         let mut repeater = FrameRepeater::default();
@@ -98,22 +186,45 @@ mod tests {
         assert!(repeater.video(&frame(false), 10_040_000));
         assert_eq!(repeater.due(), Some(10_040_000 + SILENT_PUBLISHER_AFTER));
         repeater.audio(11_900_000);
-        assert_eq!(repeater.due(), Some(10_040_000 + CAMERA_OFF_AFTER));
-        assert_eq!(repeater.repeat(12_040_000, 7).unwrap().timestamp, 7);
-        assert_eq!(repeater.due(), Some(12_040_000 + PERIOD));
+        assert_eq!(repeater.due(), Some(10_040_000 + STOPPED_AFTER));
+        let black = [black_frame(VideoCodec::H264, 7)];
+        assert_eq!(repeater.repeat(VideoCodec::H264, 12_040_000, 7), black);
         // Frames that depend on replaced ones are dropped until the next key frame.
-        assert!(!repeater.video(&frame(false), 12_500_000));
-        assert_eq!(repeater.due(), Some(12_040_000 + PERIOD));
+        assert!(!repeater.video(&frame(false), 12_100_000));
+        assert_eq!(repeater.due(), Some(12_040_000 + BLACK_PERIOD));
         assert!(repeater.video(&frame(true), 13_000_000));
         assert!(repeater.video(&frame(false), 13_040_000));
     }
 
     #[test]
-    fn slides_are_not_repeated_at_once() {
+    fn a_slow_camera_is_not_off_between_its_frames() {
         let mut repeater = FrameRepeater::default();
         repeater.video(&frame(true), 10_000_000);
         repeater.video(&frame(false), 15_000_000);
         repeater.audio(19_000_000);
         assert_eq!(repeater.due(), Some(15_000_000 + MAX_INTERVALS * 5_000_000));
+    }
+
+    #[test]
+    fn a_screen_keeps_the_slide_that_came_after_its_key_frame() {
+        let mut repeater = screen();
+        repeater.video(&frame(true), 10_000_000);
+        repeater.video(&frame(false), 10_500_000);
+        assert_eq!(repeater.due(), Some(10_500_000 + STOPPED_AFTER));
+        let repeated = repeater.repeat(VideoCodec::H264, 12_000_000, 7_000);
+        let repeated: Vec<_> = repeated.iter().map(|it| (it.key, it.timestamp)).collect();
+        assert_eq!(repeated, [(true, 7_000), (false, 8_000)]);
+        // The next slide needs no key frame.
+        assert!(repeater.video(&frame(false), 12_500_000));
+    }
+
+    #[test]
+    fn the_frames_of_a_screen_are_bounded() {
+        let mut repeater = screen();
+        for n in 0..=MAX_FRAMES {
+            assert!(repeater.video(&frame(n == 0), 10_000_000));
+        }
+        assert_eq!(repeater.repeat(VideoCodec::H264, 20_000_000, 0).len(), 1);
+        assert!(!repeater.video(&frame(false), 20_100_000));
     }
 }

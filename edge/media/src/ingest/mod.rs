@@ -13,7 +13,6 @@ use bytes::{Bytes, BytesMut};
 use longspan_proto::ids::Track;
 use serde_json::{Map, Value as Json};
 
-pub use self::error::IngestError;
 use self::{
     audio_clock::AudioClock,
     description::{aac_track, video_track},
@@ -21,9 +20,13 @@ use self::{
     renditions::{Renditions, Taken},
     timestamps::Timestamps,
 };
+pub use self::{
+    error::IngestError,
+    frame_repeater::{UnknownVideoSource, VideoSource},
+};
 use crate::{
     Adts, AudioCodec, Catalog, Codec, Content, Kind, OpusTrack, Packet, Sample, TrackInfo,
-    VideoCodec, VideoConfig, aac, converted, opus,
+    VideoCodec, VideoConfig, aac, converted, opus, video::black_track,
 };
 
 /// How long the first samples wait for a decoder config, in ms of media time: one that the metadata
@@ -35,6 +38,9 @@ const MAX_HELD: usize = 256;
 
 /// The most bytes of NAL units that wait for their frame's slices. Beyond it they are dropped.
 const MAX_PREFIX: usize = 64 << 10;
+
+/// A lower frame rate in the metadata is ignored.
+const MIN_FRAME_RATE: f64 = 0.1;
 
 /// The result of a packet.
 #[derive(Debug, Clone, PartialEq)]
@@ -60,6 +66,8 @@ enum Audio {
 pub struct Ingest {
     metadata: Option<Map<String, Json>>,
     video: Option<(Bytes, Arc<dyn VideoConfig>)>,
+    /// The codec of `video`.
+    video_codec: Option<VideoCodec>,
     audio: Option<Audio>,
     renditions: Renditions,
     /// The first catalog was returned.
@@ -88,9 +96,17 @@ impl Ingest {
         self.renditions.simulcast = true;
     }
 
+    /// Decides what replaces the video when it stops.
+    pub fn set_video_source(&mut self, source: VideoSource) {
+        self.repeater.source = source;
+    }
+
     /// Takes the publisher's `onMetaData`. The next sample comes with a catalog if it has changed.
     pub fn metadata(&mut self, metadata: Map<String, Json>) {
         self.changed |= self.has_catalog && self.metadata.as_ref() != Some(&metadata);
+        let rate = metadata.get("framerate").and_then(Json::as_f64);
+        let rate = rate.filter(|rate| *rate >= MIN_FRAME_RATE);
+        self.repeater.announced_interval = rate.map_or(0, |rate| (1e6 / rate) as u64);
         self.metadata = Some(metadata);
     }
 
@@ -102,7 +118,10 @@ impl Ingest {
         let timestamp = self
             .timestamps
             .follow(packet.codec.kind(), packet.timestamp);
-        match self.renditions.take(packet, timestamp)? {
+        match self
+            .renditions
+            .take(packet, timestamp, self.repeater.is_black())?
+        {
             Taken::Changed => self.changed = self.has_catalog,
             Taken::Sample(name, sample) => return Ok(vec![Ingested::Rendition(name, sample)]),
             Taken::Nothing => {}
@@ -148,19 +167,36 @@ impl Ingest {
         self.repeater.due().filter(|_| self.has_catalog)
     }
 
-    /// Repeats the last key frame if the camera is off.
-    pub fn repeat_video(&mut self, wall: u64) -> Option<Sample> {
-        self.repeat_at().filter(|due| *due <= wall)?;
+    /// What replaces video that has stopped, if it is time for that.
+    pub fn repeat_video(&mut self, wall: u64) -> Vec<Ingested> {
+        let is_due = self.repeat_at().is_some_and(|due| due <= wall);
+        let Some(((_, config), codec)) =
+            self.video.clone().zip(self.video_codec).filter(|_| is_due)
+        else {
+            return Vec::new();
+        };
         let has_audio = self.repeater.has_recent_audio(wall);
         let timestamp = self.timestamps.insert(has_audio, wall);
         let timestamp = timestamp.max(self.next_video_from);
-        self.next_video_from = timestamp + 1_000;
-        let frame = self.repeater.repeat(wall, timestamp)?;
-        let (_, config) = self.video.as_ref()?;
-        Some(Sample {
-            data: config.spliced(frame.data),
-            ..frame
-        })
+        let was_black = self.repeater.is_black();
+        let frames = self.repeater.repeat(codec, wall, timestamp);
+        self.next_video_from = timestamp + 1_000 * frames.len() as u64;
+        let is_black = self.repeater.is_black();
+        self.changed |= is_black != was_black;
+        let mut ingested = Vec::new();
+        for mut frame in frames {
+            frame.data = match is_black {
+                true => with_parameter_sets(codec, &frame),
+                false => config.spliced(frame.data),
+            };
+            let layers = is_black.then(|| self.renditions.black_layers(&frame));
+            ingested.extend(self.output(Sample {
+                config: None,
+                ..frame
+            }));
+            ingested.extend(layers.into_iter().flatten());
+        }
+        ingested
     }
 
     fn set_video_config(&mut self, codec: VideoCodec, config: Bytes) -> Result<(), IngestError> {
@@ -168,7 +204,7 @@ impl Ingest {
         // Encoders repeat it. ffmpeg sends an empty one for AV1 before it knows the real one.
         if current != Some(&config) && !config.is_empty() {
             let parsed = codec.parse_config(&config)?;
-            self.video = Some((config, parsed));
+            (self.video, self.video_codec) = (Some((config, parsed)), Some(codec));
             self.changed = self.has_catalog;
         }
         Ok(())
@@ -256,7 +292,10 @@ impl Ingest {
             group_start: None,
             data,
         };
-        self.repeater.video(&sample, wall).then_some(sample)
+        let was_black = self.repeater.is_black();
+        let is_decodable = self.repeater.video(&sample, wall);
+        self.changed |= self.repeater.is_black() != was_black;
+        is_decodable.then_some(sample)
     }
 
     /// `None` without a decoder config.
@@ -314,9 +353,11 @@ impl Ingest {
     fn catalog(&self) -> Catalog {
         let metadata = self.metadata.clone().unwrap_or_default();
         let mut tracks = Vec::new();
-        if let Some((bytes, config)) = &self.video {
-            let track = video_track(Kind::Video.track(), bytes.clone(), &**config, &metadata);
-            tracks.push(TrackInfo::Video(track));
+        if let Some(((bytes, config), codec)) = self.video.as_ref().zip(self.video_codec) {
+            tracks.push(TrackInfo::Video(match self.repeater.is_black() {
+                true => black_track(codec),
+                false => video_track(Kind::Video.track(), bytes.clone(), &**config, &metadata),
+            }));
         }
         let mut opus = None;
         match &self.audio {
@@ -341,6 +382,19 @@ impl Ingest {
             opus,
             ..Catalog::default()
         }
+    }
+}
+
+/// The data of a key frame after the parameter sets of its decoder config. So it is decodable also where the catalog,
+/// which comes on another track, names the camera's config.
+fn with_parameter_sets(codec: VideoCodec, frame: &Sample) -> Bytes {
+    let config = frame
+        .config
+        .as_ref()
+        .and_then(|it| codec.parse_config(it).ok());
+    match config.filter(|it| it.parameter_sets_offset(&frame.data).is_some()) {
+        Some(config) => [&config.parameter_sets()[..], &frame.data].concat().into(),
+        None => frame.data.clone(),
     }
 }
 

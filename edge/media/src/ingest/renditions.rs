@@ -7,6 +7,7 @@ use longspan_proto::ids::Track;
 use serde_json::{Map, Value as Json};
 
 use super::{
+    Ingested,
     audio_clock::AudioClock,
     description::{aac_track, video_track},
     error::IngestError,
@@ -39,6 +40,8 @@ struct Known {
     kind: Kind,
     config: Bytes,
     decoder: Decoder,
+    /// Black frames have replaced it, until its next key frame.
+    is_black: bool,
 }
 
 #[derive(Debug)]
@@ -49,17 +52,19 @@ enum Decoder {
 
 impl Renditions {
     /// Takes a packet of another track than the first. `timestamp` is its time on the stream's timeline; `None` before the
-    /// first track has one.
+    /// first track has one. `first_is_black`: the camera is off.
     pub(super) fn take(
         &mut self,
         packet: Packet,
         timestamp: Option<u64>,
+        first_is_black: bool,
     ) -> Result<Taken, IngestError> {
         let kind = packet.codec.kind();
         let key = (kind as u8, packet.track);
         let known = self.tracks.get_mut(&key);
         match packet.content {
             Content::Config(config) => {
+                let is_black = known.as_ref().is_some_and(|known| known.is_black);
                 let is_known = known.is_some_and(|known| known.config == config);
                 if is_known || config.is_empty() {
                     return Ok(Taken::Nothing);
@@ -78,6 +83,7 @@ impl Renditions {
                     kind,
                     config,
                     decoder,
+                    is_black,
                 };
                 self.tracks.insert(key, known);
                 Ok(Taken::Changed)
@@ -90,6 +96,11 @@ impl Renditions {
                 let Some((known, timestamp)) = known.zip(timestamp) else {
                     return Ok(Taken::Nothing);
                 };
+                // Its decoder config can change only where the first track begins a group.
+                known.is_black &= first_is_black || !is_key;
+                if known.is_black {
+                    return Ok(Taken::Nothing);
+                }
                 let (timestamp, discardable, data) = match &mut known.decoder {
                     Decoder::Video(config) if !config.has_picture(&data) => {
                         return Ok(Taken::Nothing);
@@ -115,6 +126,17 @@ impl Renditions {
                 Ok(Taken::Sample(name(kind, packet.track), sample))
             }
         }
+    }
+
+    /// A black frame of the first track, for each simulcast layer: they show the same camera.
+    pub(super) fn black_layers(&mut self, frame: &Sample) -> Vec<Ingested> {
+        let tracks = self.tracks.iter_mut();
+        let layers = tracks.filter(|(_, known)| self.simulcast && known.kind == Kind::Video);
+        let black = |((_, number), known): (&(u8, u8), &mut Known)| {
+            known.is_black = true;
+            Ingested::Rendition(name(Kind::Video, *number), frame.clone())
+        };
+        layers.map(black).collect()
     }
 
     /// Describes the tracks. What the publisher says of them is in the metadata, by their number.

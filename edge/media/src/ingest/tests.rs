@@ -280,7 +280,7 @@ fn sei_in_its_own_tag_is_joined_to_its_frame() {
 }
 
 #[test]
-fn the_last_key_frame_is_repeated_while_the_camera_is_off() {
+fn black_replaces_a_camera_that_is_off() {
     let mut ingest = Ingest::new();
     push(&mut ingest, Kind::Video, 0, video_config());
     push(&mut ingest, Kind::Audio, 0, audio_config());
@@ -291,14 +291,17 @@ fn the_last_key_frame_is_repeated_while_the_camera_is_off() {
     };
     media(&mut ingest, Kind::Video, 0, video_frame(true));
     let mut repeated = vec![];
-    for ms in (0..5_000).step_by(20) {
+    let black = crate::black_frame(VideoCodec::H264, 0);
+    for ms in (0..2_100).step_by(10) {
         media(&mut ingest, Kind::Audio, ms, audio_frame());
-        if let Some(frame) = ingest.repeat_video(WALL + u64::from(ms) * 1_000) {
-            assert!(frame.key);
-            repeated.push(frame.timestamp / 1_000);
+        let ingested = ingest.repeat_video(WALL + u64::from(ms) * 1_000);
+        if let Some(Ingested::Sample(frame)) = ingested.last() {
+            assert!(frame.key && frame.data.ends_with(&black.data));
         }
+        repeated.extend(summary(ingested));
     }
-    assert_eq!(repeated, [1_000, 2_000, 3_000, 4_000]);
+    let catalog = "C avc1.4d4016,mp4a.40.2";
+    assert_eq!(repeated, [catalog, "v1250", "v1500", "v1750", "v2000"]);
     // Frames that depend on replaced ones are dropped until the next key frame.
     assert_eq!(
         media(&mut ingest, Kind::Video, 4_990, video_frame(false)),
@@ -306,7 +309,7 @@ fn the_last_key_frame_is_repeated_while_the_camera_is_off() {
     );
     assert_eq!(
         media(&mut ingest, Kind::Video, 5_030, video_frame(true)),
-        ["v5030"]
+        [BOTH, "v5030"]
     );
     assert_eq!(
         media(&mut ingest, Kind::Video, 5_070, video_frame(false)),

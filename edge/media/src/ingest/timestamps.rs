@@ -1,6 +1,6 @@
 //! Maps a publisher's timestamps to one continuous timeline. All times are in µs.
 
-use crate::{Kind, SPLICE_GAP};
+use crate::{AUDIO_MISSING_AFTER, Kind, SPLICE_GAP};
 
 /// How far a track's timestamps may go back before it counts as a clock change. Some encoders send
 /// presentation times, which are out of order with B-frames.
@@ -24,6 +24,8 @@ pub(super) struct Timestamps {
     tracks: [Option<Track>; 2],
     /// The wall clock of the last sample, in µs.
     wall: u64,
+    /// Where the video was when audio last came.
+    video_at_last_audio: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -54,12 +56,32 @@ impl Timestamps {
             let changed = own.is_none_or(|own| own.offset != other.offset);
             changed && place(other.offset).abs_diff(newest) <= MAX_TRACK_OFFSET
         };
+        let own = match kind {
+            Kind::Audio => own.map(|own| self.after_pause(own, place(own.offset))),
+            Kind::Video => own,
+        };
         let known = own.filter(continues).or(other.filter(changed_too));
         let offset = known.map_or_else(
             || ((newest + SPLICE_GAP) as i64).wrapping_sub(timestamp),
             |track| track.offset,
         );
         self.update(kind, offset, place(offset))
+    }
+
+    /// The audio track for a sample at `time`. An audio clock counts samples, so it may stand still while the
+    /// microphone delivers none. Players would drop all later audio as too late.
+    fn after_pause(&self, audio: Track, time: u64) -> Track {
+        let video = self.tracks[Kind::Video as usize].map_or(0, |video| video.last);
+        let pause = video.saturating_sub(self.video_at_last_audio.unwrap_or(video));
+        let is_stuck = time >= audio.last && time + AUDIO_MISSING_AFTER < video;
+        let lost = match is_stuck && pause > AUDIO_MISSING_AFTER {
+            true => (audio.last + pause).saturating_sub(time),
+            false => 0,
+        };
+        Track {
+            offset: audio.offset.wrapping_add(lost as i64),
+            ..audio
+        }
     }
 
     /// Maps a timestamp of another track of this kind, which has the same clock. `None` before the first track has one.
@@ -99,6 +121,9 @@ impl Timestamps {
     }
 
     fn update(&mut self, kind: Kind, offset: i64, time: u64) -> u64 {
+        if kind == Kind::Audio {
+            self.video_at_last_audio = self.tracks[Kind::Video as usize].map(|video| video.last);
+        }
         let track = &mut self.tracks[kind as usize];
         let last = track.map_or(time, |track| track.last.max(time));
         *track = Some(Track { offset, last });
@@ -175,6 +200,17 @@ mod tests {
         ];
         let unchanged = [60_000, 60_000, 60_040, 60_023, 60_080, 60_046];
         assert_eq!(mapped(&samples), unchanged);
+    }
+
+    #[test]
+    fn audio_whose_clock_stood_still_continues_beside_the_video() {
+        let mut samples = vec![(Video, 0), (Audio, 0), (Audio, 20)];
+        samples.extend((1..=8).map(|second| (Video, second * 1_000)));
+        samples.extend([(Audio, 40), (Audio, 60), (Video, 8_040)]);
+        assert_eq!(mapped(&samples)[11..], [8_020, 8_040, 8_040]);
+        // Audio that was only delayed for a second keeps its time.
+        let delayed = [(Video, 0), (Audio, 0), (Video, 1_000), (Audio, 20)];
+        assert_eq!(mapped(&delayed), [0, 0, 1_000, 20]);
     }
 
     #[test]

@@ -45,6 +45,26 @@ fn drain(interleaver: &mut Interleaver, now: Time) -> Vec<String> {
 }
 
 #[test]
+fn cached_video_waits_for_audio_that_is_being_transcoded() {
+    let sample = |kind, ms| TrackEvent::Sample {
+        group: 0,
+        index: 0,
+        sample: crate::testing::sample(kind, ms, true),
+    };
+    let mut interleaver = Interleaver::new(true, true);
+    interleaver.await_audio(Time::ZERO);
+    interleaver.handle(Time::ZERO, Kind::Video, sample(Kind::Video, 0));
+    let later = Time::from_micros(AUDIO_MISSING_AFTER - 1);
+    assert_eq!(interleaver.poll(later), None);
+    assert_eq!(
+        interleaver.poll_timeout(),
+        Some(Time::from_micros(AUDIO_MISSING_AFTER))
+    );
+    interleaver.handle(later, Kind::Audio, sample(Kind::Audio, 5));
+    assert_eq!(interleaver.poll(later).map(|it| it.kind), Some(Kind::Video));
+}
+
+#[test]
 fn orders_by_timestamp_and_does_not_wait_for_a_later_sample() {
     let mut interleaver = Interleaver::new(true, true);
     interleaver.handle(at(0), Kind::Video, begin(0, 0));

@@ -4,7 +4,7 @@ use std::pin::pin;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use longspan_media::{Kind, flv::Demuxer};
+use longspan_media::{Kind, VideoSource, flv::Demuxer};
 use longspan_streams::{
     Action, Protocol,
     auth::Denied,
@@ -32,6 +32,16 @@ impl Connection {
             Some(_) => target.names().ok(),
             None => Some(self.names(&target, BAD_NAME)?),
         };
+        let source = target
+            .query("content")
+            .map(|name| name.parse::<VideoSource>());
+        let source = source
+            .transpose()
+            .map_err(|error| self.reject(BAD_NAME, "invalid_query", error))?;
+        let options = Options {
+            source: source.unwrap_or_default(),
+            ..Options::default()
+        };
         let secret = key.or_else(|| target.token());
         let permit = self
             .authorize(secret, RTMP_PUBLISH, Action::Publish(named))
@@ -45,7 +55,7 @@ impl Connection {
             };
             self.reject(code, denied.slug(), denied)
         })?;
-        let publisher = self.streams.publish(permit, Options::default()).await;
+        let publisher = self.streams.publish(permit, options).await;
         let mut publisher =
             publisher.map_err(|refused| self.reject_publisher(End::Refused(refused)))?;
         tracing::info!(peer = %self.peer, client = %target.client,

@@ -3,7 +3,7 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
-use longspan_media::{Interleaver, Kind};
+use longspan_media::{AudioCodec, Catalog, Interleaver, Kind, opus};
 use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -12,7 +12,7 @@ use crate::{
     clock::{Clock, sleep_until_some},
     registry::Feed,
     streams::Streams,
-    subscribe::{Event, Reader},
+    subscribe::{Event, Reader, Selection},
 };
 
 /// How often formats without viewers are removed.
@@ -39,15 +39,22 @@ impl MuxedFeed {
         self.with(|muxing| muxing.subscribe(self.clock.now(), format))
     }
 
-    fn apply(&self, event: Event, interleaver: &mut Interleaver) {
+    fn apply(&self, event: Event, selection: &Selection, interleaver: &mut Interleaver) {
+        let selected = |catalog: Arc<Catalog>| match selection.audio {
+            Some(AudioCodec::Aac) => catalog,
+            _ => Arc::new(opus::without_transcoding(&catalog)),
+        };
         match event {
             Event::Begin { catalog, .. } => {
                 *interleaver = Interleaver::new(catalog.has(Kind::Video), catalog.has(Kind::Audio));
-                self.with(|muxing| muxing.begin(catalog));
+                if selection.audio.is_none() || selection.needs_transcoding(&catalog) {
+                    interleaver.await_audio(self.clock.now());
+                }
+                self.with(|muxing| muxing.begin(selected(catalog)));
             }
             Event::Catalog(catalog) => {
                 interleaver.set_tracks(catalog.has(Kind::Video), catalog.has(Kind::Audio));
-                self.with(|muxing| muxing.set_catalog(catalog));
+                self.with(|muxing| muxing.set_catalog(selected(catalog)));
             }
             Event::Track(kind, event) => interleaver.handle(self.clock.now(), kind, event),
             Event::Layer(..) => {}
@@ -85,7 +92,7 @@ impl Feed for MuxedFeed {
             let due = interleaver.poll_timeout().map(|at| self.clock.instant(at));
             tokio::select! {
                 event = reader.next() => match event {
-                    Some(event) => self.apply(event, &mut interleaver),
+                    Some(event) => self.apply(event, reader.selection(), &mut interleaver),
                     None => return,
                 },
                 () = &mut handover => self.with(Muxing::end_with_group).unwrap_or(()),

@@ -13,6 +13,8 @@ pub enum Format {
     Flv,
     /// An endless fragmented MP4 file.
     Mp4,
+    /// The same for a player that also decodes Opus, so that no audio is transcoded.
+    Mp4WithOpus,
     /// FLV tag bodies, for RTMP.
     Rtmp,
 }
@@ -22,7 +24,7 @@ impl Format {
     pub fn name(self) -> &'static str {
         match self {
             Format::Flv => "flv",
-            Format::Mp4 => "mp4",
+            Format::Mp4 | Format::Mp4WithOpus => "mp4",
             Format::Rtmp => "rtmp",
         }
     }
@@ -52,7 +54,7 @@ impl Header {
                 let update = header.slice(FLV_FILE_HEADER..);
                 (header, update)
             }
-            Format::Mp4 => {
+            Format::Mp4 | Format::Mp4WithOpus => {
                 let init = fmp4::init(catalog);
                 (init.clone(), init)
             }
@@ -123,7 +125,9 @@ impl Muxer {
         }
         let next = Muxer::new(self.format, catalog);
         // Browsers restart their decoders at each init segment, so it is sent only if it differs.
-        if self.format == Format::Mp4 && self.header.file_start == next.header.file_start {
+        if matches!(self.format, Format::Mp4 | Format::Mp4WithOpus)
+            && self.header.file_start == next.header.file_start
+        {
             self.catalog = next.catalog;
         } else {
             *self = next;
@@ -139,7 +143,7 @@ impl Muxer {
             key: sample.is_video_key(),
             bytes: match self.format {
                 Format::Flv => flv::sample_tag(self.catalog.video_codec(), sample),
-                Format::Mp4 => self.mp4.fragment(sample),
+                Format::Mp4 | Format::Mp4WithOpus => self.mp4.fragment(sample),
                 Format::Rtmp => flv::sample_body(self.catalog.video_codec(), sample),
             },
             muxed_at: now,

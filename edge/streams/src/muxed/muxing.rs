@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use longspan_media::{Catalog, GapFiller, Kind, Sample, Timeline, keep_audio_config};
+use longspan_media::{Catalog, GapFiller, Kind, Sample, Timeline, keep_audio_config, opus};
 use longspan_proto::time::Time;
 
 use super::{
@@ -77,7 +77,7 @@ impl Muxing {
     }
 
     /// Takes the publisher's next sample.
-    pub(super) fn push(&mut self, now: Time, sample: Sample) {
+    pub(super) fn push(&mut self, now: Time, mut sample: Sample) {
         match sample.kind {
             Kind::Video => {
                 let timestamp = sample.timestamp;
@@ -90,11 +90,18 @@ impl Muxing {
             }
             Kind::Audio => {
                 let published = self.published.as_ref();
+                // Opus comes without a decoder config, but viewers may still have that of AAC.
+                let audio = published.and_then(|it| it.audio());
+                if audio.is_some_and(|audio| audio.config == opus::CONFIG) {
+                    sample.config = Some(opus::CONFIG);
+                }
                 let black = published.and_then(|it| self.gap_filler.black_frame(&sample, it));
                 if let Some(black) = black {
                     self.mux(now, black);
                 }
+                let gap = self.gap_filler.silence_before(&sample);
                 if self.gap_filler.accepts_audio(&sample) {
+                    gap.into_iter().for_each(|silence| self.mux(now, silence));
                     self.mux(now, sample);
                 }
             }

@@ -36,7 +36,7 @@ pub struct Viewer {
     seat: Seat,
     /// Until the first frame was sent.
     joined: Option<Instant>,
-    _feed: FeedRef<MuxedFeed>,
+    feed: FeedRef<MuxedFeed>,
 }
 
 impl Streams {
@@ -47,7 +47,10 @@ impl Streams {
         rendition: Option<Track>,
         format: Format,
     ) -> Result<Viewer, WatchError> {
-        let selection = permit.select(rendition)?;
+        let mut selection = permit.select(rendition)?;
+        if format == Format::Mp4WithOpus {
+            selection.audio = None;
+        }
         let seat = self.admit_viewer(permit)?;
         self.check_published(&selection).await?;
         let (feed, ring) = loop {
@@ -66,11 +69,14 @@ impl Streams {
             header: None,
             seat,
             joined: Some(Instant::now()),
-            _feed: feed,
+            feed,
         };
         match timeout(self.limits.first_frame, viewer.wait()).await {
             Ok(true) => Ok(viewer),
-            Ok(false) => Err(WatchError::unknown_stream(&selection)),
+            Ok(false) => Err(viewer
+                .feed
+                .refusal()
+                .unwrap_or_else(|| WatchError::unknown_stream(&selection.room, &selection.stream))),
             Err(_) => Err(WatchError::Silent {
                 stream: selection.stream.to_string(),
                 seconds: self.limits.first_frame.as_secs(),

@@ -110,6 +110,11 @@ impl Claim {
             tokio::select! {
                 newer = self.current.registration.superseded() => return End::Superseded { own, newer },
                 Ok(()) = self.state.changed() => {}
+                () = self.current.applicant.changed() => {
+                    if let Err(error) = self.current.announce_transcoding(wall_micros()) {
+                        return End::Media(error.into());
+                    }
+                }
                 () = sleep_until_some(self.forgotten_since.map(|since| since + FORGOTTEN_AFTER)) => {
                     self.forgotten_since = None;
                     self.reclaiming = Some(self.owner.clone().claim().boxed());

@@ -1,6 +1,6 @@
 //! Makes the audio track that a publisher does not send, of the one that it sends.
 
-use std::{iter, pin::pin, sync::Arc, time::Duration};
+use std::{iter, pin::pin, time::Duration};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -15,14 +15,10 @@ use longspan_relay::{
 };
 use longspan_transcode::{Converter, Groups};
 use metrics::{Gauge, gauge};
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, watch},
-    task::spawn_blocking,
-    time::sleep,
-};
+use tokio::{sync::watch, task::spawn_blocking, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::metrics::rejected;
+use super::slots::Applicant;
 
 /// How long a track is converted after its last subscriber has left. Viewers come back, and players open connections
 /// one after the other.
@@ -32,40 +28,6 @@ const LINGER: Duration = Duration::from_secs(5);
 /// back takes longer than one packet lasts.
 const BATCH: usize = 25;
 
-/// How many tracks may be converted at once at this edge.
-#[derive(Debug, Clone)]
-pub(super) struct Slots {
-    limit: usize,
-    permits: Arc<Semaphore>,
-}
-
-impl Slots {
-    pub(super) fn new(limit: usize) -> Slots {
-        Slots {
-            limit,
-            permits: Arc::new(Semaphore::new(limit)),
-        }
-    }
-
-    /// Waits for a slot. Viewers without audio get it as soon as another conversion ends.
-    async fn acquire(&self) -> OwnedSemaphorePermit {
-        if let Ok(permit) = self.permits.clone().try_acquire_owned() {
-            return permit;
-        }
-        rejected("too_many_transcodes");
-        tracing::warn!(
-            limit = self.limit,
-            "some viewers of a stream have no audio: this edge has reached its transcoding limit \
-             (limits.transcodes)"
-        );
-        match self.permits.clone().acquire_owned().await {
-            Ok(permit) => permit,
-            // It is never closed.
-            Err(_) => std::future::pending().await,
-        }
-    }
-}
-
 /// Converts one generation's audio while somebody subscribes to the result.
 pub(super) struct Conversion {
     pub(super) node: Handle,
@@ -73,7 +35,7 @@ pub(super) struct Conversion {
     pub(super) source: TrackId,
     pub(super) to: AudioCodec,
     pub(super) target: Target,
-    pub(super) slots: Slots,
+    pub(super) applicant: Applicant,
     /// Cancelled when the source has ended.
     pub(super) ended: CancellationToken,
 }
@@ -95,7 +57,7 @@ impl Conversion {
             let slot = async {
                 let _ = subscribed.wait_for(|subscribed| *subscribed).await;
                 tokio::select! {
-                    slot = self.slots.acquire() => Some(slot),
+                    slot = self.applicant.acquire() => Some(slot),
                     _ = subscribed.wait_for(|subscribed| !subscribed) => None,
                 }
             };

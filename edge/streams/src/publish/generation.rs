@@ -2,7 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use longspan_media::{AudioCodec, Catalog, CatalogError, Grouper, GrouperOutput, Kind, Sample};
+use bytes::Bytes;
+use longspan_media::{
+    AudioCodec, Catalog, CatalogError, Grouper, GrouperOutput, Kind, Sample,
+    hls::{SplitCounter, extra_segments},
+};
 use longspan_proto::{
     ids::{Generation, RoomName, Stream, Track, TrackId},
     wire::{Flags, Frame, Priority},
@@ -12,10 +16,11 @@ use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
-    conversion::{Conversion, Slots, Target},
+    conversion::{Conversion, Target},
     error::{MediaError, Refused},
     publications::{HlsNumbers, Publications, Registration},
     renditions::Renditions,
+    slots::Applicant,
 };
 
 /// How long a controller may take to answer a claim. The node tries the others meanwhile.
@@ -26,10 +31,12 @@ pub(super) struct PublishedGeneration {
     pub(super) generation: Generation,
     pub(super) registration: Registration,
     node: Handle,
-    conversions: Slots,
+    pub(super) applicant: Applicant,
     /// Of its first group.
     hls_numbers: HlsNumbers,
     grouper: Grouper,
+    newest_group: u64,
+    splits: SplitCounter,
     catalog: Option<Catalog>,
     catalog_track: Publisher,
     /// The number of the next group of `catalog_track`.
@@ -86,9 +93,12 @@ impl PublishedGeneration {
             hls_numbers: registration.continued_numbers().unwrap_or(HlsNumbers {
                 sequence: claim.hls_base,
                 discontinuity: None,
+                target: None,
             }),
             registration,
             grouper: Grouper::new(),
+            newest_group: 0,
+            splits: SplitCounter::default(),
             catalog: None,
             catalog_track,
             next_catalog_group: 0,
@@ -97,7 +107,7 @@ impl PublishedGeneration {
             opus_track: Some(publish(AudioCodec::Opus.track())),
             conversion: None,
             node: node.clone(),
-            conversions: publications.conversions.clone(),
+            applicant: publications.conversions.applicant(),
         })
     }
 
@@ -113,10 +123,14 @@ impl PublishedGeneration {
     ) -> Result<(), CatalogError> {
         catalog.hls_base = self.hls_numbers.sequence;
         catalog.hls_discontinuity = self.hls_numbers.discontinuity;
-        catalog.hls_breaks = Vec::new();
+        catalog.hls_target = self.hls_numbers.target;
+        (catalog.hls_breaks, catalog.hls_splits) = Default::default();
+        catalog.transcoding_limit = self.applicant.refusal();
         if let Some(before) = &mut self.catalog {
             catalog.hls_discontinuity = before.hls_discontinuity;
             catalog.hls_breaks = std::mem::take(&mut before.hls_breaks);
+            catalog.hls_target = before.hls_target;
+            catalog.hls_splits = std::mem::take(&mut before.hls_splits);
         }
         if catalog.opus.is_none() {
             let audio = catalog.audio();
@@ -125,8 +139,32 @@ impl PublishedGeneration {
         self.convert_audio(&catalog);
         self.grouper.set_configs(&catalog);
         self.renditions.set_catalog(&catalog);
-        self.publish_catalog(&catalog, wall)?;
+        self.publish_catalog(catalog.encode()?, wall);
         self.catalog = Some(catalog);
+        Ok(())
+    }
+
+    /// Publishes the catalog again if the transcoding limit has begun or ceased to affect this stream.
+    pub(super) fn announce_transcoding(&mut self, wall: u64) -> Result<(), CatalogError> {
+        let limit = self.applicant.refusal();
+        self.change_catalog(wall, |catalog, _| {
+            std::mem::replace(&mut catalog.transcoding_limit, limit) != limit
+        })
+    }
+
+    /// Publishes the catalog again if `change` returns `true`.
+    fn change_catalog(
+        &mut self,
+        wall: u64,
+        change: impl FnOnce(&mut Catalog, &mut SplitCounter) -> bool,
+    ) -> Result<(), CatalogError> {
+        let Some(catalog) = &mut self.catalog else {
+            return Ok(());
+        };
+        if change(catalog, &mut self.splits) {
+            let payload = catalog.encode()?;
+            self.publish_catalog(payload, wall);
+        }
         Ok(())
     }
 
@@ -152,14 +190,13 @@ impl PublishedGeneration {
             source,
             to,
             target: Target::new(target, to),
-            slots: self.conversions.clone(),
+            applicant: self.applicant.clone(),
             ended,
         };
         tokio::spawn(conversion.run());
     }
 
-    fn publish_catalog(&mut self, catalog: &Catalog, wall: u64) -> Result<(), CatalogError> {
-        let payload = catalog.encode()?;
+    fn publish_catalog(&mut self, payload: Bytes, wall: u64) {
         self.catalog_track.group(self.next_catalog_group, 0, wall);
         self.next_catalog_group += 1;
         let flags = Flags {
@@ -172,7 +209,6 @@ impl PublishedGeneration {
             priority: Priority::State,
             payload,
         });
-        Ok(())
     }
 
     /// Publishes a sample. `wall` is the wall clock in µs since the Unix epoch.
@@ -191,7 +227,14 @@ impl PublishedGeneration {
                     origin_time,
                     config_changed,
                 } => {
-                    self.count_group(group, config_changed, wall)?;
+                    self.newest_group = self.newest_group.max(group);
+                    self.change_catalog(wall, |catalog, splits| {
+                        if config_changed {
+                            catalog.add_break(group);
+                        }
+                        splits.begin(catalog, group, timestamp) || config_changed
+                    })?;
+                    self.store_next_numbers();
                     if let Some(track) = self.track(kind) {
                         track.group(group, timestamp, origin_time);
                     }
@@ -203,6 +246,15 @@ impl PublishedGeneration {
                     }
                 }
             }
+        }
+        let mut is_split = false;
+        self.change_catalog(wall, |catalog, splits| {
+            let is_leading = kind == Kind::Video || !catalog.has(Kind::Video);
+            is_split = is_leading && splits.advance(catalog, timestamp);
+            is_split
+        })?;
+        if is_split {
+            self.store_next_numbers();
         }
         Ok(self.renditions.advance(kind, timestamp, wall)?)
     }
@@ -230,26 +282,15 @@ impl PublishedGeneration {
         }
     }
 
-    /// Publishes a discontinuity if a decoder config changed, and stores the HLS numbers that follow this
-    /// group.
-    fn count_group(
-        &mut self,
-        group: u64,
-        config_changed: bool,
-        wall: u64,
-    ) -> Result<(), CatalogError> {
-        let Some(mut catalog) = self.catalog.take() else {
-            return Ok(());
+    /// Stores the HLS numbers that follow the newest group.
+    fn store_next_numbers(&self) {
+        let (Some(catalog), group) = (&self.catalog, self.newest_group) else {
+            return;
         };
-        if config_changed {
-            catalog.add_break(group);
-            self.publish_catalog(&catalog, wall)?;
-        }
         self.registration.store_next_numbers(HlsNumbers {
-            sequence: catalog.hls_base + group + 1,
+            sequence: catalog.hls_base + group + 1 + extra_segments(catalog, group + 1),
             discontinuity: Some(catalog.discontinuity(group) + 1),
+            target: catalog.hls_target,
         });
-        self.catalog = Some(catalog);
-        Ok(())
     }
 }

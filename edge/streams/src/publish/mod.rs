@@ -7,6 +7,7 @@ mod generation;
 mod publications;
 mod publisher;
 mod renditions;
+mod slots;
 
 pub(crate) use self::publications::Publications;
 pub use self::{

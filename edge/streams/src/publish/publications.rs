@@ -11,12 +11,15 @@ use longspan_proto::ids::{Generation, RoomName, Stream};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 
-use super::{conversion::Slots, error::Refused};
+use super::{error::Refused, slots::Slots};
 
 type Key = (RoomName, Stream);
 
 /// How long the HLS numbers of an ended stream are stored: as long as players may wait for it.
 const NUMBERS_KEPT: Duration = Duration::from_secs(600);
+
+/// How long a playlist continues without a publisher, by default, and so keeps its target duration.
+const TARGET_KEPT: Duration = Duration::from_secs(30);
 
 /// The most streams whose HLS numbers are stored. When full, the next generation of a further stream begins
 /// with the controller's numbers.
@@ -46,6 +49,8 @@ pub(super) struct HlsNumbers {
     pub(super) sequence: u64,
     /// `None`: derived from the sequence number.
     pub(super) discontinuity: Option<u32>,
+    /// The target duration of playlists that continue. `None`: derived from the first group.
+    pub(super) target: Option<u64>,
 }
 
 /// The HLS numbers that follow a generation.
@@ -165,7 +170,11 @@ impl Registration {
         let numbers = self.publications.numbers.lock();
         let stored = numbers.get(&self.key)?;
         let follows = stored.generation.0 + 1 == self.generation.0;
-        (follows && stored.at.elapsed() < NUMBERS_KEPT).then_some(stored.next)
+        let age = stored.at.elapsed();
+        (follows && age < NUMBERS_KEPT).then_some(HlsNumbers {
+            target: stored.next.target.filter(|_| age < TARGET_KEPT),
+            ..stored.next
+        })
     }
 
     /// Stores the HLS numbers with which the next generation begins.
@@ -246,6 +255,7 @@ mod tests {
         let next = HlsNumbers {
             sequence: 12,
             discontinuity: Some(3),
+            target: None,
         };
         old.store_next_numbers(next);
         let new = register(&publications, 2);

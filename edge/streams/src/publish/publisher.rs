@@ -3,7 +3,7 @@
 use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
-use longspan_media::{Ingest, Ingested, Packet};
+use longspan_media::{Ingest, Ingested, Packet, VideoSource};
 use longspan_proto::ids::Generation;
 use tokio::{
     sync::Notify,
@@ -28,6 +28,8 @@ use crate::{
 pub struct Options {
     /// Its video tracks after the first are simulcast layers.
     pub simulcast: bool,
+    /// What its video shows.
+    pub source: VideoSource,
     /// How long it continues after a publisher at another edge has taken over. Viewers see this one until the other
     /// one's first key frame arrives.
     pub overlap: Duration,
@@ -70,6 +72,7 @@ impl Streams {
         tracing::info!(room = %room.name(), %stream, generation = %claim.current.generation,
             protocol = protocol.sessions, "publishing");
         let mut ingest = Ingest::new();
+        ingest.set_video_source(options.source);
         if options.simulcast {
             ingest.set_simulcast();
         }
@@ -123,8 +126,14 @@ impl Publisher {
 
     /// Publishes a packet. After an error the client must be disconnected.
     pub fn write(&mut self, packet: Packet) -> Result<(), MediaError> {
-        let (wall, current) = (wall_micros(), &mut self.claim.current);
-        for ingested in self.ingest.push(packet, wall)? {
+        let wall = wall_micros();
+        let ingested = self.ingest.push(packet, wall)?;
+        self.publish(ingested, wall)
+    }
+
+    fn publish(&mut self, ingested: Vec<Ingested>, wall: u64) -> Result<(), MediaError> {
+        let current = &mut self.claim.current;
+        for ingested in ingested {
             match ingested {
                 Ingested::Catalog(catalog) => current.set_catalog(catalog, wall)?,
                 Ingested::Sample(sample) => current.publish(sample, wall)?,
@@ -136,8 +145,8 @@ impl Publisher {
         Ok(())
     }
 
-    /// Waits until the client must be disconnected. Meanwhile keeps the claim, and repeats the last key frame of a
-    /// camera that is off. Cancel-safe; must not be called again after it has returned.
+    /// Waits until the client must be disconnected. Meanwhile keeps the claim, and replaces video that has
+    /// stopped. Cancel-safe; must not be called again after it has returned.
     pub async fn ended(&mut self) -> End {
         loop {
             let repeat_in = self
@@ -172,10 +181,9 @@ impl Publisher {
 
     fn repeat_video(&mut self) {
         let wall = wall_micros();
-        if let Some(frame) = self.ingest.repeat_video(wall)
-            && let Err(error) = self.claim.current.publish(frame, wall)
-        {
-            tracing::warn!(%error, "could not repeat the last key frame");
+        let ingested = self.ingest.repeat_video(wall);
+        if let Err(error) = self.publish(ingested, wall) {
+            tracing::warn!(%error, "could not replace video that has stopped");
         }
     }
 

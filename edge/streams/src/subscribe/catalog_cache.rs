@@ -19,6 +19,9 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long an entry is valid. A catalog rarely changes within a generation.
 const MAX_AGE: Duration = Duration::from_secs(10);
 
+/// The same for one that rejects viewers: a transcoding slot may be free at any time.
+const MAX_AGE_AT_LIMIT: Duration = Duration::from_secs(1);
+
 /// The most entries. When full, all are removed.
 const MAX_ENTRIES: usize = 4_096;
 
@@ -35,7 +38,21 @@ struct Entry {
     at: Instant,
 }
 
+impl Entry {
+    fn max_age(&self) -> Duration {
+        match self.catalog.as_ref().and_then(|it| it.transcoding_limit) {
+            Some(_) => MAX_AGE_AT_LIMIT,
+            None => MAX_AGE,
+        }
+    }
+}
+
 impl CatalogCache {
+    /// Removes an entry that may be out of date.
+    pub(crate) fn forget(&self, room: &RoomName, stream: &Stream) {
+        self.entries.lock().remove(&(room.clone(), stream.clone()));
+    }
+
     /// The catalog, asked of the publisher's edge unless there is a valid entry.
     pub(crate) async fn get(
         &self,
@@ -47,7 +64,7 @@ impl CatalogCache {
         let key = (room.clone(), stream.clone());
         if let Some(entry) = self.entries.lock().get(&key)
             && entry.generation == origin.generation
-            && entry.at.elapsed() < MAX_AGE
+            && entry.at.elapsed() < entry.max_age()
         {
             return entry.catalog.clone();
         }

@@ -1,6 +1,7 @@
 //! Why a viewer is rejected.
 
-use super::selection::Selection;
+use longspan_proto::ids::{RoomName, Stream};
+
 use crate::{auth::Denied, drain::GoingAway, rooms::TooMany};
 
 /// Why a stream cannot be watched.
@@ -50,6 +51,15 @@ pub enum WatchError {
         /// The limit.
         limit: usize,
     },
+    /// The viewer needs another audio codec, and the publisher's edge transcodes no further stream.
+    #[error(
+        "this player needs the audio in another codec, but the publisher's edge has reached its limit of {limit} \
+         transcoded streams (limits.transcodes); MP4 with ?audio=opus needs no transcoding"
+    )]
+    TooManyTranscodes {
+        /// The limit.
+        limit: usize,
+    },
     /// The limit on rooms is reached.
     #[error(transparent)]
     TooManyRooms(#[from] TooMany),
@@ -65,10 +75,10 @@ pub enum WatchError {
 }
 
 impl WatchError {
-    pub(crate) fn unknown_stream(selection: &Selection) -> WatchError {
+    pub(crate) fn unknown_stream(room: &RoomName, stream: &Stream) -> WatchError {
         WatchError::UnknownStream {
-            room: selection.room.room.to_string(),
-            stream: selection.stream.to_string(),
+            room: room.room.to_string(),
+            stream: stream.to_string(),
         }
     }
 
@@ -81,6 +91,7 @@ impl WatchError {
             WatchError::Silent { .. } => "silent_stream",
             WatchError::TooManyViewers { .. } => "too_many_viewers",
             WatchError::TooManyStreams { .. } => "too_many_streams",
+            WatchError::TooManyTranscodes { .. } => "too_many_transcodes",
             WatchError::TooManyRooms(_) => "too_many_rooms",
             WatchError::GoingAway(_) => "going_away",
             WatchError::Denied(denied) => denied.slug(),

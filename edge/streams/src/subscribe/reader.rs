@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 
 use super::{
+    error::WatchError,
     selection::{Layers, Selection, StartAt},
     source::{Source, SourceEvent},
 };
@@ -53,6 +54,8 @@ pub struct Status {
     pub path: Option<Vec<NodeId>>,
     /// The publisher's catalog.
     pub catalog: Option<Arc<Catalog>>,
+    /// Why the reader has ended although the stream continues.
+    pub refusal: Option<WatchError>,
 }
 
 /// Receives a stream. A newer generation is received beside the current one until its first key frame is
@@ -152,8 +155,24 @@ impl Reader {
         self.status.clone()
     }
 
-    /// The next event; `None` once nobody has published for longer than the grace period. Cancel-safe.
+    /// The next event. `None` once nobody has published for longer than the grace period, or after a
+    /// [refusal](Status::refusal). Cancel-safe.
     pub async fn next(&mut self) -> Option<Event> {
+        let event = self.receive().await;
+        if let Some(Event::Begin { catalog, .. } | Event::Catalog(catalog)) = &event
+            && let Err(refusal) = self.selection.check_transcoding(catalog)
+        {
+            (self.current, self.next) = (None, None);
+            *self.status.lock() = Status {
+                refusal: Some(refusal),
+                ..Status::default()
+            };
+            return None;
+        }
+        event
+    }
+
+    async fn receive(&mut self) -> Option<Event> {
         loop {
             if let Some(event) = self.ready.pop_front() {
                 return Some(event);
@@ -309,6 +328,7 @@ impl Reader {
         *self.status.lock() = Status {
             path: self.next_path.take(),
             catalog: Some(catalog.clone()),
+            refusal: None,
         };
         self.room.changed();
         self.ready.push_back(Event::Begin {

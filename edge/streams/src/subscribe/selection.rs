@@ -1,7 +1,9 @@
 //! What a reader receives of a stream.
 
-use longspan_media::AudioCodec;
+use longspan_media::{AudioCodec, Catalog};
 use longspan_proto::ids::{RoomName, Stream, Track};
+
+use super::error::WatchError;
 
 /// A stream, and which of its tracks to receive.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,8 +16,8 @@ pub struct Selection {
     pub rendition: Option<Track>,
     /// An audio rendition comes without video.
     pub audio_alone: bool,
-    /// The audio codec. The publisher's edge transcodes if necessary.
-    pub audio: AudioCodec,
+    /// The audio codec, to which the publisher's edge transcodes if necessary. `None`: the publisher's own.
+    pub audio: Option<AudioCodec>,
     /// Wait for a publisher indefinitely, instead of ending without one.
     pub waits: bool,
 }
@@ -28,8 +30,23 @@ impl Selection {
             stream,
             rendition: None,
             audio_alone: false,
-            audio: AudioCodec::Aac,
+            audio: Some(AudioCodec::Aac),
             waits: false,
+        }
+    }
+
+    /// Whether the audio of a stream with this catalog has to be transcoded.
+    pub fn needs_transcoding(&self, catalog: &Catalog) -> bool {
+        catalog.audio().is_some() && self.audio.is_some_and(|it| it != catalog.source_audio())
+    }
+
+    /// Fails if that is needed, and the publisher's edge is at its limit.
+    pub fn check_transcoding(&self, catalog: &Catalog) -> Result<(), WatchError> {
+        match catalog.transcoding_limit {
+            Some(limit) if self.needs_transcoding(catalog) => {
+                Err(WatchError::TooManyTranscodes { limit })
+            }
+            _ => Ok(()),
         }
     }
 }

@@ -65,7 +65,11 @@ impl Source {
         let id = |track| track_id(&selection, &origin, track);
         let start = (start_at == StartAt::Oldest).then_some(Position { group: 0, frame: 0 });
         let media = Kind::ALL.map(|kind| {
-            let id = id(track_name(kind, selection.audio));
+            let id = id(match kind {
+                Kind::Video => kind.track(),
+                // Only the catalog tells the publisher's own codec.
+                Kind::Audio => selection.audio?.track(),
+            });
             let mut track = MediaTrack::new(kind, &node, id, &origin, start, budget);
             track.subscription.subscribe();
             Some(track)
@@ -189,7 +193,7 @@ impl Source {
     /// Subscribes to the tracks that the catalog adds, and leaves those that it does not name.
     fn subscribe_to(&mut self, catalog: &Catalog) {
         for kind in Kind::ALL {
-            let audio = self.selection.audio;
+            let audio = self.selection.audio.unwrap_or(catalog.source_audio());
             let name = match (kind, audio) {
                 (Kind::Audio, AudioCodec::Opus) => catalog.opus.map(|_| audio.track()),
                 (Kind::Video, _) if self.without_first_layer => None,
@@ -232,13 +236,6 @@ impl Source {
         let media_finished =
             self.catalog.is_none() || media.all(|track| track.subscription.finished);
         (self.catalog_track.finished && media_finished).then_some(SourceEvent::Finished)
-    }
-}
-
-fn track_name(kind: Kind, audio: AudioCodec) -> Track {
-    match kind {
-        Kind::Video => kind.track(),
-        Kind::Audio => audio.track(),
     }
 }
 

@@ -89,7 +89,12 @@ fn complete_group(segmenter: &mut Segmenter, kind: Kind, group: u64, ms: u64) {
 fn drain(segmenter: &mut Segmenter) -> Vec<(u64, u64, usize)> {
     std::iter::from_fn(|| segmenter.poll_segment())
         .map(|s| {
-            let tracks = s.data.windows(4).filter(|w| w == b"traf").count();
+            let has = |id: u8| {
+                s.data
+                    .windows(12)
+                    .any(|w| w[..4] == *b"tfhd" && w[11] == id)
+            };
+            let tracks = [1, 2].into_iter().filter(|id| has(*id)).count();
             (s.sequence, s.duration / 1_000, tracks)
         })
         .collect()
@@ -166,8 +171,33 @@ fn audio_alone_makes_segments_while_the_camera_is_off() {
     segmenter.finish();
     assert_eq!(
         drain(&mut segmenter),
-        [(100, 21_000, 2), (101, 1_000, 2), (102, 80, 2)]
+        [(100, 80, 2), (101, 1_000, 2), (102, 80, 2)]
     );
+}
+
+#[test]
+fn a_long_group_makes_several_segments_of_the_same_target_duration() {
+    let mut segmenter = segmenter();
+    for (group, ms) in [(0, 0), (1, 2_000), (2, 7_000)] {
+        complete_group(&mut segmenter, Kind::Video, group, ms);
+        complete_group(&mut segmenter, Kind::Audio, group, ms);
+    }
+    segmenter.finish();
+    let segments = std::iter::from_fn(|| segmenter.poll_segment());
+    let segments: Vec<_> = segments
+        .map(|it| (it.sequence, it.duration / 1_000, it.target))
+        .collect();
+    assert_eq!(
+        segments,
+        [
+            (100, 2_000, 2),
+            (101, 2_400, 2),
+            (102, 2_400, 2),
+            (103, 200, 2),
+            (104, 80, 2)
+        ]
+    );
+    assert_eq!(segmenter.pending, 0);
 }
 
 #[test]

@@ -6,7 +6,10 @@ use crate::hls::PlaylistOptions;
 
 impl Window {
     fn playlist_with_query(&self, query: &str) -> Option<String> {
-        self.playlist_with(PlaylistOptions { query, skip: false })
+        self.playlist_with(PlaylistOptions {
+            query,
+            ..PlaylistOptions::default()
+        })
     }
 }
 
@@ -15,6 +18,7 @@ fn segment(generation: u64, sequence: u64) -> Segment {
         generation: Generation::new(0, generation),
         sequence,
         duration: 2_000_000,
+        target: 2,
         origin_time: 1_795_527_420_250_000 + sequence * 2_000_000,
         init: Bytes::from_static(b"a"),
         discontinuity: generation as u32,
@@ -46,11 +50,10 @@ fn golden() {
     assert_eq!(
         window.playlist_with_query("token=T").unwrap(),
         "#EXTM3U\n\
-         #EXT-X-VERSION:8\n\
+         #EXT-X-VERSION:7\n\
          #EXT-X-TARGETDURATION:2\n\
          #EXT-X-MEDIA-SEQUENCE:0\n\
          #EXT-X-DISCONTINUITY-SEQUENCE:7\n\
-         #EXT-X-INDEPENDENT-SEGMENTS\n\
          #EXT-X-MAP:URI=\"init-af63dc4c8601ec8c.mp4?token=T\"\n\
          #EXT-X-PROGRAM-DATE-TIME:2026-11-24T13:37:00.250Z\n\
          #EXTINF:2.000000,\n\
@@ -104,9 +107,10 @@ fn a_new_decoder_config_is_a_discontinuity() {
 
 #[test]
 fn three_target_durations_are_listed_whatever_the_segments() {
-    // RFC 8216 §6.2.2; a key frame came late once.
+    // RFC 8216 §6.2.2.
     let long = Segment {
         duration: 10_400_000,
+        target: 10,
         ..segment(7, 10)
     };
     let mut window = window([long]);
@@ -172,7 +176,7 @@ proptest! {
     /// later gives a number the same URI.
     #[test]
     fn invariants(
-        steps in proptest::collection::vec((1u64..4, 0u64..3, 0u64..9_000_000), 1..40),
+        steps in proptest::collection::vec((1u64..4, 0u64..3, 0u64..2_450_000), 1..40),
         late in 0usize..40,
     ) {
         let (mut early, mut joined) = (Window::new(), Window::new());
@@ -269,7 +273,6 @@ fn golden_with_parts() {
          #EXT-X-TARGETDURATION:2\n\
          #EXT-X-MEDIA-SEQUENCE:3\n\
          #EXT-X-DISCONTINUITY-SEQUENCE:7\n\
-         #EXT-X-INDEPENDENT-SEGMENTS\n\
          #EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES,CAN-SKIP-UNTIL=12,HOLD-BACK=6,PART-HOLD-BACK=1.336\n\
          #EXT-X-PART-INF:PART-TARGET=0.334\n\
          #EXT-X-MAP:URI=\"init-af63dc4c8601ec8c.mp4?token=T\"\n\
@@ -323,26 +326,6 @@ fn a_delta_update_leaves_out_what_is_old() {
 }
 
 #[test]
-fn a_part_that_is_too_long_is_not_listed() {
-    let mut window = window_with_parts(1..4);
-    assert!(window.push_part(part(4, 1, 1_000)));
-    assert!(window.push_part(part(4, 2, 320)));
-    let playlist = window.playlist().unwrap();
-    assert!(playlist.contains("0.7-4.0.m4s") && !playlist.contains("0.7-4.2.m4s"));
-    assert!(playlist.ends_with("#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"0.7-4.1.m4s\"\n"));
-    assert_eq!(window.availability(4, Some(2)), Availability::Soon);
-    // Nor are those before it, once its segment is complete.
-    let complete = Segment {
-        data: Bytes::from_static(b"dadada"),
-        ..segment(7, 4)
-    };
-    assert!(window.push(complete));
-    let playlist = window.playlist().unwrap();
-    assert!(!playlist.contains("#EXT-X-PART") && playlist.contains("CAN-BLOCK-RELOAD=YES"));
-    assert_eq!(window.availability(4, Some(2)), Availability::Listed);
-}
-
-#[test]
 fn a_blocking_request_waits_for_its_part() {
     let mut window = window_with_parts(10..30);
     let check = |window: &Window, expected: Availability, requests: &[(u64, Option<usize>)]| {
@@ -372,31 +355,21 @@ fn a_blocking_request_waits_for_its_part() {
     window.end();
     check(&window, Availability::Never, &far);
     let playlist = window.playlist().unwrap();
-    assert!(!playlist.contains("PRELOAD-HINT") && !playlist.contains("EXT-X-PART"));
+    assert!(!playlist.contains("PRELOAD-HINT") && !playlist.contains("EXT-X-PART:"));
+    assert!(playlist.contains("PART-HOLD-BACK") && playlist.contains("EXT-X-PART-INF"));
 }
 
 #[test]
-fn a_playlist_with_parts_ends_with_a_hint() {
-    let mut window = window_with_parts(1..4);
-    assert!(window.push(segment(7, 4)));
-    assert!(window.push_part(part(5, 0, 1_000)));
-    assert_eq!(window.first_with_parts(), None);
-    let mut window = window_with_parts(1..4);
-    for index in 1..3 {
-        assert!(window.push_part(part(4, index, 320)));
-    }
-    let complete = Segment {
-        data: Bytes::from_static(b"dadada"),
-        ..segment(7, 4)
+fn other_playlists_are_reported() {
+    let options = PlaylistOptions {
+        query: "token=T",
+        others: &["video-1/index.m3u8".to_owned()],
+        skip: false,
     };
-    assert!(window.push(complete));
-    for index in 0..2 {
-        let playlist = window.playlist().unwrap();
-        let hint = "#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"0.7-5.0.m4s\"\n";
-        assert!(playlist.ends_with(hint), "{playlist}");
-        // Too long to be listed.
-        assert!(window.push_part(part(5, index, 1_000)));
-    }
+    let playlist = window_with_parts(1..4).playlist_with(options).unwrap();
+    let report =
+        "#EXT-X-RENDITION-REPORT:URI=\"video-1/index.m3u8?token=T\",LAST-MSN=4,LAST-PART=0\n";
+    assert!(playlist.ends_with(report), "{playlist}");
 }
 
 #[test]

@@ -422,3 +422,23 @@ fn viewers_read_the_rest_after_closing() {
     assert!(tail.borrow().closed);
     assert_eq!(read(&ring, &mut ring.newcomer()).len(), 1);
 }
+
+#[test]
+fn opus_in_mp4_has_no_gap_where_packets_are_missing() {
+    let (catalog, samples) = lesson();
+    let catalog = Catalog {
+        opus: Some(longspan_media::OpusTrack { published: true }),
+        ..(*catalog).clone()
+    };
+    let key_frame = Sample {
+        timestamp: 0,
+        ..samples[keys(&samples)[0]].clone()
+    };
+    let packets = [0, 20_000, 100_000].map(|at| Sample::audio(at, Bytes::from_static(&[0xfc, 1])));
+    let samples: Vec<Sample> = [key_frame].into_iter().chain(packets).collect();
+    let catalog = Arc::new(opus::without_transcoding(&catalog));
+    let seen = Watched::play(&catalog, &samples, Format::Mp4WithOpus);
+    assert!(seen[0].header.file_start.windows(4).any(|it| it == b"dOps"));
+    let times: Vec<u64> = seen[1..].iter().map(|it| it.timestamp / 1_000).collect();
+    assert_eq!(times, [0, 20, 40, 60, 80, 100]);
+}
