@@ -25,7 +25,7 @@
         longspan_pem_owner: etcd
 
 - name: Renew the etcd client certificates
-  hosts: "{{ 'controller' if groups['etcd'] | default([]) else '' }}"
+  hosts: controller
   become: true
   gather_facts: false
   roles:
@@ -33,9 +33,12 @@
   tags: etcd
   tasks:
     - name: Renew the certificate
-      ansible.builtin.import_role:
+      when: groups['etcd'] | default([]) | length > 0
+      ansible.builtin.include_role:
         name: etcd
         tasks_from: certificate
+        apply:
+          tags: etcd
       vars:
         longspan_renew: true
         longspan_pem_folder: /var/lib/longspan/controller

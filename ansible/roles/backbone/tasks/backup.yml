@@ -33,7 +33,8 @@
   args:
     executable: /bin/bash
   environment: "{{ longspan_etcdctl }}"
-  delegate_to: "{{ longspan_member }}"
+  # delegate_to needs a host even if the task is skipped.
+  delegate_to: "{{ longspan_member or inventory_hostname }}"
   run_once: true
   changed_when: false
   no_log: true
@@ -44,7 +45,7 @@
   ansible.builtin.shell: set -o pipefail; tar -C /etc/etcd/authority -cz ca.key ca.pem | base64 -w 0
   args:
     executable: /bin/bash
-  delegate_to: "{{ groups['etcd'][0] }}"
+  delegate_to: "{{ groups['etcd'] | default([inventory_hostname], true) | first }}"
   run_once: true
   changed_when: false
   no_log: true
