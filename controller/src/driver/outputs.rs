@@ -76,6 +76,10 @@ impl Term<'_> {
                         .increment(1);
                     tracing::debug!(%why, "session closed");
                 }
+                // The node noticed the end of its connection before the controller did.
+                SessionEnd::Closed(CloseReason::Replaced(_)) => {
+                    tracing::info!(%why, "session closed");
+                }
                 _ => tracing::warn!(%why, "session closed"),
             }
             let _ = session.close.send(why);
