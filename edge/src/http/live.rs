@@ -5,7 +5,7 @@ use std::{convert::Infallible, pin::pin, sync::Arc};
 use axum::{
     body::Body,
     extract::{Path, State, rejection::PathRejection},
-    http::{Method, StatusCode, Version, header},
+    http::{HeaderName, Method, StatusCode, Version, header},
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
@@ -69,6 +69,8 @@ pub(super) async fn file(
     let headers = [
         (header::CONTENT_TYPE, content_type),
         (header::CACHE_CONTROL, "no-store"),
+        // Otherwise nginx holds frames back until its buffer is full.
+        (HeaderName::from_static("x-accel-buffering"), "no"),
     ];
     Ok((headers, body).into_response())
 }

@@ -130,7 +130,11 @@ async fn publish_opus(mut publisher: Publisher) {
     let mut packets = 0;
     loop {
         let (due, tag) = tags.next_tag();
-        sleep_until(started + due).await;
+        tokio::select! {
+            () = sleep_until(started + due) => {}
+            end = publisher.ended() => panic!("{end}"),
+        }
+        publisher.received(tag.body.len());
         while Duration::from_millis(20 * packets) <= due {
             let tone = |n: u64| (n as f32 * 440.0 * std::f32::consts::TAU / 48_000.0).sin() / 2.0;
             let frame: Vec<f32> = (packets * 960..(packets + 1) * 960).map(tone).collect();

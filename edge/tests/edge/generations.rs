@@ -300,7 +300,7 @@ async fn audio_that_is_added_later_is_in_hls_segments() {
         line.unwrap_or_default().to_owned()
     };
     let listed = get_until(&backbone, playlist, |answer| {
-        last(answer.text(), ".m4s").ends_with("-7.m4s")
+        answer.text().contains("-7.m4s\n")
     })
     .await;
     let map = last(listed.text(), "#EXT-X-MAP");

@@ -9,7 +9,7 @@ use tokio::process::{Child, Command};
 
 use super::{
     backbone::{Backbone, PATIENCE},
-    client::{Answer, get, get_once_there, get_until, packets, post, token},
+    client::{Answer, get, get_once_there, get_until, packets, post, spawn, token},
     expiry::ending_in,
     stream_keys::KEY,
 };
@@ -66,6 +66,28 @@ async fn endpoints_and_sessions_answer_get() {
         (refused.status, &refused.json()["error"]),
         (400, &json!("invalid_query"))
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_viewer_who_came_before_a_stream_with_b_frames_is_told_why_it_cannot_play() {
+    let edge = Backbone::open().await;
+    let session = offer(&edge).await.location();
+    let encode = [
+        "-re",
+        "-f",
+        "lavfi",
+        "-i",
+        "testsrc2=size=160x90",
+        "-c:v",
+        "libx264",
+        "-bf",
+        "2",
+        "-f",
+        "flv",
+    ];
+    let _encoder = spawn(&[&encode[..], &[&edge.rtmp("math/anna")]].concat());
+    get_until(&edge, &session, |answer| answer.status == 404).await;
+    assert_eq!(offer(&edge).await.status, 406);
 }
 
 /// ffmpeg, which publishes `math/teacher` by WHIP with a bearer token.

@@ -27,6 +27,7 @@ use tokio::{
 use super::{
     frame::{Converter, RtcFrame},
     layer_choice::LayerChoice,
+    playable::check_playable,
 };
 
 /// How often a feed checks whether its video arrives in time.
@@ -202,6 +203,12 @@ impl Feed for RtcFeed {
                     let Some(event) = event else {
                         return;
                     };
+                    // Viewers who came before the stream are disconnected, and told why when they come back.
+                    if let Event::Begin { catalog, .. } | Event::Catalog(catalog) = &event
+                        && check_playable(catalog).is_err()
+                    {
+                        return;
+                    }
                     let other_tracks = matches!(event, Event::Begin { .. } | Event::Catalog(_));
                     if matches!(event, Event::Begin { .. }) {
                         choice = LayerChoice::of_backbone();

@@ -1,6 +1,6 @@
 //! Sends a stream to a WebRTC client.
 
-use longspan_media::{AudioCodec, Catalog};
+use longspan_media::AudioCodec;
 use longspan_streams::{
     Permit, Protocol,
     metrics::rejected,
@@ -10,6 +10,7 @@ use longspan_streams::{
 use crate::{
     feed::{RtcFeed, RtcViewer},
     offer::Direction,
+    playable::check_playable,
     player::Player,
     server::{OpenError, Opened, Server},
     session::Side,
@@ -37,7 +38,7 @@ impl Server {
             .map_err(WatchError::from)?;
         let feed = streams.feed(&selection, streams.limits.linger, RtcFeed::new)?;
         if let Some(catalog) = streams.catalog(&room, &selection.stream).await {
-            check_playable(&catalog)?;
+            check_playable(&catalog).map_err(OpenError::Unplayable)?;
             selection.check_transcoding(&catalog)?;
         }
         let feed_closed = feed.closed();
@@ -53,26 +54,5 @@ impl Server {
             session.close().await;
         });
         Ok(opened)
-    }
-}
-
-fn check_playable(catalog: &Catalog) -> Result<(), OpenError> {
-    match catalog.video() {
-        Some(video) if !video.codec.starts_with("avc1") => Err(OpenError::Unplayable(format!(
-            "the stream's video is {}, but WebRTC playback supports only H.264; watch it over HLS or MP4",
-            video.codec
-        ))),
-        Some(video) if video.b_frames => Err(OpenError::Unplayable(
-            "the stream has B-frames, which WebRTC cannot play: set B-frames (bframes, bf) to 0 in the encoder, \
-             or its tune to zerolatency, or watch over HLS or MP4"
-                .to_owned(),
-        )),
-        _ => match catalog.audio().filter(|_| catalog.opus.is_none()) {
-            Some(audio) => Err(OpenError::Unplayable(format!(
-                "the stream's audio is {}, which cannot be transcoded for WebRTC; watch it over HLS or MP4",
-                audio.codec
-            ))),
-            None => Ok(()),
-        },
     }
 }

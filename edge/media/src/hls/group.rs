@@ -34,9 +34,11 @@ impl Track {
     /// Returns how many bytes of samples were added.
     pub(super) fn handle(&mut self, number: u64, event: TrackEvent) -> usize {
         self.newest = self.newest.max(Some(number));
-        if let TrackEvent::Sample { sample, .. } = &event {
-            self.latest = self.latest.max(sample.timestamp);
-        }
+        self.latest = self.latest.max(match &event {
+            TrackEvent::Group(start) => start.timestamp,
+            TrackEvent::Sample { sample, .. } => sample.timestamp,
+            TrackEvent::End { .. } | TrackEvent::Dropped { .. } => 0,
+        });
         self.groups.entry(number).or_default().handle(event)
     }
 

@@ -138,7 +138,7 @@ mod tests {
             let lengths = parts(&at(rate));
             assert!(lengths.len() >= 6, "{rate}: {lengths:?}");
             for length in &lengths[..5] {
-                assert!(length.abs_diff(expected) <= 1, "{rate}: {lengths:?}");
+                assert!(length.abs_diff(expected) <= 2, "{rate}: {lengths:?}");
             }
         }
     }

@@ -49,7 +49,7 @@ fn cached_video_waits_for_audio_that_is_being_transcoded() {
     let sample = |kind, ms| TrackEvent::Sample {
         group: 0,
         index: 0,
-        sample: crate::testing::sample(kind, ms, true),
+        sample: testing::sample(kind, ms, true),
     };
     let mut interleaver = Interleaver::new(true, true);
     interleaver.await_audio(Time::ZERO);
