@@ -20,10 +20,10 @@ use std::{
     time::Duration,
 };
 
-use longspan_task::essential;
 use futures_util::{FutureExt, future::BoxFuture};
 use longspan_proto::backoff::Backoff;
 use longspan_proto::time::Time;
+use longspan_task::essential;
 use tokio::{
     sync::{mpsc, oneshot},
     task::{JoinError, spawn_blocking},

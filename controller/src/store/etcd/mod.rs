@@ -13,9 +13,9 @@ mod watch;
 
 use std::{sync::Arc, time::Duration};
 
-use longspan_task::essential;
 use etcd_client::{GetOptions, LeaseGrantOptions};
 use futures_util::{FutureExt, future::BoxFuture};
+use longspan_task::essential;
 use tokio::sync::mpsc;
 
 use self::{
