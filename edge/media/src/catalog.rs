@@ -84,6 +84,9 @@ pub struct Catalog {
     /// The transcoding limit of the publisher's edge, while it keeps this stream from being transcoded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transcoding_limit: Option<usize>,
+    /// The video is a screen share, whose frames may be a second apart.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_screen: bool,
     /// The publisher's program, from its metadata.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encoder: Option<String>,
@@ -254,6 +257,7 @@ impl Default for Catalog {
             hls_target: None,
             hls_splits: Vec::new(),
             transcoding_limit: None,
+            is_screen: false,
             encoder: None,
             opus: None,
             renditions: Vec::new(),

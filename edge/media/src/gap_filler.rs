@@ -170,6 +170,16 @@ impl GapFiller {
             None => MAX_AUDIO_GAP,
         };
         self.silent |= timestamp.saturating_sub(last_audio) > wait;
+        self.silence_until(timestamp)
+    }
+
+    /// Returns silence up to `elapsed` after the newest video frame, if audio is missing.
+    pub fn silence_after_video(&mut self, elapsed: u64) -> Vec<Sample> {
+        let last_video = self.last_video;
+        last_video.map_or_else(Vec::new, |last| self.silence_until(last + elapsed))
+    }
+
+    fn silence_until(&mut self, timestamp: u64) -> Vec<Sample> {
         let from = *self.audio_end.get_or_insert(timestamp);
         let silence = self.audio.as_ref().and_then(|audio| audio.silence.as_ref());
         let Some(silence) = silence.filter(|_| self.silent) else {

@@ -46,7 +46,7 @@ pub use gap_filler::{
     with_both_tracks,
 };
 pub use grouper::{AUDIO_GROUP, Grouper, GrouperOutput, MAX_GROUP_SPAN, MIN_VIDEO_GROUP};
-pub use ingest::{Ingest, IngestError, Ingested, UnknownVideoSource, VideoSource};
+pub use ingest::{Ingest, IngestError, Ingested, STOPPED_AFTER, UnknownVideoSource, VideoSource};
 pub use interleaver::Interleaver;
 pub use packet::{Codec, Content, Packet};
 pub use payload::{MAX_CONFIG, MAX_SAMPLE, PayloadError};

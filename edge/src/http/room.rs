@@ -86,7 +86,11 @@ pub(super) async fn edges(State(shared): State<Arc<Shared>>) -> Json<Vec<EdgeInf
     Json(
         alternatives::selectable(&directory)
             .into_iter()
-            .map(EdgeInfo::from)
+            .map(|node| {
+                let mut edge = EdgeInfo::from(node);
+                edge.current = node.id == *shared.streams.node.id();
+                edge
+            })
             .collect(),
     )
 }

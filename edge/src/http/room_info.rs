@@ -98,6 +98,8 @@ pub(super) struct EdgeInfo {
     http: String,
     /// Base URL of its RTMP server.
     rtmp: String,
+    /// It is the edge that has responded, at whatever URL.
+    pub(super) current: bool,
 }
 
 impl RoomInfo {
@@ -163,6 +165,7 @@ impl From<&NodeInfo> for EdgeInfo {
             lon: node.lon,
             http: node.http_url.clone(),
             rtmp: node.rtmp_url.clone(),
+            current: false,
         }
     }
 }

@@ -88,11 +88,11 @@ impl Decoder {
         let Some((rate, frames)) = self.last else {
             return Pcm::default();
         };
-        if let Codec::Opus { decoder, buffer } = &mut self.codec {
-            if let Ok(frames) = decoder.decode_float(&[], &mut buffer[..frames * CHANNELS], false) {
-                let samples = buffer[..frames * CHANNELS].to_vec();
-                return Pcm { rate, samples };
-            }
+        if let Codec::Opus { decoder, buffer } = &mut self.codec
+            && let Ok(frames) = decoder.decode_float(&[], &mut buffer[..frames * CHANNELS], false)
+        {
+            let samples = buffer[..frames * CHANNELS].to_vec();
+            return Pcm { rate, samples };
         }
         Pcm {
             rate,

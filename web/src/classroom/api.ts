@@ -6,6 +6,8 @@ import type { Hop, Switch } from "./path";
 export interface EdgeInfo {
   id: string; region: string; country: string; city: string;
   lat: number; lon: number; http: string; rtmp: string;
+  /** It has answered the request for the list. Older edges do not say so. */
+  current?: boolean;
 }
 export interface TrackInfo { name: string; kind: string; codec: string; b_frames?: boolean }
 export interface StreamInfo {

@@ -8,7 +8,7 @@ export const chinese: Record<Key, string> = {
   needsToken: "请先登录运维面板，或使用启动时输出的地址（含管理令牌）打开本页。",
   noRoom: "暂无活跃房间。", noEdge: "没有可用的边缘节点。",
 
-  stage: "讲台", nothing: "课程尚未开始。", waiting: "正在等待视频（{0}）。",
+  stage: "讲台", nothing: "台上暂时没有人。", waiting: "正在等待视频（{0}）。",
   tap: "轻触屏幕开始播放。", unsupported: "此浏览器无法播放 {0}。", restarting: "播放失败（{0}），正在重试…",
   stalled: "连接已断开，正在重连…", refused: "视频不可用：{0}",
   tapSound: "轻触取消静音", mute: "静音", unmute: "取消静音",
@@ -28,7 +28,7 @@ export const chinese: Record<Key, string> = {
 
   controls: "控制栏", raise: "举手", lower: "放下手", mic: "麦克风", camera: "摄像头", shareScreen: "共享屏幕", devices: "音视频设置", use: "应用", leave: "下台",
   startVideo: "开启视频", stopVideo: "停止视频", stopSharing: "停止共享", settings: "设置", speak: "开启音视频",
-  teach: "上台", back: "重新上台",
+  teach: "上台",
   invited: "老师邀请你上台", teachTitle: "检查音频和视频", studioHint: "房间里的所有人都能看到并听到你。",
   chooseCamera: "摄像头", chooseMic: "麦克风", noCamera: "不使用摄像头", level: "输入音量", start: "立即上台", notNow: "暂不",
   asking: "请在浏览器提示时允许访问摄像头和麦克风。",

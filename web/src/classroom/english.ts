@@ -6,7 +6,7 @@ export const english = {
   needsToken: "Sign in to the dashboard first, or open the URL printed at startup, which includes the admin token.",
   noRoom: "No active rooms.", noEdge: "No edges are available.",
 
-  stage: "Stage", nothing: "The class has not started yet.", waiting: "Waiting for video ({0}).",
+  stage: "Stage", nothing: "Nobody is on stage.", waiting: "Waiting for video ({0}).",
   tap: "Tap to play.", unsupported: "This browser cannot play {0}.", restarting: "Playback failed ({0}). Retrying…",
   stalled: "Connection lost. Reconnecting…", refused: "Video unavailable: {0}",
   tapSound: "Tap to unmute", mute: "Mute", unmute: "Unmute",
@@ -26,7 +26,7 @@ export const english = {
 
   controls: "Controls", raise: "Raise hand", lower: "Lower hand", mic: "Microphone", camera: "Camera", shareScreen: "Share screen", devices: "Audio and video settings", use: "Apply", leave: "Leave stage",
   startVideo: "Start video", stopVideo: "Stop video", stopSharing: "Stop sharing", settings: "Settings", speak: "Join with audio and video",
-  teach: "Join stage", back: "Rejoin stage",
+  teach: "Join stage",
   invited: "The teacher invited you to the stage", teachTitle: "Check your audio and video", studioHint: "Everyone in the room will see and hear you.",
   chooseCamera: "Camera", chooseMic: "Microphone", noCamera: "No camera", level: "Input level", start: "Join now", notNow: "Not now",
   asking: "Allow access to your camera and microphone when your browser asks.",

@@ -108,7 +108,9 @@ async function refresh(): Promise<void> {
     // Any edge lists all of them; the one that served the page may be lost.
     edges.update(await api.edges(address.edge).catch(() => api.edges((edgeInUse() ?? edges.get(selector.current() ?? ""))?.http ?? address.edge)));
   }
-  const here = edges.at(address?.edge ?? null) ?? edges.all.find(({ http }) => http && new URL(http).host === location.host);
+  // Users may reach an edge by another name than its public URL.
+  const here = edges.at(address?.edge ?? null) ?? edges.all.find(({ current }) => current)
+    ?? edges.all.find(({ http }) => http && new URL(http).host === location.host);
   // On the controller's page: a region far from the sample's publisher, so that the path is
   // interesting.
   const first = here ?? edges.all.find((edge) => edge.region === "sg") ?? edges.all[0];

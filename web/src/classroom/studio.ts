@@ -101,7 +101,7 @@ export class Studio {
     const generation = this.isLive ? this.lesson.streams.get(streamIn(me, group)) : undefined;
     this.lesson.report({ camera, microphone, speaking: (this.isSpeaking && microphone === "on") || undefined, generation });
     drawControls({
-      join: this.isLive || !maySpeak ? null : group > 0 ? "speak" : isTeacher ? "teach" : "back",
+      join: this.isLive || !maySpeak ? null : group > 0 ? "speak" : "teach",
       isLive: this.isLive, camera, microphone, isMuted, mayShow, isSharing: this.screen !== null,
     });
   }

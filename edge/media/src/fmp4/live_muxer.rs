@@ -8,19 +8,16 @@ use super::{
     fragment::{TrackRun, put_fragment},
     track_id,
 };
-use crate::{Catalog, GroupStart, Kind, Sample, aac, opus};
+use crate::{Catalog, GroupStart, Kind, STOPPED_AFTER, Sample, aac, opus};
 
 /// The duration of the first video frame, in µs, if the catalog has no frame rate.
 const DEFAULT_VIDEO_DURATION: u64 = 40_000;
 
-/// The longest interval between two video frames that is used as a duration, in µs. A longer one is a
-/// pause.
-const MAX_DURATION: u64 = 1_000_000;
-
 /// Writes the fragments of an endless file for Media Source Extensions, from a key frame on. The
 /// [init segment](super::init) comes before them. All viewers get the same bytes.
 ///
-/// The duration of a video frame is not known when it is written, so it has that of the frame before.
+/// The duration of a video frame is not known when it is written, so it has that of the frame before. A screen's
+/// frame lasts as long as the next one can take: at a longer gap, Media Source Extensions wait for a key frame.
 /// Decode times are exact.
 #[derive(Debug)]
 pub struct LiveMuxer {
@@ -28,6 +25,7 @@ pub struct LiveMuxer {
     sequence: u32,
     /// Of the last video frame, in µs.
     video_duration: u64,
+    is_screen: bool,
     last_video: Option<u64>,
     /// Audio samples per audio frame. `None` for Opus, where each packet has its own length.
     audio_frame: Option<u32>,
@@ -45,9 +43,12 @@ impl LiveMuxer {
         LiveMuxer {
             format: TrackFormat::new(catalog),
             sequence: 0,
-            video_duration: frame_rate
-                .filter(|rate| *rate >= 1.0)
-                .map_or(DEFAULT_VIDEO_DURATION, |rate| (1_000_000.0 / rate) as u64),
+            video_duration: match frame_rate {
+                _ if catalog.is_screen => STOPPED_AFTER,
+                Some(rate) if rate >= 1.0 => (1_000_000.0 / rate) as u64,
+                _ => DEFAULT_VIDEO_DURATION,
+            },
+            is_screen: catalog.is_screen,
             last_video: None,
             audio_frame: audio.map(|config| config.frame_samples),
             audio_end: 0,
@@ -62,7 +63,7 @@ impl LiveMuxer {
             Kind::Video => {
                 let last = self.last_video.replace(sample.timestamp);
                 let interval = last.map_or(0, |last| sample.timestamp.saturating_sub(last));
-                if (1..=MAX_DURATION).contains(&interval) {
+                if !self.is_screen && (1..=STOPPED_AFTER).contains(&interval) {
                     self.video_duration = interval;
                 }
                 if let Some(start) = &sample.group_start {

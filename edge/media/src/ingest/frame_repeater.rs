@@ -7,7 +7,7 @@ use crate::{Sample, VideoCodec, black_frame};
 
 /// Video has stopped if no frame comes for this long while audio does, in µs of the wall clock. Chromium sends a
 /// static screen once a second.
-const STOPPED_AFTER: u64 = 1_250_000;
+pub const STOPPED_AFTER: u64 = 1_250_000;
 
 /// The same for a camera if no audio comes either. Longer, because the publisher's network may only be slow, and
 /// players have some seconds in their buffers.
@@ -22,9 +22,14 @@ const BLACK_PERIOD: u64 = 250_000;
 /// A camera with a low frame rate is off only after this many frame intervals.
 const MAX_INTERVALS: u64 = 4;
 
-/// The most frames and bytes that are repeated to restore a screen's image. Beyond them it is the key frame alone.
-const MAX_FRAMES: usize = 256;
-const MAX_BYTES: usize = 4 << 20;
+/// The most frames and bytes that are repeated to restore a screen's image. Beyond them nothing is repeated: the key
+/// frame alone would show an earlier slide.
+const MAX_FRAMES: usize = 1_000;
+const MAX_BYTES: usize = 8 << 20;
+
+/// A large image is repeated less often, in µs per byte and per frame: at most 2 Mbit/s and 250 frames a second.
+const BYTE_PERIOD: u64 = 4;
+const FRAME_PERIOD: u64 = 4_000;
 
 /// What a publisher's video shows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -59,11 +64,9 @@ pub(super) struct FrameRepeater {
     pub(super) source: VideoSource,
     /// The frame interval that the publisher has announced.
     pub(super) announced_interval: u64,
-    /// A screen's newest key frame, and the frames after it unless they are too many.
+    /// A screen's newest key frame, and the frames after it. Empty if they are too many.
     image: Vec<Sample>,
     image_bytes: usize,
-    /// `image` has all frames up to the newest one.
-    is_complete: bool,
     has_key_frame: bool,
     last_video: u64,
     /// Between the last two video frames.
@@ -79,8 +82,7 @@ impl FrameRepeater {
         self.last_audio = wall;
     }
 
-    /// A video frame came. Returns whether viewers can decode it: after frames that lack its references, only from
-    /// the next key frame on.
+    /// A video frame came. Returns whether viewers can decode it: after black, only from the next key frame on.
     pub(super) fn video(&mut self, frame: &Sample, wall: u64) -> bool {
         if self.has_key_frame {
             self.interval = wall.saturating_sub(self.last_video);
@@ -90,7 +92,7 @@ impl FrameRepeater {
         if self.source == VideoSource::Screen {
             self.keep(frame);
         }
-        if frame.key || self.is_complete {
+        if frame.key || self.source == VideoSource::Screen {
             self.last_repeat = None;
         }
         self.last_repeat.is_none()
@@ -98,21 +100,14 @@ impl FrameRepeater {
 
     fn keep(&mut self, frame: &Sample) {
         if frame.key {
-            (self.image, self.image_bytes) = (vec![frame.clone()], frame.data.len());
-            self.is_complete = true;
+            (self.image, self.image_bytes) = (Vec::new(), 0);
+        } else if self.image.is_empty() {
             return;
         }
         self.image_bytes += frame.data.len();
-        // Reordered frames cannot be given new timestamps one by one.
-        let is_in_order = self
-            .image
-            .first()
-            .is_some_and(|key| key.composition == frame.composition);
-        self.is_complete &=
-            is_in_order && self.image.len() < MAX_FRAMES && self.image_bytes <= MAX_BYTES;
-        match self.is_complete {
-            true => self.image.push(frame.clone()),
-            false => self.image.truncate(1),
+        self.image.push(frame.clone());
+        if self.image.len() > MAX_FRAMES || self.image_bytes > MAX_BYTES {
+            self.image = Vec::new();
         }
     }
 
@@ -128,19 +123,26 @@ impl FrameRepeater {
 
     /// When to call [`repeat`](FrameRepeater::repeat).
     pub(super) fn due(&self) -> Option<u64> {
-        let interval = self.interval.max(self.announced_interval);
+        if self.source == VideoSource::Screen {
+            let (bytes, frames) = (self.image_bytes as u64, self.image.len() as u64);
+            let period = SCREEN_PERIOD
+                .max(bytes * BYTE_PERIOD)
+                .max(frames * FRAME_PERIOD);
+            let due = self
+                .last_repeat
+                .map_or(self.last_video + period.max(STOPPED_AFTER), |last| {
+                    last + period
+                });
+            return (frames > 0).then_some(due);
+        }
         let wait = match self.last_audio < self.last_video + STOPPED_AFTER / 2 {
             true => SILENT_PUBLISHER_AFTER,
             false => STOPPED_AFTER,
         };
+        let off =
+            self.last_video + wait.max(self.interval.max(self.announced_interval) * MAX_INTERVALS);
         self.has_key_frame
-            .then(|| match (self.last_repeat, self.source) {
-                (Some(last), VideoSource::Camera) => last + BLACK_PERIOD,
-                (Some(last), VideoSource::Screen) => last + SCREEN_PERIOD,
-                // The publisher's next frame can follow a complete image, so repeating it early loses nothing.
-                (None, _) if self.is_complete => self.last_video + STOPPED_AFTER,
-                (None, _) => self.last_video + wait.max(interval * MAX_INTERVALS),
-            })
+            .then(|| self.last_repeat.map_or(off, |last| last + BLACK_PERIOD))
     }
 
     pub(super) fn has_recent_audio(&self, wall: u64) -> bool {
@@ -153,9 +155,22 @@ impl FrameRepeater {
         if self.source == VideoSource::Camera {
             return vec![black_frame(codec, timestamp)];
         }
-        let frames = self.image.iter().zip((timestamp..).step_by(1_000));
-        let retimed = |(frame, timestamp): (&Sample, u64)| Sample {
+        // B-frames keep their order of presentation, and none is presented before it is decoded.
+        let mut presented: Vec<u64> = self.image.iter().map(Sample::presentation).collect();
+        presented.sort_unstable();
+        let moved = |(decoded, frame): (i64, &Sample)| {
+            presented.partition_point(|other| *other < frame.presentation()) as i64 - decoded
+        };
+        let moves: Vec<i64> = (0..).zip(&self.image).map(moved).collect();
+        let earliest = moves.iter().copied().min().unwrap_or(0);
+        let frames = self
+            .image
+            .iter()
+            .zip(moves)
+            .zip((timestamp..).step_by(1_000));
+        let retimed = |((frame, moved), timestamp): ((&Sample, i64), u64)| Sample {
             timestamp,
+            composition: (moved - earliest) * 1_000,
             ..frame.clone()
         };
         frames.map(retimed).collect()
@@ -208,12 +223,21 @@ mod tests {
     #[test]
     fn a_screen_keeps_the_slide_that_came_after_its_key_frame() {
         let mut repeater = screen();
-        repeater.video(&frame(true), 10_000_000);
-        repeater.video(&frame(false), 10_500_000);
+        // With a B-frame.
+        for (ms, composition) in [(0, 40_000), (40, 80_000), (80, 0)] {
+            let frame = Sample {
+                composition,
+                ..sample(Kind::Video, ms, ms == 0)
+            };
+            repeater.video(&frame, 10_500_000);
+        }
         assert_eq!(repeater.due(), Some(10_500_000 + STOPPED_AFTER));
         let repeated = repeater.repeat(VideoCodec::H264, 12_000_000, 7_000);
-        let repeated: Vec<_> = repeated.iter().map(|it| (it.key, it.timestamp)).collect();
-        assert_eq!(repeated, [(true, 7_000), (false, 8_000)]);
+        let repeated: Vec<_> = repeated
+            .iter()
+            .map(|it| (it.timestamp, it.presentation()))
+            .collect();
+        assert_eq!(repeated, [(7_000, 8_000), (8_000, 10_000), (9_000, 9_000)]);
         // The next slide needs no key frame.
         assert!(repeater.video(&frame(false), 12_500_000));
     }
@@ -221,10 +245,11 @@ mod tests {
     #[test]
     fn the_frames_of_a_screen_are_bounded() {
         let mut repeater = screen();
-        for n in 0..=MAX_FRAMES {
+        for n in 0..MAX_FRAMES {
             assert!(repeater.video(&frame(n == 0), 10_000_000));
         }
-        assert_eq!(repeater.repeat(VideoCodec::H264, 20_000_000, 0).len(), 1);
-        assert!(!repeater.video(&frame(false), 20_100_000));
+        assert_eq!(repeater.due(), Some(14_000_000));
+        assert!(repeater.video(&frame(false), 10_000_000));
+        assert_eq!(repeater.due(), None);
     }
 }

@@ -22,7 +22,7 @@ use self::{
 };
 pub use self::{
     error::IngestError,
-    frame_repeater::{UnknownVideoSource, VideoSource},
+    frame_repeater::{STOPPED_AFTER, UnknownVideoSource, VideoSource},
 };
 use crate::{
     Adts, AudioCodec, Catalog, Codec, Content, Kind, OpusTrack, Packet, Sample, TrackInfo,
@@ -380,6 +380,7 @@ impl Ingest {
             renditions: self.renditions.describe(&metadata),
             metadata,
             opus,
+            is_screen: self.repeater.source == VideoSource::Screen,
             ..Catalog::default()
         }
     }

@@ -46,21 +46,21 @@ fn drain(interleaver: &mut Interleaver, now: Time) -> Vec<String> {
 
 #[test]
 fn cached_video_waits_for_audio_that_is_being_transcoded() {
-    let sample = |kind, ms| TrackEvent::Sample {
+    let first = |kind, ms| TrackEvent::Sample {
         group: 0,
         index: 0,
-        sample: testing::sample(kind, ms, true),
+        sample: sample(kind, ms, true),
     };
     let mut interleaver = Interleaver::new(true, true);
     interleaver.await_audio(Time::ZERO);
-    interleaver.handle(Time::ZERO, Kind::Video, sample(Kind::Video, 0));
+    interleaver.handle(Time::ZERO, Kind::Video, first(Kind::Video, 0));
     let later = Time::from_micros(AUDIO_MISSING_AFTER - 1);
     assert_eq!(interleaver.poll(later), None);
     assert_eq!(
         interleaver.poll_timeout(),
         Some(Time::from_micros(AUDIO_MISSING_AFTER))
     );
-    interleaver.handle(later, Kind::Audio, sample(Kind::Audio, 5));
+    interleaver.handle(later, Kind::Audio, first(Kind::Audio, 5));
     assert_eq!(interleaver.poll(later).map(|it| it.kind), Some(Kind::Video));
 }
 

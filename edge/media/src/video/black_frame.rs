@@ -8,11 +8,12 @@ use crate::{Kind, Sample, VideoTrack};
 /// The size of all black frames, in pixels.
 const SIZE: (u32, u32) = (640, 360);
 
-/// H.264, main profile, level 2.2: x264's encoding of one black frame.
+/// H.264, main profile, level 2.2: x264's encoding of one black frame. It announces 20 frames a second: ffmpeg 5 takes a
+/// frame that comes sooner than announced for a discontinuity.
 mod h264 {
     pub const SPS: [u8; 24] = [
         0x67, 0x4d, 0x40, 0x16, 0xdc, 0x0a, 0x02, 0xff, 0x97, 0x01, 0x10, 0x00, 0x00, 0x03, 0x00,
-        0x10, 0x00, 0x00, 0x03, 0x00, 0x20, 0xf1, 0x62, 0xf8,
+        0x10, 0x00, 0x00, 0x03, 0x02, 0x80, 0xf1, 0x62, 0xf8,
     ];
     pub const PPS: [u8; 5] = [0x68, 0xee, 0x0f, 0x2c, 0x80];
     pub const SLICE: [u8; 90] = [

@@ -18,6 +18,9 @@ use crate::{
 /// How often formats without viewers are removed.
 const PRUNE: Duration = Duration::from_secs(1);
 
+/// How often the silence of a static screen is continued.
+const FILL: Duration = Duration::from_millis(100);
+
 pub(super) struct MuxedFeed {
     clock: Clock,
     /// `None` once the feed is closed.
@@ -87,9 +90,12 @@ impl Feed for MuxedFeed {
         let mut handover = pin!(self.streams.admission.wait_for_handover().fuse());
         let mut prune = interval(PRUNE);
         prune.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut fill = interval(FILL);
+        fill.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut interleaver = Interleaver::new(true, true);
         loop {
             let due = interleaver.poll_timeout().map(|at| self.clock.instant(at));
+            let is_screen = self.with(|muxing| muxing.is_screen()) == Some(true);
             tokio::select! {
                 event = reader.next() => match event {
                     Some(event) => self.apply(event, reader.selection(), &mut interleaver),
@@ -97,6 +103,7 @@ impl Feed for MuxedFeed {
                 },
                 () = &mut handover => self.with(Muxing::end_with_group).unwrap_or(()),
                 () = sleep_until_some(due) => {}
+                _ = fill.tick(), if is_screen => self.with(|muxing| muxing.fill(self.clock.now())).unwrap_or(()),
                 _ = prune.tick() => self.with(Muxing::prune).unwrap_or(()),
             }
             self.mux(&mut interleaver);

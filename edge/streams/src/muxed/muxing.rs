@@ -3,7 +3,9 @@
 
 use std::sync::Arc;
 
-use longspan_media::{Catalog, GapFiller, Kind, Sample, Timeline, keep_audio_config, opus};
+use longspan_media::{
+    Catalog, GapFiller, Kind, STOPPED_AFTER, Sample, Timeline, keep_audio_config, opus,
+};
 use longspan_proto::time::Time;
 
 use super::{
@@ -24,6 +26,8 @@ pub(super) struct Muxing {
     timeline: Timeline,
     /// The generation's first video key frame has come.
     started: bool,
+    /// When the newest video frame came.
+    last_video: Time,
     /// No further group of pictures is muxed.
     last_group: bool,
     gop: GopCache,
@@ -48,6 +52,7 @@ impl Muxing {
             gap_filler: GapFiller::new(&Catalog::default()),
             timeline: Timeline::new(),
             started: false,
+            last_video: Time::ZERO,
             last_group: false,
             gop: GopCache::default(),
             outputs: Vec::new(),
@@ -81,6 +86,7 @@ impl Muxing {
         match sample.kind {
             Kind::Video => {
                 let timestamp = sample.timestamp;
+                self.last_video = now;
                 self.mux(now, sample);
                 if self.started {
                     for silence in self.gap_filler.silence_until_video(timestamp) {
@@ -106,6 +112,23 @@ impl Muxing {
                 }
             }
         }
+    }
+
+    /// Whether [`fill`](Muxing::fill) has to be called.
+    pub(super) fn is_screen(&self) -> bool {
+        self.started && self.published.as_ref().is_some_and(|it| it.is_screen)
+    }
+
+    /// Continues the silence of a screen without audio between its frames. Players would stall a second for each.
+    pub(super) fn fill(&mut self, now: Time) {
+        let elapsed = now.saturating_since(self.last_video).as_micros() as u64;
+        for silence in self
+            .gap_filler
+            .silence_after_video(elapsed.min(STOPPED_AFTER))
+        {
+            self.mux(now, silence);
+        }
+        self.wake();
     }
 
     /// Muxes a sample into all formats.

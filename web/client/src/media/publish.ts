@@ -36,6 +36,9 @@ export type PublishEvent =
 /** How often the source's resolution is checked. Tracks have no event for a window that is resized or a phone that is rotated. */
 const RESIZE_CHECK_MS = 1_000;
 
+/** Frames a second. */
+const MIN_SCREEN_RATE = 5;
+
 /** Publishes a stream, failing over between edges automatically until it is closed. */
 export function publish(options: PublishOptions): Publisher { return new Publisher(options); }
 
@@ -112,6 +115,7 @@ export class Publisher extends Emitter<PublishEvent> {
     const isNewContent = content !== this.content;
     this.content = content;
     if (isNewContent) this.sessions?.renew();
+    if (this.tracks.video?.getSettings().displaySurface) keepFramesComing(this.tracks.video);
     await Promise.all(this.connections().map((connection) => this.send(connection)));
     for (const track of before) if (!media.getTracks().includes(track)) track.stop();
     this.emit({ type: "media", media });
@@ -212,6 +216,15 @@ function sizeOf(track: MediaStreamTrack | null): Size {
   const { width, height } = track?.getSettings() ?? {};
   // One layer is right for any size.
   return width && height ? { width, height } : { width: 320, height: 180 };
+}
+
+/** Chromium encodes a static screen once a second, and each HLS part waits for the next frame. Unchanged frames are tiny. */
+function keepFramesComing(screen: MediaStreamTrack): void {
+  const constraints = screen.getConstraints();
+  const { frameRate } = constraints;
+  const range = typeof frameRate === "number" ? { ideal: frameRate } : frameRate;
+  // It fails if the application has set a lower maximum, or the browser has no such constraint.
+  screen.applyConstraints({ ...constraints, frameRate: { min: MIN_SCREEN_RATE, ...range } }).catch(() => {});
 }
 
 function contentOf(track: MediaStreamTrack | null): Content {

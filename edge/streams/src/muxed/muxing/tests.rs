@@ -442,3 +442,30 @@ fn opus_in_mp4_has_no_gap_where_packets_are_missing() {
     let times: Vec<u64> = seen[1..].iter().map(|it| it.timestamp / 1_000).collect();
     assert_eq!(times, [0, 20, 40, 60, 80, 100]);
 }
+
+#[test]
+fn a_static_screen_without_audio_plays_between_its_frames() {
+    let (catalog, samples) = lesson();
+    let catalog = Arc::new(Catalog {
+        tracks: vec![TrackInfo::Video(catalog.video().unwrap().clone())],
+        is_screen: true,
+        ..Catalog::default()
+    });
+    let key_frame = Sample {
+        timestamp: 0,
+        ..samples[keys(&samples)[0]].clone()
+    };
+    let mut watched = Watched::new(&catalog, Format::Mp4);
+    watched.push(&key_frame);
+    let duration = (STOPPED_AFTER as u32).to_be_bytes();
+    assert!(
+        watched.frames[0].bytes[..200]
+            .windows(4)
+            .any(|it| it == duration)
+    );
+    for (now, until) in [(900_000, 900_000), (5_000_000, STOPPED_AFTER)] {
+        watched.muxing.fill(Time::from_micros(now));
+        let silence = read(&watched.ring, &mut watched.cursor);
+        assert!(until - silence.last().unwrap().timestamp < 22_000);
+    }
+}
