@@ -29,10 +29,6 @@ pub async fn list_audit_records(
     let mut records = records.map_err(Failure::unavailable)?;
     for record in &mut records {
         record.change = change(record.at_ms, &record.what);
-        // Earlier releases stored the controller as the creator of tokens and keys.
-        if let Some(owner) = record.what["owner"].as_str().filter(|it| !it.is_empty()) {
-            record.actor = format!("operator {owner}");
-        }
     }
     Ok(Json(records))
 }

@@ -173,6 +173,11 @@ impl GapFiller {
         self.silence_until(timestamp)
     }
 
+    /// The timestamp of the newest video frame.
+    pub fn last_video(&self) -> Option<u64> {
+        self.last_video
+    }
+
     /// Returns silence up to `elapsed` after the newest video frame, if audio is missing.
     pub fn silence_after_video(&mut self, elapsed: u64) -> Vec<Sample> {
         let last_video = self.last_video;

@@ -44,7 +44,7 @@ pub async fn served(backbone: &Backbone, listed: &Names, real: &Real) -> Names {
         // Requests that would change something are invalid, so nothing changes.
         let expected = match (listener, method) {
             ("edge", "POST" | "PATCH") => status == StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            ("edge", "DELETE") => slug == "unknown_session",
+            ("edge", _) if path.ends_with("{session}") => slug == "unknown_session",
             // An unknown id and an unknown path have the same error, but only a known path rejects a method.
             (_, "POST") if status == StatusCode::NOT_FOUND => {
                 ask(Method::GET, &url, token).await.0 == StatusCode::METHOD_NOT_ALLOWED

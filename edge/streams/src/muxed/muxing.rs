@@ -1,10 +1,10 @@
 //! One stream's samples for all viewers at this edge: on one timeline, with video and audio in any case,
 //! and muxed once for each format that somebody watches. Does no I/O and reads no clock.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use longspan_media::{
-    Catalog, GapFiller, Kind, STOPPED_AFTER, Sample, Timeline, keep_audio_config, opus,
+    Catalog, GapFiller, Kind, SPLICE_GAP, STOPPED_AFTER, Sample, Timeline, keep_audio_config, opus,
 };
 use longspan_proto::time::Time;
 
@@ -13,6 +13,9 @@ use super::{
     ring::Limits,
     shared_ring::SharedRing,
 };
+
+/// The pauses that are [bridged](Muxing::bridge), in µs. A camera turns black within them.
+const BRIDGED: Range<u64> = 200_000..10_000_000;
 
 /// The state of a stream, through all its generations.
 #[derive(Debug)]
@@ -87,6 +90,9 @@ impl Muxing {
             Kind::Video => {
                 let timestamp = sample.timestamp;
                 self.last_video = now;
+                if let Some(bridge) = self.bridge(&sample) {
+                    self.mux(now, bridge);
+                }
                 self.mux(now, sample);
                 if self.started {
                     for silence in self.gap_filler.silence_until_video(timestamp) {
@@ -112,6 +118,19 @@ impl Muxing {
                 }
             }
         }
+    }
+
+    /// A copy of a key frame that changes the decoder config after a pause, for the beginning of the pause. mpegts.js
+    /// loses the last frame before such a change, and stalls for good if that one is long.
+    fn bridge(&self, frame: &Sample) -> Option<Sample> {
+        let last = self.gap_filler.last_video()?;
+        let is_new = *frame.config.as_ref()? != self.viewed.as_ref()?.video()?.config;
+        let follows_pause = BRIDGED.contains(&frame.timestamp.saturating_sub(last));
+        (is_new && frame.key && follows_pause).then(|| Sample {
+            timestamp: last + SPLICE_GAP,
+            group_start: None,
+            ..frame.clone()
+        })
     }
 
     /// Whether [`fill`](Muxing::fill) has to be called.
