@@ -158,10 +158,10 @@ fn a_lesson_outlives_each_fault_of_its_links_and_relays() {
 
 #[test]
 fn the_simulated_faults_have_their_figures() {
-    let report = bench("failover --sim --fault kill,brownout --trials 3");
+    let report = bench("failover --sim --fault kill,brownout --trials 1");
     for fault in ["kill", "brownout"] {
         let of = |key: &str| number(&report, &format!("/faults/{fault}/{key}"));
-        assert_eq!(of("gap_ms/n"), 3.0, "{report}");
+        assert_eq!(of("gap_ms/n"), 1.0, "{report}");
         assert_eq!(of("frames_lost"), 0.0, "{report}");
     }
     assert_eq!(

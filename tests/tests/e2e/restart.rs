@@ -136,6 +136,19 @@ async fn the_release_before_is_replaced_one_process_after_the_other() {
     }
     say(&mut new, 1).await;
     hear(&mut old, 1).await;
+    // A busy machine can stall a node until its links count as down. A route table without them would stay in force
+    // until the next controller's grace period ends.
+    eventually("the publisher's links are up", PATIENCE, async || {
+        let links = backbone.api("/api/v1/links").await;
+        let links = links.as_array().expect("a list");
+        let is_up = |from: &str, to: &str| {
+            links
+                .iter()
+                .any(|link| link["from"] == from && link["to"] == to && link["up"] == true)
+        };
+        is_up("hk-edge-1", "hk-relay-1") && is_up("hk-relay-1", "hk-edge-1")
+    })
+    .await;
     replaced.push(replace(&backbone, "controller", "controller-1").await);
     runs_on(&mut viewer, 1_000).await;
     runs_on(&mut near, 1_000).await;
