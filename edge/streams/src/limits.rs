@@ -50,7 +50,7 @@ impl Default for Limits {
             streams: 1_000,
             rooms: 2_000,
             publishers: 500,
-            // About half of the machine: Opus to AAC takes 3 % of a core.
+            // About half of the machine: Opus to AAC takes 3 to 4 % of a core.
             transcodes: 16 * available_parallelism().map_or(1, NonZero::get),
             ring: ring::Limits::default(),
             // In a lecture a late frame is better than none, until the next group is of more use.
