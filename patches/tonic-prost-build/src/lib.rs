@@ -18,7 +18,7 @@ pub struct Builder {
 /// A builder with the default settings.
 pub fn configure() -> Builder {
     let mut config = Config::new();
-    config.type_attribute(".", "#[allow(clippy::all)]");
+    config.type_attribute(".", r#"#[allow(clippy::all, reason = "generated code")]"#);
     // On a platform without a vendored binary, prost-build searches `PATH`.
     if let (None, Ok(protoc)) = (
         env::var_os("PROTOC"),
