@@ -41,7 +41,7 @@ interface Shown {
 export class Stage {
   private readonly tiles = byId("tiles");
   private readonly notice = byId("notice");
-  private readonly sound = byId("unmute");
+  private readonly audioButton = byId("unmute");
   private readonly shown = new Map<string, Shown>();
   private room = "";
   private urls: string[] = [];
@@ -54,7 +54,7 @@ export class Stage {
   emptyText: "nothing" | "quietGroup" = "nothing";
 
   constructor(private readonly events: StageEvents) {
-    this.sound.addEventListener("click", () => {
+    this.audioButton.addEventListener("click", () => {
       this.wasTouched = true;
       this.muted = !this.muted;
     });
@@ -211,14 +211,14 @@ export class Stage {
     if (this.enlarged === stream) this.enlarged = null;
   }
 
-  /** Until somebody touched the page there is no sound: the button says so, and stands out. */
+  /** Browsers play no audio before a user gesture, so the button asks for one. */
   private drawSound(): void {
     const isAsking = this.isMuted && !this.wasTouched;
     const text = isAsking ? t("tapSound") : t("speaker");
-    this.sound.ariaPressed = String(!this.isMuted);
-    this.sound.hidden = ![...this.shown.values()].some(({ viewer }) => viewer !== null);
-    this.sound.className = `${isAsking ? "asking" : ""} ${this.isMuted ? "is-off" : ""}`;
-    if (this.sound.textContent !== text) this.sound.replaceChildren(icon("sound"), element("span", text));
+    this.audioButton.ariaPressed = String(!this.isMuted);
+    this.audioButton.hidden = ![...this.shown.values()].some(({ viewer }) => viewer !== null);
+    this.audioButton.className = `${isAsking ? "asking" : ""} ${this.isMuted ? "is-off" : ""}`;
+    if (this.audioButton.textContent !== text) this.audioButton.replaceChildren(icon("sound"), element("span", text));
   }
 }
 

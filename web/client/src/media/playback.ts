@@ -15,7 +15,7 @@ export interface Playback {
 }
 
 /** How long a stream may have no picture before its sound is played alone: elements wait for a picture otherwise. */
-const PICTURE_MS = 1_500;
+const VIDEO_CHECK_MS = 1_500;
 /** A track that receives packets gets this many times as long. They may be only padding. */
 const PATIENT_CHECKS = 3;
 
@@ -28,14 +28,14 @@ export class StreamPlayback implements Playback {
   constructor(private readonly video: HTMLVideoElement, private readonly stream: MediaStream, private readonly ended: () => void) {
     video.srcObject = stream;
     let checks = 0;
-    this.stopChecks = every(PICTURE_MS, () => {
-      const [picture] = stream.getVideoTracks();
-      if (!picture || video.readyState > 0 || stream.getAudioTracks().length === 0) return this.stopChecks();
-      if (!picture.muted && ++checks < PATIENT_CHECKS) return;
-      stream.removeTrack(picture);
-      this.probe = Object.assign(document.createElement("video"), { muted: true, srcObject: new MediaStream([picture]) });
+    this.stopChecks = every(VIDEO_CHECK_MS, () => {
+      const [videoTrack] = stream.getVideoTracks();
+      if (!videoTrack || video.readyState > 0 || stream.getAudioTracks().length === 0) return this.stopChecks();
+      if (!videoTrack.muted && ++checks < PATIENT_CHECKS) return;
+      stream.removeTrack(videoTrack);
+      this.probe = Object.assign(document.createElement("video"), { muted: true, srcObject: new MediaStream([videoTrack]) });
       this.probe.onloadedmetadata = () => {
-        stream.addTrack(picture);
+        stream.addTrack(videoTrack);
         this.closeProbe();
       };
       // Loads it anew.
