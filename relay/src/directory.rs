@@ -135,6 +135,7 @@ impl NodeInfo {
             draining: self.draining,
             cordoned: self.cordoned,
             drain_left_ms: u32::try_from(self.drain_left.as_millis()).unwrap_or(u32::MAX),
+            nets: Vec::new(),
         }
     }
 

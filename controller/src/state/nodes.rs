@@ -158,6 +158,7 @@ impl State {
             session: lease,
             ttl_ms: self.limits.lease_ttl.as_millis() as u32,
             connection: conn,
+            address: join.caller.address.clone(),
         };
         self.event(Event::NodeJoined {
             node: id.to_string(),

@@ -28,6 +28,7 @@ pub(super) fn status(shared: &Shared) -> NodeStatus {
         policies: of.policies,
         certificate_ends: certificate.ends().as_secs(),
         certificate_late: certificate.late().as_secs(),
+        warnings: Vec::new(),
     }
 }
 

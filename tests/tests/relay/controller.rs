@@ -53,6 +53,7 @@ impl Seen {
             session,
             ttl_ms: 600,
             connection: 1,
+            ..Welcome::default()
         }))
         .await;
         join
