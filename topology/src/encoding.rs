@@ -112,6 +112,7 @@ pub fn encode(routes: &Routes) -> control::Table {
         full: names.full(&routes.full),
         classes_gone: Vec::new(),
         capacities: names.capacities(&BTreeMap::new(), &routes.capacities),
+        cordoned: names.cordoned(&routes.cordoned),
         nodes: names.nodes.list,
         nets: names.nets.list,
     }
@@ -137,6 +138,7 @@ pub fn encode_change(base: &Routes, routes: &Routes) -> control::Table {
         full: names.full(&routes.full),
         classes_gone: removed.map(|class| (*class).into()).collect(),
         capacities: names.capacities(&base.capacities, &routes.capacities),
+        cordoned: names.cordoned(&routes.cordoned),
         nodes: names.nodes.list,
         nets: names.nets.list,
     }
@@ -181,6 +183,8 @@ pub fn decode(message: &control::Table, held: &Routes) -> Result<Routes, DecodeE
     };
     let full = message.full.iter();
     let full = full.map(|link| Ok((names.node(link.from)?, names.node(link.to)?)));
+    let cordoned = message.cordoned.iter();
+    let cordoned = cordoned.map(|link| Ok((names.node(link.from)?, names.net(link.net)?)));
     Ok(Routes {
         version,
         neighbours,
@@ -188,6 +192,7 @@ pub fn decode(message: &control::Table, held: &Routes) -> Result<Routes, DecodeE
         classes,
         full: full.collect::<Result<_, DecodeError>>()?,
         capacities,
+        cordoned: cordoned.collect::<Result<_, DecodeError>>()?,
         ..Routes::default()
     })
 }
@@ -210,13 +215,17 @@ impl NameTable {
         lookup("node", &self.nodes, number)
     }
 
+    fn net(&self, number: u32) -> Result<Net, DecodeError> {
+        lookup("net", &self.nets, number)
+    }
+
     fn nodes(&self, numbers: &[u32]) -> Result<Vec<NodeId>, DecodeError> {
         numbers.iter().map(|number| self.node(*number)).collect()
     }
 
     fn capacities(&self, message: &control::Capacities) -> Result<Capacities, DecodeError> {
         let links = message.links.iter().map(|link| {
-            let net = lookup("net", &self.nets, link.net)?;
+            let net = self.net(link.net)?;
             Ok(((self.node(link.to)?, net), link.bps))
         });
         links.collect()
@@ -248,10 +257,10 @@ impl NameTable {
         let nodes = self.nodes(&message.nodes)?;
         let nets = match &message.nets[..] {
             [] if nodes.is_empty() => Vec::new(),
-            [] => vec![lookup("net", &self.nets, 0)?; nodes.len()],
+            [] => vec![self.net(0)?; nodes.len()],
             nets => nets
                 .iter()
-                .map(|net| lookup("net", &self.nets, *net))
+                .map(|net| self.net(*net))
                 .collect::<Result<_, _>>()?,
         };
         if nets.len() != nodes.len() {
@@ -320,6 +329,14 @@ impl Names {
         let link = |(from, to): &(NodeId, NodeId)| control::FullLink {
             from: self.nodes.number_of(from),
             to: self.nodes.number_of(to),
+        };
+        links.iter().map(link).collect()
+    }
+
+    fn cordoned(&mut self, links: &BTreeSet<(NodeId, Net)>) -> Vec<control::CordonedLink> {
+        let link = |(from, net): &(NodeId, Net)| control::CordonedLink {
+            from: self.nodes.number_of(from),
+            net: self.nets.number_of(net),
         };
         links.iter().map(link).collect()
     }

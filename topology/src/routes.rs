@@ -55,6 +55,9 @@ pub struct Routes {
     /// Capacity of the owner's outgoing links in bit/s, by receiver and net. Where it is missing,
     /// the owner's own configuration applies.
     pub capacities: BTreeMap<(NodeId, Net), u64>,
+    /// Cordoned links to the owner, by sender and net. The owner avoids them when it fails over
+    /// between nets.
+    pub cordoned: BTreeSet<(NodeId, Net)>,
     /// The relays that each edge is attached to, best first.
     pub attached: HashMap<NodeId, Vec<NodeId>>,
 }

@@ -42,6 +42,8 @@ pub(super) struct Network {
     full: BTreeSet<(NodeId, NodeId)>,
     /// Configured capacities in bit/s, by sender, then by receiver and net.
     configured_bps: BTreeMap<NodeId, BTreeMap<(NodeId, Net), u64>>,
+    /// Cordoned links by receiver, then by sender and net.
+    cordoned: BTreeMap<NodeId, BTreeSet<(NodeId, Net)>>,
     /// The graph or the neighbours changed since the last [`update_graph`](Network::update_graph).
     rebuilt: bool,
 }
@@ -114,6 +116,22 @@ impl Network {
         is_changed
     }
 
+    /// Updates which links from one node to another are cordoned. Returns whether that changed.
+    fn update_cordons(&mut self, from: &NodeId, to: &NodeId) -> bool {
+        if self.overrides.links.is_empty() && self.cordoned.is_empty() {
+            return false;
+        }
+        let cordoned = self.cordoned.entry(to.clone()).or_default();
+        let mut is_changed = false;
+        for net in self.links.nets(from, to) {
+            is_changed |= match self.overrides.link(from, to, &net).cordoned {
+                true => cordoned.insert((from.clone(), net)),
+                false => cordoned.remove(&(from.clone(), net)),
+            };
+        }
+        is_changed
+    }
+
     /// Returns whether anything changed.
     pub fn set_overrides(&mut self, overrides: Overrides) -> bool {
         if self.overrides == overrides {
@@ -174,6 +192,7 @@ impl Network {
         self.members = sorted;
         self.links.mark_all_changed();
         self.configured_bps.clear();
+        self.cordoned.clear();
         self.rebuilt = true;
         Some(std::mem::replace(&mut self.graph, graph))
     }
@@ -268,6 +287,7 @@ impl Network {
                 continue;
             };
             changes.affects_all_tables |= self.update_capacity(&from, &to);
+            changes.affects_all_tables |= self.update_cordons(&from, &to);
             if sender >= self.graph.relay_count() {
                 continue;
             }
@@ -314,6 +334,7 @@ impl Network {
             classes: (1..).zip(classes).collect(),
             full: BTreeSet::new(),
             capacities: self.configured_bps.get(me).cloned().unwrap_or_default(),
+            cordoned: self.cordoned.get(me).cloned().unwrap_or_default(),
         };
         table.full = self.full_among(me, &table);
         table

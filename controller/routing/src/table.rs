@@ -24,6 +24,8 @@ pub struct Table {
     pub full: BTreeSet<(NodeId, NodeId)>,
     /// Configured capacities of the node's outgoing links in bit/s, by receiver and net.
     pub capacities: BTreeMap<(NodeId, Net), u64>,
+    /// Cordoned links to the node, by sender and net.
+    pub cordoned: BTreeSet<(NodeId, Net)>,
 }
 
 /// The paths to each relay, best first.
@@ -64,6 +66,7 @@ impl Table {
             classes: self.classes.clone(),
             full: self.full.clone(),
             capacities: self.capacities.clone(),
+            cordoned: self.cordoned.clone(),
             ..Routes::default()
         }
     }
@@ -77,6 +80,7 @@ impl From<Routes> for Table {
             classes: routes.classes,
             full: routes.full,
             capacities: routes.capacities,
+            cordoned: routes.cordoned,
         }
     }
 }

@@ -166,6 +166,7 @@ fn any_table(n: u64) -> impl Strategy<Value = Routes> {
             paths,
             classes,
             full,
+            cordoned: capacities.keys().skip(1).cloned().collect(),
             capacities,
             ..Routes::default()
         },
