@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use longspan_api::{Delivery, Link, LinkMetrics, LinkRequest};
+use longspan_api::{Delivery, Link, LinkMetrics, LinkRequest, LinkState, Transport};
 use longspan_command::{
     Context, Failure, Outcome, Watch,
     failure::hint,
@@ -16,12 +16,19 @@ use serde_json::Value;
 
 use super::{
     cost::{Cost, tenths},
-    overrides::{self, Reason, Ttl, change},
+    overrides::{self, Intent, Ttl, change},
 };
+
+/// The packet loss that viewers notice on a long link. As in the dashboard.
+const LOSSY: f64 = 0.02;
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// List links with their measurements, one row per direction
+    /// List links with their measurements, one row per direction and network
+    ///
+    /// STATE is ok, lossy, congested or policed, followed by "overloaded" if paths avoid the link and "tcp" if it
+    /// uses the fallback transport. LOSS % covers the last 60 s. CAPACITY is in Mbit/s; ~ marks an estimate below
+    /// the configured capacity.
     Ls(Watch),
     /// Show the details of one direction of a link
     Show {
@@ -35,41 +42,41 @@ pub enum Verb {
         #[command(flatten)]
         watch: Watch,
     },
-    /// Cordon one direction of a link so that routes avoid it
+    /// Cordon the links between two nodes or regions so that routes avoid them
     ///
     /// The controller leaves the link out of all route tables. This is not a firewall: a node that has no other
     /// path still tries its connected neighbours as a last resort, also over a cordoned link, and an edge still
     /// sends the streams published there to the relays it is attached to. To keep a room's media out of a country,
     /// use `room policy --residency`. To keep the link in the route tables as a backup, use `link cost --add`.
     ///
-    /// The opposite direction needs its own cordon.
+    /// A region includes the nodes that join it later.
     Cordon {
         #[command(flatten)]
         ends: Ends,
         #[command(flatten)]
-        why: Reason,
+        why: Intent,
         #[command(flatten)]
         ttl: Ttl,
     },
-    /// Uncordon one direction of a link so that routes can use it
+    /// Uncordon the links between two nodes or regions so that routes can use them
     Uncordon {
         #[command(flatten)]
         ends: Ends,
         #[command(flatten)]
-        why: Reason,
+        why: Intent,
     },
-    /// Raise or lower the routing cost of one direction of a link
+    /// Raise or lower the routing cost of the links between two nodes or regions
     Cost {
         #[command(flatten)]
         ends: Ends,
         #[command(flatten)]
         cost: Amount,
         #[command(flatten)]
-        why: Reason,
+        why: Intent,
         #[command(flatten)]
         ttl: Ttl,
     },
-    /// Set the price per GB of one direction of a link
+    /// Set the price per GB of the links between two nodes or regions
     ///
     /// The cheapest path within a room's latency budget is chosen.
     Price {
@@ -78,19 +85,22 @@ pub enum Verb {
         #[command(flatten)]
         price: PerGb,
         #[command(flatten)]
-        why: Reason,
+        why: Intent,
         #[command(flatten)]
         ttl: Ttl,
     },
 }
 
-/// A link, in one direction.
+/// The links from one node or region to another.
 #[derive(Debug, Args)]
 pub struct Ends {
-    /// The sending node
+    /// The sending node or region (region:NAME if a node has the same name)
     from: String,
-    /// The receiving node
+    /// The receiving node or region
     to: String,
+    /// Apply to both directions
+    #[arg(long)]
+    both: bool,
     /// The network [default: all]
     #[arg(long)]
     net: Option<String>,
@@ -124,13 +134,14 @@ pub struct PerGb {
 }
 
 pub async fn run(verb: Verb, context: &Context) -> Outcome {
-    let set = async |ends: Ends, operation, why: Reason, values: LinkRequest, result| {
+    let set = async |ends: Ends, operation, why: Intent, values: LinkRequest, result| {
         let (from, to) = (escape(&ends.from), escape(&ends.to));
-        let (reason, owner, net) = (Some(why.reason), why.owner.name(), ends.net);
         let body = LinkRequest {
-            reason,
-            owner,
-            net,
+            reason: why.reason,
+            owner: why.owner.name(),
+            dry_run: why.dry_run,
+            net: ends.net,
+            both: ends.both,
             ..values
         };
         change(
@@ -214,8 +225,31 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
 }
 
 /// A line on how frames are sent over a link, and why.
-pub fn delivery_text(from: &str, to: &str, Delivery { mode, why }: &Delivery) -> String {
-    format!("{from} → {to} uses {mode}: {why}\n")
+pub fn delivery_text(from: &str, to: &str, net: &str, Delivery { mode, why }: &Delivery) -> String {
+    format!(
+        "{from} → {} uses {mode}: {why}\n",
+        output::with_net(to, net)
+    )
+}
+
+/// The state of a link that is up. For older nodes, which report none, it follows from the packet loss.
+pub fn state(link: &LinkMetrics) -> LinkState {
+    match &link.state {
+        Some(state) => state.clone(),
+        None if link.loss >= Some(LOSSY) => LinkState::Lossy,
+        None => LinkState::Ok,
+    }
+}
+
+/// The state with what else is unusual, such as `policed,overloaded`.
+fn condition(link: &LinkMetrics) -> Option<String> {
+    let overloaded = if link.overloaded { ",overloaded" } else { "" };
+    let tcp = if link.transport == Some(Transport::Tcp) {
+        ",tcp"
+    } else {
+        ""
+    };
+    link.up.then(|| format!("{}{overloaded}{tcp}", state(link)))
 }
 
 /// The parts are jitter, repair, hop and added.
@@ -241,6 +275,7 @@ fn list(links: Vec<Link>) -> String {
         "TO" => link.to,
         "NET" => link.net,
         "UP" => link.up,
+        "STATE" => condition(link),
         "RTT MS" => link.rtt_ms.map(tenths),
         "COST MS" => cost.map(|cost| cost.total),
         "DELAY" => cost.map(|cost| cost.delay),
@@ -250,14 +285,17 @@ fn list(links: Vec<Link>) -> String {
         "ADDED" => cost.map(|cost| cost.parts[3]),
         "LOSS %" => link.loss.map(percent),
         "MBIT/S" => link.rate_mbps,
-        "CAPACITY" => link.capacity_mbps,
+        "CAPACITY" => match link.effective_mbps() {
+            mbps if mbps < link.capacity_mbps => format!("~{mbps:.1}"),
+            mbps => output::text(&mbps),
+        },
         "PRICE/GB" => link.price,
         "DELIVERY" => link.delivery.as_ref().map(|it| &it.mode),
         "OVERRIDE" => output::join(set.iter().map(|it| overrides::summary(&it.effect, "")), ", "),
     };
     let notes = links.iter().filter_map(|Link { link, .. }| {
         let delivery = link.delivery.as_ref().filter(|it| it.mode != "streams")?;
-        Some(delivery_text(&link.from, &link.to, delivery))
+        Some(delivery_text(&link.from, &link.to, &link.net, delivery))
     });
     match notes.collect::<String>() {
         notes if notes.is_empty() => table,
@@ -274,12 +312,19 @@ fn show(
 ) -> String {
     let ms = |ms: Option<f64>| ms.map(|ms| format!("{} ms", tenths(ms)));
     let cost = cost(&link);
-    let state = if link.up { "up" } else { "down" };
+    let up = if link.up { "up" } else { "down" };
+    let window = if link.state.is_some() {
+        " (last 60 s)"
+    } else {
+        ""
+    };
     fields! {
         "From" => link.from,
         "To" => link.to,
         "Network" => link.net,
-        "State" => format!("{state} since {}", output::utc_time(since_ms)),
+        "State" => format!("{up} since {}", output::utc_time(since_ms)),
+        "Condition" => link.up.then(|| state(&link)),
+        "Transport" => link.transport,
         "Neighbours" => link.neighbours,
         "RTT" => ms(link.rtt_ms),
         "Baseline RTT" => ms(link.usual_rtt_ms),
@@ -289,10 +334,12 @@ fn show(
         "  Repair" => ms(link.repair_ms),
         "  Hop" => ms(link.hop_ms),
         "  Added" => ms(link.operator_ms),
-        "Packet loss" => link.loss.map(|loss| format!("{} %", percent(loss))),
+        "Packet loss" => link.loss.map(|loss| format!("{} %{window}", percent(loss))),
         "Bitrate" => format!("{} Mbit/s", output::text(&link.rate_mbps)),
         "Capacity" => format!("{} Mbit/s", link.capacity_mbps),
+        "Estimated capacity" => link.estimated_mbps.map(|mbps| format!("{mbps:.1} Mbit/s")),
         "Near capacity" => link.full,
+        "Overloaded" => link.overloaded,
         "Price/GB" => link.price,
         "Delivery" => link.delivery.as_ref().map(|it| format!("{}: {}", it.mode, it.why)),
         "Overrides" => output::join(overrides.iter().map(overrides::details), "; "),

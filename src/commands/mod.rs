@@ -4,6 +4,7 @@ mod audit;
 mod configs;
 mod cost;
 mod drain;
+mod dry_run;
 mod event_text;
 mod events;
 mod globals;

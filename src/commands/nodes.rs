@@ -11,7 +11,7 @@ use longspan_command::{
 
 use super::{
     drain,
-    overrides::{self, Owner, Reason, Ttl, change},
+    overrides::{self, Intent, Owner, Reason, Ttl, change},
 };
 
 #[derive(Debug, Subcommand)]
@@ -25,20 +25,18 @@ pub enum Verb {
         #[command(flatten)]
         watch: Watch,
     },
-    /// Cordon a node so that routes avoid the relay, or new users avoid the edge
+    /// Cordon a node or a region so that routes avoid its relays, and new users avoid its edges
     Cordon {
-        /// The relay or edge
-        id: String,
         #[command(flatten)]
-        why: Reason,
+        target: Overridden,
         #[command(flatten)]
         ttl: Ttl,
     },
-    /// Uncordon a node so that it takes new traffic
-    Uncordon(Target),
+    /// Uncordon a node or a region so that it takes new traffic
+    Uncordon(Overridden),
     Drain(drain::Drain),
-    /// Cancel a drain so that the node takes traffic again
-    Undrain(Target),
+    /// Cancel a drain so that the node or region takes traffic again
+    Undrain(Overridden),
     /// Revoke the certificates of a stolen or retired node so that it cannot connect
     Revoke(Target),
     /// Accept a revoked node's certificates again
@@ -63,20 +61,49 @@ pub struct Target {
     why: Reason,
 }
 
+#[derive(Debug, clap::Args)]
+pub struct Overridden {
+    #[command(flatten)]
+    scope: Scope,
+    #[command(flatten)]
+    why: Intent,
+}
+
+/// A node or a region.
+#[derive(Debug, clap::Args)]
+#[group(required = true, multiple = false)]
+pub struct Scope {
+    /// The relay or edge
+    pub id: Option<String>,
+    /// All nodes of this region, including those that join later
+    #[arg(long)]
+    pub region: Option<String>,
+}
+
+impl Scope {
+    pub fn path(&self, below: &str) -> String {
+        let region = self
+            .region
+            .as_ref()
+            .map(|region| format!("region:{region}"));
+        path(&region.or(self.id.clone()).unwrap_or_default(), below)
+    }
+}
+
 fn path(id: &str, below: &str) -> String {
     format!("/nodes/{}{below}", escape(id))
 }
 
 pub async fn run(verb: Verb, context: &Context) -> Outcome {
-    let set = async |id: &str, operation, why: Reason, ttl_s, result| {
-        let (reason, owner) = (Some(why.reason), why.owner.name());
+    let set = async |Overridden { scope, why }, operation, ttl_s, result| {
         let body = NodeRequest {
-            reason,
-            owner,
+            reason: why.reason,
+            owner: why.owner.name(),
+            dry_run: why.dry_run,
             ttl_s,
             ..NodeRequest::default()
         };
-        change(context, &path(id, operation), &body, result).await
+        change(context, &scope.path(operation), &body, result).await
     };
     let membership = async |id: &str, operation, why: Reason, result| {
         let (reason, owner) = (why.reason, why.owner.name());
@@ -86,10 +113,10 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
     match verb {
         Verb::Ls(watch) => context.show("/nodes", watch, list).await,
         Verb::Show { id, watch } => context.show(&path(&id, ""), watch, show).await,
-        Verb::Cordon { id, why, ttl } => set(&id, "/cordon", why, ttl.seconds(), "cordoned").await,
-        Verb::Uncordon(it) => set(&it.id, "/uncordon", it.why, None, "uncordoned").await,
+        Verb::Cordon { target, ttl } => set(target, "/cordon", ttl.seconds(), "cordoned").await,
+        Verb::Uncordon(it) => set(it, "/uncordon", None, "uncordoned").await,
         Verb::Drain(drain) => drain::run(drain, context).await,
-        Verb::Undrain(it) => set(&it.id, "/undrain", it.why, None, "undrained").await,
+        Verb::Undrain(it) => set(it, "/undrain", None, "undrained").await,
         Verb::Revoke(it) => membership(&it.id, "/revoke", it.why, "revoked").await,
         Verb::Unrevoke(it) => membership(&it.id, "/unrevoke", it.why, "unrevoked").await,
         Verb::Rm { id, reason, owner } => {
@@ -104,6 +131,12 @@ pub fn state(node: &Node) -> String {
         (NodeState::Down, Some(since)) => format!("down since {}", utc_time(since)),
         (state, _) => state.to_string(),
     }
+}
+
+/// The warnings of a node. Those of one that is down are out of date.
+pub fn warnings(node: &Node) -> &[String] {
+    let status = node.status.as_ref().filter(|_| node.up);
+    status.map_or(&[], |status| &status.warnings)
 }
 
 fn list(nodes: Vec<Node>) -> String {
@@ -122,7 +155,7 @@ fn list(nodes: Vec<Node>) -> String {
 }
 
 fn show(node: Node) -> String {
-    let (info, status) = (&node.info, node.status);
+    let (info, status) = (&node.info, node.status.as_ref());
     let expires = status.and_then(|status| status.certificate);
     let revoked = node
         .revoked
@@ -133,10 +166,18 @@ fn show(node: Node) -> String {
         .groups
         .iter()
         .map(|it| format!("{} ({})", it.group, it.role));
+    let nets = info.nets.iter().map(|it| {
+        let transports = if it.tcp { "UDP, TCP" } else { "UDP" };
+        match &it.addresses[..] {
+            [] => format!("{} dials only ({transports})", it.net),
+            addresses => format!("{} at {} ({transports})", it.net, addresses.join(", ")),
+        }
+    });
     fields! {
         "ID" => info.id,
         "Role" => info.role,
         "State" => state(&node),
+        "Warnings" => warnings(&node).join("; "),
         "Override" => node.set.as_ref().map(overrides::details),
         "Revoked" => revoked,
         "Version" => info.version,
@@ -147,6 +188,8 @@ fn show(node: Node) -> String {
         "Country" => info.country,
         "Coordinates" => [info.lat, info.lon],
         "QUIC" => info.quic,
+        "Networks" => output::join(nets, "; "),
+        "Connects from" => node.session_ip,
         "HTTP" => info.http,
         "RTMP" => info.rtmp,
         "Admin" => info.admin,

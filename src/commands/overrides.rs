@@ -3,13 +3,15 @@
 use std::{env, time::Duration};
 
 use clap::{Args, Subcommand};
-use longspan_api::{Change, ListedOverride, OverrideEffect, OverrideKind};
+use longspan_api::{Change, ListedOverride, OverrideEffect, OverrideKind, OverrideResult};
 use longspan_command::{
     Context, Outcome, Watch,
     output::{self, utc_time},
     table,
 };
 use serde::Serialize;
+
+use super::dry_run;
 
 /// The options for the audit record of a change.
 #[derive(Debug, Args)]
@@ -19,6 +21,19 @@ pub struct Reason {
     pub reason: String,
     #[command(flatten)]
     pub owner: Owner,
+}
+
+/// The options of a request for an override, which may be a dry run.
+#[derive(Debug, Args)]
+pub struct Intent {
+    /// Reason for the audit log
+    #[arg(long, value_name = "TEXT", required_unless_present = "dry_run")]
+    pub reason: Option<String>,
+    #[command(flatten)]
+    pub owner: Owner,
+    /// Show what would move, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 /// The option for the operator who makes a change.
@@ -58,12 +73,15 @@ impl Ttl {
     }
 }
 
-/// Requests a change and prints its `result`, such as "cordoned".
+/// Requests a change and prints its `result`, such as "cordoned", or the preview of a dry run.
 pub async fn change(context: &Context, path: &str, body: &impl Serialize, result: &str) -> Outcome {
     let json = context.api()?.send(path, body).await?;
-    output::show(context.format, &json, |Change { target, changed }| {
-        let note = if changed { "" } else { " (no change)" };
-        format!("{target}: {result}{note}\n")
+    output::show(context.format, &json, |answer| match answer {
+        OverrideResult::Applied(Change { target, changed }) => {
+            let note = if changed { "" } else { " (no change)" };
+            format!("{target}: {result}{note}\n")
+        }
+        planned => dry_run::text(planned),
     })
 }
 

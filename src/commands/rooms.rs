@@ -183,8 +183,8 @@ fn trace(trace: RoomTrace) -> String {
         "TRACKS" => tracks,
         "ACTUAL PATH" => path,
         "ROUTE TABLE" => match edge.verdict {
-            Verdict::MatchesTable => "same".to_owned(),
-            _ => join_path(&edge.table),
+            Verdict::MatchesTable if edge.table_nets.is_empty() => "same".to_owned(),
+            _ => output::join_path_over(&edge.table, &edge.table_nets),
         },
     }
 }

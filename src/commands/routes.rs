@@ -2,19 +2,19 @@
 
 use clap::Subcommand;
 use longspan_api::{
-    Candidate, Explained, LinkCost, PinRequest, RoomExplanation, RouteTable, Switch,
+    Candidate, Explained, LinkCost, PinRequest, RoomExplanation, RouteTable, Switch, hop_nets,
 };
 use longspan_command::{
     Context, Outcome, Watch,
     http::escape,
-    output::{self, frame_path},
+    output::{self, frame_path, frame_path_over},
     table,
 };
 
 use super::{
     cost::{Cost, tenths},
     links::delivery_text,
-    overrides::{Reason, Ttl, change},
+    overrides::{Intent, Ttl, change},
 };
 
 /// How many ruled out paths are shown.
@@ -39,7 +39,7 @@ pub enum Verb {
         #[arg(long, value_name = "RELAY,…", value_delimiter = ',')]
         via: Vec<String>,
         #[command(flatten)]
-        why: Reason,
+        why: Intent,
         #[command(flatten)]
         ttl: Ttl,
     },
@@ -50,7 +50,7 @@ pub enum Verb {
         /// The relay that frames come from
         to: String,
         #[command(flatten)]
-        why: Reason,
+        why: Intent,
     },
     /// Explain the paths of a room's streams: candidates, costs, constraints and recent changes
     Explain {
@@ -68,8 +68,9 @@ pub enum Verb {
 }
 
 pub async fn run(verb: Verb, context: &Context) -> Outcome {
-    let request = |from, to, why: Reason| PinRequest {
-        reason: Some(why.reason),
+    let request = |from, to, why: Intent| PinRequest {
+        reason: why.reason,
+        dry_run: why.dry_run,
         owner: why.owner.name(),
         from,
         to,
@@ -129,7 +130,10 @@ fn route_table(
     let paths = table! { (from, path) in paths;
         "FROM" => from,
         "COST MS" => tenths(path.cost_ms),
-        "PATH" => frame_path(&path.nodes, &node),
+        "PATH" => {
+            let hops = path.nodes.iter().zip(&path.nets);
+            frame_path_over(&path.nodes, &node, &hop_nets(hops.map(|(node, net)| (&**node, &**net))))
+        },
     };
     format!("{node}, route table {version}\n\n{paths}")
 }
@@ -169,7 +173,7 @@ fn candidates(why: &Explained) -> String {
         "ADDED" => cost.parts[3],
         "STANDBY" => cost.parts[4],
         "PRICE/GB" => sum(path, |link| link.price),
-        "PATH" => frame_path(&path.nodes, &why.from),
+        "PATH" => frame_path_over(&path.nodes, &why.from, &path.nets()),
         "WHY NOT USED" => path.not_taken,
     }
 }
@@ -199,7 +203,12 @@ fn deliveries(why: &Explained) -> String {
         let to = at
             .checked_sub(1)
             .map_or(&why.from, |before| &links[before].node);
-        Some(delivery_text(&link.node, to, link.delivery.as_ref()?))
+        Some(delivery_text(
+            &link.node,
+            to,
+            &link.net,
+            link.delivery.as_ref()?,
+        ))
     };
     links.iter().enumerate().rev().filter_map(line).collect()
 }

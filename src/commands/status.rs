@@ -1,7 +1,8 @@
 //! `longspan status`
 
 use longspan_api::{
-    Controller, Controllers, Group, GroupState, Link, Node, NodeState, OverrideKind, Role, Room,
+    Controller, Controllers, Group, GroupState, Link, LinkState, Node, NodeState, OverrideKind,
+    Role, Room, Transport,
 };
 use longspan_command::{
     Context, Format, Outcome, Watch,
@@ -14,17 +15,17 @@ use longspan_command::{
 use serde::Serialize;
 use serde_json::json;
 
-use super::{nodes, overrides};
+use super::{cost::tenths, links, nodes, overrides};
 
-/// The packet loss that viewers notice on a long link, and that at which streams leave it. As in the dashboard.
-const LOSS_WARNING: f64 = 0.02;
+/// The packet loss at which streams leave a link. As in the dashboard.
 const LOSS_CRITICAL: f64 = 0.1;
 /// With the summary, this many fit in a terminal of 24 lines.
 const MAX_PROBLEMS: usize = 15;
 
 /// Show the health of the backbone and what needs attention
 ///
-/// Summarizes controllers, nodes, links and rooms. Exits with 1 if no leader responds.
+/// Summarizes controllers, nodes, links and rooms. Packet loss covers the last 60 s. Exits with 1 if no leader
+/// responds.
 #[derive(Debug, clap::Args)]
 pub struct Options {
     #[command(flatten)]
@@ -175,8 +176,10 @@ impl Status {
 
     fn check_node(&mut self, node: &Node) {
         let object = format!("node {}", node.info.id);
+        let is_cut_off = node.state == NodeState::Down && node.links_up;
         let severity = match node.state {
             NodeState::Up => None,
+            _ if is_cut_off => Some(Severity::Warning),
             // A node that was cordoned or drained is down for maintenance.
             NodeState::Down if node.set.is_none() => Some(Severity::Critical),
             NodeState::Down | NodeState::Other(_) => Some(Severity::Warning),
@@ -187,11 +190,14 @@ impl Status {
                 .set
                 .as_ref()
                 .map(|set| format!(" ({}: {})", set.owner, set.reason));
-            self.report(
-                severity,
-                &object,
-                nodes::state(node) + &reason.unwrap_or_default(),
-            );
+            let state = match is_cut_off {
+                true => "cannot reach the controllers, but still forwards".to_owned(),
+                false => nodes::state(node),
+            };
+            self.report(severity, &object, state + &reason.unwrap_or_default());
+        }
+        for warning in nodes::warnings(node) {
+            self.report(Severity::Warning, &object, warning.clone());
         }
         if let Some(warning) = &node.certificate {
             self.report(Severity::Warning, &object, format!("certificate {warning}"));
@@ -208,10 +214,8 @@ impl Status {
     }
 
     fn check_link(&mut self, link: &Link) {
-        let mut object = format!("link {} → {}", link.link.from, link.link.to);
-        if *link.link.net != *"internet" {
-            object += &format!(" ({})", link.link.net);
-        }
+        let to = output::with_net(&link.link.to, &link.link.net);
+        let object = format!("link {} → {to}", link.link.from);
         let mut set = link.overrides.iter();
         if let Some(cordon) = set.find(|set| set.effect.kind == OverrideKind::Cordon) {
             self.report(Severity::Info, &object, overrides::details(cordon));
@@ -287,26 +291,33 @@ impl Status {
 }
 
 fn link_fault(Link { link, since_ms, .. }: &Link) -> Option<(Severity, String)> {
-    let loss = link.loss.unwrap_or_default();
     if !link.up {
-        Some((
+        return Some((
             Severity::Critical,
             format!("down since {}", utc_time(*since_ms)),
-        ))
-    } else if loss >= LOSS_WARNING {
-        let severity = if loss >= LOSS_CRITICAL {
-            Severity::Critical
-        } else {
-            Severity::Warning
-        };
-        Some((severity, format!("{} % packet loss", percent(loss))))
-    } else if link.full {
-        let (rate, capacity) = (link.rate_mbps, link.capacity_mbps);
-        Some((
-            Severity::Warning,
-            format!("near capacity: {rate:.1} of {capacity} Mbit/s"),
-        ))
-    } else {
-        None
+        ));
     }
+    let (state, loss) = (links::state(link), link.loss.unwrap_or_default());
+    let load = format!(
+        "{:.1} of {} Mbit/s",
+        link.rate_mbps,
+        tenths(link.effective_mbps())
+    );
+    let fault = match state {
+        LinkState::Ok if link.full && !link.overloaded => Some(format!("near capacity: {load}")),
+        LinkState::Ok => None,
+        LinkState::Lossy => Some(format!("{} % packet loss", percent(loss))),
+        _ => Some(format!("{state}: {load}")),
+    };
+    let overloaded = link
+        .overloaded
+        .then(|| "overloaded, so paths avoid it".to_owned());
+    let is_tcp = link.transport == Some(Transport::Tcp);
+    let tcp = is_tcp.then(|| "uses TCP: UDP is blocked or performs worse".to_owned());
+    let faults: Vec<String> = [fault, overloaded, tcp].into_iter().flatten().collect();
+    let severity = match state {
+        LinkState::Lossy if loss >= LOSS_CRITICAL => Severity::Critical,
+        _ => Severity::Warning,
+    };
+    (!faults.is_empty()).then(|| (severity, faults.join("; ")))
 }

@@ -12,7 +12,7 @@ pub enum Sort {
     /// Highest load first
     #[default]
     Load,
-    /// Problems first: down, drained or packet loss
+    /// Problems first: down, drained or packet loss (last 60 s)
     Trouble,
     /// Alphabetical
     Name,
@@ -144,13 +144,13 @@ impl Snapshot {
                 NodeState::Down => 2,
                 _ => 1,
             },
-            load: node.status.map_or(0, |it| it.subscriptions.into()),
+            load: node.status.as_ref().map_or(0, |it| it.subscriptions.into()),
             cells: vec![
                 cut(&node.info.id, NAME),
                 node.info.role.to_string(),
                 node.state.to_string(),
-                text(&node.status.map(|it| it.tracks)),
-                text(&node.status.map(|it| it.subscriptions)),
+                text(&node.status.as_ref().map(|it| it.tracks)),
+                text(&node.status.as_ref().map(|it| it.subscriptions)),
                 node.load.viewers.to_string(),
                 node.load.members.to_string(),
             ],
@@ -174,13 +174,13 @@ impl Snapshot {
                 load: (link.rate_mbps * 1_000.0) as u64,
                 cells: vec![
                     cut(&link.from, NAME),
-                    cut(&link.to, NAME),
+                    cut(&output::with_net(&link.to, &link.net), NAME),
                     rtt,
                     loss,
                     format!("{:.1}", link.rate_mbps),
                     format!(
                         "{:.0}",
-                        100.0 * link.rate_mbps / link.capacity_mbps.max(0.001)
+                        100.0 * link.rate_mbps / link.effective_mbps().max(0.001)
                     ),
                 ],
             }

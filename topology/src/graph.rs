@@ -91,6 +91,8 @@ pub struct Weight {
     pub price: u32,
     /// Its load is above the limit: new tracks take it only if there is no other path.
     pub full: bool,
+    /// It could not carry its load: paths leave it. It is `full` too.
+    pub overloaded: bool,
     /// No path may take it.
     pub cordoned: bool,
 }
@@ -111,6 +113,7 @@ impl Weight {
             offset_us: cost::offset(metrics),
             price: 0,
             full: false,
+            overloaded: false,
             cordoned: false,
         }
     }

@@ -34,6 +34,8 @@ pub enum Verdict {
     },
     /// The present path crosses a draining node, so the path moves while both work.
     Drained,
+    /// A link on the present path could not carry its load: move at once.
+    Overloaded,
     /// An operator pinned the other path.
     Pinned,
     /// Kept: the gain is too small.

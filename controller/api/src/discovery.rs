@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::Role;
+use crate::{NodeNet, Role};
 
 /// The controllers, as seen by the one that responds.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -49,6 +49,11 @@ pub struct RelayAddresses {
     pub up: bool,
     /// The addresses of its QUIC listener.
     pub quic: Vec<String>,
+    /// The networks it is on. Empty for an older relay, which is on `internet` at `quic`.
+    #[serde(default)]
+    pub nets: Vec<NodeNet>,
+    /// The IP address from which its session comes. Null if it is down.
+    pub session_ip: Option<String>,
 }
 
 /// A target group in the format of Prometheus HTTP service discovery.

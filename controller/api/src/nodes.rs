@@ -1,6 +1,9 @@
 //! Relays and edges.
 
-use longspan_proto::{ids::NodeId, text::hex};
+use longspan_proto::{
+    ids::{Net, NodeId},
+    text::hex,
+};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -14,9 +17,14 @@ pub struct Node {
     pub info: NodeInfo,
     /// Whether it has a session with the leader.
     pub up: bool,
+    /// The IP address from which its session comes. Null if it is down.
+    pub session_ip: Option<String>,
+    /// Whether another node reports a link from it as up. If so, it forwards even without a session.
+    #[serde(default)]
+    pub links_up: bool,
     /// Its state.
     pub state: NodeState,
-    /// The cordon or drain in effect.
+    /// The cordon or drain in effect: its own, or its region's.
     #[serde(rename = "override")]
     pub set: Option<Override>,
     /// Its load, as last reported.
@@ -73,6 +81,9 @@ pub struct NodeInfo {
     pub lon: f64,
     /// The addresses of its QUIC listener, in order of preference.
     pub quic: Vec<String>,
+    /// The networks it is on. Empty for an older node, which is on `internet` at `quic`.
+    #[serde(default)]
+    pub nets: Vec<NodeNet>,
     /// An edge's public HTTP URL.
     pub http: String,
     /// An edge's public RTMP URL.
@@ -84,6 +95,19 @@ pub struct NodeInfo {
     /// The relays an edge is attached to, the primary first.
     #[schema(value_type = Vec<String>)]
     pub attached: Vec<NodeId>,
+}
+
+/// A node on one network.
+// Also part of the stored record `nodes/{id}`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NodeNet {
+    /// The network's name.
+    #[schema(value_type = String)]
+    pub net: Net,
+    /// Its addresses as `host:port` or `ip:port`, in order of preference. Empty if it only dials.
+    pub addresses: Vec<String>,
+    /// Whether it supports the TCP transport, on the same ports.
+    pub tcp: bool,
 }
 
 string_enum! {
@@ -117,7 +141,7 @@ string_enum! {
 }
 
 /// A node's load.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeStatus {
     /// Subscriptions it serves.
     pub subscriptions: u32,
@@ -129,6 +153,9 @@ pub struct NodeStatus {
     pub edges: u32,
     /// The validity of its certificate, if reported.
     pub certificate: Option<CertificateTimes>,
+    /// Conditions that need attention, as in its `/readyz`.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 /// The validity of a certificate.

@@ -4,12 +4,12 @@ use longspan_proto::ids::{NodeId, Stream};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{ClientCounts, NodeGroup, NodeStatus};
+use crate::{ClientCounts, HopNets, NodeGroup, NodeStatus};
 
 /// An override with its target.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ListedOverride {
-    /// The node, link or path, as text.
+    /// The node, region, link or path, as text.
     pub target: String,
     /// The override.
     #[serde(flatten)]
@@ -73,7 +73,7 @@ string_enum! {
     }
 }
 
-/// Sets or removes an override of a node.
+/// Sets or removes an override of a node or a region.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NodeRequest {
@@ -93,7 +93,7 @@ pub struct NodeRequest {
     pub force: bool,
 }
 
-/// Sets or removes an override of one direction of a link.
+/// Sets or removes an override of the links from one node or region to another.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LinkRequest {
@@ -108,6 +108,9 @@ pub struct LinkRequest {
     pub dry_run: bool,
     /// The network. Default: all.
     pub net: Option<String>,
+    /// Apply to the opposite direction too, in one transaction.
+    #[serde(default)]
+    pub both: bool,
     /// Only for `cost`: added to the measured cost, 0 to 10000.
     pub added_ms: Option<f64>,
     /// Only for `cost`: multiplies the measured cost, 0.1 to 100.
@@ -141,7 +144,7 @@ pub struct PinRequest {
 /// The result of a change.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Change {
-    /// The node, link or path, as text.
+    /// The node, region, link or path, as text.
     pub target: String,
     /// False if it was already in the requested state.
     pub changed: bool,
@@ -153,7 +156,7 @@ pub struct Change {
 pub enum OverrideResult {
     /// The request was applied.
     Applied(Change),
-    /// A dry run of anything but a drain.
+    /// A dry run of anything but the drain of one node.
     Preview(OverridePreview),
     /// A dry run of draining a relay.
     RelayDrain(RelayDrainPlan),
@@ -164,8 +167,15 @@ pub enum OverrideResult {
 /// What an override would change.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct OverridePreview {
-    /// The node, link or path, as text.
+    /// The node, region, link or path, as text.
     pub target: String,
+    /// The nodes of a region that is cordoned or drained.
+    #[serde(default)]
+    #[schema(value_type = Vec<String>)]
+    pub nodes: Vec<NodeId>,
+    /// What the rest of the backbone cannot take over from a drained region.
+    #[serde(default)]
+    pub warnings: Vec<String>,
     /// Primary paths that would change.
     pub paths: Vec<PathChange>,
     /// Streams that would be rerouted.
@@ -229,6 +239,14 @@ pub struct PathChange {
     /// The nodes of the new path after `from`. Empty if there is no alternative.
     #[schema(value_type = Vec<String>)]
     pub after: Vec<NodeId>,
+    /// The network on which each node of `before` sends, unless it is `internet`.
+    #[serde(default)]
+    #[schema(value_type = BTreeMap<String, String>)]
+    pub before_nets: HopNets,
+    /// The same for `after`.
+    #[serde(default)]
+    #[schema(value_type = BTreeMap<String, String>)]
+    pub after_nets: HopNets,
 }
 
 /// Streams that would take another path to an edge.

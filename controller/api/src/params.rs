@@ -11,13 +11,21 @@ pub struct NodePath {
     pub id: String,
 }
 
+/// The path of a node, or of all nodes of a region.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub struct ScopePath {
+    /// The node's name, or `region:NAME` for all present and future nodes of a region.
+    pub id: String,
+}
+
 /// The path of one direction of a link.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub struct LinkPath {
-    /// The sending node.
+    /// The sending node or region. `region:NAME` selects a region that has the name of a node.
     pub from: String,
-    /// The receiving node.
+    /// The receiving node or region.
     pub to: String,
 }
 

@@ -209,6 +209,10 @@ pub struct EdgeTrace {
     /// The path in the route tables, from the origin to the edge. Empty if there is none.
     #[schema(value_type = Vec<String>)]
     pub table: Vec<NodeId>,
+    /// The network on which each node of `table` sends, unless it is `internet`.
+    #[serde(default)]
+    #[schema(value_type = BTreeMap<String, String>)]
+    pub table_nets: crate::HopNets,
     /// The paths that the edge reports.
     pub actual: Vec<TracedPath>,
     /// How they compare.

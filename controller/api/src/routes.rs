@@ -6,7 +6,7 @@ use longspan_proto::ids::{Net, NodeId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{Delivery, Link, Node};
+use crate::{Delivery, HopNets, Link, Node, hop_nets};
 
 /// A node's route table.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -119,6 +119,13 @@ pub struct Candidate {
     pub links: Vec<LinkCost>,
     /// Why it is not used. Null for the path in use.
     pub not_taken: Option<String>,
+}
+
+impl Candidate {
+    /// The networks of its hops.
+    pub fn nets(&self) -> HopNets {
+        hop_nets(self.links.iter().map(|link| (&*link.node, &*link.net)))
+    }
 }
 
 string_enum! {

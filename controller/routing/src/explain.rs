@@ -1,7 +1,7 @@
 //! Explains why a path is used: the alternatives with their cost terms, faster paths that a
 //! constraint rules out, and recent changes.
 
-use longspan_api::{Candidate, Explained, LinkCost, Rank, RuledOut, Switch};
+use longspan_api::{Candidate, Explained, HopNets, LinkCost, Rank, RuledOut, Switch};
 use longspan_proto::ids::NodeId;
 use longspan_topology::{
     cost::{Terms, attachment_us},
@@ -28,6 +28,20 @@ impl Router {
     ) -> Option<Vec<NodeId>> {
         let candidates = candidates(self, class, at, origin, attached);
         candidates.into_iter().next().map(|best| best.nodes)
+    }
+
+    /// The nets of that [`path`](Router::path).
+    pub fn path_nets(
+        &self,
+        class: u8,
+        at: &NodeId,
+        origin: &NodeId,
+        attached: &[NodeId],
+    ) -> HopNets {
+        let best = candidates(self, class, at, origin, attached)
+            .into_iter()
+            .next();
+        best.as_ref().map(Candidate::nets).unwrap_or_default()
     }
 
     /// Explains the path from `at` to a stream's origin in the default policy class.
@@ -348,7 +362,9 @@ fn obstacles(
         if weight.cordoned {
             found.push(format!("{} is cordoned", link()));
         }
-        if weight.full {
+        if weight.overloaded {
+            found.push(format!("{} is overloaded", link()));
+        } else if weight.full {
             found.push(format!("{} is above 80 % of its capacity", link()));
         }
     }

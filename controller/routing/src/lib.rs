@@ -11,6 +11,7 @@
 //! * `links`: reported links. `capacity`: configured capacities. `overrides`, `pins`: operators'
 //!   settings. `member`: nodes.
 //! * `network`: the graph built from these. `selection`: the paths in use for a policy class.
+//!   `net_choice`: the net in use between two nodes.
 //! * `table`: a node's route table. `explain`: why a path is used. `usual_rtt`: what a link's round
 //!   trip usually is.
 
@@ -18,6 +19,7 @@ mod capacity;
 mod explain;
 mod links;
 mod member;
+mod net_choice;
 mod network;
 mod overrides;
 mod pins;
@@ -40,9 +42,9 @@ use longspan_topology::{
 };
 
 pub use capacity::{BadCapacity, Capacities};
-pub use links::Report;
+pub use links::{Condition, Report};
 pub use member::Member;
-pub use overrides::{CostOverride, NodeOverride, Overrides};
+pub use overrides::{CostOverride, LinkOverride, NodeOverride, Overrides};
 pub use pins::PinRefused;
 pub use selection::HOLD;
 pub use table::Table;
@@ -281,7 +283,7 @@ impl Router {
             let used: BTreeSet<(usize, usize)> = used.into_iter().flatten().collect();
             self.network.set_neighbours(before.as_ref(), &used);
         }
-        let changes = self.network.update_graph();
+        let changes = self.network.update_graph(now.time);
         let mut routed = Routed::default();
         for class in 0..self.selections.len() {
             let selection = &mut self.selections[class];
@@ -424,6 +426,7 @@ fn switch(now: Now, class: u8, graph: &Graph, moved: &PathMove) -> Switch {
             format!("the new path is {} per GB cheaper", f64::from(saved) / 1e6)
         }
         Verdict::Drained => "a node on the old path is draining".to_owned(),
+        Verdict::Overloaded => "a link on the old path is overloaded".to_owned(),
         Verdict::Pinned => "an operator pinned the new path".to_owned(),
         Verdict::SmallGain { .. } | Verdict::Held => "kept".to_owned(),
     };

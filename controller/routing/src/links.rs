@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use longspan_api::{Delivery, LinkMetrics};
+use longspan_api::{Delivery, LinkMetrics, LinkState, Transport};
 use longspan_proto::{
     ids::{Net, NodeId},
     time::Time,
@@ -12,7 +12,7 @@ use longspan_topology::{
     graph::{Link, Metrics, Weight},
 };
 
-use super::{Overrides, usual_rtt::UsualRtt};
+use super::{Overrides, net_choice::NetChoice, usual_rtt::UsualRtt};
 
 /// Least change of a link's cost in µs that triggers a computation. It is a third of the least gain
 /// for which a path moves (3 ms), so that small changes of three links together are not missed.
@@ -36,6 +36,23 @@ pub struct Report {
     pub rate_bps: u64,
     /// How the reporting end sends frames the other way; older nodes do not say.
     pub sends: Option<Delivery>,
+    /// What is known of its capacity and its packet loss.
+    pub condition: Condition,
+}
+
+/// The condition of a link. Older nodes report the default.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Condition {
+    /// Estimated capacity in bit/s; `None` if no bottleneck was found.
+    pub estimated_bps: Option<u64>,
+    /// It could not carry its load, and has not passed a test at that bitrate since.
+    pub overloaded: bool,
+    /// For operators only.
+    pub state: Option<LinkState>,
+    /// Packet loss of the last 60 s, for operators only.
+    pub recent_loss: Option<f64>,
+    /// For operators only.
+    pub transport: Option<Transport>,
 }
 
 #[derive(Debug, Clone)]
@@ -51,7 +68,10 @@ struct Entry {
     rate_bps: u64,
     /// Of the opposite direction.
     sends: Option<Delivery>,
+    condition: Condition,
     full: bool,
+    /// Bitrate in bit/s that it can take in addition before it is full.
+    spare_bps: u64,
     /// State and cost at the last computation.
     computed: Option<(bool, i64)>,
     /// The measurements used in the last computation; `None` if the link was unusable.
@@ -65,6 +85,8 @@ pub(super) struct Links {
     entries: BTreeMap<NodeId, BTreeMap<NodeId, BTreeMap<Net, Entry>>>,
     /// Pairs (from, to) whose weights may have changed since the last computation.
     changed: BTreeSet<(NodeId, NodeId)>,
+    /// For pairs (from, to) that have several nets.
+    choices: BTreeMap<(NodeId, NodeId), NetChoice>,
 }
 
 impl Links {
@@ -91,13 +113,15 @@ impl Links {
                 metrics: None,
                 rate_bps: 0,
                 sends: None,
+                condition: Condition::default(),
                 full: false,
+                spare_bps: 0,
                 computed: None,
                 used_metrics: None,
             });
-            let full = entry.full;
-            entry.update(now, report, || capacity_bps(&report.from, &report.link.net));
-            if entry.differs() || entry.full != full {
+            let load = (entry.full, entry.condition.overloaded);
+            entry.update(now, report, capacity_bps(&report.from, &report.link.net));
+            if entry.differs() || (entry.full, entry.condition.overloaded) != load {
                 differing.push(report.from.clone());
             }
             named.insert((&report.from, &report.link.net));
@@ -111,6 +135,10 @@ impl Links {
                         differing.push(from.clone());
                     }
                 }
+            }
+            let choice = || self.choices.get(&(from.clone(), to.clone()));
+            if nets.len() > 1 && choice().is_some_and(|choice| choice.is_due(now)) {
+                differing.push(from.clone());
             }
             if nets.len() > MAX_NETS {
                 nets.retain(|net, _| named.contains(&(from, net)));
@@ -155,6 +183,8 @@ impl Links {
             from.remove(node);
         }
         self.changed.retain(|(from, to)| from != node && to != node);
+        self.choices
+            .retain(|(from, to), _| from != node && to != node);
     }
 
     /// Returns the changed pairs and resets the marks.
@@ -170,13 +200,16 @@ impl Links {
     /// reports, the last state stays in force: links must not disappear with the controllers.
     pub fn weights(
         &mut self,
+        now: Time,
         from: &NodeId,
         to: &NodeId,
         reports: impl Fn(&NodeId) -> bool,
         overrides: &Overrides,
     ) -> Vec<Weight> {
         let mut weights = Vec::new();
-        for net in self.nets(from, to) {
+        let nets = self.nets(from, to);
+        let has_choice = nets.len() > 1;
+        for net in nets {
             let up = self.is_usable(from, to, &net, &reports);
             let Some(entry) = self.entry_mut(from, to, &net) else {
                 continue;
@@ -190,9 +223,16 @@ impl Links {
             weights.push(Weight {
                 price: settings.price.unwrap_or(0),
                 full: entry.full,
+                overloaded: entry.condition.overloaded,
                 cordoned: settings.cordoned,
                 ..Weight::with_override(net, &metrics, settings.cost)
             });
+        }
+        if has_choice {
+            let nets = &self.entries[to][from];
+            let fits = |present: &Net, other: &Net| nets[present].rate_bps <= nets[other].spare_bps;
+            let choice = self.choices.entry((from.clone(), to.clone())).or_default();
+            choice.apply(now, &mut weights, fits);
         }
         weights
     }
@@ -312,6 +352,8 @@ impl Links {
                 let terms = entry.metrics;
                 let terms = terms.map(|m| cost::terms_with_override(&m, settings.cost));
                 let beside_delay = terms.map(|t| t.jitter + t.repair + t.hop + t.operator);
+                let condition = Some(&entry.condition).filter(|_| entry.up);
+                let condition = condition.cloned().unwrap_or_default();
                 views.push(LinkMetrics {
                     from: from.clone(),
                     to: to.clone(),
@@ -326,11 +368,18 @@ impl Links {
                     cost_ms: delay
                         .zip(beside_delay)
                         .map(|(delay, rest)| ms(delay + rest as f64)),
-                    loss: entry.metrics.map(|m| m.loss),
+                    loss: entry
+                        .condition
+                        .recent_loss
+                        .or(entry.metrics.map(|m| m.loss)),
+                    state: condition.state,
+                    transport: condition.transport.or(entry.up.then_some(Transport::Udp)),
                     delivery: self.delivery(from, to, net),
                     rate_mbps: entry.rate_bps as f64 / 1e6,
                     capacity_mbps: capacity_bps(from, to, net) as f64 / 1e6,
+                    estimated_mbps: condition.estimated_bps.map(|bps| bps as f64 / 1e6),
                     full: entry.full,
+                    overloaded: condition.overloaded,
                     price: settings.price(),
                     usual_rtt_ms: entry.usual_rtt.map(|usual| ms(usual.us())),
                     neighbours: entry.is_reported,
@@ -344,7 +393,7 @@ impl Links {
 }
 
 impl Entry {
-    fn update(&mut self, now: Time, report: &Report, capacity_bps: impl Fn() -> u64) {
+    fn update(&mut self, now: Time, report: &Report, configured_bps: u64) {
         self.set_up(now, report.link.up);
         if report.link.up {
             let rtt_us = report.link.metrics.rtt_us;
@@ -355,10 +404,12 @@ impl Entry {
         }
         self.sends.clone_from(&report.sends);
         self.rate_bps = report.rate_bps;
-        if self.rate_bps > 0 || self.full {
-            let bound = if self.full { FREE_SHARE } else { FULL_SHARE };
-            self.full = self.rate_bps as f64 > capacity_bps() as f64 * bound;
-        }
+        self.condition.clone_from(&report.condition);
+        let estimated_bps = self.condition.estimated_bps.unwrap_or(u64::MAX);
+        let share = if self.full { FREE_SHARE } else { FULL_SHARE };
+        let limit_bps = (configured_bps.min(estimated_bps) as f64 * share) as u64;
+        self.full = self.condition.overloaded || self.rate_bps > limit_bps;
+        self.spare_bps = limit_bps.saturating_sub(self.rate_bps);
     }
 
     fn set_up(&mut self, now: Time, up: bool) {

@@ -38,7 +38,7 @@ pub(super) struct Network {
     required_links: BTreeSet<(NodeId, NodeId)>,
     /// `required_links` changed since the neighbours were chosen.
     required_links_changed: bool,
-    /// Full links (sender, receiver) that are in the graph.
+    /// Pairs (sender, receiver) in the graph whose usable nets are all full.
     full: BTreeSet<(NodeId, NodeId)>,
     /// Configured capacities in bit/s, by sender, then by receiver and net.
     configured_bps: BTreeMap<NodeId, BTreeMap<(NodeId, Net), u64>>,
@@ -276,7 +276,7 @@ impl Network {
     }
 
     /// Applies the changed links to the graph.
-    pub fn update_graph(&mut self) -> Changes {
+    pub fn update_graph(&mut self, now: Time) -> Changes {
         let mut changes = Changes {
             steps: Vec::new(),
             affects_all_tables: std::mem::take(&mut self.rebuilt),
@@ -295,7 +295,9 @@ impl Network {
                 let number = self.graph.number(node);
                 number.is_some_and(|number| self.members[number].has_session)
             };
-            let mut weights = self.links.weights(&from, &to, has_session, &self.overrides);
+            let mut weights = self
+                .links
+                .weights(now, &from, &to, has_session, &self.overrides);
             if !self.are_neighbours(receiver, sender) {
                 weights.clear();
             }
@@ -306,7 +308,9 @@ impl Network {
                     weight.cost_us = weight.cost_us.saturating_add(STANDBY_US.into());
                 }
             }
-            changes.affects_all_tables |= match weights.iter().any(|weight| weight.full) {
+            let mut open = weights.iter().filter(|weight| !weight.cordoned).peekable();
+            let is_full = open.peek().is_some() && open.all(|weight| weight.full);
+            changes.affects_all_tables |= match is_full {
                 true => self.full.insert((from, to)),
                 false => !self.full.is_empty() && self.full.remove(&(from, to)),
             };
@@ -314,8 +318,9 @@ impl Network {
             let nets = |weights: &[Weight]| -> BTreeSet<Net> {
                 weights.iter().map(|weight| weight.net.clone()).collect()
             };
+            // Paths refer to nets by their position, which may now be another net's.
             changes.affects_all_tables |=
-                known.len().max(weights.len()) > 1 && nets(known) != nets(&weights);
+                !known.is_empty() && !weights.is_empty() && nets(known) != nets(&weights);
             if self.graph.set_link(sender, receiver, weights) {
                 changes.steps.push((receiver, sender));
             }

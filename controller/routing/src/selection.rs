@@ -1,6 +1,6 @@
 //! The paths in use for one policy class.
 
-use std::time::Duration;
+use std::{cmp::Ordering, time::Duration};
 
 use longspan_proto::{ids::NodeId, time::Time};
 use longspan_topology::{
@@ -168,6 +168,11 @@ impl Selection {
                     verdict,
                 });
             }
+            if path.zip(primary.path).is_some_and(|(path, before)| {
+                !path.same_links(&before) && path.price() > before.price()
+            }) {
+                primary.moved = Some(now);
+            }
             primary.path = path;
             self.entries[at] = table_entry(pair, path, from, to, &mut backups);
         }
@@ -224,14 +229,33 @@ fn select_primary(
     if !pair.best.is_some() {
         return (None, Verdict::Failed);
     }
-    let best = pair.best;
+    let overloaded = |path: &IndexedPath| {
+        let links = path.links(from, to);
+        links
+            .filter(|(a, b, net)| graph.weights(*a, *b)[*net].overloaded)
+            .count()
+    };
+    // The search does not tell overloaded links from those that are only full.
+    let best = match overloaded(&pair.best) {
+        count @ 1.. if pair.backup.is_some() && overloaded(&pair.backup) < count => pair.backup,
+        _ => pair.best,
+    };
     let Some(before) = primary.path else {
         return (Some(best), Verdict::Failed);
     };
-    if before.same_nodes(&best) {
+    if before.same_nodes(&best) && best.price() >= before.price() {
         return (Some(best), Verdict::Held);
     }
     let present = paths.over(graph, from, to, before.relays());
+    // Only a return from the fastest nets to cheaper ones waits for the hold time.
+    if before.same_nodes(&best) && present.is_none_or(|present| !present.same_links(&before)) {
+        return (Some(best), Verdict::Held);
+    }
+    match present.map(|present| overloaded(&present).cmp(&overloaded(&best))) {
+        Some(Ordering::Greater) => return (Some(best), Verdict::Overloaded),
+        Some(Ordering::Less) => return (present, Verdict::Held),
+        _ => {}
+    }
     let is_draining = |relay: &u16| graph.node(usize::from(*relay)).transit == Transit::Draining;
     let is_drained = |path: &IndexedPath| path.relays().iter().any(is_draining);
     if present.is_some_and(|present| is_drained(&present) && !is_drained(&best)) {

@@ -256,6 +256,7 @@ fn new_node(id: &str, role: Role) -> Join {
         lat: 22.0,
         lon: 114.0,
         quic: Vec::new(),
+        nets: Vec::new(),
         http: String::new(),
         rtmp: String::new(),
         admin: String::new(),

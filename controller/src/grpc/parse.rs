@@ -2,12 +2,13 @@
 
 use std::net::SocketAddr;
 
+use longspan_api::NodeNet;
 use longspan_proto::{
     control::{self, FromNode, from_node},
     ids::{BootId, Generation, Net, NodeId, Room, RoomName, Stream, Tenant},
     wire::Role,
 };
-use longspan_routing::Report;
+use longspan_routing::{Condition, Report};
 use longspan_topology::{
     encoding::{self, DecodeError},
     graph::{Link, Metrics},
@@ -24,6 +25,10 @@ use crate::state::{
 const MAX_TEXT: usize = 512;
 /// Addresses of one node.
 const MAX_ADDRESSES: usize = 16;
+/// Nets of one node.
+const MAX_NETS: usize = 16;
+/// Further warnings of a node are dropped.
+const MAX_WARNINGS: usize = 16;
 /// Relays an edge may be attached to.
 const MAX_ATTACHED: usize = 8;
 /// The longest publisher identity, in bytes (a token's subject).
@@ -115,6 +120,7 @@ pub fn join(join: control::Join) -> Parsed<Join> {
             lat: within("latitude", node.latitude, 90.0)?,
             lon: within("longitude", node.longitude, 180.0)?,
             quic: node.quic_addresses,
+            nets: nets(node.nets)?,
             http: text("join.node.http_url", node.http_url)?,
             rtmp: text("join.node.rtmp_url", node.rtmp_url)?,
             admin: text("join.node.admin_url", node.admin_url)?,
@@ -212,6 +218,9 @@ pub fn message(message: FromNode, max_links: usize) -> Parsed<NodeMessage> {
                     ends_s: status.certificate_ends,
                     late_s: status.certificate_late,
                 }),
+                warnings: (status.warnings.iter().take(MAX_WARNINGS))
+                    .map(|warning| printable(warning, MAX_TEXT))
+                    .collect(),
             };
             NodeMessage::Status(status, groups, moves, policies)
         }
@@ -224,6 +233,60 @@ pub fn message(message: FromNode, max_links: usize) -> Parsed<NodeMessage> {
             NodeMessage::Traced(traced.id, tracks.collect::<Parsed<_>>()?)
         }
     })
+}
+
+fn nets(nets: Vec<control::NodeNet>) -> Parsed<Vec<NodeNet>> {
+    if nets.len() > MAX_NETS {
+        let count = nets.len();
+        return Err(format!(
+            "join.node.nets: {count} nets; the limit is {MAX_NETS}"
+        ));
+    }
+    let mut parsed: Vec<NodeNet> = Vec::new();
+    for control::NodeNet {
+        net,
+        addresses,
+        tcp,
+    } in nets
+    {
+        let net: Net = name("join.node.nets.net", &net)?;
+        if parsed.iter().any(|known| known.net == net) {
+            return Err(format!("join.node.nets: {net} is listed twice"));
+        }
+        if addresses.len() > MAX_ADDRESSES {
+            let count = addresses.len();
+            return Err(format!(
+                "join.node.nets: {count} addresses on {net}; the limit is {MAX_ADDRESSES}"
+            ));
+        }
+        if let Some(address) = addresses.iter().find(|address| !is_address(address)) {
+            let address = printable(address, MAX_TEXT);
+            return Err(format!(
+                "join.node.nets: {address:?} on {net} is not a valid host:port"
+            ));
+        }
+        parsed.push(NodeNet {
+            net,
+            addresses,
+            tcp,
+        });
+    }
+    Ok(parsed)
+}
+
+fn is_address(text: &str) -> bool {
+    let is_name = |(host, port): (&str, &str)| {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
+        !host.is_empty() && host.chars().all(is_allowed) && port.parse::<u16>().is_ok()
+    };
+    text.len() <= MAX_TEXT
+        && (text.parse::<SocketAddr>().is_ok() || text.split_once(':').is_some_and(is_name))
+}
+
+/// The beginning of a text that operators' terminals show.
+fn printable(text: &str, limit: usize) -> String {
+    let printable = text.chars().filter(|it| !it.is_control());
+    printable.take(limit).collect()
 }
 
 fn held_stream(held: control::HeldStream) -> Parsed<HeldStream> {
@@ -464,11 +527,13 @@ fn link(report: control::LinkReport) -> Parsed<Report> {
         ok.then_some(value)
             .ok_or_else(|| format!("links.{field}: {value} µs from {from} exceeds one hour"))
     };
-    if !(0.0..=1.0).contains(&report.loss) {
-        return Err(format!(
-            "links.loss: {} from {from} is out of range (0 to 1)",
-            report.loss
-        ));
+    let recent_loss = report.recent_loss.unwrap_or_default();
+    for (field, loss) in [("loss", report.loss), ("recent_loss", recent_loss)] {
+        if !(0.0..=1.0).contains(&loss) {
+            return Err(format!(
+                "links.{field}: {loss} from {from} is out of range (0 to 1)"
+            ));
+        }
     }
     // The sum over a path must not overflow. Raw delays contain the difference of clocks that start with
     // their process.
@@ -490,12 +555,14 @@ fn link(report: control::LinkReport) -> Parsed<Report> {
         metrics,
     };
     let rate_bps = report.rate_bps;
-    // Operators' terminals show it.
-    let shown = |text: &str| {
-        text.chars()
-            .filter(|it| !it.is_control())
-            .take(MAX_DELIVERY_TEXT)
-            .collect()
+    let shown = |text: &str| printable(text, MAX_DELIVERY_TEXT);
+    let word = |text: &str| (!text.is_empty()).then(|| shown(text));
+    let condition = Condition {
+        estimated_bps: (report.estimated_bps > 0).then_some(report.estimated_bps),
+        overloaded: report.overloaded,
+        state: word(&report.state).as_deref().map(Into::into),
+        recent_loss: report.recent_loss,
+        transport: word(&report.transport).as_deref().map(Into::into),
     };
     let sends = (!report.sends_by.is_empty()).then(|| longspan_api::Delivery {
         mode: shown(&report.sends_by),
@@ -503,8 +570,72 @@ fn link(report: control::LinkReport) -> Parsed<Report> {
     });
     Ok(Report {
         sends,
+        condition,
         from,
         link,
         rate_bps,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use longspan_api::{LinkState, Transport};
+
+    use super::*;
+
+    #[test]
+    fn nets_are_checked() {
+        let on = |net: &str, addresses: &[&str]| control::NodeNet {
+            net: net.into(),
+            addresses: addresses.iter().map(ToString::to_string).collect(),
+            tcp: true,
+        };
+        let valid = [
+            "relay.example.com:7443",
+            "[2001:db8::1]:7443",
+            "192.0.2.1:1",
+        ];
+        let parsed = nets(vec![on("internet", &valid), on("line", &[])]).unwrap();
+        assert_eq!(parsed[0].addresses, valid);
+        for (invalid, why) in [
+            (vec![on("line", &["relay"])], "host:port"),
+            (vec![on("line", &["a b:1"])], "host:port"),
+            (vec![on("line", &["relay:65536"])], "host:port"),
+            (vec![on("line", &["a:1"; 17])], "17 addresses"),
+            (vec![on("Line!", &[])], "nets.net"),
+            (vec![on("line", &[]); 2], "listed twice"),
+            (vec![on("line", &[]); 17], "17 nets"),
+        ] {
+            let error = nets(invalid).unwrap_err();
+            assert!(error.contains(why), "{error}");
+        }
+    }
+
+    #[test]
+    fn the_condition_of_a_link_is_optional() {
+        let old = control::LinkReport {
+            from: "a".into(),
+            net: "internet".into(),
+            ..Default::default()
+        };
+        assert_eq!(link(old.clone()).unwrap().condition, Condition::default());
+        let mut new = control::LinkReport {
+            estimated_bps: 5,
+            state: "policed".into(),
+            recent_loss: Some(0.5),
+            transport: "tcp".into(),
+            overloaded: true,
+            ..old
+        };
+        let expected = Condition {
+            estimated_bps: Some(5),
+            overloaded: true,
+            state: Some(LinkState::Policed),
+            recent_loss: Some(0.5),
+            transport: Some(Transport::Tcp),
+        };
+        assert_eq!(link(new.clone()).unwrap().condition, expected);
+        new.recent_loss = Some(f64::NAN);
+        assert!(link(new).unwrap_err().starts_with("links.recent_loss"));
+    }
 }

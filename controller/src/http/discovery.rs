@@ -112,6 +112,8 @@ pub async fn list_addresses(app: State<App>) -> Reply<Addresses> {
         region: relay.info.region,
         up: relay.up,
         quic: relay.info.quic,
+        nets: relay.info.nets,
+        session_ip: relay.session_ip,
     });
     // Without enrolment, other controllers are known only to their operators.
     let mut controllers = match &app.enrolment {

@@ -4,10 +4,9 @@ use std::{ops::RangeInclusive, time::Duration};
 
 use axum::{Json, extract::State};
 use longspan_api::{
-    Change, LinkPath, LinkRequest, ListedOverride, NodePath, NodeRequest, OverrideResult,
-    PinRequest,
+    Change, LinkPath, LinkRequest, ListedOverride, NodeRequest, OverrideResult, PinRequest,
+    ScopePath,
 };
-use longspan_proto::ids::NodeId;
 
 use super::{
     App, Failure, Reply,
@@ -19,7 +18,7 @@ use crate::{
     state::{
         OverrideAction::{self, Clear, Set},
         OverrideRequest,
-        key::{Link, Target},
+        key::{Link, Scope, Target},
         record::OverrideKind,
     },
 };
@@ -54,34 +53,33 @@ pub async fn list_overrides(State(app): State<App>) -> Reply<Vec<ListedOverride>
     overrides.await.map(Json)
 }
 
-/// Cordon a node
+/// Cordon a node or a region
 ///
 /// Routes no longer cross a cordoned relay, and no new users are sent to a cordoned edge.
-#[utoipa::path(post, path = "/nodes/{id}/cordon", params(NodePath),
+#[utoipa::path(post, path = "/nodes/{id}/cordon", params(ScopePath),
     request_body = NodeRequest, responses((status = OK, body = OverrideResult)))]
-pub async fn cordon_node(app: State<App>, id: Path<NodePath>, body: Body<NodeRequest>) -> Outcome {
+pub async fn cordon_node(app: State<App>, id: Path<ScopePath>, body: Body<NodeRequest>) -> Outcome {
     node(&app, &id, Set(OverrideKind::Cordon), body.0).await
 }
 
-/// Uncordon a node
-#[utoipa::path(post, path = "/nodes/{id}/uncordon", params(NodePath),
+/// Uncordon a node or a region
+#[utoipa::path(post, path = "/nodes/{id}/uncordon", params(ScopePath),
     request_body = NodeRequest, responses((status = OK, body = OverrideResult)))]
 pub async fn uncordon_node(
     app: State<App>,
-    id: Path<NodePath>,
+    id: Path<ScopePath>,
     body: Body<NodeRequest>,
 ) -> Outcome {
     node(&app, &id, OverrideAction::Uncordon, body.0).await
 }
 
-/// Drain a node
+/// Drain a node or a region
 ///
 /// Traffic moves off the relay or edge. Its `state` becomes `drained` when nothing is left.
-#[utoipa::path(post, path = "/nodes/{id}/drain", params(NodePath),
+#[utoipa::path(post, path = "/nodes/{id}/drain", params(ScopePath),
     request_body = NodeRequest, responses((status = OK, body = OverrideResult)))]
-pub async fn drain_node(app: State<App>, id: Path<NodePath>, body: Body<NodeRequest>) -> Outcome {
-    if body.0.dry_run {
-        let id: NodeId = parsed(&id.id)?;
+pub async fn drain_node(app: State<App>, id: Path<ScopePath>, body: Body<NodeRequest>) -> Outcome {
+    if let (true, Scope::Node(id)) = (body.0.dry_run, parsed(&id.id)?) {
         let plan = app.inspect(move |state| match state.is_edge(&id) {
             true => state.view_edge_drain(&id).map(OverrideResult::EdgeDrain),
             false => state.view_drain(&id).map(OverrideResult::RelayDrain),
@@ -97,18 +95,25 @@ pub async fn drain_node(app: State<App>, id: Path<NodePath>, body: Body<NodeRequ
 }
 
 /// Cancel a drain
-#[utoipa::path(post, path = "/nodes/{id}/undrain", params(NodePath),
+#[utoipa::path(post, path = "/nodes/{id}/undrain", params(ScopePath),
     request_body = NodeRequest, responses((status = OK, body = OverrideResult)))]
-pub async fn undrain_node(app: State<App>, id: Path<NodePath>, body: Body<NodeRequest>) -> Outcome {
+pub async fn undrain_node(
+    app: State<App>,
+    id: Path<ScopePath>,
+    body: Body<NodeRequest>,
+) -> Outcome {
     node(&app, &id, OverrideAction::Undrain, body.0).await
 }
 
-async fn node(app: &App, node: &NodePath, action: OverrideAction, body: NodeRequest) -> Outcome {
+async fn node(app: &App, node: &ScopePath, action: OverrideAction, body: NodeRequest) -> Outcome {
     let is_drain = matches!(action, Set(OverrideKind::Drain { .. }));
     if !is_drain && (body.force || body.deadline_s.is_some()) {
         return Err(Failure::bad("force and deadline_s only apply to drain"));
     }
-    let target = Target::Node(parsed(&node.id)?);
+    let target = match parsed(&node.id)? {
+        Scope::Node(id) => Target::Node(id),
+        Scope::Region(region) => Target::Region(region),
+    };
     let mut request = request(
         target,
         action,
@@ -121,7 +126,7 @@ async fn node(app: &App, node: &NodePath, action: OverrideAction, body: NodeRequ
     submit(app, request, body.dry_run).await
 }
 
-/// Cordon one direction of a link
+/// Cordon links between nodes or regions
 ///
 /// Route tables no longer use it. A node with no other path still falls back to it as a last resort.
 #[utoipa::path(post, path = "/links/{from}/{to}/cordon", params(LinkPath),
@@ -141,7 +146,7 @@ pub async fn cordon_link(
     .await
 }
 
-/// Uncordon one direction of a link
+/// Uncordon links between nodes or regions
 #[utoipa::path(post, path = "/links/{from}/{to}/uncordon", params(LinkPath),
     request_body = LinkRequest, responses((status = OK, body = OverrideResult)))]
 pub async fn uncordon_link(
@@ -159,7 +164,7 @@ pub async fn uncordon_link(
     .await
 }
 
-/// Adjust the cost of one direction of a link
+/// Adjust the cost of links between nodes or regions
 ///
 /// Without `added_ms` and `factor`, the adjustment is removed.
 #[utoipa::path(post, path = "/links/{from}/{to}/cost", params(LinkPath),
@@ -182,7 +187,7 @@ pub async fn set_link_cost(
     link(&app, &ends, Target::Cost, action, body.0).await
 }
 
-/// Set the price of one direction of a link
+/// Set the price of links between nodes or regions
 ///
 /// The cheapest path within a room's latency budget is chosen. Without `price`, the link is free again.
 #[utoipa::path(post, path = "/links/{from}/{to}/price", params(LinkPath),
@@ -206,9 +211,13 @@ async fn link(
     action: OverrideAction,
     body: LinkRequest,
 ) -> Outcome {
+    let ends = [parsed(&ends.from)?, parsed(&ends.to)?];
+    let [from, to] = app
+        .inspect(|state| ends.map(|end| state.resolve(end)))
+        .await?;
     let target = target(Link {
-        from: parsed(&ends.from)?,
-        to: parsed(&ends.to)?,
+        from,
+        to,
         net: body.net.as_deref().map(parsed).transpose()?,
     });
     if !matches!(target, Target::Cost(_)) && body.added_ms.or(body.factor).is_some() {
@@ -217,7 +226,7 @@ async fn link(
     if !matches!(target, Target::Price(_)) && body.price.is_some() {
         return Err(Failure::bad("price only applies to the price operation"));
     }
-    let request = request(
+    let mut request = request(
         target,
         action,
         body.reason,
@@ -225,6 +234,7 @@ async fn link(
         body.ttl_s,
         body.dry_run,
     )?;
+    request.both = body.both;
     submit(app, request, body.dry_run).await
 }
 
@@ -282,6 +292,7 @@ fn request(
         owner,
         ttl: ttl.transpose()?,
         force: false,
+        both: false,
     })
 }
 
@@ -290,7 +301,7 @@ async fn submit(app: &App, request: OverrideRequest, dry_run: bool) -> Outcome {
         let preview = app.inspect(move |state| state.preview_override(&request));
         return Ok(Json(OverrideResult::Preview(preview.await??)));
     }
-    let target = request.target.to_string();
+    let target = request.subject();
     let changed = app.request(|reply| Message::Override(request, reply));
     let changed = changed.await??;
     Ok(Json(OverrideResult::Applied(Change { target, changed })))

@@ -86,6 +86,11 @@ fn to_control(info: &record::Node, attached: Vec<NodeId>) -> control::Node {
         Role::Relay => control::Role::Relay,
         Role::Edge => control::Role::Edge,
     };
+    let nets = info.nets.iter().map(|it| control::NodeNet {
+        net: it.net.to_string(),
+        addresses: it.addresses.clone(),
+        tcp: it.tcp,
+    });
     control::Node {
         id: info.id.to_string(),
         role: role.into(),
@@ -97,6 +102,7 @@ fn to_control(info: &record::Node, attached: Vec<NodeId>) -> control::Node {
         latitude: info.lat,
         longitude: info.lon,
         quic_addresses: info.quic.clone(),
+        nets: nets.collect(),
         http_url: info.http.clone(),
         rtmp_url: info.rtmp.clone(),
         admin_url: info.admin.clone(),

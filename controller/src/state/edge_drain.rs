@@ -1,7 +1,10 @@
 //! Cordoned and draining edges: their clients, and the edges that take them.
 
 use longspan_api::{ClientCounts, EdgeDrainPlan};
-use longspan_proto::{control, ids::NodeId};
+use longspan_proto::{
+    control,
+    ids::{NodeId, Region},
+};
 
 use super::{
     Node, RequestError, State,
@@ -30,7 +33,10 @@ impl State {
     /// Whether an edge has no clients.
     pub(super) fn is_empty_edge(&self, node: &Node) -> bool {
         // Subscriptions end a little later than members and viewers, and show HLS viewers.
-        let is_idle = node.status.is_some_and(|status| status.subscriptions == 0);
+        let is_idle = node
+            .status
+            .as_ref()
+            .is_some_and(|status| status.subscriptions == 0);
         is_idle && self.client_counts(node) == ClientCounts::default()
     }
 
@@ -91,6 +97,17 @@ impl State {
              without an edge",
             edge.info.id
         ))
+    }
+
+    /// Whether an edge elsewhere can take the members of a region's edges.
+    pub(super) fn check_region_drain(&self, region: &Region) -> Result<(), String> {
+        match self.nodes_in(region).find(|node| !node.is_relay()) {
+            Some(edge) if self.takers(edge).all(|it| it.info.region == *region) => Err(format!(
+                "no edge outside region {region} can accept its clients; use force to drain it anyway, which \
+                 leaves them without an edge"
+            )),
+            _ => Ok(()),
+        }
     }
 
     fn other_edges(&self, edge: &Node) -> impl Iterator<Item = &Node> {

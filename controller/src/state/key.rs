@@ -1,8 +1,10 @@
 //! Keys of records in the store.
 
-use std::fmt;
+use std::{fmt, str::FromStr};
 
-use longspan_proto::ids::{Generation, Net, NodeId, Room, RoomName, Stream, Tenant};
+use longspan_proto::ids::{
+    Generation, NameError, Net, NodeId, Region, Room, RoomName, Stream, Tenant,
+};
 
 /// The prefix of all keys.
 pub const ROOT: &str = "/longspan/v1/";
@@ -64,6 +66,8 @@ pub enum Key {
 pub enum Target {
     /// `nodes/{id}`: a cordon or a drain.
     Node(NodeId),
+    /// `regions/{region}`: a cordon or a drain of all its nodes.
+    Region(Region),
     /// `links/{from}/{to}/{net}/cordon`; the net `*` means all.
     Cordon(Link),
     /// `links/{from}/{to}/{net}/cost`.
@@ -74,13 +78,63 @@ pub enum Target {
     Pin(NodeId, NodeId),
 }
 
-/// One direction of the links between two nodes, over one network or all.
+impl Target {
+    /// The link that it applies to, if any.
+    pub fn link(&self) -> Option<&Link> {
+        match self {
+            Target::Cordon(link) | Target::Cost(link) | Target::Price(link) => Some(link),
+            Target::Node(_) | Target::Region(_) | Target::Pin(..) => None,
+        }
+    }
+
+    /// The same for the opposite direction of a link.
+    pub fn reversed(&self) -> Target {
+        let mut target = self.clone();
+        if let Target::Cordon(link) | Target::Cost(link) | Target::Price(link) = &mut target {
+            std::mem::swap(&mut link.from, &mut link.to);
+        }
+        target
+    }
+}
+
+/// One node, or all present and future nodes of a region.
+///
+/// A region sorts first, so of two overrides of a link the more specific one is applied last.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Scope {
+    /// `region:{region}`. That is no valid name of a node, so older controllers ignore its records.
+    Region(Region),
+    /// `{id}`.
+    Node(NodeId),
+}
+
+impl FromStr for Scope {
+    type Err = NameError;
+
+    fn from_str(text: &str) -> Result<Scope, NameError> {
+        match text.strip_prefix("region:") {
+            Some(region) => region.parse().map(Scope::Region),
+            None => text.parse().map(Scope::Node),
+        }
+    }
+}
+
+impl fmt::Display for Scope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Scope::Region(region) => write!(f, "region:{region}"),
+            Scope::Node(id) => id.fmt(f),
+        }
+    }
+}
+
+/// One direction of the links between two nodes or regions, over one network or all.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Link {
     /// The sending end.
-    pub from: NodeId,
+    pub from: Scope,
     /// The receiving end.
-    pub to: NodeId,
+    pub to: Scope,
     /// None: all networks.
     pub net: Option<Net>,
 }
@@ -90,6 +144,7 @@ impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Target::Node(id) => write!(f, "node {id}"),
+            Target::Region(region) => write!(f, "region {region}"),
             Target::Cordon(link) => write!(f, "link {link}"),
             Target::Cost(link) => write!(f, "cost of link {link}"),
             Target::Price(link) => write!(f, "price of link {link}"),
@@ -137,14 +192,15 @@ impl Key {
                 Key::Edge(room(t, r)?, NodeId::new(id).ok()?)
             }
             ["overrides", "nodes", id] => Key::Override(Target::Node(NodeId::new(id).ok()?)),
+            ["overrides", "regions", region] => Key::Override(Target::Region(region.parse().ok()?)),
             ["overrides", "pins", from, to] => {
                 let (from, to) = (NodeId::new(from).ok()?, NodeId::new(to).ok()?);
                 Key::Override(Target::Pin(from, to))
             }
             ["overrides", "links", from, to, net, kind] => {
                 let link = Link {
-                    from: NodeId::new(from).ok()?,
-                    to: NodeId::new(to).ok()?,
+                    from: from.parse().ok()?,
+                    to: to.parse().ok()?,
                     net: match net {
                         ALL_NETS => None,
                         net => Some(Net::new(net).ok()?),
@@ -207,6 +263,7 @@ impl fmt::Display for Key {
             Key::LastGroup => write!(f, "{ROOT}groups/last"),
             Key::Class(number) => write!(f, "{ROOT}classes/{number}"),
             Key::Override(Target::Node(id)) => write!(f, "{ROOT}overrides/nodes/{id}"),
+            Key::Override(Target::Region(region)) => write!(f, "{ROOT}overrides/regions/{region}"),
             Key::Override(Target::Pin(from, to)) => write!(f, "{ROOT}overrides/pins/{from}/{to}"),
             Key::Override(Target::Cordon(link)) => of_link(f, link, "cordon"),
             Key::Override(Target::Cost(link)) => of_link(f, link, "cost"),
@@ -248,6 +305,8 @@ mod tests {
             "/longspan/v1/overrides/links/hk-relay-1/sg-relay-1/*/cordon",
             "/longspan/v1/overrides/links/hk-relay-1/sg-relay-1/leased-7/cost",
             "/longspan/v1/overrides/links/hk-relay-1/sg-relay-1/leased-7/price",
+            "/longspan/v1/overrides/regions/hk",
+            "/longspan/v1/overrides/links/region:hk/sg-relay-1/*/cordon",
             "/longspan/v1/overrides/pins/hk-relay-1/sg-relay-1",
             "/longspan/v1/election",
         ] {

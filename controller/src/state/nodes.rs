@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_proto::{
     control::{self, ToNode, to_node},
-    ids::{NodeId, RoomName},
+    ids::{NodeId, Region, RoomName},
     time::Time,
     wire::Role,
 };
@@ -30,6 +30,8 @@ pub(super) struct Node {
     pub conn: Option<Conn>,
     pub last_seen: Time,
     pub status: Option<NodeStatus>,
+    /// The senders of the links that it reported as up last, including nodes whose lease has expired.
+    pub hears: BTreeSet<NodeId>,
     /// The other end of the session's connection.
     pub caller: Caller,
 
@@ -72,6 +74,7 @@ impl Node {
             conn: None,
             last_seen: now,
             status: None,
+            hears: BTreeSet::new(),
             caller: Caller::default(),
             has_lease: false,
             renew_lease: false,
@@ -283,6 +286,8 @@ impl State {
                 self.sync(&id);
             }
             NodeMessage::Links(mut links) => {
+                let up = links.iter().filter(|report| report.link.up);
+                node.hears = up.map(|report| report.from.clone()).collect();
                 // Ignores unknown nodes. One that joins is reported again within a second.
                 links.retain(|link| self.nodes.contains_key(&link.from));
                 let lost = self.lost_edges(&id);
@@ -326,7 +331,14 @@ impl State {
         }
     }
 
+    pub(super) fn nodes_in<'a>(&'a self, region: &'a Region) -> impl Iterator<Item = &'a Node> {
+        self.nodes
+            .values()
+            .filter(move |node| node.info.region == *region)
+    }
+
     pub(super) fn membership_changed(&mut self, now: Now) {
+        self.apply_region_overrides(now);
         self.check_groups_soon(now);
         self.router.changed(now.time);
         self.directory_changed(now);

@@ -5,17 +5,22 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    mem::discriminant,
     time::Duration,
 };
 
-use longspan_proto::{ids::NodeId, time::Time};
-use longspan_routing::{CostOverride, NodeOverride, Overrides as RouterOverrides};
+use longspan_api::LinkMetrics;
+use longspan_proto::{
+    ids::{NodeId, Region},
+    time::Time,
+};
+use longspan_routing::{CostOverride, LinkOverride, NodeOverride, Overrides as RouterOverrides};
 
 use super::{
     Event, Now, Output, OverrideAction, OverrideRequest, RequestError, RequestId, State,
     calls::Initiator,
     commit::{Change, refusal},
-    key::{Key, Link, Target},
+    key::{Key, Link, Scope, Target},
     record::{self, OverrideKind},
 };
 use crate::store::Error;
@@ -29,6 +34,8 @@ pub(super) struct Overrides {
     /// Expired overrides whose records are still in the store.
     expired: BTreeSet<Target>,
     due: Option<Time>,
+    /// The region of each node. Only kept up to date while an override names a region.
+    regions: BTreeMap<NodeId, Region>,
 }
 
 impl Overrides {
@@ -41,18 +48,54 @@ impl Overrides {
         self.in_force.iter()
     }
 
-    /// All overrides of nodes.
+    /// All nodes that are cordoned or draining; some of them twice.
     pub fn of_nodes(&self) -> impl Iterator<Item = (&NodeId, &record::Override)> {
-        self.in_force
-            .iter()
-            .filter_map(|(target, set)| match target {
-                Target::Node(id) => Some((id, set)),
-                _ => None,
-            })
+        let named = self.in_force.keys().filter_map(|target| match target {
+            Target::Node(id) => Some(id),
+            _ => None,
+        });
+        let nodes = named.chain(self.regions.keys());
+        nodes.filter_map(|id| Some((id, self.node(id)?)))
     }
 
+    /// A node's own override or its region's. A drain takes precedence over a cordon.
     pub fn node(&self, node: &NodeId) -> Option<&record::Override> {
-        self.in_force.get(&Target::Node(node.clone()))
+        let own = self.in_force.get(&Target::Node(node.clone()));
+        let both = own
+            .into_iter()
+            .chain(self.of_region(node).map(|(_, set)| set));
+        both.min_by_key(|set| set.kind == OverrideKind::Cordon)
+    }
+
+    fn of_region(&self, node: &NodeId) -> Option<(&Target, &record::Override)> {
+        let region = self.regions.get(node)?.clone();
+        self.in_force.get_key_value(&Target::Region(region))
+    }
+
+    /// The regions that overrides name.
+    fn named_regions(&self) -> impl Iterator<Item = &Region> {
+        let named = self
+            .in_force
+            .keys()
+            .flat_map(|target| match (target, target.link()) {
+                (Target::Region(region), _) => [Some(region), None],
+                (_, Some(link)) => [&link.from, &link.to].map(|end| match end {
+                    Scope::Region(region) => Some(region),
+                    Scope::Node(_) => None,
+                }),
+                _ => [None, None],
+            });
+        named.flatten()
+    }
+
+    fn members<'a>(&'a self, scope: &'a Scope) -> Vec<&'a NodeId> {
+        match scope {
+            Scope::Node(id) => vec![id],
+            Scope::Region(region) => {
+                let members = self.regions.iter().filter(|(_, of)| *of == region);
+                members.map(|(id, _)| id).collect()
+            }
+        }
     }
 
     pub fn is_draining(&self, node: &NodeId) -> bool {
@@ -60,15 +103,23 @@ impl Overrides {
         matches!(kind, Some(OverrideKind::Drain { .. }))
     }
 
-    /// What the router would take if one were set, or ended.
-    pub fn with(&self, target: &Target, set: Option<record::Override>) -> RouterOverrides {
+    /// What the router would take if these were set, or ended.
+    pub fn with(
+        &self,
+        targets: BTreeSet<Target>,
+        set: Option<record::Override>,
+        regions: BTreeMap<NodeId, Region>,
+    ) -> RouterOverrides {
         let mut in_force = self.in_force.clone();
-        match set {
-            Some(set) => in_force.insert(target.clone(), set),
-            None => in_force.remove(target),
-        };
+        for target in targets {
+            match set.clone() {
+                Some(set) => in_force.insert(target, set),
+                None => in_force.remove(&target),
+            };
+        }
         let then = Overrides {
             in_force,
+            regions,
             ..Overrides::default()
         };
         then.for_router()
@@ -78,30 +129,40 @@ impl Overrides {
     /// somebody else can have written them) are ignored.
     fn for_router(&self) -> RouterOverrides {
         let mut all = RouterOverrides::default();
-        let ends = |link: &Link| (link.from.clone(), link.to.clone(), link.net.clone());
+        for (id, set) in self.of_nodes() {
+            let state = match set.kind {
+                OverrideKind::Cordon => NodeOverride::Cordoned,
+                OverrideKind::Drain { .. } => NodeOverride::Draining,
+                _ => continue,
+            };
+            all.nodes.insert(id.clone(), state);
+        }
+        let mut edit = |link: &Link, change: &dyn Fn(&mut LinkOverride)| {
+            let receivers = self.members(&link.to);
+            for from in self.members(&link.from) {
+                for &to in &receivers {
+                    let key = (from.clone(), to.clone(), link.net.clone());
+                    change(all.links.entry(key).or_default());
+                }
+            }
+        };
         for (target, set) in &self.in_force {
             match (target, &set.kind) {
-                (Target::Node(id), OverrideKind::Cordon) => {
-                    all.nodes.insert(id.clone(), NodeOverride::Cordoned);
-                }
-                (Target::Node(id), OverrideKind::Drain { .. }) => {
-                    all.nodes.insert(id.clone(), NodeOverride::Draining);
-                }
                 (Target::Cordon(link), OverrideKind::Cordon) => {
-                    all.links.entry(ends(link)).or_default().cordoned = true;
+                    edit(link, &|it| it.cordoned = true)
                 }
                 (Target::Cost(link), OverrideKind::CostAdded { added_us }) => {
                     let cost = CostOverride::Added(*added_us as i64);
-                    all.links.entry(ends(link)).or_default().cost = Some(cost);
+                    edit(link, &|it| it.cost = Some(cost));
                 }
                 (Target::Cost(link), OverrideKind::CostFactor { factor }) => {
                     let cost = CostOverride::Factor(*factor);
-                    all.links.entry(ends(link)).or_default().cost = Some(cost);
+                    edit(link, &|it| it.cost = Some(cost));
                 }
                 (Target::Price(link), OverrideKind::Price { price }) => {
                     // In millionths; the cast saturates.
                     let price = (price * 1e6).round() as u32;
-                    all.links.entry(ends(link)).or_default().price = Some(price);
+                    edit(link, &|it| it.price = Some(price));
                 }
                 (Target::Pin(from, to), OverrideKind::Pin { nodes }) => {
                     all.pins.insert((from.clone(), to.clone()), nodes.clone());
@@ -163,15 +224,7 @@ impl State {
         let answer = match self.check_override(now, &request) {
             Err(why) => Err(why),
             Ok(None) => Ok(false),
-            Ok(Some(new)) => {
-                let OverrideRequest {
-                    target,
-                    reason,
-                    owner,
-                    ..
-                } = request;
-                return self.commit_override(Some(id), target, new, reason, owner);
-            }
+            Ok(Some(new)) => return self.commit_override(Some(id), request, new),
         };
         self.outputs.push_back(Output::AnswerOverride(id, answer));
     }
@@ -185,10 +238,11 @@ impl State {
         if let Some(why) = self.store_refuses("nothing can be changed now") {
             return Err(RequestError::Unavailable(why));
         }
-        let before = self.overrides.in_force.get(&request.target);
+        let (targets, in_force) = (request.targets(), &self.overrides.in_force);
+        let before = targets.iter().find_map(|target| in_force.get(target));
         let OverrideAction::Set(kind) = &request.action else {
             let why = match (&request.action, before.map(|before| &before.kind)) {
-                (_, None) => return Ok(None),
+                (_, None) => return self.check_not_inherited(&request.target).map(|()| None),
                 (OverrideAction::Uncordon, Some(OverrideKind::Drain { .. })) => {
                     "draining, not cordoned: undrain it"
                 }
@@ -202,7 +256,15 @@ impl State {
                 request.target
             )));
         };
-        self.check_target(&request.target, kind)?;
+        for target in &targets {
+            self.check_target(target, kind)?;
+        }
+        if let (Target::Region(region), OverrideKind::Drain { .. }) = (&request.target, kind)
+            && !request.force
+        {
+            self.check_region_drain(region)
+                .map_err(RequestError::Refused)?;
+        }
         if let (Target::Node(id), OverrideKind::Drain { .. }) = (&request.target, kind)
             && let Some(edge) = self.nodes.get(id).filter(|node| !node.is_relay())
             && !request.force
@@ -211,7 +273,11 @@ impl State {
             self.check_edge_drain(edge).map_err(RequestError::Refused)?;
         }
         let limit = self.limits.overrides;
-        if before.is_none() && self.overrides.in_force.len() >= limit {
+        let added = targets
+            .iter()
+            .filter(|it| !in_force.contains_key(it))
+            .count();
+        if added > 0 && in_force.len() + added > limit {
             return Err(RequestError::Refused(format!(
                 "overrides: the limit of {limit} is reached"
             )));
@@ -225,20 +291,109 @@ impl State {
         })))
     }
 
+    /// Refuses to end an override that the target does not have itself, but is under through a region.
+    fn check_not_inherited(&self, target: &Target) -> Result<(), RequestError> {
+        let includes = |outer: &Scope, inner: &Scope| match inner {
+            Scope::Node(id) => self.is_in(outer, id),
+            Scope::Region(_) => outer == inner,
+        };
+        let wider = match target {
+            Target::Node(id) => self.overrides.of_region(id).map(|(region, _)| region),
+            _ => self.overrides.in_force.keys().find(|other| {
+                discriminant(*other) == discriminant(target)
+                    && other
+                        .link()
+                        .zip(target.link())
+                        .is_some_and(|(outer, inner)| {
+                            (&outer.from, &outer.to) != (&inner.from, &inner.to)
+                                && includes(&outer.from, &inner.from)
+                                && includes(&outer.to, &inner.to)
+                                && (outer.net.is_none() || outer.net == inner.net)
+                        })
+            }),
+        };
+        wider.map_or(Ok(()), |wider| {
+            Err(RequestError::Refused(format!(
+                "{target} has no override of its own; remove that of {wider}"
+            )))
+        })
+    }
+
+    /// What an operator means by one end of a link: the node of that name, or else the region.
+    pub fn resolve(&self, scope: Scope) -> Scope {
+        let regions = self.node_regions();
+        match &scope {
+            Scope::Node(id) if !regions.contains_key(id) => {
+                let mut known = regions.values().chain(self.overrides.named_regions());
+                let region = known.find(|region| region.as_str() == id.as_str());
+                region.cloned().map_or(scope, Scope::Region)
+            }
+            _ => scope,
+        }
+    }
+
+    /// The regions of all nodes, also of those that are down.
+    pub(super) fn node_regions(&self) -> BTreeMap<NodeId, Region> {
+        let known = self.membership.known().map(|(_, known)| &known.info);
+        let nodes = known.chain(self.nodes.values().map(|node| &node.info));
+        nodes.map(|it| (it.id.clone(), it.region.clone())).collect()
+    }
+
+    fn is_in(&self, scope: &Scope, id: &NodeId) -> bool {
+        match scope {
+            Scope::Node(node) => node == id,
+            Scope::Region(region) => self
+                .nodes
+                .get(id)
+                .is_some_and(|it| it.info.region == *region),
+        }
+    }
+
+    /// Whether an override of `target` applies to a link.
+    pub(super) fn covers(&self, target: &Link, link: &LinkMetrics) -> bool {
+        self.is_in(&target.from, &link.from)
+            && self.is_in(&target.to, &link.to)
+            && target.net.as_ref().is_none_or(|net| *net == link.net)
+    }
+
+    fn check_region(&self, region: &Region) -> Result<(), RequestError> {
+        let known = self.nodes.values().map(|node| node.info.region.as_str());
+        match self.nodes_in(region).next() {
+            Some(_) => Ok(()),
+            None => Err(RequestError::NotFound {
+                what: format!("region {region} not found"),
+                near: super::nearest(region, known),
+            }),
+        }
+    }
+
     /// Whether the target exists and allows this kind of override.
     fn check_target(&self, target: &Target, kind: &OverrideKind) -> Result<(), RequestError> {
         let node = |id: &NodeId| self.nodes.get(id).ok_or_else(|| self.no_node(id));
         match target {
             Target::Node(id) => node(id).map(|_| ()),
+            Target::Region(region) => self.check_region(region),
             Target::Cordon(link) | Target::Cost(link) | Target::Price(link) => {
-                node(&link.from)?;
-                node(&link.to)?;
-                let exists = self.router.links().iter().any(|known| {
-                    known.from == link.from
-                        && known.to == link.to
-                        && link.net.as_ref().is_none_or(|net| *net == known.net)
-                });
-                match exists {
+                for end in [&link.from, &link.to] {
+                    match end {
+                        Scope::Node(id) if self.knows(id) => {}
+                        Scope::Node(id) => {
+                            let nodes = self.nodes.values().map(|node| &node.info);
+                            let names = nodes.flat_map(|it| [it.id.as_str(), it.region.as_str()]);
+                            return Err(RequestError::NotFound {
+                                what: format!("node or region {id} not found"),
+                                near: super::nearest(id, names),
+                            });
+                        }
+                        Scope::Region(region) => self.check_region(region)?,
+                    }
+                }
+                match self
+                    .router
+                    .links()
+                    .iter()
+                    .any(|known| self.covers(link, known))
+                {
                     true => Ok(()),
                     false => Err(RequestError::NotFound {
                         what: format!("link {link} not found"),
@@ -287,29 +442,34 @@ impl State {
     fn commit_override(
         &mut self,
         id: Option<RequestId>,
-        target: Target,
+        request: OverrideRequest,
         new: Option<record::Override>,
-        reason: String,
-        owner: String,
     ) {
-        let key = Key::Override(target.clone());
+        let subject = request.subject();
+        let keys: Vec<Key> = request.targets().into_iter().map(Key::Override).collect();
+        let OverrideRequest {
+            target,
+            reason,
+            owner,
+            ..
+        } = request;
         let actor = match id {
             Some(_) => format!("operator {owner}"),
             None => "the clock".to_owned(),
         };
         let value = new.as_ref().map(record::write);
-        let stored = self.mirror.get(&key);
+        let stored = keys.iter().find_map(|key| self.mirror.get(key));
         let before = stored.and_then(|stored| record::read::<record::Override>(&stored.value));
         let event = match new {
             Some(new) => Event::OverrideSet {
-                target: target.to_string(),
+                target: subject,
                 kind: new.kind.into(),
                 reason,
                 owner,
                 until_ms: new.until_ms,
             },
             None => Event::OverrideEnded {
-                target: target.to_string(),
+                target: subject,
                 kind: before.map(|before| before.kind.into()),
                 reason,
                 owner,
@@ -317,7 +477,7 @@ impl State {
         };
         self.commit(Change {
             initiator: Initiator::Override(target, id),
-            records: vec![(key, value)],
+            records: keys.into_iter().map(|key| (key, value.clone())).collect(),
             condition: None,
             event: Some(event),
             audit_actor: Some(actor),
@@ -363,6 +523,15 @@ impl State {
         self.membership_changed(now);
     }
 
+    /// Extends the overrides of regions to their present nodes.
+    pub(super) fn apply_region_overrides(&mut self, now: Now) {
+        if self.overrides.named_regions().next().is_some() {
+            self.overrides.regions = self.node_regions();
+            self.router
+                .set_overrides(now.time, self.overrides.for_router());
+        }
+    }
+
     /// Ends expired overrides and deletes their records.
     pub(super) fn expire_overrides(&mut self, now: Now) {
         if self.overrides.due.is_none_or(|due| due > now.time) {
@@ -383,8 +552,16 @@ impl State {
                 self.overrides.expired.insert(target);
                 continue;
             }
-            let reason = "its time is over".to_owned();
-            self.commit_override(None, target, None, reason, String::new());
+            let request = OverrideRequest {
+                target,
+                action: OverrideAction::Clear,
+                reason: "its time is over".to_owned(),
+                owner: String::new(),
+                ttl: None,
+                force: false,
+                both: false,
+            };
+            self.commit_override(None, request, None);
         }
     }
 }

@@ -1,12 +1,13 @@
 //! What an override would change, before an operator asks for it.
 
-use std::collections::BTreeMap;
-
-use longspan_api::{OverridePreview, PathChange, StreamChange, StreamChanges};
+use longspan_api::{OverridePreview, PathChange, StreamChange, StreamChanges, hop_nets};
 use longspan_proto::ids::NodeId;
-use longspan_routing::{HOLD, Router, Table};
+use longspan_routing::{HOLD, Router};
+use longspan_topology::routes::Path;
 
-use super::{Now, OverrideRequest, RequestError, State};
+use super::{
+    Now, OverrideAction, OverrideRequest, RequestError, State, key::Target, record::OverrideKind,
+};
 
 /// The most streams that a preview names.
 const MAX_STREAMS: usize = 200;
@@ -18,20 +19,31 @@ impl State {
         request: &OverrideRequest,
     ) -> Result<OverridePreview, RequestError> {
         let mut preview = OverridePreview {
-            target: request.target.to_string(),
+            target: request.subject(),
+            nodes: Vec::new(),
+            warnings: Vec::new(),
             paths: Vec::new(),
             streams: StreamChanges::default(),
         };
         let Some(set) = self.check_override(self.now, request)? else {
             return Ok(preview);
         };
+        if let Target::Region(region) = &request.target {
+            preview.nodes = self.nodes_in(region).map(|it| it.info.id.clone()).collect();
+            if let OverrideAction::Set(OverrideKind::Drain { .. }) = request.action {
+                preview.warnings.extend(self.region_drain_warning(region));
+            }
+        }
         let mut router = self.router.clone();
         // Paths that moved a moment ago are held; they would follow a little later.
         let then = Now {
             time: self.now.time + HOLD,
             unix_ms: self.now.unix_ms,
         };
-        router.set_overrides(then.time, self.overrides.with(&request.target, set));
+        let overrides = self
+            .overrides
+            .with(request.targets(), set, self.node_regions());
+        router.set_overrides(then.time, overrides);
         router.recompute(then, &self.routing_nodes());
         preview.paths = path_changes(&self.router, &router);
         preview.streams = self.stream_changes(&router);
@@ -72,28 +84,34 @@ impl State {
 fn path_changes(before: &Router, after: &Router) -> Vec<PathChange> {
     let mut changes = Vec::new();
     for (from, table) in before.tables() {
-        let then = after.table(from).map(best_paths);
-        for (to, before) in best_paths(table) {
-            let after = then.as_ref().and_then(|then| then.get(to)).cloned();
-            let after = after.unwrap_or_default();
-            if before != after {
-                changes.push(PathChange {
-                    from: from.clone(),
-                    to: to.clone(),
-                    before,
-                    after,
-                });
+        for (to, paths) in &table.paths {
+            let then = after
+                .table(from)
+                .and_then(|then| then.paths.get(to)?.first());
+            if let Some(path) = paths.first()
+                && then.is_none_or(|then| then.hops != path.hops)
+            {
+                changes.push(path_change(from, to, path, then));
             }
         }
     }
     changes
 }
 
-/// The nodes of the best path to each node.
-fn best_paths(table: &Table) -> BTreeMap<&NodeId, Vec<NodeId>> {
-    let best = table.paths.iter().filter_map(|(to, paths)| {
-        let hops = &paths.first()?.hops;
-        Some((to, hops.iter().map(|hop| hop.node.clone()).collect()))
-    });
-    best.collect()
+pub(super) fn path_change(
+    from: &NodeId,
+    to: &NodeId,
+    before: &Path,
+    after: Option<&Path>,
+) -> PathChange {
+    let nodes = |path: &Path| path.hops.iter().map(|hop| hop.node.clone()).collect();
+    let nets = |path: &Path| hop_nets(path.hops.iter().map(|hop| (&*hop.node, &*hop.net)));
+    PathChange {
+        from: from.clone(),
+        to: to.clone(),
+        before: nodes(before),
+        after: after.map(nodes).unwrap_or_default(),
+        before_nets: nets(before),
+        after_nets: after.map(nets).unwrap_or_default(),
+    }
 }

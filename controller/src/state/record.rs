@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-pub use longspan_api::{Retention, Revocation};
+pub use longspan_api::{NodeNet, Retention, Revocation};
 use longspan_proto::{
     ids::{BootId, Generation, NodeId, Region, Zone},
     wire::{Role, ticket::Terms},
@@ -80,6 +80,9 @@ pub struct Node {
     pub lon: f64,
     /// The addresses of its QUIC listener, best first.
     pub quic: Vec<String>,
+    /// The nets that it is on; empty: an older node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub nets: Vec<NodeNet>,
     /// An edge's HTTP URL for users.
     pub http: String,
     /// An edge's RTMP URL for users.

@@ -18,6 +18,7 @@ impl From<&record::Node> for api::NodeInfo {
             lat: node.lat,
             lon: node.lon,
             quic: node.quic.clone(),
+            nets: node.nets.clone(),
             http: node.http.clone(),
             rtmp: node.rtmp.clone(),
             admin: node.admin.clone(),

@@ -136,6 +136,12 @@ impl State {
                         edge: edge.clone(),
                         verdict: compare(&table, actual.as_deref()),
                         table,
+                        table_nets: self.router.path_nets(
+                            class,
+                            edge,
+                            origin,
+                            &self.attached(origin),
+                        ),
                         actual: actual.unwrap_or_default(),
                     }
                 });

@@ -1,8 +1,8 @@
 //! Nodes, links and rooms as operators see them.
 
 use longspan_api::{
-    self as api, ClientCounts, Explained, LinkMetrics, MemberRole, NodeState, PathChange,
-    RelayDrainPlan, StreamPath,
+    self as api, ClientCounts, Explained, LinkMetrics, MemberRole, NodeState, RelayDrainPlan,
+    StreamPath,
 };
 use longspan_proto::{
     ids::{NodeId, Region, RoomName, Stream},
@@ -13,7 +13,8 @@ use longspan_topology::routes::Path;
 
 use super::{
     Node, PublishedStream, RequestError, State,
-    key::{self, Target},
+    key::Target,
+    preview::path_change,
     record::{self, OverrideKind},
     tables::{TableState, format_version},
 };
@@ -39,10 +40,6 @@ fn crosses(path: &Path, node: &NodeId) -> bool {
     inner.iter().any(|hop| hop.node == *node)
 }
 
-fn path_nodes(path: &Path) -> Vec<NodeId> {
-    path.hops.iter().map(|hop| hop.node.clone()).collect()
-}
-
 impl State {
     /// All nodes, ordered by name, also those that are gone and were not removed by an operator.
     pub fn view_members(&self) -> Vec<api::Node> {
@@ -61,6 +58,8 @@ impl State {
         api::Node {
             info: (&known.info).into(),
             up: false,
+            session_ip: None,
+            links_up: self.has_links_up(id),
             state: if is_out {
                 NodeState::Revoked
             } else {
@@ -97,9 +96,11 @@ impl State {
             api::Node {
                 info: (&node.info).into(),
                 up: node.conn.is_some(),
+                session_ip: node.conn.map(|_| node.caller.address.clone()),
+                links_up: self.has_links_up(&node.info.id),
                 state: self.node_state(node),
                 set: self.overrides.node(&node.info.id).map(Into::into),
-                status: node.status,
+                status: node.status.clone(),
                 disk: node
                     .disk
                     .filter(|disk| *disk != 0)
@@ -125,8 +126,13 @@ impl State {
         nodes.collect()
     }
 
+    fn has_links_up(&self, id: &NodeId) -> bool {
+        let mut others = self.nodes.values();
+        others.any(|other| other.conn.is_some() && other.hears.contains(id))
+    }
+
     fn certificate_end(&self, node: &Node) -> Option<String> {
-        let certificate = node.status?.certificate?;
+        let certificate = node.status.as_ref()?.certificate?;
         let now_s = self.now.unix_ms / 1_000;
         if now_s < certificate.late_s {
             return None;
@@ -155,7 +161,7 @@ impl State {
         if !node.is_relay() {
             return self.is_empty_edge(node);
         }
-        let is_idle = node.status.is_some_and(|s| s.subscriptions == 0);
+        let is_idle = node.status.as_ref().is_some_and(|s| s.subscriptions == 0);
         let id = &node.info.id;
         is_idle && !self.is_group_member(id) && self.edges_at(id).next().is_none()
     }
@@ -185,7 +191,7 @@ impl State {
         router.recompute(self.now, &self.routing_nodes());
         let mut plan = RelayDrainPlan {
             node: relay.to_string(),
-            status: node.status,
+            status: node.status.clone(),
             paths: Vec::new(),
             stay: Vec::new(),
             edges: self.edges_at(relay).cloned().collect(),
@@ -205,12 +211,7 @@ impl State {
                     Some(_) => &mut plan.paths,
                     None => &mut plan.stay,
                 };
-                list.push(PathChange {
-                    from: from.clone(),
-                    to: to.clone(),
-                    before: path_nodes(before),
-                    after: after.map(path_nodes).unwrap_or_default(),
-                });
+                list.push(path_change(from, to, before, after));
             }
         }
         Ok(plan)
@@ -234,17 +235,13 @@ impl State {
     }
 
     fn link_overrides(&self, link: &LinkMetrics) -> impl Iterator<Item = &record::Override> {
-        let applies = |to: &key::Link| {
-            let net = to.net.as_ref();
-            to.from == link.from && to.to == link.to && net.is_none_or(|net| *net == link.net)
-        };
         self.overrides
             .iter()
             .filter_map(move |(target, set)| match target {
                 Target::Cordon(to) | Target::Cost(to) | Target::Price(to) => {
-                    applies(to).then_some(set)
+                    self.covers(to, link).then_some(set)
                 }
-                Target::Node(_) | Target::Pin(..) => None,
+                Target::Node(_) | Target::Region(_) | Target::Pin(..) => None,
             })
     }
 

@@ -339,6 +339,7 @@ impl Relays {
             },
             rate_bps: 0,
             sends: None,
+            condition: Default::default(),
         };
         others.map(report).collect()
     }

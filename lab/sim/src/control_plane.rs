@@ -297,6 +297,7 @@ impl World {
             owner: "operator".into(),
             ttl: Some(for_),
             force: false,
+            both: false,
         };
         self.control_plane.next_ticket += 1;
         self.control(c, Input::Override(self.control_plane.next_ticket, change));

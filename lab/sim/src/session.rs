@@ -100,6 +100,7 @@ impl World {
             lat: placed.lat,
             lon: placed.lon,
             quic: vec![format!("10.{}.{}.1:7443", node / 256, node % 256)],
+            nets: Vec::new(),
             http: String::new(),
             rtmp: String::new(),
             admin: String::new(),
@@ -486,6 +487,7 @@ impl World {
                     link,
                     rate_bps: 0,
                     sends: None,
+                    condition: Default::default(),
                 };
                 reports.insert(from, report);
             }
@@ -514,6 +516,7 @@ impl World {
                 link,
                 rate_bps: 0,
                 sends: None,
+                condition: Default::default(),
             };
             reports.insert(from, report);
         }

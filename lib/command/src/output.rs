@@ -1,12 +1,14 @@
 //! Prints responses as JSON or as tables, and parses values of options.
 
 use std::{
+    borrow::Borrow,
     fmt::Display,
     io::{ErrorKind, Write, stdout},
     time::Duration,
 };
 
 use clap::ValueEnum;
+use longspan_api::HopNets;
 use longspan_proto::ids::NodeId;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -166,10 +168,38 @@ pub fn join_path(nodes: &[NodeId]) -> String {
 /// Formats a path in the direction of the frames. The API lists nodes from the one next to `receiver` to the
 /// publisher.
 pub fn frame_path(nodes: &[NodeId], receiver: &str) -> String {
-    let path = join_path(&nodes.iter().rev().cloned().collect::<Vec<_>>());
-    match nodes.first() {
-        Some(last) if last.as_str() != receiver => format!("{path} → {receiver}"),
-        _ => path,
+    frame_path_over(nodes, receiver, &HopNets::new())
+}
+
+/// [`frame_path`] with the networks of its hops.
+pub fn frame_path_over(nodes: &[NodeId], receiver: &str, nets: &HopNets) -> String {
+    let mut names: Vec<&str> = nodes.iter().rev().map(NodeId::as_str).collect();
+    if names.last().is_some_and(|last| *last != receiver) {
+        names.push(receiver);
+    }
+    join_path_over(&names, nets)
+}
+
+/// [`join_path`] with the networks of its hops: `a → b (line) → c` if a sends to b over `line`.
+pub fn join_path_over(nodes: &[impl Borrow<str>], nets: &HopNets) -> String {
+    let Some(first) = nodes.first() else {
+        return join_path(&[]);
+    };
+    let hops = nodes.windows(2).map(|hop| {
+        let net = nets.get(hop[0].borrow());
+        format!(
+            " → {}",
+            with_net(hop[1].borrow(), net.map_or("internet", String::as_str))
+        )
+    });
+    first.borrow().to_owned() + &hops.collect::<String>()
+}
+
+/// A name, followed by the network unless that is `internet`.
+pub fn with_net(name: &str, net: &str) -> String {
+    match net {
+        "internet" => name.to_owned(),
+        net => format!("{name} ({net})"),
     }
 }
 

@@ -396,3 +396,50 @@ fn events_are_the_leaders_and_one_line_each() {
     let lines = events.map(|event| format!("{event}\n")).concat();
     assert_eq!(controller.output("events -o json"), lines);
 }
+
+#[test]
+fn link_states_and_node_warnings_are_shown() {
+    let controller = Controller::start(|path| match path {
+        "/nodes" => {
+            let status = json!({"subscriptions": 0, "tracks": 0, "relays": 1, "edges": 0, "warnings": ["no UDP"]});
+            let cut_off = json!({"up": false, "state": "down", "links_up": true});
+            (
+                200,
+                json!([node("a", json!({"status": status})), node("c", cut_off)]),
+            )
+        }
+        "/links" => {
+            let policed = json!({"state": "policed", "estimated_mbps": 1.04, "overloaded": true, "full": true});
+            let links = [
+                link("a", "b", policed),
+                link(
+                    "a",
+                    "b",
+                    json!({"net": "line", "state": "ok", "loss": 0.03}),
+                ),
+                link("b", "a", json!({"state": "ok", "transport": "tcp"})),
+            ];
+            (200, json!(links))
+        }
+        "/groups" | "/rooms" => (200, json!([])),
+        _ => error(404, "not_found", "no such route"),
+    });
+    let expected = [
+        "Links: 3 of 3 up, 2 degraded",
+        "warning node a no UDP",
+        "warning node c cannot reach the controllers, but still forwards",
+        "warning link a → b policed: 0.0 of 1 Mbit/s; overloaded, so paths avoid it",
+        "warning link b → a uses TCP: UDP is blocked or performs worse",
+    ];
+    assert_lines(&controller.output("status"), &expected);
+    let list = controller.output("link ls");
+    for cell in [" policed,overloaded ", " ~1.0 ", " ok,tcp "] {
+        assert!(list.contains(cell), "{list}");
+    }
+    let expected = [
+        "Condition: policed",
+        "Estimated capacity: 1.0 Mbit/s",
+        "Packet loss: 0.0 % (last 60 s)",
+    ];
+    assert_lines(&controller.output("link show a b"), &expected);
+}

@@ -88,6 +88,19 @@ async fn costs_add_up_and_changes_are_told_with_their_values() {
         &links,
         &["COST MS", "DELAY", "JITTER", "REPAIR", "HOP", "ADDED"],
     );
+    for (line, expected) in [
+        (
+            "link cordon hk sg --both --dry-run",
+            "link from region:hk to region:sg (both directions)",
+        ),
+        (
+            "node drain --region gb-london --dry-run",
+            "gb-london-edge-1, gb-london-relay-1",
+        ),
+    ] {
+        let out = run(&line.split(' ').collect::<Vec<_>>());
+        assert!(out.contains(expected) && out.contains("Dry run"), "{out}");
+    }
     let explained = async || {
         let out = run(&["route", "explain", "lesson", "--from", "sg"]);
         out.contains("backup").then_some(out)

@@ -2,6 +2,7 @@
 
 mod capacities;
 mod classes;
+mod nets;
 mod operators;
 mod scale;
 
@@ -82,6 +83,7 @@ impl World {
                 },
                 rate_bps: 0,
                 sends: None,
+                condition: Default::default(),
             }
         });
         let links: Vec<Report> = links.collect();
@@ -209,6 +211,7 @@ fn nets_missing_in_reports_are_removed_above_the_limit() {
         },
         rate_bps: 0,
         sends: None,
+        condition: Default::default(),
     };
     let time = world.now().time;
     for net in 0..100 {
@@ -356,6 +359,7 @@ fn explanations_add_jitter_in_quadrature() {
         },
         rate_bps: 0,
         sends: None,
+        condition: Default::default(),
     };
     for (to, links) in [
         ("a", [report("b", 10, 3), report("c", 25, 1)]),
@@ -496,6 +500,7 @@ fn clock_offsets_do_not_matter() {
             },
             rate_bps: 0,
             sends: None,
+            condition: Default::default(),
         });
         skewed.router.report(Time::ZERO, &node(to), &reports);
     }

@@ -163,6 +163,7 @@ fn a_full_link_keeps_its_paths_and_gets_no_new_ones() {
                 },
                 rate_bps: if from == "d" { bps } else { 0 },
                 sends: None,
+                condition: Default::default(),
             });
         }
         world.router.report(time, &node("b"), &reports);

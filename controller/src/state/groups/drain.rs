@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use longspan_proto::ids::NodeId;
+use longspan_proto::ids::{NodeId, Region};
 
 use super::{super::State, reconcile::ANYWHERE};
 use crate::placement::{self, Loads, MEMBERS, MemberState, Requirements};
@@ -31,6 +31,18 @@ impl State {
             ));
         }
         warnings
+    }
+
+    /// A warning for an operator who drains all relays of a region.
+    pub(in super::super) fn region_drain_warning(&self, region: &Region) -> Option<String> {
+        let others = self.nodes.values().filter(|it| {
+            let is_in_service = it.conn.is_some() && self.overrides.node(&it.info.id).is_none();
+            it.is_relay() && is_in_service && it.info.region != *region
+        });
+        let count = others.count();
+        (count < MEMBERS && self.nodes_in(region).any(|it| it.is_relay())).then(|| {
+            format!("message logs need {MEMBERS} relays, but the number in service outside region {region} is {count}")
+        })
     }
 
     /// The number of the relay's groups that have no spare relay, by the number of replicas that they would keep.

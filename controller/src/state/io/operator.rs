@@ -29,7 +29,7 @@ pub enum RequestError {
 /// A request to set or end an override.
 #[derive(Debug, Clone, PartialEq)]
 pub struct OverrideRequest {
-    /// The node, link or path.
+    /// The node, region, link or path.
     pub target: Target,
     /// What to do.
     pub action: OverrideAction,
@@ -41,6 +41,22 @@ pub struct OverrideRequest {
     pub ttl: Option<Duration>,
     /// Drain an edge even if no other edge can take its members.
     pub force: bool,
+    /// For a link: the opposite direction too.
+    pub both: bool,
+}
+
+impl OverrideRequest {
+    /// All targets that it changes.
+    pub fn targets(&self) -> BTreeSet<Target> {
+        let opposite = self.both.then(|| self.target.reversed());
+        [self.target.clone()].into_iter().chain(opposite).collect()
+    }
+
+    /// The targets as text.
+    pub fn subject(&self) -> String {
+        let directions = if self.both { " (both directions)" } else { "" };
+        format!("{}{directions}", self.target)
+    }
 }
 
 /// What to do with an override.

@@ -491,6 +491,7 @@ fn operators_learn_that_an_outcome_was_lost_with_the_store() {
         owner: owner.clone(),
         ttl: None,
         force: false,
+        both: false,
     };
     world.input(0, Input::Override(cordon_id, cordon));
     let messages = record::Retention {

@@ -32,6 +32,7 @@ fn change(id: &str, action: OverrideAction) -> OverrideRequest {
         owner: "ann".into(),
         ttl: None,
         force: false,
+        both: false,
     }
 }
 

@@ -75,6 +75,7 @@ pub fn info(id: &str, boot: u64) -> record::Node {
         lat,
         lon,
         quic: Vec::new(),
+        nets: Vec::new(),
         http: String::new(),
         rtmp: String::new(),
         admin: String::new(),
@@ -99,6 +100,7 @@ pub fn report(from: &str, ms: u64) -> Report {
         },
         rate_bps: 0,
         sends: None,
+        condition: Default::default(),
     }
 }
 

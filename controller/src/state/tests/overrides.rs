@@ -31,6 +31,7 @@ fn request(target: Target, action: OverrideAction, ttl: Option<u64>) -> Override
         owner: "ann".into(),
         ttl: ttl.map(Duration::from_secs),
         force: false,
+        both: false,
     }
 }
 
@@ -163,8 +164,8 @@ fn impossible_overrides_are_refused_with_the_reason() {
     };
     refused(of_node("hk-edge-1"), drain(), "it is the only edge");
     let link = |to: &str, net: Option<&str>| Link {
-        from: node("bj-relay-1"),
-        to: node(to),
+        from: "bj-relay-1".parse().unwrap(),
+        to: to.parse().unwrap(),
         net: net.map(|net| net.parse().unwrap()),
     };
     let over = link("sg-relay-1", Some("leased"));
@@ -356,8 +357,8 @@ fn detour() -> (World, [Conn; 3]) {
 fn preview_names_the_paths_that_then_change() {
     let (mut world, conns) = detour();
     let link = Link {
-        from: node("hk-relay-1"),
-        to: node("bj-relay-1"),
+        from: "hk-relay-1".parse().unwrap(),
+        to: "bj-relay-1".parse().unwrap(),
         net: None,
     };
     let cost = OverrideAction::Set(OverrideKind::CostAdded { added_us: 500_000 });
@@ -382,4 +383,209 @@ fn preview_names_the_paths_that_then_change() {
     };
     let preview = world.state().preview_override(&back).unwrap();
     assert_eq!(preview.paths.len(), 2);
+}
+
+/// A request for both directions between two nodes or regions.
+fn between(
+    world: &World,
+    target: fn(Link) -> Target,
+    ends: [&str; 2],
+    action: OverrideAction,
+) -> OverrideRequest {
+    let state = &world.controllers[0].state;
+    let [from, to] = ends.map(|end| state.resolve(end.parse().unwrap()));
+    OverrideRequest {
+        both: true,
+        ..request(
+            target(Link {
+                from,
+                to,
+                net: None,
+            }),
+            action,
+            None,
+        )
+    }
+}
+
+#[test]
+fn a_border_is_cordoned_in_one_change_that_covers_later_nodes() {
+    let (mut world, _) = backbone();
+    let cordon = |world: &World, ends| {
+        between(
+            world,
+            Target::Cordon,
+            ends,
+            OverrideAction::Set(OverrideKind::Cordon),
+        )
+    };
+    let border = cordon(&world, ["bj", "hk"]);
+    let preview = world.controllers[0]
+        .state
+        .preview_override(&border)
+        .unwrap();
+    assert_eq!(preview.paths.len(), 2, "{preview:?}");
+    assert_eq!(change(&mut world, border), CHANGED);
+    let [audit] = &world.controllers[0].audit[..] else {
+        panic!("one audit record");
+    };
+    assert_eq!(
+        audit["what"]["target"],
+        "link from region:bj to region:hk (both directions)"
+    );
+    let links = world.state().view_links();
+    assert_eq!(
+        links.iter().filter(|it| !it.overrides.is_empty()).count(),
+        2
+    );
+
+    world.join("hk-relay-2", 1, 0);
+    let later = (node("hk-relay-2"), node("bj-relay-1"), None);
+    assert!(world.state().router().overrides().links[&later].cordoned);
+
+    let uncordon =
+        |world: &World, ends| between(world, Target::Cordon, ends, OverrideAction::Uncordon);
+    let part = uncordon(&world, ["bj-relay-1", "hk-relay-1"]);
+    assert!(matches!(
+        change(&mut world, part),
+        Err(RequestError::Refused(_))
+    ));
+    let all = uncordon(&world, ["hk", "bj"]);
+    assert_eq!(change(&mut world, all), CHANGED);
+    assert!(world.state().router().overrides().links.is_empty());
+}
+
+#[test]
+fn both_directions_are_changed_or_none() {
+    let (mut world, [.., edge]) = backbone();
+    world.receive(edge, NodeMessage::Links(vec![report("sg-relay-1", 20)]));
+    for ends in [["sg", "hk-edge-1"], ["sg", "hkk"], ["sg", "region:de"]] {
+        let cordon = between(
+            &world,
+            Target::Cordon,
+            ends,
+            OverrideAction::Set(OverrideKind::Cordon),
+        );
+        assert!(matches!(
+            change(&mut world, cordon),
+            Err(RequestError::NotFound { .. })
+        ));
+    }
+    assert_eq!(world.state().overrides().count(), 0);
+}
+
+#[test]
+fn the_cost_between_nodes_takes_precedence_over_that_between_regions() {
+    let (mut world, _) = backbone();
+    for (ends, added_us) in [(["bj-relay-1", "hk-relay-1"], 1), (["bj", "hk"], 2)] {
+        let action = OverrideAction::Set(OverrideKind::CostAdded { added_us });
+        let cost = between(&world, Target::Cost, ends, action);
+        assert_eq!(change(&mut world, cost), CHANGED);
+    }
+    let links = &world.state().router().overrides().links;
+    let costs =
+        ["hk-relay-1", "hk-edge-1"].map(|to| links[&(node("bj-relay-1"), node(to), None)].cost);
+    assert_eq!(
+        costs,
+        [1, 2].map(|us| Some(longspan_routing::CostOverride::Added(us)))
+    );
+}
+
+#[test]
+fn a_region_is_drained_with_its_later_nodes() {
+    let (mut world, [bj, ..]) = backbone();
+    let region = || Target::Region("hk".parse().unwrap());
+    let mut asked = request(region(), drain(), None);
+    let refused = change(&mut world, asked.clone());
+    assert!(matches!(refused, Err(RequestError::Refused(why)) if why.contains("no edge outside")));
+    asked.force = true;
+    let preview = world.controllers[0].state.preview_override(&asked).unwrap();
+    assert_eq!(preview.nodes, ["hk-edge-1", "hk-relay-1"].map(node));
+    assert_eq!(preview.warnings.len(), 1);
+    assert_eq!(change(&mut world, asked), CHANGED);
+    world.join("hk-relay-2", 1, 0);
+    world.advance(Duration::from_millis(100));
+    for id in ["hk-edge-1", "hk-relay-1", "hk-relay-2"] {
+        assert!(is_draining(&world, bj, id), "{id}");
+        assert!(world.state().router().overrides().nodes.contains_key(id));
+    }
+    assert_eq!(state_of(&world, 0, "sg-relay-1"), "up");
+    let one = request(of_node("hk-relay-1"), OverrideAction::Undrain, None);
+    let why = "node hk-relay-1 has no override of its own; remove that of region hk";
+    assert_eq!(
+        change(&mut world, one),
+        Err(RequestError::Refused(why.into()))
+    );
+    assert_eq!(
+        change(&mut world, request(region(), OverrideAction::Undrain, None)),
+        CHANGED
+    );
+    assert_eq!(state_of(&world, 0, "hk-relay-2"), "up");
+}
+
+/// As an older controller sees the overrides of regions.
+#[test]
+fn overrides_with_unknown_keys_are_ignored_and_kept() {
+    let (mut world, _) = backbone();
+    let keys = [
+        "overrides/zones/hk",
+        "overrides/links/zone:hk/zone:sg/*/cordon",
+    ];
+    let put = |key| Write::Put {
+        key: format!("{}{key}", key::ROOT),
+        value: r#"{"v":1,"kind":"cordon","reason":"r","owner":"o","since_ms":1,"until_ms":null}"#
+            .into(),
+        lease: None,
+    };
+    let (compares, writes) = (Vec::new(), keys.map(put).into());
+    world.engine.commit(&Txn { compares, writes }).unwrap();
+    world.settle();
+    world.elect();
+    world.settle();
+    for controller in &world.controllers {
+        assert_eq!(controller.state.overrides().count(), 0);
+    }
+    assert!(
+        keys.iter()
+            .all(|key| world.keys().contains(&(*key).to_owned()))
+    );
+}
+
+#[test]
+fn nets_are_stored_and_distributed() {
+    let mut world = World::new();
+    let mut joining = join("hk-relay-1", 1, 0);
+    assert!(!record::write(&joining.node).contains("nets"));
+    joining.node.nets = vec![api::NodeNet {
+        net: "line".parse().unwrap(),
+        addresses: vec!["hk.example.com:7443".into()],
+        tcp: true,
+    }];
+    let nets = joining.node.nets.clone();
+    world.join_with(0, joining);
+    world.settle();
+    let second = world.elect();
+    let state = &mut world.controllers[second].state;
+    assert_eq!(state.view_nodes()[0].info.nets, nets);
+    assert_eq!(
+        state.relays_for_nodes()[0].nets[0].addresses,
+        nets[0].addresses
+    );
+    assert!(state.current_directory().nodes[0].nets[0].tcp);
+}
+
+#[test]
+fn links_of_a_node_without_a_session_are_seen_by_its_neighbours() {
+    let (mut world, [bj, hk, sg, edge]) = backbone();
+    let seen = |world: &World| {
+        let node = world.controllers[0].state.view_members().remove(0);
+        (node.up, node.links_up)
+    };
+    world.input(0, Input::Disconnected(bj));
+    world.advance_with_heartbeats(&[hk, sg, edge], 20);
+    world.receive(sg, NodeMessage::Links(Vec::new()));
+    world.receive(hk, NodeMessage::Links(vec![report("bj-relay-1", 20)]));
+    assert_eq!(seen(&world), (false, true));
+    world.receive(hk, NodeMessage::Links(Vec::new()));
+    assert_eq!(seen(&world), (false, false));
 }

@@ -128,6 +128,7 @@ fn set_override(world: &mut World, target: &str, action: OverrideAction) {
         owner: "ann".into(),
         ttl: None,
         force: false,
+        both: false,
     };
     world.input(0, Input::Override(id, change));
     world.settle();
