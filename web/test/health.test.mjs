@@ -29,6 +29,18 @@ test("a link is judged by its loss, and by its round trip beside the usual one",
   assert.deepEqual(of({ overrides: [{ kind: "cost_added" }] }), ["up", "asked"]);
 });
 
+test("a reported state takes precedence over the loss, and each net is a problem of its own", () => {
+  const nodes = knownNodes([node("a"), node("b")]);
+  const links = [
+    link("a", "b", { state: "ok", loss: 0.03 }), link("a", "b", { net: "line", state: "policed", loss: 0.3 }),
+    link("a", "b", { net: "mobile", state: "ok", transport: "tcp" }), link("b", "a", { net: "slow", state: "ok", overloaded: true }),
+  ];
+  assert.deepEqual(links.map(linkState), ["up", "policed", "tcp", "overloaded"]);
+  const told = problems({ nodes, pairs: pairs(links, nodes), groups: [], now: 0 });
+  assert.deepEqual(told.map(({ level }) => level), ["warn", "warn", "warn"]);
+  assert.equal(told[0].text, "a – b (line) is rate-limited by a policer");
+});
+
 test("a node that was stopped after its drain is no fault; one that is gone is", () => {
   const known = knownNodes([
     node("bj-1"), node("hk-1", "down", { down_ms: 5 }), node("sg-1", "down", { down_ms: 6, override: { kind: "drain" } }),

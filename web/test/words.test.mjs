@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { load } from "./module.mjs";
 
-const { describe, effect, joined, takeBack } = await load("dashboard/words.ts");
+const { arrows, describe, effect, joined, takeBack } = await load("dashboard/words.ts");
 const { fill, preferred, t } = await load("dashboard/text.ts");
 
 test("both languages have the same keys and placeholders on both pages", async () => {
@@ -21,10 +21,16 @@ test("what is filled in is not searched for places", () => {
   assert.deepEqual([["fr-FR", "zh-TW"], ["fr"], ["en-US", "zh"]].map(preferred), ["zh", "en", "en"]);
 });
 
+test("a path names the nets other than internet", () => {
+  assert.equal(arrows(["a", "b", "c"], { a: "line" }), "a → b (line) → c");
+});
+
 test("every override has a request that takes it back", () => {
   const path = (target, kind) => takeBack(target, kind)?.path.join("/");
   assert.equal(path("node hk-relay-1", "drain"), "nodes/hk-relay-1/undrain");
   assert.equal(path("node hk-relay-1", "cordon"), "nodes/hk-relay-1/uncordon");
+  assert.equal(path("region hk", "drain"), "nodes/region:hk/undrain");
+  assert.equal(path("link from region:hk to b", "cordon"), "links/region:hk/b/uncordon");
   assert.equal(path("link from a to b", "cordon"), "links/a/b/uncordon");
   assert.deepEqual(takeBack("cost of link from a to b over leased", "cost_added"), { path: ["links", "a", "b", "cost"], body: { net: "leased" } });
   assert.equal(path("price of link from a to b", "price"), "links/a/b/price");

@@ -23,8 +23,46 @@ groups:
           description: Streams are rerouted. Check UDP connectivity between the two hosts, and contact the network provider.
           runbook: docs/operating.md#a-link-is-down-or-degraded
 
+      - alert: LongspanLinkLossy
+        expr: longspan_link_state{state="lossy"} == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Link from {{ $labels.from }} to {{ $labels.to }} over {{ $labels.net }} has packet loss
+          description: FEC repairs it, and streams use a better path where one exists. Contact the network provider if it persists.
+          runbook: docs/operating.md#a-link-is-down-or-degraded
+
+      # These two states depend on the load and come and go with it, so their share of the time counts.
+      - alert: LongspanLinkCongested
+        expr: avg_over_time(longspan_link_state{state="congested"}[5m]) > 0.25
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Link from {{ $labels.from }} to {{ $labels.to }} over {{ $labels.net }} is congested
+          description: Its load exceeds its capacity, which `longspan link ls` shows. Add capacity or another path.
+          runbook: docs/operating.md#a-link-is-down-or-degraded
+
+      - alert: LongspanLinkPoliced
+        expr: avg_over_time(longspan_link_state{state="policed"}[5m]) > 0.25
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Link from {{ $labels.from }} to {{ $labels.to }} over {{ $labels.net }} is policed
+          description: A rate limiter drops packets. Ask the network provider to raise the limit, or cordon the link.
+          runbook: docs/operating.md#a-link-is-down-or-degraded
+
+      - alert: LongspanLinkUsesTcp
+        expr: longspan_link_tcp == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Link from {{ $labels.from }} to {{ $labels.to }} over {{ $labels.net }} uses TCP
+          description: UDP is blocked or performs worse, so packet loss causes more delay. Run `longspan netcheck` on both hosts.
+          runbook: docs/operating.md#a-link-is-down-or-degraded
+
+      # For older nodes, which report no state.
       - alert: LongspanLinkDegraded
-        expr: longspan_link_loss_ratio > 0.02 and longspan_link_up == 1
+        expr: longspan_link_loss_ratio > 0.02 and longspan_link_up == 1 unless ignoring(state) longspan_link_state
         for: 10m
         labels: { severity: warning }
         annotations:

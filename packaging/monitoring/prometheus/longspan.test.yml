@@ -17,6 +17,8 @@ tests:
       - { series: 'longspan_placement_groups_stopped{instance="first:9090"}', values: '0x480' }
       - { series: 'longspan_link_up{from="a",to="b",net="public"}', values: '1x480' }
       - { series: 'longspan_link_loss_ratio{from="a",to="b",net="public"}', values: '0.001x480' }
+      - { series: 'longspan_link_state{from="a",to="b",net="public",state="congested"}', values: '0x470 1x2 0x8' }
+      - { series: 'longspan_link_tcp{from="a",to="b",net="public"}', values: '0x480' }
       - { series: 'longspan_config_age_seconds{instance="relay:9090"}', values: '2x480' }
       - { series: 'longspan_cert_expiry_seconds{instance="relay:9090"}', values: '530000x480' }
       - { series: 'longspan_log_disk_up{instance="relay:9090"}', values: '1x480' }
@@ -62,6 +64,25 @@ tests:
       - expr: *links
         eval_time: 20m
         exp_samples: [{ labels: '{alertname="LongspanLinkDegraded",from="b"}', value: 1 }]
+
+  - name: link states
+    interval: 15s
+    input_series:
+      - { series: 'longspan_link_up{from="a"}', values: '1x60' }
+      - { series: 'longspan_link_loss_ratio{from="a"}', values: '0.05x60' }
+      - { series: 'longspan_link_state{from="a",state="lossy"}', values: '1x60' }
+      - { series: 'longspan_link_state{from="b",state="congested"}', values: '1x9 0x4 1x9 0x4 1x9 0x4 1x15' }
+      - { series: 'longspan_link_state{from="c",state="policed"}', values: '1x60' }
+      - { series: 'longspan_link_tcp{from="d"}', values: '1x60' }
+    promql_expr_test:
+      - { expr: *links, eval_time: 4m }
+      - expr: *links
+        eval_time: 14m
+        exp_samples:
+          - { labels: '{alertname="LongspanLinkLossy",from="a"}', value: 1 }
+          - { labels: '{alertname="LongspanLinkCongested",from="b"}', value: 1 }
+          - { labels: '{alertname="LongspanLinkPoliced",from="c"}', value: 1 }
+          - { labels: '{alertname="LongspanLinkUsesTcp",from="d"}', value: 1 }
 
   - name: no leader
     interval: 15s

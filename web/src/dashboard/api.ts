@@ -30,6 +30,8 @@ export interface Link {
   from: string; to: string; net: string; up: boolean; neighbours: boolean; since_ms: number;
   rtt_ms: number | null; usual_rtt_ms: number | null; jitter_ms: number | null; loss: number | null;
   rate_mbps: number; capacity_mbps: number; full: boolean; overrides: Override[];
+  /** Older nodes report no state and no estimate. */
+  state: string | null; estimated_mbps: number | null; transport: string | null; overloaded: boolean;
 }
 
 export interface Room {
@@ -37,10 +39,12 @@ export interface Room {
   streams: { stream: string; origin: string; claimed_ms: number }[];
   edges: { edge: string; viewers: number; members: number }[];
 }
+/** The net on which each node of a path sends, unless it is `internet`. */
+export type HopNets = Record<string, string>;
 export interface Trace {
   streams: {
     stream: string; origin: string;
-    edges: { edge: string; table: string[]; verdict: string; actual: { nodes: string[]; tracks: string[] }[] }[];
+    edges: { edge: string; table: string[]; table_nets: HopNets; verdict: string; actual: { nodes: string[]; tracks: string[] }[] }[];
   }[];
 }
 export interface Group { group: string; region: string; state: string; rooms: number; waits: string | null }
@@ -49,7 +53,7 @@ export interface Group { group: string; region: string; state: string; rooms: nu
 export type Event = { t: string; at_ms: number } & Record<string, unknown>;
 export interface AuditRecord { at_ms: number; actor: string; what: { t: string } & Record<string, unknown> }
 
-export interface PathChange { from: string; to: string; before: string[]; after: string[] }
+export interface PathChange { from: string; to: string; before: string[]; after: string[]; before_nets: HopNets; after_nets: HopNets }
 export interface StreamChange { room: string; tenant: string; stream: string; edge: string; before: string[]; after: string[] }
 /** The answer to a dry run. Which fields there are depends on what is asked. */
 export interface Preview {

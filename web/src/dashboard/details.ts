@@ -2,9 +2,10 @@
 
 import { h, type Child } from "../shared/dom";
 import type { Link, Trace } from "./api";
-import { worstOf, type KnownNode, type Pair } from "./health";
+import { byNet, worstOf, type KnownNode, type Pair } from "./health";
 import { clock, ms, percent, t } from "./text";
 import { choose, figures, linkMark, linkName, nodeMark, overrideText, roundTrip, time, type View } from "./view";
+import { arrows, withNet } from "./words";
 
 export interface Details { title: string; children: Child[] }
 
@@ -53,26 +54,34 @@ function ofNode(node: KnownNode, { pairs, now }: View): Child[] {
 }
 
 function linkTable(pairs: Pair[], name: (pair: Pair) => string): HTMLElement {
-  return h("table", { class: "compact" }, h("tbody", {}, ...pairs.map((pair) => {
+  return h("table", { class: "compact" }, h("tbody", {}, ...pairs.flatMap(byNet).map((pair) => {
     const link = worstOf(pair);
-    return h("tr", {}, h("td", {}, choose(`link/${pair.a}/${pair.b}`, name(pair))), h("td", {}, linkMark(link)), h("td", {}, roundTrip(link)));
+    return h("tr", {}, h("td", {}, choose(`link/${pair.a}/${pair.b}`, withNet(name(pair), pair.net))), h("td", {}, linkMark(link)), h("td", {}, roundTrip(link)));
   })));
 }
 
+/** A column for each direction. */
+function measurements(links: Link[], now: number): HTMLElement {
+  const row = (name: string, value: (link: Link) => Child) => h("tr", {}, h("th", { scope: "row" }, name), ...links.map((link) => h("td", {}, value(link))));
+  return h("table", { class: "compact" },
+    h("thead", {}, h("tr", {}, h("td", {}), ...links.map(({ from, to, net }) => (
+      h("th", { scope: "col" }, choose(`node/${from}`, from), h("br"), "→ ", withNet(to, net)))))),
+    h("tbody", {},
+      row(t("state"), linkMark), row(t("since"), ({ since_ms }) => time(since_ms, now)),
+      row(t("transport"), ({ transport }) => transport?.toUpperCase() ?? "–"),
+      row(t("rtt"), (link) => h("span", {}, roundTrip(link), h("br"), h("small", {}, t("usual", ms(link.usual_rtt_ms))))),
+      row(t("loss"), ({ up, loss }) => percent(up ? loss : null)), row(t("jitter"), ({ up, jitter_ms }) => ms(up ? jitter_ms : null)),
+      row(t("rate"), ({ rate_mbps, capacity_mbps }) => t("of", rate_mbps.toFixed(1), Math.round(capacity_mbps))),
+      row(t("estimate"), ({ estimated_mbps }) => (estimated_mbps ? `${estimated_mbps.toFixed(1)} Mbit/s` : "–")),
+      links.some(({ overloaded }) => overloaded) && row(t("overloaded"), ({ overloaded }) => (overloaded ? t("avoided") : "–"))));
+}
+
 function ofLink(pair: Pair, { now }: View): Child[] {
-  const row = (name: string, value: (link: Link) => Child) => h("tr", {}, h("th", { scope: "row" }, name), ...pair.links.map((link) => h("td", {}, value(link))));
   const sets = pair.links.flatMap((link) => link.overrides.map((set) => ({ link, set })));
   const has = (kind: string) => sets.some(({ set }) => set.kind.startsWith(kind));
   return [
-    h("table", { class: "compact" },
-      h("thead", {}, h("tr", {}, h("td", {}), ...pair.links.map(({ from, to, net }) => (
-        h("th", { scope: "col" }, choose(`node/${from}`, from), h("br"), "→ ", to, net === "internet" ? null : ` (${net})`))))),
-      h("tbody", {},
-        row(t("state"), linkMark), row(t("since"), ({ since_ms }) => time(since_ms, now)),
-        row(t("rtt"), (link) => h("span", {}, roundTrip(link), h("br"), h("small", {}, t("usual", ms(link.usual_rtt_ms))))),
-        row(t("loss"), ({ up, loss }) => percent(up ? loss : null)), row(t("jitter"), ({ up, jitter_ms }) => ms(up ? jitter_ms : null)),
-        row(t("rate"), ({ rate_mbps, capacity_mbps }) => t("of", rate_mbps.toFixed(1), Math.round(capacity_mbps))))),
-    ...sets.map(({ link, set }) => h("p", { class: "note" }, `${link.from} → ${link.to}: ${overrideText(set, now)}`)),
+    ...byNet(pair).map(({ links }) => measurements(links, now)),
+    ...sets.map(({ link, set }) => h("p", { class: "note" }, `${link.from} → ${withNet(link.to, link.net)}: ${overrideText(set, now)}`)),
     h("div", { class: "actions" },
       act("cost", t("do.cost")), has("cost") && act("uncost", t("do.uncost")),
       act("cordon", t("do.cordon")), has("cordon") && act("uncordon", t("do.uncordon"))),
@@ -101,14 +110,13 @@ function ofRoom(tenant: string, name: string, view: View): Details | null {
 }
 
 function ofStream({ stream, origin, edges }: Trace["streams"][number]): HTMLElement {
-  const arrows = (nodes: string[]) => nodes.join(" → ") || t("noPath");
   return h("section", {},
     h("h3", {}, stream === "@room" ? t("messages") : stream, " ", h("small", {}, origin)),
-    h("ul", {}, ...edges.map(({ edge, table, actual, verdict }) => {
-      const taken = [...new Set(actual.map(({ nodes }) => arrows(nodes)))];
+    h("ul", {}, ...edges.map(({ edge, table, table_nets, actual, verdict }) => {
+      const taken = [...new Set(actual.map(({ nodes }) => arrows(nodes, verdict === "as_told" ? table_nets : {})))];
       const level = verdict === "silent" || table.length === 0 ? "warn" : verdict === "otherwise" ? "asked" : "ok";
       const told = `verdict.${verdict}` as const;
       return h("li", {}, choose(`node/${edge}`, edge), " ", h("span", { class: `state ${level}` }, t(told as "verdict.silent")),
-        h("br"), h("small", {}, taken.length > 0 ? taken.join("; ") : arrows(table)));
+        h("br"), h("small", {}, taken.length > 0 ? taken.join("; ") : arrows(table, table_nets)));
     })));
 }

@@ -5,6 +5,7 @@ import type { ApiError } from "../shared/http";
 import type { Api, PathChange, Preview, StreamChange } from "./api";
 import type { Choices, Request, Step } from "./requests";
 import { t } from "./text";
+import { arrows } from "./words";
 
 const MINUTE_S = 60;
 const HOUR_S = 60 * MINUTE_S;
@@ -129,11 +130,10 @@ function ofEdge({ members = 0, viewers = 0, takers = [], streams = [], refused }
   ];
 }
 
-const arrows = (nodes: string[]) => nodes.join(" → ") || t("noPath");
 const change = (before: string, after: string) => h("li", {}, before, h("br"), `⇒ ${after}`);
 const ofStream = ({ room, stream, before, after }: StreamChange) => change(`${room}/${stream}: ${arrows(before)}`, arrows(after));
 /** Tables lead from the receiver to the origin; frames go the other way. */
-function ofPath({ from, before, after }: PathChange): HTMLElement {
-  const frames = (nodes: string[]) => arrows(nodes.length > 0 ? [...nodes].reverse().concat(from) : []);
-  return change(frames(before), frames(after));
+function ofPath({ from, before, after, before_nets, after_nets }: PathChange): HTMLElement {
+  const frames = (nodes: string[]) => (nodes.length > 0 ? [...nodes].reverse().concat(from) : []);
+  return change(arrows(frames(before), before_nets), arrows(frames(after), after_nets));
 }

@@ -8,7 +8,7 @@ const ORDER: Level[] = ["ok", "asked", "warn", "bad"];
 export const worst = (levels: Level[]): Level => ORDER[Math.max(0, ...levels.map((it) => ORDER.indexOf(it)))]!;
 
 export type NodeState = Node["state"] | "gone" | "stopped";
-export type LinkState = "up" | "down" | "cordoned" | "lossy" | "slow" | "unsteady" | "full";
+export type LinkState = "up" | "down" | "cordoned" | "lossy" | "congested" | "policed" | "overloaded" | "tcp" | "slow" | "unsteady" | "full";
 
 /** Loss that viewers notice on a long link, and loss at which streams leave it. */
 const LOSS_WARN = 0.02;
@@ -50,7 +50,10 @@ export const refusesTable = ({ table_sent, table_refused }: Pick<KnownNode, "tab
 export function linkState(link: Link): LinkState {
   if (link.overrides.some(({ kind }) => kind === "cordon")) return "cordoned";
   if (!link.up) return "down";
-  if ((link.loss ?? 0) >= LOSS_WARN) return "lossy";
+  const state = link.state ?? ((link.loss ?? 0) >= LOSS_WARN ? "lossy" : "ok");
+  if (state === "lossy" || state === "congested" || state === "policed") return state;
+  if (link.overloaded) return "overloaded";
+  if (link.transport === "tcp") return "tcp";
   if (isSlow(link)) return "slow";
   if ((link.jitter_ms ?? 0) >= UNSTEADY_MS) return "unsteady";
   return link.full ? "full" : "up";
@@ -62,7 +65,7 @@ export function linkLevel(link: Link): Level {
     case "cordoned": return "asked";
     case "down": return "bad";
     case "lossy": return link.loss! >= LOSS_BAD ? "bad" : "warn";
-    case "slow": case "unsteady": case "full": return "warn";
+    default: return "warn";
   }
 }
 
@@ -93,6 +96,14 @@ export function pairs(links: Link[], nodes: KnownNode[]): Pair[] {
     found.set(key, pair);
   }
   return [...found.values()].sort((x, y) => x.a.localeCompare(y.a) || x.b.localeCompare(y.b));
+}
+
+/** The links of a pair, separately for each net. */
+export function byNet({ a, b, links }: Pair): (Pair & { net: string })[] {
+  return [...new Set(links.map(({ net }) => net))].sort().map((net) => {
+    const same = links.filter((link) => link.net === net);
+    return { a, b, net, links: same, level: worst(same.map(linkLevel)) };
+  });
 }
 
 /** The worst direction of a link: the one that says how the link is. */

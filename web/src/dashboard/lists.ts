@@ -1,10 +1,10 @@
 // The lists below the map: everything that the map shows, and what it does not.
 
 import { h, type Child } from "../shared/dom";
-import { worstOf, type Level } from "./health";
+import { byNet, worstOf, type Level } from "./health";
 import { clock, ms, percent, t, type Key } from "./text";
 import { choose, linkMark, linkName, mark, nodeMark, roundTrip, time, type View } from "./view";
-import { describe, effect, isRoutine, joined, levelOf, takeBack } from "./words";
+import { describe, effect, isRoutine, joined, levelOf, takeBack, withNet } from "./words";
 
 /** The most rows of a list; the filter finds the others. */
 const MAX_ROWS = 100;
@@ -41,13 +41,13 @@ const LISTS: Record<ListName, (view: View, isAll: boolean) => { columns: (Key | 
   }),
   links: ({ pairs }) => ({
     columns: ["link", "state", "rtt", "loss", "jitter", "rate"],
-    rows: sorted(pairs).map((pair) => {
+    rows: sorted(pairs.flatMap(byNet)).map((pair) => {
       const link = worstOf(pair);
       const state = linkMark(link);
       const rate = Math.max(...pair.links.map(({ rate_mbps }) => rate_mbps));
       return {
-        text: `${pair.a} ${pair.b} ${state.textContent}`,
-        cells: [choose(`link/${pair.a}/${pair.b}`, linkName(pair.a, pair.b)), state, roundTrip(link), percent(link.up ? link.loss : null), ms(link.up ? link.jitter_ms : null), `${rate.toFixed(1)} Mbit/s`],
+        text: `${pair.a} ${pair.b} ${pair.net} ${state.textContent}`,
+        cells: [choose(`link/${pair.a}/${pair.b}`, withNet(linkName(pair.a, pair.b), pair.net)), state, roundTrip(link), percent(link.up ? link.loss : null), ms(link.up ? link.jitter_ms : null), `${rate.toFixed(1)} Mbit/s`],
       };
     }),
   }),

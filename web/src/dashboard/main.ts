@@ -183,7 +183,7 @@ function start(): void {
 
   function requestFor(action: string): Request | null {
     const [kind, a, b] = view.selection!.split("/");
-    if (action.startsWith("un")) return forOverrides(overridesOf(view.selection!, action, view.overrides), view.now);
+    if (action.startsWith("un")) return forOverrides(overridesOf(view.selection!, action, view.overrides, view.nodes), view.now);
     if (kind === "node") return forNode(action as "cordon" | "drain", view.nodes.find(({ id }) => id === a)!);
     return forLink(action as "cordon" | "cost", view.pairs.find((pair) => pair.a === a && pair.b === b)!);
   }

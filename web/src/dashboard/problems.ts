@@ -1,9 +1,10 @@
 // What needs an operator's attention, the worst first. Pure but for the texts.
 
 import type { Group } from "./api";
-import { linkState, refusesTable, worstOf, type KnownNode, type Level, type Pair } from "./health";
+import { byNet, linkState, refusesTable, worstOf, type KnownNode, type Level, type Pair } from "./health";
 import { clock, ms, percent, t } from "./text";
 import { linkName, type Selection, type View } from "./view";
+import { withNet } from "./words";
 
 export interface Problem { level: Level; text: string; selection: Selection | null }
 
@@ -11,7 +12,7 @@ export interface Problem { level: Level; text: string; selection: Selection | nu
 const MANY_LINKS = 5;
 
 export function problems({ nodes, pairs, groups, now }: Pick<View, "nodes" | "pairs" | "groups" | "now">): Problem[] {
-  const found = [...nodes.flatMap((node) => ofNode(node, now)), ...ofLinks(pairs, now), ...groups.flatMap(ofGroup)];
+  const found = [...nodes.flatMap((node) => ofNode(node, now)), ...ofLinks(pairs.flatMap(byNet), now), ...groups.flatMap(ofGroup)];
   return [...found.filter(({ level }) => level === "bad"), ...found.filter(({ level }) => level !== "bad")];
 }
 
@@ -36,10 +37,12 @@ function ofLinks(pairs: Pair[], now: number): Problem[] {
 
 function ofLink(pair: Pair, now: number): Problem {
   const link = worstOf(pair);
-  const name = linkName(pair.a, pair.b);
+  const name = withNet(linkName(pair.a, pair.b), link.net);
   const text = {
     down: () => t("problem.linkDown", name, clock(link.since_ms, now)),
     lossy: () => t("problem.lossy", name, percent(link.loss)),
+    congested: () => t("problem.congested", name), policed: () => t("problem.policed", name),
+    overloaded: () => t("problem.overloaded", name), tcp: () => t("problem.tcp", name),
     slow: () => t("problem.slow", name, ms(link.rtt_ms), ms(link.usual_rtt_ms)),
     unsteady: () => t("problem.unsteady", name, ms(link.jitter_ms)),
     full: () => t("problem.full", name), up: () => name, cordoned: () => name,

@@ -57,13 +57,14 @@ export function forOverrides(sets: ListedOverride[], now: number): Request | nul
   return { verb: t("do.back"), target: sets.map(({ target }) => target).join(", "), about: t("about.back", about), fields: [], steps: () => steps };
 }
 
-/** The cordons or costs of a link in both directions, or the override of a node. */
-export function overridesOf(selection: string, action: string, all: ListedOverride[]): ListedOverride[] {
+/** The cordons or costs of a link in both directions, or the override of a node; also those of their regions. */
+export function overridesOf(selection: string, action: string, all: ListedOverride[], nodes: KnownNode[]): ListedOverride[] {
   const [kind, a, b] = selection.split("/");
+  const covers = (name?: string, id?: string) => name === id || name === `region:${nodes.find((node) => node.id === id)?.region}`;
   return all.filter((set) => {
     const path = takeBack(set.target, set.kind)?.path;
     if (!path || path.at(-1) !== (action === "uncost" ? "cost" : action)) return false;
-    if (kind === "node") return path[0] === "nodes" && path[1] === a;
-    return path[0] === "links" && [path[1], path[2]].sort().join("/") === `${a}/${b}`;
+    if (kind === "node") return path[0] === "nodes" && covers(path[1], a);
+    return path[0] === "links" && [[a, b], [b, a]].some(([from, to]) => covers(path[1], from) && covers(path[2], to));
   });
 }

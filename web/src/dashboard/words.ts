@@ -1,6 +1,6 @@
 // Overrides and events in words. Pure.
 
-import type { Event, Override } from "./api";
+import type { Event, HopNets, Override } from "./api";
 import type { Level } from "./health";
 import { fill, hasText, t } from "./text";
 
@@ -17,10 +17,20 @@ export function effect(set: Partial<Override>): string {
   }
 }
 
+export const withNet = (name: string, net = "internet") => (net === "internet" ? name : `${name} (${net})`);
+
+/** A path in the direction of frames: "a → b (line) → c" if a sends to b over `line`. */
+export function arrows(nodes: string[], nets: HopNets = {}): string {
+  const senders = new Map(Object.entries(nets));
+  return nodes.map((node, i) => withNet(node, senders.get(nodes[i - 1] ?? ""))).join(" → ") || t("noPath");
+}
+
 /** The request that takes an override back; null if the target is of an unknown kind. */
 export function takeBack(target: string, kind: Override["kind"]): { path: string[]; body: object } | null {
   const node = /^node (\S+)$/.exec(target);
   if (node) return { path: ["nodes", node[1]!, kind === "drain" ? "undrain" : "uncordon"], body: {} };
+  const region = /^region (\S+)$/.exec(target);
+  if (region) return takeBack(`node region:${region[1]}`, kind);
   const link = /^(cost of |price of |)link from (\S+) to (\S+?)(?: over (\S+))?$/.exec(target);
   if (link) {
     const verb = { "cost of ": "cost", "price of ": "price", "": "uncordon" }[link[1]!]!;
