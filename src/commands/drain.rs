@@ -13,8 +13,7 @@ use longspan_command::{
 
 use super::{
     dry_run,
-    nodes::Scope,
-    overrides::{Intent, Ttl, change},
+    overrides::{Intent, Scope, Ttl, change},
     wait::{Progress, Wait},
 };
 

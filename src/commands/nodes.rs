@@ -11,7 +11,7 @@ use longspan_command::{
 
 use super::{
     drain,
-    overrides::{self, Intent, Owner, Reason, Ttl, change},
+    overrides::{self, Intent, Owner, Reason, Scope, Ttl, change},
 };
 
 #[derive(Debug, Subcommand)]
@@ -67,27 +67,6 @@ pub struct Overridden {
     scope: Scope,
     #[command(flatten)]
     why: Intent,
-}
-
-/// A node or a region.
-#[derive(Debug, clap::Args)]
-#[group(required = true, multiple = false)]
-pub struct Scope {
-    /// The relay or edge
-    pub id: Option<String>,
-    /// All nodes of this region, including those that join later
-    #[arg(long)]
-    pub region: Option<String>,
-}
-
-impl Scope {
-    pub fn path(&self, below: &str) -> String {
-        let region = self
-            .region
-            .as_ref()
-            .map(|region| format!("region:{region}"));
-        path(&region.or(self.id.clone()).unwrap_or_default(), below)
-    }
 }
 
 fn path(id: &str, below: &str) -> String {

@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use longspan_api::{Change, ListedOverride, OverrideEffect, OverrideKind, OverrideResult};
 use longspan_command::{
     Context, Outcome, Watch,
+    http::escape,
     output::{self, utc_time},
     table,
 };
@@ -21,6 +22,29 @@ pub struct Reason {
     pub reason: String,
     #[command(flatten)]
     pub owner: Owner,
+}
+
+/// A node or a region.
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+pub struct Scope {
+    /// The relay or edge
+    pub id: Option<String>,
+    /// All nodes of this region, including those that join later
+    #[arg(long)]
+    pub region: Option<String>,
+}
+
+impl Scope {
+    /// Its path in the API.
+    pub fn path(&self, below: &str) -> String {
+        let region = self
+            .region
+            .as_ref()
+            .map(|region| format!("region:{region}"));
+        let name = region.or(self.id.clone()).unwrap_or_default();
+        format!("/nodes/{}{below}", escape(&name))
+    }
 }
 
 /// The options of a request for an override, which may be a dry run.

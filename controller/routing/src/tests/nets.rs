@@ -80,6 +80,8 @@ impl World {
 fn the_net_changes_only_for_large_gains_and_after_the_hold_time() {
     let mut world = World::two_nets();
     assert_eq!(world.net(), "line");
+    let nets = world.router.path_nets(0, &node("a"), &node("b"), &[]);
+    assert_eq!(nets, [("b".into(), "line".into())].into());
     assert_eq!(world.net_after(0, "b 8, b/line 10"), "line");
     assert_eq!(world.measure("a", "b 7, b/line 10").push, [node("a")]);
     assert_eq!(world.net(), "internet");
