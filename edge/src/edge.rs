@@ -88,7 +88,7 @@ impl Edge {
         } = config;
         let webhook = Webhook::new(webhook)?;
         let auth = Auth::new(&auth)?;
-        let (listeners, mut addresses) = Listeners::bind(http, rtmp, tls.as_ref(), &limits).await?;
+        let (listeners, mut addresses) = Listeners::bind(http, rtmp, tls.as_ref(), &limits)?;
         let certificate = tls.map(|tls| tls.certificate);
         let host = certificate.as_ref().and_then(|own| own.host());
         let is_known = !node.http_url.is_empty() || host.is_some();
@@ -103,7 +103,7 @@ impl Edge {
         let node = Node::bind(node).await?;
         let streams = Arc::new(Streams::new(node.handle(), auth, webhook, limits.streams));
         let http = addresses.https.unwrap_or(addresses.http);
-        let webrtc = bind_webrtc(&streams, webrtc, http, limits.webrtc_connecting).await?;
+        let webrtc = bind_webrtc(&streams, webrtc, http, limits.webrtc_connecting)?;
         addresses.webrtc = webrtc.as_ref().map(|server| server.address());
         let shared = Arc::new(Shared {
             messages: Arc::new(Messages::new(streams.clone(), limits.messages)),
@@ -205,7 +205,7 @@ async fn serve_rtmp(streams: Arc<Streams>, accepted: Accepted) {
 }
 
 /// `None` if WebRTC is off, or its port is optional and not free.
-async fn bind_webrtc(
+fn bind_webrtc(
     streams: &Arc<Streams>,
     config: Option<longspan_webrtc::Config>,
     http: SocketAddr,
@@ -215,7 +215,7 @@ async fn bind_webrtc(
         return Ok(None);
     };
     let address = config.listen;
-    match longspan_webrtc::Server::bind(streams.clone(), &config, http, max_connecting).await {
+    match longspan_webrtc::Server::bind(streams.clone(), &config, http, max_connecting) {
         Ok(server) => Ok(Some(Arc::new(server))),
         Err(source) if config.required => Err(BindError::WebRtc { address, source }),
         Err(error) => {

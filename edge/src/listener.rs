@@ -4,8 +4,9 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use longspan_streams::{Streams, metrics::rejected};
 use longspan_tls::Acceptor;
+use socket2::SockRef;
 use tokio::{
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpSocket, TcpStream},
     sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout,
 };
@@ -14,6 +15,9 @@ use tokio_util::{either::Either, sync::CancellationToken};
 /// The pause after a failed accept, usually because the process is out of file descriptors: some
 /// will be closed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Connections that wait to be accepted; the kernel caps it at `net.core.somaxconn`.
+const BACKLOG: u32 = 1_024;
 
 /// A listener that accepts a bounded number of connections at once.
 pub(crate) struct Listener {
@@ -83,13 +87,23 @@ impl Accepted {
 }
 
 impl Listener {
-    pub(crate) async fn bind(
+    /// `[::]` accepts IPv4 too, whatever `net.ipv6.bindv6only` says.
+    pub(crate) fn bind(
         address: SocketAddr,
         limit: Limit,
         tls: Option<Acceptor>,
     ) -> io::Result<Listener> {
+        let socket = match address {
+            SocketAddr::V4(_) => TcpSocket::new_v4()?,
+            SocketAddr::V6(_) => TcpSocket::new_v6()?,
+        };
+        if address.is_ipv6() {
+            SockRef::from(&socket).set_only_v6(false)?;
+        }
+        socket.set_reuseaddr(true)?;
+        socket.bind(address)?;
         Ok(Listener {
-            tcp: TcpListener::bind(address).await?,
+            tcp: socket.listen(BACKLOG)?,
             tls,
             limit,
         })
@@ -131,7 +145,7 @@ impl Listener {
                 return Some(Accepted {
                     tcp,
                     tls: self.tls.clone(),
-                    peer,
+                    peer: SocketAddr::new(peer.ip().to_canonical(), peer.port()),
                     permit,
                 });
             }

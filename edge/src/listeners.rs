@@ -59,7 +59,7 @@ fn url(scheme: &str, host: Option<&str>, address: SocketAddr, usual: u16) -> Str
 }
 
 impl Listeners {
-    pub(crate) async fn bind(
+    pub(crate) fn bind(
         http: SocketAddr,
         rtmp: SocketAddr,
         tls: Option<&Tls>,
@@ -67,8 +67,8 @@ impl Listeners {
     ) -> Result<(Listeners, Addresses), BindError> {
         let http_limit = Limit::new(limits.http_connections, "too_many_http_connections");
         let rtmp_limit = Limit::new(limits.rtmp_connections, "too_many_rtmp_connections");
-        let http = listen(("http", "http.listen"), http, &http_limit, None).await?;
-        let rtmp = listen(("rtmp", "rtmp.listen"), rtmp, &rtmp_limit, None).await?;
+        let http = listen(("http", "http.listen"), http, &http_limit, None)?;
+        let rtmp = listen(("rtmp", "rtmp.listen"), rtmp, &rtmp_limit, None)?;
         let mut addresses = Addresses {
             http: http.1,
             rtmp: rtmp.1,
@@ -86,14 +86,14 @@ impl Listeners {
         if let Some(address) = tls.http {
             let tls = Acceptor::new(tls.certificate.clone(), &["h2", "http/1.1"])?;
             let names = ("https", "http.tls_listen");
-            let (listener, bound) = listen(names, address, &http_limit, Some(tls)).await?;
+            let (listener, bound) = listen(names, address, &http_limit, Some(tls))?;
             listeners.http.push(listener);
             addresses.https = Some(bound);
         }
         if let Some(address) = tls.rtmp {
             let tls = Acceptor::new(tls.certificate.clone(), &[])?;
             let names = ("rtmps", "rtmp.tls_listen");
-            let (listener, bound) = listen(names, address, &rtmp_limit, Some(tls)).await?;
+            let (listener, bound) = listen(names, address, &rtmp_limit, Some(tls))?;
             listeners.rtmp.push(listener);
             addresses.rtmps = Some(bound);
         }
@@ -101,7 +101,7 @@ impl Listeners {
     }
 }
 
-async fn listen(
+fn listen(
     (what, key): (&'static str, &'static str),
     address: SocketAddr,
     limit: &Limit,
@@ -115,7 +115,7 @@ async fn listen(
             source,
         },
     };
-    let listener = Listener::bind(address, limit.clone(), tls).await;
+    let listener = Listener::bind(address, limit.clone(), tls);
     let listener = listener.map_err(failed)?;
     let bound = listener.address().map_err(failed)?;
     Ok((listener, bound))

@@ -105,7 +105,7 @@ fn service(
     let router = TowerToHyperService::new(router);
     service_fn(move |mut request: Request<Incoming>| {
         let extensions = request.extensions_mut();
-        extensions.insert(ConnectInfo(peer.ip().to_canonical()));
+        extensions.insert(ConnectInfo(peer.ip()));
         if let Some(socket) = &socket {
             extensions.insert(socket.clone());
         }

@@ -154,13 +154,13 @@ impl Drop for Guard {
 impl Server {
     /// Binds the UDP port. `http`: the TCP port for clients without UDP. `max_connecting`: the most sessions whose
     /// clients have not connected yet.
-    pub async fn bind(
+    pub fn bind(
         streams: Arc<Streams>,
         config: &Config,
         http: SocketAddr,
         max_connecting: usize,
     ) -> io::Result<Server> {
-        let socket = Arc::new(Socket::bind(config.listen).await?);
+        let socket = Arc::new(Socket::bind(config.listen)?);
         let routes = Arc::new(Routes::default());
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let workers = (0..cores.min(MAX_WORKERS)).map(|_| {

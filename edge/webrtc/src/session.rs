@@ -234,7 +234,7 @@ impl Session {
         let same = datagram
             .to
             .and_then(|to| candidates.clone().find(|it| it.ip() == to));
-        let is_v4 = datagram.from.ip().to_canonical().is_ipv4();
+        let is_v4 = datagram.from.is_ipv4();
         let candidate = same.or_else(|| candidates.find(|it| it.is_ipv4() == is_v4))?;
         if let Some(to) = datagram.to
             && !self.arrivals.contains(&(candidate, to))

@@ -6,6 +6,7 @@ use std::{
 };
 
 use quinn_udp::{RecvMeta, UdpSockRef, UdpSocketState};
+use socket2::{Domain, Type};
 use tokio::{io::Interest, net::UdpSocket};
 
 use super::tcp::TcpSender;
@@ -46,8 +47,15 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    pub(super) async fn bind(address: SocketAddr) -> io::Result<Socket> {
-        let socket = UdpSocket::bind(address).await?;
+    /// `[::]` serves IPv4 too. Datagrams have IPv4 addresses then, never mapped ones.
+    pub(super) fn bind(address: SocketAddr) -> io::Result<Socket> {
+        let socket = socket2::Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
+        if address.is_ipv6() {
+            socket.set_only_v6(false)?;
+        }
+        socket.set_nonblocking(true)?;
+        socket.bind(&address.into())?;
+        let socket = UdpSocket::from_std(socket.into())?;
         let state = UdpSocketState::new(UdpSockRef::from(&socket))?;
         // The kernel's own limits may be lower.
         let _ = state.set_send_buffer_size(UdpSockRef::from(&socket), KERNEL_BUFFER);
@@ -82,8 +90,8 @@ impl Socket {
         let datagrams = buffer[..meta.len].chunks(meta.stride.max(1));
         Ok(datagrams
             .map(|bytes| Datagram {
-                from: meta.addr,
-                to: meta.dst_ip,
+                from: canonical(meta.addr),
+                to: meta.dst_ip.map(|ip| ip.to_canonical()),
                 bytes: bytes.to_vec(),
                 tcp: None,
             })
@@ -107,8 +115,12 @@ impl Socket {
 
     /// Sends some datagrams of a burst with one system call. Returns whether that succeeded.
     async fn transmit(&self, burst: &Burst, contents: &[u8]) -> bool {
+        let destination = match (burst.to, self.address) {
+            (SocketAddr::V4(to), SocketAddr::V6(_)) => (to.ip().to_ipv6_mapped(), to.port()).into(),
+            (to, _) => to,
+        };
         let transmit = quinn_udp::Transmit {
-            destination: burst.to,
+            destination,
             ecn: None,
             contents,
             segment_size: (contents.len() > burst.size).then_some(burst.size),
@@ -126,6 +138,12 @@ impl Socket {
     }
 }
 
+/// An IPv4-mapped address as IPv4: ICE pairs only addresses of the same family.
+pub(super) fn canonical(mut address: SocketAddr) -> SocketAddr {
+    address.set_ip(address.ip().to_canonical());
+    address
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -135,9 +153,42 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    async fn a_dual_stack_socket_responds_from_the_address_that_was_used() {
+        let Ok(server) = Socket::bind("[::]:0".parse().unwrap()) else {
+            return;
+        };
+        for (own, servers) in [("127.0.0.1", "127.0.0.9"), ("::1", "::1")] {
+            // A machine may have IPv6 sockets but no IPv6 addresses.
+            let Ok(client) = UdpSocket::bind((own, 0)).await else {
+                continue;
+            };
+            client
+                .connect((servers, server.address().port()))
+                .await
+                .unwrap();
+            client.send(b"?").await.unwrap();
+            let Datagram { from, to, .. } = server.receive().await.unwrap().remove(0);
+            assert_eq!(
+                (from, to),
+                (client.local_addr().unwrap(), servers.parse().ok())
+            );
+            server
+                .send(&Burst {
+                    to: from,
+                    from: to,
+                    size: 1,
+                    bytes: vec![1, 2],
+                })
+                .await;
+            let received = timeout(Duration::from_secs(30), client.recv(&mut [0; 2])).await;
+            assert_eq!(received.unwrap().unwrap(), 1);
+        }
+    }
+
+    #[tokio::test]
     async fn bursts_arrive_where_segmentation_offload_fails() {
         let loopback = SocketAddr::from(([127, 0, 0, 1], 0));
-        let sender = Socket::bind(loopback).await.unwrap();
+        let sender = Socket::bind(loopback).unwrap();
         let receiver = UdpSocket::bind(loopback).await.unwrap();
         // The kernel takes no more than 128 segments, and fails as it does on such a route.
         for count in [140, 3] {

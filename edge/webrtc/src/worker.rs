@@ -355,7 +355,7 @@ mod tests {
     #[tokio::test]
     async fn a_panic_costs_one_session() {
         str0m::crypto::from_feature_flags().install_process_default();
-        let socket = Socket::bind(([127, 0, 0, 1], 0).into()).await.unwrap();
+        let socket = Socket::bind(([127, 0, 0, 1], 0).into()).unwrap();
         let mut worker = Worker::new(Arc::new(socket), Arc::default(), mpsc::channel(1).0);
         let (now, [failing, other]) = (Instant::now(), [1, 2].map(SessionId));
         let ended = CancellationToken::new();
