@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use longspan_proto::time::Time;
 
-use super::{AUDIO_MISSING_AFTER, Kind, MAX_WAIT, Sample, TrackEvent, track_queue::TrackQueue};
+use super::{
+    AUDIO_MISSING_AFTER, DroppedFrames, Kind, MAX_WAIT, Sample, TrackEvent, track_queue::TrackQueue,
+};
 
 /// Interleaves the samples of a video and an audio track.
 ///
@@ -57,6 +59,27 @@ impl Interleaver {
         }
     }
 
+    /// See [`TrackQueue::set_max_delay`]. Applies to the present tracks.
+    pub fn set_max_delay(&mut self, max_delay: Duration) {
+        for queue in self.tracks.iter_mut().flatten() {
+            queue.set_max_delay(max_delay);
+        }
+    }
+
+    /// Each track's samples that were dropped since the last call.
+    pub fn take_dropped(&mut self) -> impl Iterator<Item = DroppedFrames> {
+        self.tracks
+            .iter_mut()
+            .flatten()
+            .map(TrackQueue::take_dropped)
+    }
+
+    /// Whether the video is interrupted until its next key frame.
+    pub fn is_video_interrupted(&self) -> bool {
+        let video = self.tracks[Kind::Video as usize].as_ref();
+        video.is_some_and(TrackQueue::needs_key)
+    }
+
     /// Takes an event of a track. Ignored if the stream has no such track.
     pub fn handle(&mut self, now: Time, kind: Kind, event: TrackEvent) {
         let group = event.group();
@@ -91,7 +114,11 @@ impl Interleaver {
     /// When to poll again if no event comes before.
     pub fn poll_timeout(&self) -> Option<Time> {
         let waiting = self.next_track().and_then(|kind| self.waits_until(kind));
-        let incomplete = self.tracks.iter().flatten().filter_map(TrackQueue::timeout);
+        let incomplete = self
+            .tracks
+            .iter()
+            .flatten()
+            .filter_map(TrackQueue::poll_timeout);
         incomplete.chain(waiting).min()
     }
 

@@ -35,6 +35,7 @@ mod timeline;
 mod track_event;
 mod track_queue;
 pub mod video;
+mod video_hold;
 
 pub use adts::Adts;
 pub use catalog::{
@@ -55,6 +56,7 @@ pub use sample::{GroupStart, Kind, Sample};
 pub use silence::Silence;
 pub use split::{Reassembler, split};
 pub use timeline::{MAX_JUMP, SPLICE_GAP, Timeline};
-pub use track_event::TrackEvent;
-pub use track_queue::{MAX_HELD, MAX_WAIT};
+pub use track_event::{DroppedFrames, TrackEvent};
+pub use track_queue::{MAX_HELD, MAX_WAIT, TrackQueue};
 pub use video::{VideoCodec, VideoConfig, VideoConfigError, black_frame, h264};
+pub use video_hold::VideoHold;

@@ -39,3 +39,12 @@ impl TrackEvent {
         }
     }
 }
+
+/// Samples that arrived but were not passed on, by reason.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct DroppedFrames {
+    /// Their group was no longer waited for.
+    pub late: u64,
+    /// Other samples of their group are missing.
+    pub undecodable: u64,
+}

@@ -7,9 +7,9 @@ use std::{
 
 use longspan_proto::time::Time;
 
-use super::{GroupStart, Kind, Sample, TrackEvent};
+use super::{DroppedFrames, GroupStart, Kind, Sample, TrackEvent};
 
-/// How long a sample waits for the other track, and a group for the rest of the group before it.
+/// How long a sample waits for the other track, and at least a group for the rest of the group before it.
 /// Both tracks take the same path, so one that is later than this is not worth delaying the other.
 pub const MAX_WAIT: Duration = Duration::from_millis(150);
 
@@ -17,11 +17,13 @@ pub const MAX_WAIT: Duration = Duration::from_millis(150);
 pub const MAX_HELD: usize = 1_024;
 
 /// Gives one track's samples group by group. An incomplete group is abandoned when the next one has
-/// waited [`MAX_WAIT`]. After a missing video sample everything up to the next key frame is skipped,
-/// since it cannot be decoded.
+/// waited [`MAX_WAIT`] and its next sample is [too late](TrackQueue::set_max_delay). After a missing video
+/// sample everything up to the next key frame is skipped, since it cannot be decoded.
 #[derive(Debug)]
-pub(super) struct TrackQueue {
+pub struct TrackQueue {
     kind: Kind,
+    max_delay: Duration,
+    dropped: DroppedFrames,
     groups: BTreeMap<u64, Group>,
     /// The group whose samples are given out, and the index of the next one.
     current: Option<(u64, u64)>,
@@ -46,9 +48,12 @@ struct Group {
 }
 
 impl TrackQueue {
-    pub(super) fn new(kind: Kind) -> TrackQueue {
+    /// For a track of this kind.
+    pub fn new(kind: Kind) -> TrackQueue {
         TrackQueue {
             kind,
+            max_delay: Duration::ZERO,
+            dropped: DroppedFrames::default(),
             groups: BTreeMap::new(),
             current: None,
             need_key: kind == Kind::Video,
@@ -58,7 +63,14 @@ impl TrackQueue {
         }
     }
 
-    pub(super) fn handle(&mut self, now: Time, event: TrackEvent) {
+    /// Sets how much longer than the next group's first sample a missing sample may take on its way. So a lost packet
+    /// at the end of a group is waited for, but not a group that an overloaded link has left far behind.
+    pub fn set_max_delay(&mut self, max_delay: Duration) {
+        self.max_delay = max_delay;
+    }
+
+    /// Takes an event of the track.
+    pub fn handle(&mut self, now: Time, event: TrackEvent) {
         match event {
             TrackEvent::Group(start) => {
                 if let Some(group) = self.group(now, start.group) {
@@ -78,6 +90,7 @@ impl TrackQueue {
                     _ => 0,
                 };
                 let Some(group) = self.group(now, group) else {
+                    self.dropped.late += u64::from(index >= next);
                     return;
                 };
                 let next = group.samples.back().map_or(next, |(last, ..)| last + 1);
@@ -136,8 +149,8 @@ impl TrackQueue {
             };
             let Some((index, sample, _)) = first.samples.front() else {
                 let abandon = self
-                    .next_group()
-                    .is_some_and(|(since, full)| full || now.saturating_since(since) >= MAX_WAIT);
+                    .poll_timeout()
+                    .is_some_and(|at| self.is_full() || now >= at);
                 if !first.ended && !abandon {
                     return;
                 }
@@ -164,14 +177,32 @@ impl TrackQueue {
                 return;
             }
             self.take_first();
+            // Nothing is lost before the first key frame.
+            self.dropped.undecodable += u64::from(self.last_timestamp.is_some());
         }
     }
 
-    /// The next group with samples: since when it is there, and whether no more samples fit.
-    fn next_group(&self) -> Option<(Time, bool)> {
-        let mut later = self.groups.values().skip(1);
-        let next = later.find(|group| !group.samples.is_empty())?;
-        Some((next.since, self.is_full()))
+    /// The next sample of a track that is not interleaved with another, unless it has to wait.
+    pub fn poll(&mut self, now: Time) -> Option<TrackEvent> {
+        self.settle(now);
+        let sample = self.pop()?;
+        let (group, next) = self.current?;
+        let index = next - 1;
+        Some(TrackEvent::Sample {
+            group,
+            index,
+            sample,
+        })
+    }
+
+    /// The samples that were dropped since the last call.
+    pub fn take_dropped(&mut self) -> DroppedFrames {
+        std::mem::take(&mut self.dropped)
+    }
+
+    /// Whether video samples are skipped until the next key frame.
+    pub(super) fn needs_key(&self) -> bool {
+        self.need_key
     }
 
     fn take_first(&mut self) -> Option<Sample> {
@@ -211,11 +242,19 @@ impl TrackQueue {
     }
 
     /// When an incomplete group is abandoned.
-    pub(super) fn timeout(&self) -> Option<Time> {
+    pub fn poll_timeout(&self) -> Option<Time> {
         let (_, first) = self.groups.first_key_value()?;
         if !first.samples.is_empty() {
             return None;
         }
-        Some(self.next_group()?.0 + MAX_WAIT)
+        let mut later = self.groups.values().skip(1);
+        let (since, (_, next, _)) = later.find_map(|it| Some((it.since, it.samples.front()?)))?;
+        // The missing sample was sent this much earlier.
+        let lead = self.last_timestamp.map_or(u64::MAX, |last| {
+            next.timestamp
+                .saturating_sub(last.saturating_add(self.last_interval))
+        });
+        let left = self.max_delay.saturating_sub(Duration::from_micros(lead));
+        Some(since + left.max(MAX_WAIT))
     }
 }

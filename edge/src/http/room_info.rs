@@ -3,11 +3,14 @@
 use futures_util::future::join_all;
 use longspan_media::{Rendition, TrackInfo};
 use longspan_proto::{
-    control::{RoomState, StreamState},
-    ids::{Generation, NodeId, Stream},
+    control::RoomState,
+    ids::{NodeId, Stream},
 };
 use longspan_relay::node::NodeInfo;
-use longspan_streams::{registry::Watched, rooms::Room};
+use longspan_streams::{
+    registry::Watched,
+    rooms::{Origin, Room},
+};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -104,14 +107,15 @@ pub(super) struct EdgeInfo {
 
 impl RoomInfo {
     pub(super) async fn new(shared: &Shared, room: &Room, state: &RoomState) -> RoomInfo {
-        let streams = state.streams.iter();
-        let streams = join_all(streams.map(|stream| StreamInfo::new(shared, room, stream))).await;
+        let streams = room.streams(state).into_iter();
+        let streams = streams.map(|(stream, origin)| StreamInfo::new(shared, room, stream, origin));
+        let streams = join_all(streams).await;
         RoomInfo {
             room: room.name().room.to_string(),
             tenant: room.name().tenant.to_string(),
             edge: shared.streams.node.id().to_string(),
             region: shared.region.to_string(),
-            streams: streams.into_iter().flatten().collect(),
+            streams,
             viewers: room.viewers(),
             members: room.members(),
         }
@@ -120,8 +124,7 @@ impl RoomInfo {
 
 impl StreamInfo {
     /// If nobody watches the stream here, its tracks are requested from the publisher's edge.
-    async fn new(shared: &Shared, room: &Room, published: &StreamState) -> Option<StreamInfo> {
-        let stream = Stream::new(&published.stream).ok()?;
+    async fn new(shared: &Shared, room: &Room, stream: Stream, origin: Origin) -> StreamInfo {
         let Watched { viewers, status } = shared.streams.watched(room.name(), &stream);
         let catalog = match status.catalog {
             Some(catalog) => Some(catalog),
@@ -135,11 +138,11 @@ impl StreamInfo {
         };
         let name = format!("{}/{stream}", room.name().room);
         let (http, rtmp) = (&shared.http_url, &shared.rtmp_url);
-        Some(StreamInfo {
+        StreamInfo {
             stream: stream.to_string(),
-            origin: published.origin.clone(),
-            generation: Generation(published.generation).to_string(),
-            hls_base: catalog.map_or(published.hls_base, |catalog| catalog.hls_base),
+            origin: origin.node.to_string(),
+            generation: origin.generation.to_string(),
+            hls_base: catalog.map_or(origin.hls_base, |catalog| catalog.hls_base),
             tracks: catalog.map(|it| it.tracks.clone()).unwrap_or_default(),
             renditions: catalog.map(|it| it.renditions.clone()).unwrap_or_default(),
             viewers,
@@ -150,7 +153,7 @@ impl StreamInfo {
                 hls: format!("{http}/hls/{name}/index.m3u8"),
                 rtmp: format!("{rtmp}/live/{name}"),
             },
-        })
+        }
     }
 }
 

@@ -23,7 +23,7 @@ use tokio::{
 use crate::{
     clock::Clock,
     gzip::SharedText,
-    metrics::rejected,
+    metrics::{dropped_by_feed, rejected},
     permit::Permit,
     registry::{Feed, FeedRef},
     streams::Streams,
@@ -364,6 +364,7 @@ impl HlsFeed {
     /// Adds the segments and parts that were made, all at once: between a segment's last part and the segment, a
     /// playlist would hint at a part that never comes.
     fn add(&self, segmenter: &mut Segmenter) {
+        dropped_by_feed(segmenter.take_dropped());
         let outputs: Vec<_> = std::iter::from_fn(|| segmenter.poll()).collect();
         if outputs.is_empty() {
             return;

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use longspan_media::DroppedFrames;
 use metrics::{
     Counter, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
 };
@@ -34,7 +35,7 @@ pub(crate) fn describe() {
     );
     describe_counter!(
         "longspan_frames_dropped_total",
-        "Frames not delivered, by reason (viewer_lag: a viewer fell behind; payload: unreadable)"
+        "Frames not delivered, by reason (late: no longer waited for; undecodable: other frames of the group are missing; viewer_lag: a viewer fell behind; webrtc_overload: a queue was full; payload: unreadable)"
     );
     describe_gauge!(
         "longspan_transcodes",
@@ -49,6 +50,19 @@ pub(crate) fn describe() {
 /// Counts a refusal; `reason` is the error's slug.
 pub fn rejected(reason: &'static str) {
     counter!("longspan_rejected_total", "reason" => reason).increment(1);
+}
+
+/// Counts frames that are not delivered. The forwarding node has reasons of its own, which must not be used here.
+pub fn dropped(reason: &'static str, frames: u64) {
+    if frames > 0 {
+        counter!("longspan_frames_dropped_total", "reason" => reason).increment(frames);
+    }
+}
+
+/// Counts the frames that a feed has dropped.
+pub fn dropped_by_feed(frames: DroppedFrames) {
+    dropped("late", frames.late);
+    dropped("undecodable", frames.undecodable);
 }
 
 /// Counts one user's bytes: by protocol in the metrics, and by tenant and room in [`Usage`](crate::rooms::Usage).
@@ -94,9 +108,7 @@ impl Session {
     }
 
     pub(crate) fn skipped(&self, frames: u64) {
-        if frames > 0 {
-            counter!("longspan_frames_dropped_total", "reason" => "viewer_lag").increment(frames);
-        }
+        dropped("viewer_lag", frames);
     }
 
     pub(crate) fn first_frame(&self, after: Duration) {

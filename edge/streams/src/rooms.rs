@@ -2,9 +2,10 @@
 //! members here.
 
 use std::{
+    cmp::Reverse,
     collections::HashMap,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicU32, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -19,6 +20,10 @@ use longspan_relay::node::{Handle, RoomWatch};
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::watch;
+
+/// A stream that the controllers omit stays available while its frames arrive, with pauses up to this long. Video that
+/// stands still is repeated more often.
+const MAX_SILENCE: Duration = Duration::from_secs(5);
 
 /// The edge serves as many rooms as it may.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -54,6 +59,23 @@ pub struct Room {
     pub(crate) received: AtomicU64,
     /// Counts changes of the paths on which its streams arrive.
     changes: watch::Sender<u64>,
+    /// One for each reader of its streams.
+    arrivals: Mutex<Vec<Weak<Arrivals>>>,
+}
+
+/// When a reader last received media of a generation. The controllers remove a stream when its publisher's edge loses
+/// its lease, although that edge may have lost only them.
+pub(crate) struct Arrivals {
+    stream: Stream,
+    origin: Origin,
+    last: Mutex<Instant>,
+}
+
+impl Arrivals {
+    /// Media has arrived.
+    pub(crate) fn record(&self) {
+        *self.last.lock() = now();
+    }
 }
 
 /// The traffic between a room's users and this edge, since the room came into use here.
@@ -110,6 +132,7 @@ impl Rooms {
             sent: AtomicU64::new(0),
             received: AtomicU64::new(0),
             changes: watch::Sender::new(0),
+            arrivals: Mutex::default(),
         });
         let entry = Entry {
             room: room.clone(),
@@ -161,6 +184,60 @@ impl Room {
         let mut state = self.state();
         let known = tokio::time::timeout(wait, state.wait_for(Option::is_some)).await;
         known.ok()?.ok()?.clone()
+    }
+
+    /// Its streams: those in `state`, then those that the controllers omit but whose media arrives here.
+    pub fn streams(&self, state: &RoomState) -> Vec<(Stream, Origin)> {
+        let named = state
+            .streams
+            .iter()
+            .filter_map(|it| Stream::new(&it.stream).ok());
+        let mut streams: Vec<_> = named
+            .filter_map(|it| Some((it.clone(), origin(state, &it)?)))
+            .collect();
+        for arrivals in self.arriving() {
+            if streams.iter().all(|(known, _)| *known != arrivals.stream) {
+                streams.push((arrivals.stream.clone(), arrivals.origin.clone()));
+            }
+        }
+        streams
+    }
+
+    /// The origin of one of its [streams](Room::streams).
+    pub fn origin(&self, state: &RoomState, stream: &Stream) -> Option<Origin> {
+        origin(state, stream).or_else(|| {
+            let arrivals = self
+                .arriving()
+                .into_iter()
+                .find(|it| it.stream == *stream)?;
+            Some(arrivals.origin.clone())
+        })
+    }
+
+    /// Keeps a stream among its [streams](Room::streams) while the result exists and records arrivals.
+    pub(crate) fn arrivals(&self, stream: &Stream, origin: &Origin) -> Arc<Arrivals> {
+        let arrivals = Arc::new(Arrivals {
+            stream: stream.clone(),
+            origin: origin.clone(),
+            last: Mutex::new(now()),
+        });
+        let mut all = self.arrivals.lock();
+        all.retain(|it| it.strong_count() > 0);
+        all.push(Arc::downgrade(&arrivals));
+        arrivals
+    }
+
+    /// The newest generation first.
+    fn arriving(&self) -> Vec<Arc<Arrivals>> {
+        let mut arriving: Vec<_> = self
+            .arrivals
+            .lock()
+            .iter()
+            .filter_map(Weak::upgrade)
+            .collect();
+        arriving.retain(|it| now().duration_since(*it.last.lock()) < MAX_SILENCE);
+        arriving.sort_by_key(|it| Reverse(it.origin.generation));
+        arriving
     }
 
     /// Notifies when a stream arrives on another path or in another generation.
@@ -265,4 +342,8 @@ pub fn origin(state: &RoomState, stream: &Stream) -> Option<Origin> {
         hls_base: found.hls_base,
         ticket: found.ticket.clone(),
     })
+}
+
+fn now() -> Instant {
+    tokio::time::Instant::now().into_std()
 }

@@ -12,7 +12,7 @@ use crate::{
     metrics::{Meter, Session},
     permit::Permit,
     registry::{Feed, FeedRef, Watched},
-    rooms::{CountGuard, Room, origin},
+    rooms::{CountGuard, Room},
     streams::Streams,
     subscribe::{Reader, Selection, StartAt, WatchError},
 };
@@ -117,7 +117,7 @@ impl Streams {
             let room = name.room.to_string();
             return Err(WatchError::Unavailable { room });
         };
-        if origin(&state, stream).is_none() {
+        if room.origin(&state, stream).is_none() {
             return Err(WatchError::unknown_stream(name, stream));
         }
         let Some(chosen) = &selection.rendition else {
@@ -144,7 +144,7 @@ impl Streams {
     /// A stream's catalog, from its publisher's edge. `None` if it is not published, or does not arrive in time.
     pub async fn catalog(&self, room: &Room, stream: &Stream) -> Option<Arc<Catalog>> {
         let state = room.known(self.limits.room_wait).await?;
-        let origin = origin(&state, stream)?;
+        let origin = room.origin(&state, stream)?;
         self.catalogs
             .get(&self.node, room.name(), stream, &origin)
             .await

@@ -12,11 +12,12 @@ use longspan_tests::eventually;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    time::timeout,
+    time::{interval, timeout},
 };
+use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    backbone::{Backbone, PATIENCE},
+    backbone::{Backbone, PATIENCE, POLL},
     client::{get, get_until},
 };
 
@@ -71,12 +72,16 @@ impl ManualPublisher {
 
     /// Publishes an audio frame, in a group with the number of the current video group.
     fn audio_frame(&self, ms: u64) {
+        self.audio_frame_in(self.next_group - 1, ms);
+    }
+
+    fn audio_frame_in(&self, group: u64, ms: u64) {
         let frame = Sample {
             kind: Kind::Audio,
             config: Some(ASC),
             ..sample(ms, true)
         };
-        self.audio_track.group(self.next_group - 1, ms * 1_000, 0);
+        self.audio_track.group(group, ms * 1_000, 0);
         self.audio_track.frame(frame.to_frame().unwrap());
     }
 }
@@ -265,6 +270,65 @@ async fn the_next_generation_replaces_a_silent_one_at_its_first_key_frame_for_go
     assert_eq!(viewer.video_frame().await, (5_200, false));
     next.video_frame(160, false);
     assert_eq!(viewer.video_frame().await, (5_240, false));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_that_the_controllers_forget_is_available_while_its_frames_arrive() {
+    let backbone = Backbone::open().await;
+    let mut publisher = ManualPublisher::claim(&backbone.edge).await;
+    publisher.video_catalog();
+    publisher.video_frame(0, true);
+    let mut first = Viewer::open(&backbone).await;
+    first.video_frame().await;
+    let publishing = AbortOnDropHandle::new(tokio::spawn(async move {
+        let mut ticks = interval(POLL);
+        for second in 1.. {
+            ticks.tick().await;
+            publisher.video_frame(second * 1_000, true);
+        }
+    }));
+    backbone.controller.fail();
+    let mut state = backbone
+        .edge
+        .streams()
+        .rooms
+        .get(&teacher().0)
+        .unwrap()
+        .state();
+    let is_forgotten = state.wait_for(|it| it.as_ref().is_some_and(|it| it.streams.is_empty()));
+    drop(is_forgotten.await.unwrap());
+
+    Viewer::open(&backbone).await.video_frame().await;
+    // HLS has a subscription of its own.
+    assert_eq!(
+        get(&backbone, "/hls/math/teacher/index.m3u8").await.status,
+        200
+    );
+    let room = get(&backbone, "/rooms/math").await.json();
+    assert_eq!(room["streams"][0]["stream"], "teacher");
+
+    drop(publishing);
+    get_until(&backbone, "/rooms/math", |room| {
+        room.json()["streams"][0].is_null()
+    })
+    .await;
+    assert_eq!(get(&backbone, "/live/math/teacher.flv").await.status, 404);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_viewer_starts_with_the_audio_if_no_video_arrives() {
+    let backbone = Backbone::open().await;
+    let publisher = ManualPublisher::claim(&backbone.edge).await;
+    publisher.catalog(0, vec![video(), audio()]);
+    let _publishing = AbortOnDropHandle::new(tokio::spawn(async move {
+        let mut ticks = interval(10 * POLL);
+        for group in 0.. {
+            ticks.tick().await;
+            publisher.audio_frame_in(group, group * 100);
+        }
+    }));
+    let (_, is_key) = Viewer::open(&backbone).await.video_frame().await;
+    assert!(is_key, "a black frame");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,6 @@
 //! One stream as WebRTC needs it: Annex B video and Opus, each frame as soon as it is here.
 //!
-//! Unlike the muxed formats it holds no frames back to order the tracks, and fills no gaps: WebRTC players do both.
+//! Unlike the muxed formats it holds no frames back to interleave the tracks, and fills no gaps: WebRTC players do both.
 
 use std::{
     collections::VecDeque,
@@ -14,7 +14,8 @@ use std::{
 use longspan_media::Kind;
 use longspan_streams::{
     Seat,
-    metrics::rejected,
+    clock::{Clock, sleep_until_some},
+    metrics::{dropped, rejected},
     registry::{Feed, FeedRef},
     subscribe::{Event, Layers, Reader},
 };
@@ -28,6 +29,7 @@ use super::{
     frame::{Converter, RtcFrame},
     layer_choice::LayerChoice,
     playable::check_playable,
+    video_order::VideoOrder,
 };
 
 /// How often a feed checks whether its video arrives in time.
@@ -61,6 +63,7 @@ pub struct RtcFeed {
 
 #[derive(Debug, Default)]
 struct State {
+    order: VideoOrder,
     converter: Converter,
     /// How many viewers want or are shown each layer. The first is not counted.
     wanted: Vec<usize>,
@@ -165,17 +168,27 @@ impl RtcFeed {
         }
         let is_needed = |layer: &usize| *layer == largest || state.wanted.get(*layer) > Some(&0);
         let smaller = (largest.max(1)..state.converter.layers()).filter(is_needed);
-        reader.set_layers(&Layers {
+        let layers = Layers {
             first: largest == 0,
             smaller: smaller
                 .filter_map(|layer| state.converter.track(layer).cloned())
                 .collect(),
-        });
+        };
+        state.order.set_layers(&layers);
+        reader.set_layers(&layers);
     }
 
-    fn handle(&self, event: Event) {
-        let now = std::time::Instant::now();
+    /// Passes on the video that need not wait any longer. Returns when to call it again.
+    fn release_video(&self, clock: Clock) -> Option<Instant> {
         let mut state = self.state.lock();
+        while let Some(event) = state.order.poll(clock.now()) {
+            self.handle(&mut state, event);
+        }
+        state.order.poll_timeout().map(|at| clock.instant(at))
+    }
+
+    fn handle(&self, state: &mut State, event: Event) {
+        let now = std::time::Instant::now();
         match event {
             Event::Begin { catalog, .. } => state.converter.begin(&catalog),
             Event::Catalog(catalog) => state.converter.set_catalog(&catalog),
@@ -197,7 +210,9 @@ impl Feed for RtcFeed {
         review.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut next_request = Instant::now();
         let mut choice = LayerChoice::of_backbone();
+        let clock = Clock::default();
         loop {
+            let due = self.release_video(clock);
             tokio::select! {
                 event = reader.next() => {
                     let Some(event) = event else {
@@ -213,11 +228,16 @@ impl Feed for RtcFeed {
                     if matches!(event, Event::Begin { .. }) {
                         choice = LayerChoice::of_backbone();
                     }
-                    self.handle(event);
+                    let mut state = self.state.lock();
+                    if let Some(event) = state.order.handle(clock.now(), event, reader.deadline()) {
+                        self.handle(&mut state, event);
+                    }
+                    drop(state);
                     if other_tracks {
                         self.subscribe(&mut reader, &choice);
                     }
                 }
+                () = sleep_until_some(due) => {}
                 () = self.layers_changed.notified() => self.subscribe(&mut reader, &choice),
                 () = self.needs_key_frame.notified(), if next_request <= Instant::now() => {
                     next_request = Instant::now() + KEY_FRAME_REQUESTS;
@@ -250,6 +270,7 @@ impl State {
             let sent = listener.try_send((id, frame.clone()));
             if matches!(sent, Err(mpsc::error::TrySendError::Full(_))) {
                 rejected("webrtc_overload");
+                dropped("webrtc_overload", 1);
             }
             !matches!(sent, Err(mpsc::error::TrySendError::Closed(_)))
         });

@@ -28,6 +28,7 @@ mod session;
 mod socket;
 mod tcp;
 mod track_clock;
+mod video_order;
 mod whep;
 mod whip;
 mod worker;

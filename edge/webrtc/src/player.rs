@@ -6,6 +6,7 @@ use std::{
 };
 
 use longspan_media::Kind;
+use longspan_streams::metrics::dropped;
 use str0m::{
     Rtc, RtcError,
     bwe::Bitrate,
@@ -199,9 +200,10 @@ impl Player {
     fn miss(&mut self, frame: &RtcFrame) {
         if let Some(position) = &mut self.position
             && (position.layer, position.generation) == (frame.layer, frame.generation)
-            && position.next.is_some_and(|next| next < frame.number)
+            && position.next.is_none_or(|next| next < frame.number)
         {
             position.next = None;
+            dropped("undecodable", 1);
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use longspan_media::{Kind, h264};
-use longspan_streams::metrics::rejected;
+use longspan_streams::metrics::{dropped, rejected};
 use str0m::{
     Rtc,
     media::{KeyframeRequestKind, MediaData},
@@ -70,6 +70,7 @@ impl Receiver {
                 self.media.try_send(Received { kind, place, data })
         {
             rejected("webrtc_overload");
+            dropped("webrtc_overload", 1);
             self.key_frames.need();
         }
     }

@@ -13,7 +13,7 @@ use super::{
     target,
 };
 use crate::{
-    AUDIO_MISSING_AFTER, Catalog, Kind, MAX_WAIT, Sample, TrackEvent, black_frame,
+    AUDIO_MISSING_AFTER, Catalog, DroppedFrames, Kind, MAX_WAIT, Sample, TrackEvent, black_frame,
     keep_audio_config, with_both_tracks,
 };
 
@@ -22,6 +22,9 @@ pub const GIVE_UP_AFTER: u64 = 2;
 
 /// The same for the rest of a video group. It ends or is dropped unless something is wrong.
 const GIVE_UP_INCOMPLETE_AFTER: u64 = 8;
+
+/// After this many incomplete video groups in a row, the path is overloaded. More gaps would interrupt the audio, too.
+const OVERLOADED_AFTER: u64 = 2;
 
 /// How long a track that sends nothing is waited for at least. When a stream is received from a cache, groups of
 /// several seconds come at once, and those of one track before those of the other.
@@ -35,7 +38,8 @@ pub const MAX_PENDING: usize = 64 << 20;
 ///
 /// A part is complete when the video frame that follows it and the audio up to there have come; the last one, and
 /// the segment, when both tracks have begun the next group. So durations are exact, and the same on every edge.
-/// A group that is too long for the target duration makes several segments. An incomplete video group makes no segment, and the playlist shows a gap. Every segment has both tracks, as in
+/// A group that is too long for the target duration makes several segments. An incomplete video group makes no segment, and the playlist shows a gap. On an
+/// overloaded path its segment has the audio and the key frame. Every segment has both tracks, as in
 /// [`with_both_tracks`].
 ///
 /// A part waits [`AUDIO_MISSING_AFTER`] for late audio, then has silence instead. The next ones wait [`MAX_WAIT`],
@@ -70,6 +74,11 @@ pub struct Segmenter {
     waits_for_audio: Option<Time>,
     /// A part was made without its audio, and none came since that is worth waiting for.
     audio_missing: bool,
+    /// Incomplete video groups since the last complete one.
+    incomplete: u64,
+    /// The key frame of the open segment, if that is all of its video.
+    still: Option<Sample>,
+    dropped: DroppedFrames,
     outputs: VecDeque<SegmenterOutput>,
 }
 
@@ -102,6 +111,9 @@ impl Segmenter {
             waits_for_segment: None,
             waits_for_audio: None,
             audio_missing: false,
+            incomplete: 0,
+            still: None,
+            dropped: DroppedFrames::default(),
             outputs: VecDeque::new(),
         }
     }
@@ -142,10 +154,17 @@ impl Segmenter {
             self.audio_missing &= video.saturating_sub(sample.timestamp) >= AUDIO_MISSING_AFTER;
         }
         let number = event.group();
+        // Nothing is lost before the first segment.
+        let frames = u64::from(self.format.is_some() && matches!(event, TrackEvent::Sample { .. }));
         if self.next.is_some_and(|next| number < next) {
+            self.dropped.late += frames;
             return;
         }
-        self.pending += self.tracks[kind as usize].handle(number, event);
+        let track = &mut self.tracks[kind as usize];
+        self.pending += track.handle(number, event);
+        if track.groups.get(&number).is_some_and(|group| group.broken) {
+            self.dropped.undecodable += frames;
+        }
         if self.pending > MAX_PENDING {
             self.drop_pending();
         }
@@ -162,6 +181,11 @@ impl Segmenter {
         self.outputs.pop_front()
     }
 
+    /// The samples that were dropped since the last call.
+    pub fn take_dropped(&mut self) -> DroppedFrames {
+        std::mem::take(&mut self.dropped)
+    }
+
     fn drop_pending(&mut self) {
         for group in self.tracks.iter_mut().flat_map(|t| t.groups.values_mut()) {
             group.drop_samples();
@@ -174,8 +198,17 @@ impl Segmenter {
 
     /// Forgets the groups with this number. What still comes of them is ignored.
     fn close(&mut self, number: u64) {
-        let groups = self.tracks.iter_mut().map(|t| t.groups.remove(&number));
-        self.pending -= groups.flatten().map(|group| group.bytes()).sum::<usize>();
+        for group in self
+            .tracks
+            .iter_mut()
+            .filter_map(|t| t.groups.remove(&number))
+        {
+            self.pending -= group.bytes();
+            if self.format.is_some() {
+                self.dropped.undecodable += group.samples.len() as u64;
+            }
+        }
+        self.still = None;
         self.pending -= self.open.take().map_or(0, |open| open.sample_bytes);
         self.next = Some(number + 1);
         self.waits_for_audio = None;
@@ -186,7 +219,10 @@ impl Segmenter {
         while let Some(number) = self.current() {
             match self.next_part(number, ended) {
                 Next::Wait => return,
-                Next::Drop => self.close(number),
+                Next::Drop => {
+                    self.incomplete += u64::from(self.is_broken(number));
+                    self.close(number);
+                }
                 Next::Part(cut) => {
                     self.make_part(number, cut);
                     if cut.ends != Ends::Part {
@@ -210,6 +246,9 @@ impl Segmenter {
             .push_back(SegmenterOutput::Segment(open.finish(target)));
         self.pending -= std::mem::take(&mut open.sample_bytes);
         if ends == Ends::Group {
+            if open.leading == Kind::Video {
+                self.incomplete = 0;
+            }
             self.continues_at = Some(number + 1);
             self.close(number);
         } else {
@@ -252,6 +291,21 @@ impl Segmenter {
 
     /// The track that leads a new segment: video, unless it skips this number or does not come.
     fn leading(&self, number: u64, late: bool) -> Result<Kind, Next> {
+        if self.incomplete >= OVERLOADED_AFTER && self.published.has(Kind::Audio) {
+            let [video, audio] = self
+                .tracks
+                .each_ref()
+                .map(|track| track.groups.get(&number));
+            // Only its end shows whether a group is complete.
+            if video.is_some_and(|group| group.broken || !group.ended) {
+                let has_audio = audio.is_some_and(|group| !group.samples.is_empty());
+                return match (has_audio, late) {
+                    (true, _) if late || self.is_broken(number) => Ok(Kind::Audio),
+                    (false, true) => Err(Next::Drop),
+                    _ => Err(Next::Wait),
+                };
+            }
+        }
         let first = self.format.is_none();
         let begins_later = first && Kind::ALL.iter().any(|it| self.begins_after(*it, number));
         if begins_later || self.is_broken(number) {
@@ -339,8 +393,22 @@ impl Segmenter {
         });
         let bytes: usize = video.iter().chain(&audio).map(|it| it.data.len()).sum();
         if cut.leading == Kind::Audio && !self.audio_only {
-            // The track skipped this number: the camera was off.
-            video = vec![black_frame(self.published.video_codec(), cut.start)];
+            let count = video.len() as u64;
+            // A segment that began with black has that frame's decoder config.
+            let key = video
+                .into_iter()
+                .find(|frame| frame.key && self.open.is_none());
+            self.dropped.undecodable += count - u64::from(key.is_some());
+            self.still = self.still.take().or(key);
+            video = vec![match self.still.clone() {
+                Some(key) => Sample {
+                    timestamp: cut.start,
+                    composition: 0,
+                    ..key
+                },
+                // The camera was off, or the backbone refused the video.
+                None => black_frame(self.published.video_codec(), cut.start),
+            }];
         }
         let mut open = match self.open.take() {
             Some(open) => open,

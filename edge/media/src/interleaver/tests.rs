@@ -181,6 +181,29 @@ fn an_incomplete_group_is_abandoned_after_max_wait() {
     // Its later samples are ignored.
     interleaver.handle(at(300), Kind::Video, video(0, 1, 40));
     assert_eq!(drain(&mut interleaver, at(999)), [""; 0]);
+    assert!(interleaver.take_dropped().map(|it| it.late).eq([1]));
+}
+
+#[test]
+fn the_end_of_a_group_is_waited_for_unless_it_is_far_behind_or_dropped() {
+    let until_next_group_at = |ms| {
+        let mut interleaver = Interleaver::new(true, false);
+        interleaver.set_max_delay(Duration::from_secs(1));
+        interleaver.handle(at(0), Kind::Video, video(0, 0, 0));
+        interleaver.handle(at(0), Kind::Video, video(0, 1, 40));
+        interleaver.handle(at(ms), Kind::Video, video(1, 0, ms));
+        assert_eq!(drain(&mut interleaver, at(ms)), ["v0", "v40"]);
+        interleaver
+    };
+    // The frame that was due at 80 ms may come until 1,080 ms.
+    let mut lossy = until_next_group_at(120);
+    assert_eq!(lossy.poll_timeout(), Some(at(1_080)));
+    lossy.handle(at(1_079), Kind::Video, video(0, 2, 80));
+    assert_eq!(drain(&mut lossy, at(1_079)), ["v80"]);
+    lossy.handle(at(1_079), Kind::Video, TrackEvent::Dropped { group: 0 });
+    assert_eq!(drain(&mut lossy, at(1_079)), ["v120"]);
+    let overloaded = until_next_group_at(2_000);
+    assert_eq!(overloaded.poll_timeout(), Some(at(2_000) + MAX_WAIT));
 }
 
 #[test]
@@ -197,6 +220,7 @@ fn skips_to_a_key_frame_after_a_loss() {
     interleaver.handle(at(0), Kind::Video, TrackEvent::End { group: 3 });
     interleaver.handle(at(0), Kind::Video, video(4, 0, 600));
     assert_eq!(drain(&mut interleaver, at(0)), ["v600"]);
+    assert!(interleaver.take_dropped().map(|it| it.undecodable).eq([2]));
 }
 
 #[test]

@@ -10,6 +10,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::{format::Format, muxing::Muxing, shared_ring::SharedRing};
 use crate::{
     clock::{Clock, sleep_until_some},
+    metrics::dropped_by_feed,
     registry::Feed,
     streams::Streams,
     subscribe::{Event, Reader, Selection},
@@ -71,9 +72,14 @@ impl MuxedFeed {
             return;
         };
         self.with(|muxing| {
-            muxing.push(now, first);
-            while let Some(next) = interleaver.poll(now) {
-                muxing.push(now, next);
+            let mut next = Some(first);
+            while let Some(sample) = next {
+                let (kind, timestamp) = (sample.kind, sample.timestamp);
+                muxing.push(now, sample);
+                if kind == Kind::Audio && interleaver.is_video_interrupted() {
+                    muxing.hold_video(now, timestamp);
+                }
+                next = interleaver.poll(now);
             }
             muxing.wake();
         });
@@ -106,7 +112,9 @@ impl Feed for MuxedFeed {
                 _ = fill.tick(), if is_screen => self.with(|muxing| muxing.fill(self.clock.now())).unwrap_or(()),
                 _ = prune.tick() => self.with(Muxing::prune).unwrap_or(()),
             }
+            interleaver.set_max_delay(reader.deadline().max(reader.recovery_time()));
             self.mux(&mut interleaver);
+            interleaver.take_dropped().for_each(dropped_by_feed);
         }
     }
 

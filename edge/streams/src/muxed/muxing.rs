@@ -4,7 +4,8 @@
 use std::{ops::Range, sync::Arc};
 
 use longspan_media::{
-    Catalog, GapFiller, Kind, SPLICE_GAP, STOPPED_AFTER, Sample, Timeline, keep_audio_config, opus,
+    Catalog, GapFiller, Kind, SPLICE_GAP, STOPPED_AFTER, Sample, Timeline, VideoHold,
+    keep_audio_config, opus,
 };
 use longspan_proto::time::Time;
 
@@ -13,6 +14,7 @@ use super::{
     ring::Limits,
     shared_ring::SharedRing,
 };
+use crate::metrics::dropped;
 
 /// The pauses that are [bridged](Muxing::bridge), in µs. A camera turns black within them.
 const BRIDGED: Range<u64> = 200_000..10_000_000;
@@ -26,6 +28,7 @@ pub(super) struct Muxing {
     /// The viewers' catalog, since the last video key frame.
     viewed: Option<Arc<Catalog>>,
     gap_filler: GapFiller,
+    video_hold: VideoHold,
     timeline: Timeline,
     /// The generation's first video key frame has come.
     started: bool,
@@ -53,6 +56,7 @@ impl Muxing {
             published: None,
             viewed: None,
             gap_filler: GapFiller::new(&Catalog::default()),
+            video_hold: VideoHold::default(),
             timeline: Timeline::new(),
             started: false,
             last_video: Time::ZERO,
@@ -67,6 +71,7 @@ impl Muxing {
     pub(super) fn begin(&mut self, catalog: Arc<Catalog>) {
         self.timeline.splice();
         self.gap_filler = GapFiller::new(&catalog);
+        self.video_hold = VideoHold::default();
         self.published = Some(catalog);
         self.started = false;
     }
@@ -88,17 +93,8 @@ impl Muxing {
     pub(super) fn push(&mut self, now: Time, mut sample: Sample) {
         match sample.kind {
             Kind::Video => {
-                let timestamp = sample.timestamp;
-                self.last_video = now;
-                if let Some(bridge) = self.bridge(&sample) {
-                    self.mux(now, bridge);
-                }
-                self.mux(now, sample);
-                if self.started {
-                    for silence in self.gap_filler.silence_until_video(timestamp) {
-                        self.mux(now, silence);
-                    }
-                }
+                self.video_hold.video(&mut sample);
+                self.push_video(now, sample);
             }
             Kind::Audio => {
                 let published = self.published.as_ref();
@@ -109,13 +105,38 @@ impl Muxing {
                 }
                 let black = published.and_then(|it| self.gap_filler.black_frame(&sample, it));
                 if let Some(black) = black {
+                    self.video_hold.replaced_at(black.timestamp);
                     self.mux(now, black);
                 }
                 let gap = self.gap_filler.silence_before(&sample);
                 if self.gap_filler.accepts_audio(&sample) {
                     gap.into_iter().for_each(|silence| self.mux(now, silence));
                     self.mux(now, sample);
+                } else {
+                    dropped("late", 1);
                 }
+            }
+        }
+    }
+
+    /// The audio is at `timestamp`, and the video is interrupted until its next key frame.
+    pub(super) fn hold_video(&mut self, now: Time, timestamp: u64) {
+        let codec = self.published.as_ref().map(|it| it.video_codec());
+        if let Some(frame) = codec.and_then(|it| self.video_hold.replacement(timestamp, it)) {
+            self.push_video(now, frame);
+        }
+    }
+
+    fn push_video(&mut self, now: Time, frame: Sample) {
+        let timestamp = frame.timestamp;
+        self.last_video = now;
+        if let Some(bridge) = self.bridge(&frame) {
+            self.mux(now, bridge);
+        }
+        self.mux(now, frame);
+        if self.started {
+            for silence in self.gap_filler.silence_until_video(timestamp) {
+                self.mux(now, silence);
             }
         }
     }

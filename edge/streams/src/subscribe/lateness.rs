@@ -7,6 +7,8 @@ const LATE_US: u64 = 300_000;
 const FORGET_US: u64 = 10_000;
 /// So many reviews in a row must find late frames. A failover or one unlucky block spoils one.
 const REVIEWS: u32 = 2;
+/// So many groups in a row must be truncated. Their other frames may all be in time.
+const TRUNCATED_GROUPS: u32 = 2;
 
 /// Counts late frames between two reviews.
 #[derive(Debug, Default)]
@@ -16,6 +18,8 @@ pub(super) struct Lateness {
     late: u64,
     /// Reviews in a row that found a quarter of the frames late.
     bad_reviews: u32,
+    /// Groups in a row whose rest was dropped.
+    truncated: u32,
 }
 
 impl Lateness {
@@ -31,6 +35,12 @@ impl Lateness {
     pub(super) fn dropped(&mut self) {
         self.frames += 1;
         self.late += 1;
+        self.truncated += 1;
+    }
+
+    /// A group is complete.
+    pub(super) fn complete(&mut self) {
+        self.truncated = 0;
     }
 
     /// To be called once a second. Whether the track is more than its path carries.
@@ -48,7 +58,7 @@ impl Lateness {
             true => self.bad_reviews + 1,
             false => 0,
         };
-        self.bad_reviews >= REVIEWS
+        self.bad_reviews >= REVIEWS || self.truncated >= TRUNCATED_GROUPS
     }
 }
 
@@ -89,6 +99,20 @@ mod tests {
         assert!(!it.review());
         it.dropped();
         assert!(it.review());
+    }
+
+    #[test]
+    fn two_truncated_groups_in_a_row_are_too_much() {
+        let mut it = Lateness::default();
+        let reviews = [false, true, false, false, true].map(|is_complete| {
+            if is_complete {
+                it.complete()
+            } else {
+                it.dropped()
+            }
+            second(&mut it, 0, 0)
+        });
+        assert_eq!(reviews, [false, false, false, true, false]);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! A media track of a generation, in samples.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use longspan_media::{GroupStart, Kind, Reassembler, TrackEvent};
 use longspan_proto::{
@@ -10,7 +10,10 @@ use longspan_proto::{
 use longspan_relay::{forward::LocalEvent, node::Handle};
 
 use super::{lateness::Lateness, subscription::TrackSubscription};
-use crate::rooms::Origin;
+use crate::{metrics::dropped, rooms::Origin};
+
+/// The most unfinished groups that are remembered. When full, the oldest is forgotten.
+const MAX_OPEN: usize = 64;
 
 /// What comes of a track.
 #[derive(Debug)]
@@ -26,6 +29,13 @@ pub(super) enum MediaEvent {
 pub(super) struct MediaTrack {
     pub(super) subscription: TrackSubscription,
     pub(super) lateness: Lateness,
+    /// It is video that a full link has refused, and none came since.
+    pub(super) is_refused: bool,
+    /// The least time that a frame took on the current path.
+    pub(super) transit: Option<Duration>,
+    kind: Kind,
+    /// Groups that have begun and not ended.
+    open: BTreeSet<u64>,
     reassembler: Reassembler,
 }
 
@@ -42,6 +52,10 @@ impl MediaTrack {
         MediaTrack {
             subscription: TrackSubscription::new(node, track, origin, start, budget),
             lateness: Lateness::default(),
+            is_refused: false,
+            transit: None,
+            kind,
+            open: BTreeSet::new(),
             reassembler: Reassembler::new(kind),
         }
     }
@@ -49,6 +63,12 @@ impl MediaTrack {
     /// The next event. Cancel-safe.
     pub(super) async fn next(&mut self) -> MediaEvent {
         loop {
+            if self.is_refused
+                && let Some(group) = self.open.pop_first()
+            {
+                self.reassembler.end(group);
+                return MediaEvent::Track(TrackEvent::Dropped { group });
+            }
             let event = self.subscription.next().await;
             if let Some(event) = self.handle(event) {
                 return event;
@@ -56,12 +76,43 @@ impl MediaTrack {
         }
     }
 
-    fn handle(&mut self, event: LocalEvent) -> Option<MediaEvent> {
-        if let LocalEvent::Frame { frame, age_us, .. } = &event
-            && !frame.flags.replay
-        {
-            self.lateness.frame(*age_us);
+    /// Follows how the backbone delivers the track.
+    fn observe(&mut self, event: &LocalEvent) {
+        match event {
+            LocalEvent::Path(_) => self.transit = None,
+            LocalEvent::Group(header) => {
+                self.is_refused = false;
+                self.open.insert(header.group);
+                if self.open.len() > MAX_OPEN {
+                    self.open.pop_first();
+                }
+            }
+            LocalEvent::Frame { frame, age_us, .. } if !frame.flags.replay => {
+                self.lateness.frame(*age_us);
+                let age = Duration::from_micros(*age_us);
+                self.transit = Some(self.transit.map_or(age, |it| it.min(age)));
+            }
+            LocalEvent::GroupEnd { group } => {
+                self.open.remove(group);
+                self.lateness.complete();
+            }
+            LocalEvent::GroupDropped { group, .. } => {
+                self.open.remove(group);
+                self.lateness.dropped();
+            }
+            LocalEvent::End {
+                reason: EndReason::OverCapacity,
+                ..
+            } if self.kind == Kind::Video => {
+                self.is_refused = true;
+                self.subscription.pause();
+            }
+            LocalEvent::Frame { .. } | LocalEvent::End { .. } => {}
         }
+    }
+
+    fn handle(&mut self, event: LocalEvent) -> Option<MediaEvent> {
+        self.observe(&event);
         let reassembler = &mut self.reassembler;
         let event = match event {
             LocalEvent::Path(path) => return Some(MediaEvent::Path(path)),
@@ -85,8 +136,7 @@ impl MediaTrack {
                 },
                 Ok(None) => return None,
                 Err(error) => {
-                    metrics::counter!("longspan_frames_dropped_total", "reason" => "payload")
-                        .increment(1);
+                    dropped("payload", 1);
                     let stream = &self.subscription.id().stream;
                     tracing::warn!(%error, %stream, "dropped an invalid media frame");
                     TrackEvent::Dropped { group }
@@ -97,7 +147,6 @@ impl MediaTrack {
                 TrackEvent::End { group }
             }
             LocalEvent::GroupDropped { group, .. } => {
-                self.lateness.dropped();
                 reassembler.end(group);
                 TrackEvent::Dropped { group }
             }

@@ -2,12 +2,13 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use longspan_media::{Catalog, Kind, TrackEvent};
+use longspan_media::{Catalog, Kind, MAX_WAIT, TrackEvent};
 use longspan_proto::{
     control::RoomState,
     ids::{Generation, NodeId, Track},
+    wire::ticket::Terms,
 };
-use longspan_relay::node::Handle;
+use longspan_relay::{node::Handle, repair};
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 
@@ -19,15 +20,21 @@ use super::{
 use crate::{
     clock::sleep_until_some,
     key_frame,
-    rooms::{Room, origin},
+    rooms::{Arrivals, Origin, Room, origin},
 };
 
 /// How many events of a newer generation are held until its first key frame. When full, the switch happens
 /// without one; viewers still get the generation from its first key frame on.
 const MAX_HELD: usize = 1_024;
 
+/// How long a generation's audio is held for its first video key frame. A full link may admit only the audio.
+const VIDEO_WAIT: Duration = Duration::from_secs(3);
+
 /// How long to wait for a stream whose publisher left before any media came.
 const GRACE_WITHOUT_MEDIA: Duration = Duration::from_millis(500);
+
+/// How many round trips a lost packet may take: it is detected after one, and bursts hit retransmissions too.
+const RECOVERY_ROUND_TRIPS: u32 = 3;
 
 /// An event of the stream.
 #[derive(Debug)]
@@ -71,11 +78,17 @@ pub struct Reader {
     /// How long to wait for another publisher.
     grace: Duration,
     current: Option<Source>,
+    /// Of `current`.
+    arrivals: Option<Arc<Arrivals>>,
+    /// The room's, in the current generation.
+    deadline: Duration,
     next: Option<Source>,
     /// The path of `next`.
     next_path: Option<Vec<NodeId>>,
     /// Events of `next`.
     held: VecDeque<Event>,
+    /// When the first of them came.
+    held_since: Instant,
     /// The highest generation ever received.
     newest: Option<Generation>,
     /// A generation has begun.
@@ -110,8 +123,11 @@ impl Reader {
             budget,
             grace,
             current: None,
+            arrivals: None,
+            deadline: Duration::ZERO,
             next: None,
             held: VecDeque::new(),
+            held_since: Instant::now(),
             newest: None,
             begun: false,
             published: true,
@@ -145,6 +161,20 @@ impl Reader {
         self.current.as_mut().is_some_and(Source::review_video)
     }
 
+    /// The age up to which the room's frames are on time.
+    pub fn deadline(&self) -> Duration {
+        self.deadline
+    }
+
+    /// By how much packet loss may delay a frame on the current path.
+    pub fn recovery_time(&self) -> Duration {
+        let transit = self
+            .current
+            .as_ref()
+            .map_or(Duration::ZERO, Source::transit);
+        (transit * 2 * RECOVERY_ROUND_TRIPS + MAX_WAIT).min(self.budget)
+    }
+
     /// What it receives.
     pub fn selection(&self) -> &Selection {
         &self.selection
@@ -162,7 +192,7 @@ impl Reader {
         if let Some(Event::Begin { catalog, .. } | Event::Catalog(catalog)) = &event
             && let Err(refusal) = self.selection.check_transcoding(catalog)
         {
-            (self.current, self.next) = (None, None);
+            (self.current, self.next, self.arrivals) = (None, None, None);
             *self.status.lock() = Status {
                 refusal: Some(refusal),
                 ..Status::default()
@@ -177,7 +207,7 @@ impl Reader {
             if let Some(event) = self.ready.pop_front() {
                 return Some(event);
             }
-            let grace = if self.begun || self.published {
+            let grace = if self.begun || self.published || self.origin().is_some() {
                 self.grace
             } else {
                 GRACE_WITHOUT_MEDIA
@@ -206,9 +236,8 @@ impl Reader {
     /// The controllers' state of the room changed.
     fn room_changed(&mut self) {
         let state = self.state.borrow_and_update().clone();
-        let named = state.and_then(|state| origin(&state, &self.selection.stream));
-        self.published = named.is_some();
-        if let Some(named) = &named
+        self.published = state.is_some_and(|it| origin(&it, &self.selection.stream).is_some());
+        if let Some(named) = self.origin()
             && self.should_receive(named.generation)
         {
             tracing::info!(stream = %self.selection.stream, room = %self.room.name(),
@@ -218,13 +247,18 @@ impl Reader {
             self.next_path = None;
             self.next = Some(Source::new(
                 self.node.clone(),
-                named.clone(),
+                named,
                 self.selection.clone(),
                 self.start_at,
                 self.budget,
             ));
         }
         self.drop_lost_sources();
+    }
+
+    fn origin(&self) -> Option<Origin> {
+        let state = self.state.borrow().clone()?;
+        self.room.origin(&state, &self.selection.stream)
     }
 
     /// Never an older generation. The newest one again only if it was dropped because the controllers did not
@@ -235,10 +269,9 @@ impl Reader {
             .is_none_or(|newest| newest < generation || (idle && newest == generation))
     }
 
-    /// Broken subscriptions are made again only while the controllers name the generation.
+    /// Broken subscriptions are made again only while the room has the generation.
     fn drop_lost_sources(&mut self) {
-        let state = self.state.borrow().clone();
-        let named = state.and_then(|state| origin(&state, &self.selection.stream));
+        let named = self.origin();
         let gone = |source: &Option<Source>| {
             source
                 .as_ref()
@@ -264,8 +297,9 @@ impl Reader {
                 None
             }
             SourceEvent::Finished => {
-                self.current = None;
+                (self.current, self.arrivals) = (None, None);
                 self.waiting = Some(Instant::now());
+                self.room.changed();
                 None
             }
             SourceEvent::Catalog(catalog) => {
@@ -277,9 +311,13 @@ impl Reader {
                 self.room.changed();
                 None
             }
-            SourceEvent::Layer(track, event) => Some(Event::Layer(track, event)),
+            SourceEvent::Layer(track, event) => {
+                self.arrivals.iter().for_each(|it| it.record());
+                Some(Event::Layer(track, event))
+            }
             SourceEvent::Track(kind, event) => {
                 self.waiting = None;
+                self.arrivals.iter().for_each(|it| it.record());
                 Some(Event::Track(kind, event))
             }
         }
@@ -296,6 +334,9 @@ impl Reader {
             SourceEvent::Layer(..) => {}
             SourceEvent::Path(path) => self.next_path = Some(path),
             SourceEvent::Track(kind, event) => {
+                if self.held.is_empty() {
+                    self.held_since = Instant::now();
+                }
                 let begins = self.can_begin(kind, &event) || self.held.len() >= MAX_HELD;
                 self.held.push_back(Event::Track(kind, event));
                 if begins {
@@ -310,7 +351,10 @@ impl Reader {
         let catalog = self.next.as_ref().and_then(Source::catalog);
         let is_leading = match kind {
             Kind::Video => true,
-            Kind::Audio => catalog.is_some_and(|catalog| !catalog.has(Kind::Video)),
+            Kind::Audio => {
+                catalog.is_some_and(|catalog| !catalog.has(Kind::Video))
+                    || self.held_since.elapsed() >= VIDEO_WAIT
+            }
         };
         is_leading && matches!(event, TrackEvent::Sample { sample, .. } if sample.key)
     }
@@ -336,6 +380,11 @@ impl Reader {
             catalog,
         });
         self.ready.append(&mut self.held);
+        self.deadline = match Terms::read(&next.origin().ticket) {
+            Ok(terms) if terms.deadline_ms > 0 => Duration::from_millis(terms.deadline_ms.into()),
+            _ => repair::Config::default().deadline,
+        };
+        self.arrivals = Some(self.room.arrivals(&self.selection.stream, next.origin()));
         self.current = Some(next);
         self.begun = true;
         self.waiting = None;

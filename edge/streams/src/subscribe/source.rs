@@ -104,6 +104,15 @@ impl Source {
         self.lost
     }
 
+    /// The least time that its frames take on their path.
+    pub(super) fn transit(&self) -> Duration {
+        let tracks = self.media.iter().flatten();
+        tracks
+            .filter_map(|track| track.transit)
+            .min()
+            .unwrap_or_default()
+    }
+
     /// Receives these simulcast layers, and no others.
     pub(super) fn set_layers(&mut self, layers: &Layers) {
         let mut known = std::mem::take(&mut self.layers);
@@ -125,7 +134,9 @@ impl Source {
     pub(super) fn review_video(&mut self) -> bool {
         let tracks = self.media[Kind::Video as usize].iter_mut();
         let tracks = tracks.chain(&mut self.layers);
-        let late: Vec<bool> = tracks.map(|it| it.lateness.review()).collect();
+        let late: Vec<bool> = tracks
+            .map(|it| it.lateness.review() || it.is_refused)
+            .collect();
         late.first() == Some(&true)
     }
 
@@ -161,6 +172,10 @@ impl Source {
             // Both tracks take the same path. Report it once.
             MediaEvent::Path(path) => {
                 (kind == Kind::Video || self.media[0].is_none()).then_some(SourceEvent::Path(path))
+            }
+            MediaEvent::End(EndReason::OverCapacity, message) if kind == Kind::Video => {
+                tracing::debug!(message, stream = %self.selection.stream, "video refused; audio continues");
+                None
             }
             MediaEvent::End(reason, message) => self.ended(Some(kind), reason, &message),
         }

@@ -16,8 +16,11 @@ use tokio::time::{Instant, sleep_until};
 use crate::rooms::Origin;
 
 /// The first and the longest wait before a broken subscription is made again. There is no limit on the
-/// number of attempts while the controllers name the publisher's edge.
+/// number of attempts while the room has the generation.
 const RETRY: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(2);
+
+/// The same after a full link has refused a video track. Each attempt may delay everything else on that link.
+const RETRY_VIDEO: RangeInclusive<Duration> = Duration::from_secs(4)..=Duration::from_secs(10);
 
 /// One track of a generation.
 pub(super) struct TrackSubscription {
@@ -99,6 +102,12 @@ impl TrackSubscription {
             LocalEvent::Path(_) => {}
         }
         event
+    }
+
+    /// After a refusal of video: pauses, then continues with the newest group rather than with a backlog.
+    pub(super) fn pause(&mut self) {
+        self.resume = None;
+        self.retry_at = Instant::now() + self.backoff.next(RETRY_VIDEO, rand::random());
     }
 
     /// Groups may arrive at the same time: the highest position counts.

@@ -161,6 +161,34 @@ fn an_incomplete_video_group_makes_no_segment() {
 }
 
 #[test]
+fn audio_and_key_frames_continue_while_every_video_group_is_truncated() {
+    let mut segmenter = segmenter();
+    for group in 0..7 {
+        let ms = group * 2_000;
+        if (1..5).contains(&group) {
+            segmenter.handle(Kind::Video, begin(group, ms));
+            segmenter.handle(Kind::Video, sample(Kind::Video, group, 0, ms));
+            segmenter.handle(Kind::Video, TrackEvent::Dropped { group });
+        } else {
+            complete_group(&mut segmenter, Kind::Video, group, ms);
+        }
+        complete_group(&mut segmenter, Kind::Audio, group, ms);
+    }
+    let segments: Vec<_> = std::iter::from_fn(|| segmenter.poll_segment()).collect();
+    assert!(
+        segments
+            .iter()
+            .map(|it| it.sequence)
+            .eq([100, 103, 104, 105])
+    );
+    // A black frame would have another init segment.
+    assert!(segments.iter().all(|it| it.init == segments[0].init));
+    assert_eq!(segmenter.incomplete, 0);
+    let DroppedFrames { late, undecodable } = segmenter.take_dropped();
+    assert_eq!(late + undecodable, 6);
+}
+
+#[test]
 fn audio_alone_makes_segments_while_the_camera_is_off() {
     let mut segmenter = segmenter();
     complete_group(&mut segmenter, Kind::Video, 0, 0);
