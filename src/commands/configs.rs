@@ -74,7 +74,9 @@ pub fn run(verb: Verb, context: &Context) -> Outcome {
         }
         Verb::Show(which) => {
             let document = which.load()?;
-            let shown: Vec<Value> = keys::of(document.role())
+            let shown: Vec<Value> = document
+                .keys()
+                .iter()
                 .map(|key| {
                     let (value, source) = document.value(key);
                     let value = value.map(|value| match key.kind {

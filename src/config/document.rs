@@ -4,7 +4,7 @@
 mod file;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     env,
     ffi::OsString,
     fmt,
@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 
 use super::{
-    keys::{self, Key, Kind, OPTIONAL_SECTIONS},
+    keys::{self, Entry, Key, Kind, NETS, OPTIONAL_SECTIONS},
     values::{self, Fault},
 };
 
@@ -48,7 +48,9 @@ pub struct Document {
     file: PathBuf,
     role: Role,
     table: Table,
-    sources: BTreeMap<&'static str, Source>,
+    /// The names in `[nets.NAME]`, from all sources.
+    nets: BTreeSet<String>,
+    sources: BTreeMap<String, Source>,
     /// The lines of the keys in the file.
     lines: file::Lines,
 }
@@ -57,14 +59,17 @@ impl Document {
     /// Reads `file`, applies environment variables and then `sets` (each `key=value`), and checks everything
     /// against the keys of `role`. Without a role it is guessed from the file.
     pub fn load(file: &Path, role: Option<Role>, sets: &[String]) -> Outcome<Document> {
-        Document::load_in(file, role, sets, |variable| env::var(variable).ok())
+        let text = |(name, value): (OsString, OsString)| {
+            Some((name.into_string().ok()?, value.into_string().ok()?))
+        };
+        Document::load_in(file, role, sets, &env::vars_os().filter_map(text).collect())
     }
 
     fn load_in(
         file: &Path,
         role: Option<Role>,
         sets: &[String],
-        variable: impl Fn(&str) -> Option<String>,
+        variables: &BTreeMap<String, String>,
     ) -> Outcome<Document> {
         let (table, lines) = file::read(file)?;
         let role = role.unwrap_or_else(|| guess_role(&table));
@@ -72,16 +77,23 @@ impl Document {
             file: file.to_owned(),
             role,
             table: Table::new(),
+            nets: BTreeSet::new(),
             sources: BTreeMap::new(),
             lines,
         };
         document.add_file(table)?;
-        for key in keys::of(role) {
-            let name = key.variable();
-            if let Some(text) = variable(&name) {
-                let value = parse(key, &text)
+        for name in variables.keys().filter(|_| role != Role::Controller) {
+            if let Some(net) = keys::net_of_variable(name) {
+                let added = document.add_net(&net);
+                added.map_err(|why| Failure::usage(format!("{name}: {why}")))?;
+            }
+        }
+        for key in document.keys() {
+            let name = keys::variable(&key.path);
+            if let Some(text) = variables.get(&name) {
+                let value = parse(&key, text)
                     .map_err(|why| Failure::usage(format!("{name}={text:?}: {why}")))?;
-                document.set_value(key, value, Source::Environment(name));
+                document.set_value(&key.path, value, Source::Environment(name));
             }
         }
         for flag in sets {
@@ -97,6 +109,7 @@ impl Document {
         let known: Vec<String> = keys::KEYS.iter().map(Key::variable).collect();
         let names = variables.filter_map(|(name, _)| name.into_string().ok());
         let unknown = names.filter(|name| name.starts_with("LONGSPAN_") && !known.contains(name));
+        let unknown = unknown.filter(|name| keys::net_of_variable(name).is_none());
         let warn = |name: String| {
             let near = known
                 .iter()
@@ -112,21 +125,62 @@ impl Document {
         self.role
     }
 
+    /// The keys of its role, with those of each of its nets.
+    pub fn keys(&self) -> Vec<Entry> {
+        let mut entries = Vec::new();
+        for key in keys::of(self.role) {
+            let paths = match key.net_field() {
+                Some(field) => {
+                    let nets = self.nets.iter();
+                    nets.map(|net| format!("{NETS}.{net}.{field}")).collect()
+                }
+                None => vec![key.path.to_owned()],
+            };
+            entries.extend(paths.into_iter().map(|path| Entry { path, key }));
+        }
+        entries
+    }
+
     /// Fails for a value with which the role cannot work. Returns the errors of values that it can work in spite of.
     pub fn check_values(&self) -> Outcome<Vec<Failure>> {
         let mut tolerated = Vec::new();
-        for key in keys::of(self.role) {
-            let Some(value) = self.get(key.path) else {
+        for Entry { path, key } in self.keys() {
+            let Some(value) = self.get(&path) else {
                 continue;
             };
-            let failure = |why| self.failure_at(key.path, format!("{} = {value}: {why}", key.path));
+            let failure = |why| self.failure_at(&path, format!("{path} = {value}: {why}"));
             match values::check(self.role, key.path, value) {
                 Ok(()) => {}
                 Err(Fault::Fatal(why)) => return Err(failure(why)),
                 Err(Fault::Tolerated(why)) => tolerated.push(failure(why)),
             }
         }
+        if !self.nets.is_empty() {
+            self.check_nets(&self.parse()?)?;
+        }
         Ok(tolerated)
+    }
+
+    /// Each net needs its own listen address, and on a relay an address that other nodes can dial.
+    fn check_nets(&self, config: &super::Relay) -> Outcome {
+        let mut earlier = vec![("quic.listen".to_owned(), config.quic.listen)];
+        for (name, net) in &config.nets {
+            let (path, listen) = (format!("{NETS}.{name}.listen"), net.listen);
+            let failure = |why| Err(self.failure_at(&path, format!("{path} = {listen} {why}")));
+            if let Some((other, at)) = earlier.iter().find(|(_, at)| values::overlap(*at, listen)) {
+                return failure(format!(
+                    "conflicts with {other} = {at}: each net needs its own port"
+                ));
+            }
+            if self.role == Role::Relay && listen.ip().is_unspecified() && net.advertise.is_empty()
+            {
+                return failure(format!(
+                    "is a wildcard, which other nodes cannot connect to; set {NETS}.{name}.advertise"
+                ));
+            }
+            earlier.push((path, listen));
+        }
+        Ok(())
     }
 
     /// Converts the document into the configuration of its role.
@@ -147,25 +201,36 @@ impl Document {
     }
 
     /// The value of a key as text, and its source.
-    pub fn value(&self, key: &Key) -> (Option<String>, Source) {
-        match self.get(key.path) {
+    pub fn value(&self, key: &Entry) -> (Option<String>, Source) {
+        match self.get(&key.path) {
             Some(value) => {
-                let source = self.sources.get(key.path).cloned();
+                let source = self.sources.get(&key.path).cloned();
                 (Some(show(value)), source.unwrap_or(Source::File))
             }
             None => (key.default.map(str::to_owned), Source::Default),
         }
     }
 
-    pub fn changes(&self, other: &Document) -> Vec<&'static Key> {
-        keys::of(self.role)
-            .filter(|key| self.value(key).0 != other.value(key).0)
-            .collect()
+    pub fn changes(&self, other: &Document) -> Vec<Entry> {
+        let mut keys = self.keys();
+        keys.extend(
+            other
+                .keys()
+                .into_iter()
+                .filter(|key| self.find(&key.path).is_none()),
+        );
+        keys.retain(|key| self.value(key).0 != other.value(key).0);
+        keys
+    }
+
+    fn find(&self, path: &str) -> Option<Entry> {
+        self.keys().into_iter().find(|key| key.path == path)
     }
 
     fn get(&self, path: &str) -> Option<&Value> {
-        let (section, name) = path.split_once('.')?;
-        self.table.get(section)?.as_table()?.get(name)
+        let mut names = path.split('.');
+        let section = self.table.get(names.next()?)?;
+        names.try_fold(section, |table, name| table.get(name))
     }
 
     /// Adds the content of the file. Checks each key and the type of its value.
@@ -177,70 +242,94 @@ impl Document {
             if !keys::of(self.role).any(|key| key.section() == section) {
                 return Err(self.unknown(&section));
             }
-            if content.is_empty() {
-                self.table.insert(section, Value::Table(Table::new()));
-                continue;
+            self.table.insert(section.clone(), Table::new().into());
+            match section.as_str() {
+                NETS => self.add_nets(content)?,
+                _ => self.add_section(&section, content)?,
             }
-            for (name, value) in content {
-                let value = trim_texts(value);
-                let path = format!("{section}.{name}");
-                let Some(key) = keys::of(self.role).find(|key| key.path == path) else {
-                    return Err(self.unknown(&path));
+        }
+        Ok(())
+    }
+
+    fn add_nets(&mut self, nets: Table) -> Outcome {
+        for (net, content) in nets {
+            let section = format!("{NETS}.{net}");
+            let Value::Table(content) = content else {
+                let why = format!("{section}: each net needs a section [{NETS}.NAME]");
+                return Err(self.failure_at(&section, why));
+            };
+            let added = self.add_net(&net);
+            added.map_err(|why| self.failure_at(&section, format!("[{section}]: {why}")))?;
+            self.add_section(&section, content)?;
+        }
+        Ok(())
+    }
+
+    fn add_net(&mut self, net: &str) -> Result<(), String> {
+        self.nets.insert(net.to_owned());
+        values::check_net(net, self.nets.len())
+    }
+
+    fn add_section(&mut self, section: &str, content: Table) -> Outcome {
+        for (name, value) in content {
+            let value = trim_texts(value);
+            let path = format!("{section}.{name}");
+            let key = self.find(&path).ok_or_else(|| self.unknown(&path))?;
+            check(&key, &value).map_err(|why| {
+                let value = match key.kind {
+                    Kind::Secret => "…".to_owned(),
+                    _ => value.to_string(),
                 };
-                check(key, &value).map_err(|why| {
-                    let value = match key.kind {
-                        Kind::Secret => "…".to_owned(),
-                        _ => value.to_string(),
-                    };
-                    self.failure_at(&path, format!("{path} = {value}: {why}"))
-                })?;
-                self.set_value(key, value, Source::File);
-            }
+                self.failure_at(&path, format!("{path} = {value}: {why}"))
+            })?;
+            self.set_value(&path, value, Source::File);
         }
         Ok(())
     }
 
     fn apply_flag(&mut self, flag: &str) -> Outcome {
+        let failure = |why: String| Failure::usage(format!("--set {flag:?}: {why}"));
         let Some((path, text)) = flag.split_once('=') else {
-            return Err(Failure::usage(format!(
-                "--set {flag:?}: expected section.key=value"
-            )));
+            return Err(failure("expected section.key=value".to_owned()));
         };
-        let Some(key) = keys::of(self.role).find(|key| key.path == path) else {
-            return Err(self.unknown(path));
-        };
-        let value =
-            parse(key, text).map_err(|why| Failure::usage(format!("--set {flag:?}: {why}")))?;
-        self.set_value(key, value, Source::Flag);
+        if let [NETS, net, _] = path.split('.').collect::<Vec<_>>()[..] {
+            self.add_net(net).map_err(failure)?;
+        }
+        let key = self.find(path).ok_or_else(|| self.unknown(path))?;
+        self.set_value(path, parse(&key, text).map_err(failure)?, Source::Flag);
         Ok(())
     }
 
-    fn set_value(&mut self, key: &Key, value: Value, source: Source) {
-        let Some((section, name)) = key.path.split_once('.') else {
+    fn set_value(&mut self, path: &str, value: Value, source: Source) {
+        let Some((sections, name)) = path.rsplit_once('.') else {
             return;
         };
-        let section = self
-            .table
-            .entry(section)
-            .or_insert_with(|| Value::Table(Table::new()));
-        if let Value::Table(section) = section {
+        let section = sections
+            .split('.')
+            .try_fold(&mut self.table, |table, name| {
+                table
+                    .entry(name)
+                    .or_insert_with(|| Table::new().into())
+                    .as_table_mut()
+            });
+        if let Some(section) = section {
             section.insert(name.to_owned(), value);
         }
-        self.sources.insert(key.path, source);
+        self.sources.insert(path.to_owned(), source);
     }
 
     fn check_required(&self) -> Outcome {
-        for key in keys::of(self.role).filter(|key| key.required) {
+        for key in self.keys().iter().filter(|key| key.required) {
             let optional = OPTIONAL_SECTIONS.contains(&(key.section(), self.role));
             if optional && !self.table.contains_key(key.section()) {
                 continue;
             }
-            if self.get(key.path).is_none() {
+            if self.get(&key.path).is_none() {
                 return Err(self.failure(format!(
                     "{} is missing ({}); set it in this file or as {}",
                     key.path,
                     key.doc,
-                    key.variable()
+                    keys::variable(&key.path)
                 )));
             }
         }
@@ -258,12 +347,13 @@ impl Document {
                 continue;
             };
             let path = folder.join(path).to_string_lossy().into_owned();
-            self.set_value(key, Value::String(path), Source::File);
+            self.set_value(key.path, Value::String(path), Source::File);
         }
     }
 
     fn unknown(&self, path: &str) -> Failure {
-        let paths = keys::of(self.role).map(|key| key.path);
+        let keys = self.keys();
+        let paths = keys.iter().map(|key| key.path.as_str());
         let sections = keys::of(self.role).map(Key::section);
         let hint = if path.contains('.') {
             // The right name in a wrong section is a more likely mistake than a similar section.
@@ -325,7 +415,7 @@ fn check(key: &Key, value: &Value) -> Result<(), String> {
         (Kind::Address, Value::String(text)) => text.parse::<SocketAddr>().is_ok(),
         (Kind::Addresses, Value::Array(items)) => items.iter().all(|item| {
             item.as_str()
-                .is_some_and(|text| text.parse::<SocketAddr>().is_ok())
+                .is_some_and(|text| values::split_address(text).is_some())
         }),
         (Kind::Texts, Value::Array(items)) => {
             !items.is_empty() && items.iter().all(|item| item.is_str())

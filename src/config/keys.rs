@@ -1,6 +1,13 @@
 //! The list of all configuration keys.
 
+use std::ops::Deref;
+
 use longspan_command::Role;
+
+/// The section whose keys exist once for each net.
+pub const NETS: &str = "nets";
+/// How their paths start in [`KEYS`].
+const NET_PREFIX: &str = "nets.NAME.";
 
 /// The type of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -10,7 +17,7 @@ pub enum Kind {
     Path,
     /// `ip:port`.
     Address,
-    /// A list of `ip:port`.
+    /// A list of `ip:port` or `host:port`.
     Addresses,
     /// A list of texts.
     Texts,
@@ -29,7 +36,7 @@ impl Kind {
             Kind::Text | Kind::Secret => "text",
             Kind::Path => "path",
             Kind::Address => "ip:port",
-            Kind::Addresses => "list of ip:port",
+            Kind::Addresses => "list of host:port",
             Kind::Texts => "list of text",
             Kind::Number => "number",
             Kind::Flag => "true or false",
@@ -40,7 +47,7 @@ impl Kind {
 /// A configuration key.
 #[derive(Debug, Clone, Copy)]
 pub struct Key {
-    /// `section.name`
+    /// `section.name`, or `nets.NAME.name`.
     pub path: &'static str,
     pub kind: Kind,
     pub roles: &'static [Role],
@@ -57,13 +64,47 @@ pub struct Key {
 impl Key {
     /// The environment variable that sets it.
     pub fn variable(&self) -> String {
-        format!("LONGSPAN_{}", self.path.to_uppercase().replace('.', "_"))
+        variable(self.path)
+    }
+
+    /// The last part of its path, if it is a key of each net.
+    pub fn net_field(&self) -> Option<&'static str> {
+        self.path.strip_prefix(NET_PREFIX)
     }
 
     /// The part before the dot.
     pub fn section(&self) -> &'static str {
         self.path.split('.').next().unwrap_or(self.path)
     }
+}
+
+/// A key in one configuration. The keys of `[nets.NAME]` have an entry for each net.
+#[derive(Debug, Clone)]
+pub struct Entry {
+    /// With the net's name in place of `NAME`.
+    pub path: String,
+    pub key: &'static Key,
+}
+
+impl Deref for Entry {
+    type Target = Key;
+
+    fn deref(&self) -> &Key {
+        self.key
+    }
+}
+
+/// The environment variable that sets the key at `path`.
+pub fn variable(path: &str) -> String {
+    format!("LONGSPAN_{}", path.to_uppercase().replace(['.', '-'], "_"))
+}
+
+/// The net whose key an environment variable sets.
+pub fn net_of_variable(name: &str) -> Option<String> {
+    let rest = name.strip_prefix(&variable("nets."))?.to_lowercase();
+    let mut fields = KEYS.iter().filter_map(Key::net_field);
+    let net = fields.find_map(|field| rest.strip_suffix(field)?.strip_suffix('_'))?;
+    Some(net.replace('_', "-"))
 }
 
 const NODES: &[Role] = &[Role::Relay, Role::Edge];
@@ -126,12 +167,20 @@ pub const KEYS: &[Key] = &[
     key("node.city", Kind::Text, NODES, "City name, for display"),
     key("node.lat", Kind::Number, NODES, "Latitude, in degrees north").or("0"),
     key("node.lon", Kind::Number, NODES, "Longitude, in degrees east").or("0"),
-    key("quic.listen", Kind::Address, NODES, "UDP listen address for connections from other nodes").or("0.0.0.0:7443"),
-    key("quic.advertise", Kind::Addresses, NODES, "Addresses advertised to other nodes, in order of preference (default: the bound address or, if quic.listen is a wildcard, the local address used to reach the controllers)"),
+    key("quic.listen", Kind::Address, NODES, "UDP and TCP listen address for connections from other nodes on the net `internet`; [::]:7443 serves IPv4 and IPv6").or("0.0.0.0:7443"),
+    key("quic.advertise", Kind::Addresses, NODES, "IP addresses or host names advertised to other nodes, with their ports, in order of preference (default: the bound address or, if quic.listen is a wildcard, the local address used to reach the controllers)"),
+    key("quic.detect_address", Kind::Flag, NODES, "Also advertise the address from which the controller sees this node, before those in quic.advertise; for a public address that can change").or("false"),
+    key("quic.tcp", Kind::Flag, NODES, "Also listen on TCP, on the port of quic.listen, and use TCP with TLS where UDP is blocked or policed").or("true"),
+    key("quic.uplink_mbps", Kind::Number, NODES, "Outgoing capacity that all links to other zones on the net `internet` share, in Mbit/s"),
     key("quic.threads", Kind::Number, NODES, "Number of forwarding threads, each serving a share of the neighbours (default: one per core, at most 16, on a relay; one on an edge)"),
     key("quic.repair", Kind::Flag, NODES, "Use forward error correction (FEC) on links with packet loss. If false, a lost packet is retransmitted, which costs a round trip but no extra bandwidth").or("true"),
     key("quic.deadline_ms", Kind::Number, NODES, "Latency target for frames crossing the backbone, in ms; a shorter deadline adds more FEC on lossy links").or("400"),
     key("quic.link_capacity_mbps", Kind::Number, NODES, "Link capacity in each direction, in Mbit/s, unless a rule in the controller's links.capacities overrides it. It caps congestion control, and new subscriptions are rejected on a full link").or("200"),
+    key("nets.NAME.listen", Kind::Address, NODES, "UDP and TCP listen address on the net NAME, such as a leased line or a second carrier. Two nodes have a link on each net that they share. If quic.listen is a wildcard, use another port").required(),
+    key("nets.NAME.advertise", Kind::Addresses, NODES, "IP addresses or host names advertised to other nodes on this net, with their ports, in order of preference (default: the listen address, which on a relay must then not be a wildcard)"),
+    key("nets.NAME.device", Kind::Text, NODES, "Network interface through which this net's traffic is sent and received, such as eth1"),
+    key("nets.NAME.capacity_mbps", Kind::Number, NODES, "Outgoing capacity that all of this node's links on this net share, in Mbit/s"),
+    key("nets.NAME.tcp", Kind::Flag, NODES, "Also listen on TCP, on the same port, and use TCP with TLS where UDP is blocked or policed").or("true"),
     key("cache.size_mb", Kind::Number, NODES, "Cache size for the last seconds of all streams, in MB; used when viewers join or resume after a fault. A full cache keeps less history, and frames are dropped if the latest group of each stream does not fit. Caching 10 s takes 1250 MB per Gbit/s of throughput").or("256"),
     key("tls.ca", Kind::Path, ALL, "CA certificate that signs node certificates (PEM)").required(),
     key("tls.ca_key", Kind::Path, CONTROLLER, "Private key of tls.ca (PEM); lets the controller sign certificates for machines that join (`longspan token create`)"),
@@ -169,8 +218,8 @@ pub const KEYS: &[Key] = &[
     key("rtmp.listen", Kind::Address, EDGE, "TCP listen address for encoders (RTMP)").required(),
     key("rtmp.tls_listen", Kind::Address, EDGE, "TCP listen address for RTMPS, with the certificate in [public_tls]"),
     key("rtmp.public_url", Kind::Text, EDGE, "Public RTMP URL of this edge (default: rtmps:// with the certificate's name if tls_listen is set, otherwise the bound address)"),
-    key("webrtc.listen", Kind::Address, EDGE, "UDP listen address for publishing and playing over WebRTC (default: 0.0.0.0:8189; WebRTC is disabled if that port is in use)"),
-    key("webrtc.addresses", Kind::Texts, EDGE, "IP addresses offered to WebRTC clients; a NAT must preserve UDP ports (default: those of quic.advertise and of the network interfaces)"),
+    key("webrtc.listen", Kind::Address, EDGE, "UDP listen address for publishing and playing over WebRTC (default: [::]:8189, or 0.0.0.0:8189 without IPv6; WebRTC is disabled if that port is in use)"),
+    key("webrtc.addresses", Kind::Texts, EDGE, "IP addresses offered to WebRTC clients; a NAT must preserve UDP ports (default: those of quic.advertise, resolved at startup, and of the network interfaces)"),
     key("public_tls.cert", Kind::Path, EDGE, "Certificate chain presented to users (PEM), leaf first; reloaded when the file changes").required(),
     key("public_tls.key", Kind::Path, EDGE, "Private key of public_tls.cert (PEM)").required(),
     key("auth.open", Kind::Flag, EDGE, "Allow joining rooms without a token").or("false").reloads(),

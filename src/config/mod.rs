@@ -9,11 +9,11 @@ pub mod values;
 
 use std::{
     collections::BTreeMap,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     path::PathBuf,
 };
 
-use longspan_proto::ids::{NodeId, Region, Room, Stream, Zone};
+use longspan_proto::ids::{Net, NodeId, Region, Room, Stream, Zone};
 use longspan_relay::{forward::CacheConfig, quic::limits::LINK_CAPACITY};
 use serde::{Deserialize, Deserializer, de::Error as _};
 
@@ -25,6 +25,9 @@ pub struct Relay {
     pub node: Node,
     #[serde(default)]
     pub quic: Quic,
+    /// Networks other than `internet`, which is `quic`.
+    #[serde(default)]
+    pub nets: BTreeMap<Net, NetConfig>,
     #[serde(default)]
     pub cache: Cache,
     pub tls: Tls,
@@ -116,10 +119,17 @@ fn country<'d, D: Deserializer<'d>>(from: D) -> Result<String, D::Error> {
 #[derive(Debug, Clone, Deserialize)]
 #[serde(default)]
 pub struct Quic {
-    /// UDP address.
+    /// UDP and TCP address.
     pub listen: SocketAddr,
-    /// Addresses for other nodes, best first. Default: the bound address, or the one towards the controllers.
-    pub advertise: Vec<SocketAddr>,
+    /// `ip:port` or `host:port` for other nodes, best first. Default: the bound address, or the one towards the
+    /// controllers.
+    pub advertise: Vec<String>,
+    /// Also advertise the address from which the controller sees this node, before the others.
+    pub detect_address: bool,
+    /// Also listen on TCP, and use it where UDP is blocked or policed.
+    pub tcp: bool,
+    /// Outgoing capacity that all links to other zones share, in Mbit/s.
+    pub uplink_mbps: Option<f64>,
     /// Capacity of each link in each direction, in Mbit/s.
     pub link_capacity_mbps: f64,
     /// Threads that forward. Default: by role and cores.
@@ -128,6 +138,27 @@ pub struct Quic {
     pub repair: bool,
     /// The age at which frames should have arrived.
     pub deadline_ms: f64,
+}
+
+/// `[nets.NAME]`
+#[derive(Debug, Clone, Deserialize)]
+pub struct NetConfig {
+    /// UDP and TCP address.
+    pub listen: SocketAddr,
+    /// `ip:port` or `host:port` for other nodes, best first. Default: `listen`.
+    #[serde(default)]
+    pub advertise: Vec<String>,
+    /// The network interface to which its sockets are bound (`SO_BINDTODEVICE`).
+    pub device: Option<String>,
+    /// Outgoing capacity that all of this node's links on the net share, in Mbit/s.
+    pub capacity_mbps: Option<f64>,
+    /// Also listen on TCP, and use it where UDP is blocked or policed.
+    #[serde(default = "default_tcp")]
+    pub tcp: bool,
+}
+
+fn default_tcp() -> bool {
+    true
 }
 
 /// `[cache]`, which has the last seconds of streams.
@@ -388,6 +419,9 @@ impl Default for Quic {
         Quic {
             listen: SocketAddr::from(([0, 0, 0, 0], 7443)),
             advertise: Vec::new(),
+            detect_address: false,
+            tcp: default_tcp(),
+            uplink_mbps: None,
             link_capacity_mbps: LINK_CAPACITY as f64 / 1e6,
             threads: None,
             repair: true,
@@ -412,6 +446,14 @@ impl Default for Admin {
             listen: SocketAddr::from(([127, 0, 0, 1], 9090)),
             token_file: None,
         }
+    }
+}
+
+/// All addresses of this machine: `::` (dual stack) if it supports IPv6 sockets, otherwise `0.0.0.0`.
+pub fn wildcard() -> IpAddr {
+    match UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)) {
+        Ok(_) => Ipv6Addr::UNSPECIFIED.into(),
+        Err(_) => Ipv4Addr::UNSPECIFIED.into(),
     }
 }
 

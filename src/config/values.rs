@@ -3,12 +3,23 @@
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use longspan_command::Role;
+use longspan_proto::ids::Net;
 use toml::Value;
 use tracing::level_filters::LevelFilter;
 
 /// The longest text, in bytes, and the most addresses that a controller accepts from a node.
 const MAX_TEXT: usize = 512;
 const MAX_ADDRESSES: usize = 16;
+
+/// Range of capacities in Mbit/s, the same as in the controller (`longspan_routing::Capacities`).
+const MIN_MBPS: f64 = 0.1;
+const MAX_MBPS: f64 = 4_000_000.0;
+
+/// The most nets of a node, besides `internet`.
+const MAX_NETS: usize = 8;
+
+/// The longest name of a network interface, in bytes (`IFNAMSIZ` − 1).
+const MAX_DEVICE: usize = 15;
 
 const HTTP: [&str; 2] = ["https", "http"];
 const RTMP: [&str; 2] = ["rtmp", "rtmps"];
@@ -37,12 +48,14 @@ pub fn check(role: Role, key: &str, value: &Value) -> Result<(), Fault> {
         "node.lat" => within(-90.0, 90.0).map_err(Fatal),
         "node.lon" => within(-180.0, 180.0).map_err(Fatal),
         "node.city" => short(text).map_err(Fatal),
-        "quic.advertise" if items.len() > MAX_ADDRESSES => {
+        "quic.advertise" | "nets.NAME.advertise" if items.len() > MAX_ADDRESSES => {
             Err(Fatal(format!("the limit is {MAX_ADDRESSES} addresses")))
         }
         // No node dials an edge.
         "quic.advertise" if role == Role::Edge => each(&items, socket).map_err(Tolerated),
-        "quic.advertise" => alternatives(&items, socket),
+        "quic.advertise" | "nets.NAME.advertise" => alternatives(&items, socket),
+        "quic.uplink_mbps" | "nets.NAME.capacity_mbps" => within(MIN_MBPS, MAX_MBPS).map_err(Fatal),
+        "nets.NAME.device" => device(text).map_err(Fatal),
         "webrtc.addresses" => each(&items, host).map_err(Tolerated),
         "controller.urls" | "store.endpoints" => alternatives(&items, |it| url(it, HTTP)),
         "controller.grpc_url" | "controller.http_url" | "http.public_url" => {
@@ -65,6 +78,41 @@ pub fn parse_public_url(text: &str) -> Result<String, String> {
 /// Parses `--advertise`.
 pub fn parse_host(text: &str) -> Result<String, String> {
     host(text.trim()).map(|()| text.trim().to_owned())
+}
+
+/// Checks the name of a node's `count`th net.
+pub fn check_net(name: &str, count: usize) -> Checked {
+    require(
+        Net::new(name).map_err(|why| why.to_string())? != Net::internet(),
+        "the net internet always exists, and is configured in [quic]",
+    )?;
+    require(count <= MAX_NETS, &format!("the limit is {MAX_NETS} nets"))
+}
+
+/// Splits `ip:port` or `host:port`. An IPv6 address loses its brackets.
+pub fn split_address(text: &str) -> Option<(String, u16)> {
+    if let Ok(address) = text.parse::<SocketAddr>() {
+        return Some((address.ip().to_string(), address.port()));
+    }
+    let (host, port) = text.rsplit_once(':')?;
+    let is_mistyped_ip = host.chars().all(|c| c.is_ascii_digit() || c == '.');
+    (is_name(host) && !is_mistyped_ip).then_some((host.to_owned(), port.parse().ok()?))
+}
+
+/// `host:port`, with an IPv6 address in brackets (RFC 3986 §3.2.2).
+pub fn join_address(host: &str, port: u16) -> String {
+    match host.parse::<Ipv6Addr>() {
+        Ok(ip) => format!("[{ip}]:{port}"),
+        Err(_) => format!("{host}:{port}"),
+    }
+}
+
+/// Whether two listeners need the same port on some address. `[::]` includes the IPv4 addresses.
+pub fn overlap(a: SocketAddr, b: SocketAddr) -> bool {
+    let includes = |a: SocketAddr, b: SocketAddr| {
+        a.ip() == b.ip() || (a.ip().is_unspecified() && (a.is_ipv6() || b.is_ipv4()))
+    };
+    (includes(a, b) || includes(b, a)) && a.port() == b.port() && a.port() != 0
 }
 
 type Checked = Result<(), String>;
@@ -114,12 +162,17 @@ fn is_name(text: &str) -> bool {
 }
 
 fn socket(text: &str) -> Checked {
-    let address: SocketAddr = text.parse().map_err(|_| "expected ip:port")?;
+    let (name, port) = split_address(text).ok_or("expected host:port")?;
+    require(port != 0, "other machines cannot connect to port 0")?;
+    short(text)?;
+    host(&name)
+}
+
+fn device(text: &str) -> Checked {
     require(
-        address.port() != 0,
-        "other machines cannot connect to port 0",
-    )?;
-    host(&address.ip().to_string())
+        (1..=MAX_DEVICE).contains(&text.len()) && !text.contains(['/', ' ', '\0']),
+        "expected the name of a network interface, such as eth1",
+    )
 }
 
 fn url(text: &str, schemes: [&str; 2]) -> Checked {

@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File},
     io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
     time::UNIX_EPOCH,
@@ -21,15 +21,14 @@ use rcgen::KeyPair;
 use toml::Table;
 
 use super::{
-    Join, Node,
-    ports::{free, is_free},
+    Join, Node, nets,
+    ports::{free, is_free, is_free_udp},
     store,
     user_tls::UserTls,
 };
-use crate::config::{self, Document};
+use crate::config::{self, Document, values::join_address};
 
 /// Ports that nodes take unless another process of this machine has them; then the next free one.
-const QUIC: u16 = 7443;
 const HTTP: u16 = 8080;
 const RTMP: u16 = 1935;
 const WEBRTC: u16 = 8189;
@@ -138,7 +137,7 @@ pub fn write(folder: &Folder, reply: &EnrolReply, join: &Join) -> Outcome<Node> 
             .and_then(|written| written.set_modified(UNIX_EPOCH))
             .map_err(Failure::failed)?;
     }
-    let address = address(join.advertise.as_deref(), &reply.address)?;
+    let host = host(join, &reply.address)?;
     let (role, table) = match (join.token.role, &reply.controller) {
         (join_token::Role::Controller, Some(secrets)) => {
             write_private(&folder.file("ca.key"), secrets.ca_key.as_bytes())?;
@@ -148,54 +147,39 @@ pub fn write(folder: &Folder, reply: &EnrolReply, join: &Join) -> Outcome<Node> 
                 let file = folder.file(TICKET_SECRET);
                 write_private(&file, secrets.ticket_secret.as_bytes())?;
             }
-            let host = join
-                .advertise
-                .clone()
-                .unwrap_or_else(|| address.to_string());
             let store = store::joined(folder.path(), secrets)?;
             let table = controller(&id, &host, store, join.admin_listen, has_tickets)?;
             (Role::Controller, table)
         }
-        (join_token::Role::Edge, _) => (Role::Edge, edge(reply, address, join)?),
-        _ => (Role::Relay, relay(reply, address, join)?),
+        (join_token::Role::Edge, _) => (Role::Edge, edge(reply, &host, join)?),
+        _ => (Role::Relay, node(reply, Role::Relay, &host, join)?),
     };
     let config = folder.write_config(role, &table)?;
     Ok(Node { id, role, config })
 }
 
-/// Where other machines reach this one.
-fn address(told: Option<&str>, seen: &str) -> Outcome<IpAddr> {
-    let Some(told) = told else {
-        return seen.parse().map_err(|_| {
-            Failure::usage(
-                "the controller cannot detect this machine's address; set it with --advertise",
-            )
-        });
-    };
-    if let Ok(ip) = told.parse() {
-        return Ok(ip);
-    }
-    let found = (told, 0)
-        .to_socket_addrs()
-        .ok()
-        .and_then(|mut found| found.next());
-    let found = found.ok_or_else(|| {
-        Failure::usage(format!(
-            "--advertise {told}: cannot resolve the name; use an IP address"
-        ))
-    })?;
-    Ok(found.ip())
+/// The name or IP address at which other machines reach this one.
+fn host(join: &Join, seen: &str) -> Outcome<String> {
+    let seen = seen.parse::<IpAddr>().ok().map(|ip| ip.to_string());
+    join.advertise.clone().or(seen).ok_or_else(|| {
+        Failure::usage(
+            "the controller cannot detect this machine's address; set it with --advertise",
+        )
+    })
 }
 
 /// What relays and edges have in common.
-fn relay(reply: &EnrolReply, address: IpAddr, join: &Join) -> Outcome<Table> {
-    let every: IpAddr = match address {
-        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    let quic = free(every, QUIC, |at| UdpSocket::bind(at).is_ok())?;
+fn node(reply: &EnrolReply, role: Role, host: &str, join: &Join) -> Outcome<Table> {
+    let (listen, nets) = nets::plan(&join.net, role)?;
+    let mut quic = section([
+        ("listen", listen.to_string().into()),
+        ("advertise", vec![join_address(host, listen.port())].into()),
+    ]);
+    if role == Role::Relay && join.advertise.is_none() {
+        quic.insert("detect_address".to_owned(), true.into());
+    }
     let admin = admin(join.admin_listen)?;
-    Ok(document([
+    let mut table = document([
         (
             "node",
             section([
@@ -207,16 +191,7 @@ fn relay(reply: &EnrolReply, address: IpAddr, join: &Join) -> Outcome<Table> {
                 ("lon", reply.longitude.into()),
             ]),
         ),
-        (
-            "quic",
-            section([
-                ("listen", quic.to_string().into()),
-                (
-                    "advertise",
-                    vec![SocketAddr::new(address, quic.port()).to_string()].into(),
-                ),
-            ]),
-        ),
+        ("quic", quic),
         (
             "tls",
             section([
@@ -232,19 +207,22 @@ fn relay(reply: &EnrolReply, address: IpAddr, join: &Join) -> Outcome<Table> {
         ),
         ("admin", section([("listen", admin.to_string().into())])),
         ("data", section([("dir", "data".into())])),
-    ]))
+    ]);
+    if !nets.is_empty() {
+        table.insert("nets".to_owned(), nets.into());
+    }
+    Ok(table)
 }
 
-fn edge(reply: &EnrolReply, address: IpAddr, join: &Join) -> Outcome<Table> {
-    let mut table = relay(reply, address, join)?;
-    let every = Ipv4Addr::UNSPECIFIED.into();
+fn edge(reply: &EnrolReply, host: &str, join: &Join) -> Outcome<Table> {
+    let mut table = node(reply, Role::Edge, host, join)?;
+    let every = config::wildcard();
     let http = free(every, HTTP, is_free)?;
     let rtmp = free(every, RTMP, is_free)?;
-    let webrtc = free(every, WEBRTC, |at| UdpSocket::bind(at).is_ok())?;
-    let at = |port| SocketAddr::new(address, port);
+    let webrtc = free(every, WEBRTC, is_free_udp)?;
     let public = match &join.public_url {
         Some(url) => url.trim_end_matches('/').to_owned(),
-        None => format!("http://{}", at(http.port())),
+        None => format!("http://{}", join_address(host, http.port())),
     };
     let host = public.parse::<hyper::Uri>().ok();
     let host = host.as_ref().and_then(hyper::Uri::host).ok_or_else(|| {
@@ -286,12 +264,12 @@ pub fn controller(
     admin_listen: Option<SocketAddr>,
     has_tickets: bool,
 ) -> Outcome<Table> {
-    let every = Ipv4Addr::UNSPECIFIED.into();
+    let every = config::wildcard();
     let loopback = Ipv4Addr::LOCALHOST.into();
     let grpc = SocketAddr::new(every, longspan_controller::GRPC_PORT);
     let http = free(loopback, 7480, is_free)?;
     let admin = admin(admin_listen)?;
-    let url = format!("https://{}:{}", in_url(host), grpc.port());
+    let url = format!("https://{}", join_address(host, grpc.port()));
     let mut own = section([
         ("id", id.to_string().into()),
         ("grpc_listen", grpc.to_string().into()),
@@ -333,13 +311,5 @@ pub fn admin(told: Option<SocketAddr>) -> Outcome<SocketAddr> {
         Some(at) => Err(Failure::usage(format!(
             "--admin-listen {at}: cannot listen on this address; check that it is local and that the port is free"
         ))),
-    }
-}
-
-/// An IPv6 address stands in brackets (RFC 3986 §3.2.2).
-fn in_url(host: &str) -> String {
-    match host.parse::<Ipv6Addr>() {
-        Ok(ip) => format!("[{ip}]"),
-        Err(_) => host.to_owned(),
     }
 }

@@ -4,11 +4,13 @@
 //! * [`trust`]: knows the controller by the CA's hash in the token. `enrol`: brings the token, gets a certificate.
 //! * [`files`]: what a node keeps in its folder; [`store`]: where a controller keeps its records; `user_tls`: an edge's
 //!   certificate for users; `signing`: a request for whoever signs the node's own certificate elsewhere.
+//! * `nets`: the node's listeners for other nodes.
 //! * [`trial`]: starts the node once, to see that it can do its work.
 
 mod enrol;
 mod files;
 pub mod init;
+mod nets;
 mod ports;
 mod signing;
 mod store;
@@ -16,7 +18,11 @@ mod trial;
 mod trust;
 mod user_tls;
 
-use std::{env, net::SocketAddr, path::PathBuf};
+use std::{
+    env,
+    net::{SocketAddr, ToSocketAddrs},
+    path::PathBuf,
+};
 
 use longspan_command::{Context, Failure, Outcome, Role, installed, output};
 use longspan_proto::{
@@ -24,7 +30,7 @@ use longspan_proto::{
     join_token::{self, JoinToken},
 };
 
-use self::{files::Folder, user_tls::UserTls};
+use self::{files::Folder, nets::NetOption, user_tls::UserTls};
 use crate::{config::values, role};
 
 /// Join this machine to a backbone, with a token from `longspan token create`
@@ -43,6 +49,13 @@ pub struct Join {
     /// IP address or host name at which other machines reach this one (default: the address that the controller sees)
     #[arg(long, value_name = "ADDR", value_parser = values::parse_host)]
     advertise: Option<String>,
+    /// Another network of this relay or edge, such as a leased line; repeatable
+    ///
+    /// NAME=ADDRESS[:PORT][,device=DEV][,capacity=MBPS][,advertise=HOST[:PORT]]. ADDRESS is this machine's IP address on
+    /// that network. Two nodes have a link on each net that they share.
+    #[arg(long, value_name = "NAME=ADDRESS", value_parser = NetOption::parse)]
+    #[allow(rustdoc::broken_intra_doc_links, reason = "the brackets are help text")]
+    net: Vec<NetOption>,
     /// Public URL of this edge, such as https://HOST
     #[arg(long, value_name = "URL", value_parser = values::parse_public_url)]
     public_url: Option<String>,
@@ -80,7 +93,7 @@ pub fn run(join: &Join, context: &Context) -> Outcome {
     let node = match folder.node(role)? {
         // An earlier attempt got its certificate, and something was in the way afterwards.
         Some(node) => node,
-        None => enrol(join, &folder)?,
+        None => enrol(join, role, &folder)?,
     };
     if let Some(file) = &join.csr
         && !folder.file(files::CERTIFICATE).exists()
@@ -104,9 +117,11 @@ pub fn run(join: &Join, context: &Context) -> Outcome {
 }
 
 /// Gets a certificate and writes the node's files.
-fn enrol(join: &Join, folder: &Folder) -> Outcome<Node> {
+fn enrol(join: &Join, role: Role, folder: &Folder) -> Outcome<Node> {
     // Before the token is used.
     files::admin(join.admin_listen)?;
+    nets::plan(&join.net, role)?;
+    join.advertise.as_deref().map(check_resolves).transpose()?;
     let address = trust::Address::parse(&join.address)?;
     let ca = trust::find_ca(&address, &join.token.ca)?;
     let key = folder.key()?;
@@ -137,6 +152,15 @@ pub struct Node {
     pub role: Role,
     /// Its configuration.
     pub config: PathBuf,
+}
+
+/// Finds a mistyped `--advertise`.
+fn check_resolves(host: &str) -> Outcome {
+    (host, 0).to_socket_addrs().map(drop).map_err(|_| {
+        Failure::usage(format!(
+            "--advertise {host}: cannot resolve the name; use an IP address"
+        ))
+    })
 }
 
 /// Certificates, tokens of users and the order of messages all rest on clocks that agree.

@@ -1,6 +1,6 @@
 //! Ports for a new node's listeners.
 
-use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 
 use longspan_command::{Failure, Outcome};
 
@@ -10,6 +10,11 @@ const TRIES: u16 = 50;
 /// Whether nobody listens there, and this process may.
 pub fn is_free(at: SocketAddr) -> bool {
     TcpListener::bind(at).is_ok()
+}
+
+/// The same for UDP.
+pub fn is_free_udp(at: SocketAddr) -> bool {
+    UdpSocket::bind(at).is_ok()
 }
 
 /// The first free port from `first` on.

@@ -49,11 +49,17 @@ async fn works(node: &Node, child: &Child, admin: &str) -> Outcome {
             )));
         }
         let why_not = match look(admin).await {
-            Ok(state) => missing(node.role, &state),
-            Err(failure) => Some(failure.to_string()),
-        };
-        let Some(why_not) = why_not else {
-            return Ok(());
+            Ok(state) => match missing(node.role, &state) {
+                Some(why_not) => why_not,
+                None => {
+                    let warnings = state["state"]["warnings"].as_array().into_iter().flatten();
+                    for warning in warnings.filter_map(Value::as_str) {
+                        eprintln!("longspan: warning: {warning}");
+                    }
+                    return Ok(());
+                }
+            },
+            Err(failure) => failure.to_string(),
         };
         if began.elapsed() > PATIENCE {
             return Err(Failure::failed(format!(
@@ -99,7 +105,7 @@ fn missing(role: Role, state: &Value) -> Option<String> {
     let count = |list: &Value| list.as_array().map_or(0, Vec::len);
     // The first relay has nobody to be connected to.
     (count(&state["peers"]) == 0 && count(&table["neighbours"]) > 0).then(|| {
-        "no relay responds: UDP is blocked; allow the relays' UDP ports (7443) in both directions"
+        "no relay responds over UDP or TCP; allow the relays' port (7443) for both protocols"
             .to_owned()
     })
 }

@@ -1,7 +1,7 @@
 //! The certificate that users of a new edge see (`--tls-cert`, `--tls-key`).
 
 use std::{
-    net::{Ipv4Addr, SocketAddr},
+    net::SocketAddr,
     path::{Path, PathBuf},
 };
 
@@ -14,6 +14,7 @@ use super::{
     Join,
     ports::{free, is_free},
 };
+use crate::config;
 
 /// Where clients look for HTTPS. A process that may not listen there takes the other one.
 const HTTPS: [u16; 2] = [443, 8443];
@@ -54,7 +55,7 @@ impl UserTls {
     /// Adds the listeners to an edge's configuration. Users are told the certificate's name unless the operator gave
     /// another one.
     pub fn add_to(&self, table: &mut Table, public_host: Option<&str>) -> Outcome {
-        let every = Ipv4Addr::UNSPECIFIED.into();
+        let every = config::wildcard();
         let https = SocketAddr::new(every, HTTPS[0]);
         let https = match is_free(https) {
             true => https,

@@ -11,11 +11,14 @@ use longspan_command::{Failure, Outcome, Role, jwt_keys};
 use longspan_edge::auth::Auth;
 use longspan_lab::world::World;
 use longspan_proto::wire;
-use rustix::fs::{Access, access};
+use rustix::{
+    fs::{Access, access},
+    net::netdevice,
+};
 
 use super::{controller, edge, node, public_tls::PublicTls, relay};
 use crate::{
-    config::{self, Document},
+    config::{self, Document, values::overlap},
     log,
 };
 
@@ -77,13 +80,10 @@ async fn check_role(document: &Document) -> Outcome<Vec<String>> {
             let listeners = [
                 ("http.listen", config.http.listen),
                 ("rtmp.listen", config.rtmp.listen),
-                ("admin.listen", config.relay.admin.listen),
             ];
-            tcp(&listeners.into_iter().chain(secure).collect::<Vec<_>>())?;
-            if let Some(webrtc) = config.webrtc.listen {
-                let quic = config.relay.quic.listen;
-                udp(&[("quic.listen", quic), ("webrtc.listen", webrtc)])?;
-            }
+            let public: Vec<_> = listeners.into_iter().chain(secure).collect();
+            let webrtc = config.webrtc.listen.map(|at| ("webrtc.listen", at));
+            node_listeners(&config.relay, &public, webrtc.as_slice())?;
             Ok(warnings)
         }
         Role::Controller => {
@@ -115,8 +115,14 @@ async fn check_role(document: &Document) -> Outcome<Vec<String>> {
 }
 
 async fn check_node(config: &config::Relay, role: wire::Role) -> Outcome<Vec<String>> {
-    udp(&[("quic.listen", config.quic.listen)])?;
-    tcp(&[("admin.listen", config.admin.listen)])?;
+    node_listeners(config, &[], &[])?;
+    for (name, net) in &config.nets {
+        if let Some(device) = net.device.as_ref().filter(|it| !has_device(it)) {
+            return Err(Failure::failed(format!(
+                "nets.{name}.device = {device}: this machine has no such network interface"
+            )));
+        }
+    }
     if let Some(dir) = &config.data.dir {
         writable("data.dir", dir)?;
     }
@@ -125,6 +131,31 @@ async fn check_node(config: &config::Relay, role: wire::Role) -> Outcome<Vec<Str
     }
     let config = node::convert(config.clone(), role, String::new())?;
     config.check().await.map_err(Failure::failed)
+}
+
+/// Checks the listeners of a node together with further ones.
+fn node_listeners(
+    config: &config::Relay,
+    more_tcp: &[(&str, SocketAddr)],
+    more_udp: &[(&str, SocketAddr)],
+) -> Outcome {
+    let nets = config.nets.iter();
+    let nets: Vec<_> = nets
+        .map(|(name, net)| (format!("nets.{name}.listen"), net.listen, net.tcp))
+        .chain([(
+            "quic.listen".to_owned(),
+            config.quic.listen,
+            config.quic.tcp,
+        )])
+        .collect();
+    let (mut on_tcp, mut on_udp) = (more_tcp.to_vec(), more_udp.to_vec());
+    on_tcp.push(("admin.listen", config.admin.listen));
+    for (key, listen, has_tcp) in &nets {
+        on_udp.push((key, *listen));
+        on_tcp.extend(has_tcp.then_some((key.as_str(), *listen)));
+    }
+    udp(&on_udp)?;
+    tcp(&on_tcp)
 }
 
 fn tcp(all: &[(&str, SocketAddr)]) -> Outcome {
@@ -153,10 +184,10 @@ fn listeners(all: &[(&str, SocketAddr)], bind: impl Fn(IpAddr) -> io::Result<()>
     Ok(())
 }
 
-fn overlap(a: SocketAddr, b: SocketAddr) -> bool {
-    let has_wildcard = a.ip().is_unspecified() || b.ip().is_unspecified();
-    let share_an_address = a.ip() == b.ip() || (has_wildcard && a.is_ipv4() == b.is_ipv4());
-    share_an_address && a.port() == b.port() && a.port() != 0
+/// Whether this machine has a network interface of this name.
+pub fn has_device(name: &str) -> bool {
+    let socket = UdpSocket::bind((config::wildcard(), 0));
+    socket.is_ok_and(|socket| netdevice::name_to_index(socket, name).is_ok())
 }
 
 fn readable(key: &str, file: &Path) -> Outcome {

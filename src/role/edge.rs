@@ -1,6 +1,11 @@
 //! Starts an edge from its configuration, and the sample lesson if there is one.
 
-use std::{net::SocketAddr, ops::RangeInclusive, sync::Arc, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    ops::RangeInclusive,
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use longspan_command::{Failure, Outcome, jwt_keys, open_files};
@@ -11,6 +16,7 @@ use longspan_proto::{
 };
 use longspan_task::essential;
 use parking_lot::Mutex;
+use tokio::net::lookup_host;
 use tokio_util::sync::CancellationToken;
 
 use super::{BoundRole, edge_limits::limits, node, public_tls::PublicTls, user_keys};
@@ -30,7 +36,7 @@ pub async fn bind(
     let public = PublicTls::open(&config)?;
     let limits = limits(&config)?;
     let warnings = lacks_url(&config);
-    let webrtc = webrtc(&config);
+    let webrtc = webrtc(&config).await;
     let mut node = node::prepare(config.relay, wire::Role::Edge, admin_url)?;
     let base = |url: Option<String>| url.unwrap_or_default().trim_end_matches('/').to_owned();
     node.http_url = base(config.http.public_url);
@@ -139,14 +145,28 @@ pub fn lacks_url(config: &config::Edge) -> Vec<String> {
         .collect()
 }
 
-fn webrtc(edge: &config::Edge) -> WebRtc {
-    let (config, advertised) = (&edge.webrtc, edge.relay.quic.advertise.iter());
-    let default = SocketAddr::from(([0, 0, 0, 0], WEBRTC_PORT));
+/// ICE candidates need IP addresses.
+async fn resolve(advertised: &[String]) -> Vec<IpAddr> {
+    let mut addresses = Vec::new();
+    for name in advertised {
+        match lookup_host(name).await {
+            Ok(found) => addresses.extend(found.map(|it| it.ip())),
+            Err(error) => {
+                tracing::warn!(%error, name, "cannot resolve quic.advertise; WebRTC clients are not offered this address")
+            }
+        }
+    }
+    addresses
+}
+
+async fn webrtc(edge: &config::Edge) -> WebRtc {
+    let config = &edge.webrtc;
+    let default = SocketAddr::new(config::wildcard(), WEBRTC_PORT);
     WebRtc {
         listen: config.listen.unwrap_or(default),
         required: config.listen.is_some(),
         addresses: match config.addresses.is_empty() {
-            true => WebRtcAddresses::WithInterfaces(advertised.map(SocketAddr::ip).collect()),
+            true => WebRtcAddresses::WithInterfaces(resolve(&edge.relay.quic.advertise).await),
             false => WebRtcAddresses::Only(config.addresses.clone()),
         },
     }

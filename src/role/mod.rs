@@ -34,7 +34,7 @@ use crate::{
 };
 
 use certificate::{Controllers, Renewal, Reread, Watched};
-pub use check::{check, check_values};
+pub use check::{check, check_values, has_device};
 
 /// The options of all roles.
 #[derive(Debug, Clone, clap::Args)]

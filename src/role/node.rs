@@ -104,7 +104,12 @@ pub fn convert(config: config::Relay, role: wire::Role, admin_url: String) -> Ou
         city,
         lat,
         lon,
-        advertise: config.quic.advertise,
+        advertise: config
+            .quic
+            .advertise
+            .iter()
+            .flat_map(|it| it.parse())
+            .collect(),
         admin_url,
         controllers: config.controller.urls,
         controller_tls: secure.then_some(tls),

@@ -124,7 +124,13 @@ async fn a_token_that_opens_nothing_says_why() {
         assert!(told.contains(why), "{why:?} is not in {told}");
     };
     let once = controller.token(&[]);
-    assert_eq!(controller.join(&once), Ok(()));
+    let machine = tempfile::tempdir().expect("a folder");
+    let with_net = |net| controller.join_in(machine.path(), &once, &["--net", net]);
+    // A rejected option does not use the token up.
+    with_net("leased=192.0.2.1").expect_err("not a local address");
+    with_net("leased=127.0.0.2,capacity=20").expect("it joins");
+    let config = std::fs::read_to_string(machine.path().join("config.toml")).expect("a file");
+    assert!(config.contains("[nets.leased]"), "{config}");
     refused(&once, "was already used by sg-relay-1");
 
     let short = controller.token(&["--ttl", "1s"]);

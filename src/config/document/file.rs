@@ -12,7 +12,7 @@ use toml::{
 /// Largest accepted file, in bytes. A larger one is not a configuration.
 const MAX_FILE: u64 = 1 << 20;
 
-/// Line numbers from 1, by section and by `section.name`.
+/// Line numbers from 1, by the path of each section and key.
 pub type Lines = BTreeMap<String, usize>;
 
 pub fn read(file: &Path) -> Outcome<(Table, Lines)> {
@@ -37,20 +37,16 @@ pub fn read(file: &Path) -> Outcome<(Table, Lines)> {
 
 fn parse(text: &str) -> Result<(Table, Lines), toml::de::Error> {
     let mut lines = Lines::new();
-    for (section, content) in DeTable::parse(text)?.get_ref() {
-        lines.insert(
-            section.get_ref().to_string(),
-            text::line_of(text, section.span().start),
-        );
-        let DeValue::Table(content) = content.get_ref() else {
-            continue;
-        };
-        for name in content.keys() {
-            lines.insert(
-                format!("{}.{}", section.get_ref(), name.get_ref()),
-                text::line_of(text, name.span().start),
-            );
-        }
-    }
+    add_lines(&mut lines, text, "", DeTable::parse(text)?.get_ref());
     Ok((text.parse()?, lines))
+}
+
+fn add_lines(lines: &mut Lines, text: &str, prefix: &str, table: &DeTable<'_>) {
+    for (name, content) in table {
+        let path = format!("{prefix}{}", name.get_ref());
+        if let DeValue::Table(content) = content.get_ref() {
+            add_lines(lines, text, &format!("{path}."), content);
+        }
+        lines.insert(path, text::line_of(text, name.span().start));
+    }
 }

@@ -23,10 +23,10 @@ fn load(text: impl AsRef<[u8]>, sets: &[&str], env: &[(&str, &str)]) -> Outcome<
     let file = dir.path().join("relay.toml");
     fs::write(&file, text).expect("written");
     let sets: Vec<String> = sets.iter().map(|set| (*set).to_owned()).collect();
-    Document::load_in(&file, None, &sets, |name| {
-        let found = env.iter().find(|(known, _)| *known == name)?;
-        Some(found.1.to_owned())
-    })
+    let env = env
+        .iter()
+        .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+    Document::load_in(&file, None, &sets, &env.collect())
 }
 
 fn refused(text: &str) -> String {
@@ -54,10 +54,85 @@ fn options_override_the_environment_and_that_the_file() {
     assert!(relay.tls.ca.is_absolute() && relay.tls.ca.ends_with("ca.pem"));
     assert_eq!(relay.tls.key, Path::new("/etc/longspan/node.key"));
     assert_eq!(relay.admin.listen.port(), 9090);
-    let key = keys::of(Role::Relay).find(|key| key.path == "quic.listen");
-    let (value, source) = document.value(key.expect("a key"));
+    let key = document.find("quic.listen");
+    let (value, source) = document.value(&key.expect("a key"));
     assert_eq!(value.as_deref(), Some("127.0.0.1:2"));
     assert_eq!(source, Source::Flag);
+}
+
+#[test]
+fn nets_come_from_the_file_the_environment_and_options() {
+    let file = format!("{RELAY}[nets.leased]\nlisten = \"10.8.0.1:7444\"\ncapacity_mbps = 20");
+    let env = [
+        ("LONGSPAN_NETS_CHINA_MOBILE_LISTEN", "[::]:7445"),
+        (
+            "LONGSPAN_NETS_CHINA_MOBILE_ADVERTISE",
+            "cm.example.org:7445",
+        ),
+        ("LONGSPAN_NETS_CHINA_MOBILE_CAPACITY_MBPS", "5"),
+    ];
+    let document = load(&file, &["nets.leased.tcp=false"], &env).expect("fine");
+    assert!(document.check_values().expect("valid").is_empty());
+    let relay: config::Relay = document.parse().expect("it parses");
+    let nets = relay.nets.iter();
+    let nets: Vec<_> = nets
+        .map(|(name, net)| {
+            (
+                name.as_str(),
+                net.advertise.join(","),
+                net.capacity_mbps,
+                net.tcp,
+            )
+        })
+        .collect();
+    let mobile = (
+        "china-mobile",
+        "cm.example.org:7445".to_owned(),
+        Some(5.0),
+        true,
+    );
+    assert_eq!(nets, [mobile, ("leased", String::new(), Some(20.0), false)]);
+    assert!(relay.quic.tcp && !relay.quic.detect_address);
+    let changes = load(RELAY, &[], &[]).expect("fine").changes(&document);
+    assert!(changes.iter().any(|key| key.path == "nets.leased.listen"));
+}
+
+#[test]
+fn nets_that_cannot_work_are_refused() {
+    let net = |name: &str, listen: &str| format!("[nets.{name}]\nlisten = \"{listen}\"\n");
+    let a = net("a", "10.8.0.1:7444");
+    let nine = (1..=9).map(|n| net(&format!("n{n}"), &format!("10.8.0.{n}:7444")));
+    for (nets, expected) in [
+        (net("internet", "10.8.0.1:7444"), "is configured in [quic]"),
+        (net("Leased", "10.8.0.1:7444"), "a-z, 0-9 and -"),
+        (nine.collect(), "the limit is 8 nets"),
+        ("[nets.a]".to_owned(), "nets.a.listen is missing"),
+        ("[nets]\nlisten = \"10.8.0.1:1\"".to_owned(), "[nets.NAME]"),
+        (net("a", "10.8.0.1:7443"), "conflicts with quic.listen"),
+        (
+            a.clone() + &net("b", "10.8.0.1:7444"),
+            "conflicts with nets.a.listen",
+        ),
+        (
+            a.clone() + &net("b", "[::]:7444"),
+            "conflicts with nets.a.listen",
+        ),
+        (net("a", "0.0.0.0:7444"), "set nets.a.advertise"),
+        (
+            a.clone() + "capacity_mbps = 0",
+            "line 14: nets.a.capacity_mbps",
+        ),
+        (a.clone() + "device = \"eth 1\"", "network interface"),
+        (a.clone() + "advertise = [\"10.8.0.300:1\"]", "host:port"),
+        (
+            a.clone() + "devise = \"eth1\"",
+            "did you mean nets.a.device?",
+        ),
+    ] {
+        let checked = load(format!("{RELAY}{nets}"), &[], &[]).and_then(|it| it.check_values());
+        let error = checked.expect_err(expected).to_string();
+        assert!(error.contains(expected), "{error}");
+    }
 }
 
 #[test]
@@ -129,7 +204,7 @@ fn quotes_in_the_file_are_shown() {
         ),
         (
             "advertise = \"192.0.2.1:1\"",
-            "\"192.0.2.1:1\": expected list of ip:port, in square brackets",
+            "\"192.0.2.1:1\": expected list of host:port, in square brackets",
         ),
     ] {
         let error = refused(&format!("{RELAY}[quic]\n{line}"));
@@ -214,7 +289,7 @@ fn changed_keys_are_found() {
         &[],
     );
     let changes = before.changes(&after.expect("fine"));
-    let paths: Vec<&str> = changes.iter().map(|key| key.path).collect();
+    let paths: Vec<&str> = changes.iter().map(|key| key.path.as_str()).collect();
     // The paths of files differ too: each test file stands in a folder of its own.
     assert!(
         paths.contains(&"node.city") && paths.contains(&"log.level"),

@@ -13,12 +13,13 @@ const INTRODUCTION: &str = "\
 
 Each role reads one TOML file (`--config`). Environment variables override the file, and `--set section.key=value`
 overrides both. The variable for `section.key` is `LONGSPAN_SECTION_KEY`. Unknown keys are rejected. Relative paths in
-the file are resolved against the file's directory.
+the file are resolved against the file's directory. A node can have up to eight sections `[nets.NAME]`; in a variable,
+a `-` in the name becomes `_`, as in `LONGSPAN_NETS_LEASED_LINE_LISTEN`.
 
 `longspan config validate FILE` checks a configuration, `longspan config show FILE` prints the effective values, and
 `longspan config schema` prints this list. Keys marked *reloadable* take effect on SIGHUP; the others require a
-restart. The sections `[public_tls]` and `[sample]`, and a controller's `[tls]`, are optional: their required keys apply
-only if the section is present.
+restart. The sections `[nets.NAME]`, `[public_tls]` and `[sample]`, and a controller's `[tls]`, are optional: their
+required keys apply only if the section is present.
 ";
 
 #[test]
@@ -27,7 +28,7 @@ fn the_configuration_reference_is_up_to_date() {
     let keys: Vec<Value> =
         serde_json::from_slice(&schema.expect("longspan runs").stdout).expect("JSON");
     let text = |value: &Value| value.as_str().expect("text").to_owned();
-    let section = |key: &Value| text(&key["key"]).split('.').next().map(str::to_owned);
+    let section = |key: &Value| Some(text(&key["key"]).rsplit_once('.')?.0.to_owned());
     let mut page = INTRODUCTION.to_owned();
     for keys in keys.chunk_by(|a, b| section(a) == section(b)) {
         let _ = writeln!(
