@@ -50,11 +50,19 @@ longspan_down: >-
      | rejectattr('up') | map(attribute='id') | list }}
 
 # The settings of the node with the role `longspan_role`, as text: those that all roles of the machine share, without the
-# keys that this one does not have.
+# keys that this one does not have. Only one node can listen on the addresses of the nets: the relay, if there is one.
 longspan_node_settings: >-
   {%- set settings = {'admin.listen': longspan_admin_listen} -%}
   {%- if longspan_role == 'controller' and longspan_endpoints -%}
   {%-   set _ = settings.update({'store.endpoints': longspan_endpoints}) -%}
+  {%- endif -%}
+  {%- if longspan_role != 'controller' and longspan_uplink_mbps -%}
+  {%-   set _ = settings.update({'quic.uplink_mbps': longspan_uplink_mbps}) -%}
+  {%- endif -%}
+  {%- if longspan_role == ('relay' if 'relay' in longspan_machine.nodes else 'edge') -%}
+  {%-   for name, net in longspan_nets.items() %}{% for key, value in net.items() -%}
+  {%-     set _ = settings.update({'nets.' ~ name ~ '.' ~ key: value | lower if value is boolean else value}) -%}
+  {%-   endfor %}{% endfor -%}
   {%- endif -%}
   {%- for key in longspan_schema.stdout | default('') | default('[]', true) | from_json if longspan_role in key.roles -%}
   {%-   set value = longspan_settings[key.key] | default(none) -%}
