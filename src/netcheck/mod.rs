@@ -1,29 +1,37 @@
 //! `longspan netcheck`: whether this machine reaches the backbone, as a node on it must.
 //!
-//! * [`targets`]: whom to reach; [`udp`]: the way to a relay, by [`packet`]s that need no certificate.
+//! * [`targets`]: whom to reach; [`relay`]: one relay on one net; [`udp`]: the UDP path to a relay,
+//!   by [`packet`]s that need no certificate.
 
 mod packet;
+mod relay;
 mod targets;
 mod udp;
 
-use std::{collections::BTreeSet, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    path::PathBuf,
+};
 
+use longspan_api::{NodeNet, Transport};
 use longspan_command::{Context, Failure, Format, Outcome, output};
+use longspan_proto::ids::Net;
 use serde_json::{Value, json};
-use tokio::task::JoinSet;
 
 use self::{
+    relay::{Check, State},
     targets::{Controller, Relay, Targets},
-    udp::Found,
 };
 
 /// A clock that is further off than this confuses certificates and tokens.
 const CLOCK_MS: f64 = 30_000.0;
 
-/// Check connectivity from this machine to relays (UDP) and controllers (TCP)
+/// Check connectivity from this machine to relays (UDP and TCP) and controllers (TCP)
 ///
-/// Reports round-trip time, packet loss and path MTU for each relay. If anything is blocked, lists the ports to open
-/// and exits with 1.
+/// Reports round-trip time, packet loss and path MTU for each relay, network and transport. If a relay or
+/// controller is unreachable, lists the ports to open and exits with 1. A relay that responds only over TCP is a
+/// warning.
 #[derive(Debug, clap::Args)]
 pub struct Netcheck {
     /// Query the controllers as the relay or edge with this configuration, which need not be running (default: use the
@@ -36,6 +44,7 @@ pub async fn run(netcheck: &Netcheck, context: &Context) -> Outcome {
     let Targets {
         controllers,
         relays,
+        own_nets,
     } = match &netcheck.config {
         Some(file) => targets::from_node(file).await?,
         None => targets::from_api(context).await?,
@@ -45,12 +54,19 @@ pub async fn run(netcheck: &Netcheck, context: &Context) -> Outcome {
         .iter()
         .map(|controller| controller_row(controller, &mut problems))
         .collect();
-    for (relay, found) in measure(relays).await {
-        rows.extend(relay_rows(&relay, found, &mut problems));
+    for (relay, net, checks) in measure(&relays, own_nets.as_ref()).await {
+        rows.extend(relay_rows(relay, net, &checks));
+        problems.add(
+            relay,
+            net,
+            &checks,
+            own_nets.is_some() || net.net == Net::internet(),
+        );
     }
     let columns = [
         ("NODE", "/node"),
         ("REGION", "/region"),
+        ("NET", "/net"),
         ("ADDRESS", "/address"),
         ("PROTOCOL", "/over"),
         ("STATE", "/state"),
@@ -70,29 +86,29 @@ pub async fn run(netcheck: &Netcheck, context: &Context) -> Outcome {
     problems.outcome(rows.len())
 }
 
-/// Relays with what was found at each of their addresses.
-async fn measure(relays: Vec<Relay>) -> Vec<(Relay, Vec<Result<Found, String>>)> {
-    let mut tasks = JoinSet::new();
-    for (place, relay) in relays.into_iter().enumerate() {
-        tasks.spawn(async move {
-            let mut found = Vec::new();
-            // One that does not run reaches nobody.
-            for address in relay.addresses.iter().filter(|_| relay.up) {
-                found.push(
-                    udp::measure(*address)
-                        .await
-                        .map_err(|error| error.to_string()),
-                );
-            }
-            (place, relay, found)
-        });
+/// The checks of each relay on each of its nets.
+async fn measure<'a>(
+    relays: &'a [Relay],
+    own_nets: Option<&BTreeMap<Net, IpAddr>>,
+) -> Vec<(&'a Relay, &'a NodeNet, Vec<Check>)> {
+    let mut tasks = Vec::new();
+    for relay in relays {
+        for net in &relay.nets {
+            let source = own_nets.and_then(|own| own.get(&net.net)).copied();
+            let (checked, other_ips) = (net.clone(), relay.other_ips.clone());
+            let check = async move { relay::check(&checked, source, &other_ips).await };
+            tasks.push((relay, net, relay.up.then(|| tokio::spawn(check))));
+        }
     }
-    let mut measured = tasks.join_all().await;
-    measured.sort_by_key(|(place, ..)| *place);
+    let mut measured = Vec::new();
+    for (relay, net, task) in tasks {
+        let checks = match task {
+            Some(task) => task.await.unwrap_or_default(),
+            None => Vec::new(),
+        };
+        measured.push((relay, net, checks));
+    }
     measured
-        .into_iter()
-        .map(|(_, relay, found)| (relay, found))
-        .collect()
 }
 
 fn controller_row(controller: &Controller, problems: &mut Problems) -> Value {
@@ -122,67 +138,36 @@ fn controller_row(controller: &Controller, problems: &mut Problems) -> Value {
     })
 }
 
-fn relay_rows(
-    relay: &Relay,
-    found: Vec<Result<Found, String>>,
-    problems: &mut Problems,
-) -> Vec<Value> {
-    let row = |address: Option<String>, state: &str| {
+fn relay_rows(relay: &Relay, net: &NodeNet, checks: &[Check]) -> Vec<Value> {
+    let row = |address: Option<&String>, over: &str, state: &str| {
         json!({
-            "node": relay.id, "region": relay.region, "address": address, "over": "udp", "state": state,
+            "node": relay.id, "region": relay.region, "net": net.net, "address": address, "over": over,
+            "state": state,
         })
     };
-    if !relay.up {
-        return vec![row(
-            relay.addresses.first().map(ToString::to_string),
-            "down",
-        )];
+    if checks.is_empty() {
+        let state = if relay.up { "no address" } else { "down" };
+        return vec![row(net.addresses.first(), "udp", state)];
     }
-    if relay.addresses.is_empty() {
-        problems.others.push(format!(
-            "{} advertises no address: set its quic.advertise",
-            relay.id
-        ));
-        return vec![row(None, "no address")];
-    }
-    let is_reached = found
-        .iter()
-        .any(|found| matches!(found, Ok(Found::Reached { .. })));
-    let rows = relay.addresses.iter().zip(found).map(|(address, found)| {
-        let shown = Some(address.to_string());
-        match found {
-            Ok(Found::Reached { summary, mtu }) => {
-                let mut row = row(shown, "reached");
-                row["rtt_ms"] = tenths(summary.rtt.as_secs_f64() * 1_000.0).into();
-                row["loss"] = summary.loss.into();
-                row["mtu"] = mtu.into();
+    let rows = checks.iter().map(|check| {
+        let row = |state| row(Some(&check.address), check.transport.as_str(), state);
+        let with_why = |state, why: String| {
+            let mut row = row(state);
+            row["why"] = why.into();
+            row
+        };
+        match &check.state {
+            State::Reached { rtt, loss, mtu } => {
+                let mut row = row("reached");
+                row["rtt_ms"] = tenths(rtt.as_secs_f64() * 1_000.0).into();
+                row["loss"] = json!(loss);
+                row["mtu"] = json!(mtu);
                 row
             }
-            Ok(Found::Refused) => {
-                if !is_reached {
-                    problems.others.push(format!(
-                        "nothing is listening on UDP {address} ({})",
-                        relay.id
-                    ));
-                }
-                row(shown, "refused")
-            }
-            Ok(Found::Silent) => {
-                if !is_reached {
-                    problems.blocked.insert(address.to_string());
-                }
-                row(shown, "blocked")
-            }
-            Err(why) => {
-                if !is_reached {
-                    problems
-                        .others
-                        .push(format!("{address} ({}): {why}", relay.id));
-                }
-                let mut row = row(shown, "not reached");
-                row["why"] = why.into();
-                row
-            }
+            State::Refused => row("refused"),
+            State::Blocked => row("blocked"),
+            State::Stale(actual) => with_why("stale", format!("it responds at {actual}")),
+            State::Failed(why) => with_why("not reached", why.clone()),
         }
     });
     rows.collect()
@@ -198,10 +183,55 @@ struct Problems {
     /// Addresses to which UDP does not pass.
     blocked: BTreeSet<String>,
     others: Vec<String>,
+    /// These do not fail the check.
+    warnings: Vec<String>,
 }
 
 impl Problems {
+    /// `is_required`: this machine is known to be on the net.
+    fn add(&mut self, relay: &Relay, net: &NodeNet, checks: &[Check], is_required: bool) {
+        let name = output::with_net(&relay.id, &net.net);
+        let is_reached = |transport| {
+            checks
+                .iter()
+                .any(|it| it.transport == transport && it.is_reached())
+        };
+        if !relay.up || is_reached(Transport::Udp) {
+            return;
+        }
+        let warning = if net.addresses.is_empty() {
+            format!(
+                "{name} advertises no address, so only nodes that it can dial have a link with it"
+            )
+        } else if is_reached(Transport::Tcp) {
+            format!(
+                "UDP does not reach {name}, so the link uses TCP; open its UDP port for lower latency"
+            )
+        } else if !is_required {
+            format!("{name} is unreachable; this machine may not be on that network")
+        } else {
+            let udp = checks.iter().filter(|it| it.transport == Transport::Udp);
+            return udp.for_each(|check| self.add_failure(&name, check));
+        };
+        self.warnings.push(warning);
+    }
+
+    fn add_failure(&mut self, name: &str, Check { address, state, .. }: &Check) {
+        match state {
+            State::Reached { .. } => {}
+            State::Blocked => _ = self.blocked.insert(address.clone()),
+            State::Refused => self.others.push(format!("nothing is listening on UDP {address} ({name})")),
+            State::Stale(actual) => self.others.push(format!(
+                "{name} advertises {address}, but responds at {actual}: correct its quic.advertise or DNS record"
+            )),
+            State::Failed(why) => self.others.push(format!("{address} ({name}): {why}")),
+        }
+    }
+
     fn outcome(mut self, rows: usize) -> Outcome {
+        for warning in &self.warnings {
+            eprintln!("longspan: warning: {warning}");
+        }
         if rows == 0 {
             return Err(Failure::failed("found no controller or node to check"));
         }
@@ -223,64 +253,82 @@ impl Problems {
 mod tests {
     use std::time::Duration;
 
-    use super::{packet::Summary, *};
+    use super::*;
 
-    fn relay(addresses: &[&str]) -> Relay {
-        Relay {
-            id: "sg-relay-1".to_owned(),
-            region: "sg".to_owned(),
-            up: true,
-            addresses: addresses
-                .iter()
-                .map(|at| at.parse().expect("an address"))
-                .collect(),
-        }
+    const REACHED: State = State::Reached {
+        rtt: Duration::from_micros(12_340),
+        loss: None,
+        mtu: None,
+    };
+
+    /// The rows and problems of a relay with these results.
+    fn judge(
+        up: bool,
+        is_required: bool,
+        results: &[(&str, &str, State)],
+    ) -> (Vec<Value>, Problems) {
+        let checks = results.iter().map(|(address, transport, state)| Check {
+            address: (*address).to_owned(),
+            transport: (*transport).into(),
+            state: state.clone(),
+        });
+        let checks: Vec<Check> = checks.collect();
+        let net = NodeNet {
+            net: Net::internet(),
+            addresses: vec!["a:1".to_owned()],
+            tcp: true,
+        };
+        let (id, region) = ("sg-relay-1".to_owned(), "sg".to_owned());
+        let relay = Relay {
+            id,
+            region,
+            up,
+            nets: Vec::new(),
+            other_ips: Vec::new(),
+        };
+        let mut problems = Problems::default();
+        problems.add(&relay, &net, &checks, is_required);
+        (relay_rows(&relay, &net, &checks), problems)
     }
 
     #[test]
     fn a_relay_is_reached_if_one_of_its_addresses_is() {
-        let reached = Found::Reached {
-            summary: Summary {
-                rtt: Duration::from_micros(12_340),
-                loss: 0.0,
-            },
-            mtu: 1_500,
-        };
-        let both = relay(&["203.0.113.1:7443", "198.51.100.1:7443"]);
-        let mut problems = Problems::default();
-        let rows = relay_rows(&both, vec![Ok(Found::Silent), Ok(reached)], &mut problems);
+        let blocked = ("a:1", "udp", State::Blocked);
+        let (rows, problems) = judge(true, true, &[blocked.clone(), ("b:1", "udp", REACHED)]);
         assert_eq!(
             (&rows[0]["state"], &rows[1]["rtt_ms"]),
             (&json!("blocked"), &json!(12.3))
         );
         assert_eq!(problems.outcome(2), Ok(()));
 
-        let mut problems = Problems::default();
-        relay_rows(
-            &both,
-            vec![Ok(Found::Silent), Ok(Found::Refused)],
-            &mut problems,
-        );
+        let (_, problems) = judge(true, true, &[blocked, ("b:1", "udp", State::Refused)]);
         let why = problems.outcome(2).expect_err("blocked").to_string();
-        for part in [
-            "blocked to 203.0.113.1:7443:",
-            "nothing is listening on UDP 198.51.100.1:7443",
-        ] {
+        for part in ["blocked to a:1:", "nothing is listening on UDP b:1"] {
             assert!(why.contains(part), "{why}");
         }
     }
 
     #[test]
+    fn either_transport_is_enough() {
+        for (udp, tcp, is_required, warnings) in [
+            (REACHED, State::Refused, true, 0),
+            (State::Blocked, REACHED, true, 1),
+            (State::Blocked, State::Blocked, false, 1),
+        ] {
+            let (_, problems) = judge(
+                true,
+                is_required,
+                &[("a:1", "udp", udp), ("a:1", "tcp", tcp)],
+            );
+            assert_eq!(problems.warnings.len(), warnings);
+            assert_eq!(problems.outcome(2), Ok(()));
+        }
+    }
+
+    #[test]
     fn what_is_down_is_not_blocked() {
-        let mut problems = Problems::default();
-        let down = Relay {
-            up: false,
-            ..relay(&["203.0.113.1:7443"])
-        };
-        assert_eq!(
-            relay_rows(&down, Vec::new(), &mut problems)[0]["state"],
-            "down"
-        );
+        let (rows, problems) = judge(false, true, &[]);
+        assert_eq!(rows[0]["state"], "down");
         assert_eq!(problems.outcome(1), Ok(()));
     }
 

@@ -1,10 +1,18 @@
 //! Whom to reach: as the operator's API names them, or as a controller names them to a node.
 
-use std::{net::SocketAddr, path::Path, time::Duration};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+    path::Path,
+    time::Duration,
+};
 
-use longspan_api::Addresses;
+use longspan_api::{Addresses, NodeNet};
 use longspan_command::{Context, Failure, Outcome, Role};
-use longspan_proto::control::{PingReply, PingRequest, nodes_client::NodesClient};
+use longspan_proto::{
+    control::{self, PingReply, PingRequest, nodes_client::NodesClient},
+    ids::Net,
+};
 use longspan_relay::tls::{read_certificates, read_key};
 use tokio::{net::TcpStream, time::timeout};
 use tonic::transport::Identity;
@@ -15,8 +23,8 @@ use crate::{
     role::unix_time,
 };
 
-/// A controller that does not accept a connection within this is not reached.
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// A controller or relay that does not accept a connection within this is not reached.
+pub const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A relay as a controller names it.
 #[derive(Debug, Clone, PartialEq)]
@@ -25,7 +33,33 @@ pub struct Relay {
     pub region: String,
     /// It has a session with a controller.
     pub up: bool,
-    pub addresses: Vec<SocketAddr>,
+    /// The nets to check.
+    pub nets: Vec<NodeNet>,
+    /// Where else it may be on `internet` if its advertised addresses are stale.
+    pub other_ips: Vec<IpAddr>,
+}
+
+impl Relay {
+    fn new(id: String, region: String, quic: Vec<String>, mut nets: Vec<NodeNet>) -> Relay {
+        let addresses = quic
+            .iter()
+            .filter_map(|text| text.parse::<SocketAddr>().ok());
+        let other_ips = addresses.map(|address| address.ip()).collect();
+        if nets.is_empty() {
+            nets.push(NodeNet {
+                net: Net::internet(),
+                addresses: quic,
+                tcp: false,
+            });
+        }
+        Relay {
+            id,
+            region,
+            up: true,
+            nets,
+            other_ips,
+        }
+    }
 }
 
 /// A controller, and whether it is reached.
@@ -42,6 +76,8 @@ pub struct Controller {
 pub struct Targets {
     pub controllers: Vec<Controller>,
     pub relays: Vec<Relay>,
+    /// The nets of the node that is checked, with its address on each; `None` if no node is.
+    pub own_nets: Option<BTreeMap<Net, IpAddr>>,
 }
 
 /// With the operator's token. Nothing is asked of the controllers' gRPC but a TCP connection.
@@ -62,15 +98,18 @@ pub async fn from_api(context: &Context) -> Outcome<Targets> {
             clock_ms: None,
         });
     }
-    let relays = answer.relays.into_iter().map(|relay| Relay {
-        id: relay.id,
-        region: relay.region,
-        up: relay.up,
-        addresses: addresses(relay.quic.iter().map(String::as_str)),
+    let relays = answer.relays.into_iter().map(|listed| {
+        let mut relay = Relay::new(listed.id, listed.region, listed.quic, listed.nets);
+        relay.up = listed.up;
+        relay
+            .other_ips
+            .extend(listed.session_ip.and_then(|ip| ip.parse::<IpAddr>().ok()));
+        relay
     });
     Ok(Targets {
         relays: relays.collect(),
         controllers,
+        own_nets: None,
     })
 }
 
@@ -107,7 +146,7 @@ pub async fn from_node(file: &Path) -> Outcome<Targets> {
     let key = read_key(&config.tls.key).map_err(Failure::failed)?;
     let identity = Identity::from_pem(cert, key);
     let mut targets = Targets::default();
-    let mut urls = config.controller.urls;
+    let mut urls = config.controller.urls.clone();
     let mut next = 0;
     while let Some(url) = urls.get(next).cloned() {
         next += 1;
@@ -118,7 +157,7 @@ pub async fn from_node(file: &Path) -> Outcome<Targets> {
                     urls.push(reply.leader);
                 }
                 if targets.relays.is_empty() {
-                    targets.relays = relays(reply.relays, &config.node.id);
+                    targets.relays = relays(reply.relays, &config);
                 }
                 (Ok(took), Some(clock_ms))
             }
@@ -130,6 +169,11 @@ pub async fn from_node(file: &Path) -> Outcome<Targets> {
             clock_ms,
         });
     }
+    let own_nets = config
+        .nets
+        .into_iter()
+        .map(|(net, own)| (net, own.listen.ip()));
+    targets.own_nets = Some(own_nets.collect());
     Ok(targets)
 }
 
@@ -154,18 +198,31 @@ async fn ping(
     Ok((reply, answered.saturating_sub(asked), ahead))
 }
 
-fn relays(found: Vec<longspan_proto::control::Node>, own: &str) -> Vec<Relay> {
-    let others = found.into_iter().filter(|relay| relay.id != own);
-    others
-        .map(|relay| Relay {
-            addresses: addresses(relay.quic_addresses.iter().map(String::as_str)),
-            id: relay.id,
-            region: relay.region,
-            up: true,
-        })
-        .collect()
-}
-
-fn addresses<'a>(texts: impl Iterator<Item = &'a str>) -> Vec<SocketAddr> {
-    texts.filter_map(|text| text.parse().ok()).collect()
+/// The other relays, with the nets and transports that this node shares with them.
+fn relays(found: Vec<control::Node>, own: &config::Relay) -> Vec<Relay> {
+    let others = found.into_iter().filter(|relay| *relay.id != *own.node.id);
+    let relays = others.map(|listed| {
+        let nets = listed.nets.into_iter().filter_map(|it| {
+            let (net, addresses, tcp) = (it.net.parse().ok()?, it.addresses, it.tcp);
+            Some(NodeNet {
+                net,
+                addresses,
+                tcp,
+            })
+        });
+        let mut relay = Relay::new(
+            listed.id,
+            listed.region,
+            listed.quic_addresses,
+            nets.collect(),
+        );
+        relay.nets.retain_mut(|it| {
+            let tcp = own.nets.get(&it.net).map(|own| own.tcp);
+            let tcp = tcp.or((it.net == Net::internet()).then_some(own.quic.tcp));
+            it.tcp &= tcp == Some(true);
+            tcp.is_some()
+        });
+        relay
+    });
+    relays.collect()
 }

@@ -42,12 +42,13 @@ pub enum Found {
     Silent,
 }
 
-pub async fn measure(relay: SocketAddr) -> io::Result<Found> {
+/// `source` is the local address to send from; default: chosen by the routing table.
+pub async fn measure(relay: SocketAddr, source: Option<IpAddr>) -> io::Result<Found> {
     let any: IpAddr = match relay {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
-    let socket = UdpSocket::bind((any, 0)).await?;
+    let socket = UdpSocket::bind((source.unwrap_or(any), 0)).await?;
     // Routers must not divide what is too large for a link.
     match relay {
         SocketAddr::V4(_) => set_ip_mtu_discover(&socket, Ipv4PathMtuDiscovery::PROBE)?,
@@ -133,7 +134,10 @@ mod tests {
         let closed = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
         let address = closed.local_addr().expect("an address");
         drop(closed);
-        assert_eq!(measure(address).await.expect("measured"), Found::Refused);
+        assert_eq!(
+            measure(address, None).await.expect("measured"),
+            Found::Refused
+        );
     }
 
     #[test]
