@@ -40,6 +40,9 @@ pub struct Options {
     /// Network profile: clean, internet, china-inbound, brownout, or a TOML file
     #[arg(long, value_name = "NAME|FILE", default_value = "clean")]
     profile: String,
+    /// Up to two more networks between all relays, such as line or line=brownout; the default profile is clean
+    #[arg(long, value_name = "NAME[=PROFILE],…", value_delimiter = ',')]
+    nets: Vec<String>,
     /// Use this etcd instead of the embedded store
     #[arg(long, value_name = "URL")]
     etcd: Option<String>,
@@ -86,10 +89,12 @@ async fn serve(options: &Options, context: &Context) -> Outcome {
     let dir = DataDir::take(&context.data_dir()?)?;
     let mut ports = Ports::new(options.port_base)?;
     let plan = Plan::new(&regions, &matrix, options.listen, &mut ports)?;
+    let nets = plan.extra_nets(&options.nets, &mut ports)?;
     let open = options.listen.is_loopback() || options.insecure_open;
     let users = users_address(options.listen);
     let backbone = BackboneOptions {
         plan: &plan,
+        nets: &nets,
         matrix: &matrix,
         everywhere: Some(&everywhere),
         etcd: options.etcd.as_deref(),
@@ -245,8 +250,12 @@ mod tests {
         let regions = ["hk", "sg"].map(|name| name.parse().expect("a region"));
         let mut ports = Ports::auto().expect("free ports");
         let plan = Plan::new(&regions, &matrix, LOOPBACK, &mut ports).expect("a plan");
+        let nets = plan
+            .extra_nets(&["line=brownout".into()], &mut ports)
+            .expect("a net");
         let backbone = BackboneOptions {
             plan: &plan,
+            nets: &nets,
             matrix: &matrix,
             everywhere: Some(&Everywhere::Same(Profile::clean())),
             etcd: None,
@@ -273,7 +282,14 @@ mod tests {
             .expect("a controller");
         let world = World::read(&dir.file("world.json")).expect("a world");
         assert_eq!(world.nodes.len(), 5);
-        assert_eq!(world.links.len(), 2);
+        assert_eq!(world.links.len(), 4);
+        let (hk, line) = world.at(relay.nets[&nets[0].net].listen).expect("there");
+        let (sg, internet) = world.at(plan.regions[1].relay.quic).expect("there");
+        let profiles = [line, internet].map(|net| world.between(&hk, &sg, &net).1);
+        assert_eq!(
+            profiles,
+            [Profile::named("brownout").expect("known"), Profile::clean()]
+        );
         assert_eq!(
             world.at(plan.controller.grpc).expect("there").0.region,
             regions[0]

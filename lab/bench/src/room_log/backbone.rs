@@ -60,6 +60,7 @@ impl LocalBackbone {
             &dir,
             &BackboneOptions {
                 plan: &plan,
+                nets: &[],
                 matrix: &matrix,
                 everywhere: None,
                 etcd: None,

@@ -107,6 +107,7 @@ impl Testbed {
             &dir,
             &BackboneOptions {
                 plan: &plan,
+                nets: &[],
                 matrix,
                 everywhere: None,
                 etcd: etcd_url.as_deref(),

@@ -223,6 +223,38 @@ impl World {
             }));
     }
 
+    /// Adds a net between all regions, with the matrix's delays, and these nodes' addresses on it.
+    pub fn add_net(
+        &mut self,
+        net: &Net,
+        matrix: &Matrix,
+        everywhere: &Everywhere,
+        addrs: &BTreeMap<NodeId, SocketAddr>,
+    ) {
+        let regions = self.nodes.values().map(|placed| &placed.region).collect();
+        for link in region_links(matrix, Split::Half, everywhere, regions) {
+            self.links.push(RegionLink {
+                net: net.clone(),
+                ..link
+            });
+        }
+        for (node, placed) in &mut self.nodes {
+            placed
+                .lines
+                .extend(addrs.get(node).map(|addr| (net.clone(), vec![*addr])));
+        }
+    }
+
+    /// Whether a link or a node is on this net.
+    pub fn has_net(&self, net: &Net) -> bool {
+        *net == Net::internet()
+            || self.links.iter().any(|link| link.net == *net)
+            || self
+                .nodes
+                .values()
+                .any(|placed| placed.lines.contains_key(net))
+    }
+
     /// Reads and checks a world file.
     pub fn read(path: &Path) -> Result<World, Error> {
         let read = || -> io::Result<String> { Ok(text::decode(&fs::read(path)?)?) };

@@ -74,6 +74,11 @@ impl WorldFile {
     /// Applies a change and writes the file, or does neither.
     pub fn change(&self, change: &Change) -> Outcome {
         let mut current = self.world.lock();
+        if let Some(net) = change.net.as_ref().filter(|net| !current.has_net(net)) {
+            return Err(Failure::not_found(format!(
+                "network {net} not found; see longspan up --nets"
+            )));
+        }
         let mut world = current.clone();
         let applied = world.apply(change);
         applied.map_err(|error| change_failure(&current, &error))?;
@@ -282,6 +287,9 @@ mod tests {
         assert_eq!(error.kind, Kind::NotFound);
         let text = error.to_string();
         assert!(text.contains("did you mean cn-shanghai"), "{text}");
+        let error =
+            file.change(&Change::cut("cn-shanghai", "hk").over("line".parse().expect("a net")));
+        assert_eq!(error.expect_err("refused").kind, Kind::NotFound);
         let wrong = Effect {
             rate_bits: Some(0),
             ..Effect::default()

@@ -19,7 +19,7 @@ use toml::{Table, Value};
 use super::{
     data_dir::DataDir,
     pki::{Authority, Pair},
-    plan::{Area, Plan},
+    plan::{Area, ExtraNet, Plan},
 };
 use crate::{
     Role,
@@ -43,6 +43,8 @@ const SEED: u64 = 1;
 pub struct BackboneOptions<'a> {
     /// All nodes with their addresses.
     pub plan: &'a Plan,
+    /// The nets of the relays besides `internet`.
+    pub nets: &'a [ExtraNet],
     /// Round-trip times between regions.
     pub matrix: &'a Matrix,
     /// Loss and jitter, emulated by the nodes themselves. `None` if the network between them is emulated, or
@@ -154,7 +156,11 @@ fn world(options: &BackboneOptions<'_>, everywhere: &Everywhere) -> World {
     }
     let controller = placed(&plan.regions[0], vec![plan.controller.grpc]);
     nodes.insert(plan.controller.id.clone(), controller);
-    World::new(options.matrix, Split::Half, everywhere, nodes, SEED)
+    let mut world = World::new(options.matrix, Split::Half, everywhere, nodes, SEED);
+    for extra in options.nets {
+        world.add_net(&extra.net, options.matrix, &extra.everywhere, &extra.relays);
+    }
+    world
 }
 
 fn controller(dir: &DataDir, options: &BackboneOptions<'_>) -> Table {
@@ -248,6 +254,17 @@ fn node(dir: &DataDir, options: &BackboneOptions<'_>, area: &Area, role: Role) -
         ("admin", section([("listen", admin.to_string().into())])),
         ("data", section([("dir", text(files.join("data")))])),
     ]);
+    let nets = options.nets.iter().filter_map(|extra| {
+        let listen = extra.relays.get(id)?.to_string();
+        Some((
+            extra.net.to_string(),
+            section([("listen", listen.into())]).into(),
+        ))
+    });
+    let nets: Table = nets.collect();
+    if !nets.is_empty() {
+        table.insert("nets".to_owned(), nets.into());
+    }
     if options.everywhere.is_some() {
         let lab = section([("world", text(dir.file("world.json")))]);
         table.insert("lab".to_owned(), lab.into());

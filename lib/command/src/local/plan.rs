@@ -1,11 +1,20 @@
 //! The nodes of a backbone and their addresses, planned before anything is started.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+};
 
-use longspan_lab::matrix::{Matrix, Place};
-use longspan_proto::ids::{NodeId, Region};
+use longspan_lab::{
+    matrix::{Matrix, Place},
+    world::Everywhere,
+};
+use longspan_proto::ids::{Net, NodeId, Region};
 
-use super::ports::{Ports, Purpose};
+use super::{
+    network,
+    ports::{NETS, Ports, Purpose},
+};
 use crate::{
     Role,
     failure::{Failure, Outcome, hint},
@@ -89,7 +98,47 @@ pub struct Edge {
     pub admin: SocketAddr,
 }
 
+/// A net of all relays besides `internet`.
+#[derive(Debug, Clone)]
+pub struct ExtraNet {
+    /// Its name.
+    pub net: Net,
+    /// Its loss and jitter.
+    pub everywhere: Everywhere,
+    /// The address of each relay on it.
+    pub relays: BTreeMap<NodeId, SocketAddr>,
+}
+
 impl Plan {
+    /// Parses the values of `--nets`, each `NAME` or `NAME=PROFILE`, and chooses their ports.
+    pub fn extra_nets(&self, asked: &[String], ports: &mut Ports) -> Outcome<Vec<ExtraNet>> {
+        if asked.len() > NETS {
+            return Err(Failure::usage(format!(
+                "--nets: at most {NETS} networks are supported"
+            )));
+        }
+        let mut nets: Vec<ExtraNet> = Vec::new();
+        for (number, text) in (0..).zip(asked) {
+            let (name, profile) = text.split_once('=').unwrap_or((text, "clean"));
+            let net = Net::new(name).map_err(|why| Failure::usage(format!("--nets: {why}")))?;
+            if net == Net::internet() || nets.iter().any(|known| known.net == net) {
+                return Err(Failure::usage(format!(
+                    "--nets: network {net} already exists"
+                )));
+            }
+            let relays = self.regions.iter().enumerate().map(|(index, area)| {
+                let address = ports.take(Purpose::RelayNet(number), index, LOOPBACK)?;
+                Ok((area.relay.id.clone(), address))
+            });
+            nets.push(ExtraNet {
+                net,
+                everywhere: network::everywhere(profile)?,
+                relays: relays.collect::<Outcome<_>>()?,
+            });
+        }
+        Ok(nets)
+    }
+
     /// Chooses a port for each listener. `users` is the IP address of listeners for users.
     pub fn new(
         regions: &[Region],
@@ -220,6 +269,16 @@ mod tests {
             used.extend([area.relay.quic, area.relay.admin, area.edge.quic]);
             used.extend([area.edge.http, area.edge.rtmp, area.edge.admin]);
             used.push(area.edge.webrtc);
+        }
+        let mut nets = |names: &str| {
+            let names: Vec<String> = names.split(',').map(String::from).collect();
+            plan.extra_nets(&names, &mut ports)
+        };
+        for invalid in ["a,b,c", "a,a", "internet", "A!", "a=nonsense"] {
+            assert!(nets(invalid).is_err(), "{invalid}");
+        }
+        for net in nets("a,b=brownout").expect("two nets") {
+            used.extend(net.relays.values());
         }
         let count = used.len();
         used.sort();

@@ -15,6 +15,9 @@ pub const RANGE: u16 = 200;
 /// Largest number of regions.
 const REGIONS: usize = 20;
 
+/// Largest number of extra nets: their ports fill the rest of the range.
+pub const NETS: usize = 2;
+
 /// `auto` searches here: below the ports of outgoing connections on Linux (from 32768).
 const AUTO: std::ops::Range<u16> = 20_000..32_000;
 
@@ -31,6 +34,8 @@ pub enum Purpose {
     Control,
     /// QUIC of a relay (UDP).
     RelayQuic,
+    /// QUIC of a relay on the extra net with this index (UDP).
+    RelayNet(u16),
     /// Admin listener of a relay.
     RelayAdmin,
     /// QUIC of an edge (UDP).
@@ -55,6 +60,7 @@ impl Purpose {
             Purpose::ControllerAdmin => 9090,
             Purpose::Control => 7490,
             Purpose::RelayQuic => 7443,
+            Purpose::RelayNet(net) => 7643 + net * 100,
             Purpose::RelayAdmin => 9101,
             Purpose::EdgeQuic => 7543,
             Purpose::EdgeHttp => 8101,
@@ -78,13 +84,14 @@ impl Purpose {
             Purpose::EdgeRtmp => 100,
             Purpose::EdgeAdmin => 120,
             Purpose::EdgeWebRtc => 140,
+            Purpose::RelayNet(net) => 160 + net * REGIONS as u16,
         }
     }
 
     fn is_udp(self) -> bool {
         matches!(
             self,
-            Purpose::RelayQuic | Purpose::EdgeQuic | Purpose::EdgeWebRtc
+            Purpose::RelayQuic | Purpose::RelayNet(_) | Purpose::EdgeQuic | Purpose::EdgeWebRtc
         )
     }
 }
@@ -96,7 +103,7 @@ impl fmt::Display for Purpose {
             Purpose::Dashboard => "the dashboard",
             Purpose::ControllerAdmin => "the controller's admin listener",
             Purpose::Control => "longspan lab",
-            Purpose::RelayQuic => "a relay's QUIC",
+            Purpose::RelayQuic | Purpose::RelayNet(_) => "a relay's QUIC",
             Purpose::RelayAdmin => "a relay's admin listener",
             Purpose::EdgeQuic => "an edge's QUIC",
             Purpose::EdgeHttp => "an edge's HTTP",
