@@ -28,7 +28,7 @@ use super::{
     offer::{Direction, Line, OfferError, accept},
     routes::{Routes, SessionId, named_by},
     session::{Session, Side},
-    socket::{Datagram, Socket},
+    socket::{Datagram, Socket, canonical},
     tcp::{self, TcpSender},
     worker::{Command, Entry, MAX_COMMANDS, Worker},
 };
@@ -237,7 +237,7 @@ impl Server {
                 return false;
             };
             let datagram = Datagram {
-                from,
+                from: canonical(from),
                 to,
                 bytes,
                 tcp: Some(sender.clone()),

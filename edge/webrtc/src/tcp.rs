@@ -11,8 +11,6 @@ use tokio::{
     time::timeout,
 };
 
-use super::socket::canonical;
-
 /// The longest packet. Those of browsers have at most 1,500 bytes.
 const MAX_PACKET: usize = 4_096;
 
@@ -54,7 +52,7 @@ pub(super) async fn serve(
     tcp: TcpStream,
     mut receive: impl FnMut(SocketAddr, Vec<u8>, &TcpSender) -> bool,
 ) -> io::Result<()> {
-    let peer = canonical(tcp.peer_addr()?);
+    let peer = tcp.peer_addr()?;
     setsockopt(&tcp, sockopt::SndBuf, &KERNEL_BUFFER)?;
     let (reader, writer) = tcp.into_split();
     let (sender, packets) = mpsc::channel(MAX_WAITING);
