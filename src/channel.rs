@@ -10,7 +10,7 @@ use tonic::{
 };
 
 /// How long a controller may take to answer.
-const TIMEOUT: Duration = Duration::from_secs(15);
+pub const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Connects; `ca` is PEM, `identity` what this side shows.
 pub async fn connect(url: &str, ca: &str, identity: Option<Identity>) -> Outcome<Channel> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use longspan_proto::{
-    ids::{Generation, NodeId, Room, RoomName, Stream, Tenant, Track, TrackId},
+    ids::{Generation, Net, NodeId, Room, RoomName, Stream, Tenant, Track, TrackId},
     time::Time,
     wire::{Flags, Frame, Message, Priority, Role, Start, Subscribe, Unsubscribe},
 };
@@ -53,6 +53,8 @@ impl Node {
                 peer: PeerKey(peer),
                 node: name(peer),
                 role: Role::Edge,
+                net: Net::internet(),
+                is_standby: false,
             });
         }
         node

@@ -1,9 +1,11 @@
 //! The configuration of a node, and why one could not start.
 
-use std::{fmt, io, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap, fmt, io, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration,
+};
 
 use longspan_proto::{
-    ids::{BootId, NodeId, Region, Zone},
+    ids::{BootId, Net, NodeId, Region, Zone},
     wire::Role,
 };
 use longspan_topology::routes::Routes;
@@ -37,10 +39,12 @@ pub struct Config {
     pub lon: f64,
     /// A random number for each process.
     pub boot: BootId,
-    /// The UDP address of QUIC and probes; port 0 picks a free one.
-    pub listen: SocketAddr,
-    /// The addresses at which others reach it, best first; empty: the bound address.
-    pub advertise: Vec<SocketAddr>,
+    /// The node on the net `internet`.
+    pub internet: NetConfig,
+    /// The node on further nets.
+    pub nets: BTreeMap<Net, NetConfig>,
+    /// Also advertise the address from which a controller sees this node, before the others of `internet`.
+    pub detect_address: bool,
     /// Its address for users, `http://…`; empty for a relay.
     pub http_url: String,
     /// Its address for publishers and players, `rtmp://…`; empty for a relay.
@@ -95,8 +99,9 @@ impl Config {
             lat: 0.0,
             lon: 0.0,
             boot: BootId(rand::random()),
-            listen,
-            advertise: Vec::new(),
+            internet: NetConfig::new(listen),
+            nets: BTreeMap::new(),
+            detect_address: false,
             http_url: String::new(),
             rtmp_url: String::new(),
             admin_url: String::new(),
@@ -115,7 +120,13 @@ impl Config {
         }
     }
 
-    /// This node's entry in the directory.
+    /// All nets of the node, `internet` first.
+    pub(crate) fn all_nets(&self) -> impl Iterator<Item = (Net, &NetConfig)> {
+        let others = self.nets.iter().map(|(net, config)| (net.clone(), config));
+        std::iter::once((Net::internet(), &self.internet)).chain(others)
+    }
+
+    /// This node's entry in the directory, without its addresses.
     pub(crate) fn node_info(&self) -> NodeInfo {
         NodeInfo {
             id: self.node.clone(),
@@ -127,7 +138,8 @@ impl Config {
             city: self.city.clone(),
             lat: self.lat,
             lon: self.lon,
-            quic: self.advertise.clone(),
+            quic: Vec::new(),
+            nets: Vec::new(),
             http_url: self.http_url.clone(),
             rtmp_url: self.rtmp_url.clone(),
             admin_url: self.admin_url.clone(),
@@ -140,7 +152,35 @@ impl Config {
     }
 }
 
-/// An edge has two connections. A relay's threads take turns at the routing state, so more than 16 would wait for each other.
+/// A node on one net.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NetConfig {
+    /// The address of QUIC and probes, and of TCP; port 0 picks a free one.
+    pub listen: SocketAddr,
+    /// `ip:port` or `host:port` at which others reach it, best first; empty: the bound address.
+    pub advertise: Vec<String>,
+    /// The network interface that all packets use.
+    pub device: Option<String>,
+    /// What the node's links on this net share, in bit/s. On `internet` links within the zone do not count.
+    pub uplink: Option<u64>,
+    /// Whether TCP replaces UDP where that is blocked or policed.
+    pub tcp: bool,
+}
+
+impl NetConfig {
+    /// The defaults for an address.
+    pub fn new(listen: SocketAddr) -> NetConfig {
+        NetConfig {
+            listen,
+            advertise: Vec::new(),
+            device: None,
+            uplink: None,
+            tcp: true,
+        }
+    }
+}
+
+/// An edge has two neighbours. A relay's threads take turns at the routing state, so more than 16 would wait for each other.
 fn default_threads(role: Role) -> usize {
     match role {
         Role::Edge => 1,
@@ -212,7 +252,7 @@ pub type WrapStream = Arc<dyn Fn(tokio::net::TcpStream) -> Box<dyn Io> + Send + 
 /// Places an emulated network between the node and the real one. By default there is none.
 #[derive(Clone, Default)]
 pub struct Hooks {
-    /// For each UDP socket of QUIC and probes.
+    /// For each UDP socket of QUIC and probes. A node with it uses no TCP between nodes, which would bypass it.
     pub socket: Option<WrapSocket>,
     /// For TCP connections to controllers.
     pub connect: Option<WrapStream>,

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 use bytes::Bytes;
 use longspan_proto::{
     control,
-    ids::{BootId, NodeId, Region, Zone},
+    ids::{BootId, Net, NodeId, Region, Zone},
     wire::Role,
 };
 use longspan_topology::geo::distance_km;
@@ -29,7 +29,7 @@ impl Directory {
     /// nodes agree. Draining ones come last.
     pub fn relays_near(&self, region: &Region, lat: f64, lon: f64) -> Vec<&NodeInfo> {
         let relays = self.nodes.values();
-        let relays = relays.filter(|node| node.role == Role::Relay && !node.quic.is_empty());
+        let relays = relays.filter(|node| node.role == Role::Relay && node.has_address());
         let far = |n: &NodeInfo| distance_km((lat, lon), (n.lat, n.lon));
         let mut relays: Vec<_> = relays.map(|node| (far(node), node)).collect();
         relays.sort_by(|(a_km, a), (b_km, b)| {
@@ -82,8 +82,10 @@ pub struct NodeInfo {
     pub lat: f64,
     /// Degrees east.
     pub lon: f64,
-    /// The addresses of its QUIC socket, best first.
+    /// The addresses of its QUIC socket on `internet`, best first, for nodes and controllers that know no nets.
     pub quic: Vec<SocketAddr>,
+    /// Its nets; empty if it or the controller knows none.
+    pub nets: Vec<NetInfo>,
     /// Its address for users; empty if it has none.
     pub http_url: String,
     /// Its address for publishers and players; empty if it has none.
@@ -102,10 +104,37 @@ pub struct NodeInfo {
     pub drain_left: Duration,
 }
 
+/// A node on one net.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NetInfo {
+    /// The net.
+    pub net: Net,
+    /// `ip:port` or `host:port`, best first.
+    pub addresses: Vec<String>,
+    /// Whether it supports the TCP transport.
+    pub tcp: bool,
+}
+
 /// All nodes by name.
 pub type Nodes = BTreeMap<NodeId, NodeInfo>;
 
 impl NodeInfo {
+    /// The node on a net; `None` if it is not there.
+    pub fn on(&self, net: &Net) -> Option<NetInfo> {
+        if self.nets.is_empty() && *net == Net::internet() {
+            return Some(NetInfo {
+                net: net.clone(),
+                addresses: self.quic.iter().map(ToString::to_string).collect(),
+                tcp: false,
+            });
+        }
+        self.nets.iter().find(|info| info.net == *net).cloned()
+    }
+
+    fn has_address(&self) -> bool {
+        !self.quic.is_empty() || self.nets.iter().any(|info| !info.addresses.is_empty())
+    }
+
     /// The distance to another node over the globe.
     pub fn distance_km(&self, other: &NodeInfo) -> f64 {
         distance_km((self.lat, self.lon), (other.lat, other.lon))
@@ -135,7 +164,19 @@ impl NodeInfo {
             draining: self.draining,
             cordoned: self.cordoned,
             drain_left_ms: u32::try_from(self.drain_left.as_millis()).unwrap_or(u32::MAX),
-            nets: Vec::new(),
+            nets: (self.nets.iter().cloned())
+                .map(
+                    |NetInfo {
+                         net,
+                         addresses,
+                         tcp,
+                     }| control::NodeNet {
+                        net: net.to_string(),
+                        addresses,
+                        tcp,
+                    },
+                )
+                .collect(),
         }
     }
 
@@ -168,6 +209,22 @@ impl NodeInfo {
                 .iter()
                 .map(|a| a.parse().map_err(|e| format!("address {a:?}: {e}")))
                 .collect::<Result<_, _>>()?,
+            nets: (node.nets.into_iter())
+                .map(
+                    |control::NodeNet {
+                         net,
+                         addresses,
+                         tcp,
+                     }| {
+                        let net = Net::new(&net).map_err(text)?;
+                        Ok(NetInfo {
+                            net,
+                            addresses,
+                            tcp,
+                        })
+                    },
+                )
+                .collect::<Result<_, String>>()?,
             http_url: node.http_url,
             rtmp_url: node.rtmp_url,
             admin_url: node.admin_url,
@@ -201,6 +258,7 @@ pub(crate) mod tests {
             lat: 0.0,
             lon: 0.0,
             quic: Vec::new(),
+            nets: Vec::new(),
             http_url: String::new(),
             rtmp_url: String::new(),
             admin_url: String::new(),

@@ -3,7 +3,7 @@
 //! Pure, and run by the simulation as well:
 //!
 //! * [`forward`]: the forwarding core: subscriptions, group caches, priorities.
-//! * [`congestion`]: how much may be in flight on a connection.
+//! * [`congestion`]: what a link carries, and how fast a connection sends.
 //! * [`repair`]: fragments and parity on links that lose packets.
 //! * [`tables`]: from the controller's route tables to the core's routes.
 //! * [`neighbours`]: whom a node connects to, and when it dials again.
@@ -28,6 +28,7 @@ pub mod forward;
 mod inbox;
 pub mod neighbours;
 pub mod node;
+mod peer;
 mod peers;
 pub mod probe;
 pub mod quic;

@@ -1,14 +1,69 @@
-//! Which neighbours a node connects to, and when it tries again. Pure.
+//! Which neighbours a node connects to, over which transport, and when it tries again. Pure.
 
 use std::{collections::BTreeSet, time::Duration};
 
-use longspan_proto::{ids::NodeId, wire::Role};
-
-use longspan_proto::backoff::Backoff;
+use longspan_proto::{backoff::Backoff, ids::NodeId, time::Time, wire::Role};
 
 use crate::{directory::NodeInfo, quic::limits};
 
-/// Which end dials: an edge always; of two relays the lower name.
+/// What carries the packets of a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Protocol {
+    /// The usual transport.
+    Udp,
+    /// The fallback (WIRE.md, "TCP").
+    Tcp,
+}
+
+impl Protocol {
+    /// For reports and logs.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Protocol::Udp => "udp",
+            Protocol::Tcp => "tcp",
+        }
+    }
+}
+
+/// The UDP connection of a link.
+#[derive(Debug, Clone, Copy)]
+pub struct UdpState {
+    /// It is declared down.
+    pub is_down: bool,
+    /// When it was last suspected.
+    pub suspected: Time,
+    /// When it was connected, or recovered from being down.
+    pub up_since: Time,
+    /// The peer has found that TCP carries much more.
+    pub is_policed: bool,
+}
+
+/// The TCP connection of a link, if it is not down.
+#[derive(Debug, Clone, Copy)]
+pub struct TcpState {
+    /// When the last probe arrived.
+    pub last_probe: Time,
+    /// Since when it replaces UDP.
+    pub used_since: Option<Time>,
+}
+
+/// Whether TCP replaces UDP on a link. A suspicion is not enough: packet loss causes many, and TCP suffers more from it.
+pub fn uses_tcp(now: Time, udp: Option<UdpState>, tcp: TcpState) -> bool {
+    let Some(udp) = udp else { return true };
+    match tcp.used_since {
+        _ if udp.is_policed => true,
+        // Usually both have failed, and TCP notices later.
+        None => udp.is_down && tcp.last_probe > udp.suspected,
+        // A firewall may let a few packets of each new connection pass.
+        Some(since) => {
+            let is_unproven =
+                since + limits::UDP_PROOF < udp.up_since && now < udp.up_since + limits::UDP_PROOF;
+            udp.is_down || is_unproven
+        }
+    }
+}
+
+/// Which end dials first: an edge always; of two relays the lower name.
 pub fn dials(me: (&NodeId, Role), peer: (&NodeId, Role)) -> bool {
     match (me.1, peer.1) {
         (Role::Edge, _) => true,
@@ -122,6 +177,46 @@ mod tests {
     use longspan_proto::ids::{Region, Zone};
 
     use super::*;
+
+    #[test]
+    fn tcp_replaces_udp_that_is_down_and_yields_once_udp_has_worked_for_a_while() {
+        let at = |seconds: u64| Time::from_micros(seconds * 1_000_000);
+        let up = UdpState {
+            is_down: false,
+            suspected: at(10),
+            up_since: at(60),
+            is_policed: false,
+        };
+        let down = UdpState {
+            is_down: true,
+            ..up
+        };
+        let policed = UdpState {
+            is_policed: true,
+            ..up
+        };
+        // Now, UDP, the last probe over TCP, since when TCP is used.
+        for (now, udp, last_probe, used_since, expected) in [
+            (11, None, 0, None, true),
+            (11, Some(up), 11, None, false),
+            (11, Some(policed), 11, None, true),
+            (11, Some(down), 9, None, false),
+            (11, Some(down), 11, None, true),
+            (62, Some(up), 62, Some(11), true),
+            (63, Some(up), 63, Some(11), false),
+            (60, Some(up), 60, Some(59), false),
+        ] {
+            let tcp = TcpState {
+                last_probe: at(last_probe),
+                used_since: used_since.map(at),
+            };
+            assert_eq!(
+                uses_tcp(at(now), udp, tcp),
+                expected,
+                "{now} {udp:?} {tcp:?}"
+            );
+        }
+    }
     use crate::directory::tests::info;
 
     fn relay(name: &str, region: &str, zone: &str) -> NodeInfo {

@@ -1,135 +1,20 @@
 //! The neighbours this node is connected to.
 
-use std::{
-    collections::HashMap,
-    net::{IpAddr, SocketAddr},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
-    },
-};
+use std::{collections::HashMap, sync::Arc};
 
 use longspan_proto::{
-    ids::{BootId, NodeId, Region},
-    time::Time,
-    wire::{Role, Stamp},
+    ids::{Net, NodeId},
+    wire::Role,
 };
-use longspan_tls::PeerCertificate;
-use longspan_topology::link::LinkUse;
+use longspan_topology::link::LinkState;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::{
-    forward::PeerKey,
-    neighbours::dials,
-    probe::{Link, monitor},
-    quic::{limits, packet_queue::PacketQueue, repairing::Repairing},
+    neighbours::{Protocol, dials},
+    peer::{Peer, Preference},
+    quic::limits,
 };
-
-/// One connection to a neighbour, after the hellos.
-pub(crate) struct Peer {
-    pub key: PeerKey,
-    pub node: NodeId,
-    pub role: Role,
-    pub boot: BootId,
-    pub region: Region,
-    pub certificate: PeerCertificate,
-    pub conn: quinn::Connection,
-    /// Both ends of `conn`, which never change.
-    pub address: SocketAddr,
-    pub local_ip: Option<IpAddr>,
-    /// This node dialed it.
-    pub dialed: bool,
-    pub link: Arc<Link>,
-    pub repair: Arc<Repairing>,
-    pub since: Time,
-    /// It announced that it will close.
-    pub leaving: AtomicBool,
-    /// When a frame or a message of a call last left, in µs of this node's clock; 0: never.
-    pub sent_us: AtomicU64,
-    /// When one last arrived.
-    pub received_us: AtomicU64,
-    /// Tracks would move to it if their neighbour failed.
-    pub is_backup: AtomicBool,
-    /// What its link carries, in bit/s; read by the congestion controller.
-    pub capacity: Arc<AtomicU64>,
-    /// What arrived over it lately, in bit/s.
-    pub received_bps: AtomicU64,
-    /// It was refused for want of a ticket, which is logged once a connection.
-    pub is_refused: AtomicBool,
-    /// Bytes of frames that arrived in part.
-    pub half_frames: AtomicUsize,
-    /// Packets between members of placement groups on both nodes.
-    pub packets: PacketQueue,
-}
-
-impl Peer {
-    /// A frame leaves.
-    pub fn set_sending(&self, now: Time) {
-        self.set_used(&self.sent_us, now);
-    }
-
-    /// A frame arrives.
-    pub fn set_receiving(&self, now: Time) {
-        self.set_used(&self.received_us, now);
-    }
-
-    /// A message of a call crosses the connection. A call needs both directions.
-    pub fn set_active(&self, now: Time) {
-        self.set_sending(now);
-        self.set_receiving(now);
-    }
-
-    fn set_used(&self, at_us: &AtomicU64, now: Time) {
-        let last = last(at_us);
-        at_us.store(now.as_micros(), Ordering::Relaxed);
-        if !monitor::is_active(now, last) {
-            // It is probed more often from now on.
-            self.link.wake();
-        }
-    }
-
-    /// What its link is needed for.
-    pub fn need(&self, now: Time) -> LinkUse {
-        let is_backup = self.is_backup.load(Ordering::Relaxed);
-        monitor::need(now, last(&self.sent_us), last(&self.received_us), is_backup)
-    }
-
-    /// How old a frame with this stamp is on arrival, in µs.
-    pub fn age_us(&self, now: Time, stamp: Stamp) -> u64 {
-        match self.link.baseline() {
-            Some(base) => monitor::age_us(now, stamp, base),
-            // Before the first probe came back.
-            None => self.conn.rtt().as_micros() as u64 / 2,
-        }
-    }
-
-    pub fn is_leaving(&self) -> bool {
-        self.leaving.load(Ordering::Relaxed)
-    }
-
-    /// Closes the connection because the peer broke the protocol.
-    pub fn disconnect(&self, reason: &str) {
-        if self.conn.close_reason().is_some() {
-            return;
-        }
-        tracing::warn!(
-            peer = %self.node,
-            address = %self.conn.remote_address(),
-            "protocol violation: {reason}"
-        );
-        metrics::counter!("longspan_rejected_total", "reason" => "protocol").increment(1);
-        self.conn
-            .close(limits::close::PROTOCOL.into(), reason.as_bytes());
-    }
-}
-
-fn last(at_us: &AtomicU64) -> Option<Time> {
-    match at_us.load(Ordering::Relaxed) {
-        0 => None,
-        us => Some(Time::from_micros(us)),
-    }
-}
 
 /// Why a new connection was not taken.
 #[derive(Debug, PartialEq, Eq)]
@@ -144,11 +29,11 @@ pub(crate) enum Refused {
 
 #[derive(Default)]
 struct State {
-    peers: HashMap<NodeId, Arc<Peer>>,
+    peers: HashMap<NodeId, Vec<Arc<Peer>>>,
     closing: bool,
 }
 
-/// At most one connection to each neighbour.
+/// At most one connection for each neighbour, net and transport.
 pub(crate) struct Peers {
     me: (NodeId, Role),
     limit: usize,
@@ -171,58 +56,97 @@ impl Peers {
         self.state.lock()
     }
 
+    /// The best connection to a neighbour, for calls and packets.
     pub fn get(&self, node: &NodeId) -> Option<Arc<Peer>> {
-        self.lock().peers.get(node).cloned()
+        let state = self.lock();
+        let ranked = state.peers.get(node)?.iter().filter_map(|peer| {
+            let (life, state) = (peer.link.life(), *peer.state.lock());
+            let rank = (
+                life == LinkState::Down,
+                life == LinkState::Suspect,
+                state.preference == Preference::Cordoned,
+                state.outgoing.condition.is_overloaded(),
+                state.preference,
+                &peer.worker.net,
+            );
+            (!state.is_standby).then_some((rank, peer))
+        });
+        ranked
+            .min_by(|a, b| a.0.cmp(&b.0))
+            .map(|(_, peer)| peer.clone())
     }
 
+    /// All connections to a neighbour.
+    pub fn to(&self, node: &NodeId) -> Vec<Arc<Peer>> {
+        self.lock().peers.get(node).cloned().unwrap_or_default()
+    }
+
+    pub fn on(&self, node: &NodeId, net: &Net, protocol: Protocol) -> Option<Arc<Peer>> {
+        let state = self.lock();
+        let mut peers = state.peers.get(node)?.iter();
+        peers
+            .find(|peer| peer.worker.net == *net && peer.worker.protocol == protocol)
+            .cloned()
+    }
+
+    /// All connections.
     pub fn all(&self) -> Vec<Arc<Peer>> {
-        self.lock().peers.values().cloned().collect()
+        self.lock().peers.values().flatten().cloned().collect()
+    }
+
+    /// The best connection to each neighbour.
+    pub fn neighbours(&self) -> Vec<Arc<Peer>> {
+        let nodes: Vec<NodeId> = self.lock().peers.keys().cloned().collect();
+        nodes.iter().filter_map(|node| self.get(node)).collect()
     }
 
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changed.subscribe()
     }
 
-    /// Takes a new connection unless there is a better one to that node. A connection to a restarted process
-    /// replaces the one to the process before. Otherwise the connection dialed by the end that has to dial
-    /// ([`dials`]) wins, and of two such the newer: its dialer would not have dialed while the older one worked.
+    /// Takes a new connection unless there is a better one in its place. A connection to a restarted process replaces all
+    /// to the process before. Otherwise a working connection of the end that dials first ([`dials`]) wins, and of two
+    /// such the newer: its dialer would not have dialed while the older one worked.
     pub fn admit(&self, peer: Arc<Peer>) -> Result<(), Refused> {
         let mut state = self.lock();
         if state.closing {
             return Err(Refused::Closing);
         }
-        if let Some(old) = state.peers.get(&peer.node) {
-            let is_rightful =
-                |p: &Peer| p.dialed == dials((&self.me.0, self.me.1), (&p.node, p.role));
-            let works = old.conn.close_reason().is_none() && old.boot == peer.boot;
-            if works && is_rightful(old) && !is_rightful(&peer) {
-                return Err(Refused::Duplicate);
-            }
+        if state.peers.len() >= self.limit && !state.peers.contains_key(&peer.node) {
+            return Err(Refused::TooMany);
+        }
+        let held = state.peers.entry(peer.node.clone()).or_default();
+        let place = (&peer.worker.net, peer.worker.protocol);
+        let is_rival = |old: &Peer| (&old.worker.net, old.worker.protocol) == place;
+        let is_first = |p: &Peer| p.dialed == dials((&self.me.0, self.me.1), (&p.node, p.role));
+        let is_better =
+            |old: &Peer| old.works() && old.boot == peer.boot && is_first(old) && !is_first(&peer);
+        if held.iter().any(|old| is_rival(old) && is_better(old)) {
+            return Err(Refused::Duplicate);
+        }
+        for old in held.extract_if(.., |old| is_rival(old) || old.boot != peer.boot) {
             old.conn.close(
                 limits::close::DUPLICATE.into(),
                 b"replaced by a newer connection",
             );
-        } else if state.peers.len() >= self.limit {
-            return Err(Refused::TooMany);
         }
-        state.peers.insert(peer.node.clone(), peer);
+        held.push(peer.clone());
         drop(state);
-        self.changed.send_modify(|n| *n += 1);
+        self.touch();
         Ok(())
     }
 
     /// Removes a connection, unless a newer one has replaced it.
     pub fn remove(&self, peer: &Peer) {
         let mut state = self.lock();
-        if state
-            .peers
-            .get(&peer.node)
-            .is_some_and(|held| held.key == peer.key)
-        {
-            state.peers.remove(&peer.node);
-            drop(state);
-            self.changed.send_modify(|n| *n += 1);
+        if let Some(held) = state.peers.get_mut(&peer.node) {
+            held.retain(|held| held.key != peer.key);
+            if held.is_empty() {
+                state.peers.remove(&peer.node);
+            }
         }
+        drop(state);
+        self.touch();
     }
 
     /// Announces a change of a peer's state.

@@ -9,7 +9,7 @@ use std::{
 use bytes::Bytes;
 use longspan_proto::{
     control::{self, LinkReport},
-    ids::{Net, NodeId, RoomName},
+    ids::{NodeId, RoomName},
     wire::Role,
 };
 use longspan_topology::routes::Routes;
@@ -24,8 +24,9 @@ use crate::{
     directory::Directory,
     engine::Engine,
     forward::Input,
-    neighbours::attached,
-    peers::{Peer, Peers},
+    neighbours::{Protocol, attached},
+    peer::Peer,
+    peers::Peers,
     quic::endpoint::Endpoint,
     revocation::Revocations,
     room_log::RoomLog,
@@ -34,13 +35,17 @@ use crate::{
     tickets::{Request, Tickets},
 };
 
+/// Neighbours that a warning names.
+const MAX_NAMED: usize = 5;
+
 /// The state of one node.
 pub(crate) struct Shared {
-    /// As given, with the advertised addresses filled in.
     pub config: Config,
     pub endpoint: Endpoint,
     pub engine: Arc<Engine>,
     pub peers: Peers,
+    /// Held while the transport of a link is chosen, until the core knows.
+    pub choosing: Mutex<()>,
     pub served: Served,
     pub rooms: Arc<Rooms>,
     pub tickets: Tickets,
@@ -114,20 +119,21 @@ impl Shared {
         if let Err(why) = &permitted {
             metrics::counter!("longspan_rejected_total", "reason" => "ticket").increment(1);
             if !peer.is_refused.swap(true, Ordering::Relaxed) {
-                tracing::warn!(edge = %peer.node, address = %peer.conn.remote_address(), "access denied: {why}");
+                tracing::warn!(edge = %peer.node, address = %peer.shown_address(), "access denied: {why}");
             }
         }
         permitted
     }
 
     fn connected_relays(&self) -> Vec<Arc<Peer>> {
-        let mut relays = self.peers.all();
+        let mut relays = self.peers.neighbours();
         relays.retain(|peer| peer.role == Role::Relay);
         relays
     }
 
-    /// Records whether a neighbour could be reached.
-    pub fn set_reachable(&self, node: &NodeId, reachable: bool) {
+    /// Records whether a neighbour can be reached, after an attempt to connect or a change of a connection.
+    pub fn update_reachable(&self, node: &NodeId) {
+        let reachable = self.peers.get(node).is_some_and(|peer| peer.works());
         self.unreachable.send_if_modified(|set| match reachable {
             true => set.remove(node),
             false => set.insert(node.clone()),
@@ -145,13 +151,43 @@ impl Shared {
         )
     }
 
+    /// What an operator should know, although the node does its work.
+    pub fn warnings(&self) -> Vec<String> {
+        let is_blocked = |tcp: &Peer| {
+            let udp = self.peers.on(&tcp.node, &tcp.worker.net, Protocol::Udp);
+            tcp.worker.protocol == Protocol::Tcp
+                && !tcp.is_standby()
+                && !udp.is_some_and(|udp| udp.works())
+        };
+        // An edge without UDP says so itself.
+        let relays = self
+            .peers
+            .all()
+            .into_iter()
+            .filter(|peer| peer.role == Role::Relay);
+        let blocked = relays
+            .filter(|peer| is_blocked(peer))
+            .map(|peer| peer.node.to_string());
+        let blocked: Vec<String> = blocked.collect::<BTreeSet<_>>().into_iter().collect();
+        let udp = (!blocked.is_empty()).then(|| {
+            let (named, more) = blocked.split_at(blocked.len().min(MAX_NAMED));
+            let more = (!more.is_empty()).then(|| format!(" and {} more", more.len()));
+            format!(
+                "UDP is blocked to {}{}; using TCP, which delays media when packets are lost",
+                named.join(", "),
+                more.unwrap_or_default()
+            )
+        });
+        udp.into_iter().chain(self.control.warning()).collect()
+    }
+
     /// Counts the bytes that this node sends to a neighbour.
-    pub fn link_bytes(&self, to: &NodeId, class: &'static str) -> metrics::Counter {
+    pub fn link_bytes(&self, to: &Peer, class: &'static str) -> metrics::Counter {
         metrics::counter!(
             "longspan_link_bytes_total",
             "from" => self.config.node.to_string(),
-            "to" => to.to_string(),
-            "net" => Net::internet().to_string(),
+            "to" => to.node.to_string(),
+            "net" => to.worker.net.to_string(),
             "class" => class,
         )
     }

@@ -11,14 +11,14 @@ use std::{
 use longspan_command::{Failure, Outcome};
 use longspan_files::Readers;
 use longspan_proto::control::{RenewRequest, enrolment_client::EnrolmentClient};
+use longspan_relay::node::Handle;
 use longspan_relay::tls::{read_certificates, read_key};
 use rcgen::{CertificateParams, KeyPair};
 use rustls::pki_types::{CertificateDer, pem::PemObject};
-use tokio::time::{Instant, sleep};
-use tonic::transport::Identity;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    channel::{connect, why},
+    channel::{TIMEOUT, why},
     config,
 };
 
@@ -66,19 +66,8 @@ fn report(file: &Path, reread: Outcome) {
     }
 }
 
-/// The controllers' gRPC addresses.
-pub type Controllers = Box<dyn Fn() -> Vec<String> + Send + Sync>;
-
-/// Who renews a node's certificate.
-pub struct Renewal {
-    /// The node.
-    pub node: String,
-    /// The controllers' gRPC addresses, as they are known now.
-    pub controllers: Controllers,
-}
-
-/// Runs as long as the process.
-pub async fn keep(files: config::Tls, renewal: Option<Renewal>, reread: Arc<Reread>) {
+/// Runs as long as the process. `renewal`: the node whose controllers renew the certificate.
+pub async fn keep(files: config::Tls, renewal: Option<Handle>, reread: Arc<Reread>) {
     let mut known = contents(&files);
     // They may have changed since the start.
     if let Err(failure) = reread() {
@@ -133,28 +122,28 @@ fn remaining(files: &config::Tls) -> Duration {
 }
 
 /// Gets a new certificate for the same key and writes it over the old one.
-async fn renew(files: &config::Tls, renewal: &Renewal) -> Outcome {
+async fn renew(files: &config::Tls, node: &Handle) -> Outcome {
     let text = |pem: Vec<u8>| String::from_utf8_lossy(&pem).into_owned();
-    let ca = text(read_certificates("CA certificate", &files.ca).map_err(Failure::failed)?);
-    let cert = read_certificates("certificate", &files.cert).map_err(Failure::failed)?;
     let key = text(read_key(&files.key).map_err(Failure::failed)?);
     let pair = KeyPair::from_pem(&key).map_err(Failure::failed)?;
     let request = CertificateParams::new(Vec::new())
         .and_then(|params| params.serialize_request(&pair))
         .map_err(Failure::failed)?;
     let request = RenewRequest {
-        node: renewal.node.clone(),
+        node: node.id().to_string(),
         certificate_request: request.der().to_vec().into(),
     };
     let mut last = Failure::failed("no controller is available");
-    for url in &(renewal.controllers)() {
-        let identity = Identity::from_pem(&cert, &key);
+    for url in &node.controllers() {
         let asked = async {
-            let channel = connect(url, &ca, Some(identity)).await?;
+            let channel = node.connect_to_controller(url).await?;
             let reply = EnrolmentClient::new(channel).renew(request.clone()).await;
-            reply.map_err(|status| Failure::failed(format!("{url}: {}", why(&status))))
+            reply.map_err(|status| why(&status))
         };
-        match asked.await {
+        let answer = timeout(TIMEOUT, asked)
+            .await
+            .unwrap_or_else(|_| Err("timed out".to_owned()));
+        match answer.map_err(|why| Failure::failed(format!("{url}: {why}"))) {
             Ok(reply) => {
                 let pem = reply.into_inner().certificate;
                 return longspan_files::replace(&files.cert, pem.as_bytes(), Readers::Usual)

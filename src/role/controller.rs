@@ -56,7 +56,7 @@ pub async fn bind(config: config::Controller, shutdown: CancellationToken) -> Ou
         reload: Box::new(|_| Ok(())),
         certificate,
         public_certificate: None,
-        controllers: None,
+        node: None,
     })
 }
 

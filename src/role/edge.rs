@@ -95,7 +95,7 @@ pub async fn bind(
                 .map_err(Failure::failed)
         })),
         public_certificate: public.map(PublicTls::watched),
-        controllers: Some(Box::new(move || controllers.node().controllers())),
+        node: Some(controllers.node().clone()),
     })
 }
 

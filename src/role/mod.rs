@@ -23,6 +23,7 @@ use longspan_command::{
     signals::{Signal, Signals},
     text_file,
 };
+use longspan_relay::node::Handle;
 use longspan_task::essential;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
@@ -33,7 +34,7 @@ use crate::{
     log::{self, Filter},
 };
 
-use certificate::{Controllers, Renewal, Reread, Watched};
+use certificate::{Reread, Watched};
 pub use check::{check, check_values, has_device};
 
 /// The options of all roles.
@@ -75,8 +76,8 @@ pub struct BoundRole {
     pub certificate: Option<Reread>,
     /// The certificate that users see.
     pub public_certificate: Option<Watched>,
-    /// A node's controllers; None: it is one itself.
-    pub controllers: Option<Controllers>,
+    /// The forwarding node; None: it is a controller.
+    pub node: Option<Handle>,
 }
 
 /// Applies the keys that can change at runtime. After an error the old ones stay.
@@ -131,7 +132,7 @@ async fn serve(document: Document, options: &Options) -> Outcome {
     tracing::info!(%role, version = env!("CARGO_PKG_VERSION"), admin = %address, "started");
     let certificate: Option<Arc<Reread>> = bound.certificate.map(Arc::new);
     if let Some(reread) = &certificate
-        && let Some((files, renewal)) = tls_of(&document, bound.controllers)?
+        && let Some((files, renewal)) = tls_of(&document, bound.node)?
     {
         let keep = essential(
             "certificate renewal",
@@ -221,21 +222,17 @@ fn read_token(file: &Path) -> Outcome<String> {
         .map_err(|error| Failure::failed(format!("cannot use {}: {error}", file.display())))
 }
 
-/// The files of the process's certificate, and who renews it.
+/// The files of the process's certificate, and the node whose controllers renew it.
 fn tls_of(
     document: &Document,
-    controllers: Option<Controllers>,
-) -> Outcome<Option<(config::Tls, Option<Renewal>)>> {
+    node: Option<Handle>,
+) -> Outcome<Option<(config::Tls, Option<Handle>)>> {
     if document.role() == Role::Controller {
         let config: config::Controller = document.parse()?;
         return Ok(config.tls.map(|files| (files, None)));
     }
     let config: config::Relay = document.parse()?;
-    let controllers = controllers.filter(|_| config.tls.renew);
-    let renewal = controllers.map(|controllers| Renewal {
-        node: config.node.id.to_string(),
-        controllers,
-    });
+    let renewal = node.filter(|_| config.tls.renew);
     Ok(Some((config.tls, renewal)))
 }
 

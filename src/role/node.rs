@@ -7,7 +7,7 @@ use longspan_lab::{shim::Shim, world::LiveWorld};
 use longspan_proto::{ids::Zone, wire};
 use longspan_relay::{
     forward::CacheConfig,
-    node::{Config, Handle, Hooks},
+    node::{Config, Handle, Hooks, NetConfig},
     quic::transport::Transport,
     repair,
     tls::Identity,
@@ -93,6 +93,38 @@ pub fn convert(config: config::Relay, role: wire::Role, admin_url: String) -> Ou
     let threads = config.quic.threads.unwrap_or(defaults.threads as f64);
     check_range("quic.threads", threads, &THREADS)?;
     check_range("quic.deadline_ms", config.quic.deadline_ms, &DEADLINE_MS)?;
+    let uplink = |key: &str, mbps: Option<f64>| {
+        mbps.map(|mbps| check_range(key, mbps, &LINK_MBPS).map(|()| (mbps * 1e6) as u64))
+            .transpose()
+    };
+    let internet = NetConfig {
+        listen: config.quic.listen,
+        advertise: config.quic.advertise,
+        device: None,
+        uplink: uplink("quic.uplink_mbps", config.quic.uplink_mbps)?,
+        tcp: config.quic.tcp,
+    };
+    let nets = config.nets.into_iter().map(|(name, net)| {
+        let config::NetConfig {
+            listen,
+            advertise,
+            device,
+            capacity_mbps,
+            tcp,
+        } = net;
+        let uplink = uplink(&format!("nets.{name}.capacity_mbps"), capacity_mbps)?;
+        Ok((
+            name,
+            NetConfig {
+                listen,
+                advertise,
+                device,
+                uplink,
+                tcp,
+            },
+        ))
+    });
+    let nets = nets.collect::<Outcome<_>>()?;
     Ok(Config {
         repair: repair::Config {
             deadline: Duration::from_millis(config.quic.deadline_ms as u64),
@@ -104,12 +136,9 @@ pub fn convert(config: config::Relay, role: wire::Role, admin_url: String) -> Ou
         city,
         lat,
         lon,
-        advertise: config
-            .quic
-            .advertise
-            .iter()
-            .flat_map(|it| it.parse())
-            .collect(),
+        internet,
+        nets,
+        detect_address: config.quic.detect_address,
         admin_url,
         controllers: config.controller.urls,
         controller_tls: secure.then_some(tls),
@@ -125,7 +154,7 @@ pub fn convert(config: config::Relay, role: wire::Role, admin_url: String) -> Ou
 pub fn ready(node: Handle, warnings: Vec<String>) -> Ready {
     Arc::new(move || {
         node.ready()?;
-        Ok(warnings.iter().cloned().chain(node.warning()).collect())
+        Ok(warnings.iter().cloned().chain(node.warnings()).collect())
     })
 }
 

@@ -34,7 +34,7 @@ pub async fn bind(
             certificate.reload_certificate().map_err(Failure::failed)
         })),
         public_certificate: None,
-        controllers: Some(Box::new(move || controllers.controllers())),
+        node: Some(controllers),
     })
 }
 

@@ -113,6 +113,20 @@ impl Routes {
         paths
     }
 
+    /// The net of the first link of the best path that begins with these nodes, or with as many of them as possible.
+    pub fn first_net(&self, class: u8, nodes: &[NodeId]) -> Option<&Net> {
+        let by_destination = match class {
+            0 => &self.paths,
+            class => self.classes.get(&class)?,
+        };
+        (1..=nodes.len()).rev().find_map(|len| {
+            let mut paths = by_destination.get(&nodes[len - 1])?.iter();
+            let path =
+                paths.find(|path| path.hops.iter().map(|hop| &hop.node).eq(&nodes[..len]))?;
+            Some(&path.hops.first()?.net)
+        })
+    }
+
     /// The relays that an edge is attached to and to which the default class has a path, best
     /// first.
     pub fn entries<'a>(&'a self, edge: &NodeId) -> impl Iterator<Item = &'a NodeId> {

@@ -39,6 +39,8 @@ pub(super) struct Node {
     pub has_lease: bool,
     /// A heartbeat came since the lease was last renewed.
     pub renew_lease: bool,
+    /// When the lease was last renewed for a neighbour's report, without a session.
+    pub reported: Time,
     /// A call about the lease or the node's records is under way.
     pub pending_call: Option<CallId>,
     /// Records that may differ from the store's.
@@ -78,6 +80,7 @@ impl Node {
             caller: Caller::default(),
             has_lease: false,
             renew_lease: false,
+            reported: Time::ZERO,
             pending_call: None,
             dirty: BTreeSet::new(),
             table: TableState::default(),
@@ -295,6 +298,7 @@ impl State {
                 if self.lost_edges(&id) != lost {
                     self.directory_changed(now);
                 }
+                self.renew_reported(now, &id);
                 self.stop_waiting_for(now, &id);
             }
             NodeMessage::Ack(version) => node.table.acked = Some(version),
@@ -329,6 +333,28 @@ impl State {
                 self.traced(&id, trace, tracks);
             }
         }
+    }
+
+    /// Renews the leases of nodes without a session to which `reporter` has a link, and of the edges attached to them.
+    /// They have lost only the controllers, so their streams and routes stay.
+    fn renew_reported(&mut self, now: Now, reporter: &NodeId) {
+        let is_cut_off = |id: &&NodeId| self.nodes.get(*id).is_some_and(|n| n.conn.is_none());
+        let heard = self.nodes.get(reporter).into_iter().flat_map(|n| &n.hears);
+        let heard: BTreeSet<NodeId> = heard.filter(is_cut_off).cloned().collect();
+        if heard.is_empty() {
+            return;
+        }
+        let mut renewed = Vec::new();
+        for (id, node) in &mut self.nodes {
+            let is_reached =
+                heard.contains(id) || node.info.attached.iter().any(|it| heard.contains(it));
+            let is_due = now.time >= node.reported + self.limits.lease_ttl / 3;
+            if node.conn.is_none() && node.has_lease && is_reached && is_due {
+                (node.renew_lease, node.reported) = (true, now.time);
+                renewed.push(id.clone());
+            }
+        }
+        renewed.iter().for_each(|id| self.sync(id));
     }
 
     pub(super) fn nodes_in<'a>(&'a self, region: &'a Region) -> impl Iterator<Item = &'a Node> {

@@ -20,7 +20,8 @@ use super::view::LogId;
 const STATE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time limit for a relay of the placement group to say whether it leads, before the next one is
-/// asked: three of the longest round trips on Earth.
+/// asked: three of the longest round trips on Earth. A longer path, as over a satellite, gets three of
+/// its own, up to [`STATE_TIMEOUT`].
 const LEAD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Messages in a state, keys and history together: twice what a leader holds by default.
@@ -123,8 +124,10 @@ impl Leader {
             let first = call.recv().await?;
             Ok::<_, CallError>((call, first))
         };
-        let called = tokio::time::timeout(LEAD_TIMEOUT, call).await;
-        let (call, first) = match called.map_err(|_| LeaderError::Timeout(LEAD_TIMEOUT))? {
+        let round_trip = handle.round_trip(&leader.node).unwrap_or_default();
+        let limit = (3 * round_trip).clamp(LEAD_TIMEOUT, STATE_TIMEOUT);
+        let called = tokio::time::timeout(limit, call).await;
+        let (call, first) = match called.map_err(|_| LeaderError::Timeout(limit))? {
             Ok(called) => called,
             Err(CallError::Refused {
                 status: Status::Elsewhere,

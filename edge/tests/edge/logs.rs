@@ -89,7 +89,7 @@ impl Relay {
             .await
             .expect("it can start")
             .unwrap();
-        self.config.listen = node.handle().address();
+        self.config.internet.listen = node.handle().address();
         self.handle = Some(node.handle());
         runtime.spawn(node.run(CancellationToken::new()));
         self.runtime = Some(runtime);
@@ -300,7 +300,11 @@ impl Logs {
     fn send_directory_with(&self, change: impl FnOnce(&mut Directory)) {
         let mut directory = Directory::default();
         for relay in &self.relays {
-            let info = info(&relay.config.node, Role::Relay, relay.config.listen);
+            let info = info(
+                &relay.config.node,
+                Role::Relay,
+                relay.config.internet.listen,
+            );
             directory.nodes.insert(info.id.clone(), info);
         }
         for edge in &self.edges {
@@ -617,6 +621,7 @@ fn info(id: &NodeId, role: Role, address: SocketAddr) -> NodeInfo {
         lat: 0.0,
         lon: 0.0,
         quic: vec![address],
+        nets: Vec::new(),
         http_url: String::new(),
         rtmp_url: String::new(),
         admin_url: String::new(),

@@ -164,6 +164,7 @@ impl KnownNode {
             lat: 0.0,
             lon: 0.0,
             quic: self.quic.clone(),
+            nets: Vec::new(),
             http_url: String::new(),
             rtmp_url: String::new(),
             admin_url: String::new(),

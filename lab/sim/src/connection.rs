@@ -311,6 +311,8 @@ impl World {
             peer,
             node: name,
             role,
+            net: self.layout.links[link].net.clone(),
+            is_standby: false,
         };
         self.input(node, input);
         if let Some(before) = before {

@@ -4,7 +4,7 @@ use std::{collections::HashMap, time::Duration};
 
 use longspan_lab::{matrix::Matrix, wan::Profile};
 use longspan_proto::{
-    ids::{NodeId, Region, Zone},
+    ids::{Net, NodeId, Region, Zone},
     wire::Role,
 };
 
@@ -45,6 +45,8 @@ pub struct Link {
     pub delay: [Duration; 2],
     /// Loss, jitter and rate of each direction.
     pub profile: Profile,
+    /// Its net. Two nodes may have a link on each of several, if their tables are static.
+    pub net: Net,
 }
 
 /// The nodes, relays first, and their links.
@@ -174,6 +176,7 @@ impl Layout {
             b,
             delay,
             profile,
+            net: Net::internet(),
         });
         self.links.len() - 1
     }

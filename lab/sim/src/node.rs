@@ -224,7 +224,7 @@ impl World {
         if state.boot == boot
             && let Some(core) = &state.core
         {
-            state.backups = core.backups();
+            state.backups = core.backups(state.clock.local_time(self.now));
             let peers: Vec<_> = state.peers.values().copied().collect();
             for (id, side) in peers {
                 let Some(conn) = self.conns[id as usize].as_deref_mut() else {

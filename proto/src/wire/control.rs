@@ -158,6 +158,50 @@ pub struct Stalled {
     pub id: u64,
 }
 
+/// The state of the direction from the sender of this message to its receiver. Rates are in bit/s.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct LinkStatus {
+    /// Its condition.
+    pub condition: LinkCondition,
+    /// TCP on the same net carries much more, so tracks should use that.
+    pub uses_fallback: bool,
+    /// Packet loss of the last 60 s, in millionths.
+    pub loss_ppm: u32,
+    /// The estimated capacity; 0 if no bottleneck was found.
+    pub estimate: u64,
+    /// The bitrate of tracks that it can carry, by the estimate and the configuration; 0 if there is no narrow limit.
+    pub limit: u64,
+    /// The bitrate of the tracks that are subscribed over it; 0 without a limit.
+    pub demand: u64,
+}
+
+/// The condition of a link.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[repr(u8)]
+pub enum LinkCondition {
+    /// None of the others.
+    #[default]
+    Ok = 0,
+    /// It loses packets at any rate.
+    Lossy = 1,
+    /// It cannot carry its load, or could not and has not passed a test since.
+    Congested = 2,
+    /// The same because of a rate limit that drops packets without a queue, or that spares TCP.
+    Policed = 3,
+}
+
+impl LinkCondition {
+    /// For reports and metrics.
+    pub fn as_str(self) -> &'static str {
+        ["ok", "lossy", "congested", "policed"][self as usize]
+    }
+
+    /// Whether new tracks avoid the link.
+    pub fn is_overloaded(self) -> bool {
+        matches!(self, LinkCondition::Congested | LinkCondition::Policed)
+    }
+}
+
 /// Frames of a group were dropped deliberately. (A reset stream may have lost its header.)
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupDropped {
@@ -188,6 +232,8 @@ pub enum Message {
     Budget(Budget),
     /// [`Stalled`]
     Stalled(Stalled),
+    /// [`LinkStatus`]
+    LinkStatus(LinkStatus),
     /// [`GroupDropped`]
     GroupDropped(GroupDropped),
     /// The sender will close the connection soon. The receiver should use other neighbours.
@@ -221,6 +267,11 @@ const GO_AWAY: u64 = 7;
 const BUDGET: u64 = IGNORABLE;
 /// Older nodes ignore it.
 const STALLED: u64 = IGNORABLE + 1;
+/// Sent only to nodes with [`FEATURE_LINK_STATUS`].
+const LINK_STATUS: u64 = IGNORABLE + 2;
+
+/// The bit in a hello's features by which a node announces that it reads [`LinkStatus`].
+pub const FEATURE_LINK_STATUS: u64 = 1 << 1;
 
 impl Message {
     /// Appends the length, the type and the body.
@@ -290,6 +341,14 @@ impl Message {
             Message::Stalled(m) => {
                 out.varint(STALLED);
                 out.varint(m.id);
+            }
+            Message::LinkStatus(m) => {
+                out.varint(LINK_STATUS);
+                out.put_u8(m.condition as u8);
+                out.put_u8(m.uses_fallback.into());
+                for value in [m.loss_ppm.into(), m.estimate, m.limit, m.demand] {
+                    out.varint(value);
+                }
             }
             Message::GroupDropped(m) => {
                 out.varint(GROUP_DROPPED);
@@ -368,6 +427,19 @@ impl Message {
             }),
             STALLED => Message::Stalled(Stalled {
                 id: r.varint("subscription")?,
+            }),
+            LINK_STATUS => Message::LinkStatus(LinkStatus {
+                condition: match r.u8("link condition")? {
+                    1 => LinkCondition::Lossy,
+                    2 => LinkCondition::Congested,
+                    3 => LinkCondition::Policed,
+                    _ => LinkCondition::Ok,
+                },
+                uses_fallback: r.u8("link flags")? & 1 != 0,
+                loss_ppm: r.varint_up_to("loss", 1_000_000)? as u32,
+                estimate: r.varint("estimate")?,
+                limit: r.varint("limit")?,
+                demand: r.varint("demand")?,
             }),
             value if value >= IGNORABLE => return Ok(None),
             value => return Err(Error::unknown("message type", value)),

@@ -25,6 +25,13 @@ const PING: u64 = 5;
 const REPORT: u64 = 6;
 const COPY: u64 = 7;
 
+/// A datagram that only tests the link's capacity: type 8, and zeros. The receiver ignores it.
+pub static PADDING: [u8; 1_400] = {
+    let mut bytes = [0; 1_400];
+    bytes[0] = 8;
+    bytes
+};
+
 /// How many different parity symbols a block of so many records has.
 pub fn parity_symbols(records: u16) -> u16 {
     records + 64
@@ -76,6 +83,8 @@ pub struct Report {
     pub floor: u64,
     /// How many different symbols of each block.
     pub counts: Vec<u16>,
+    /// Skipped serial numbers that arrived later.
+    pub late: u64,
 }
 
 /// A record that other relays pass on to the far end of its connection.
@@ -121,6 +130,7 @@ impl Datagram {
                     copies,
                     floor,
                     ref counts,
+                    late,
                 } = *report;
                 for value in [
                     REPORT,
@@ -134,6 +144,9 @@ impl Datagram {
                     out.varint(value);
                 }
                 counts.iter().for_each(|count| out.varint((*count).into()));
+                if late > 0 {
+                    out.varint(late);
+                }
             }
             Datagram::Copy(copy) => {
                 out.varint(COPY);
@@ -172,6 +185,10 @@ impl Datagram {
                 counts: (0..r.varint_up_to("blocks", MAX_BLOCKS)?)
                     .map(|_| Ok(r.varint_up_to("symbols", MAX_RECORDS.into())? as u16))
                     .collect::<Result<_, Error>>()?,
+                late: match r.remaining() {
+                    0 => 0,
+                    _ => r.varint("late")?,
+                },
             }),
             COPY => Datagram::Copy(RecordCopy {
                 from: r.name("sender")?,
@@ -251,6 +268,7 @@ mod tests {
             copies: 0,
             floor: 7,
             counts: vec![30, 0, 100],
+            late: 0,
         };
         let copy = RecordCopy {
             from: NodeId::new("hk").unwrap(),

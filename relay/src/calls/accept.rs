@@ -2,11 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use longspan_proto::wire::{
     MAX_PATH, Writer,
     call::{CALL_STREAM, MAX_OPEN, MessageReader, Open, Reply, Status},
     peek_varint, ticket,
+    tunnel::{TUNNEL_STREAM, Tunnel},
 };
 use quinn::{ReadError, RecvStream, SendStream, WriteError};
 use tokio_util::task::TaskTracker;
@@ -16,7 +17,8 @@ use super::{
     dial::{open_stream, reachable, sender},
 };
 use crate::{
-    peers::Peer,
+    control,
+    peer::Peer,
     quic::{
         allowance::{Allowance, Counted},
         limits::{CALLS_AT_FIRST, stream},
@@ -56,20 +58,30 @@ async fn handle(
 ) {
     let mut recv = Receiver::new(recv, peer.repair.clone(), 0);
     let opening = tokio::time::timeout(OPENING_TIMEOUT, read_opening(&mut recv));
-    let (open, reader) = match opening.await {
-        Ok(Ok(opening)) => opening,
-        Ok(Err(code)) => {
-            metrics::counter!("longspan_rejected_total", "reason" => "call").increment(1);
-            let _ = send.reset(code.into());
-            recv.stop(code);
-            return;
-        }
-        Err(_) => {
-            let _ = send.reset(stream::MALFORMED.into());
-            recv.stop(stream::MALFORMED);
-            return;
-        }
+    let refused = match opening.await {
+        Ok(Ok((CALL_STREAM, body, reader))) => match Open::decode(body) {
+            Ok(open) => return serve(shared, peer, open, (send, recv, reader), counted).await,
+            Err(_) => stream::MALFORMED,
+        },
+        Ok(Ok((_, body, _))) => match Tunnel::decode(body) {
+            Ok(tunnel) => return control::serve_tunnel(shared, peer, tunnel, send, recv).await,
+            Err(_) => stream::MALFORMED,
+        },
+        Ok(Err(code)) => code,
+        Err(_) => stream::MALFORMED,
     };
+    metrics::counter!("longspan_rejected_total", "reason" => "call").increment(1);
+    let _ = send.reset(refused.into());
+    recv.stop(refused);
+}
+
+async fn serve(
+    shared: &Shared,
+    peer: &Arc<Peer>,
+    open: Open,
+    (send, recv, reader): (SendStream, Receiver, MessageReader),
+    counted: Arc<Counted>,
+) {
     let send = sender(send, peer, open.verb);
     if let Err((status, message)) = check(shared, peer, &open) {
         return refuse(send, status, message).await;
@@ -90,7 +102,7 @@ async fn handle(
 }
 
 /// Reads the stream's type and the opening. Error: the code to reset the stream with.
-async fn read_opening(recv: &mut Receiver) -> Result<(Open, MessageReader), u32> {
+async fn read_opening(recv: &mut Receiver) -> Result<(u64, Bytes, MessageReader), u32> {
     let mut front = BytesMut::new();
     let (kind, len) = loop {
         if let Some(kind) = peek_varint(&front) {
@@ -101,17 +113,14 @@ async fn read_opening(recv: &mut Receiver) -> Result<(Open, MessageReader), u32>
             _ => return Err(stream::MALFORMED),
         }
     };
-    if kind != CALL_STREAM {
+    if kind != CALL_STREAM && kind != TUNNEL_STREAM {
         return Err(stream::UNKNOWN);
     }
     let mut reader = MessageReader::new("opening", MAX_OPEN);
     reader.push(&front[len..]);
     loop {
         match reader.poll() {
-            Ok(Some(body)) => {
-                let open = Open::decode(body).map_err(|_| stream::MALFORMED)?;
-                return Ok((open, reader));
-            }
+            Ok(Some(body)) => return Ok((kind, body, reader)),
             Ok(None) => {}
             Err(_) => return Err(stream::MALFORMED),
         }

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use crate::{
     engine::Clock,
-    peers::Peer,
+    peer::Peer,
     quic::{
         allowance::Counted,
         limits::stream,

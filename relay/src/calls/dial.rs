@@ -5,14 +5,18 @@ use std::{sync::Arc, time::Duration};
 use bytes::BytesMut;
 use longspan_proto::{
     ids::NodeId,
-    wire::call::{Open, Status, Verb},
+    wire::{
+        Priority,
+        call::{Open, Status, Verb},
+    },
 };
 use longspan_topology::link::LinkState;
 use quinn::SendStream;
 
 use super::call::{Call, CallError, Ends, FirstLink};
 use crate::{
-    peers::Peer,
+    forward::urgency,
+    peer::Peer,
     quic::protected::{Receiver, Sender},
     shared::Shared,
 };
@@ -108,7 +112,13 @@ pub(super) async fn open_stream(peer: &Peer, open: &Open) -> Result<(Sender, Rec
     Ok((send, Receiver::new(recv, peer.repair.clone(), 0)))
 }
 
-/// Only members' messages are worth sending twice: other calls are short, or carry a whole room.
+/// Calls come before video, except for the move of a room. Only members' messages are worth sending twice: other calls are short, or carry a whole room.
 pub(super) fn sender(stream: SendStream, peer: &Peer, verb: Verb) -> Sender {
+    let priority = match verb {
+        Verb::Move => 0,
+        Verb::State => urgency(Priority::State, 0),
+        _ => urgency(Priority::Realtime, 0),
+    };
+    let _ = stream.set_priority(priority);
     Sender::new(stream, (verb == Verb::Publish).then(|| peer.repair.clone()))
 }

@@ -1,74 +1,99 @@
-//! The share of lost bytes, and whether it is higher than usual.
+//! The random loss of a link, which does not depend on the sending rate, and the detection of more than that.
 
-/// Bytes of one sample. In a smaller one a burst of a few packets would be a large share.
-const SAMPLE: u64 = 120_000;
-/// The weight of a new sample in the usual loss.
-const GAIN: f64 = 1.0 / 8.0;
-/// Loss is excessive above this share and above twice the usual one. Below it a sender that retransmits still makes
-/// progress; the worst link of the matrix loses 40 % in its worst hour.
-const EXCESS: f64 = 0.25;
-/// No link loses so much by itself. Without this bound two senders take what the other one causes for usual, and both
-/// send ever more.
-pub(super) const NEVER_USUAL: f64 = 0.6;
-/// Less than this is next to nothing; the profile `internet` loses 0.3 %.
-const RARE: f64 = 0.02;
-/// Excessive samples in a row that count. A single one may be a short interruption.
-const IN_A_ROW: u32 = 2;
+use super::samples::Sample;
 
-/// The current sample, and the results of earlier ones.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Loss {
-    delivered: u64,
-    lost: u64,
-    usual: f64,
-    excessive: u32,
+/// Packets over which the share is averaged.
+const HORIZON: f64 = 3_000.0;
+/// No path that is worth using loses more by itself; the worst hours across a border have 40 %.
+const MAX_SHARE: f64 = 0.5;
+/// More loss than this behind a bottleneck is measured again at a lower rate: a policer lets a first burst through.
+const DOUBTFUL: f64 = 0.2;
+/// Losses in bursts of 4 packets vary 2 · 4 − 1 times as much as independent ones.
+const BURST_VARIANCE: f64 = 7.0;
+
+#[derive(Debug, Default)]
+pub(super) struct RandomLoss {
+    lost: f64,
+    packets: f64,
+    /// Packets lost beyond what chance explains (Page's cumulative sum).
+    excess: f64,
+    /// Lost and all packets since `excess` was last 0. They count as random loss only when it is 0 again.
+    doubtful: (f64, f64),
+    /// The same of the last rise.
+    under_test: (f64, f64),
 }
 
-impl Loss {
-    pub fn delivered(&mut self, bytes: u64) {
-        self.delivered += bytes;
+impl RandomLoss {
+    pub fn share(&self) -> f64 {
+        (self.lost / self.packets.max(1.0)).min(MAX_SHARE)
     }
 
-    pub fn lost(&mut self, bytes: u64) {
-        self.lost += bytes;
+    /// The lost packets that the share rests on.
+    pub fn evidence(&self) -> f64 {
+        self.lost
     }
 
-    /// The share lost in a complete sample; a new one begins then.
-    pub fn sample(&mut self) -> Option<f64> {
-        let all = self.delivered + self.lost;
-        if all < SAMPLE {
+    /// Takes a sample of ordinary traffic. Returns whether the loss has risen. With loss in bursts of 4 packets the
+    /// bounds give about one false alarm an hour on a link with one lesson.
+    pub fn watch(&mut self, sample: &Sample) -> bool {
+        let (share, lost) = (self.share(), sample.loss * sample.packets);
+        self.excess =
+            (self.excess + lost - sample.packets * (0.04 + 1.6 * share).min(0.65)).max(0.0);
+        self.doubtful = (self.doubtful.0 + lost, self.doubtful.1 + sample.packets);
+        if self.excess == 0.0 {
+            let (lost, packets) = std::mem::take(&mut self.doubtful);
+            self.add(lost, packets);
+        }
+        let has_risen = self.excess > 18.0 + 120.0 * share;
+        if has_risen {
+            (self.excess, self.under_test) = (0.0, std::mem::take(&mut self.doubtful));
+        }
+        has_risen
+    }
+
+    /// The losses that are in doubt were those of an outage.
+    pub fn forget_rise(&mut self) {
+        (self.excess, self.doubtful, self.under_test) = Default::default();
+    }
+
+    /// A test has told whether the rise was random.
+    pub fn settle(&mut self, is_random: bool) {
+        let (lost, packets) = std::mem::take(&mut self.under_test);
+        if is_random {
+            self.add(lost, packets);
+        }
+    }
+
+    /// Whether a single sample has probably lost more than chance explains.
+    pub fn is_exceeded_by(&self, sample: &Sample) -> bool {
+        let share = self.share();
+        let deviation = (BURST_VARIANCE * share * (1.0 - share) / sample.packets.max(1.0)).sqrt();
+        sample.loss > share + 1.5 * deviation + 0.03
+    }
+
+    /// Takes a sample that lost packets and one that was sent below its delivery rate. Returns the share that the first lost
+    /// at random; `None`: the second may have been too fast as well. `is_unpaced`: earlier losses may have been those of a bottleneck.
+    pub fn compare(&mut self, high: &Sample, low: &Sample, is_unpaced: bool) -> Option<f64> {
+        let weight = 1.0 / high.packets.max(1.0) + 1.0 / low.packets.max(1.0);
+        let deviation = (BURST_VARIANCE * low.loss * (1.0 - low.loss) * weight).sqrt();
+        let depends_on_rate = high.loss > low.loss + 2.5 * deviation + 0.03;
+        if depends_on_rate && low.loss > DOUBTFUL && self.is_exceeded_by(low) {
             return None;
         }
-        let share = self.lost as f64 / all as f64;
-        (self.delivered, self.lost) = (0, 0);
-        if share > (2.0 * self.usual + EXCESS).min(NEVER_USUAL) {
-            self.excessive += 1;
-        } else {
-            self.excessive = 0;
-            self.usual += (share - self.usual) * GAIN;
+        if depends_on_rate && is_unpaced || self.is_exceeded_by(low) {
+            *self = RandomLoss::default();
         }
-        Some(share)
+        self.add(low.loss * low.packets, low.packets);
+        if depends_on_rate {
+            return Some(self.share().min(high.loss));
+        }
+        self.add(high.loss * high.packets, high.packets);
+        Some(high.loss)
     }
 
-    /// Whether the usual loss is next to nothing.
-    pub fn is_rare(&self) -> bool {
-        self.usual < RARE
-    }
-
-    /// Whether the last samples were excessive.
-    pub fn is_excessive(&self) -> bool {
-        self.excessive >= IN_A_ROW
-    }
-
-    /// Takes the present loss for the usual one.
-    pub fn accept(&mut self, share: f64) {
-        self.usual = share;
-        self.excessive = 0;
-    }
-
-    /// Discards the current sample.
-    pub fn forget(&mut self) {
-        (self.delivered, self.lost) = (0, 0);
-        self.excessive = 0;
+    fn add(&mut self, lost: f64, packets: f64) {
+        let kept = (HORIZON / (self.packets + packets).max(1.0)).min(1.0);
+        self.lost = (self.lost + lost) * kept;
+        self.packets = (self.packets + packets) * kept;
     }
 }

@@ -7,7 +7,7 @@ use longspan_proto::{
         ClaimRequest, HeldStream, ReleaseRequest, StreamKeyReply, StreamKeyRequest,
         nodes_client::NodesClient,
     },
-    ids::{Generation, RoomName, Stream},
+    ids::{Generation, NodeId, RoomName, Stream},
 };
 use longspan_topology::routes::Version;
 use parking_lot::{Mutex, MutexGuard};
@@ -44,6 +44,8 @@ pub(crate) struct Client {
     /// The version of the last table that this process took from a controller. A table read from disk does not
     /// count: after a store was created anew its versions may be lower.
     pub(super) table_version: watch::Sender<Option<Version>>,
+    /// The neighbour that the last connection led through.
+    via: Mutex<Option<NodeId>>,
     /// The streams this node has claimed and not released; each controller gets them.
     claimed: Mutex<BTreeMap<(RoomName, Stream), HeldStream>>,
 }
@@ -57,6 +59,7 @@ impl Client {
             current: watch::Sender::new(None),
             error: watch::Sender::new("no controller has been contacted yet".into()),
             table_version: watch::Sender::new(None),
+            via: Mutex::default(),
             claimed: Mutex::default(),
         })
     }
@@ -74,6 +77,34 @@ impl Client {
         match self.current.borrow().is_some() {
             true => Ok(()),
             false => Err(self.error.borrow().clone()),
+        }
+    }
+
+    pub(super) fn via(&self) -> Option<NodeId> {
+        self.via.lock().clone()
+    }
+
+    pub(super) fn set_via(&self, via: Option<NodeId>) {
+        match (std::mem::replace(&mut *self.via.lock(), via.clone()), via) {
+            (None, Some(via)) => {
+                tracing::warn!(%via, "no direct connection to a controller; using the mesh")
+            }
+            (Some(_), None) => tracing::info!("connected to a controller directly again"),
+            _ => {}
+        }
+    }
+
+    /// What an operator should know of the session.
+    pub fn warning(&self) -> Option<String> {
+        match (self.state(), self.via()) {
+            _ if self.controllers.is_empty() => None,
+            (Err(why), _) => Some(format!(
+                "no controller is reachable; running streams continue, new ones cannot start: {why}"
+            )),
+            (Ok(()), Some(via)) => Some(format!(
+                "no direct connection to a controller; connected through {via}"
+            )),
+            (Ok(()), None) => None,
         }
     }
 

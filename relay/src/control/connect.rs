@@ -1,6 +1,6 @@
 //! TCP, TLS and HTTP/2 to the controllers.
 
-use std::{io, pin::Pin, time::Duration};
+use std::{io, time::Duration};
 
 use hyper_util::rt::TokioIo;
 use longspan_tls::explain;
@@ -15,8 +15,8 @@ use crate::{
     tls::Identity,
 };
 
-/// A controller that does not accept a connection within this counts as not reached.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// A controller that does not accept a connection within this counts as not reached. TCP and TLS take two round trips.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The controllers in the order of the operator's list.
 pub(crate) struct Controllers {
@@ -70,21 +70,45 @@ impl Controllers {
         self.urls.iter().chain(told).cloned().collect()
     }
 
-    /// Connects to the controller at this position, modulo the list's length. Returns its URL, too.
-    pub fn listed(&self, position: usize) -> (String, Connecting) {
-        let urls = self.all();
-        let url = urls[position % urls.len()].clone();
-        match self.endpoint(&url) {
-            Ok(endpoint) => (url, self.connect(endpoint)),
-            Err(why) => (url, Box::pin(async { Err(why) })),
-        }
+    /// The URL at this position, modulo the list's length.
+    pub fn listed(&self, position: usize) -> String {
+        let mut urls = self.all();
+        urls.swap_remove(position % urls.len())
     }
 
-    /// Connects to a controller that another one named as the leader, with the same certificates. It need not be on
-    /// the operator's list.
-    pub fn named(&self, url: &str) -> Result<(String, Connecting), String> {
-        let endpoint = self.endpoint(url)?;
-        Ok((url.to_owned(), self.connect(endpoint)))
+    /// Connects directly. The controller need not be on the operator's list.
+    pub async fn connect(&self, url: &str) -> Result<Channel, String> {
+        let wrap = self.wrap.clone();
+        let connector = service_fn(move |uri: Uri| {
+            let wrap = wrap.clone();
+            async move { dial(&uri, wrap).await.map(TokioIo::new) }
+        });
+        let connected = self.endpoint(url)?.connect_with_connector(connector).await;
+        connected.map_err(|error| explain(&error))
+    }
+
+    /// Connects over a byte stream that leads to the controller.
+    pub async fn connect_over(
+        &self,
+        url: &str,
+        stream: impl Io + 'static,
+    ) -> Result<Channel, String> {
+        let mut stream = Some(TokioIo::new(stream));
+        let connector = service_fn(move |_: Uri| {
+            std::future::ready(
+                stream
+                    .take()
+                    .ok_or_else(|| io::Error::other("the tunnel is closed")),
+            )
+        });
+        let connected = self.endpoint(url)?.connect_with_connector(connector).await;
+        connected.map_err(|error| explain(&error))
+    }
+
+    /// A TCP connection to a controller, for another node.
+    pub async fn dial(&self, url: &str) -> io::Result<Box<dyn Io>> {
+        let uri: Uri = url.parse().map_err(io::Error::other)?;
+        tokio::time::timeout(CONNECT_TIMEOUT, dial(&uri, self.wrap.clone())).await?
     }
 
     fn endpoint(&self, url: &str) -> Result<Endpoint, String> {
@@ -96,21 +120,7 @@ impl Controllers {
         });
         endpoint(url, tls)
     }
-
-    fn connect(&self, endpoint: Endpoint) -> Connecting {
-        let wrap = self.wrap.clone();
-        Box::pin(async move {
-            let connector = service_fn(move |uri: Uri| dial(uri, wrap.clone()));
-            endpoint
-                .connect_with_connector(connector)
-                .await
-                .map_err(|error| explain(&error))
-        })
-    }
 }
-
-/// A connection that is being made; else why it was not.
-pub(crate) type Connecting = Pin<Box<dyn Future<Output = Result<Channel, String>> + Send>>;
 
 fn endpoint(url: &str, tls: Option<ClientTlsConfig>) -> Result<Endpoint, String> {
     let uri: Uri = url.parse().map_err(|e| format!("{e}"))?;
@@ -138,11 +148,11 @@ pub(super) fn host_and_port(uri: &Uri) -> (&str, u16) {
     (host, port)
 }
 
-async fn dial(uri: Uri, wrap: Option<WrapStream>) -> io::Result<TokioIo<Box<dyn Io>>> {
-    let stream = TcpStream::connect(host_and_port(&uri)).await?;
+async fn dial(uri: &Uri, wrap: Option<WrapStream>) -> io::Result<Box<dyn Io>> {
+    let stream = TcpStream::connect(host_and_port(uri)).await?;
     stream.set_nodelay(true)?;
-    Ok(TokioIo::new(match wrap {
+    Ok(match wrap {
         Some(wrap) => wrap(stream),
         None => Box::new(stream),
-    }))
+    })
 }

@@ -3,7 +3,7 @@
 //!
 //! * `client`: claims and releases streams over the session; `session`: what else crosses it.
 //! * [`rotation`]: which controller is asked next, and when; `connect`: connections to it; `takeover`: replaces a
-//!   silent one.
+//!   silent one; `tunnel`: leads through the mesh where there is no direct one.
 //! * `own_address`: where others reach this node, if its configuration does not say it.
 //! * `last_good`: the table and the directory on disk; `status`: what the node reports of itself.
 
@@ -15,15 +15,16 @@ pub mod rotation;
 mod session;
 mod status;
 mod takeover;
+mod tunnel;
 
 use std::sync::Arc;
-
-use tonic::transport::Channel;
 
 use crate::{quic, shared::Shared};
 pub(crate) use own_address::NoAddress;
 use rotation::Rotation;
 use takeover::AnswerTimeout;
+use tunnel::Connection;
+pub(crate) use tunnel::{connect, serve as serve_tunnel};
 
 /// Keeps a session with one of the controllers. Returns only if there are none.
 pub(crate) async fn run(shared: Arc<Shared>) {
@@ -37,13 +38,10 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let mut is_known_lost = false;
     loop {
         let leader = rotation.take_leader();
-        let (url, connecting) = match leader.map(|url| client.controllers.named(&url)) {
-            Some(Ok(named)) => named,
-            _ => client.controllers.listed(rotation.next_listed()),
-        };
-        let ended = match connecting.await {
-            Ok(channel) => {
-                hold_session(&shared, &url, channel, &mut lease, &mut answer_timeout).await
+        let url = leader.unwrap_or_else(|| client.controllers.listed(rotation.next_listed()));
+        let ended = match connect(&shared, &url).await {
+            Ok(connection) => {
+                hold_session(&shared, &url, connection, &mut lease, &mut answer_timeout).await
             }
             Err(why) => session::Ended {
                 was_welcomed: false,
@@ -71,31 +69,38 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// Holds a session with one controller. When its connection falls silent, a new one takes the session over.
+/// Holds a session with one controller. It moves to a new connection when its own falls silent, or is a tunnel and a direct
+/// one works again. When the node's addresses change, it joins again with the new ones.
 async fn hold_session(
     shared: &Arc<Shared>,
     url: &str,
-    mut channel: Channel,
+    mut connection: Connection,
     lease: &mut i64,
     answer_timeout: &mut AnswerTimeout,
 ) -> session::Ended {
     let client = &shared.control;
     let mut was_welcomed = false;
     loop {
-        let replaced =
-            takeover::replacement(&client.controllers, url, channel.clone(), answer_timeout);
-        channel = tokio::select! {
-            ended = session::hold(shared, channel, lease) => return session::Ended {
+        let Connection { channel, via } = connection.clone();
+        client.set_via(via.clone());
+        let addresses = client.own_address.advertised(shared).await;
+        let replaced = takeover::replacement(shared, url, channel.clone(), answer_timeout);
+        connection = tokio::select! {
+            ended = session::hold(shared, channel, addresses.clone(), lease) => return session::Ended {
                 was_welcomed: ended.was_welcomed || was_welcomed,
                 ..ended
             },
-            replacement = replaced => replacement,
+            replacement = replaced => {
+                metrics::counter!("longspan_control_reconnects_total").increment(1);
+                tracing::info!(
+                    controller = url,
+                    "controller connection is unresponsive; moving the session to a new connection"
+                );
+                replacement
+            }
+            direct = takeover::direct(&client.controllers, url), if via.is_some() => direct,
+            () = client.own_address.changed(shared, &addresses) => connection,
         };
         was_welcomed |= client.current.send_replace(None).is_some();
-        metrics::counter!("longspan_control_reconnects_total").increment(1);
-        tracing::info!(
-            controller = url,
-            "controller connection is unresponsive; moving the session to a new connection"
-        );
     }
 }

@@ -1,19 +1,25 @@
-//! Where others reach a node that listens on all addresses of its machine: at the one from which it reaches its
-//! controllers.
+//! The addresses that a node advertises. Host names stay names, and are also resolved for nodes that know no names. A node
+//! that listens on all addresses of its machine advertises the one from which it reaches its controllers.
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     time::Duration,
 };
 
+use longspan_proto::ids::Net;
 use tokio::{net::lookup_host, sync::watch, time::timeout};
 use tonic::transport::Uri;
 
 use super::connect::host_and_port;
-use crate::config::Config;
+use crate::{config::Config, directory::NetInfo, quic::resolve, shared::Shared};
 
 /// A resolver that does not answer must not keep the node from starting.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How often the addresses are checked for a change.
+const CHECK_INTERVAL: Duration = Duration::from_secs(15);
+/// Addresses that a controller accepts for one net.
+const MAX_ADDRESSES: usize = 16;
 
 /// Why a node has no address for others.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,47 +43,117 @@ impl std::fmt::Display for NoAddress {
     }
 }
 
-/// The address that others are told. It is looked for again at each session, as the network of a machine may change.
-pub(crate) struct OwnAddress(watch::Sender<Result<Vec<SocketAddr>, NoAddress>>);
+/// Where others reach a node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Advertised {
+    /// On `internet`, resolved.
+    pub quic: Vec<SocketAddr>,
+    pub nets: Vec<NetInfo>,
+}
+
+/// The addresses on `internet` that are not configured.
+pub(crate) struct OwnAddress {
+    /// The local one towards the controllers.
+    found: watch::Sender<Result<Option<SocketAddr>, NoAddress>>,
+    /// The one that a controller has seen.
+    seen: watch::Sender<Option<IpAddr>>,
+}
 
 impl OwnAddress {
     pub fn new() -> OwnAddress {
-        OwnAddress(watch::Sender::new(Ok(Vec::new())))
+        OwnAddress {
+            found: watch::Sender::new(Ok(None)),
+            seen: watch::Sender::new(None),
+        }
     }
 
     /// Why others cannot reach this node, if it is so.
     pub fn check(&self) -> Result<(), NoAddress> {
-        self.0.borrow().as_ref().map(drop).map_err(Clone::clone)
+        self.found.borrow().clone().map(drop)
     }
 
-    /// The addresses for a node that listens at `bound`: those of its configuration, else what is found.
+    /// A controller has seen this node at an address; empty: it does not say.
+    pub(super) fn set_seen(&self, address: &str) {
+        if let Some(ip) = address.parse().ok().filter(|ip| is_for_others(*ip)) {
+            self.seen
+                .send_if_modified(|seen| seen.replace(ip) != Some(ip));
+        }
+    }
+
+    /// Looks for the address of a node that listens at `bound`; `None`: it needs none.
     pub async fn find(
         &self,
         config: &Config,
         bound: SocketAddr,
-    ) -> Result<Vec<SocketAddr>, NoAddress> {
+    ) -> Result<Option<SocketAddr>, NoAddress> {
+        let is_known = !config.internet.advertise.is_empty() || !bound.ip().is_unspecified();
         // Without controllers nobody is told.
-        if !config.advertise.is_empty() || config.controllers.is_empty() {
-            return Ok(config.advertise.clone());
+        if is_known || config.controllers.is_empty() {
+            return Ok(None);
         }
-        let found = search(&config.controllers, bound).await;
-        let found = found.map(|address| vec![address]);
-        let is_new = self.0.send_if_modified(|known| {
+        let found = search(&config.controllers, bound).await.map(Some);
+        let is_new = self.found.send_if_modified(|known| {
             // An address stays while the controllers cannot be looked up.
-            let is_kept = found.is_err() && known.as_ref().is_ok_and(|known| !known.is_empty());
+            let is_kept = found.is_err() && known.as_ref().is_ok_and(Option::is_some);
             let is_new = *known != found && !is_kept;
             if is_new {
                 known.clone_from(&found);
             }
             is_new
         });
-        if let (true, Ok(found)) = (is_new, &found) {
+        if let (true, Ok(Some(address))) = (is_new, &found) {
             tracing::info!(
-                address = %found[0],
+                %address,
                 "advertising the address that is used to reach the controllers; set quic.advertise to override it"
             );
         }
-        self.0.borrow().clone()
+        self.found.borrow().clone()
+    }
+
+    pub(super) async fn advertised(&self, shared: &Shared) -> Advertised {
+        let bound = shared.endpoint.address();
+        let found = self.find(&shared.config, bound).await.ok().flatten();
+        let seen = self
+            .seen
+            .borrow()
+            .map(|ip| SocketAddr::new(ip, bound.port()));
+        let nets = shared.endpoint.ports.iter().map(|port| {
+            let (mut addresses, listen) = (port.config.advertise.clone(), port.config.listen);
+            if addresses.is_empty() && !listen.ip().is_unspecified() {
+                addresses.push(listen.to_string());
+            }
+            if port.net == Net::internet() {
+                for detected in [found, seen].iter().flatten().map(ToString::to_string) {
+                    addresses.retain(|other| *other != detected);
+                    addresses.insert(0, detected);
+                }
+            }
+            addresses.truncate(MAX_ADDRESSES);
+            NetInfo {
+                net: port.net.clone(),
+                addresses,
+                tcp: port.config.tcp,
+            }
+        });
+        let nets: Vec<NetInfo> = nets.collect();
+        let any = SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0));
+        let mut quic = resolve(&nets[0].addresses, any).await.unwrap_or_default();
+        quic.truncate(MAX_ADDRESSES);
+        Advertised { quic, nets }
+    }
+
+    /// Waits until the addresses differ from these.
+    pub(super) async fn changed(&self, shared: &Shared, announced: &Advertised) {
+        let mut seen = self.seen.subscribe();
+        loop {
+            let _ = timeout(CHECK_INTERVAL, seen.changed()).await;
+            let now = self.advertised(shared).await;
+            // A resolver may fail for a while, or rotate its answers.
+            let is_new = |address| !announced.quic.contains(address);
+            if now.nets != announced.nets || now.quic.iter().any(is_new) {
+                return tracing::info!(addresses = ?now.quic, "the node's address has changed; announcing it");
+            }
+        }
     }
 }
 

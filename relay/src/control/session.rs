@@ -26,6 +26,7 @@ use tonic::{Code, transport::Channel};
 
 use super::{
     client,
+    own_address::Advertised,
     rotation::{WELCOME_TIMEOUT, heartbeat_interval},
     status,
 };
@@ -112,9 +113,14 @@ struct Session<'a> {
 }
 
 /// Holds a session until it breaks. `lease` is the node's; the next session goes on with it.
-pub(super) async fn hold(shared: &Arc<Shared>, channel: Channel, lease: &mut i64) -> Ended {
+pub(super) async fn hold(
+    shared: &Arc<Shared>,
+    channel: Channel,
+    addresses: Advertised,
+    lease: &mut i64,
+) -> Ended {
     let mut was_welcomed = false;
-    let error = match run(shared, channel, lease, &mut was_welcomed).await {
+    let error = match run(shared, channel, addresses, lease, &mut was_welcomed).await {
         Ok(()) => "the controller closed the session".into(),
         Err(error) => error,
     };
@@ -129,6 +135,7 @@ pub(super) async fn hold(shared: &Arc<Shared>, channel: Channel, lease: &mut i64
 async fn run(
     shared: &Arc<Shared>,
     channel: Channel,
+    addresses: Advertised,
     lease: &mut i64,
     was_welcomed: &mut bool,
 ) -> Result<(), SessionError> {
@@ -143,10 +150,9 @@ async fn run(
         attached: None,
         status: None,
     };
-    let own_address = &shared.control.own_address;
-    let found = own_address.find(&shared.config, shared.endpoint.address);
     let node = NodeInfo {
-        quic: found.await.unwrap_or_default(),
+        quic: addresses.quic,
+        nets: addresses.nets,
         attached: match shared.config.role {
             Role::Edge => shared.attached(),
             _ => Vec::new(),
@@ -187,6 +193,10 @@ async fn run(
     *was_welcomed = true;
     shared.name_in_use.send_replace(false);
     *lease = welcome.session;
+    // Through a tunnel the controller sees a relay.
+    if shared.config.detect_address && shared.control.via().is_none() {
+        shared.control.own_address.set_seen(&welcome.address);
+    }
     tracing::info!(session = welcome.session, "controller session established");
     shared.control.current.send_replace(Some(client::Session {
         client,

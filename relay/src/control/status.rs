@@ -13,7 +13,7 @@ const MAX_TRACED: usize = 1_024;
 /// The node's load now.
 pub(super) fn status(shared: &Shared) -> NodeStatus {
     let stats = shared.engine.view(|core| core.stats());
-    let peers = shared.peers.all();
+    let peers = shared.peers.neighbours();
     let room_log = shared.room_log.get();
     let of = room_log.map_or_else(Default::default, |log| log.status());
     let certificate = &shared.endpoint.certificate;
@@ -28,7 +28,7 @@ pub(super) fn status(shared: &Shared) -> NodeStatus {
         policies: of.policies,
         certificate_ends: certificate.ends().as_secs(),
         certificate_late: certificate.late().as_secs(),
-        warnings: Vec::new(),
+        warnings: shared.warnings(),
     }
 }
 

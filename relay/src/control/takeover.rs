@@ -6,7 +6,7 @@
 //! answer is late it opens new connections, and the first one that answers takes the session over. If the controller
 //! itself is busy or gone, none answers, and the old connection stays.
 
-use std::{future::pending, pin::pin, time::Duration};
+use std::{future::pending, pin::pin, sync::Arc, time::Duration};
 
 use longspan_proto::control::{PingRequest, nodes_client::NodesClient};
 use tokio::{
@@ -15,7 +15,11 @@ use tokio::{
 };
 use tonic::{Code, transport::Channel};
 
-use super::connect::Controllers;
+use super::{
+    connect::Controllers,
+    tunnel::{Connection, connect},
+};
+use crate::shared::Shared;
 
 /// The pause between an answer and the next ping.
 const PING_PAUSE: Duration = Duration::from_millis(500);
@@ -23,6 +27,8 @@ const PING_PAUSE: Duration = Duration::from_millis(500);
 const CONNECT_INTERVAL: Duration = Duration::from_millis(250);
 /// Attempts to connect that run at once.
 const CONNECTING: usize = 4;
+/// How often a node whose session leads through the mesh tries a direct connection.
+const DIRECT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long an answer may take before it is late: TCP's rule for its retransmission timeout (RFC 6298 §2), applied to
 /// pings.
@@ -76,11 +82,11 @@ impl AnswerTimeout {
 
 /// Waits until `channel` is silent and a new connection to the controller at `url` answers; returns that one.
 pub(super) async fn replacement(
-    controllers: &Controllers,
+    shared: &Arc<Shared>,
     url: &str,
     channel: Channel,
     answer_timeout: &mut AnswerTimeout,
-) -> Channel {
+) -> Connection {
     loop {
         let sent = Instant::now();
         let mut answer = pin!(ping(channel.clone()));
@@ -93,7 +99,7 @@ pub(super) async fn replacement(
                     true => sent.elapsed(),
                     false => pending().await,
                 },
-                first = first_that_answers(controllers, url) => {
+                first = first_that_answers(shared, url) => {
                     answer_timeout.taken_over();
                     return first;
                 }
@@ -104,22 +110,33 @@ pub(super) async fn replacement(
     }
 }
 
-async fn first_that_answers(controllers: &Controllers, url: &str) -> Channel {
+/// Waits until a direct connection answers.
+pub(super) async fn direct(controllers: &Controllers, url: &str) -> Connection {
+    loop {
+        sleep(DIRECT_INTERVAL).await;
+        if let Ok(channel) = controllers.connect(url).await
+            && ping(channel.clone()).await
+        {
+            return Connection { channel, via: None };
+        }
+    }
+}
+
+async fn first_that_answers(shared: &Arc<Shared>, url: &str) -> Connection {
     let mut attempts = JoinSet::new();
     let mut ticks = interval(CONNECT_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             _ = ticks.tick(), if attempts.len() < CONNECTING => {
-                // The URL was connected to before, so it is valid.
-                let Ok((_, connecting)) = controllers.named(url) else { pending().await };
+                let (shared, url) = (shared.clone(), url.to_owned());
                 attempts.spawn(async move {
-                    let channel = connecting.await.ok()?;
-                    ping(channel.clone()).await.then_some(channel)
+                    let connection = connect(&shared, &url).await.ok()?;
+                    ping(connection.channel.clone()).await.then_some(connection)
                 });
             }
-            Some(attempt) = attempts.join_next() => if let Ok(Some(channel)) = attempt {
-                return channel;
+            Some(attempt) = attempts.join_next() => if let Ok(Some(connection)) = attempt {
+                return connection;
             },
         }
     }

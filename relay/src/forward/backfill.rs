@@ -55,8 +55,9 @@ impl Forwarder {
         }
         let mut path = active.chain.clone();
         path.reverse();
+        let path = (active.peer, &path[..]);
         // Without a budget, as it is old by nature.
-        if let Some(mut upstream) = self.subscribe_to(now, key, &path, start, 0, Vec::new()) {
+        if let Some(mut upstream) = self.subscribe_to(now, key, path, start, 0, Vec::new()) {
             // The upstream is known to work, so its answer has more time than usual.
             upstream.deadline = Some(now + BACKFILL_FOR);
             self.change_requests(key, |requests| requests.push(upstream, Purpose::Backfill));

@@ -28,7 +28,7 @@ const MEASURED_US: u64 = 1_000_000;
 #[derive(Debug)]
 pub(super) struct Held {
     pub(super) frame: Frame,
-    arrived: Time,
+    pub(super) arrived: Time,
     age_us: u64,
 }
 

@@ -4,6 +4,7 @@ use longspan_proto::{ids::NodeId, time::Time, wire::Role};
 
 use super::{
     Forwarder,
+    connections::fits,
     peer::Peer,
     receiver::To,
     selection::{Candidate, Selection},
@@ -17,7 +18,7 @@ impl Forwarder {
         Selection {
             now,
             upstreams: &track.upstreams,
-            candidates: self.candidates(track),
+            candidates: self.candidates(now, track),
             max_nodes: self.max_nodes(track),
             is_unhealthy: peer.is_some_and(Peer::avoided),
             has_receivers: !track.receivers.attached.is_empty(),
@@ -26,7 +27,7 @@ impl Forwarder {
     }
 
     /// The paths to a track's origin that begin at a connected neighbour, the best first.
-    pub(super) fn candidates(&self, track: &Track) -> Vec<Candidate> {
+    pub(super) fn candidates(&self, now: Time, track: &Track) -> Vec<Candidate> {
         let origin = &track.request.origin;
         let table = self.table_paths(track);
         // The path in the subscription comes first until it has failed, unless the track has receivers already.
@@ -42,19 +43,20 @@ impl Forwarder {
         let crossed = self.crossed(track);
         let paths = paths.filter(|path| self.is_allowed(&crossed, path));
         paths
-            .filter_map(|path| self.candidate(track, &table, path))
+            .filter_map(|path| self.candidate(now, track, &table, path))
             .collect()
     }
 
     /// None if the path does not begin at a neighbour that forwards.
     fn candidate(
         &self,
+        now: Time,
         track: &Track,
         table: &[(u64, Vec<NodeId>)],
         path: Vec<NodeId>,
     ) -> Option<Candidate> {
         let neighbour = path.first()?;
-        let peer = self.reachable(neighbour)?;
+        let (key, peer) = self.connection(now, track, &path)?;
         if peer.role != Role::Relay && path.len() > 1 {
             return None;
         }
@@ -67,10 +69,12 @@ impl Forwarder {
                 .iter()
                 .find(|(_, known)| *known == path)
                 .map(|(cost_us, _)| *cost_us),
+            peer: key,
             extra_us: peer.extra_us,
             holder_us: rtt.map(|rtt| rtt.as_micros() as u64 / 2),
             is_unhealthy: peer.avoided(),
-            is_full: !self.routes.is_open(&self.config.node, &path),
+            is_full: !self.routes.is_open(&self.config.node, &path) || !fits(track, key, peer),
+            is_cordoned: self.is_cordoned(peer),
             is_downstream: !track.is_confirmed() && self.serves(track, neighbour),
             path,
         })

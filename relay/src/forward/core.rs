@@ -1,7 +1,9 @@
 //! The core's interface and state. Its other modules:
 //!
-//! * `downstream`: subscriptions of peers to this node; `local`: those of its own consumers, and what it publishes.
-//! * `selection`: which neighbour a track is requested from; `candidates` collects the input for that.
+//! * `downstream`: subscriptions of peers to this node; `admission`: whether their links have room; `local`: subscriptions
+//!   of its own consumers, and what it publishes.
+//! * `selection`: which neighbour a track is requested from; `candidates` collects the input for that;
+//!   `connections`: over which net.
 //! * `search`: requests tracks; `subscriptions`: handles the answers; `upstreams`: the state of both for each track.
 //! * `migration`: moves tracks to a better upstream; `load_shedding`: away from full links.
 //! * `link_events`, `stalled`, `path_reversal`: failover.
@@ -17,7 +19,7 @@ use std::{
 use longspan_proto::{
     ids::{NodeId, TrackId},
     time::Time,
-    wire::{EndReason, Message, Role},
+    wire::{EndReason, Message},
 };
 use longspan_topology::routes::Routes;
 
@@ -41,7 +43,7 @@ pub struct Forwarder {
     /// Counters only; `stats` adds the gauges.
     pub(super) stats: Stats,
     pub(super) peers: Numbered<PeerKey, Peer>,
-    /// Connections by node, the newest last: after a link has recovered there may be two for a while.
+    /// Connections by node, the newest last: one for each net and transport, and for a while those that were replaced.
     pub(super) by_node: HashMap<NodeId, Vec<PeerKey>>,
     pub(super) tracks: Slab<Track>,
     pub(super) by_id: HashMap<TrackId, track::Key>,
@@ -111,7 +113,16 @@ impl Forwarder {
     /// Handles an event.
     pub fn handle(&mut self, now: Time, input: Input) {
         match input {
-            Input::PeerUp { peer, node, role } => self.peer_up(now, peer, node, role),
+            Input::PeerUp {
+                peer,
+                node,
+                role,
+                net,
+                is_standby,
+            } => {
+                self.peer_up(now, peer, Peer::new(node, role, net, is_standby));
+            }
+            Input::Standby { peer, is_standby } => self.set_standby(now, peer, is_standby),
             Input::PeerDown { peer } => self.peer_down(now, peer),
             Input::Control { peer, message } => self.control(now, peer, message),
             Input::GroupOpened {
@@ -143,11 +154,7 @@ impl Forwarder {
                 peer,
                 sent_bps,
                 capacity_bps,
-            } => {
-                if let Some(peer) = self.peers.get_mut(&peer) {
-                    peer.load.measure(sent_bps, capacity_bps);
-                }
-            }
+            } => self.load_measured(now, peer, sent_bps, capacity_bps),
             Input::Publish { track } => self.publish(now, track),
             Input::PublishGroup {
                 track,
@@ -213,7 +220,7 @@ impl Forwarder {
             subscriptions: self.receivers.len(),
             cache_bytes: self.cache_bytes,
             cache_groups: self.cache_groups,
-            peers: self.peers.len(),
+            peers: self.by_node.len(),
             moves: self.moves,
             rescues: self.rescues,
             ..self.stats.clone()
@@ -222,7 +229,7 @@ impl Forwarder {
 
     /// Whether a neighbour gets a track from here. Those that cannot be reached, or will close themselves, do not count.
     pub fn is_serving(&self) -> bool {
-        let mut staying = self.peers.values().filter(|peer| !peer.avoided());
+        let mut staying = self.peers.values().filter(|peer| !peer.is_failing());
         staying.any(|peer| !peer.serving.is_empty())
     }
 
@@ -256,6 +263,7 @@ impl Forwarder {
             Message::Unsubscribe(unsubscribe) => self.unsubscribe(now, peer, unsubscribe.id),
             Message::Budget(budget) => self.budget(peer, &budget),
             Message::Stalled(stalled) => self.upstream_stalled(now, peer, stalled.id),
+            Message::LinkStatus(status) => self.link_status(now, peer, status),
             Message::GroupDropped(dropped) => self.group_dropped(now, peer, &dropped),
             Message::GoAway { .. } => {
                 if let Some(entry) = self.peers.get_mut(&peer) {
@@ -269,13 +277,13 @@ impl Forwarder {
         }
     }
 
-    fn peer_up(&mut self, now: Time, peer: PeerKey, node: NodeId, role: Role) {
-        if node == self.config.node || self.peers.contains_key(&peer) {
+    fn peer_up(&mut self, now: Time, key: PeerKey, peer: Peer) {
+        if peer.node == self.config.node || self.peers.contains_key(&key) {
             self.stats.ignored += 1;
             return;
         }
-        self.by_node.entry(node.clone()).or_default().push(peer);
-        self.peers.insert(peer, Peer::new(node, role));
+        self.by_node.entry(peer.node.clone()).or_default().push(key);
+        self.peers.insert(key, peer);
         self.paths_changed(now);
     }
 

@@ -16,10 +16,6 @@ use super::{
     upstreams::Purpose,
 };
 
-/// A link that carries more than this share of its capacity takes no subscription, even if there is no other path. The rest
-/// is for varying rates and retransmissions. Route tables avoid a link from 80 % on.
-const FULL_SHARE: f64 = 0.95;
-
 /// A refusal: the reason, and the same as text.
 type Refusal = (EndReason, String);
 
@@ -71,20 +67,7 @@ impl Forwarder {
             return Err((EndReason::Limit, message));
         }
         let known = self.by_id.get(&subscribe.track).copied();
-        let rate = self.added_rate(known, &peer.node, subscribe.rate);
-        let sent = peer.load.with(rate.unwrap_or(0));
-        if let (Some(_), Some(capacity)) = (rate, peer.load.capacity())
-            && sent as f64 > capacity as f64 * FULL_SHARE
-        {
-            let mbps = |bps: u64| bps as f64 / 1e6;
-            let message = format!(
-                "the link from {me} to {} would be at {:.1} of {:.1} Mbit/s",
-                peer.node,
-                mbps(sent),
-                mbps(capacity)
-            );
-            return Err((EndReason::OverCapacity, message));
-        }
+        let admitted = self.admission(key, subscribe)?;
         let terms = self.terms(&subscribe.ticket)?;
         let twice = path.iter().find(|node| crossed.contains(node));
         let back = [&me]
@@ -153,7 +136,8 @@ impl Forwarder {
         if let Some(peer) = self.peers.get_mut(&key) {
             peer.serving.insert(subscribe.id, receiver);
             if let Some(receiver) = self.receivers.get_mut(receiver) {
-                receiver.promise = peer.load.promise(rate.unwrap_or(0));
+                receiver.promise = peer.load.promise(admitted.rate);
+                receiver.is_provisional = admitted.is_provisional;
             }
         }
         if let Some(track) = self.tracks.get_mut(track) {
@@ -185,16 +169,6 @@ impl Forwarder {
             _ => self.admit(now, track, receiver),
         }
         Ok(())
-    }
-
-    /// The rate in bit/s that a subscription adds to the link to a node: measured if the track is cached, else as announced.
-    /// None if the node gets the track already, and fetches what it lacks or changes its path: a full link is no reason to
-    /// refuse that.
-    fn added_rate(&self, known: Option<track::Key>, node: &NodeId, said: u64) -> Option<u64> {
-        let Some(track) = known.and_then(|known| self.tracks.get(known)) else {
-            return Some(said);
-        };
-        (!self.serves(track, node)).then(|| track.cache.rate().unwrap_or(said))
     }
 
     /// A ticket's terms, if they let this node carry the track.

@@ -18,22 +18,6 @@ use super::{
 };
 
 impl Forwarder {
-    /// The newest connection to a node that is not down.
-    pub(super) fn peer_of(&self, node: &NodeId) -> Option<PeerKey> {
-        self.reachable_peer(node).map(|(key, _)| key)
-    }
-
-    /// The neighbour at the other end of that.
-    pub(super) fn reachable(&self, node: &NodeId) -> Option<&Peer> {
-        self.reachable_peer(node).map(|(_, peer)| peer)
-    }
-
-    fn reachable_peer(&self, node: &NodeId) -> Option<(PeerKey, &Peer)> {
-        let connections = self.by_node.get(node)?.iter().rev();
-        let mut peers = connections.filter_map(|key| Some((*key, self.peers.get(key)?)));
-        peers.find(|(_, peer)| peer.life != LinkState::Down)
-    }
-
     pub(super) fn link_event(&mut self, now: Time, peer: PeerKey, event: Event) {
         let Some(entry) = self.peers.get_mut(&peer) else {
             self.stats.ignored += 1;
@@ -43,7 +27,11 @@ impl Forwarder {
         match event {
             Event::Up => {
                 entry.life = LinkState::Up;
-                entry.failover_cause = entry.leaving.then_some((FailoverCause::Leaving, now));
+                let cause = match entry.leaving {
+                    true => Some(FailoverCause::Leaving),
+                    false => entry.is_standby.then_some(FailoverCause::Degraded),
+                };
+                entry.failover_cause = cause.map(|cause| (cause, now));
                 self.peer_recovered(now, peer);
                 if before == LinkState::Down {
                     self.paths_changed(now);
@@ -121,7 +109,7 @@ impl Forwarder {
     }
 
     /// A suspected peer has recovered: the tracks that still come from there stay.
-    fn peer_recovered(&mut self, now: Time, peer: PeerKey) {
+    pub(super) fn peer_recovered(&mut self, now: Time, peer: PeerKey) {
         let asked = self.peers.get(&peer).map(|p| p.asked.values().copied());
         let tracks: BTreeSet<_> = asked.into_iter().flatten().collect();
         for key in tracks {
@@ -242,7 +230,7 @@ impl Forwarder {
     }
 
     /// The neighbours that tracks would move to if theirs failed. Their links are probed more often.
-    pub fn backups(&self) -> BTreeSet<NodeId> {
+    pub fn backups(&self, now: Time) -> BTreeSet<NodeId> {
         // Many tracks, few pairs of an origin and a neighbour.
         let mut pairs: BTreeMap<(&NodeId, &NodeId), &Track> = BTreeMap::new();
         for (_, track) in self.tracks.iter() {
@@ -252,7 +240,7 @@ impl Forwarder {
             }
         }
         let backup = |((_, active), track): ((&NodeId, &NodeId), &Track)| {
-            let mut others = self.candidates(track);
+            let mut others = self.candidates(now, track);
             others.retain(|candidate| candidate.neighbour() != active);
             let best = others
                 .into_iter()

@@ -1,9 +1,15 @@
 //! The load of the link to a peer: the measured rate, and the expected rate of subscriptions that no measurement shows
 //! yet. When a relay dies, hundreds of tracks are subscribed between two measurements.
 
+use longspan_proto::time::Time;
+
 /// Rates are in bit/s.
 #[derive(Debug, Default)]
 pub(super) struct Load {
+    /// The bitrate of audio and messages.
+    pub(super) without_video: u64,
+    /// From when video that waits is dropped up to the next key frame; none: the link carries its tracks.
+    pub(super) thinned_from: Option<Time>,
     sent: u64,
     capacity: u64,
     /// Subscribed since the last measurement.

@@ -16,16 +16,18 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use longspan_proto::{
-    ids::{NodeId, TrackId},
+    ids::{Net, NodeId, TrackId},
     wire::{EndReason, Frame, GroupHeader, Message, Priority, Role, Start, fragment::GroupId},
 };
 use longspan_topology::{link, routes::Routes};
 use rustc_hash::FxBuildHasher;
 
+mod admission;
 mod backfill;
 mod cache;
 mod candidates;
 mod config;
+mod connections;
 mod core;
 mod downstream;
 mod failover;
@@ -83,6 +85,17 @@ pub enum Input {
         node: NodeId,
         /// Its role.
         role: Role,
+        /// The net of the connection. A neighbour may have several connections.
+        net: Net,
+        /// See [`Input::Standby`].
+        is_standby: bool,
+    },
+    /// Whether the net's other transport replaces a connection. Tracks leave a standby, and none is requested over it.
+    Standby {
+        /// The connection.
+        peer: PeerKey,
+        /// Whether it is replaced.
+        is_standby: bool,
     },
     /// The connection is gone.
     PeerDown {
@@ -157,7 +170,7 @@ pub enum Input {
         extra_us: u64,
     },
 
-    /// The measured load of the link to a peer. A link at its capacity takes no new subscription.
+    /// The measured load of the link to a peer. A link at its capacity takes no further video.
     Load {
         /// The peer.
         peer: PeerKey,

@@ -37,7 +37,7 @@ impl Forwarder {
             && track.deadlines.finishing.is_none()
             && !track.receivers.is_empty()
             && upstreams.chain.contains(asker)
-            && self.candidates(track).iter().any(|candidate| {
+            && self.candidates(now, track).iter().any(|candidate| {
                 !candidate.is_unhealthy
                     && !candidate.path.contains(asker)
                     && *candidate.neighbour() != active.node

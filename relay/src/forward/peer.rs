@@ -6,9 +6,9 @@ use std::{
 };
 
 use longspan_proto::{
-    ids::NodeId,
+    ids::{Net, NodeId},
     time::Time,
-    wire::{Priority, Role},
+    wire::{LinkStatus, Priority, Role},
 };
 use longspan_topology::link::LinkState;
 
@@ -32,6 +32,11 @@ pub(super) struct Incoming {
 pub(super) struct Peer {
     pub(super) node: NodeId,
     pub(super) role: Role,
+    pub(super) net: Net,
+    /// The net's other transport is in use.
+    pub(super) is_standby: bool,
+    /// The direction from the peer, as it has reported it.
+    pub(super) incoming_status: LinkStatus,
     pub(super) rtt: Option<Duration>,
     /// The link's state, by its prober.
     pub(super) life: LinkState,
@@ -60,10 +65,13 @@ pub(super) struct Peer {
 }
 
 impl Peer {
-    pub(super) fn new(node: NodeId, role: Role) -> Peer {
+    pub(super) fn new(node: NodeId, role: Role, net: Net, is_standby: bool) -> Peer {
         Peer {
             node,
             role,
+            net,
+            is_standby,
+            incoming_status: LinkStatus::default(),
             rtt: None,
             life: LinkState::Up,
             failover_cause: None,
@@ -83,6 +91,11 @@ impl Peer {
 
     /// Whether new tracks avoid it and present ones leave it.
     pub(super) fn avoided(&self) -> bool {
+        self.is_failing() || self.is_standby
+    }
+
+    /// Whether it is suspected, down, or will close.
+    pub(super) fn is_failing(&self) -> bool {
         self.life != LinkState::Up || self.leaving
     }
 
@@ -105,8 +118,8 @@ impl Peer {
         !std::mem::replace(&mut self.ready_signalled, true)
     }
 
-    /// Removes the next receiver to serve, with the priority of its queue.
-    pub(super) fn dequeue(&mut self) -> Option<(receiver::Key, Priority)> {
+    /// Removes the next receiver to serve down to the priority `lowest`, with the priority of its queue.
+    pub(super) fn dequeue(&mut self, lowest: Priority) -> Option<(receiver::Key, Priority)> {
         const CLASSES: [Priority; 4] = [
             Priority::Realtime,
             Priority::State,
@@ -115,6 +128,7 @@ impl Peer {
         ];
         CLASSES
             .into_iter()
+            .take_while(|class| *class <= lowest)
             .find_map(|class| Some((self.queues[class as usize].pop_front()?, class)))
     }
 

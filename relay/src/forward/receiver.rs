@@ -103,8 +103,17 @@ pub(super) struct Dropped {
     pub(super) group: u64,
     pub(super) from_frame: u64,
     pub(super) stream: Option<StreamKey>,
-    /// It is older than the receiver's budget. Otherwise it did not arrive here completely.
-    pub(super) stale: bool,
+    pub(super) reason: DropReason,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum DropReason {
+    /// It is older than the receiver's budget.
+    Stale,
+    /// It has waited for a link that cannot carry its tracks.
+    Congested,
+    /// It did not arrive here completely, or was evicted.
+    Missing,
 }
 
 #[derive(Debug)]
@@ -122,6 +131,8 @@ pub(super) struct Receiver {
     pub(super) queued: Queued,
     /// Its expected rate on the link to its peer.
     pub(super) promise: Promise,
+    /// Its link was full, so it ends if its track is video.
+    pub(super) is_provisional: bool,
     /// What was sent before this node subscribed may still be fetched for it.
     fill: bool,
     /// Its first position, once known.
@@ -157,6 +168,7 @@ impl Receiver {
             confirmed: false,
             queued: Queued::default(),
             promise: Promise::default(),
+            is_provisional: false,
             fill: true,
             begin: None,
             live_from: Position::default(),
@@ -359,12 +371,14 @@ impl Receiver {
         Some(self.class(self.begin?, group))
     }
 
-    /// The next thing to send, if there is anything. `stream` gives the number of a new stream.
+    /// The next thing to send, if there is anything. `stream` gives the number of a new stream. `max_wait`: how long
+    /// video other than key frames may have waited here.
     pub(super) fn step(
         &mut self,
         now: Time,
         cache: &Cache,
         open_sends: usize,
+        max_wait: Option<Duration>,
         stream: impl FnOnce() -> StreamKey,
     ) -> Option<Step> {
         let group = self.pick(cache, open_sends)?;
@@ -385,19 +399,26 @@ impl Receiver {
                     && (newer || !(replay || held.frame.flags.replay))
             })
         });
+        let is_congested = held.zip(max_wait).is_some_and(|(held, max_wait)| {
+            held.frame.priority == Priority::VideoDelta
+                && self.budget.is_some()
+                && now.saturating_since(held.arrived) > max_wait
+        });
         let class = self.class(begin, group);
         let cursor = self.cursor_mut(group, next);
-        let dropped = |cursor: &Cursor, stale| {
-            Step::Drop(Dropped {
+        let reason = match held {
+            _ if stale => Some(DropReason::Stale),
+            _ if is_congested => Some(DropReason::Congested),
+            None if group.state == State::Broken => Some(DropReason::Missing),
+            _ => None,
+        };
+        if let Some(reason) = reason {
+            let step = Step::Drop(Dropped {
                 group: group.number,
                 from_frame: next,
                 stream: cursor.stream,
-                stale,
-            })
-        };
-        let broken = held.is_none() && group.state == State::Broken;
-        if stale || broken {
-            let step = dropped(cursor, stale);
+                reason,
+            });
             cursor.done = true;
             if cursor.stream.take().is_some() {
                 self.open -= 1;
@@ -494,7 +515,7 @@ impl Receiver {
             group: group.number,
             from_frame,
             stream,
-            stale: false,
+            reason: DropReason::Missing,
         })
     }
 

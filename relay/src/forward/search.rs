@@ -13,7 +13,7 @@ use longspan_proto::{
 };
 
 use super::{
-    Forwarder,
+    Forwarder, PeerKey,
     receiver::To,
     track::{self, Track},
     upstreams::{Purpose, Requests, Upstream},
@@ -79,7 +79,11 @@ impl Forwarder {
             Purpose::Recover | Purpose::Backfill => Vec::new(),
         };
         let (start, budget_ms) = (self.start_of(track), track.request.budget_ms);
-        let Some(upstream) = self.subscribe_to(now, key, &path, start, budget_ms, crossed) else {
+        let Some((peer, _)) = self.connection(now, track, &path) else {
+            return false;
+        };
+        let Some(upstream) = self.subscribe_to(now, key, (peer, &path), start, budget_ms, crossed)
+        else {
             return false;
         };
         self.change_requests(key, |requests| requests.push(upstream, purpose));
@@ -131,15 +135,14 @@ impl Forwarder {
         &mut self,
         now: Time,
         key: track::Key,
-        path: &[NodeId],
+        (peer, path): (PeerKey, &[NodeId]),
         start: Start,
         budget_ms: u32,
         mut crossed: Vec<NodeId>,
     ) -> Option<Upstream> {
         let (node, rest) = path.split_first()?;
-        let peer = self.peer_of(node)?;
         let track = self.tracks.get(key)?;
-        let (expected, longest) = self.round_trip(track, path);
+        let (expected, longest) = self.round_trip(track, peer, path);
         let entry = self.peers.get_mut(&peer)?;
         let sub = entry.next_sub;
         entry.next_sub += 1;
@@ -151,7 +154,7 @@ impl Forwarder {
             path: rest.to_vec(),
             crossed,
             start,
-            rate: track.cache.rate().unwrap_or(track.request.rate),
+            rate: track.rate(),
             budget_ms,
             ticket: track.request.ticket.clone(),
         };
@@ -179,9 +182,9 @@ impl Forwarder {
     /// The expected and the longest time until an answer. For a neighbour that is the origin, both are its round trip.
     /// Otherwise the route table's costs count, which are no less than delays. The neighbour may take another path than the
     /// requested one, so the longest path sets the limit.
-    fn round_trip(&self, track: &Track, path: &[NodeId]) -> (Duration, Duration) {
+    fn round_trip(&self, track: &Track, peer: PeerKey, path: &[NodeId]) -> (Duration, Duration) {
         let assumed = self.config.rtt;
-        let peer = path.first().and_then(|next| self.reachable(next));
+        let peer = self.peers.get(&peer);
         let measured = peer.and_then(|peer| peer.rtt).unwrap_or(assumed);
         if path.len() == 1 {
             return (measured, measured);
@@ -210,7 +213,13 @@ impl Forwarder {
         let searched = now.saturating_since(search.since.unwrap_or(now));
         search.rounds += 1;
         track.upstreams.refused.clear();
-        let over = searched >= self.config.retry_for;
+        // A viewer can fall back to less, so it learns of a full link early.
+        let patience = if reason == EndReason::OverCapacity {
+            self.config.retry_for / 5
+        } else {
+            self.config.retry_for
+        };
+        let over = searched >= patience;
         let message = format!(
             "{}: no path to {} is available",
             track.id, track.request.origin

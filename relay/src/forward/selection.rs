@@ -10,7 +10,7 @@ use longspan_proto::{ids::NodeId, time::Time};
 use longspan_topology::hysteresis;
 
 use super::{
-    FailoverCause,
+    FailoverCause, PeerKey,
     upstreams::{Upstream, Upstreams},
 };
 
@@ -20,13 +20,15 @@ pub(super) const SILENT_FOR: Duration = Duration::from_millis(500);
 
 /// If another path costs so much less, in µs, the present one counts as failed, and a track leaves it within the hold time.
 /// Several times what bursts of loss and jitter add to a sound link.
-const FAILING_US: u64 = 50_000;
+pub(super) const FAILING_US: u64 = 50_000;
 
 /// A path along which a track may come.
 #[derive(Debug)]
 pub(super) struct Candidate {
     /// A connected neighbour first, the track's origin last.
     pub(super) path: Vec<NodeId>,
+    /// The best connection to the neighbour.
+    pub(super) peer: PeerKey,
     /// Its cost in the route table, in µs; none: it is not in the table.
     pub(super) table_us: Option<u64>,
     /// What the link from the neighbour costs more than the table knows, in µs.
@@ -37,6 +39,8 @@ pub(super) struct Candidate {
     pub(super) is_unhealthy: bool,
     /// It crosses a full link.
     pub(super) is_full: bool,
+    /// An operator has cordoned the link from the neighbour.
+    pub(super) is_cordoned: bool,
     /// The neighbour gets the track from here. Only set while there is no upstream.
     pub(super) is_downstream: bool,
 }
@@ -62,6 +66,7 @@ struct Rank {
     is_over_active: bool,
     /// The neighbour gets the track from here, so it would refuse.
     is_downstream: bool,
+    is_cordoned: bool,
     is_full: bool,
     /// The expected delay until the track arrives, in µs. It counts if receivers have lost the track. A new track takes the
     /// path that its subscriber has chosen.
@@ -118,16 +123,15 @@ impl Selection<'_> {
         let may_be_unhealthy = upstreams.active.is_none() && is_first;
         let open = self.candidates.iter().filter(|candidate| {
             (may_be_unhealthy || !candidate.is_unhealthy)
-                && upstreams
-                    .iter()
-                    .all(|asked| asked.node != *candidate.neighbour())
-                && !upstreams.refused.contains(candidate.neighbour())
+                && upstreams.iter().all(|asked| asked.peer != candidate.peer)
+                && !upstreams.has_refused(candidate.neighbour(), candidate.peer)
                 && upstreams.avoids_lost_node(&candidate.path)
         });
         let rank = |candidate: &&Candidate| Rank {
             is_unhealthy: candidate.is_unhealthy,
             is_over_active: !is_first && upstreams.is_over_active(&candidate.path),
             is_downstream: candidate.is_downstream,
+            is_cordoned: candidate.is_cordoned,
             is_full: candidate.is_full,
             delay_us: match self.has_receivers {
                 true => candidate
@@ -143,25 +147,27 @@ impl Selection<'_> {
     /// Whether there is a path that is better than that of a sound upstream.
     fn better_path(&self, active: &Upstream) -> Decision {
         let (now, upstreams) = (self.now, self.upstreams);
-        let is_other = |candidate: &Candidate| *candidate.neighbour() != active.node;
+        let is_other = |candidate: &Candidate| candidate.peer != active.peer;
         let shed_from = upstreams.shed_from(now);
         let is_open = |candidate: &&Candidate| {
             !candidate.is_unhealthy
                 && candidate.path.len() <= self.max_nodes
-                && !upstreams.refused.contains(candidate.neighbour())
-                && shed_from != Some(candidate.neighbour())
+                && !upstreams.has_refused(candidate.neighbour(), candidate.peer)
+                && shed_from != Some(candidate.peer)
                 && !(is_other(candidate) && candidate.is_full)
         };
         let open: Vec<&Candidate> = self.candidates.iter().filter(is_open).collect();
         // A track that has left a full link ignores the table: the second best path would be another one with every table.
-        let follows_table = shed_from.is_none_or(|node| *node == active.node);
-        let by_table = open.first().filter(|_| follows_table);
+        let follows_table = shed_from.is_none_or(|peer| peer == active.peer);
+        let by_table = open.first().copied().filter(|_| follows_table);
         // If links have come to cost more than the table knows, costs decide instead of the table's order.
-        let (path, cause, gain_us) = match self.cheaper_path(active, &open) {
-            Some((path, gain_us)) => (Some(path), Some(FailoverCause::Degraded), gain_us),
-            None => (by_table.map(|best| &best.path), None, 0),
+        let is_leaving = shed_from == Some(active.peer) && upstreams.is_overloaded;
+        let (best, cause, gain_us) = match self.cheaper_path(active, &open) {
+            _ if is_leaving => (by_table, Some(FailoverCause::Degraded), FAILING_US),
+            Some((best, gain_us)) => (Some(best), Some(FailoverCause::Degraded), gain_us),
+            None => (by_table, None, 0),
         };
-        let Some(path) = path.filter(|path| path[0] != active.node) else {
+        let Some(Candidate { path, .. }) = best.filter(|best| is_other(best)) else {
             // The reason why the track is not on the table's best path may end without an event.
             let best = self
                 .candidates
@@ -193,15 +199,15 @@ impl Selection<'_> {
         &self,
         active: &Upstream,
         open: &[&'a Candidate],
-    ) -> Option<(&'a Vec<NodeId>, u64)> {
+    ) -> Option<(&'a Candidate, u64)> {
         if open.iter().all(|candidate| candidate.extra_us == 0) {
             return None;
         }
         let priced = open
             .iter()
-            .filter_map(|candidate| Some((candidate.cost_us()?, &candidate.path)));
+            .filter_map(|candidate| Some((candidate.cost_us()?, *candidate)));
         let (best_us, best) = priced.clone().min_by_key(|(cost_us, _)| *cost_us)?;
-        let of_active = priced.filter(|(_, path)| path[0] == active.node);
+        let of_active = priced.filter(|(_, candidate)| *candidate.neighbour() == active.node);
         let (present_us, present) = of_active.min_by_key(|(cost_us, _)| *cost_us)?;
         let verdict =
             hysteresis::judge(Some(present_us), best_us, Time::ZERO, None, Duration::ZERO);

@@ -16,7 +16,7 @@ pub struct Stats {
     pub cache_bytes: usize,
     /// Groups in all caches.
     pub cache_groups: usize,
-    /// Connected peers.
+    /// Connected neighbours.
     pub peers: usize,
     /// Tracks that move to a better upstream now.
     pub moves: usize,
@@ -38,6 +38,8 @@ pub struct Stats {
     pub frames_cache_full: u64,
     /// Groups dropped for one receiver: older than its budget.
     pub groups_stale: u64,
+    /// Groups dropped for one receiver: its link cannot carry its tracks.
+    pub groups_congested: u64,
     /// Groups dropped for one receiver: evicted before they were sent.
     pub groups_evicted: u64,
     /// Groups dropped for one receiver: they never arrived completely.

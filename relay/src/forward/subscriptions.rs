@@ -265,7 +265,7 @@ impl Forwarder {
         track.upstreams.failover.lost_by = None;
         track.upstreams.refused.clear();
         if reason.is_some() {
-            track.upstreams.refuse(upstream.node, reason);
+            track.upstreams.refuse(upstream, reason);
         }
         if !track
             .upstreams
@@ -305,7 +305,7 @@ impl Forwarder {
             return self.backfill_over(now, key, upstream.start);
         }
         if let Some(track) = self.tracks.get_mut(key) {
-            track.upstreams.refuse(upstream.node, reason);
+            track.upstreams.refuse(upstream, reason);
         }
         // The origin does not publish the track: requests along other paths would only add load.
         let is_unpublished = purpose == Purpose::Search && reason == Some(EndReason::NotFound);

@@ -126,6 +126,11 @@ impl Track {
         }
     }
 
+    /// Its bitrate in bit/s: measured, or as its subscribers announced it; 0: unknown.
+    pub(super) fn rate(&self) -> u64 {
+        self.cache.rate().unwrap_or(self.request.rate)
+    }
+
     /// Whether this node publishes it.
     pub(super) fn is_own(&self) -> bool {
         self.publisher.is_some()

@@ -6,30 +6,41 @@ use std::time::Duration;
 use longspan_proto::{
     ids::Position,
     time::Time,
-    wire::{GroupDropped, Message, Priority, fragment::GroupId},
+    wire::{EndReason, GroupDropped, Message, Priority, fragment::GroupId},
 };
 
 #[cfg(test)]
 use super::peer::Peer;
 use super::{
     Delivery, Forwarder, LocalEvent, Output, PeerKey, StreamKey, Transmit,
-    receiver::{self, Dropped, Step, To},
+    receiver::{self, DropReason, Dropped, Step, To},
     track,
 };
 
 /// How long the reset of a group that stays incomplete is delayed: it would discard frames in flight that are still
 /// useful. The group is announced as dropped at once.
 const RESET_AFTER: Duration = Duration::from_secs(2);
+/// How long video waits for an overloaded link before the rest of its group is dropped, unless its room's deadline is later.
+const MAX_WAIT: Duration = Duration::from_millis(400);
 
 impl Forwarder {
     /// The next thing to write to this peer's connection; `None`: nothing until the next [`Output::Ready`].
     pub fn poll_transmit(&mut self, now: Time, key: PeerKey) -> Option<Transmit> {
+        self.poll_down_to(now, key, Priority::VideoDelta)
+    }
+
+    /// The same for a connection that has no room for video. Video that waits brings no further [`Output::Ready`].
+    pub fn poll_urgent(&mut self, now: Time, key: PeerKey) -> Option<Transmit> {
+        self.poll_down_to(now, key, Priority::State)
+    }
+
+    fn poll_down_to(&mut self, now: Time, key: PeerKey, lowest: Priority) -> Option<Transmit> {
         loop {
             let peer = self.peers.get_mut(&key)?;
             if let Some(stream) = peer.resets.pop_front() {
                 return Some(Transmit::Reset { stream });
             }
-            let Some((receiver, class)) = peer.dequeue() else {
+            let Some((receiver, class)) = peer.dequeue(lowest) else {
                 peer.ready_signalled = false;
                 return None;
             };
@@ -43,7 +54,17 @@ impl Forwarder {
                 continue;
             };
             let open_sends = self.config.limits.open_sends;
-            let step = entry.step(now, &track.cache, open_sends, || peer.open_stream());
+            if entry.is_provisional && track.cache.priority() >= Some(Priority::VideoKey) {
+                let message = self.over_capacity(key, track.rate());
+                self.end_receiver(now, receiver, EndReason::OverCapacity, &message);
+                continue;
+            }
+            let deadline = Duration::from_millis(track.request.terms.deadline_ms.into());
+            let is_thinned = peer.load.thinned_from.is_some_and(|from| from <= now);
+            let max_wait = is_thinned.then(|| deadline.max(MAX_WAIT));
+            let step = entry.step(now, &track.cache, open_sends, max_wait, || {
+                peer.open_stream()
+            });
             let ended = track.ended.is_some();
             let next = entry.next_class(&track.cache, open_sends);
             if let Some(next) = next.or(ended.then_some(Priority::Realtime)) {
@@ -82,7 +103,7 @@ impl Forwarder {
                 Some(Step::Drop(mut dropped)) => {
                     self.count(&dropped);
                     // What was sent of an incomplete group is still useful.
-                    if !dropped.stale
+                    if dropped.reason != DropReason::Stale
                         && let Some(stream) = dropped.stream.take()
                     {
                         self.late_resets.push_back((now + RESET_AFTER, key, stream));
@@ -138,9 +159,10 @@ impl Forwarder {
     }
 
     fn count(&mut self, dropped: &Dropped) {
-        match dropped.stale {
-            true => self.stats.groups_stale += 1,
-            false => self.stats.groups_broken += 1,
+        match dropped.reason {
+            DropReason::Stale => self.stats.groups_stale += 1,
+            DropReason::Congested => self.stats.groups_congested += 1,
+            DropReason::Missing => self.stats.groups_broken += 1,
         }
     }
 
@@ -265,7 +287,7 @@ impl Forwarder {
             && let Some(track) = self.tracks.get(receiver.track)
         {
             // It has no streams, so their number is not limited.
-            let step = receiver.step(now, &track.cache, usize::MAX, || StreamKey(0));
+            let step = receiver.step(now, &track.cache, usize::MAX, None, || StreamKey(0));
             let event = match step {
                 None => return self.end_if_finished(now, key),
                 Some(Step::Open(header, _)) => LocalEvent::Group(header),

@@ -35,10 +35,13 @@ pub(super) struct Upstreams {
     pub(super) search: Search,
     pub(super) migration: Migration,
     pub(super) failover: FailoverState,
-    /// Neighbours that refused or did not answer. Cleared when all have been asked, or when there is a new upstream.
-    pub(super) refused: Vec<NodeId>,
-    /// The neighbour whose link is full and that the track leaves for this reason, and until when it does not return.
-    pub(super) shed: Option<(NodeId, Time)>,
+    /// Neighbours that refused or did not answer, with the connection if another one may do. Cleared when all have been
+    /// asked, or when there is a new upstream.
+    pub(super) refused: Vec<(NodeId, Option<PeerKey>)>,
+    /// The connection whose link is full and that the track leaves for this reason, and until when it does not return.
+    pub(super) shed: Option<(PeerKey, Time)>,
+    /// That link is not merely full: it cannot carry its tracks.
+    pub(super) is_overloaded: bool,
 }
 
 /// A subscription to a neighbour.
@@ -278,12 +281,19 @@ impl Upstreams {
     }
 
     /// A neighbour has refused the track, or failed to answer. `reason`: none if the connection was lost.
-    pub(super) fn refuse(&mut self, node: NodeId, reason: Option<EndReason>) {
-        self.failover.log.refused(&node, reason);
-        self.refused.push(node);
+    pub(super) fn refuse(&mut self, upstream: Upstream, reason: Option<EndReason>) {
+        self.failover.log.refused(&upstream.node, reason);
+        let is_of_link = matches!(reason, None | Some(EndReason::OverCapacity));
+        self.refused
+            .push((upstream.node, is_of_link.then_some(upstream.peer)));
         if self.active.is_none() {
             self.search.reason = reason.or(self.search.reason);
         }
+    }
+
+    pub(super) fn has_refused(&self, node: &NodeId, peer: PeerKey) -> bool {
+        let mut refused = self.refused.iter();
+        refused.any(|(by, over)| by == node && over.is_none_or(|over| over == peer))
     }
 
     /// There is an upstream, or none is needed.
@@ -292,12 +302,10 @@ impl Upstreams {
         self.refused.clear();
     }
 
-    /// The neighbour whose full link the track avoids now.
-    pub(super) fn shed_from(&self, now: Time) -> Option<&NodeId> {
-        self.shed
-            .as_ref()
-            .filter(|(_, until)| now < *until)
-            .map(|(node, _)| node)
+    /// The connection whose full link the track avoids now.
+    pub(super) fn shed_from(&self, now: Time) -> Option<PeerKey> {
+        let shed = self.shed.filter(|(_, until)| now < *until);
+        shed.map(|(peer, _)| peer)
     }
 
     /// When one more neighbour is asked beside those that have not answered.

@@ -28,10 +28,10 @@ impl Config {
         });
         let mut warnings: Vec<String> = foreign.into_iter().collect();
         let control = Client::new(self)?;
-        if self.role != Role::Relay || !self.listen.ip().is_unspecified() {
+        if self.role != Role::Relay || !self.internet.listen.ip().is_unspecified() {
             return Ok(warnings);
         }
-        match control.own_address.find(self, self.listen).await {
+        match control.own_address.find(self, self.internet.listen).await {
             Ok(_) => {}
             Err(why @ NoAddress::OnlyLoopback) => {
                 return Err(BindError::NoAddress(why.to_string()));

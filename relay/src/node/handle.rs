@@ -2,32 +2,30 @@
 
 use std::{
     net::SocketAddr,
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use bytes::Bytes;
 use longspan_proto::{
     control::{GroupStatus, Groups, MoveStatus, Moves, RoomState, StreamKeyReply, UserKeys},
-    ids::{Generation, NodeId, RoomName, Stream, TrackId},
-    time::Time,
+    ids::{Generation, Net, NodeId, RoomName, Stream, TrackId},
     wire::{Role, Start, call::Open, call::Verb, transfer::TransferTarget},
 };
-use longspan_topology::link::LinkUse;
-use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
+use tonic::transport::Channel;
 
 use super::{
     Call, CallError, Claim, ClaimError, Clock, Directory, Fixed, IncomingCall, Publisher,
     RoomWatch, Subscription, count_lost_packet, media::Subscribe,
 };
-use crate::{calls, forward::FailoverCause, shared::Shared, tls};
+use crate::{calls, control, shared::Shared, tls};
 
 /// A running node. Cheap to clone, and harmless when the node has ended.
 #[derive(Clone)]
 pub struct Handle {
-    shared: Arc<Shared>,
+    pub(super) shared: Arc<Shared>,
 }
 
 impl Handle {
@@ -42,7 +40,18 @@ impl Handle {
 
     /// The address of its QUIC socket, with the actual port if 0 was configured.
     pub fn address(&self) -> SocketAddr {
-        self.shared.endpoint.address
+        self.shared.endpoint.address()
+    }
+
+    /// The same on another net.
+    pub fn address_on(&self, net: &Net) -> Option<SocketAddr> {
+        Some(self.shared.endpoint.port(net)?.config.listen)
+    }
+
+    /// The round trip to another relay, estimated from the cost of the best path.
+    pub fn round_trip(&self, to: &NodeId) -> Option<Duration> {
+        let routes = self.shared.derived_routes.borrow();
+        Some(Duration::from_micros(routes.paths.get(to)?.first()?.cost_us).saturating_mul(2))
     }
 
     /// Whether the node can do its work; else why not, as text for `/readyz`.
@@ -84,8 +93,13 @@ impl Handle {
         Ok(())
     }
 
-    /// What will keep the node from its work if nobody acts, though it may do it still.
-    pub fn warning(&self) -> Option<String> {
+    /// What an operator should know, although the node does its work.
+    pub fn warnings(&self) -> Vec<String> {
+        let certificate = self.certificate_warning().into_iter();
+        certificate.chain(self.shared.warnings()).collect()
+    }
+
+    fn certificate_warning(&self) -> Option<String> {
         self.certificate_fault().or_else(|| {
             let certificate = &self.shared.endpoint.certificate;
             let hours = certificate.remaining().as_secs() / 3_600;
@@ -171,6 +185,11 @@ impl Handle {
     /// The controllers' URLs: those of the configuration, then others that a controller named.
     pub fn controllers(&self) -> Vec<String> {
         self.shared.control.controllers.all()
+    }
+
+    /// A new connection to a controller, through the mesh if there is no direct one.
+    pub async fn connect_to_controller(&self, url: &str) -> Result<Channel, String> {
+        Ok(control::connect(&self.shared, url).await?.channel)
     }
 
     /// The keys of users' tokens, whenever a controller sends them; for an edge.
@@ -290,168 +309,10 @@ impl Handle {
     pub fn stopping(&self) -> CancellationToken {
         self.shared.stop.child_token()
     }
-
-    /// The node's state for `/debug`: peers, tracks, table.
-    pub fn debug(&self) -> Value {
-        let shared = &self.shared;
-        let now = shared.engine.clock().now();
-        let peers: Vec<Value> = shared
-            .peers
-            .all()
-            .into_iter()
-            .map(|peer| {
-                let measured = peer.link.measured();
-                let quic = peer.conn.stats();
-                let path = quic.path;
-                let (mode, why) = peer.repair.lock().explain();
-                let repair = peer.repair.lock().stats();
-                json!({
-                    "node": peer.node,
-                    "role": format!("{:?}", peer.role).to_lowercase(),
-                    "region": peer.region,
-                    "boot": format!("{:016x}", peer.boot.0),
-                    "address": peer.conn.remote_address().to_string(),
-                    "dialed": peer.dialed,
-                    "leaving": peer.is_leaving(),
-                    "up_seconds": now.saturating_since(peer.since).as_secs(),
-                    "life": format!("{:?}", measured.life).to_lowercase(),
-                    "need": need_name(peer.need(now)),
-                    "rtt_us": measured.metrics.map(|m| m.rtt_us),
-                    "raw_delay_us": measured.metrics.map(|m| m.raw_delay_us),
-                    "jitter_p95_us": measured.metrics.map(|m| m.jitter_p95_us),
-                    "loss": measured.metrics.map(|m| m.loss),
-                    "beyond_table_us": peer.link.extra_cost_us(),
-                    "capacity_bps": peer.capacity.load(Ordering::Relaxed),
-                    "delivery": {
-                        "mode": mode.as_str(),
-                        "why": why,
-                        "fragment_bytes": repair.record_bytes,
-                        "parity_bytes": repair.repair_bytes,
-                        "restored": repair.restored,
-                        "copies_received": repair.copies,
-                        "early_stream_bytes": peer.repair.pieces.early_bytes(),
-                    },
-                    "quic": {
-                        "rtt_us": path.rtt.as_micros() as u64,
-                        "congestion_window": path.cwnd,
-                        "lost_packets": path.lost_packets,
-                        "lost_bytes": path.lost_bytes,
-                        "sent_packets": path.sent_packets,
-                        "sent_bytes": quic.udp_tx.bytes,
-                        "mtu": path.current_mtu,
-                    },
-                })
-            })
-            .collect();
-        let tracks: Vec<Value> = shared
-            .engine
-            .view(|core| core.tracks())
-            .into_iter()
-            .map(|track| {
-                json!({
-                    "track": track.track.to_string(),
-                    "chain": track.chain,
-                    "moving_to": track.moving_to,
-                    "receivers": track.receivers,
-                    "bytes": track.bytes,
-                    "groups": track.groups,
-                    "last": track.last.map(|p| json!({"group": p.group, "frame": p.frame})),
-                    // Frames `first` to `end`, without `end`.
-                    "held": track.held.iter().map(|held| json!({
-                        "group": held.group, "first": held.first, "end": held.end, "open": held.open,
-                    })).collect::<Vec<_>>(),
-                })
-            })
-            .collect();
-        let failovers: Vec<Value> = shared
-            .engine
-            .view(|core| core.failovers().cloned().collect::<Vec<_>>())
-            .into_iter()
-            .map(|failover| {
-                let ms = |us: u128| us as f64 / 1_000.0;
-                let refused: Vec<String> = failover
-                    .refused
-                    .iter()
-                    .map(|(node, reason)| match reason {
-                        Some(reason) => format!("{node}: {reason:?}"),
-                        None => format!("{node}: no response"),
-                    })
-                    .collect();
-                let after = |at: Time| ms(at.saturating_since(failover.since).as_micros());
-                json!({
-                    "track": failover.track.to_string(),
-                    "trouble": failover.failover_cause.map(FailoverCause::as_str),
-                    "to": failover.to,
-                    "asked": failover.asked.iter().map(|path| path.iter().map(NodeId::as_str).collect::<Vec<_>>()).collect::<Vec<_>>(),
-                    "refused": refused,
-                    "ago_ms": ms(now.saturating_since(failover.since).as_micros()),
-                    "asked_after_ms": after(failover.asked_at),
-                    "confirmed_after_ms": failover.confirmed_at.map(after),
-                    "taken_after_ms": after(failover.taken_at),
-                })
-            })
-            .collect();
-        let routes = shared.derived_routes.borrow().clone();
-        let paths: serde_json::Map<String, Value> = routes
-            .paths
-            .iter()
-            .map(|(to, paths)| {
-                let paths: Vec<Value> = paths
-                    .iter()
-                    .map(|path| {
-                        let nodes: Vec<&NodeId> = path.hops.iter().map(|hop| &hop.node).collect();
-                        json!({"nodes": nodes, "cost_us": path.cost_us})
-                    })
-                    .collect();
-                (to.to_string(), Value::from(paths))
-            })
-            .collect();
-        let version = routes.version;
-        json!({
-            "node": self.id(),
-            "ready": self.ready().err(),
-            "controller": shared.control.state().err(),
-            "peers": peers,
-            "tracks": tracks,
-            "failovers": failovers,
-            "rooms": shared.rooms.len(),
-            "groups": self.groups().iter().map(group).collect::<Vec<_>>(),
-            "table": {
-                "version": {"era": version.era, "election": version.election, "n": version.n},
-                "neighbours": routes.neighbours,
-                "paths": paths,
-            },
-            "stats": format!("{:?}", shared.engine.view(|core| core.stats())),
-        })
-    }
 }
 
 fn unix_time() -> Duration {
     SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default()
-}
-
-fn group(status: &GroupStatus) -> Value {
-    let generation = Generation(status.generation);
-    json!({
-        "group": status.id,
-        "member": status.number,
-        "leader": status.leader,
-        "generation": generation.to_string(),
-        "voters": status.voters,
-        "learners": status.learners,
-        "applied": status.applied,
-        "rooms": status.rooms,
-        "halted": status.halted,
-    })
-}
-
-/// The name of a link's need in `/debug`.
-fn need_name(need: LinkUse) -> &'static str {
-    match need {
-        LinkUse::Active | LinkUse::Sending | LinkUse::Receiving => "carrying",
-        LinkUse::Backup => "backup",
-        LinkUse::Idle => "idle",
-    }
 }

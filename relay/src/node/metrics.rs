@@ -25,7 +25,8 @@ pub(super) fn describe() {
         "longspan_link_bytes_total",
         Unit::Bytes,
         "Bytes of frames and control messages sent over a link, counted by the sender. The class is realtime \
-         (audio, messages), state, video, control, parity (FEC), or copy (duplicates on a second path)."
+         (audio, messages), state, video, control, parity (FEC), copy (duplicates on a second path), or padding \
+         (capacity tests)."
     );
     describe_counter!(
         "longspan_fragments_restored_total",
@@ -35,8 +36,8 @@ pub(super) fn describe() {
     describe_counter!(
         "longspan_frames_dropped_total",
         Unit::Count,
-        "Frames (reason: duplicate, gap, unknown, cache_full) or complete groups for one subscriber (stale, \
-         evicted, broken) that were not forwarded."
+        "Frames (reason: duplicate, gap, unknown, cache_full; at an edge also late, undecodable, payload, viewer_lag, \
+         webrtc_overload) or complete groups for one subscriber (stale, congested, evicted, broken) that were not forwarded."
     );
     describe_counter!(
         "longspan_tracks_shed_total",
@@ -76,7 +77,23 @@ pub(super) fn describe() {
     describe_gauge!(
         "longspan_link_loss_ratio",
         Unit::Count,
-        "Packet loss of the link's probes, as a ratio from 0 to 1."
+        "Packet loss of the link in the last 60 s, as a ratio from 0 to 1."
+    );
+    describe_gauge!(
+        "longspan_link_state",
+        Unit::Count,
+        "1 if the link to this node is in this state, otherwise 0: lossy (2 % packet loss or more), congested (its \
+         load exceeds its capacity, or did and it has not passed a test since), policed (the same behind a rate limit)."
+    );
+    describe_gauge!(
+        "longspan_link_capacity_bytes_per_second",
+        Unit::Count,
+        "Estimated capacity of the link to this node; NaN if no bottleneck was found."
+    );
+    describe_gauge!(
+        "longspan_link_tcp",
+        Unit::Count,
+        "1 if the link to this node uses TCP because UDP is blocked or policed, otherwise 0."
     );
     describe_gauge!(
         "longspan_subscriptions",
@@ -179,6 +196,7 @@ pub(super) async fn keep(shared: Arc<Shared>) {
             ("unknown", stats.frames_unknown),
             ("cache_full", stats.frames_cache_full),
             ("stale", stats.groups_stale),
+            ("congested", stats.groups_congested),
             ("evicted", stats.groups_evicted),
             ("broken", stats.groups_broken),
         ] {

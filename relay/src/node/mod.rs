@@ -11,6 +11,7 @@
 //! ```
 
 mod check;
+mod debug;
 mod handle;
 mod media;
 mod metrics;
@@ -37,8 +38,8 @@ use tokio_util::{
 
 pub use crate::{
     calls::call::{Call, CallError, CallReceiver, CallSender, IncomingCall},
-    config::{BindError, Config, Fixed, Hooks, Io, Limits, WrapSocket, WrapStream},
-    directory::{Directory, NodeInfo, Nodes},
+    config::{BindError, Config, Fixed, Hooks, Io, Limits, NetConfig, WrapSocket, WrapStream},
+    directory::{Directory, NetInfo, NodeInfo, Nodes},
     engine::Clock,
     room_log::{MAX_PACKET, RoomLog, RoomLogStatus, SMALL_PACKET, count_lost_packet},
     rooms::{Claim, ClaimError, FORGOTTEN_AFTER, RoomView, RoomWatch},
@@ -73,7 +74,7 @@ type Service = Pin<Box<dyn Future<Output = ()> + Send>>;
 impl Node {
     /// Opens the socket and reads the certificate and the last good table. Peers can connect from here on; they are
     /// answered once [`Node::run`] runs.
-    pub async fn bind(mut config: Config) -> Result<Node, BindError> {
+    pub async fn bind(config: Config) -> Result<Node, BindError> {
         let core = Forwarder::new(forward::Config {
             cache: config.cache.clone(),
             country: graph::country(&config.country),
@@ -85,12 +86,9 @@ impl Node {
         let end = CancellationToken::new();
         let threads = end.clone().drop_guard();
         let endpoint = quic::bind(&config, &engine, &end)?;
-        if config.advertise.is_empty() && !endpoint.address.ip().is_unspecified() {
-            config.advertise = vec![endpoint.address];
-        }
         // What is unknown for now may be known once the network is up.
         if let Err(why @ NoAddress::OnlyLoopback) =
-            control.own_address.find(&config, endpoint.address).await
+            control.own_address.find(&config, endpoint.address()).await
             && config.role == Role::Relay
         {
             return Err(BindError::NoAddress(why.to_string()));
@@ -103,6 +101,7 @@ impl Node {
         };
         let shared = Arc::new(Shared {
             peers: Peers::new((config.node.clone(), config.role), config.limits.peers),
+            choosing: Mutex::default(),
             served: Served::new(config.limits.waiting_calls),
             rooms: Arc::default(),
             tickets: Tickets::default(),
@@ -125,7 +124,7 @@ impl Node {
         shared.update_routes();
         tracing::info!(
             node = %shared.config.node,
-            address = %shared.endpoint.address,
+            address = %shared.endpoint.address(),
             "listening"
         );
         Ok(Node {
@@ -135,7 +134,7 @@ impl Node {
         })
     }
 
-    /// As it was given to [`Node::bind`], the advertised addresses filled in.
+    /// As it was given to [`Node::bind`].
     pub fn config(&self) -> &Config {
         &self.shared.config
     }
@@ -183,6 +182,7 @@ impl Node {
         )));
         run(Box::pin(probe::report(shared.clone())));
         run(Box::pin(probe::mark_backups(shared.clone())));
+        run(Box::pin(probe::divide_uplinks(shared.clone())));
         run(Box::pin(control::run(shared.clone())));
         run(Box::pin(keep_routes(shared.clone())));
         run(Box::pin(metrics::keep(shared.clone())));

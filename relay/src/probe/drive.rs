@@ -1,68 +1,46 @@
 //! Runs the monitor of one connection: sends its probes, and tells the forwarding core what it finds out.
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::sync::Arc;
 
-use longspan_proto::{ids::Net, time::Time, wire::Role};
-use longspan_topology::link::Event;
-use tokio::time::{Instant, sleep_until};
+use longspan_proto::time::Time;
+use longspan_topology::link::{Event, LinkState, LinkUse};
+use tokio::time::sleep_until;
 
 use super::{
-    Link,
+    Link, fallback,
     monitor::{UPDATE_INTERVAL, Update},
-    rate::Rates,
+    outgoing::Outgoing,
 };
-use crate::{
-    engine::Clock,
-    forward,
-    peers::Peer,
-    repair::{Measured, policy::SecondPath},
-    shared::Shared,
-};
-
-/// The load of a link is averaged over this: a group of pictures with its key frame.
-const LOAD_INTERVAL: Duration = Duration::from_secs(1);
+use crate::{engine::Clock, forward, neighbours::Protocol, peer::Peer, shared::Shared};
 
 /// Probes until the connection is gone.
 pub(crate) async fn drive(shared: Arc<Shared>, peer: Arc<Peer>) {
-    let (shared, peer) = (&*shared, &*peer);
-    let socket = &shared.endpoint.worker(peer.address).probes;
+    let (shared, peer, link) = (&*shared, &*peer, &*peer.link);
     let clock = shared.engine.clock();
     let mut routes = shared.routes.subscribe();
-    set_capacity(shared, peer);
-    let mut second_path = second_path_to(shared, peer);
-    let mut load_told = Instant::now();
-    let mut rates = Rates::new(clock.now(), bytes(peer));
+    let mut outgoing = Outgoing::new(shared, peer);
     while peer.conn.close_reason().is_none() {
         let now = clock.now();
-        let link = &peer.link;
         if routes.has_changed().unwrap_or(false) {
             routes.mark_unchanged();
-            set_capacity(shared, peer);
-            second_path = second_path_to(shared, peer);
+            outgoing.table_received(shared, peer);
             link.table_received(now);
         }
-        let stats = peer.conn.stats();
+        let (stats, before) = (peer.conn.stats(), link.life());
         link.update(now, stats.udp_rx.datagrams, peer.need(now));
-        peer.repair
-            .measure(now, for_repair(peer, &stats, second_path));
+        outgoing.update(shared, peer, &stats, now);
         while let Some(datagram) = link.poll_probe(now) {
-            socket.send(peer, &datagram);
+            peer.worker.probes.send(peer, &datagram);
         }
         while let Some(update) = link.poll_update(now) {
+            if let Update::State(event) = update {
+                state_changed(shared, peer, event, before, now);
+            }
             tell_core(shared, peer, update);
         }
-        if load_told.elapsed() >= LOAD_INTERVAL {
-            load_told = Instant::now();
-            let [received_bps, sent_bps] = rates.take(clock.now(), bytes(peer));
-            peer.received_bps.store(received_bps, Ordering::Relaxed);
-            shared.engine.handle(forward::Input::Load {
-                peer: peer.key,
-                sent_bps,
-                capacity_bps: peer.capacity.load(Ordering::Relaxed),
-            });
+        if peer.worker.protocol == Protocol::Tcp {
+            fallback::choose(shared, peer);
+            fallback::retire(shared, peer);
         }
         tokio::select! {
             biased;
@@ -86,40 +64,24 @@ async fn until_due(clock: Clock, link: &Link, latest: Time) {
     }
 }
 
-/// Takes the capacity of the link from the route table, else from this node's configuration.
-fn set_capacity(shared: &Shared, peer: &Peer) {
-    let link = (peer.node.clone(), Net::internet());
-    let in_table = shared.routes.borrow().capacities.get(&link).copied();
-    let capacity = in_table.unwrap_or(shared.config.transport.link_capacity);
-    peer.capacity.store(capacity, Ordering::Relaxed);
-}
-
-fn second_path_to(shared: &Shared, peer: &Peer) -> Option<SecondPath> {
-    let found = SecondPath::find(&shared.routes.borrow(), &peer.node).map(|(path, _)| path);
-    found.filter(|_| shared.config.role == Role::Relay)
-}
-
-fn for_repair(
-    peer: &Peer,
-    stats: &quinn::ConnectionStats,
-    second_path: Option<SecondPath>,
-) -> Measured {
-    let window_bps = 8.0 * stats.path.cwnd as f64 / stats.path.rtt.as_secs_f64();
-    Measured {
-        rtt: stats.path.rtt,
-        packets: stats.path.sent_packets,
-        lost: stats.path.lost_packets,
-        bytes: stats.udp_tx.bytes,
-        probe_loss: peer.link.outgoing_loss(),
-        limit_bps: peer.capacity.load(Ordering::Relaxed).min(window_bps as u64),
-        second_path,
+/// Comes before the core knows, so that its tracks find the other transport.
+fn state_changed(shared: &Shared, peer: &Peer, event: Event, before: LinkState, now: Time) {
+    match event {
+        Event::Suspect(_) => peer.state.lock().suspected = now,
+        Event::Up if before == LinkState::Down => peer.state.lock().up_since = now,
+        Event::Up | Event::Down(_) => {}
     }
-}
-
-/// Received and sent over a connection so far, packet headers included.
-fn bytes(peer: &Peer) -> [u64; 2] {
-    let stats = peer.conn.stats();
-    [stats.udp_rx.bytes, stats.udp_tx.bytes]
+    match (event, peer.is_standby()) {
+        (_, true) => {
+            tracing::debug!(peer = %peer.node, net = %peer.worker.net, ?event, "standby changed")
+        }
+        (Event::Suspect(_), false) if peer.need(now) > LinkUse::Backup => {
+            log(peer, event);
+            fallback::probe_others(shared, peer);
+        }
+        (_, false) => log(peer, event),
+    }
+    fallback::choose(shared, peer);
 }
 
 fn tell_core(shared: &Shared, peer: &Peer, update: Update) {
@@ -132,18 +94,15 @@ fn tell_core(shared: &Shared, peer: &Peer, update: Update) {
         },
         Update::Rtt(rtt) => forward::Input::Rtt { peer: key, rtt },
     });
-    if let Update::State(event) = update {
-        log(peer, event);
-        if !matches!(event, Event::Suspect(_)) {
-            // Tasks that dial the neighbour, call over it or report on it depend on this.
-            shared.peers.touch();
-        }
+    if let Update::State(Event::Up | Event::Down(_)) = update {
+        // Tasks that dial the neighbour, call over it or report on it depend on this.
+        shared.peers.touch();
     }
 }
 
 fn log(peer: &Peer, event: Event) {
     match event {
-        Event::Up => tracing::info!(peer = %peer.node, "link recovered"),
+        Event::Up => tracing::info!(peer = %peer.node, net = %peer.worker.net, "link recovered"),
         Event::Suspect(why) => tracing::debug!(
             peer = %peer.node,
             cause = why.cause.as_str(),
@@ -153,6 +112,7 @@ fn log(peer: &Peer, event: Event) {
         Event::Down(why) => {
             tracing::warn!(
                 peer = %peer.node,
+                net = %peer.worker.net,
                 cause = why.cause.as_str(),
                 silence_ms = why.silence.as_millis() as u64,
                 unanswered = why.unanswered,

@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use longspan_proto::{
-    ids::BootId,
     time::Time,
     wire::{
         self,
@@ -13,12 +12,13 @@ use longspan_proto::{
 };
 use longspan_topology::{
     graph::Metrics,
-    link::{Baseline, LinkState, LinkUse, ProbeIntervals},
+    link::{Baseline, LinkState, LinkUse},
 };
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 use super::monitor::{Monitor, Update};
+use crate::congestion::health::Counts;
 
 /// What is known of a link.
 #[derive(Debug, Clone, Copy)]
@@ -42,10 +42,10 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    pub fn new(key: Key, me: BootId, peer: BootId, now: Time) -> Link {
+    pub fn new(key: Key, monitor: Monitor, now: Time) -> Link {
         Link {
             key,
-            monitor: Mutex::new(Monitor::new(now, me, peer, ProbeIntervals::default())),
+            monitor: Mutex::new(monitor),
             last_packet_us: AtomicU64::new(now.as_micros()),
             last_sent_us: AtomicU64::new(now.as_micros()),
             woken: Notify::new(),
@@ -126,8 +126,22 @@ impl Link {
         Some(update)
     }
 
+    pub fn life(&self) -> LinkState {
+        *self.life.borrow()
+    }
+
     pub fn is_down(&self) -> bool {
-        *self.life.borrow() == LinkState::Down
+        self.life() == LinkState::Down
+    }
+
+    /// When the newest probe arrived.
+    pub fn last_probe(&self) -> Option<Time> {
+        self.lock().last_probe()
+    }
+
+    /// The fate of this end's probes so far.
+    pub fn outgoing_counts(&self) -> Counts {
+        self.lock().outgoing_counts()
     }
 
     /// Waits until the link is down.
@@ -173,7 +187,8 @@ impl Link {
 
 #[cfg(test)]
 mod tests {
-    use longspan_topology::link::Event;
+    use longspan_proto::ids::BootId;
+    use longspan_topology::link::{Event, ProbeIntervals};
 
     use super::*;
 
@@ -182,10 +197,11 @@ mod tests {
 
     fn pair() -> (Link, Link) {
         let key = || Key::new(&[9; 32]);
-        (
-            Link::new(key(), A, B, Time::ZERO),
-            Link::new(key(), B, A, Time::ZERO),
-        )
+        let link = |me, peer| {
+            let monitor = Monitor::new(Time::ZERO, me, peer, ProbeIntervals::default());
+            Link::new(key(), monitor, Time::ZERO)
+        };
+        (link(A, B), link(B, A))
     }
 
     fn at(ms: u64) -> Time {

@@ -15,6 +15,8 @@ use longspan_topology::{
     },
 };
 
+use crate::congestion::health::Counts;
+
 /// A monitor is updated at least this often, whether or not its prober has something to do.
 pub const UPDATE_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the core is asked which neighbours are backups: one that became a backup a second ago is probed as such
@@ -151,7 +153,27 @@ impl Monitor {
 
     /// The share of this end's probes that are lost.
     pub fn outgoing_loss(&self) -> f64 {
-        self.prober.outgoing_loss()
+        self.prober.outgoing_loss().mean()
+    }
+
+    /// The fate of this end's probes so far.
+    pub fn outgoing_counts(&self) -> Counts {
+        let [packets, lost, gaps] = self.prober.outgoing_loss().totals().map(|it| it as f64);
+        Counts {
+            packets,
+            lost,
+            gaps,
+        }
+    }
+
+    /// When the newest probe arrived.
+    pub fn last_probe(&self) -> Option<Time> {
+        self.prober.last_probe()
+    }
+
+    /// As [`Prober::assume_rtt`].
+    pub fn assume_rtt(&mut self, rtt: Duration) {
+        self.prober.assume_rtt(rtt);
     }
 
     /// The quickest crossing; `None` before the first round trip.

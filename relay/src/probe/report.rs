@@ -1,7 +1,7 @@
 //! Reports the links that end here to metrics and the controller.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -9,12 +9,16 @@ use std::{
 use longspan_proto::{
     control::LinkReport,
     ids::{Net, NodeId},
+    wire::LinkCondition,
 };
 use longspan_topology::link::LinkState;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::{Measured, monitor::REPORT_INTERVAL};
-use crate::shared::Shared;
+use crate::{
+    congestion::health::LOSSY, neighbours::Protocol, peer::Peer, repair::policy::Mode,
+    shared::Shared,
+};
 
 /// How often it is checked whether a large change must be reported before [`REPORT_INTERVAL`] is over.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -36,9 +40,9 @@ pub(crate) async fn report(shared: Arc<Shared>) {
         let due = last.is_none_or(|last| last.elapsed() >= REPORT_INTERVAL);
         if due || is_large(&shared.reports.borrow(), &reports) {
             last = Some(Instant::now());
-            let neighbours: BTreeSet<&str> = reports.iter().map(|r| r.from.as_str()).collect();
+            let links: BTreeSet<_> = reports.iter().map(|r| (&r.from, &r.net)).collect();
             for old in shared.reports.borrow().iter() {
-                if !neighbours.contains(old.from.as_str()) {
+                if !links.contains(&(&old.from, &old.net)) {
                     clear_gauges(&shared, old);
                 }
             }
@@ -51,45 +55,99 @@ pub(crate) async fn report(shared: Arc<Shared>) {
     }
 }
 
+/// A report for each neighbour and shared net, on the transport in use.
 fn collect(shared: &Shared) -> Vec<LinkReport> {
-    let net = Net::internet();
-    let mut reports = Vec::new();
-    let mut absent: BTreeSet<NodeId> = shared.routes.borrow().neighbours.iter().cloned().collect();
-    absent.remove(&shared.config.node);
-    for peer in shared.peers.all() {
-        absent.remove(&peer.node);
-        let Measured { life, metrics } = peer.link.measured();
-        // Nothing is known before the first round trip.
-        let Some(metrics) = metrics else { continue };
-        reports.push(LinkReport {
-            from: peer.node.to_string(),
-            net: net.to_string(),
-            up: life != LinkState::Down,
-            raw_delay_us: metrics.raw_delay_us,
-            rtt_us: metrics.rtt_us,
-            jitter_p95_us: metrics.jitter_p95_us,
-            loss: metrics.loss,
-            rate_bps: peer.received_bps.load(Ordering::Relaxed),
-            ..LinkReport::default()
-        });
+    let directory = shared.directory.borrow().clone();
+    let mut links: BTreeMap<(NodeId, Net), Option<LinkReport>> = BTreeMap::new();
+    for node in shared
+        .routes
+        .borrow()
+        .neighbours
+        .iter()
+        .filter(|it| **it != shared.config.node)
+    {
+        let is_shared = |net: &Net| {
+            *net == Net::internet() || directory.get(node).is_some_and(|it| it.on(net).is_some())
+        };
+        for port in shared
+            .endpoint
+            .ports
+            .iter()
+            .filter(|port| is_shared(&port.net))
+        {
+            links.insert(
+                (node.clone(), port.net.clone()),
+                Some(LinkReport::default()),
+            );
+        }
     }
-    reports.extend(absent.into_iter().map(|node| LinkReport {
-        from: node.to_string(),
-        net: net.to_string(),
-        up: false,
+    for peer in shared.peers.all().iter().filter(|peer| !peer.is_standby()) {
+        links.insert(
+            (peer.node.clone(), peer.worker.net.clone()),
+            measure(shared, peer),
+        );
+    }
+    let named = links.into_iter().filter_map(|((from, net), report)| {
+        Some(LinkReport {
+            from: from.to_string(),
+            net: net.to_string(),
+            ..report?
+        })
+    });
+    named.collect()
+}
+
+/// `None` before the first round trip.
+fn measure(shared: &Shared, peer: &Peer) -> Option<LinkReport> {
+    let Measured { life, metrics } = peer.link.measured();
+    let (metrics, status) = (metrics?, peer.state.lock().incoming);
+    let is_tcp = peer.worker.protocol == Protocol::Tcp;
+    let udp = is_tcp.then(|| shared.peers.on(&peer.node, &peer.worker.net, Protocol::Udp));
+    let udp = udp.flatten().and_then(|udp| udp.state.lock().incoming);
+    let condition = match status.map(|status| status.condition) {
+        _ if udp.is_some_and(|udp| udp.uses_fallback) => Some(LinkCondition::Policed),
+        // A few probes say little. The cost of the link rests on all of them.
+        Some(LinkCondition::Ok)
+            if metrics.loss >= LOSSY
+                && status.is_some_and(|it| f64::from(it.loss_ppm) >= LOSSY * 1e6) =>
+        {
+            Some(LinkCondition::Lossy)
+        }
+        condition => condition,
+    };
+    Some(LinkReport {
+        up: life != LinkState::Down,
+        raw_delay_us: metrics.raw_delay_us,
+        rtt_us: metrics.rtt_us,
+        jitter_p95_us: metrics.jitter_p95_us,
+        loss: metrics.loss,
+        rate_bps: peer.received_bps.load(Ordering::Relaxed),
+        estimated_bps: status.map_or(0, |status| status.estimate),
+        state: condition
+            .map(LinkCondition::as_str)
+            .unwrap_or_default()
+            .to_owned(),
+        recent_loss: status.map(|status| f64::from(status.loss_ppm) / 1e6),
+        transport: peer.worker.protocol.as_str().to_owned(),
+        overloaded: status.is_some_and(|status| status.condition.is_overloaded()),
         ..LinkReport::default()
-    }));
-    reports.sort_by(|a, b| a.from.cmp(&b.from));
-    reports
+    })
 }
 
 /// Adds how frames are sent to the neighbour.
 fn add_delivery(shared: &Shared, report: &mut LinkReport) {
-    if let Some(peer) = NodeId::new(&report.from)
-        .ok()
-        .and_then(|node| shared.peers.get(&node))
+    let peers = NodeId::new(&report.from)
+        .map(|node| shared.peers.to(&node))
+        .unwrap_or_default();
+    if let Some(peer) = peers
+        .iter()
+        .find(|peer| *peer.worker.net == *report.net && !peer.is_standby())
     {
-        let (mode, why) = peer.repair.lock().explain();
+        let is_policed = peer.state.lock().outgoing.uses_fallback;
+        let (mode, why) = match peer.worker.protocol {
+            Protocol::Udp if !is_policed => peer.repair.lock().explain(),
+            _ => (Mode::Streams, "TCP retransmits lost packets".to_owned()),
+        };
         (report.sends_by, report.sends_because) = (mode.as_str().to_owned(), why);
     }
 }
@@ -104,7 +162,15 @@ fn labels(shared: &Shared, report: &LinkReport) -> [(&'static str, String); 3] {
 
 /// Clears the gauges of a link to a node that is no neighbour any more.
 fn clear_gauges(shared: &Shared, report: &LinkReport) {
-    for gauge in ["up", "rtt_seconds", "jitter_seconds", "loss_ratio"] {
+    set_state(shared, report, |_| f64::NAN);
+    for gauge in [
+        "up",
+        "rtt_seconds",
+        "jitter_seconds",
+        "loss_ratio",
+        "capacity_bytes_per_second",
+        "tcp",
+    ] {
         let gauge = format!("longspan_link_{gauge}");
         metrics::gauge!(gauge, &labels(shared, report)).set(f64::NAN);
     }
@@ -117,7 +183,33 @@ fn set_gauges(shared: &Shared, report: &LinkReport) {
         let seconds = |us: u64| us as f64 / 1e6;
         metrics::gauge!("longspan_link_rtt_seconds", &labels).set(seconds(report.rtt_us));
         metrics::gauge!("longspan_link_jitter_seconds", &labels).set(seconds(report.jitter_p95_us));
-        metrics::gauge!("longspan_link_loss_ratio", &labels).set(report.loss);
+        metrics::gauge!("longspan_link_loss_ratio", &labels)
+            .set(report.recent_loss.unwrap_or(report.loss));
+    }
+    let capacity = (report.estimated_bps > 0).then(|| report.estimated_bps as f64 / 8.0);
+    metrics::gauge!("longspan_link_capacity_bytes_per_second", &labels)
+        .set(capacity.unwrap_or(f64::NAN));
+    metrics::gauge!("longspan_link_tcp", &labels)
+        .set(f64::from(report.up && report.transport == "tcp"));
+    // An older neighbour reports no state.
+    let is_lossy = report.state.is_empty() && report.loss >= LOSSY;
+    let state = if is_lossy {
+        LinkCondition::Lossy.as_str()
+    } else {
+        &report.state
+    };
+    set_state(shared, report, |it| f64::from(report.up && it == state));
+}
+
+fn set_state(shared: &Shared, report: &LinkReport, value: impl Fn(&str) -> f64) {
+    for state in [
+        LinkCondition::Lossy,
+        LinkCondition::Congested,
+        LinkCondition::Policed,
+    ] {
+        let mut labels = labels(shared, report).to_vec();
+        labels.push(("state", state.as_str().to_owned()));
+        metrics::gauge!("longspan_link_state", &labels).set(value(state.as_str()));
     }
 }
 
@@ -131,8 +223,8 @@ fn is_large(old: &[LinkReport], new: &[LinkReport]) -> bool {
         || old.iter().zip(new).any(|(a, b)| {
             // The raw delay includes the clocks' offset, so its change is compared with half the round trip.
             let moved = a.raw_delay_us.abs_diff(b.raw_delay_us);
-            a.from != b.from
-                || a.up != b.up
+            (&a.from, &a.net, &a.transport) != (&b.from, &b.net, &b.transport)
+                || (a.up, a.overloaded) != (b.up, b.overloaded)
                 || (a.loss - b.loss).abs() > LARGE_LOSS
                 || differs(a.rtt_us, b.rtt_us)
                 || (moved > MIN_LARGE_US && moved as f64 > LARGE_SHARE * (a.rtt_us as f64 / 2.0))

@@ -1,26 +1,38 @@
-//! Separates probes from QUIC packets on the node's UDP socket.
+//! The socket as QUIC sees it: probes are taken out of what arrives, and packets of paced connections go to their pacers.
 
 use std::{
     fmt, io,
     io::IoSliceMut,
     net::SocketAddr,
     pin::Pin,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll, ready},
 };
 
+use bytes::Bytes;
 use longspan_proto::wire::probe::is_probe;
 use parking_lot::RwLock;
 use quinn::{
     AsyncUdpSocket, UdpPoller,
-    udp::{RecvMeta, Transmit},
+    udp::{EcnCodepoint, RecvMeta, Transmit},
 };
 
 use super::Link;
-use crate::{engine::Clock, peers::Peer};
+use crate::{engine::Clock, peer::Peer, quic::transport::Flow};
 
 /// Links by the peer's address. Two connections to one peer exist side by side for a moment.
-type Links = rustc_hash::FxHashMap<SocketAddr, Vec<(usize, Arc<Link>)>>;
+type Links = rustc_hash::FxHashMap<SocketAddr, Vec<Entry>>;
+
+struct Entry {
+    connection: usize,
+    link: Arc<Link>,
+    flow: Arc<Flow>,
+    /// QUIC marks its packets as capable of ECN.
+    uses_ecn: Arc<AtomicBool>,
+}
 
 /// The UDP socket as QUIC uses it, without probes. QUIC sends while it holds a connection's lock: nobody may ask a
 /// connection anything while holding `links`.
@@ -42,18 +54,19 @@ impl Socket {
     /// Passes probes from the peer's address to its link from now on.
     pub fn add(&self, peer: &Peer) {
         let address = peer.address;
-        self.links
-            .write()
-            .entry(address)
-            .or_default()
-            .push((peer.conn.stable_id(), peer.link.clone()));
+        self.links.write().entry(address).or_default().push(Entry {
+            connection: peer.conn.stable_id(),
+            link: peer.link.clone(),
+            flow: peer.flow.clone(),
+            uses_ecn: peer.uses_ecn.clone(),
+        });
     }
 
     pub fn remove(&self, peer: &Peer) {
         let address = peer.address;
         let mut links = self.links.write();
         if let Some(held) = links.get_mut(&address) {
-            held.retain(|(id, _)| *id != peer.conn.stable_id());
+            held.retain(|entry| entry.connection != peer.conn.stable_id());
             if held.is_empty() {
                 links.remove(&address);
             }
@@ -62,15 +75,30 @@ impl Socket {
 
     /// Sends a probe. Returns false if the socket is full: a late probe would be useless.
     pub fn send(&self, peer: &Peer, datagram: &[u8]) -> bool {
-        self.inner
-            .try_send(&Transmit {
-                destination: peer.address,
-                ecn: None,
-                contents: datagram,
-                segment_size: None,
-                src_ip: peer.local_ip,
-            })
-            .is_ok()
+        self.send_to(peer, datagram, None).is_ok()
+    }
+
+    /// Sends a packet from a connection's pacer. Returns false if the socket is full.
+    pub fn send_paced(&self, peer: &Peer, packet: &[u8]) -> bool {
+        let ecn = peer
+            .uses_ecn
+            .load(Ordering::Relaxed)
+            .then_some(EcnCodepoint::Ect0);
+        let sent = self.send_to(peer, packet, ecn);
+        if sent.is_ok() {
+            peer.link.packet_sent(self.clock.now());
+        }
+        !sent.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    }
+
+    fn send_to(&self, peer: &Peer, contents: &[u8], ecn: Option<EcnCodepoint>) -> io::Result<()> {
+        self.inner.try_send(&Transmit {
+            destination: peer.address,
+            ecn,
+            contents,
+            segment_size: None,
+            src_ip: peer.local_ip,
+        })
     }
 
     fn probe_arrived(&self, from: SocketAddr, datagram: &[u8]) {
@@ -79,7 +107,7 @@ impl Socket {
         let known = links.get(&from).is_some_and(|links| {
             links
                 .iter()
-                .any(|(_, link)| link.receive_probe(now, datagram).is_ok())
+                .any(|entry| entry.link.receive_probe(now, datagram).is_ok())
         });
         if !known {
             metrics::counter!("longspan_rejected_total", "reason" => "probe").increment(1);
@@ -89,16 +117,8 @@ impl Socket {
     /// Another datagram than a probe arrived from there.
     fn packet_arrived(&self, from: SocketAddr) {
         let links = self.links.read();
-        for (_, link) in links.get(&from).into_iter().flatten() {
-            link.packet_received(self.clock.now());
-        }
-    }
-
-    /// A packet of QUIC has left for there.
-    fn packet_sent(&self, to: SocketAddr) {
-        let links = self.links.read();
-        for (_, link) in links.get(&to).into_iter().flatten() {
-            link.packet_sent(self.clock.now());
+        for entry in links.get(&from).into_iter().flatten() {
+            entry.link.packet_received(self.clock.now());
         }
     }
 
@@ -137,8 +157,26 @@ impl AsyncUdpSocket for Socket {
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        let links = self.links.read();
+        let entries = links
+            .get(&transmit.destination)
+            .map_or(&[][..], Vec::as_slice);
+        if let Some(entry) = entries.last().filter(|entry| entry.flow.is_paced()) {
+            entry
+                .uses_ecn
+                .store(transmit.ecn.is_some(), Ordering::Relaxed);
+            let size = transmit.segment_size.unwrap_or(transmit.contents.len());
+            entry.flow.change(|sender, now| {
+                for packet in transmit.contents.chunks(size.max(1)) {
+                    sender.enqueue(now, Bytes::copy_from_slice(packet));
+                }
+            });
+            return Ok(());
+        }
         self.inner.try_send(transmit)?;
-        self.packet_sent(transmit.destination);
+        for entry in entries {
+            entry.link.packet_sent(self.clock.now());
+        }
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 
 use std::{
     pin::pin,
-    sync::{Arc, LazyLock},
+    sync::{Arc, LazyLock, atomic::Ordering},
     task::{Context, Poll, Waker},
 };
 
@@ -16,7 +16,8 @@ use tokio::time::sleep_until;
 
 use super::limits::IN_HAND;
 use crate::{
-    peers::Peer,
+    peer::Peer,
+    probe::other_net,
     repair::{Error, policy::SecondPath},
     shared::Shared,
 };
@@ -39,7 +40,7 @@ pub(super) async fn run(shared: Arc<Shared>, peer: Arc<Peer>, writer: Waker) {
 async fn write(shared: &Shared, peer: &Peer, writer: &Waker) -> SendDatagramError {
     let clock = shared.engine.clock();
     // Most links never need it, and should not have its series.
-    let parity_bytes = LazyLock::new(|| shared.link_bytes(&peer.node, "parity"));
+    let parity_bytes = LazyLock::new(|| shared.link_bytes(peer, "parity"));
     loop {
         let (datagram, copy, due) = {
             let mut repair = peer.repair.lock();
@@ -94,8 +95,9 @@ async fn read(shared: &Shared, peer: &Peer) -> Result<(), Error> {
         let now = shared.engine.clock().now();
         let others = std::iter::from_fn(|| waiting(peer)).take(READ_AT_ONCE);
         for datagram in first.into_iter().chain(others) {
+            let len = datagram.len() as u64;
             match Datagram::decode(datagram)? {
-                None => {}
+                None => drop(peer.padding[0].fetch_add(len, Ordering::Relaxed)),
                 Some(Datagram::Copy(copy)) => copy_arrived(shared, peer, copy)?,
                 Some(datagram) => peer.repair.lock().receive(now, datagram)?,
             }
@@ -140,15 +142,20 @@ fn waiting(peer: &Peer) -> Option<Bytes> {
 }
 
 fn send_copy(shared: &Shared, to: &Peer, symbol: Symbol) {
+    let copy = |path| RecordCopy {
+        from: shared.config.node.clone(),
+        path,
+        connection: to.repair.connection,
+        symbol,
+    };
     let routes = shared.routes.borrow().clone();
-    if let Some((_, path)) = SecondPath::find(&routes, &to.node) {
-        let copy = RecordCopy {
-            from: shared.config.node.clone(),
-            path: path.hops.iter().map(|hop| hop.node.clone()).collect(),
-            connection: to.repair.connection,
-            symbol,
-        };
-        pass_on(shared, copy);
+    if let Some(other) = other_net(shared, to) {
+        send_if_room(shared, &other, copy(Vec::new()));
+    } else if let Some((_, path)) = SecondPath::find(&routes, &to.node) {
+        pass_on(
+            shared,
+            copy(path.hops.iter().map(|hop| hop.node.clone()).collect()),
+        );
     }
 }
 
@@ -158,8 +165,8 @@ fn copy_arrived(shared: &Shared, over: &Peer, copy: RecordCopy) -> Result<(), Er
     }
     if !copy.path.is_empty() {
         pass_on(shared, copy);
-    } else if let Some(sender) = shared.peers.get(&copy.from)
-        && sender.repair.connection == copy.connection
+    } else if let Some(sender) = (shared.peers.to(&copy.from).into_iter())
+        .find(|sender| sender.repair.connection == copy.connection)
     {
         let received = sender
             .repair
@@ -176,13 +183,15 @@ fn copy_arrived(shared: &Shared, over: &Peer, copy: RecordCopy) -> Result<(), Er
 /// Sends a copy to the first node of its path if that is possible now. Its sender learns how many arrive.
 fn pass_on(shared: &Shared, mut copy: RecordCopy) {
     let next = shared.peers.get(&copy.path.remove(0));
-    let Some(next) = next.filter(|next| next.repair.is_understood && next.role == Role::Relay)
-    else {
-        return;
-    };
+    if let Some(next) = next.filter(|next| next.repair.is_understood && next.role == Role::Relay) {
+        send_if_room(shared, &next, copy);
+    }
+}
+
+fn send_if_room(shared: &Shared, next: &Peer, copy: RecordCopy) {
     let bytes = Datagram::Copy(copy).encode();
     let len = bytes.len();
     if next.conn.datagram_send_buffer_space() >= len && next.conn.send_datagram(bytes).is_ok() {
-        shared.link_bytes(&next.node, "copy").increment(len as u64);
+        shared.link_bytes(next, "copy").increment(len as u64);
     }
 }

@@ -1,26 +1,33 @@
-//! Dials neighbours: for a relay those of its route table that it has to dial, for an edge the relays it attaches to.
+//! Keeps a node connected to its neighbours on every net that they share: a relay to those of its route table, an edge to
+//! the relays it attaches to.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     pin::pin,
     sync::Arc,
+    time::Duration,
 };
 
-use longspan_proto::{ids::NodeId, wire::Role};
+use longspan_proto::{ids::NodeId, time::Time, wire::Role};
 use longspan_task::essential;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    hello, limits, peer,
-    refusal::{Refusal, refuse},
+    connect::{Target, connect},
+    limits,
 };
 use crate::{
-    neighbours::{Redial, RelayState, attachments, dials, handshake_timeout},
+    neighbours::{Protocol, Redial, RelayState, attachments, dials, handshake_timeout},
+    peer::Peer,
+    probe::Link,
     shared::Shared,
 };
 
-/// Runs a task for each neighbour to dial, as tables, directories and connections change.
+/// How often a link that is down is checked for new probes.
+const PROBE_CHECK: Duration = Duration::from_millis(50);
+
+/// Runs a task for each connection to dial, as tables, directories and connections change.
 pub(crate) async fn keep_neighbours(
     shared: Arc<Shared>,
     tasks: TaskTracker,
@@ -31,20 +38,20 @@ pub(crate) async fn keep_neighbours(
     let mut peers = shared.peers.changes();
     let mut unreachable = shared.unreachable.subscribe();
     let mut name_in_use = shared.name_in_use.subscribe();
-    let mut dialing: BTreeMap<NodeId, CancellationToken> = BTreeMap::new();
+    let mut dialing: BTreeMap<Target, CancellationToken> = BTreeMap::new();
     loop {
         let wanted = wanted(&shared);
-        for node in &wanted {
-            dialing.entry(node.clone()).or_insert_with(|| {
+        for target in &wanted {
+            dialing.entry(target.clone()).or_insert_with(|| {
                 let stop = stop.child_token();
                 let keep =
-                    keep_connected(shared.clone(), tasks.clone(), node.clone(), stop.clone());
+                    keep_connected(shared.clone(), tasks.clone(), target.clone(), stop.clone());
                 tasks.spawn(essential("dialing", keep));
                 stop
             });
         }
-        dialing.retain(|node, stop| {
-            let is_wanted = wanted.contains(node);
+        dialing.retain(|target, stop| {
+            let is_wanted = wanted.contains(target);
             if !is_wanted {
                 stop.cancel();
             }
@@ -66,19 +73,42 @@ pub(crate) async fn keep_neighbours(
     }
 }
 
-/// The neighbours that this node has to dial.
-fn wanted(shared: &Shared) -> BTreeSet<NodeId> {
+/// The connections that this node dials.
+fn wanted(shared: &Shared) -> BTreeSet<Target> {
+    let directory = shared.directory.borrow().clone();
+    let mut targets = BTreeSet::new();
+    for node in neighbours(shared) {
+        for port in &shared.endpoint.ports {
+            let Some(theirs) = directory.get(&node).and_then(|info| info.on(&port.net)) else {
+                continue;
+            };
+            let tcp = (port.config.tcp && theirs.tcp).then_some(Protocol::Tcp);
+            targets.extend(
+                [Protocol::Udp]
+                    .into_iter()
+                    .chain(tcp)
+                    .map(|protocol| Target {
+                        node: node.clone(),
+                        net: port.net.clone(),
+                        protocol,
+                    }),
+            );
+        }
+    }
+    targets
+}
+
+fn neighbours(shared: &Shared) -> BTreeSet<NodeId> {
     if *shared.name_in_use.borrow() {
         return BTreeSet::new();
     }
     let config = &shared.config;
-    let me = (&config.node, config.role);
     match config.role {
         Role::Relay => {
             let routes = shared.routes.borrow();
             let neighbours = routes.neighbours.iter();
             neighbours
-                .filter(|node| **node != *me.0 && dials(me, (node, Role::Relay)))
+                .filter(|node| **node != config.node)
                 .cloned()
                 .collect()
         }
@@ -98,23 +128,50 @@ fn wanted(shared: &Shared) -> BTreeSet<NodeId> {
     }
 }
 
-/// Dials one neighbour whenever it is not connected, until `stop`.
+/// Dials whenever the connection is missing or down, until `stop`.
 async fn keep_connected(
     shared: Arc<Shared>,
     tasks: TaskTracker,
-    node: NodeId,
+    target: Target,
     stop: CancellationToken,
 ) {
+    let (node, is_udp) = (&target.node, target.protocol == Protocol::Udp);
+    let is_first = dials(
+        (&shared.config.node, shared.config.role),
+        (node, Role::Relay),
+    );
     let attempts = async {
         let mut redial = Redial::default();
         let mut last_error = String::new();
         let mut last_connected = Instant::now();
-        for round in 0usize.. {
-            // The other end may have dialed, or a connection may be left from an earlier task.
-            let connected = shared.peers.get(&node);
-            if let Some(peer) = connected.filter(|peer| !peer.link.is_down()) {
+        let mut pause = if is_udp {
+            Duration::ZERO
+        } else {
+            limits::TCP_DELAY
+        };
+        let mut failed = None;
+        loop {
+            let dial = async {
+                sleep(pause).await;
+                if !is_first {
+                    let _ = timeout(limits::DIAL_BACK, connected(&shared, &target)).await;
+                }
+                // The other end may have dialed, or a connection may be left from an earlier task.
+                match working(&shared, &target) {
+                    Some(_) => Ok(()),
+                    None => attempt(&shared, &tasks, &target).await,
+                }
+            };
+            let dialed = tokio::select! {
+                dialed = dial => dialed,
+                () = route_changed(&shared, &target, &mut failed), if is_udp && is_first => {
+                    pause = Duration::ZERO;
+                    continue;
+                }
+            };
+            if let Some(peer) = working(&shared, &target) {
                 let began = Instant::now();
-                shared.set_reachable(&node, true);
+                shared.update_reachable(node);
                 last_error.clear();
                 tokio::select! {
                     _ = peer.conn.closed() => {}
@@ -123,102 +180,125 @@ async fn keep_connected(
                     () = peer.link.down() => {}
                 }
                 // An edge looks for another relay at once, not after the next attempt.
-                shared.set_reachable(&node, false);
+                shared.update_reachable(node);
                 redial.disconnected(began.elapsed());
                 last_connected = Instant::now();
-            } else if let Err(error) = attempt(&shared, &tasks, &node, round).await {
-                shared.set_reachable(&node, false);
+                failed = Some((peer.link.clone(), peer.link.last_probe()));
+            } else if let Err(error) = dialed {
+                shared.update_reachable(node);
+                let net = &target.net;
                 // Logged when the reason changes, not for each attempt.
-                if last_connected.elapsed() < limits::DIAL_QUIET {
-                    tracing::debug!(peer = %node, "cannot connect yet: {error}");
+                if !is_udp || !is_first || last_connected.elapsed() < limits::DIAL_QUIET {
+                    tracing::debug!(peer = %node, %net, "cannot connect yet over {}: {error}", target.protocol.as_str());
                 } else if error != last_error {
-                    tracing::warn!(peer = %node, "cannot connect: {error}");
+                    tracing::warn!(peer = %node, %net, "cannot connect: {error}");
                     last_error = error;
                 }
-            } else {
-                continue;
+                let udp = Target {
+                    protocol: Protocol::Udp,
+                    ..target.clone()
+                };
+                if let Some(udp) = working(&shared, &udp).filter(|_| !is_udp) {
+                    let _ = timeout(limits::TCP_REDIAL, udp.link.down()).await;
+                }
             }
-            let has_old = shared.peers.get(&node).is_some();
-            tokio::time::sleep(redial.pause(has_old, rand::random())).await;
+            let has_old = existing(&shared, &target).is_some();
+            pause = redial.pause(has_old, rand::random());
         }
     };
     tokio::select! {
         () = stop.cancelled() => {}
         () = attempts => {}
     }
-    close_unwanted(&shared, &tasks, node);
+    close_unwanted(&shared, &tasks, target);
 }
 
-/// One attempt. If it takes long it goes on, but the neighbour counts as unreachable.
-async fn attempt(
-    shared: &Arc<Shared>,
-    tasks: &TaskTracker,
-    node: &NodeId,
-    round: usize,
-) -> Result<(), String> {
-    let mut dialing = pin!(dial(shared, tasks, node, round));
+fn existing(shared: &Shared, target: &Target) -> Option<Arc<Peer>> {
+    shared.peers.on(&target.node, &target.net, target.protocol)
+}
+
+fn working(shared: &Shared, target: &Target) -> Option<Arc<Peer>> {
+    existing(shared, target).filter(|peer| peer.works())
+}
+
+/// Waits until the connection works.
+async fn connected(shared: &Shared, target: &Target) {
+    let mut changes = shared.peers.changes();
+    while working(shared, target).is_none() && changes.changed().await.is_ok() {}
+}
+
+/// Waits until a new attempt is more likely to succeed than the pending one: the neighbour has other addresses, TCP has
+/// connected to it, or the link that `failed` after the given probe receives probes again.
+async fn route_changed(
+    shared: &Shared,
+    target: &Target,
+    failed: &mut Option<(Arc<Link>, Option<Time>)>,
+) {
+    let addresses = || {
+        Some(
+            shared
+                .directory
+                .borrow()
+                .get(&target.node)?
+                .on(&target.net)?
+                .addresses,
+        )
+    };
+    let tcp = || {
+        Some(
+            shared
+                .peers
+                .on(&target.node, &target.net, Protocol::Tcp)?
+                .key,
+        )
+    };
+    let (mut directory, mut peers) = (shared.directory.subscribe(), shared.peers.changes());
+    let (old_addresses, old_tcp) = (addresses(), tcp());
+    while addresses() == old_addresses
+        && tcp().is_none_or(|key| Some(key) == old_tcp)
+        && failed
+            .take_if(|(link, last)| link.last_probe() > *last)
+            .is_none()
+    {
+        let is_probed = failed.is_some() && existing(shared, target).is_some();
+        tokio::select! {
+            Ok(()) = directory.changed() => {}
+            Ok(()) = peers.changed() => {}
+            () = sleep(PROBE_CHECK), if is_probed => {}
+        }
+    }
+}
+
+/// One attempt. If it takes long it continues, but the neighbour counts as unreachable.
+async fn attempt(shared: &Arc<Shared>, tasks: &TaskTracker, target: &Target) -> Result<(), String> {
+    let old = existing(shared, target);
+    // TCP, TLS, QUIC and the hellos take a round trip each.
+    let needed = old
+        .as_ref()
+        .map(|old| 5 * old.conn.rtt())
+        .unwrap_or_default();
+    let patience = handshake_timeout(old.is_some()).max(needed.min(limits::HANDSHAKE));
+    let mut dialing = pin!(connect(shared, tasks, target, patience));
     tokio::select! {
         outcome = &mut dialing => outcome,
-        () = tokio::time::sleep(limits::DIAL_PATIENCE) => {
-            shared.set_reachable(node, false);
+        () = sleep(limits::DIAL_PATIENCE) => {
+            shared.update_reachable(&target.node);
             dialing.await
         }
     }
 }
 
-/// Dials one of the neighbour's addresses, the next one in each round.
-async fn dial(
-    shared: &Arc<Shared>,
-    tasks: &TaskTracker,
-    node: &NodeId,
-    round: usize,
-) -> Result<(), String> {
-    let addresses = shared
-        .directory
-        .borrow()
-        .get(node)
-        .map(|info| info.quic.clone())
-        .unwrap_or_default();
-    let Some(&address) = addresses.get(round % addresses.len().max(1)) else {
-        return Err("it has no known address".into());
-    };
-    let endpoint = &shared.endpoint;
-    let connecting = endpoint
-        .worker(address)
-        .quic
-        .connect_with(endpoint.client.clone(), address, node)
-        .map_err(|e| format!("{address}: {e}"))?;
-    let greet = async {
-        let conn = connecting.await?;
-        let greeted = hello::dialer(&conn, &shared.config, node).await;
-        Ok::<_, Refusal>((conn, greeted))
-    };
-    let failed = |refusal: Refusal| Err(format!("{address}: {refusal}"));
-    let patience = handshake_timeout(shared.peers.get(node).is_some());
-    match tokio::time::timeout(patience, greet).await {
-        Ok(Ok((conn, greeted))) => {
-            let begun = greeted.and_then(|g| peer::begin(shared, tasks, conn.clone(), g, true));
-            begun.or_else(|refusal| {
-                refuse(&conn, &refusal);
-                failed(refusal)
-            })
-        }
-        Ok(Err(refusal)) => {
-            refusal.log(address);
-            failed(refusal)
-        }
-        Err(_) => {
-            let refusal = Refusal::Timeout(patience);
-            refusal.count();
-            failed(refusal)
-        }
-    }
-}
-
-/// Closes the connection to a node that is no neighbour any more, once its tracks have had time to move.
-fn close_unwanted(shared: &Arc<Shared>, tasks: &TaskTracker, node: NodeId) {
-    shared.set_reachable(&node, true);
-    let Some(peer) = shared.peers.get(&node) else {
+/// Closes a connection that is no longer wanted, once its tracks have had time to move. A relay leaves that to the end that
+/// dials first, if it has not dialed itself.
+fn close_unwanted(shared: &Arc<Shared>, tasks: &TaskTracker, target: Target) {
+    shared
+        .unreachable
+        .send_if_modified(|set| set.remove(&target.node));
+    let is_first = dials(
+        (&shared.config.node, shared.config.role),
+        (&target.node, Role::Relay),
+    );
+    let Some(peer) = existing(shared, &target).filter(|peer| is_first || peer.dialed) else {
         return;
     };
     let shared = shared.clone();
@@ -226,9 +306,9 @@ fn close_unwanted(shared: &Arc<Shared>, tasks: &TaskTracker, node: NodeId) {
         tokio::select! {
             _ = peer.conn.closed() => return,
             () = shared.stop.cancelled() => return,
-            () = tokio::time::sleep(limits::UNWANTED) => {}
+            () = sleep(limits::UNWANTED) => {}
         }
-        if !wanted(&shared).contains(&node) {
+        if !wanted(&shared).contains(&target) {
             peer.conn
                 .close(limits::close::DONE.into(), b"no longer a neighbour");
         }

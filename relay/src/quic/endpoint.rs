@@ -1,87 +1,202 @@
-//! The node's UDP port, and on it a QUIC endpoint for each forwarding thread.
+//! The node's ports, one on each net, and on each a QUIC endpoint for each forwarding thread.
 
 use std::{
     fs, io,
     net::{SocketAddr, UdpSocket},
     os::fd::AsRawFd,
     path::Path,
-    sync::Arc,
+    sync::{Arc, Weak},
+    thread::ThreadId,
 };
 
 use aws_lc_rs::hmac;
 use longspan_files::Readers;
+use longspan_proto::ids::Net;
 use longspan_task::essential;
 use longspan_tls::Certificate;
+use parking_lot::Mutex;
 use quinn::{
-    ClientConfig, EndpointConfig, Runtime, ServerConfig,
+    AsyncUdpSocket, ClientConfig, EndpointConfig, Runtime, ServerConfig,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 use quinn_proto::HashedConnectionIdGenerator;
+use tokio::{net::TcpListener, runtime::Handle};
 use tokio_util::sync::CancellationToken;
 
 use super::{
     batch::Batching,
     limits::{CALLS_AT_FIRST, close},
-    sockets,
+    sockets, tcp,
     thread::{self, Pinned},
     transport,
     writers::Writers,
 };
 use crate::{
-    config::{BindError, Config},
-    engine::Engine,
+    config::{BindError, Config, NetConfig},
+    engine::{Clock, Engine},
+    neighbours::Protocol,
     probe, tls,
 };
 
-/// QUIC and probes on one port.
+/// Attempts to find a port that is free for both UDP and TCP, where any port will do.
+const PORT_ATTEMPTS: u32 = 8;
+
+/// All ports of a node.
 pub(crate) struct Endpoint {
-    pub workers: Vec<Worker>,
+    /// That of `internet` first.
+    pub ports: Vec<Port>,
     pub client: ClientConfig,
-    pub address: SocketAddr,
+    pub tcp: tcp::Tls,
     /// What this node shows others.
     pub certificate: Arc<Certificate>,
+    server: ServerConfig,
+    config: EndpointConfig,
+    clock: Clock,
 }
 
-/// A forwarding thread with its socket and its share of the connections.
+/// The node on one net.
+pub(crate) struct Port {
+    pub net: Net,
+    /// With the bound address.
+    pub config: NetConfig,
+    pub workers: Vec<Arc<Worker>>,
+    /// Until the task that accepts connections takes it.
+    pub listener: Mutex<Option<TcpListener>>,
+}
+
+/// A socket with its QUIC endpoint, on a forwarding thread.
 pub(crate) struct Worker {
-    pub runtime: tokio::runtime::Handle,
+    pub net: Net,
+    pub protocol: Protocol,
+    pub thread: Thread,
     pub quic: quinn::Endpoint,
     pub probes: Arc<probe::Socket>,
-    pub writers: Arc<Writers>,
+    /// Cancelled when a TCP connection has ended.
+    pub broken: CancellationToken,
+}
+
+/// A forwarding thread.
+#[derive(Clone)]
+pub(crate) struct Thread {
+    pub runtime: Handle,
+    /// Owned by their task: they refer to the connections, which refer to this.
+    pub writers: Weak<Writers>,
+    /// `None`: the runtime is the caller's.
+    id: Option<ThreadId>,
+}
+
+impl Port {
+    /// The one that talks to this address.
+    pub fn worker(&self, peer: SocketAddr) -> &Arc<Worker> {
+        &self.workers[sockets::index_of(peer, self.workers.len())]
+    }
 }
 
 impl Endpoint {
-    /// The one that talks to this address.
-    pub fn worker(&self, peer: SocketAddr) -> &Worker {
-        &self.workers[sockets::index_of(peer, self.workers.len())]
+    /// The bound address on `internet`.
+    pub fn address(&self) -> SocketAddr {
+        self.ports[0].config.listen
+    }
+
+    pub fn port(&self, net: &Net) -> Option<&Port> {
+        self.ports.iter().find(|port| port.net == *net)
+    }
+
+    /// An endpoint for the one connection inside a TCP connection.
+    pub fn over_tcp(
+        &self,
+        port: &Port,
+        socket: Arc<tcp::Socket>,
+        is_server: bool,
+    ) -> io::Result<Arc<Worker>> {
+        let thread = port.worker(socket.remote).thread.clone();
+        let (broken, runtime) = (
+            socket.broken.clone(),
+            Pinned::of_connection(thread.runtime.clone()),
+        );
+        let (quic, probes) = self.quic(socket, runtime, is_server)?;
+        Ok(Arc::new(Worker {
+            net: port.net.clone(),
+            protocol: Protocol::Tcp,
+            thread,
+            quic,
+            probes,
+            broken,
+        }))
+    }
+
+    fn quic(
+        &self,
+        socket: Arc<dyn AsyncUdpSocket>,
+        runtime: Pinned,
+        is_server: bool,
+    ) -> io::Result<(quinn::Endpoint, Arc<probe::Socket>)> {
+        let probes = Arc::new(probe::Socket::new(socket, self.clock));
+        let (config, server) = (self.config.clone(), is_server.then(|| self.server.clone()));
+        let quic = quinn::Endpoint::new_with_abstract_socket(
+            config,
+            server,
+            probes.clone(),
+            Arc::new(runtime),
+        )?;
+        Ok((quic, probes))
+    }
+
+    fn open(
+        &self,
+        node: &Config,
+        net: Net,
+        config: &NetConfig,
+        threads: &[Thread],
+    ) -> io::Result<Port> {
+        let mut config = config.clone();
+        config.tcp &= node.hooks.socket.is_none();
+        let (sockets, listener) = listen(&config, threads.len())?;
+        config.listen = sockets[0].local_addr()?;
+        let worker = |(socket, thread): (UdpSocket, &Thread)| {
+            let mut socket = thread.socket(socket)?;
+            if let Some(wrap) = &node.hooks.socket {
+                socket = wrap(socket);
+            }
+            let (quic, probes) = self.quic(socket, Pinned::new(thread.runtime.clone()), true)?;
+            Ok(Arc::new(Worker {
+                net: net.clone(),
+                protocol: Protocol::Udp,
+                thread: thread.clone(),
+                quic,
+                probes,
+                broken: CancellationToken::new(),
+            }))
+        };
+        let workers: io::Result<_> = sockets.into_iter().zip(threads).map(worker).collect();
+        Ok(Port {
+            workers: workers?,
+            net,
+            config,
+            listener: Mutex::new(listener),
+        })
     }
 
     /// Closes what is still open, and waits until no connection is left.
     pub async fn close(&self, reason: &[u8]) {
-        for worker in &self.workers {
+        let workers = || self.ports.iter().flat_map(|port| &port.workers);
+        for worker in workers() {
             worker.quic.close(close::DONE.into(), reason);
         }
-        for worker in &self.workers {
+        for worker in workers() {
             worker.quic.wait_idle().await;
         }
     }
 }
 
-/// Opens the port and listens. The threads run until `end`.
+/// Opens the ports and listens. The threads run until `end`.
 pub(crate) fn bind(
     config: &Config,
     engine: &Arc<Engine>,
     end: &CancellationToken,
 ) -> Result<Endpoint, BindError> {
     let tls = tls::configs(&config.tls, &config.node).map_err(|e| config.tls.locate(e))?;
-    let address = config.listen;
-    let failed = |source: io::Error| match source.kind() {
-        io::ErrorKind::AddrInUse => BindError::InUse { address },
-        _ => BindError::Socket { address, source },
-    };
-    let sockets = sockets::open(address, config.threads).map_err(failed)?;
-    let address = sockets[0].local_addr().map_err(failed)?;
-
+    let tcp = tcp::Tls::new(&tls);
     let calls = config.limits.calls_per_peer.min(CALLS_AT_FIRST);
     let transport = Arc::new(transport::config(&config.transport, calls));
     let unusable = |why: String| {
@@ -103,64 +218,91 @@ pub(crate) fn bind(
 
     let reset_key = reset_key(config.data_dir.as_deref())?;
     let id_key = id_key(&reset_key);
-    let mut endpoint = EndpointConfig::new(Arc::new(reset_key));
-    endpoint.cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(id_key)));
+    let mut quic = EndpointConfig::new(Arc::new(reset_key));
+    quic.cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(id_key)));
     // The fixed bit distinguishes QUIC packets from probes.
-    endpoint.grease_quic_bit(false);
-    let worker = |(index, socket)| {
-        let (runtime, mut socket) = start(config, index, socket, end)?;
-        if let Some(wrap) = &config.hooks.socket {
-            socket = wrap(socket);
+    quic.grease_quic_bit(false);
+
+    let failed = |address, source: io::Error| match source.kind() {
+        io::ErrorKind::AddrInUse => BindError::InUse { address },
+        _ => BindError::Socket { address, source },
+    };
+    let threads = (0..config.threads.max(1)).map(|index| Thread::start(config, index, engine, end));
+    let threads: io::Result<Vec<Thread>> = threads.collect();
+    let threads = threads.map_err(|error| failed(config.internet.listen, error))?;
+    let mut endpoint = Endpoint {
+        ports: Vec::new(),
+        client,
+        tcp,
+        certificate: tls.own,
+        server,
+        config: quic,
+        clock: engine.clock(),
+    };
+    for (net, on_net) in config.all_nets() {
+        let port = endpoint.open(config, net, on_net, &threads);
+        endpoint
+            .ports
+            .push(port.map_err(|error| failed(on_net.listen, error))?);
+    }
+    Ok(endpoint)
+}
+
+/// Without its TCP port a node still works, and dials others over TCP.
+fn listen(config: &NetConfig, threads: usize) -> io::Result<(Vec<UdpSocket>, Option<TcpListener>)> {
+    let device = config.device.as_deref();
+    let mut attempts = if config.listen.port() == 0 {
+        PORT_ATTEMPTS
+    } else {
+        1
+    };
+    loop {
+        let sockets = sockets::open(config.listen, device, threads)?;
+        let address = sockets[0].local_addr()?;
+        attempts -= 1;
+        match config.tcp.then(|| tcp::listen(address, device)).transpose() {
+            Ok(listener) => return Ok((sockets, listener)),
+            Err(_) if attempts > 0 => {}
+            Err(error) => {
+                tracing::warn!(
+                    "cannot listen on {address}/tcp, so nodes without UDP cannot dial this one: {error}"
+                );
+                return Ok((sockets, None));
+            }
         }
-        let probes = Arc::new(probe::Socket::new(socket, engine.clock()));
-        let quic = quinn::Endpoint::new_with_abstract_socket(
-            endpoint.clone(),
-            Some(server.clone()),
-            probes.clone(),
-            Arc::new(Pinned::new(runtime.clone())),
-        )?;
+    }
+}
+
+impl Thread {
+    fn start(
+        config: &Config,
+        index: usize,
+        engine: &Arc<Engine>,
+        end: &CancellationToken,
+    ) -> io::Result<Thread> {
+        let (runtime, id) = match config.threads {
+            0 => (Handle::current(), None),
+            _ => thread::start(index, end.clone()).map(|(runtime, id)| (runtime, Some(id)))?,
+        };
         let writers = Arc::new(Writers::default());
         let writing = essential("QUIC writers", writers.clone().run(engine.clone()));
         runtime.spawn(end.clone().run_until_cancelled_owned(writing));
-        Ok(Worker {
+        Ok(Thread {
             runtime,
-            quic,
-            probes,
-            writers,
+            writers: Arc::downgrade(&writers),
+            id,
         })
-    };
-    let workers: io::Result<_> = sockets.into_iter().enumerate().map(worker).collect();
-    Ok(Endpoint {
-        workers: workers.map_err(failed)?,
-        client,
-        address,
-        certificate: tls.own,
-    })
-}
-
-/// The runtime of a worker, and its socket there.
-fn start(
-    config: &Config,
-    index: usize,
-    socket: UdpSocket,
-    end: &CancellationToken,
-) -> io::Result<(tokio::runtime::Handle, Arc<dyn quinn::AsyncUdpSocket>)> {
-    if config.threads == 0 {
-        let runtime = tokio::runtime::Handle::current();
-        return Ok((
-            runtime.clone(),
-            Pinned::new(runtime).wrap_udp_socket(socket)?,
-        ));
     }
-    let (runtime, thread) = thread::start(index, end.clone())?;
-    let fd = socket.as_raw_fd();
-    let socket = Batching::new(
-        Pinned::new(runtime.clone()).wrap_udp_socket(socket)?,
-        fd,
-        thread,
-    );
-    runtime.spawn(essential("UDP batching", socket.clone().run()));
-    Ok((runtime, socket))
+
+    fn socket(&self, socket: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
+        let fd = socket.as_raw_fd();
+        let socket = Pinned::new(self.runtime.clone()).wrap_udp_socket(socket)?;
+        let Some(id) = self.id else { return Ok(socket) };
+        let socket = Batching::new(socket, fd, id);
+        self.runtime
+            .spawn(essential("UDP batching", socket.clone().run()));
+        Ok(socket)
+    }
 }
 
 /// The key of stateless resets. With a data directory it survives a restart, so that peers recognise the new

@@ -3,7 +3,10 @@
 use bytes::BytesMut;
 use longspan_proto::{
     ids::{BootId, NodeId, Region},
-    wire::{Hello, MAX_MESSAGE, Message, Role, call::MessageReader, datagram},
+    wire::{
+        FEATURE_LINK_STATUS, Hello, MAX_MESSAGE, Message, Role, call::MessageReader, datagram,
+        tunnel,
+    },
 };
 use longspan_tls::PeerCertificate;
 use quinn::{Connection, RecvStream, SendStream};
@@ -29,7 +32,7 @@ fn own_hello(config: &Config) -> Message {
     Message::Hello(Hello {
         version: limits::VERSION,
         min_version: limits::MIN_VERSION,
-        features: datagram::FEATURE,
+        features: datagram::FEATURE | FEATURE_LINK_STATUS | tunnel::FEATURE,
         node: config.node.clone(),
         role: config.role,
         boot: config.boot,

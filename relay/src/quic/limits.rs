@@ -26,13 +26,13 @@ pub const SEND_WINDOW: u64 = 16 << 20;
 pub const UNSENT: u64 = 64 << 10;
 /// Bytes taken from the core that QUIC has not accepted. Above it nothing more is taken; one frame may exceed it.
 pub const IN_HAND: usize = 64 << 10;
-/// Bytes of datagrams given to QUIC and not sent. Sound waits behind them.
+/// Bytes of datagrams given to QUIC and not sent. Audio waits behind them.
 pub const UNSENT_DATAGRAMS: usize = 32 << 10;
 /// Bytes of datagrams that wait to be read. Beyond it the oldest are lost, and repaired like others.
 pub const UNREAD_DATAGRAMS: usize = 2 << 20;
 /// The default capacity of a link, in bit/s.
 pub const LINK_CAPACITY: u64 = 200_000_000;
-/// The congestion window until the round trip is known, and its minimum: a key frame of 80 KB and its audio fit into
+/// The congestion window until the round trip is known, and its minimum on a link that is not paced: a key frame of 80 KB and its audio fit into
 /// one flight. The 14,720 B of RFC 6928 are for strangers; these links belong to one operator.
 pub const INITIAL_WINDOW: u64 = 128 << 10;
 /// Packets that a neighbour acknowledges together, if none is missing and they arrive within [`ACK_DELAY`]: each
@@ -71,6 +71,16 @@ pub const REDIAL_MAX: Duration = Duration::from_secs(5);
 pub const REDIAL_BESIDE_MAX: Duration = Duration::from_secs(1);
 /// After a connection that lasted so long the pauses start again.
 pub const REDIAL_RESET: Duration = Duration::from_secs(10);
+/// A relay that is not the one to dial does so when it has had no connection for this long: the other may not reach it.
+pub const DIAL_BACK: Duration = Duration::from_secs(3);
+/// The next address of a neighbour is dialed after this, beside the earlier ones (RFC 8305 §5).
+pub const NEXT_ADDRESS: Duration = Duration::from_millis(250);
+/// TCP is dialed this long after UDP, so that it is not used merely because it connected first.
+pub const TCP_DELAY: Duration = Duration::from_millis(500);
+/// The pause before a closed TCP port is dialed again while UDP works.
+pub const TCP_REDIAL: Duration = Duration::from_secs(30);
+/// How long UDP has to work before it replaces TCP again.
+pub const UDP_PROOF: Duration = Duration::from_secs(3);
 /// A neighbour that does not respond is not warned about for this long. One that has stopped, as after the health
 /// check of `longspan join`, remains a neighbour until its lease of 15 s ends.
 pub const DIAL_QUIET: Duration = Duration::from_secs(20);

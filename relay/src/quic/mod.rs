@@ -1,10 +1,12 @@
-//! The QUIC driver: an endpoint for each forwarding thread, and for each neighbour one connection with its tasks.
+//! The QUIC driver: an endpoint for each forwarding thread, and for each neighbour, net and transport a connection with
+//! its tasks.
 //!
 //! * [`limits`]: every number of the transport.
 //! * `endpoint`: puts together `thread`, `sockets` on one port, their kernel `buffers`, and `batch`, which sends for
 //!   many connections at once.
-//! * [`transport`]: QUIC's configuration; `controller`: the adapter of our congestion controller.
-//! * `accept`, `dial`: make connections; `hello`: their first messages; `refusal`: why there is none.
+//! * `tcp`: the fallback transport.
+//! * [`transport`]: QUIC's configuration; `controller`: the adapter of our congestion controller; `pace`: its pacer.
+//! * `accept`, `connect`: make connections; `dial`: when; `hello`: their first messages; `refusal`: why there is none.
 //! * `peer`: runs one connection; `read`: its incoming groups; `allowance`: how many streams a neighbour may open.
 //! * `writers`: serves the connections that are `ready`; `write`: one of them; `streams`: its outgoing groups;
 //!   `waiting`: what QUIC has not accepted.
@@ -16,12 +18,14 @@ mod accept;
 pub(crate) mod allowance;
 mod batch;
 mod buffers;
+mod connect;
 mod controller;
 mod datagrams;
 mod dial;
 pub(crate) mod endpoint;
 mod hello;
 pub mod limits;
+mod pace;
 pub(crate) mod packet_queue;
 mod packets;
 mod peer;
@@ -33,6 +37,7 @@ mod refusal;
 pub(crate) mod repairing;
 mod sockets;
 mod streams;
+mod tcp;
 mod thread;
 pub mod transport;
 mod waiting;
@@ -40,6 +45,7 @@ mod write;
 mod writers;
 
 pub(crate) use accept::accept;
+pub(crate) use connect::resolve;
 pub(crate) use dial::keep_neighbours;
 pub(crate) use endpoint::bind;
 pub(crate) use peer::{announce_close, close_all, close_revoked};

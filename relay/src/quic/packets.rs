@@ -17,7 +17,7 @@ use super::{
     protected::{Receiver, Sender},
 };
 use crate::{
-    peers::Peer,
+    peer::Peer,
     room_log::{MAX_PACKET, RoomLog, SMALL_PACKET, count_lost_packet},
     shared::Shared,
 };
@@ -128,6 +128,11 @@ pub(super) async fn read(
         loop {
             let received = match reader.poll() {
                 Ok(None) => break,
+                // It has waited out an outage. Its delay would lengthen the next election by seconds.
+                Ok(Some(_)) if peer.link.is_down() => {
+                    count_lost_packet("unreachable");
+                    continue;
+                }
                 Ok(Some(packet)) => room_log.receive(&peer.node, packet, None),
                 Err(error) => Err(error),
             };

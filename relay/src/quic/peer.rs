@@ -6,6 +6,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
+    time::Duration,
 };
 
 use bytes::BytesMut;
@@ -13,38 +14,52 @@ use longspan_proto::wire::{
     End, EndReason, MAX_MESSAGE, Message, Start, Subscribe, call::MessageReader, datagram, probe,
     ticket,
 };
+use longspan_topology::link::ProbeIntervals;
+use parking_lot::Mutex;
 use quinn::{Connection, ConnectionError, RecvStream, SendStream};
 use tokio::{runtime::Handle, sync::mpsc};
 use tokio_util::task::TaskTracker;
 
 use super::{
     datagrams,
+    endpoint::Worker,
     hello::Greeted,
     limits::close,
+    pace,
     packet_queue::PacketQueue,
     packets, read,
     refusal::{Refusal, refuse},
     repairing::Repairing,
-    transport,
+    transport::{self, Flow},
     write::{Counters, Writer},
 };
 use crate::{
     calls,
+    congestion::Sender,
     engine::{CONTROL_QUEUE, PeerOutputs},
     forward::{Input, PeerKey},
-    peers::{Peer, Refused},
-    probe::Link,
+    neighbours::Protocol,
+    peer::{Peer, PeerState},
+    peers::Refused,
+    probe::{Link, fallback, monitor::Monitor},
+    repair::policy::Mode,
     shared::Shared,
 };
+
+/// How long the end of a connection may follow that of its control stream.
+const CLOSE_DELAY: Duration = Duration::from_millis(200);
 
 /// Admits the connection and starts its tasks.
 pub(super) fn begin(
     shared: &Arc<Shared>,
     tasks: &TaskTracker,
+    worker: &Arc<Worker>,
     conn: Connection,
     greeted: Greeted,
     dialed: bool,
 ) -> Result<(), Refusal> {
+    let closing = || Refusal::Limit("this node is shutting down".into());
+    let writers = worker.thread.writers.upgrade().ok_or_else(closing)?;
     let mut secret = [0; 32];
     conn.export_keying_material(&mut secret, probe::EXPORT_LABEL, b"")
         .map_err(|e| Refusal::Protocol(format!("cannot derive the probe key: {e:?}")))?;
@@ -53,22 +68,29 @@ pub(super) fn begin(
         .map_err(|e| {
             Refusal::Protocol(format!("cannot derive the connection's identifier: {e:?}"))
         })?;
+    let is_tcp = worker.protocol == Protocol::Tcp;
     let takes_datagrams = greeted.features & datagram::FEATURE != 0;
     let engine = &shared.engine;
-    let capacity = transport::capacity(conn.congestion_state());
+    let now = engine.clock().now();
+    let intervals = if is_tcp {
+        ProbeIntervals::reliable()
+    } else {
+        ProbeIntervals::default()
+    };
+    let mut monitor = Monitor::new(now, shared.config.boot, greeted.boot, intervals);
+    monitor.assume_rtt(conn.rtt());
+    let flow = Flow::of(conn.congestion_state());
+    let flow = flow.unwrap_or_else(|| transport::idle_flow(&shared.config.transport));
+    let mut repair = shared.config.repair;
+    if is_tcp {
+        flow.with(Sender::set_reliable);
+        repair.forced = Some(Mode::Streams);
+    }
     let peer = Arc::new(Peer {
         key: PeerKey(engine.next_id()),
-        link: Arc::new(Link::new(
-            probe::Key::new(&secret),
-            shared.config.boot,
-            greeted.boot,
-            engine.clock().now(),
-        )),
-        repair: Arc::new(Repairing::new(
-            shared.config.repair,
-            takes_datagrams,
-            connection,
-        )),
+        worker: worker.clone(),
+        link: Arc::new(Link::new(probe::Key::new(&secret), monitor, now)),
+        repair: Arc::new(Repairing::new(repair, takes_datagrams, connection)),
         node: greeted.node,
         role: greeted.role,
         boot: greeted.boot,
@@ -78,13 +100,17 @@ pub(super) fn begin(
         local_ip: conn.local_ip(),
         conn,
         dialed,
-        since: engine.clock().now(),
+        features: greeted.features,
+        since: now,
+        state: Mutex::new(PeerState::new(now, is_tcp)),
         leaving: AtomicBool::new(false),
         sent_us: AtomicU64::new(0),
         received_us: AtomicU64::new(0),
+        probed_closely_until_us: AtomicU64::new(0),
         is_backup: AtomicBool::new(false),
-        // The monitor's task sets it.
-        capacity: capacity.unwrap_or_default(),
+        flow,
+        uses_ecn: Arc::default(),
+        padding: Default::default(),
         received_bps: AtomicU64::new(0),
         is_refused: AtomicBool::new(false),
         half_frames: AtomicUsize::new(0),
@@ -92,6 +118,8 @@ pub(super) fn begin(
     });
     // First, as a new connection may replace the one of the machine that has the name rightfully.
     check_revoked(shared, &peer)?;
+    // The core must know the connection before it is told of a change of transport.
+    let choosing = shared.choosing.lock();
     shared
         .peers
         .admit(peer.clone())
@@ -101,27 +129,25 @@ pub(super) fn begin(
                 "the limit of {} connected neighbours is reached",
                 shared.config.limits.peers
             )),
-            Refused::Closing => Refusal::Limit("this node is shutting down".into()),
+            Refused::Closing => closing(),
         })?;
     // Whoever is admitted from here on is found by `close_revoked`.
     if let Err(refusal) = check_revoked(shared, &peer) {
         shared.peers.remove(&peer);
         return Err(refusal);
     }
-    tracing::info!(
-        peer = %peer.node,
-        address = %peer.conn.remote_address(),
-        dialed,
-        "connected"
-    );
+    let (address, net) = (peer.shown_address(), &worker.net);
+    match is_tcp {
+        false => tracing::info!(peer = %peer.node, %address, %net, dialed, "connected"),
+        true => tracing::debug!(peer = %peer.node, %address, %net, dialed, "connected over TCP"),
+    }
+
     let (control, outgoing) = mpsc::channel(CONTROL_QUEUE);
     let (kick, kicked) = mpsc::channel(1);
-    let worker = shared.endpoint.worker(peer.address);
-    let ready = worker.writers.waker(peer.key);
-    let counters = Counters::new(|class| shared.link_bytes(&peer.node, class));
-    worker
-        .writers
-        .add(peer.key, Writer::new(peer.clone(), counters, ready.clone()));
+    let runtime = &worker.thread.runtime;
+    let ready = writers.waker(peer.key);
+    let counters = Counters::new(|class| shared.link_bytes(&peer, class));
+    writers.add(peer.key, Writer::new(peer.clone(), counters, ready.clone()));
     worker.probes.add(&peer);
     engine.peer_up(
         peer.key,
@@ -136,7 +162,15 @@ pub(super) fn begin(
             peer: peer.key,
             node: peer.node.clone(),
             role: peer.role,
+            net: worker.net.clone(),
+            is_standby: is_tcp,
         },
+    );
+    drop(choosing);
+    fallback::choose(shared, &peer);
+    tasks.spawn_on(
+        pace::run(shared.clone(), peer.clone(), ready.clone()),
+        runtime,
     );
     tasks.spawn_on(
         read::groups(
@@ -145,16 +179,10 @@ pub(super) fn begin(
             peer.clone(),
             Handle::current(),
         ),
-        &worker.runtime,
+        runtime,
     );
-    tasks.spawn_on(
-        crate::probe::drive(shared.clone(), peer.clone()),
-        &worker.runtime,
-    );
-    tasks.spawn_on(
-        datagrams::run(shared.clone(), peer.clone(), ready),
-        &worker.runtime,
-    );
+    tasks.spawn_on(crate::probe::drive(shared.clone(), peer.clone()), runtime);
+    tasks.spawn_on(datagrams::run(shared.clone(), peer.clone(), ready), runtime);
     tasks.spawn(run(
         shared.clone(),
         tasks.clone(),
@@ -197,20 +225,30 @@ async fn run(shared: Arc<Shared>, tasks: TaskTracker, peer: Arc<Peer>, streams: 
     tokio::select! {
         _ = work => {}
         Some(reason) = kicked.recv() => peer.disconnect(&reason),
+        () = peer.worker.broken.cancelled() => peer.conn.close(close::DONE.into(), b"the TCP connection has ended"),
         _ = peer.conn.closed() => {}
     }
+
     let why = peer.conn.closed().await;
-    tracing::info!(peer = %peer.node, "disconnected: {why}");
-    metrics::counter!(
-        "longspan_disconnects_total", "peer" => peer.node.to_string(), "cause" => cause(&why)
-    )
-    .increment(1);
-    let worker = shared.endpoint.worker(peer.address);
-    worker.probes.remove(&peer);
-    worker.writers.remove(peer.key);
+    if peer.is_standby() {
+        tracing::debug!(peer = %peer.node, net = %peer.worker.net, "standby disconnected: {why}");
+    } else {
+        tracing::info!(peer = %peer.node, net = %peer.worker.net, "disconnected: {why}");
+        metrics::counter!(
+            "longspan_disconnects_total",
+            "peer" => peer.node.to_string(),
+            "cause" => cause(&why)
+        )
+        .increment(1);
+    }
+    if let Some(writers) = peer.worker.thread.writers.upgrade() {
+        writers.remove(peer.key);
+    }
+    peer.worker.probes.remove(&peer);
     // Its task sees that the connection is closed.
     peer.link.wake();
     shared.peers.remove(&peer);
+    fallback::choose(&shared, &peer);
     shared.engine.peer_down(peer.key);
 }
 
@@ -233,7 +271,7 @@ async fn write_control(
     mut outgoing: mpsc::Receiver<Message>,
 ) {
     let _ = send.set_priority(i32::MAX);
-    let bytes = shared.link_bytes(&peer.node, "control");
+    let bytes = shared.link_bytes(peer, "control");
     let mut out = BytesMut::new();
     while let Some(message) = outgoing.recv().await {
         message.encode(&mut out);
@@ -287,6 +325,10 @@ async fn read_control(
                         peer.leaving.store(true, Ordering::Relaxed);
                         shared.peers.touch();
                     }
+                    if let Message::LinkStatus(status) = message {
+                        peer.state.lock().incoming = Some(status);
+                        fallback::choose(shared, peer);
+                    }
                     shared.engine.handle(Input::Control {
                         peer: peer.key,
                         message,
@@ -297,7 +339,11 @@ async fn read_control(
         }
         match recv.read_chunk(MAX_MESSAGE, true).await {
             Ok(Some(chunk)) => reader.push(&chunk.bytes),
-            Ok(None) => return peer.disconnect("it closed the control stream"),
+            Ok(None) => {
+                // A peer that gives up a connection during the hellos ends the stream just before it.
+                let _ = tokio::time::timeout(CLOSE_DELAY, peer.conn.closed()).await;
+                return peer.disconnect("it closed the control stream");
+            }
             Err(quinn::ReadError::Reset(_)) => {
                 return peer.disconnect("it reset the control stream");
             }

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     forward::{Input, StreamKey},
-    peers::Peer,
+    peer::Peer,
     shared::Shared,
 };
 

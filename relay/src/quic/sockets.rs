@@ -16,7 +16,7 @@ use nix::{
     },
     sys::socket::{setsockopt, sockopt},
 };
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Socket, Type};
 
 use super::buffers;
 
@@ -24,11 +24,15 @@ use super::buffers;
 const SPREAD: u32 = 0x9e37_79b9;
 
 /// Opens `count` sockets, or one where the kernel cannot choose among them.
-pub(super) fn open(address: SocketAddr, count: usize) -> io::Result<Vec<UdpSocket>> {
+pub(super) fn open(
+    address: SocketAddr,
+    device: Option<&str>,
+    count: usize,
+) -> io::Result<Vec<UdpSocket>> {
     // Alone at first, so that a port in use is noticed.
-    let mut sockets = vec![bind(address, false)?];
+    let mut sockets = vec![bind(address, device, false)?];
     if count > 1 {
-        match share(&sockets[0], count) {
+        match share(&sockets[0], device, count) {
             Ok(others) => sockets.extend(others),
             Err(error) => {
                 tracing::warn!(%error, "using one forwarding thread instead of {count}: cannot share the port");
@@ -87,10 +91,10 @@ fn program(count: usize) -> Vec<sock_filter> {
 }
 
 /// The other sockets on the port of `first`.
-fn share(first: &UdpSocket, count: usize) -> io::Result<Vec<UdpSocket>> {
+fn share(first: &UdpSocket, device: Option<&str>, count: usize) -> io::Result<Vec<UdpSocket>> {
     setsockopt(first, sockopt::ReusePort, &true)?;
     let address = first.local_addr()?;
-    let others = (1..count).map(|_| bind(address, true));
+    let others = (1..count).map(|_| bind(address, device, true));
     let others = others.collect::<io::Result<_>>()?;
     let mut program = program(count);
     let program = sock_fprog {
@@ -101,20 +105,27 @@ fn share(first: &UdpSocket, count: usize) -> io::Result<Vec<UdpSocket>> {
     Ok(others)
 }
 
-fn bind(address: SocketAddr, is_shared: bool) -> io::Result<UdpSocket> {
-    let socket = Socket::new(
-        Domain::for_address(address),
-        Type::DGRAM,
-        Some(Protocol::UDP),
-    )?;
+/// A socket that does not block. One of IPv6 serves IPv4 as well.
+pub(super) fn new(address: SocketAddr, device: Option<&str>, kind: Type) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::for_address(address), kind, None)?;
     if address.is_ipv6() {
         socket.set_only_v6(false)?;
     }
+    if let Some(device) = device {
+        let named =
+            |error: io::Error| io::Error::new(error.kind(), format!("device {device}: {error}"));
+        socket.bind_device(Some(device.as_bytes())).map_err(named)?;
+    }
+    socket.set_nonblocking(true)?;
+    Ok(socket)
+}
+
+fn bind(address: SocketAddr, device: Option<&str>, is_shared: bool) -> io::Result<UdpSocket> {
+    let socket = new(address, device, Type::DGRAM)?;
     if is_shared {
         setsockopt(&socket, sockopt::ReusePort, &true)?;
     }
     buffers::enlarge(&socket);
-    socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
     Ok(socket.into())
 }
@@ -132,7 +143,7 @@ mod tests {
             cases.extend([("[::]:0", "[::1]:0"), ("[::]:0", "127.0.0.1:0")]);
         }
         for (listen, from) in cases {
-            let sockets = open(listen.parse().unwrap(), 3).unwrap();
+            let sockets = open(listen.parse().unwrap(), None, 3).unwrap();
             let port = sockets[0].local_addr().unwrap().port();
             let mut used = BTreeSet::new();
             for _ in 0..100 {
@@ -155,8 +166,8 @@ mod tests {
 
     #[test]
     fn a_second_node_cannot_share_the_port() {
-        let first = open("127.0.0.1:0".parse().unwrap(), 2).unwrap();
-        let second = open(first[0].local_addr().unwrap(), 2);
+        let first = open("127.0.0.1:0".parse().unwrap(), None, 2).unwrap();
+        let second = open(first[0].local_addr().unwrap(), None, 2);
         assert_eq!(second.unwrap_err().kind(), io::ErrorKind::AddrInUse);
     }
 }

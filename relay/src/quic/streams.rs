@@ -3,7 +3,7 @@
 use std::{
     cmp::Reverse,
     pin::{Pin, pin},
-    task::{Context, Poll, ready},
+    task::{Context, Poll, Waker, ready},
 };
 
 use bytes::{Bytes, BytesMut};
@@ -149,19 +149,36 @@ impl Streams {
         }
     }
 
-    /// Writes to the streams in order of urgency, until QUIC accepts no more.
-    pub fn hand_over(&mut self, cx: &mut Context<'_>) -> Result<(), ConnectionError> {
-        self.fit_window();
+    /// Writes to the streams in order of urgency, until QUIC accepts no more. `video_window`: on a paced link, the
+    /// unacknowledged bytes beyond which QUIC gets no video. Audio and messages then pass a backlog of video, and the
+    /// pacer wakes the writer instead of QUIC.
+    pub fn hand_over(
+        &mut self,
+        cx: &mut Context<'_>,
+        video_window: Option<u64>,
+    ) -> Result<(), ConnectionError> {
+        match video_window {
+            None => self.fit_window(),
+            Some(_) => self.set_window(limits::SEND_WINDOW),
+        }
+        let first_video = urgency(Priority::VideoKey, u64::MAX);
         let mut unwritten = std::mem::take(&mut self.unwritten);
         let urgency = |key: &StreamKey| self.sending.get(key)?.waiting.urgency();
         unwritten.sort_unstable_by_key(|key| (Reverse(urgency(key)), *key));
         let mut result = Ok(());
         unwritten.retain(|key| {
+            let is_video =
+                self.sending.get(key).and_then(|it| it.waiting.urgency()) <= Some(first_video);
+            let window = video_window.filter(|_| is_video);
+            window.inspect(|window| self.set_window(*window));
             let Some(sending) = self.sending.get_mut(key) else {
                 return false;
             };
             let before = sending.waiting.bytes();
-            let written = sending.poll_write(cx);
+            let written = match window {
+                None => sending.poll_write(cx),
+                Some(_) => sending.poll_write(&mut Context::from_waker(Waker::noop())),
+            };
             self.bytes -= before - sending.waiting.bytes();
             match written {
                 Poll::Pending => return true,
@@ -173,6 +190,9 @@ impl Streams {
             false
         });
         self.unwritten = unwritten;
+        if video_window.is_some() {
+            self.set_window(limits::SEND_WINDOW);
+        }
         result
     }
 
@@ -212,7 +232,12 @@ impl Streams {
         self.unchecked = 0;
         let window = (self.conn.stats().path.cwnd + limits::UNSENT).min(limits::SEND_WINDOW);
         if window.abs_diff(self.window) > self.window / 8 {
-            self.window = window;
+            self.set_window(window);
+        }
+    }
+
+    fn set_window(&mut self, window: u64) {
+        if std::mem::replace(&mut self.window, window) != window {
             self.conn.set_send_window(window);
         }
     }

@@ -54,6 +54,14 @@ impl Pinned {
             has_endpoint: AtomicBool::new(false),
         }
     }
+
+    /// For an endpoint that serves a single connection.
+    pub(super) fn of_connection(runtime: Handle) -> Pinned {
+        Pinned {
+            runtime,
+            has_endpoint: AtomicBool::new(true),
+        }
+    }
 }
 
 impl quinn::Runtime for Pinned {

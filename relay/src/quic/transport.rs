@@ -7,7 +7,7 @@ use quinn::{
     congestion::{BbrConfig, ControllerFactory, CubicConfig, NewRenoConfig},
 };
 
-pub use super::controller::capacity;
+pub use super::controller::Flow;
 use super::{controller, limits};
 use crate::congestion;
 
@@ -23,7 +23,7 @@ pub struct Transport {
 /// The congestion controller of a connection (docs/decisions/congestion.md). All but the first are for comparison.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Controller {
-    /// Longspan's own ([`congestion::Window`]).
+    /// Longspan's own ([`congestion::Sender`]).
     #[default]
     Ours,
     /// Cubic of the QUIC library (RFC 9438).
@@ -66,6 +66,8 @@ pub fn config(transport: &Transport, calls: u32) -> TransportConfig {
         .max_idle_timeout(IdleTimeout::try_from(limits::IDLE).ok())
         .keep_alive_interval(Some(limits::KEEP_ALIVE))
         .initial_mtu(limits::INITIAL_MTU)
+        // Only time tells that a packet is lost: on a reordering link it may be overtaken by any number.
+        .packet_threshold(u32::MAX)
         .ack_frequency_config(Some(acks))
         .congestion_controller_factory(factory(transport))
         .datagram_send_buffer_size(limits::UNSENT_DATAGRAMS)
@@ -73,13 +75,22 @@ pub fn config(transport: &Transport, calls: u32) -> TransportConfig {
     config
 }
 
+/// A flow that gets no events, for a connection with one of the other controllers.
+pub(super) fn idle_flow(transport: &Transport) -> Arc<Flow> {
+    Flow::new(&ours(transport), std::time::Instant::now())
+}
+
+fn ours(transport: &Transport) -> congestion::Config {
+    congestion::Config {
+        capacity: transport.link_capacity,
+        floor: limits::INITIAL_WINDOW,
+    }
+}
+
 fn factory(transport: &Transport) -> Arc<dyn ControllerFactory + Send + Sync> {
     let initial = limits::INITIAL_WINDOW;
     match transport.controller {
-        Controller::Ours => Arc::new(controller::Factory(congestion::Config {
-            capacity: transport.link_capacity,
-            floor: initial,
-        })),
+        Controller::Ours => Arc::new(controller::Factory(ours(transport))),
         Controller::Cubic => {
             let mut cubic = CubicConfig::default();
             cubic.initial_window(initial);

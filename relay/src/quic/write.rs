@@ -7,13 +7,16 @@ use std::{
     task::{Context, Waker},
 };
 
-use longspan_proto::{time::Time, wire::Priority};
+use longspan_proto::{
+    time::Time,
+    wire::{MAX_FRAME, Priority},
+};
 use quinn::ConnectionError;
 
 use super::{limits, streams::Streams};
 use crate::{
-    forward::{Transmit, urgency},
-    peers::Peer,
+    forward::{Forwarder, Transmit, urgency},
+    peer::Peer,
     repair::Taken,
 };
 
@@ -61,30 +64,48 @@ impl Writer {
         }
     }
 
-    /// Bytes that may be taken from the core now.
-    fn room(&self) -> usize {
+    /// On a paced link: the congestion window, and the bytes of video that may wait beyond it.
+    fn paced(&self) -> Option<(u64, u64)> {
+        let flow = &self.peer.flow;
+        let read = || flow.with(|sender| Some((sender.window(), sender.video_ahead()?)));
+        flow.is_paced().then(read)?
+    }
+
+    /// Bytes that may be taken from the core now: of any priority, and of audio and messages.
+    fn room(&self) -> (usize, usize) {
+        if !self.taken.is_empty() {
+            return (0, 0);
+        }
         let in_fragments = self
             .peer
             .repair
             .if_used()
             .map_or(0, |repair| repair.waiting());
-        match self.taken.is_empty() {
-            true => limits::IN_HAND.saturating_sub(self.streams.waiting().max(in_fragments)),
-            false => 0,
-        }
+        let waiting = self.streams.waiting().max(in_fragments);
+        let limits = match self.paced() {
+            None => [limits::IN_HAND; 2],
+            // A key frame takes long on a narrow link.
+            Some((_, ahead)) => [ahead as usize, MAX_FRAME + 2 * limits::IN_HAND],
+        };
+        limits.map(|limit| limit.saturating_sub(waiting)).into()
     }
 
     /// Takes from the core while there is room.
-    pub fn take(&mut self, mut next: impl FnMut() -> Option<Transmit>) {
-        let mut room = self.room();
+    pub fn take(&mut self, core: &mut Forwarder, now: Time) {
+        let (mut room, mut urgent_room) = self.room();
         self.has_more = true;
-        while room > 0 && self.taken.len() < STEPS {
-            let Some(transmit) = next() else {
-                self.has_more = false;
+        while urgent_room > 0 && self.taken.len() < STEPS {
+            let next = match room {
+                0 => core.poll_urgent(now, self.peer.key),
+                _ => core.poll_transmit(now, self.peer.key),
+            };
+            let Some(transmit) = next else {
+                self.has_more = room == 0;
                 return;
             };
             if let Transmit::Frame { frame, .. } = &transmit {
                 room = room.saturating_sub(frame.payload.len());
+                urgent_room = urgent_room.saturating_sub(frame.payload.len());
             }
             self.taken.push_back(transmit);
         }
@@ -145,9 +166,10 @@ impl Writer {
                 Transmit::Reset { stream } => self.streams.reset(stream),
             }
         }
-        self.streams.hand_over(cx)?;
-        // Without room, QUIC or the sender of datagrams wakes it.
-        if self.has_more && self.room() > 0 {
+        let video_window = self.paced().map(|(window, ahead)| window + ahead);
+        self.streams.hand_over(cx, video_window)?;
+        // Without room, QUIC, the pacer or the sender of datagrams wakes it.
+        if self.has_more && self.room().0 > 0 {
             self.waker.wake_by_ref();
         }
         Ok(())

@@ -52,7 +52,7 @@ impl Writers {
             let has_more = self.ready.take(BATCH, peers, cx.waker());
             for peer in peers.iter() {
                 if let Some(writer) = all.get_mut(peer) {
-                    writer.take(|| core.poll_transmit(now, *peer));
+                    writer.take(core, now);
                 }
             }
             (now, has_more)

@@ -125,8 +125,13 @@ impl Repair {
 
     /// To be called a few times a second.
     pub fn measure(&mut self, now: Time, measured: Measured) {
+        let Encoder {
+            repair_bytes,
+            small_bytes,
+            ..
+        } = self.encoder;
         self.estimate
-            .measure(now, measured, self.encoder.repair_bytes);
+            .measure(now, measured, repair_bytes, small_bytes);
         self.link = self.estimate.link();
         self.ahead.retain(|_, sent| now < *sent + AHEAD_FOR);
     }
@@ -135,6 +140,11 @@ impl Repair {
     pub fn is_unused(&self) -> bool {
         let forced = self.config.forced.map(|mode| mode == Mode::Streams);
         self.groups.is_empty() && forced.unwrap_or_else(|| policy::is_good(&self.link))
+    }
+
+    /// The share of packets that QUIC declares lost although they arrive.
+    pub fn reordered(&self) -> f64 {
+        self.estimate.reordered()
     }
 
     /// Bytes that wait for room on the connection.
@@ -300,8 +310,7 @@ impl Repair {
         let Link { loss, rtt, .. } = self.link;
         if !policy::is_good(&self.link) {
             why += &format!(
-                ": {:.1} % packet loss in bursts of {:.1}, RTT {} ms, deadline {} ms",
-                100.0 * loss.share,
+                ": packet loss in bursts of {:.1}, RTT {} ms, deadline {} ms",
                 loss.burst,
                 rtt.as_millis(),
                 self.config.deadline.as_millis()

@@ -55,6 +55,7 @@ impl Decoder {
             self.seen.skipped += serial - self.seen.next_serial;
             self.urgent = URGENT_REPORTS;
         }
+        self.seen.late += u64::from(serial < self.seen.next_serial);
         self.seen.next_serial = self.seen.next_serial.max(serial + 1);
         self.seen.floor = self.seen.floor.max(floor);
         while let Some(oldest) = self.blocks.first_entry().filter(|it| *it.key() < floor) {

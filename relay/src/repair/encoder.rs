@@ -48,6 +48,8 @@ pub(super) struct Encoder {
     /// Bytes of all records so far, and of all other symbols.
     pub record_bytes: u64,
     pub repair_bytes: u64,
+    /// Bytes of the small records so far.
+    pub small_bytes: u64,
 }
 
 /// Records of one size.
@@ -63,6 +65,7 @@ impl Encoder {
     pub fn push(&mut self, record: Bytes, protection: Protection, is_copied: bool) {
         self.waiting += record.len();
         let lane = if protection.is_small { SMALL } else { LARGE };
+        self.small_bytes += u64::from(protection.is_small) * record.len() as u64;
         self.lanes[lane]
             .queue
             .push_back((record, protection, is_copied));

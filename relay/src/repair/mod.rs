@@ -5,7 +5,7 @@
 //!
 //! * [`Repair`]: one end of a connection.
 //! * [`policy`]: chooses streams, fragments or a second path; `loss`: how much parity a link needs; `estimate`:
-//!   measures the link; `overload`: notices when parity fills it.
+//!   measures the link.
 //! * Outgoing: `encoder` gathers records into blocks, and sends parity until each `block` has arrived.
 //! * Incoming: `decoder` restores records and reports; `assembly` makes groups of them.
 //! * [`Merge`]: calls and the room log's packets stay on their streams, and come in records as well.
@@ -21,7 +21,6 @@ mod error;
 mod estimate;
 mod loss;
 mod merge;
-mod overload;
 pub mod policy;
 #[cfg(test)]
 mod tests;

@@ -12,6 +12,8 @@ use super::loss::Loss;
 const CLEAN: f64 = 0.001;
 /// Below this loss calls and the room log rely on their streams alone: 99 of 100 messages lose no packet.
 const CLEAN_FOR_STREAMS: f64 = 0.01;
+/// From this share of needless retransmissions on, datagrams cost less than streams.
+const REORDERING: f64 = 0.15;
 /// Below this round trip sending again is quicker than gathering a block.
 const NEAR: Duration = Duration::from_millis(15);
 /// How long it takes to notice a loss: until the next frame of sound.
@@ -38,12 +40,16 @@ pub(super) const SOUND_BLOCK: usize = 5;
 pub struct Link {
     /// What it loses.
     pub loss: Loss,
+    /// The share of packets that QUIC would retransmit although they arrive.
+    pub reordered: f64,
     /// Its round trip.
     pub rtt: Duration,
     /// What it carries.
     pub packets_per_s: f64,
     /// How much more it could carry, as a multiple of its payload.
     pub room: f64,
+    /// The same for audio and messages, which come before video.
+    pub small_room: f64,
     /// Another path to its far end.
     pub second_path: Option<SecondPath>,
     /// The share of the copies that are lost on that.
@@ -147,16 +153,17 @@ pub struct Protection {
 /// than their parity.
 pub fn choose(link: &Link, need: &Need) -> Choice {
     let protection = protect(link, need);
-    let room_needed = if protection.is_small {
-        0.0
-    } else {
-        2.0 * link.loss.share + 0.05
+    let has_room = match protection.is_small {
+        true => link.small_room > 0.0,
+        false => link.room > 2.0 * link.loss.share + 0.05,
     };
-    let (mode, reason) = if link.loss.share < CLEAN {
+    let (mode, reason) = if link.reordered >= REORDERING {
+        (Mode::Fragments, "QUIC would retransmit reordered packets")
+    } else if link.loss.share < CLEAN {
         (Mode::Streams, "packet loss is negligible")
     } else if is_resending_in_time(link, need) {
         (Mode::Streams, "retransmissions arrive in time")
-    } else if link.room <= room_needed {
+    } else if !has_room {
         (Mode::Streams, "the link has no spare capacity for FEC")
     } else if is_second_path_cheaper(link, need, &protection) {
         (
@@ -175,7 +182,7 @@ pub fn choose(link: &Link, need: &Need) -> Choice {
 
 /// Whether streams are chosen for every frame.
 pub(super) fn is_good(link: &Link) -> bool {
-    link.loss.share < CLEAN || link.rtt < NEAR
+    link.reordered < REORDERING && (link.loss.share < CLEAN || link.rtt < NEAR)
 }
 
 /// Whether the link loses enough to send the bytes of a stream twice.
@@ -228,7 +235,8 @@ fn protect(link: &Link, need: &Need) -> Protection {
             max_parity: match after_asking {
                 Some(_) => (0.4 + 220.0 * loss * loss).min(MAX_SMALL_PARITY),
                 None => MAX_SMALL_PARITY,
-            },
+            }
+            .min(link.small_room),
         };
     }
     let weight = match (need.priority, need.is_discardable) {
@@ -273,6 +281,8 @@ mod tests {
             rtt: Duration::from_millis(rtt_ms),
             packets_per_s: 500.0,
             room: 50.0,
+            small_room: 500.0,
+            reordered: 0.0,
             second_path: Some(SecondPath {
                 links: 2,
                 delay: Duration::from_millis(150),

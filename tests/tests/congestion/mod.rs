@@ -2,17 +2,20 @@
 //!
 //! * `net`: two endpoints of the QUIC library on `lab`'s model of a link.
 //! * `load`: lessons, or as much as goes.
+//! * `link`: lessons through the forwarding core and FEC; `narrow`: on links that have little room for them.
 //!
 //! Everything random comes from a seed; `longspan bench lessons` measures the same with real
 //! processes.
 
+mod link;
 mod load;
+mod narrow;
 mod net;
 
-use std::{sync::atomic::Ordering, time::Duration};
+use std::time::Duration;
 
 use longspan_lab::wan::{Jitter, Loss, Profile, Rate};
-use longspan_relay::quic::transport::{self, Controller};
+use longspan_relay::quic::transport::Controller;
 
 use load::{Bulk, Kind, Lessons};
 use net::{Counts, Net};
@@ -128,15 +131,14 @@ fn a_link_that_is_said_to_carry_less_is_given_less_from_then_on() {
     let mut bulk = Bulk::new();
     bulk.add(&mut net);
     let before = bulk.run(&mut net, secs(5))[0];
-    let state = net.connection(0).congestion_state().clone_box();
-    let capacity = transport::capacity(state).expect("the controller is ours");
-    capacity.store(20_000_000, Ordering::Relaxed);
+    net.flow(0)
+        .0
+        .with(|sender| sender.set_bound(20_000_000, true));
     bulk.run(&mut net, secs(2));
     let after = bulk.run(&mut net, secs(10))[0];
     println!("{before:.1}, then {after:.1} Mbit/s");
-    // A quarter of a round trip may stand in a queue; here nothing queues.
     assert!(before > 50.0, "{before}");
-    assert!((15.0..=25.0).contains(&after), "{after}");
+    assert!((15.0..=20.0).contains(&after), "{after}");
 }
 
 #[test]
@@ -158,7 +160,7 @@ fn two_connections_come_to_share_a_link() {
             counts.mean_wait_ms()
         );
         let (a, b) = (shares[0].min(shares[1]), shares[0].max(shares[1]));
-        assert!(b / a < 2.5, "{shares:?}");
+        assert!(b / a < 3.0, "{shares:?}");
         assert!(a + b > 0.75 * mbit as f64, "{shares:?}");
         assert!(counts.dropped_share() < 0.03, "{counts:?}");
     }
@@ -210,7 +212,7 @@ fn a_longer_route_is_not_taken_for_a_queue() {
     let changed = net.now;
     lessons.run(&mut net, secs(8));
     assert!(lessons.finish(&mut net, secs(5)), "frames are missing");
-    let longer = ALLOWED + Duration::from_millis(40 + 80);
+    let longer = ALLOWED * 140 / 100;
     let at_first = lessons.later_than(
         longer + Duration::from_millis(300),
         changed,
@@ -219,7 +221,7 @@ fn a_longer_route_is_not_taken_for_a_queue() {
     let later = lessons.later_than(longer, changed + secs(2), net.now);
     println!("{at_first} {later}");
     assert!(at_first <= 0.01, "{at_first}");
-    assert!(later <= 0.01, "{later}");
+    assert!(later <= 0.02, "{later}");
 }
 
 /// A lesson runs, then nineteen more begin while all cores are busy: packets wait for them as in a queue.

@@ -9,12 +9,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use longspan_lab::wan::{Direction, Profile, Reason, Verdict};
-use longspan_proto::time::Time;
+use longspan_proto::{time::Time, wire::datagram::PADDING};
 use longspan_relay::quic::{
-    limits::UNI_STREAMS_OF_RELAYS,
-    transport::{self, Controller, Transport},
+    limits::{UNI_STREAMS_OF_RELAYS, UNSENT_DATAGRAMS},
+    transport::{self, Controller, Flow, Transport},
 };
 use quinn_proto::{
     ClientConfig, Connection, ConnectionHandle, DatagramEvent, Dir, Endpoint, EndpointConfig,
@@ -26,6 +26,10 @@ const CLIENT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALH
 const SERVER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 2);
 /// Calls are not used here.
 const CALLS: u32 = 1;
+/// Packets that QUIC sends together.
+const SEGMENTS: usize = 10;
+/// Bytes of the IPv4 and UDP headers.
+const HEADERS: usize = 28;
 
 /// The link and both ends. The client sends.
 pub struct Net {
@@ -64,6 +68,8 @@ struct Host {
     /// Bytes taken from each stream.
     taken: BTreeMap<(usize, StreamId), u64>,
     wakes: Option<Instant>,
+    /// Bytes of padding.
+    padding: u64,
 }
 
 /// One direction, and what became of packets in it.
@@ -72,13 +78,33 @@ struct Lane {
     profile: Profile,
     /// When its bottleneck is done with what was accepted.
     free: Time,
+    policer: Option<Policer>,
     counts: Counts,
+}
+
+/// A token bucket that drops what exceeds its rate, without a queue.
+struct Policer {
+    bytes_per_s: f64,
+    burst: f64,
+    tokens: f64,
+    at: Time,
+}
+
+impl Policer {
+    fn admits(&mut self, now: Time, bytes: usize) -> bool {
+        let elapsed = now.saturating_since(std::mem::replace(&mut self.at, now));
+        self.tokens = (self.tokens + self.bytes_per_s * elapsed.as_secs_f64()).min(self.burst);
+        let admits = self.tokens >= bytes as f64;
+        self.tokens -= f64::from(admits) * bytes as f64;
+        admits
+    }
 }
 
 /// What became of the packets towards the server.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Counts {
     pub packets: u64,
+    pub bytes: u64,
     pub lost: u64,
     /// Dropped at the full queue.
     pub dropped: u64,
@@ -90,6 +116,7 @@ impl Counts {
     pub fn since(self, before: Counts) -> Counts {
         Counts {
             packets: self.packets - before.packets,
+            bytes: self.bytes - before.bytes,
             lost: self.lost - before.lost,
             dropped: self.dropped - before.dropped,
             waited_us: self.waited_us - before.waited_us,
@@ -126,6 +153,7 @@ impl Net {
             direction: Direction::new(one_way, profile.clone(), seed ^ salt),
             profile: profile.clone(),
             free: Time::ZERO,
+            policer: None,
             counts: Counts::default(),
         };
         Net {
@@ -149,6 +177,37 @@ impl Net {
             lane.direction.change(one_way, profile.clone());
             lane.profile = profile.clone();
         }
+    }
+
+    /// Polices the direction towards the server to a rate in bit/s with a burst in bytes, or no longer.
+    pub fn police(&mut self, limit: Option<(f64, f64)>) {
+        self.lanes[Toward::Server as usize].policer = limit.map(|(rate, burst)| Policer {
+            bytes_per_s: rate / 8.0,
+            burst,
+            tokens: burst,
+            at: self.now,
+        });
+    }
+
+    /// The congestion control of a connection of the sender's, and the time by its clock.
+    pub fn flow(&mut self, number: usize) -> (Arc<Flow>, Time) {
+        let flow = flow_of(self.connection(number)).expect("the controller is ours");
+        let now = flow.time(self.instant());
+        (flow, now)
+    }
+
+    /// The receiver's end of the only connection.
+    pub fn receiver(&mut self) -> Option<&mut Connection> {
+        self.server.connections.values_mut().next()
+    }
+
+    /// Bytes of padding that the sender has sent.
+    pub fn padding(&self) -> u64 {
+        self.client.padding
+    }
+
+    pub fn flush_server(&mut self) {
+        self.flush(Toward::Client);
     }
 
     pub fn counts(&self) -> Counts {
@@ -275,7 +334,7 @@ impl Net {
         host.drain(now, &mut packets);
         let lane = &mut self.lanes[toward as usize];
         for packet in packets {
-            let Some(at) = lane.send(self.now, packet.len()) else {
+            let Some(at) = lane.send(self.now, packet.len() + HEADERS) else {
                 continue;
             };
             self.under_way.push(Reverse((at, self.numbers)));
@@ -298,6 +357,15 @@ impl Net {
 impl Lane {
     fn send(&mut self, now: Time, bytes: usize) -> Option<Time> {
         self.counts.packets += 1;
+        self.counts.bytes += bytes as u64;
+        if self
+            .policer
+            .as_mut()
+            .is_some_and(|policer| !policer.admits(now, bytes))
+        {
+            self.counts.dropped += 1;
+            return None;
+        }
         match self.direction.send(now, bytes) {
             Verdict::Drop(Reason::QueueFull) => {
                 self.counts.dropped += 1;
@@ -329,6 +397,7 @@ impl Host {
             connections: BTreeMap::new(),
             taken: BTreeMap::new(),
             wakes: None,
+            padding: 0,
         }
     }
 
@@ -378,7 +447,7 @@ impl Host {
     }
 
     fn drain(&mut self, now: Instant, packets: &mut Vec<BytesMut>) {
-        let mut buffer = Vec::new();
+        let (mut buffer, mut wakes) = (Vec::new(), Vec::new());
         for (&number, connection) in &mut self.connections {
             loop {
                 let mut events = Vec::new();
@@ -395,17 +464,65 @@ impl Host {
                     }
                 }
             }
-            while connection.poll_transmit(now, 1, &mut buffer).is_some() {
-                packets.push(BytesMut::from(&buffer[..]));
+            let flow = flow_of(connection);
+            loop {
+                if let Some(flow) = &flow {
+                    wakes.extend(pace(connection, flow, now, packets, &mut self.padding));
+                }
+                let Some(transmit) = connection.poll_transmit(now, SEGMENTS, &mut buffer) else {
+                    break;
+                };
+                for packet in buffer.chunks(transmit.segment_size.unwrap_or(transmit.size)) {
+                    match flow.as_ref().filter(|flow| flow.is_paced()) {
+                        Some(flow) => flow
+                            .with(|it| it.enqueue(flow.time(now), Bytes::copy_from_slice(packet))),
+                        None => packets.push(packet.into()),
+                    }
+                }
                 buffer.clear();
             }
+            wakes.extend(connection.poll_timeout());
         }
-        let wakes = self
-            .connections
-            .values_mut()
-            .filter_map(Connection::poll_timeout);
-        self.wakes = wakes.min();
+        self.wakes = wakes.into_iter().min();
     }
+}
+
+fn flow_of(connection: &Connection) -> Option<Arc<Flow>> {
+    Flow::of(connection.congestion_state().clone_box())
+}
+
+/// As `relay/src/quic/pace.rs`. Returns when it is due again; timers have whole milliseconds.
+fn pace(
+    connection: &mut Connection,
+    flow: &Flow,
+    now: Instant,
+    packets: &mut Vec<BytesMut>,
+    padded: &mut u64,
+) -> Option<Instant> {
+    let time = flow.time(now);
+    let (padding, due) = flow.with(|sender| {
+        sender.update(time);
+        sender.poll_packets(time, |packet| {
+            packets.push(packet[..].into());
+            true
+        });
+        (
+            sender.poll_padding(time) as usize,
+            sender.poll_timeout(time),
+        )
+    });
+    let mut datagrams = connection.datagrams();
+    let size = datagrams.max_size().unwrap_or(0).min(PADDING.len());
+    if padding > 0 && datagrams.send_buffer_space() + size >= UNSENT_DATAGRAMS {
+        for _ in 0..padding.div_ceil(size).min(UNSENT_DATAGRAMS / 2 / size) {
+            datagrams
+                .send(Bytes::from_static(&PADDING[..size]), false)
+                .expect("room");
+            *padded += size as u64;
+        }
+    }
+    let ms = due?.saturating_since(time).as_millis() as u64;
+    Some(now + Duration::from_millis(ms + 1))
 }
 
 /// Streams of the sender's that carry bytes and nothing else.

@@ -53,16 +53,20 @@ async fn a_link_is_bounded_by_the_capacity_in_the_table() {
             routes.capacities.insert(link, SAID);
         }
     });
-    // On such a short link that gives the smallest window.
-    let narrow = || capacity_and_window() == (SAID, limits::INITIAL_WINDOW);
+    let narrow = || {
+        let (capacity, window) = capacity_and_window();
+        capacity == SAID && window < limits::INITIAL_WINDOW
+    };
     eventually("the running connection is bounded", PATIENCE, async || {
         narrow()
     })
     .await;
 
-    // It carries twice as much. Once that is measured, further subscriptions of neighbours are refused; this node's
-    // own ones are not.
-    let _viewer = subscribe("audio");
+    // Its track needs twice as much. Once that is measured, further video is refused.
+    let second = world.handle("b").publish(track("screen"));
+    second.group(1, 0, 0);
+    second.frame(frame(1, 0, 5_000));
+    let _viewer = subscribe("screen");
     let refused = "longspan_rejected_total{reason=\"subscription_over_capacity\"}";
     eventually(refused, PATIENCE, async || counted(refused) >= 1.0).await;
 

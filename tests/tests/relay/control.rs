@@ -382,7 +382,7 @@ async fn nodes_that_start_without_a_controller_use_the_last_good_state() {
         config.controllers = vec![format!("http://{}", controller.address)];
         let running = Running::start(config.clone()).await;
         // The next start uses the same port, as in production.
-        config.listen = running.handle.address();
+        config.internet.listen = running.handle.address();
         controllers.push(controller);
         configs.push(config);
         nodes.push(running);

@@ -13,7 +13,7 @@ use longspan_proto::{
 use tokio::{net::TcpListener, sync::mpsc};
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming, transport::Server};
 
 use super::world::soon;
 
@@ -161,6 +161,11 @@ pub struct Controller {
 
 impl Controller {
     pub async fn start(address: SocketAddr) -> Controller {
+        Controller::serve(address, Server::builder()).await
+    }
+
+    /// The same with a configured server.
+    pub async fn serve(address: SocketAddr, mut server: Server) -> Controller {
         // The port of a controller that was just stopped is free at once (tokio sets SO_REUSEADDR).
         let listener = TcpListener::bind(address).await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -169,7 +174,7 @@ impl Controller {
         let stopped = stop.clone();
         let task = tokio::spawn(async move {
             let service = nodes_server::NodesServer::new(Service { sessions: sender });
-            let serve = tonic::transport::Server::builder()
+            let serve = server
                 .add_service(service)
                 .serve_with_incoming(TcpListenerStream::new(listener));
             tokio::select! {

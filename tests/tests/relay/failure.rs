@@ -26,11 +26,9 @@ async fn a_relay_that_comes_back_carries_the_track_again() {
     while !matches!(next(&mut subscription).await, LocalEvent::Frame { .. }) {}
 
     let b = world.nodes.remove("b").unwrap();
-    let again = longspan_relay::node::Config {
-        listen: b.handle.address(),
-        boot: longspan_proto::ids::BootId(77),
-        ..b.config.clone()
-    };
+    let mut again = b.config.clone();
+    again.internet.listen = b.handle.address();
+    again.boot = longspan_proto::ids::BootId(77);
     b.stop().await;
     eventually("c knows that b is gone", PATIENCE, async || {
         world.nodes["c"].peer("b").is_none()
@@ -92,7 +90,7 @@ async fn a_port_in_use_is_named() {
     let taken = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let address: SocketAddr = taken.local_addr().unwrap();
     let mut config = config("a", Ca::new().identity("a"));
-    config.listen = address;
+    config.internet.listen = address;
     match Node::bind(config).await {
         Err(error @ BindError::InUse { .. }) => assert_eq!(
             error.to_string(),

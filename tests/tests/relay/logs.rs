@@ -50,7 +50,7 @@ impl Relay {
         let dir = tempfile::tempdir().unwrap();
         config.data_dir = Some(dir.path().to_owned());
         let (handle, runtime) = run(config.clone()).await;
-        config.listen = handle.address();
+        config.internet.listen = handle.address();
         Relay {
             handle: Some(handle),
             config,
@@ -219,11 +219,11 @@ impl Logs {
         let names: Vec<&str> = NAMES[..self.relays.len()].to_vec();
         let mut directory = Directory::default();
         for (at, relay) in self.relays.iter().enumerate() {
-            let mut info = info(relay.name().as_str(), relay.config.listen);
+            let mut info = info(relay.name().as_str(), relay.config.internet.listen);
             info.draining = draining == Some(at);
             directory.nodes.insert(info.id.clone(), info);
         }
-        let mut edge = info("edge-1", self.edge.config.listen);
+        let mut edge = info("edge-1", self.edge.config.internet.listen);
         edge.attached = names.iter().map(|name| id(name)).collect();
         directory.nodes.insert(edge.id.clone(), edge);
         for node in self.relays.iter().chain([&self.edge]) {

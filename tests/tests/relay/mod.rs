@@ -8,6 +8,7 @@ mod controller;
 mod failure;
 mod heal;
 mod logs;
+mod nets;
 mod probes;
 mod refusals;
 mod repair;

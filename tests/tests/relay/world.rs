@@ -178,7 +178,7 @@ impl World {
         }
     }
 
-    fn directory(&self, names: &[&'static str]) -> Directory {
+    pub fn directory(&self, names: &[&'static str]) -> Directory {
         let mut directory = Directory {
             ticket_keys: self.ticket_keys.clone(),
             ..Directory::default()
@@ -249,6 +249,7 @@ pub fn info(name: &str, address: SocketAddr) -> NodeInfo {
         lat: 0.0,
         lon: 0.0,
         quic: vec![address],
+        nets: Vec::new(),
         http_url: String::new(),
         rtmp_url: String::new(),
         admin_url: String::new(),
@@ -261,7 +262,7 @@ pub fn info(name: &str, address: SocketAddr) -> NodeInfo {
 }
 
 /// The table of one node of a chain. Edges are reached over their relay.
-fn chain_routes(names: &[&'static str], me: usize) -> Routes {
+pub fn chain_routes(names: &[&'static str], me: usize) -> Routes {
     let mut routes = Routes {
         version: Version {
             era: 0,

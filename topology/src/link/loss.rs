@@ -29,6 +29,7 @@ pub struct Loss {
     long: f64,
     burst_len: Option<f64>,
     burst_us: Option<f64>,
+    totals: [u64; 3],
 }
 
 impl Loss {
@@ -36,6 +37,10 @@ impl Loss {
     /// `spacing`.
     pub(super) fn count(&mut self, lost: u32, arrived: u32, spacing: Duration) {
         let lost = lost.min(BURST_MAX);
+        let counted = [lost + arrived.min(BURST_MAX), lost, lost.min(1)];
+        for (total, more) in self.totals.iter_mut().zip(counted) {
+            *total += u64::from(more);
+        }
         for _ in 0..lost {
             self.add(1.0);
         }
@@ -56,6 +61,11 @@ impl Loss {
         self.fast += FAST * (lost - self.fast);
         self.slow += SLOW * (lost - self.slow);
         self.long += LONG * (lost - self.long);
+    }
+
+    /// All probes so far, those that were lost, and the bursts that they were lost in.
+    pub fn totals(&self) -> [u64; 3] {
+        self.totals
     }
 
     /// The share lost of the last 256 probes, 0 … 1.

@@ -55,6 +55,17 @@ impl Default for ProbeIntervals {
     }
 }
 
+impl ProbeIntervals {
+    /// For a link inside a reliable transport. That stalls for a few round trips after a lost packet, which is no failure.
+    pub fn reliable() -> ProbeIntervals {
+        ProbeIntervals {
+            active: Duration::from_millis(100),
+            suspect: Duration::from_millis(50),
+            ..ProbeIntervals::default()
+        }
+    }
+}
+
 /// What a link is used for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LinkUse {
@@ -143,6 +154,7 @@ pub struct Prober {
     peer: BootId,
     intervals: ProbeIntervals,
     started: Time,
+    assumed_rtt: Duration,
     link_use: LinkUse,
     detector: Detector,
     incoming: Estimator,
@@ -202,6 +214,7 @@ impl Prober {
             peer,
             intervals,
             started: now,
+            assumed_rtt: ASSUMED_RTT,
             link_use: LinkUse::default(),
             detector: Detector::new(),
             incoming: Estimator::default(),
@@ -231,6 +244,13 @@ impl Prober {
             stale_until: now,
             events: VecDeque::new(),
         }
+    }
+
+    /// Sets the round trip that counts until one is measured: that of the handshake. The peer's first probe may take as
+    /// long.
+    pub fn assume_rtt(&mut self, rtt: Duration) {
+        self.assumed_rtt = rtt.max(ASSUMED_RTT);
+        self.last_received = self.started + rtt;
     }
 
     /// Takes an input.
@@ -364,9 +384,14 @@ impl Prober {
         self.incoming.recent_metrics()
     }
 
-    /// The share lost of the direction away from this end.
-    pub fn outgoing_loss(&self) -> f64 {
-        self.outgoing.mean()
+    /// The loss of the direction away from this end.
+    pub fn outgoing_loss(&self) -> &Loss {
+        &self.outgoing
+    }
+
+    /// When the newest probe arrived.
+    pub fn last_probe(&self) -> Option<Time> {
+        self.newest.map(|(.., arrived)| arrived)
     }
 
     /// What the ages of frames are measured against; `None` before the first round trip.
@@ -542,7 +567,7 @@ impl Prober {
     /// Longest time until an answer arrives.
     fn answer_timeout(&self) -> Duration {
         let rtt = self.incoming.rtt_us();
-        rtt.map_or(ASSUMED_RTT, Duration::from_micros) + self.allowance()
+        rtt.map_or(self.assumed_rtt, Duration::from_micros) + self.allowance()
     }
 
     /// What jitter, timers and queues may add.

@@ -340,7 +340,7 @@ fn an_outage_does_not_count_as_loss_nor_delay_the_next_detection() {
     for cut in [[true, true], [true, false]] {
         let mut world = active_link(1, internet(80));
         let losses = |world: &World| {
-            let loss = |end: &Prober| end.metrics().unwrap().loss.max(end.outgoing_loss());
+            let loss = |end: &Prober| end.metrics().unwrap().loss.max(end.outgoing_loss().mean());
             world.ends.each_ref().map(loss)
         };
         let before = losses(&world);

@@ -589,3 +589,19 @@ fn links_of_a_node_without_a_session_are_seen_by_its_neighbours() {
     world.receive(hk, NodeMessage::Links(Vec::new()));
     assert_eq!(seen(&world), (false, false));
 }
+
+#[test]
+fn a_node_without_a_session_keeps_its_lease_while_a_neighbour_reports_its_link() {
+    let (mut world, [bj, hk, sg, edge]) = backbone();
+    world.input(0, Input::Disconnected(bj));
+    for (links, is_kept) in [(vec![report("bj-relay-1", 20)], true), (Vec::new(), false)] {
+        for _ in 0..40 {
+            world.receive(hk, NodeMessage::Links(links.clone()));
+            world.advance_with_heartbeats(&[hk, sg, edge], 1);
+        }
+        assert_eq!(
+            world.state().nodes.contains_key(&node("bj-relay-1")),
+            is_kept
+        );
+    }
+}

@@ -62,6 +62,7 @@ mod tests {
             lat: 0.0,
             lon,
             quic: Vec::new(),
+            nets: Vec::new(),
             http_url: format!("http://{name}"),
             rtmp_url: String::new(),
             admin_url: String::new(),

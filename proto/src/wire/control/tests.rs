@@ -71,6 +71,10 @@ fn golden_bytes() {
             (Message::Unsubscribe(Unsubscribe { id: 5 }), b"\x02\x05\x05"),
             (Message::Budget(Budget { id: 5, budget_ms: 400 }), b"\x05\x40\x40\x05\x41\x90"),
             (Message::Stalled(Stalled { id: 5 }), b"\x03\x40\x41\x05"),
+            (
+                Message::LinkStatus(LinkStatus { condition: LinkCondition::Policed, uses_fallback: true, loss_ppm: 64, estimate: 3, limit: 2, demand: 4 }),
+                b"\x09\x40\x42\x03\x01\x40\x40\x03\x02\x04",
+            ),
             (Message::GroupDropped(GroupDropped { id: 5, group: 64, from_frame: 2 }), b"\x05\x06\x05\x40\x40\x02"),
             (Message::GoAway { deadline_ms: 400 }, b"\x03\x07\x41\x90"),
         ] {

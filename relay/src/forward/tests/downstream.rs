@@ -249,8 +249,8 @@ fn a_link_at_its_capacity_refuses_subscriptions() {
     };
     load(&mut core, 190_000_000);
     assert_eq!(gets(&mut core, a, 0..1, 0), 1);
-    load(&mut core, 190_000_001);
-    core.peer_subscribes(a, 1, &["up"], &["a"]);
+    load(&mut core, 189_000_001);
+    subscribe_at(&mut core, a, 1, "other", 1_000_000);
     let messages = core.messages();
     let [(2, Message::End(end))] = &messages[..] else {
         panic!("{messages:?}");
@@ -265,26 +265,35 @@ fn a_link_at_its_capacity_refuses_subscriptions() {
         2,
         "what is there stays"
     );
+    assert_eq!(
+        gets(&mut core, a, 2..3, 128_000),
+        1,
+        "audio is refused last"
+    );
     load(&mut core, 150_000_000);
-    core.peer_subscribes(a, 2, &["up"], &["a"]);
+    subscribe_at(&mut core, a, 3, "other", 1_000_000);
     assert_eq!(core.ends(), []);
+}
+
+fn subscribe_at(core: &mut TestCore, peer: PeerKey, id: u64, name: &str, rate: u64) {
+    let subscribe = Subscribe {
+        id,
+        track: track(name),
+        path: nodes(&["up"]),
+        crossed: nodes(&["a"]),
+        start: Start::Latest,
+        rate,
+        budget_ms: 0,
+        ticket: bytes::Bytes::new(),
+    };
+    core.receive(peer, Message::Subscribe(subscribe));
 }
 
 /// How many of a peer's simultaneous subscriptions with this rate are accepted.
 fn gets(core: &mut TestCore, peer: PeerKey, ids: std::ops::Range<u64>, rate: u64) -> usize {
     let asked = ids.end - ids.start;
     for id in ids {
-        let subscribe = Subscribe {
-            id,
-            track: track(&format!("t{id}")),
-            path: nodes(&["up"]),
-            crossed: nodes(&["a"]),
-            start: Start::Latest,
-            rate,
-            budget_ms: 0,
-            ticket: bytes::Bytes::new(),
-        };
-        core.receive(peer, Message::Subscribe(subscribe));
+        subscribe_at(core, peer, id, &format!("t{id}"), rate);
     }
     let ends = core.ends();
     assert!(ends.iter().all(|(.., why)| *why == EndReason::OverCapacity));
@@ -326,11 +335,11 @@ fn a_backfill_is_accepted_over_a_full_link() {
         sent_bps: 200_000_000,
         capacity_bps: 200_000_000,
     });
-    core.peer_subscribes(a, 1, &["up"], &["a"]);
+    subscribe_at(&mut core, a, 1, "video", 1_000_000);
     assert_eq!(core.ends(), []);
     core.peer_unsubscribes(a, 0);
     core.peer_unsubscribes(a, 1);
-    core.peer_subscribes(a, 2, &["up"], &["a"]);
+    subscribe_at(&mut core, a, 2, "video", 1_000_000);
     assert_eq!(core.ends(), [(2, 2, EndReason::OverCapacity)]);
 }
 

@@ -6,6 +6,7 @@ mod hostile;
 mod link_events;
 mod load_shedding;
 mod migration;
+mod nets;
 mod parallel_requests;
 mod path_reversal;
 mod stalled;
@@ -17,7 +18,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use longspan_proto::{
-    ids::{Generation, NodeId, Room, RoomName, Stream, Tenant, Track, TrackId},
+    ids::{Generation, Net, NodeId, Room, RoomName, Stream, Tenant, Track, TrackId},
     time::Time,
     wire::{
         EndReason, Flags, Frame, GroupHeader, Message, Ok, Priority, Role, Start, Subscribe,
@@ -86,6 +87,10 @@ impl TestCore {
 
     /// Connects a neighbour. Names that begin with `edge` are edges.
     pub fn peer(&mut self, key: u64, name: &str) -> PeerKey {
+        self.peer_on(key, name, "internet")
+    }
+
+    pub fn peer_on(&mut self, key: u64, name: &str, net: &str) -> PeerKey {
         let peer = PeerKey(key);
         let role = match name.starts_with("edge") {
             true => Role::Edge,
@@ -95,6 +100,8 @@ impl TestCore {
             peer,
             node: node(name),
             role,
+            net: Net::new(net).expect("a slug"),
+            is_standby: false,
         });
         peer
     }
@@ -223,7 +230,7 @@ impl TestCore {
         for (cost_us, nodes) in costs {
             let hops = nodes.iter().map(|name| Hop {
                 node: node(name),
-                net: longspan_proto::ids::Net::internet(),
+                net: Net::internet(),
             });
             let to = nodes.last().expect("a destination");
             paths.entry(node(to)).or_default().push(Path {

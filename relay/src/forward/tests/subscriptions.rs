@@ -127,6 +127,15 @@ fn the_subscriber_with_the_fewest_nodes_behind_it_counts() {
 
 #[test]
 fn the_search_for_a_local_consumer_is_bounded_and_pauses_grow() {
+    let asked = requests_refused_with(EndReason::Unreachable);
+    assert_eq!(asked[..6], [0, 50, 150, 350, 750, 1_550]);
+    assert_eq!((asked.len(), asked.last()), (15, Some(&10_550)));
+    let asked = requests_refused_with(EndReason::OverCapacity);
+    assert_eq!(asked.last(), Some(&2_550));
+}
+
+/// The times of the requests in ms.
+fn requests_refused_with(reason: EndReason) -> Vec<u128> {
     let mut core = TestCore::new();
     let up = core.peer(1, "up");
     core.subscribe(1, "up");
@@ -135,7 +144,7 @@ fn the_search_for_a_local_consumer_is_bounded_and_pauses_grow() {
     loop {
         for (_, id, ..) in core.subscriptions() {
             asked.push(core.now.saturating_since(begin).as_millis());
-            end(&mut core, up, id, EndReason::OverCapacity);
+            end(&mut core, up, id, reason);
         }
         if core.forwarder.stats().subscriptions == 0 {
             break;
@@ -144,9 +153,7 @@ fn the_search_for_a_local_consumer_is_bounded_and_pauses_grow() {
         let pause = due.saturating_since(core.now);
         core.advance(pause);
     }
-    assert_eq!(asked[..6], [0, 50, 150, 350, 750, 1_550]);
-    assert_eq!(asked.last(), Some(&10_550));
-    assert_eq!(asked.len(), 15);
+    asked
 }
 
 #[test]

@@ -1,0 +1,482 @@
+//! Estimates the capacity of a link by tests: short periods at a fixed rate, filled up with padding.
+//!
+//! | observation | reaction |
+//! |---|---|
+//! | loss has risen, a queue stands, packets are marked | a test at twice the recent delivery rate |
+//! | a test is delivered at its rate | the next one at twice that, until the rate is plenty |
+//! | a test is delivered more slowly | that is the capacity; traffic is paced below it, and tested again with back-off |
+//! | a test loses packets | a second one below its delivery rate: the loss that remains is random, and is added back |
+//!
+//! The delivery rate as the measure of a bottleneck is BBR's (draft-ietf-ccwg-bbr); tests with padding are WebRTC's.
+
+use std::time::Duration;
+
+use longspan_proto::time::Time;
+
+use super::{
+    Estimate, PACED_UP_TO, PACKET,
+    base::Base,
+    health::Counts,
+    loss::RandomLoss,
+    samples::{Sample, Samples},
+    time_for,
+};
+
+/// The share of the capacity at which traffic is paced. The rest drains queues, and covers IP and UDP headers.
+pub(super) const CRUISE: f64 = 0.93;
+/// The rate of a repeated test, as a multiple of the capacity.
+const RETEST: f64 = 1.25;
+/// A test has passed if this share of its rate is delivered.
+const PASSED: f64 = 0.88;
+/// A test that has passed although its delay grew by this share of its duration has met a full link.
+const CROWDING: f64 = 0.05;
+/// The share for a proof inside a reliable transport, which starts slowly.
+const PASSED_RELIABLE: f64 = 0.67;
+/// The reduction when bursts meet a queue although the average rate is below the capacity.
+const REDUCE: f64 = 0.85;
+/// A test has this many bytes, within [`TEST_TIME`]; twice as many where random loss blurs the result.
+const TEST_BYTES: u64 = 128_000;
+const TEST_TIME: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(300));
+/// A test waits this long at most for a queue to drain.
+const LONGEST_WAIT: Duration = Duration::from_secs(2);
+/// The pause between tests. It grows while their results agree, only to 4 s while traffic fills the link.
+const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(32));
+/// No higher rate is tested than this, or four times the recent delivery rate. It spreads a key frame over 20 ms.
+const PLENTY: f64 = 32e6;
+/// The lowest rate of a first test, and the lowest estimate.
+const FIRST_TEST: f64 = 1e6;
+const MIN_CAPACITY: f64 = 128e3;
+/// A link without a known bottleneck is no longer paced once packets have waited for this long without a break.
+const BACKLOG: Duration = Duration::from_millis(80);
+/// Steady loss above this share may be that of key frames at a short queue, so the link is tested once in a while.
+const SUSPICIOUS_LOSS: f64 = 0.01;
+const SUSPICIOUS_EVERY: Duration = Duration::from_secs(600);
+/// A delay up to this may be that of processes that wait for a core. It lowers an estimate only step by step.
+const STALL: Duration = Duration::from_millis(100);
+/// The time in which the recent delivery rate falls to half.
+const PEAK_HALF_LIFE: f64 = 4.0;
+
+/// The standing queue that is tolerated: a quarter of the RTT, within bounds. Jitter alone can be an eighth of it, and on
+/// busy machines packets wait up to 25 ms for a core.
+pub(super) fn allowed_queue(base: Duration) -> Duration {
+    (base / 4).clamp(Duration::from_millis(25), Duration::from_millis(60))
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Estimator {
+    bound: f64,
+    is_bound_paced: bool,
+    is_reliable: bool,
+    base: Base,
+    loss: RandomLoss,
+    limit: Limit,
+    test: Option<Test>,
+    next_test: Time,
+    pause: Duration,
+    next_suspicion: Time,
+    /// The rate at which a search has ended, and until when the next one need not go as far.
+    plenty: Option<(f64, Time)>,
+    /// Samples up to this one were sent before the last decision.
+    outdated: Option<u64>,
+    /// The highest recent delivery rate of ordinary traffic, and when it was updated.
+    peak: (f64, Time),
+    /// The standing queue of the last sample.
+    queue: Duration,
+    /// The last sample used the paced rate.
+    is_busy: bool,
+    proofs: u64,
+    counts: Counts,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+enum Limit {
+    /// The configured capacity.
+    #[default]
+    None,
+    /// A rate that is under test or has passed one.
+    AtLeast(f64),
+    Found(Bottleneck),
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Bottleneck {
+    capacity: f64,
+    /// More than one measurement has met it. A single one may have met a stalled process.
+    is_confirmed: bool,
+    is_policer: bool,
+}
+
+impl Bottleneck {
+    fn agrees(&self, capacity: f64) -> bool {
+        (capacity / self.capacity - 1.0).abs() < 1.0 - PASSED
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Test {
+    kind: Kind,
+    rate: f64,
+    phase: Phase,
+    /// The sample that lost packets at a higher rate, and that rate, if this test tells why.
+    control_for: Option<(Sample, f64)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Phase {
+    /// For room in the window, since this time. The test will last this long.
+    Waiting(Time, Duration),
+    /// This sample, until this time.
+    Sending(u64, Time),
+    /// The fate of this sample is not yet known.
+    Sent(u64),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Kind {
+    /// Whether the link carries more.
+    Search,
+    /// Whether it carries a given rate for seconds.
+    Proof,
+    /// Whether it carries less than it did: ordinary traffic has met loss.
+    Trouble,
+}
+
+impl Estimator {
+    pub fn new(bound: u64) -> Estimator {
+        let mut estimator = Estimator::default();
+        estimator.set_bound(bound, bound <= PACED_UP_TO);
+        estimator
+    }
+
+    pub fn set_bound(&mut self, bound: u64, is_paced: bool) {
+        (self.bound, self.is_bound_paced) = ((bound as f64).max(MIN_CAPACITY), is_paced);
+    }
+
+    pub fn set_reliable(&mut self) {
+        self.is_reliable = true;
+    }
+
+    pub fn bound(&self) -> f64 {
+        self.bound
+    }
+
+    pub fn base_rtt(&self) -> Option<Duration> {
+        self.base.get()
+    }
+
+    pub fn is_testing(&self) -> bool {
+        self.test.is_some()
+    }
+
+    /// The rate at which packets leave now; `None`: as fast as QUIC sends them.
+    pub fn pace(&self) -> Option<f64> {
+        let is_running = |test: &Test| !matches!(test.phase, Phase::Sent(_));
+        let rate = match (self.test.filter(is_running), self.limit) {
+            (Some(test), _) => test.rate,
+            (None, Limit::Found(found)) => CRUISE * found.capacity,
+            (None, Limit::AtLeast(rate)) => rate,
+            (None, Limit::None) if self.is_bound_paced => self.bound,
+            (None, Limit::None) => return None,
+        };
+        Some(rate.min(CRUISE * self.bound))
+    }
+
+    /// The rate that padding has to fill up now.
+    pub fn padded_rate(&self, now: Time) -> Option<f64> {
+        let is_sending =
+            |test: &Test| matches!(test.phase, Phase::Sending(_, until) if now < until);
+        self.test.filter(is_sending).and(self.pace())
+    }
+
+    pub fn estimate(&self) -> Estimate {
+        let found = self.bottleneck().filter(|found| found.is_confirmed);
+        Estimate {
+            capacity: found.map(|found| found.capacity as u64),
+            is_policer: found.is_some_and(|found| found.is_policer),
+            pace: self.pace().map(|rate| rate as u64),
+            random_loss: self.loss.share(),
+            is_testing: self.is_testing(),
+            proofs: self.proofs,
+            counts: self.counts,
+        }
+    }
+
+    fn bottleneck(&self) -> Option<Bottleneck> {
+        match self.limit {
+            Limit::Found(found) => Some(found),
+            Limit::None | Limit::AtLeast(_) => None,
+        }
+    }
+
+    pub fn handle_outage(&mut self, now: Time) {
+        self.loss.forget_rise();
+        (self.test, self.queue) = (None, Duration::ZERO);
+        self.next_test = self.next_test.max(now + PAUSE.0);
+        if self.bottleneck().is_none_or(|found| !found.is_confirmed) {
+            self.limit = Limit::None;
+        }
+    }
+
+    pub fn handle_rtt(&mut self, now: Time, rtt: Duration) {
+        self.base.add(now, rtt);
+    }
+
+    /// `backlog`: for how long packets have been waiting in the pacer.
+    pub fn update(&mut self, now: Time, backlog: Duration) {
+        match (self.test, self.limit) {
+            (None, Limit::Found(found)) if self.next_test <= now => {
+                self.start(now, Kind::Search, RETEST * found.capacity, None);
+            }
+            (None, Limit::AtLeast(_)) if backlog > BACKLOG && self.next_test <= now => {
+                self.limit = Limit::None;
+            }
+            _ => {}
+        }
+    }
+
+    /// Begins and ends the sending of a test. `has_room`: the window is not full, as it is while a queue drains.
+    pub fn advance_test(&mut self, now: Time, has_room: bool, samples: &mut Samples) {
+        let Some(Test { phase, .. }) = &mut self.test else {
+            return;
+        };
+        match *phase {
+            Phase::Waiting(since, duration) if has_room || since + LONGEST_WAIT <= now => {
+                *phase = Phase::Sending(samples.start_test(now, now + duration), now + duration);
+            }
+            Phase::Sending(sample, until) if until <= now => *phase = Phase::Sent(sample),
+            _ => {}
+        }
+    }
+
+    pub fn prove(&mut self, now: Time, rate: f64, duration: Duration) {
+        self.test = Some(Test {
+            kind: Kind::Proof,
+            rate,
+            phase: Phase::Waiting(now, duration),
+            control_for: None,
+        });
+    }
+
+    fn start(&mut self, now: Time, kind: Kind, rate: f64, control_for: Option<(Sample, f64)>) {
+        let rate = rate.clamp(MIN_CAPACITY / 2.0, self.bound);
+        let repeats = if self.loss.share() > SUSPICIOUS_LOSS {
+            2
+        } else {
+            1
+        };
+        let duration = (repeats * time_for(TEST_BYTES, rate).min(TEST_TIME.1)).max(TEST_TIME.0);
+        if self.bottleneck().is_none() {
+            self.limit =
+                Limit::AtLeast(control_for.map_or(rate, |(_, higher)| higher.min(2.0 * rate)));
+        }
+        self.test = Some(Test {
+            kind,
+            rate,
+            phase: Phase::Waiting(now, duration),
+            control_for,
+        });
+    }
+
+    pub fn handle_sample(&mut self, now: Time, sample: &Sample, samples: &Samples) {
+        let test = self.test.take_if(
+            |test| matches!(test.phase, Phase::Sending(id, _) | Phase::Sent(id) if id == sample.id),
+        );
+        match test {
+            // Nothing arrived: an outage says nothing about the capacity.
+            Some(_) if sample.delivered == 0.0 => self.handle_outage(now),
+            Some(test) => self.conclude(now, test.kind, test.rate, test.control_for, sample),
+            None if sample.delivered == 0.0 => return,
+            None => {
+                self.count(now, sample);
+                if self.test.is_some()
+                    || self.outdated >= Some(sample.id)
+                    || !self.is_troubled(now, sample)
+                {
+                    return;
+                }
+                self.react(now, sample);
+            }
+        }
+        self.outdated = Some(samples.newest());
+        self.queue = Duration::ZERO;
+    }
+
+    fn count(&mut self, now: Time, sample: &Sample) {
+        let age = now.saturating_since(self.peak.1).as_secs_f64();
+        let faded = self.peak.0 * (-age / PEAK_HALF_LIFE).exp2();
+        self.peak = (faded.max(sample.delivered), now);
+        self.is_busy = self.pace().is_some_and(|rate| sample.sent > 0.8 * rate);
+        self.counts.packets += sample.packets;
+        self.counts.lost += sample.packets * sample.loss;
+        self.counts.gaps += sample.gaps as f64;
+    }
+
+    /// By how much a sample's RTT exceeds the link's own and a wait in the pacer for so many packets.
+    fn queue_of(&self, sample: &Sample, rate: Option<f64>, packets: u64) -> Option<Duration> {
+        let in_pacer = rate.map_or(Duration::ZERO, |rate| time_for(packets * PACKET, rate));
+        Some(sample.rtt?.saturating_sub(self.base.get()? + in_pacer))
+    }
+
+    fn has_queue(&self, queue: Duration) -> bool {
+        (self.base.get()).is_some_and(|base| queue > allowed_queue(base))
+    }
+
+    fn is_troubled(&mut self, now: Time, sample: &Sample) -> bool {
+        let queue = self.queue_of(sample, self.pace(), 6).unwrap_or_default();
+        let before = std::mem::replace(&mut self.queue, queue);
+        // After a stall of a process the delay falls again from one sample to the next.
+        let stands = self.has_queue(before) && 10 * queue >= 9 * before;
+        let is_suspicious = matches!(self.limit, Limit::None)
+            && self.loss.share() > SUSPICIOUS_LOSS
+            && self.loss.evidence() > 10.0
+            && 2.0 * self.peak.0 > FIRST_TEST
+            && self.next_suspicion <= now;
+        self.loss.watch(sample) || stands || sample.is_marked || is_suspicious
+    }
+
+    fn react(&mut self, now: Time, sample: &Sample) {
+        self.next_suspicion = now + SUSPICIOUS_EVERY;
+        match self.bottleneck() {
+            // The traffic has been a test itself.
+            None if self.has_queue(self.queue) && sample.delivered < PASSED * sample.sent => {
+                self.conclude(now, Kind::Search, sample.sent, None, sample);
+            }
+            None => {
+                let rate = (2.0 * self.peak.0).max(FIRST_TEST);
+                self.start(now, Kind::Search, rate, None);
+            }
+            // One sample may have met a long burst of random loss.
+            Some(found) if self.loss.is_exceeded_by(sample) => {
+                self.start(now, Kind::Trouble, CRUISE * found.capacity, None);
+            }
+            Some(found) => {
+                // Unless the traffic filled the link, only its bursts were too fast.
+                let is_certain = self.is_busy && self.queue > STALL;
+                let least = if is_certain { 0.0 } else { REDUCE };
+                let rate = sample.delivered / (1.0 - sample.loss);
+                let capacity = rate.clamp(least * found.capacity, CRUISE * found.capacity);
+                self.found(now, capacity, found.is_policer);
+            }
+        }
+    }
+
+    fn conclude(
+        &mut self,
+        now: Time,
+        kind: Kind,
+        rate: f64,
+        control_for: Option<(Sample, f64)>,
+        sample: &Sample,
+    ) {
+        let is_known = self
+            .bottleneck()
+            .is_some_and(|it| it.agrees(sample.delivered / (1.0 - self.loss.share())));
+        let (high, rate, random_loss) = match control_for {
+            None if !self.loss.is_exceeded_by(sample) => (*sample, rate, sample.loss),
+            None if is_known && kind == Kind::Search => (*sample, rate, self.loss.share()),
+            None => return self.start(now, kind, 0.9 * sample.delivered, Some((*sample, rate))),
+            Some((high, higher)) => {
+                match self
+                    .loss
+                    .compare(&high, sample, self.bottleneck().is_none())
+                {
+                    Some(random_loss) => (high, higher, random_loss),
+                    None => {
+                        return self.start(now, kind, 0.9 * sample.delivered, Some((*sample, rate)));
+                    }
+                }
+            }
+        };
+        let carried = high.delivered / (1.0 - random_loss).max(0.1);
+        let queue = self.queue_of(&high, Some(rate), 4);
+        // A late timer slows the test down, which is not the link's fault. A long queue or a reliable transport that holds it
+        // back is.
+        let is_held = self.is_reliable || queue > Some(STALL);
+        let offered = match is_held || kind == Kind::Proof {
+            true => rate.min(CRUISE * self.bound),
+            false => high.sent,
+        };
+        let is_fallback = self.is_reliable && kind == Kind::Proof;
+        let needed = if is_fallback { PASSED_RELIABLE } else { PASSED };
+        // A stalled process delays acknowledgements, too, but leaves neither loss nor a queue.
+        let is_unharmed = !is_held
+            && high.loss <= random_loss
+            && (1.0 + high.stretch) * PASSED <= 1.0
+            && kind != Kind::Proof;
+        let has_passed = (carried >= needed * offered || is_unharmed) && !high.is_marked;
+        let is_policer =
+            high.loss > random_loss && queue.is_some_and(|queue| queue < Duration::from_millis(3));
+        let is_crowding = self.is_busy && high.stretch > CROWDING && self.bottleneck().is_some();
+        match kind {
+            Kind::Trouble if has_passed && high.loss <= random_loss => self.loss.settle(true),
+            Kind::Trouble if has_passed => self.found(now, carried, is_policer),
+            // It gained by crowding out another sender, who must be able to win its share back.
+            Kind::Search if has_passed && is_crowding => self.found(now, carried, is_policer),
+            _ if has_passed => self.passed(now, kind, &high, rate),
+            Kind::Proof if is_fallback || carried >= PASSED * high.sent => {}
+            _ => {
+                let is_certain = queue > Some(STALL) || high.loss > random_loss || high.is_marked;
+                let least = if is_certain {
+                    0.0
+                } else {
+                    REDUCE * self.peak.0
+                };
+                self.found(now, carried.min(PASSED * offered).max(least), is_policer);
+            }
+        }
+    }
+
+    fn passed(&mut self, now: Time, kind: Kind, sample: &Sample, rate: f64) {
+        // A delay that a faster rate does not raise is no queue of ours: the route has changed.
+        let queue = self.queue_of(sample, Some(rate), 6);
+        if let Some(rtt) = sample
+            .rtt
+            .filter(|_| sample.sent >= PASSED * rate && queue.is_some_and(|it| self.has_queue(it)))
+        {
+            self.base.set(now, rtt);
+        }
+        if let Limit::Found(found) = &mut self.limit {
+            found.capacity = found.capacity.max(sample.sent);
+        }
+        let enough = PLENTY.max(4.0 * self.peak.0);
+        let recent = (self.plenty).filter(|(_, until)| now < *until && self.bottleneck().is_none());
+        if kind == Kind::Proof {
+            self.proofs += 1;
+        } else if rate >= CRUISE * self.bound {
+            self.loss.settle(true);
+            self.limit = Limit::None;
+        } else if recent.is_some() || rate >= PASSED * enough {
+            self.loss.settle(true);
+            let (plenty, _) = *self.plenty.insert(recent.unwrap_or((rate, now + PAUSE.1)));
+            self.limit = Limit::AtLeast(rate.max(plenty));
+            // The padding of the test is no backlog.
+            self.next_test = now + TEST_TIME.0;
+        } else {
+            self.start(now, Kind::Search, enough.min(2.0 * rate), None);
+        }
+    }
+
+    fn found(&mut self, now: Time, capacity: f64, is_policer: bool) {
+        self.loss.settle(false);
+        self.plenty = None;
+        let before = self.bottleneck();
+        let agrees = before.is_some_and(|it| it.agrees(capacity));
+        let longest = if self.is_busy { 4 * PAUSE.0 } else { PAUSE.1 };
+        self.pause = match before {
+            None => Duration::ZERO,
+            Some(_) if agrees => (4 * self.pause).clamp(4 * PAUSE.0, longest),
+            Some(_) => PAUSE.0,
+        };
+        self.next_test = now + self.pause;
+        let capacity = match before {
+            Some(before) if agrees => (before.capacity + capacity) / 2.0,
+            _ => capacity,
+        };
+        self.limit = Limit::Found(Bottleneck {
+            capacity: capacity.max(MIN_CAPACITY),
+            is_confirmed: before
+                .is_some_and(|it| it.is_confirmed || capacity < RETEST * it.capacity),
+            is_policer,
+        });
+    }
+}
