@@ -382,7 +382,12 @@ impl Estimator {
                 {
                     Some(random_loss) => (high, higher, random_loss),
                     None => {
-                        return self.start(now, kind, 0.9 * sample.delivered, Some((*sample, rate)));
+                        return self.start(
+                            now,
+                            kind,
+                            0.9 * sample.delivered,
+                            Some((*sample, rate)),
+                        );
                     }
                 }
             }
