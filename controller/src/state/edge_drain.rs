@@ -110,6 +110,27 @@ impl State {
         }
     }
 
+    /// What the drain of a region means for the clients of its edges. `None` if it has no edges.
+    pub(super) fn drained_edges_warning(&self, region: &Region) -> Option<String> {
+        let edges = self.nodes_in(region).filter(|node| !node.is_relay());
+        let edges = edges.map(|edge| {
+            let ClientCounts {
+                members,
+                viewers,
+                publishers,
+            } = self.client_counts(edge);
+            let id = &edge.info.id;
+            format!("{id} (publishers: {publishers}, viewers: {viewers}, members: {members})")
+        });
+        let edges = edges.collect::<Vec<_>>().join(", ");
+        (!edges.is_empty()).then(|| {
+            format!(
+                "the clients of these edges must reconnect in another region: {edges}; streams published there do \
+                 not move, and keep the drain from finishing until their publishers disconnect"
+            )
+        })
+    }
+
     fn other_edges(&self, edge: &Node) -> impl Iterator<Item = &Node> {
         let id = edge.info.id.clone();
         let nodes = self.nodes.values();

@@ -32,6 +32,7 @@ impl State {
             preview.nodes = self.nodes_in(region).map(|it| it.info.id.clone()).collect();
             if let OverrideAction::Set(OverrideKind::Drain { .. }) = request.action {
                 preview.warnings.extend(self.region_drain_warning(region));
+                preview.warnings.extend(self.drained_edges_warning(region));
             }
         }
         let mut router = self.router.clone();

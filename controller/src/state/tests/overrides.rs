@@ -501,7 +501,8 @@ fn a_region_is_drained_with_its_later_nodes() {
     asked.force = true;
     let preview = world.controllers[0].state.preview_override(&asked).unwrap();
     assert_eq!(preview.nodes, ["hk-edge-1", "hk-relay-1"].map(node));
-    assert_eq!(preview.warnings.len(), 1);
+    assert_eq!(preview.warnings.len(), 2);
+    assert!(preview.warnings[1].contains("hk-edge-1 (publishers: 0"));
     assert_eq!(change(&mut world, asked), CHANGED);
     world.join("hk-relay-2", 1, 0);
     world.advance(Duration::from_millis(100));

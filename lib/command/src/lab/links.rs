@@ -108,7 +108,7 @@ impl Degrade {
     fn effect(&self) -> Outcome<Effect> {
         let profile = match &self.profile {
             None => None,
-            Some(text) => Some(match profile_file(text)? {
+            Some(text) => Some(match profile_file("--profile", text)? {
                 Some(profile) => profile,
                 None => Profile::named(text).map_err(|error| {
                     Failure::usage(format!("--profile: {error}{}", hint(text, Profile::NAMES)))

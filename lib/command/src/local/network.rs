@@ -24,23 +24,28 @@ pub fn matrix(option: &str, file: Option<&Path>) -> Outcome<Matrix> {
 
 /// Parses the value of `--profile`: a name or a file.
 pub fn everywhere(text: &str) -> Outcome<Everywhere> {
-    if let Some(profile) = profile_file(text)? {
+    everywhere_for("--profile", text)
+}
+
+/// Parses a profile's name or file. `option` is the name of the option, for errors.
+pub fn everywhere_for(option: &str, text: &str) -> Outcome<Everywhere> {
+    if let Some(profile) = profile_file(option, text)? {
         return Ok(Everywhere::Same(profile));
     }
     Everywhere::named(text).map_err(|error| {
         let hint = hint(text, Profile::NAMES);
         Failure::usage(format!(
-            "--profile: {error}{hint}, or a file ending in .toml"
+            "{option}: {error}{hint}, or a file ending in .toml"
         ))
     })
 }
 
 /// Reads a profile if `text` is the path of a TOML file.
-pub fn profile_file(text: &str) -> Outcome<Option<Profile>> {
+pub fn profile_file(option: &str, text: &str) -> Outcome<Option<Profile>> {
     if !text.ends_with(".toml") && !text.contains('/') {
         return Ok(None);
     }
-    let failed = |why: &dyn std::fmt::Display| Failure::usage(format!("--profile {text}: {why}"));
+    let failed = |why: &dyn std::fmt::Display| Failure::usage(format!("{option} {text}: {why}"));
     let content = text_file::read(Path::new(text)).map_err(|error| failed(&error))?;
     let profile = Profile::parse(&content).map_err(|error| failed(&error))?;
     Ok(Some(profile))

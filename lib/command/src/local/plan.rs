@@ -132,7 +132,7 @@ impl Plan {
             });
             nets.push(ExtraNet {
                 net,
-                everywhere: network::everywhere(profile)?,
+                everywhere: network::everywhere_for("--nets", profile)?,
                 relays: relays.collect::<Outcome<_>>()?,
             });
         }
@@ -277,6 +277,7 @@ mod tests {
         for invalid in ["a,b,c", "a,a", "internet", "A!", "a=nonsense"] {
             assert!(nets(invalid).is_err(), "{invalid}");
         }
+        assert!(nets("a=foo").is_err_and(|why| why.to_string().starts_with("--nets: ")));
         for net in nets("a,b=brownout").expect("two nets") {
             used.extend(net.relays.values());
         }
