@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use longspan_api::{Delivery, Link, LinkMetrics, LinkRequest, LinkState, Transport};
+use longspan_api::{
+    Delivery, Link, LinkMetrics, LinkRequest, LinkState, ListedOverride, OverrideResult, Transport,
+};
 use longspan_command::{
     Context, Failure, Outcome, Watch,
     failure::hint,
@@ -16,7 +18,7 @@ use serde_json::Value;
 
 use super::{
     cost::{Cost, tenths},
-    overrides::{self, Intent, Ttl, change},
+    overrides::{self, Intent, Ttl, show_change},
 };
 
 /// The packet loss that viewers notice on a long link. As in the dashboard.
@@ -144,13 +146,24 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             both: ends.both,
             ..values
         };
-        change(
-            context,
-            &format!("/links/{from}/{to}/{operation}"),
-            &body,
-            result,
-        )
-        .await
+        let api = context.api()?;
+        let json = api
+            .send(&format!("/links/{from}/{to}/{operation}"), &body)
+            .await?;
+        show_change(context, &json, result)?;
+        let is_removal =
+            operation != "cordon" && body.added_ms.or(body.factor).or(body.price).is_none();
+        if is_removal && let Ok(OverrideResult::Applied(change)) = output::decode(&json) {
+            // The change is made, so a failure to list the overrides must not fail the command.
+            let all: Vec<ListedOverride> = api.read("/overrides").await.unwrap_or_default();
+            for note in all
+                .iter()
+                .filter_map(|it| remaining(&change.target, body.both, &it.target))
+            {
+                eprintln!("longspan: warning: {note}");
+            }
+        }
+        Ok(())
     };
     let none = LinkRequest::default();
     match verb {
@@ -165,7 +178,8 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             let show = async || {
                 let json: Vec<Value> = api.read("/links").await?;
                 let links: Vec<Link> = json.iter().map(output::decode).collect::<Outcome<_>>()?;
-                output::show(context.format, &json[find(&links, &from, &to, &net)?], show)
+                let found = &json[find(&links, &from, &to, &net)?];
+                output::show(context.format, found, |link| show(link, &links))
             };
             watch.repeat(show).await
         }
@@ -222,6 +236,29 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             .await
         }
     }
+}
+
+/// A note on the override of `other`, if it differs from the `removed` one only in its net. Both are targets as the
+/// API writes them, such as `cost of link from a to b over leased`.
+fn remaining(removed: &str, both: bool, other: &str) -> Option<String> {
+    fn parse(target: &str) -> Option<(&str, [&str; 2], Option<&str>)> {
+        let (kind, rest) = target.split_once("link from ")?;
+        match rest.split(' ').collect::<Vec<_>>()[..] {
+            [from, "to", to, "over", net, ..] => Some((kind, [from, to], Some(net))),
+            [from, "to", to, ..] => Some((kind, [from, to], None)),
+            _ => None,
+        }
+    }
+    let (kind, [from, to], removed_net) = parse(removed)?;
+    let (other_kind, ends, net) = parse(other)?;
+    let is_same_pair = ends == [from, to] || (both && ends == [to, from]);
+    (kind == other_kind && is_same_pair && net != removed_net).then(|| {
+        let what = if kind.is_empty() { "cordon of " } else { "" };
+        match net {
+            Some(net) => format!("the {what}{other} remains; remove it with --net {net}"),
+            None => format!("the {what}{other} over all networks remains; remove it without --net"),
+        }
+    })
 }
 
 /// A line on how frames are sent over a link, and why.
@@ -309,7 +346,12 @@ fn show(
         overrides,
         since_ms,
     }: Link,
+    all: &[Link],
 ) -> String {
+    let other_nets = all.iter().map(|it| &it.link);
+    let other_nets = other_nets
+        .filter(|it| it.from == link.from && it.to == link.to && it.net != link.net)
+        .map(|it| format!("{} ({})", it.net, if it.up { "up" } else { "down" }));
     let ms = |ms: Option<f64>| ms.map(|ms| format!("{} ms", tenths(ms)));
     let cost = cost(&link);
     let up = if link.up { "up" } else { "down" };
@@ -322,6 +364,7 @@ fn show(
         "From" => link.from,
         "To" => link.to,
         "Network" => link.net,
+        "Other networks (--net)" => output::join(other_nets, ", "),
         "State" => format!("{up} since {}", output::utc_time(since_ms)),
         "Condition" => link.up.then(|| state(&link)),
         "Transport" => link.transport,
@@ -366,4 +409,27 @@ fn find(links: &[Link], from: &str, to: &str, net: &str) -> Outcome<usize> {
                 "no link from {from} to {to} over {net}{near}; see longspan link ls"
             ))
         })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_override_that_remains_on_another_net_is_named() {
+        let (all, leased) = ("link from a to b", "link from a to b over leased");
+        assert_eq!(
+            remaining(all, false, leased).as_deref(),
+            Some("the cordon of link from a to b over leased remains; remove it with --net leased")
+        );
+        assert!(remaining(leased, false, all).is_some_and(|it| it.ends_with("without --net")));
+        assert!(remaining("link from b to a (both directions)", true, leased).is_some());
+        for removed in [
+            "link from b to a",
+            "cost of link from a to b",
+            "link from a to c",
+        ] {
+            assert_eq!(remaining(removed, false, leased), None, "{removed}");
+        }
+    }
 }

@@ -11,6 +11,7 @@ use longspan_command::{
     table,
 };
 use serde::Serialize;
+use serde_json::Value;
 
 use super::dry_run;
 
@@ -99,8 +100,12 @@ impl Ttl {
 
 /// Requests a change and prints its `result`, such as "cordoned", or the preview of a dry run.
 pub async fn change(context: &Context, path: &str, body: &impl Serialize, result: &str) -> Outcome {
-    let json = context.api()?.send(path, body).await?;
-    output::show(context.format, &json, |answer| match answer {
+    show_change(context, &context.api()?.send(path, body).await?, result)
+}
+
+/// Prints the response to a request for a change.
+pub fn show_change(context: &Context, json: &Value, result: &str) -> Outcome {
+    output::show(context.format, json, |answer| match answer {
         OverrideResult::Applied(Change { target, changed }) => {
             let note = if changed { "" } else { " (no change)" };
             format!("{target}: {result}{note}\n")

@@ -183,9 +183,20 @@ fn trace(trace: RoomTrace) -> String {
         "TRACKS" => tracks,
         "ACTUAL PATH" => path,
         "ROUTE TABLE" => match edge.verdict {
-            Verdict::MatchesTable if edge.table_nets.is_empty() => "same".to_owned(),
+            Verdict::MatchesTable => same_path(edge),
             _ => output::join_path_over(&edge.table, &edge.table_nets),
         },
+    }
+}
+
+/// `same`, with the hops of the route table that are not on `internet`. The actual path has no nets.
+fn same_path(edge: &EdgeTrace) -> String {
+    let senders = edge.table.iter().map(|node| node.as_str());
+    let hops =
+        senders.filter_map(|node| Some(format!("{} from {node}", edge.table_nets.get(node)?)));
+    match output::join(hops, ", ") {
+        nets if nets.is_empty() => "same".to_owned(),
+        nets => format!("same ({nets})"),
     }
 }
 
@@ -239,6 +250,8 @@ mod tests {
                  "actual": [{"tracks": ["audio", "video"], "nodes": ["a", "b"], "receivers": 1}]},
                 {"edge": "c", "verdict": "not_pulled", "table": ["a", "c"], "actual": []},
                 {"edge": "d", "verdict": "silent", "table": [], "actual": []},
+                {"edge": "e", "verdict": "as_told", "table": ["a", "e"], "table_nets": {"a": "leased"},
+                 "actual": [{"tracks": ["audio"], "nodes": ["a", "e"], "receivers": 1}]},
             ]},
         ]});
         let expected = "\
@@ -246,6 +259,7 @@ STREAM   EDGE  TRACKS        ACTUAL PATH                ROUTE TABLE
 teacher  b     audio, video  a → b                      same
 teacher  c     -             no viewers                 a → c
 teacher  d     -             no response from the edge  no path
+teacher  e     audio         a → e                      same (leased from a)
 ";
         assert_eq!(trace(output::decode(&json).unwrap()), expected);
     }

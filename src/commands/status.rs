@@ -1,17 +1,20 @@
 //! `longspan status`
 
+use std::collections::BTreeMap;
+
 use longspan_api::{
     Controller, Controllers, Group, GroupState, Link, LinkState, Node, NodeState, OverrideKind,
     Role, Room, Transport,
 };
 use longspan_command::{
     Context, Format, Outcome, Watch,
-    failure::Kind,
+    failure::{Kind, hint},
     fields,
     http::Api,
     output::{self, counted, percent, utc_time},
     table,
 };
+use longspan_proto::ids::Net;
 use serde::Serialize;
 use serde_json::json;
 
@@ -143,6 +146,7 @@ impl Status {
             api.read("/groups")
         )?;
         nodes.iter().for_each(|node| self.check_node(node));
+        self.check_nets(&nodes);
         let with_role = |role| nodes.iter().filter(|it| it.info.role == role).count();
         self.nodes = Some(NodeCounts {
             relays: with_role(Role::Relay),
@@ -210,6 +214,26 @@ impl Status {
                 &object,
                 format!("rejected its route table: {why}"),
             );
+        }
+    }
+
+    /// A net with only one node has no links. Its name is probably mistyped.
+    fn check_nets(&mut self, nodes: &[Node]) {
+        let mut members: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for Node { info, .. } in nodes {
+            for it in info.nets.iter().filter(|it| it.net != Net::internet()) {
+                members
+                    .entry(it.net.as_str())
+                    .or_default()
+                    .push(info.id.as_str());
+            }
+        }
+        for (net, ids) in &members {
+            let [id] = ids[..] else { continue };
+            let others = members.iter().filter(|(_, ids)| !ids.contains(&id));
+            let near = hint(net, others.map(|(net, _)| *net));
+            let message = format!("only {id} is on it, so it has no links; check its name{near}");
+            self.report(Severity::Warning, &format!("network {net}"), message);
         }
     }
 
@@ -320,4 +344,36 @@ fn link_fault(Link { link, since_ms, .. }: &Link) -> Option<(Severity, String)> 
         _ => Severity::Warning,
     };
     (!faults.is_empty()).then(|| (severity, faults.join("; ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_net_with_one_node_is_a_warning() {
+        let node = |(id, net): (&str, &str)| -> Node {
+            let node = json!({
+                "id": id, "role": "relay", "boot": "01", "region": "hk", "zone": "hk", "country": "HK", "city": "",
+                "lat": 22.3, "lon": 114.2, "quic": [], "http": "", "rtmp": "", "admin": "", "version": "0.1.0",
+                "attached": [], "up": true, "state": "up", "groups": [], "leads": 0, "edges": 0, "rooms": 0,
+                "members": 0, "viewers": 0, "publishers": 0, "nets": [{"net": net, "addresses": [], "tcp": true}],
+            });
+            output::decode(&node).unwrap()
+        };
+        let nodes = [
+            ("a", "leased"),
+            ("b", "leased"),
+            ("c", "leasd"),
+            ("d", "internet"),
+        ];
+        let mut status = Status::default();
+        status.check_nets(&nodes.map(node));
+        assert_eq!(status.problems.len(), 1);
+        let Problem {
+            object, message, ..
+        } = &status.problems[0];
+        assert_eq!(object, "network leasd");
+        assert!(message.starts_with("only c ") && message.ends_with("(did you mean leased?)"));
+    }
 }

@@ -30,7 +30,7 @@ const CLOCK_MS: f64 = 30_000.0;
 /// Check connectivity from this machine to relays (UDP and TCP) and controllers (TCP)
 ///
 /// Reports round-trip time, packet loss and path MTU for each relay, network and transport. If a relay or
-/// controller is unreachable, lists the ports to open and exits with 1. A relay that responds only over TCP is a
+/// controller is unreachable, lists its addresses and exits with 1. A relay that responds only over TCP is a
 /// warning.
 #[derive(Debug, clap::Args)]
 pub struct Netcheck {
@@ -180,7 +180,7 @@ fn tenths(ms: f64) -> f64 {
 /// What is in the way.
 #[derive(Debug, Default)]
 struct Problems {
-    /// Addresses to which UDP does not pass.
+    /// Addresses that answer on neither UDP nor TCP.
     blocked: BTreeSet<String>,
     others: Vec<String>,
     /// These do not fail the check.
@@ -238,7 +238,8 @@ impl Problems {
         if !self.blocked.is_empty() {
             let addresses: Vec<String> = self.blocked.into_iter().collect();
             self.others.push(format!(
-                "UDP is blocked to {}: open these ports in the firewalls on both sides, in both directions",
+                "no answer on UDP or TCP from {}: a firewall blocks the port, a line is down, or the relay is behind \
+                 NAT, which is fine if longspan link ls shows its links as up",
                 addresses.join(", ")
             ));
         }
@@ -303,7 +304,7 @@ mod tests {
 
         let (_, problems) = judge(true, true, &[blocked, ("b:1", "udp", State::Refused)]);
         let why = problems.outcome(2).expect_err("blocked").to_string();
-        for part in ["blocked to a:1:", "nothing is listening on UDP b:1"] {
+        for part in ["UDP or TCP from a:1:", "nothing is listening on UDP b:1"] {
             assert!(why.contains(part), "{why}");
         }
     }

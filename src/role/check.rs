@@ -129,8 +129,29 @@ async fn check_node(config: &config::Relay, role: wire::Role) -> Outcome<Vec<Str
     if let Some(world) = config.lab.as_ref().and_then(|lab| lab.world.as_ref()) {
         World::read(world).map_err(Failure::failed)?;
     }
-    let config = node::convert(config.clone(), role, String::new())?;
-    config.check().await.map_err(Failure::failed)
+    let converted = node::convert(config.clone(), role, String::new())?;
+    let mut warnings = converted.check().await.map_err(Failure::failed)?;
+    warnings.extend(advertises_only_ipv6(
+        "quic",
+        config.quic.listen,
+        &config.quic.advertise,
+    ));
+    warnings.extend(config.nets.iter().filter_map(|(name, net)| {
+        advertises_only_ipv6(&format!("nets.{name}"), net.listen, &net.advertise)
+    }));
+    Ok(warnings)
+}
+
+/// A warning if a section listens on IPv4 and advertises only IPv6 addresses. Host names may have both.
+fn advertises_only_ipv6(section: &str, listen: SocketAddr, advertise: &[String]) -> Option<String> {
+    let is_ipv6 = |address: &String| matches!(address.parse(), Ok(SocketAddr::V6(_)));
+    (listen.is_ipv4() && !advertise.is_empty() && advertise.iter().all(is_ipv6)).then(|| {
+        format!(
+            "{section}.listen = {listen} accepts only IPv4, but {section}.advertise has only IPv6 addresses; \
+             listen on [::]:{} or advertise an IPv4 address",
+            listen.port()
+        )
+    })
 }
 
 /// Checks the listeners of a node together with further ones.
@@ -221,4 +242,27 @@ fn writable(key: &str, folder: &Path) -> Outcome {
     }
     access(found, Access::WRITE_OK | Access::EXEC_OK)
         .map_err(|error| failed(&format!("{}: {error}", found.display())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_ipv4_listener_with_only_ipv6_addresses_is_a_warning() {
+        for (listen, advertise, warns) in [
+            ("0.0.0.0:1", &["[2001:db8::7]:1"][..], true),
+            (
+                "0.0.0.0:1",
+                &["[2001:db8::7]:1", "relay.example.org:1"],
+                false,
+            ),
+            ("0.0.0.0:1", &[], false),
+            ("[::]:1", &["[2001:db8::7]:1"], false),
+        ] {
+            let advertise: Vec<String> = advertise.iter().map(|it| (*it).to_owned()).collect();
+            let warning = advertises_only_ipv6("quic", listen.parse().unwrap(), &advertise);
+            assert_eq!(warning.is_some(), warns, "{listen} {advertise:?}");
+        }
+    }
 }

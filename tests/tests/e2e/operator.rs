@@ -204,5 +204,5 @@ async fn netcheck_tells_what_is_reached_and_what_is_not() {
     assert_eq!(backbone.run(&["lab", "node", "stop", "hk-relay-1"]).0, 0);
     let (code, out, errors) = backbone.run(&["netcheck", "--config", config]);
     assert!(code == 1 && out.contains("blocked"), "{out}{errors}");
-    assert!(errors.contains("UDP is blocked to 127.0.0.1:"), "{errors}");
+    assert!(errors.contains("UDP or TCP from 127.0.0.1:"), "{errors}");
 }
