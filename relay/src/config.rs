@@ -161,7 +161,7 @@ pub struct NetConfig {
     pub advertise: Vec<String>,
     /// The network interface that all packets use.
     pub device: Option<String>,
-    /// What the node's links on this net share, in bit/s. On `internet` links within the zone do not count.
+    /// What the node's links on this net share, in bit/s. On `internet`, links within the machine or a named zone do not count.
     pub uplink: Option<u64>,
     /// Whether TCP replaces UDP where that is blocked or policed.
     pub tcp: bool,

@@ -22,7 +22,7 @@ use crate::{
     forward::PeerKey,
     probe::{Link, monitor},
     quic::{
-        endpoint::Worker, limits, packet_queue::PacketQueue, repairing::Repairing, transport::Flow,
+        limits, packet_queue::PacketQueue, repairing::Repairing, transport::Flow, worker::Worker,
     },
 };
 

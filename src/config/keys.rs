@@ -171,7 +171,7 @@ pub const KEYS: &[Key] = &[
     key("quic.advertise", Kind::Addresses, NODES, "IP addresses or host names advertised to other nodes, with their ports, in order of preference (default: the bound address or, if quic.listen is a wildcard, the local address used to reach the controllers)"),
     key("quic.detect_address", Kind::Flag, NODES, "Also advertise the address from which the controller sees this node, before those in quic.advertise; for a public address that can change").or("false"),
     key("quic.tcp", Kind::Flag, NODES, "Also listen on TCP, on the port of quic.listen, and use TCP with TLS where UDP is blocked or policed").or("true"),
-    key("quic.uplink_mbps", Kind::Number, NODES, "Outgoing capacity that all links to other zones on the net `internet` share, in Mbit/s"),
+    key("quic.uplink_mbps", Kind::Number, NODES, "Outgoing capacity that the links on the net `internet` share, in Mbit/s. Links within this machine or a configured node.zone are exempt"),
     key("quic.threads", Kind::Number, NODES, "Number of forwarding threads, each serving a share of the neighbours (default: one per core, at most 16, on a relay; one on an edge)"),
     key("quic.repair", Kind::Flag, NODES, "Use forward error correction (FEC) on links with packet loss. If false, a lost packet is retransmitted, which costs a round trip but no extra bandwidth").or("true"),
     key("quic.deadline_ms", Kind::Number, NODES, "Latency target for frames crossing the backbone, in ms; a shorter deadline adds more FEC on lossy links").or("400"),

@@ -128,7 +128,7 @@ pub struct Quic {
     pub detect_address: bool,
     /// Also listen on TCP, and use it where UDP is blocked or policed.
     pub tcp: bool,
-    /// Outgoing capacity that all links to other zones share, in Mbit/s.
+    /// Outgoing capacity that the links on `internet` share, in Mbit/s.
     pub uplink_mbps: Option<f64>,
     /// Capacity of each link in each direction, in Mbit/s.
     pub link_capacity_mbps: f64,

@@ -14,16 +14,14 @@ use std::time::Duration;
 use longspan_proto::time::Time;
 
 use super::{
-    Estimate, PACED_UP_TO, PACKET,
+    CRUISE, Estimate, PACED_UP_TO, PACKET,
     base::Base,
     health::Counts,
-    loss::RandomLoss,
+    loss::{DOUBTFUL, RandomLoss},
     samples::{Sample, Samples},
     time_for,
 };
 
-/// The share of the capacity at which traffic is paced. The rest drains queues, and covers IP and UDP headers.
-pub(super) const CRUISE: f64 = 0.93;
 /// The rate of a repeated test, as a multiple of the capacity.
 const RETEST: f64 = 1.25;
 /// A test has passed if this share of its rate is delivered.
@@ -67,6 +65,7 @@ pub(super) struct Estimator {
     bound: f64,
     is_bound_paced: bool,
     is_reliable: bool,
+    pub is_starved: bool,
     base: Base,
     loss: RandomLoss,
     limit: Limit,
@@ -208,11 +207,15 @@ impl Estimator {
         }
     }
 
+    fn is_confirmed(&self) -> bool {
+        self.bottleneck().is_some_and(|found| found.is_confirmed)
+    }
+
     pub fn handle_outage(&mut self, now: Time) {
         self.loss.forget_rise();
         (self.test, self.queue) = (None, Duration::ZERO);
         self.next_test = self.next_test.max(now + PAUSE.0);
-        if self.bottleneck().is_none_or(|found| !found.is_confirmed) {
+        if !self.is_confirmed() {
             self.limit = Limit::None;
         }
     }
@@ -284,6 +287,14 @@ impl Estimator {
         match test {
             // Nothing arrived: an outage says nothing about the capacity.
             Some(_) if sample.delivered == 0.0 => self.handle_outage(now),
+            Some(test)
+                if self.is_starved
+                    && test.control_for.is_none()
+                    && !self.is_confirmed()
+                    && !self.loss.is_exceeded_by(sample) =>
+            {
+                self.limit = Limit::None
+            }
             Some(test) => self.conclude(now, test.kind, test.rate, test.control_for, sample),
             None if sample.delivered == 0.0 => return,
             None => {
@@ -325,12 +336,13 @@ impl Estimator {
         let queue = self.queue_of(sample, self.pace(), 6).unwrap_or_default();
         let before = std::mem::replace(&mut self.queue, queue);
         // After a stall of a process the delay falls again from one sample to the next.
-        let stands = self.has_queue(before) && 10 * queue >= 9 * before;
+        let stands = self.has_queue(before) && 10 * queue >= 9 * before && !self.is_starved;
         let is_suspicious = matches!(self.limit, Limit::None)
             && self.loss.share() > SUSPICIOUS_LOSS
             && self.loss.evidence() > 10.0
             && 2.0 * self.peak.0 > FIRST_TEST
-            && self.next_suspicion <= now;
+            && self.next_suspicion <= now
+            && !self.is_starved;
         self.loss.watch(sample) || stands || sample.is_marked || is_suspicious
     }
 
@@ -391,6 +403,13 @@ impl Estimator {
                     }
                 }
             }
+        };
+        // A policer that others use too drops packets at any rate of ours.
+        let is_policed = self.bottleneck().is_some_and(|it| it.is_policer);
+        let random_loss = if is_policed {
+            random_loss.min(DOUBTFUL)
+        } else {
+            random_loss
         };
         let carried = high.delivered / (1.0 - random_loss).max(0.1);
         let queue = self.queue_of(&high, Some(rate), 4);

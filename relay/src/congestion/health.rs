@@ -10,7 +10,7 @@ use longspan_proto::{
     wire::{LinkCondition, LinkStatus},
 };
 
-use super::{Estimate, estimator::CRUISE};
+use super::{CRUISE, Estimate};
 
 /// The window of the loss figure, and the steps in which it moves.
 pub const LOSS_WINDOW: Duration = Duration::from_secs(60);

@@ -7,7 +7,7 @@ const HORIZON: f64 = 3_000.0;
 /// No path that is worth using loses more by itself; the worst hours across a border have 40 %.
 const MAX_SHARE: f64 = 0.5;
 /// More loss than this behind a bottleneck is measured again at a lower rate: a policer lets a first burst through.
-const DOUBTFUL: f64 = 0.2;
+pub(super) const DOUBTFUL: f64 = 0.2;
 /// Losses in bursts of 4 packets vary 2 · 4 − 1 times as much as independent ones.
 const BURST_VARIANCE: f64 = 7.0;
 

@@ -44,6 +44,8 @@ pub const PACED_UP_TO: u64 = 100_000_000;
 const VIDEO_AHEAD: (Duration, u64, u64) = (Duration::from_millis(40), 4 << 10, 64 << 10);
 /// The window of a paced link allows at least this delay, so that a busy receiver does not slow it down.
 const PACED_QUEUE: Duration = Duration::from_millis(50);
+/// The share of the capacity at which traffic is paced. The rest drains queues, and covers IP and UDP headers.
+const CRUISE: f64 = 0.93;
 /// Bytes of a full packet.
 const PACKET: u64 = 1_452;
 
@@ -100,6 +102,11 @@ impl Sender {
     /// Sets the upper bound of the sending rate. `is_paced`: packets are paced at it even if no bottleneck is known.
     pub fn set_bound(&mut self, bound: u64, is_paced: bool) {
         self.estimator.set_bound(bound, is_paced);
+    }
+
+    /// Whether this machine is short of CPU time. Delay then says nothing about the link, and padding would add to the load.
+    pub fn set_starved(&mut self, is_starved: bool) {
+        self.estimator.is_starved = is_starved;
     }
 
     /// The packets travel inside a transport that holds the sender back instead of losing them.

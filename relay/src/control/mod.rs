@@ -7,6 +7,7 @@
 //! * `own_address`: where others reach this node, if its configuration does not say it.
 //! * `last_good`: the table and the directory on disk; `status`: what the node reports of itself.
 
+mod advertise;
 pub(crate) mod client;
 mod connect;
 pub(crate) mod last_good;
@@ -83,7 +84,7 @@ async fn hold_session(
     loop {
         let Connection { channel, via } = connection.clone();
         client.set_via(via.clone());
-        let addresses = client.own_address.advertised(shared).await;
+        let addresses = advertise::advertised(shared).await;
         let replaced = takeover::replacement(shared, url, channel.clone(), answer_timeout);
         connection = tokio::select! {
             ended = session::hold(shared, channel, addresses.clone(), lease) => return session::Ended {
@@ -99,7 +100,7 @@ async fn hold_session(
                 replacement
             }
             direct = takeover::direct(&client.controllers, url), if via.is_some() => direct,
-            () = client.own_address.changed(shared, &addresses) => connection,
+            () = advertise::changed(shared, &addresses) => connection,
         };
         was_welcomed |= client.current.send_replace(None).is_some();
     }

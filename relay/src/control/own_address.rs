@@ -1,25 +1,18 @@
-//! The addresses that a node advertises. Host names stay names, and are also resolved for nodes that know no names. A node
-//! that listens on all addresses of its machine advertises the one from which it reaches its controllers.
+//! The address of a node that listens on all addresses of its machine: the one from which it reaches its controllers.
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     time::Duration,
 };
 
-use longspan_proto::ids::Net;
 use tokio::{net::lookup_host, sync::watch, time::timeout};
 use tonic::transport::Uri;
 
 use super::connect::host_and_port;
-use crate::{config::Config, directory::NetInfo, quic::resolve, shared::Shared};
+use crate::config::Config;
 
 /// A resolver that does not answer must not keep the node from starting.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// How often the addresses are checked for a change.
-const CHECK_INTERVAL: Duration = Duration::from_secs(15);
-/// Addresses that a controller accepts for one net.
-const MAX_ADDRESSES: usize = 16;
 
 /// Why a node has no address for others.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,20 +36,12 @@ impl std::fmt::Display for NoAddress {
     }
 }
 
-/// Where others reach a node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Advertised {
-    /// On `internet`, resolved.
-    pub quic: Vec<SocketAddr>,
-    pub nets: Vec<NetInfo>,
-}
-
 /// The addresses on `internet` that are not configured.
 pub(crate) struct OwnAddress {
     /// The local one towards the controllers.
     found: watch::Sender<Result<Option<SocketAddr>, NoAddress>>,
     /// The one that a controller has seen.
-    seen: watch::Sender<Option<IpAddr>>,
+    pub(super) seen: watch::Sender<Option<IpAddr>>,
 }
 
 impl OwnAddress {
@@ -108,52 +93,6 @@ impl OwnAddress {
             );
         }
         self.found.borrow().clone()
-    }
-
-    pub(super) async fn advertised(&self, shared: &Shared) -> Advertised {
-        let bound = shared.endpoint.address();
-        let found = self.find(&shared.config, bound).await.ok().flatten();
-        let seen = self
-            .seen
-            .borrow()
-            .map(|ip| SocketAddr::new(ip, bound.port()));
-        let nets = shared.endpoint.ports.iter().map(|port| {
-            let (mut addresses, listen) = (port.config.advertise.clone(), port.config.listen);
-            if addresses.is_empty() && !listen.ip().is_unspecified() {
-                addresses.push(listen.to_string());
-            }
-            if port.net == Net::internet() {
-                for detected in [found, seen].iter().flatten().map(ToString::to_string) {
-                    addresses.retain(|other| *other != detected);
-                    addresses.insert(0, detected);
-                }
-            }
-            addresses.truncate(MAX_ADDRESSES);
-            NetInfo {
-                net: port.net.clone(),
-                addresses,
-                tcp: port.config.tcp,
-            }
-        });
-        let nets: Vec<NetInfo> = nets.collect();
-        let any = SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0));
-        let mut quic = resolve(&nets[0].addresses, any).await.unwrap_or_default();
-        quic.truncate(MAX_ADDRESSES);
-        Advertised { quic, nets }
-    }
-
-    /// Waits until the addresses differ from these.
-    pub(super) async fn changed(&self, shared: &Shared, announced: &Advertised) {
-        let mut seen = self.seen.subscribe();
-        loop {
-            let _ = timeout(CHECK_INTERVAL, seen.changed()).await;
-            let now = self.advertised(shared).await;
-            // A resolver may fail for a while, or rotate its answers.
-            let is_new = |address| !announced.quic.contains(address);
-            if now.nets != announced.nets || now.quic.iter().any(is_new) {
-                return tracing::info!(addresses = ?now.quic, "the node's address has changed; announcing it");
-            }
-        }
     }
 }
 

@@ -25,8 +25,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, transport::Channel};
 
 use super::{
+    advertise::Advertised,
     client,
-    own_address::Advertised,
     rotation::{WELCOME_TIMEOUT, heartbeat_interval},
     status,
 };

@@ -183,6 +183,7 @@ impl Node {
         run(Box::pin(probe::report(shared.clone())));
         run(Box::pin(probe::mark_backups(shared.clone())));
         run(Box::pin(probe::divide_uplinks(shared.clone())));
+        run(Box::pin(quic::follow_devices(shared.clone())));
         run(Box::pin(control::run(shared.clone())));
         run(Box::pin(keep_routes(shared.clone())));
         run(Box::pin(metrics::keep(shared.clone())));

@@ -1,5 +1,7 @@
 //! Runs the monitor of one connection: sends its probes, and tells the forwarding core what it finds out.
 
+use std::time::Duration;
+
 use std::sync::Arc;
 
 use longspan_proto::time::Time;
@@ -44,22 +46,24 @@ pub(crate) async fn drive(shared: Arc<Shared>, peer: Arc<Peer>) {
         }
         tokio::select! {
             biased;
-            () = until_due(clock, link, now + UPDATE_INTERVAL) => {}
+            late = until_due(clock, link, now + UPDATE_INTERVAL) => outgoing.timer_was_late(clock.now(), late),
             () = link.woken() => {}
         }
     }
 }
 
-/// Waits until the link's update is due, or `latest`. Packets that leave meanwhile put it off.
-async fn until_due(clock: Clock, link: &Link, latest: Time) {
+/// Waits until the link's update is due, or `latest`. Packets that leave meanwhile put it off. Returns how late
+/// the timer was.
+async fn until_due(clock: Clock, link: &Link, latest: Time) -> Duration {
     let due = |now| link.due(now).map_or(latest, |due| due.min(latest));
     let mut until = due(clock.now());
     loop {
+        let expected = until.max(clock.now());
         sleep_until(clock.instant(until)).await;
         let now = clock.now();
         until = due(now);
         if until <= now {
-            return;
+            return now.saturating_since(expected);
         }
     }
 }

@@ -25,6 +25,9 @@ use crate::{
 /// more often.
 const LOAD_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A node whose timer is this late counts as short of CPU time for this long.
+const STARVED: (Duration, Duration) = (Duration::from_millis(30), Duration::from_secs(3));
+
 pub(super) struct Outgoing {
     health: Health,
     estimate: Estimate,
@@ -32,6 +35,7 @@ pub(super) struct Outgoing {
     limit: u64,
     second_path: Option<SecondPath>,
     rates: Rates<2>,
+    starved_until: Time,
     next_update: Time,
     next_load: Time,
     /// The last status that the peer was sent, and when.
@@ -46,6 +50,7 @@ impl Outgoing {
             limit: 0,
             second_path: None,
             rates: Rates::new(peer.since, payload(peer)),
+            starved_until: Time::ZERO,
             next_update: peer.since,
             next_load: peer.since + LOAD_INTERVAL,
             reported: None,
@@ -72,6 +77,13 @@ impl Outgoing {
         let found = SecondPath::find(&routes, &peer.node).filter(|_| config.role == Role::Relay);
         self.second_path = found.map(|(path, _)| path);
         self.next_update = Time::ZERO;
+    }
+
+    /// A timer has gone off so much too late.
+    pub fn timer_was_late(&mut self, now: Time, by: Duration) {
+        if by > STARVED.0 {
+            self.starved_until = now + STARVED.1;
+        }
     }
 
     pub fn update(
@@ -108,11 +120,12 @@ impl Outgoing {
         let is_paced = state.capacity <= PACED_UP_TO || state.share.is_some();
         let [rate, room] = (state.share).map_or([u64::MAX; 2], |share| [share.rate, share.room]);
         let [rate, room] = [rate, room].map(|it| it.min(state.capacity));
-        let is_down = peer.link.is_down();
+        let (is_down, is_starved) = (peer.link.is_down(), now < self.starved_until);
         self.estimate = peer.flow.change(|sender, now| {
             if is_down {
                 sender.handle_outage(now);
             }
+            sender.set_starved(is_starved);
             sender.set_bound(rate, is_paced);
             sender.update(now);
             sender.estimate()
@@ -140,7 +153,11 @@ impl Outgoing {
                 .as_ref()
                 .map(|tcp| tcp.flow.with(|sender| sender.estimate())),
         };
-        let (status, proof) = self.health.update(now, &observed);
+        let (mut status, proof) = self.health.update(now, &observed);
+        if room < state.capacity && !(1..room).contains(&status.estimate) {
+            // The controller knows nothing of the uplink.
+            status.estimate = room;
+        }
         if let Some(proof) = proof {
             let tested = tcp
                 .as_deref()

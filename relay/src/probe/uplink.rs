@@ -23,8 +23,15 @@ pub(crate) async fn divide_uplinks(shared: Arc<Shared>) {
             let mut peers = shared.peers.all();
             peers.retain(|peer| {
                 let info = directory.get(&peer.node);
-                let is_local =
-                    info.is_some_and(|it| it.region == config.region && it.zone == config.zone);
+                // The zone defaults to the region, which says nothing about the way between two machines.
+                let is_in_zone = *config.zone != *config.region
+                    && info.is_some_and(|it| it.region == config.region && it.zone == config.zone);
+                let ip = peer.conn.remote_address().ip().to_canonical();
+                let is_local = is_in_zone
+                    || peer
+                        .conn
+                        .local_ip()
+                        .is_some_and(|own| own.to_canonical() == ip);
                 peer.worker.net == **net && !(is_local && **net == Net::internet())
             });
             let demands: Vec<u64> = peers.iter().map(|peer| peer.state.lock().demand).collect();

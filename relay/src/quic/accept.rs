@@ -8,10 +8,10 @@ use tokio::{sync::Semaphore, task::JoinSet};
 use tokio_util::task::TaskTracker;
 
 use super::{
-    endpoint::Worker,
     hello, limits, peer,
     refusal::{Refusal, refuse},
     tcp,
+    worker::Worker,
 };
 use crate::shared::Shared;
 

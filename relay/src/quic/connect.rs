@@ -13,10 +13,10 @@ use tokio::{
 use tokio_util::task::TaskTracker;
 
 use super::{
-    endpoint::Worker,
     hello, limits, peer,
     refusal::{Refusal, refuse},
     tcp,
+    worker::Worker,
 };
 use crate::{neighbours::Protocol, shared::Shared};
 

@@ -6,7 +6,6 @@ use std::{
     os::fd::AsRawFd,
     path::Path,
     sync::{Arc, Weak},
-    thread::ThreadId,
 };
 
 use aws_lc_rs::hmac;
@@ -20,6 +19,7 @@ use quinn::{
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 use quinn_proto::HashedConnectionIdGenerator;
+use socket2::{SockRef, Socket};
 use tokio::{net::TcpListener, runtime::Handle};
 use tokio_util::sync::CancellationToken;
 
@@ -29,6 +29,7 @@ use super::{
     sockets, tcp,
     thread::{self, Pinned},
     transport,
+    worker::{Thread, Worker},
     writers::Writers,
 };
 use crate::{
@@ -49,6 +50,8 @@ pub(crate) struct Endpoint {
     pub tcp: tcp::Tls,
     /// What this node shows others.
     pub certificate: Arc<Certificate>,
+    /// Of each thread. Owned by their tasks, so that they end with the node.
+    pub writers: Vec<Weak<Writers>>,
     server: ServerConfig,
     config: EndpointConfig,
     clock: Clock,
@@ -62,27 +65,8 @@ pub(crate) struct Port {
     pub workers: Vec<Arc<Worker>>,
     /// Until the task that accepts connections takes it.
     pub listener: Mutex<Option<TcpListener>>,
-}
-
-/// A socket with its QUIC endpoint, on a forwarding thread.
-pub(crate) struct Worker {
-    pub net: Net,
-    pub protocol: Protocol,
-    pub thread: Thread,
-    pub quic: quinn::Endpoint,
-    pub probes: Arc<probe::Socket>,
-    /// Cancelled when a TCP connection has ended.
-    pub broken: CancellationToken,
-}
-
-/// A forwarding thread.
-#[derive(Clone)]
-pub(crate) struct Thread {
-    pub runtime: Handle,
-    /// Owned by their task: they refer to the connections, which refer to this.
-    pub writers: Weak<Writers>,
-    /// `None`: the runtime is the caller's.
-    id: Option<ThreadId>,
+    /// If the net has a device: copies of its sockets, until the task that follows the device takes them.
+    pub bound: Mutex<Vec<Socket>>,
 }
 
 impl Port {
@@ -151,7 +135,15 @@ impl Endpoint {
     ) -> io::Result<Port> {
         let mut config = config.clone();
         config.tcp &= node.hooks.socket.is_none();
-        let (sockets, listener) = listen(&config, threads.len())?;
+        let (sockets, listener) = listen(&config, threads.len(), &net)?;
+        let all = sockets
+            .iter()
+            .map(SockRef::from)
+            .chain(listener.iter().map(SockRef::from));
+        let bound = all
+            .filter(|_| config.device.is_some())
+            .map(|socket| socket.try_clone());
+        let bound = Mutex::new(bound.collect::<io::Result<_>>()?);
         config.listen = sockets[0].local_addr()?;
         let worker = |(socket, thread): (UdpSocket, &Thread)| {
             let mut socket = thread.socket(socket)?;
@@ -174,6 +166,7 @@ impl Endpoint {
             net,
             config,
             listener: Mutex::new(listener),
+            bound,
         })
     }
 
@@ -228,13 +221,14 @@ pub(crate) fn bind(
         _ => BindError::Socket { address, source },
     };
     let threads = (0..config.threads.max(1)).map(|index| Thread::start(config, index, engine, end));
-    let threads: io::Result<Vec<Thread>> = threads.collect();
-    let threads = threads.map_err(|error| failed(config.internet.listen, error))?;
+    let threads: io::Result<(Vec<Thread>, Vec<_>)> = threads.collect();
+    let (threads, writers) = threads.map_err(|error| failed(config.internet.listen, error))?;
     let mut endpoint = Endpoint {
         ports: Vec::new(),
         client,
         tcp,
         certificate: tls.own,
+        writers,
         server,
         config: quic,
         clock: engine.clock(),
@@ -248,19 +242,49 @@ pub(crate) fn bind(
     Ok(endpoint)
 }
 
-/// Without its TCP port a node still works, and dials others over TCP.
-fn listen(config: &NetConfig, threads: usize) -> io::Result<(Vec<UdpSocket>, Option<TcpListener>)> {
-    let device = config.device.as_deref();
+/// Without its TCP port a node still works, and dials others over TCP. It also starts while a net other than `internet`
+/// lacks its interface or address, as during an outage of its line.
+fn listen(
+    config: &NetConfig,
+    threads: usize,
+    net: &Net,
+) -> io::Result<(Vec<UdpSocket>, Option<TcpListener>)> {
+    let mut at = sockets::Binding {
+        address: config.listen,
+        device: config.device.as_deref(),
+        is_free: false,
+    };
+    if let Some(name) = at
+        .device
+        .take_if(|name| sockets::device_index(name).is_none())
+    {
+        tracing::warn!(%net, "this machine has no network interface {name}; the net will use it when it appears");
+    }
     let mut attempts = if config.listen.port() == 0 {
         PORT_ATTEMPTS
     } else {
         1
     };
     loop {
-        let sockets = sockets::open(config.listen, device, threads)?;
+        let sockets = match sockets::open(at, threads) {
+            Err(error)
+                if error.kind() == io::ErrorKind::AddrNotAvailable
+                    && !at.is_free
+                    && *net != Net::internet() =>
+            {
+                tracing::warn!(%net, "this machine does not have the address {}; the net is down until it does", at.address.ip());
+                at.is_free = true;
+                continue;
+            }
+            other => other?,
+        };
         let address = sockets[0].local_addr()?;
         attempts -= 1;
-        match config.tcp.then(|| tcp::listen(address, device)).transpose() {
+        match config
+            .tcp
+            .then(|| tcp::listen(sockets::Binding { address, ..at }))
+            .transpose()
+        {
             Ok(listener) => return Ok((sockets, listener)),
             Err(_) if attempts > 0 => {}
             Err(error) => {
@@ -279,7 +303,7 @@ impl Thread {
         index: usize,
         engine: &Arc<Engine>,
         end: &CancellationToken,
-    ) -> io::Result<Thread> {
+    ) -> io::Result<(Thread, Weak<Writers>)> {
         let (runtime, id) = match config.threads {
             0 => (Handle::current(), None),
             _ => thread::start(index, end.clone()).map(|(runtime, id)| (runtime, Some(id)))?,
@@ -287,11 +311,7 @@ impl Thread {
         let writers = Arc::new(Writers::default());
         let writing = essential("QUIC writers", writers.clone().run(engine.clone()));
         runtime.spawn(end.clone().run_until_cancelled_owned(writing));
-        Ok(Thread {
-            runtime,
-            writers: Arc::downgrade(&writers),
-            id,
-        })
+        Ok((Thread { runtime, index, id }, Arc::downgrade(&writers)))
     }
 
     fn socket(&self, socket: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {

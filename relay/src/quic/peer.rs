@@ -22,7 +22,6 @@ use tokio_util::task::TaskTracker;
 
 use super::{
     datagrams,
-    endpoint::Worker,
     hello::Greeted,
     limits::close,
     pace,
@@ -31,6 +30,7 @@ use super::{
     refusal::{Refusal, refuse},
     repairing::Repairing,
     transport::{self, Flow},
+    worker::Worker,
     write::{Counters, Writer},
 };
 use crate::{
@@ -59,7 +59,9 @@ pub(super) fn begin(
     dialed: bool,
 ) -> Result<(), Refusal> {
     let closing = || Refusal::Limit("this node is shutting down".into());
-    let writers = worker.thread.writers.upgrade().ok_or_else(closing)?;
+    let writers = shared.endpoint.writers[worker.thread.index]
+        .upgrade()
+        .ok_or_else(closing)?;
     let mut secret = [0; 32];
     conn.export_keying_material(&mut secret, probe::EXPORT_LABEL, b"")
         .map_err(|e| Refusal::Protocol(format!("cannot derive the probe key: {e:?}")))?;
@@ -241,7 +243,7 @@ async fn run(shared: Arc<Shared>, tasks: TaskTracker, peer: Arc<Peer>, streams: 
         )
         .increment(1);
     }
-    if let Some(writers) = peer.worker.thread.writers.upgrade() {
+    if let Some(writers) = shared.endpoint.writers[peer.worker.thread.index].upgrade() {
         writers.remove(peer.key);
     }
     peer.worker.probes.remove(&peer);

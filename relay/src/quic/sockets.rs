@@ -14,6 +14,7 @@ use nix::{
         BPF_LDX, BPF_MISC, BPF_MOD, BPF_MSH, BPF_MUL, BPF_RET, BPF_RSH, BPF_TAX, BPF_W, BPF_X,
         SKF_NET_OFF, sock_filter, sock_fprog,
     },
+    net::if_::if_nametoindex,
     sys::socket::{setsockopt, sockopt},
 };
 use socket2::{Domain, Socket, Type};
@@ -23,16 +24,33 @@ use super::buffers;
 /// 2^32 divided by the golden ratio: spreads addresses evenly that are in a row, or differ in one byte.
 const SPREAD: u32 = 0x9e37_79b9;
 
+/// Where a socket listens.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Binding<'a> {
+    pub address: SocketAddr,
+    pub device: Option<&'a str>,
+    /// The machine need not have the address yet (ip(7), `IP_FREEBIND`).
+    pub is_free: bool,
+}
+
+impl Binding<'_> {
+    /// A socket that is ready to be bound.
+    pub fn socket(self, kind: Type) -> io::Result<Socket> {
+        let socket = new(self.address, self.device, kind)?;
+        if self.is_free {
+            // It applies to IPv6 sockets too.
+            socket.set_freebind_v4(true)?;
+        }
+        Ok(socket)
+    }
+}
+
 /// Opens `count` sockets, or one where the kernel cannot choose among them.
-pub(super) fn open(
-    address: SocketAddr,
-    device: Option<&str>,
-    count: usize,
-) -> io::Result<Vec<UdpSocket>> {
+pub(super) fn open(at: Binding<'_>, count: usize) -> io::Result<Vec<UdpSocket>> {
     // Alone at first, so that a port in use is noticed.
-    let mut sockets = vec![bind(address, device, false)?];
+    let mut sockets = vec![bind(at, false)?];
     if count > 1 {
-        match share(&sockets[0], device, count) {
+        match share(&sockets[0], at, count) {
             Ok(others) => sockets.extend(others),
             Err(error) => {
                 tracing::warn!(%error, "using one forwarding thread instead of {count}: cannot share the port");
@@ -40,6 +58,11 @@ pub(super) fn open(
         }
     }
     Ok(sockets)
+}
+
+/// The index of an interface, if it exists.
+pub(super) fn device_index(device: &str) -> Option<u32> {
+    if_nametoindex(device).ok()
 }
 
 /// Which of `count` sockets gets the datagrams from this address.
@@ -91,10 +114,10 @@ fn program(count: usize) -> Vec<sock_filter> {
 }
 
 /// The other sockets on the port of `first`.
-fn share(first: &UdpSocket, device: Option<&str>, count: usize) -> io::Result<Vec<UdpSocket>> {
+fn share(first: &UdpSocket, at: Binding<'_>, count: usize) -> io::Result<Vec<UdpSocket>> {
     setsockopt(first, sockopt::ReusePort, &true)?;
     let address = first.local_addr()?;
-    let others = (1..count).map(|_| bind(address, device, true));
+    let others = (1..count).map(|_| bind(Binding { address, ..at }, true));
     let others = others.collect::<io::Result<_>>()?;
     let mut program = program(count);
     let program = sock_fprog {
@@ -120,13 +143,13 @@ pub(super) fn new(address: SocketAddr, device: Option<&str>, kind: Type) -> io::
     Ok(socket)
 }
 
-fn bind(address: SocketAddr, device: Option<&str>, is_shared: bool) -> io::Result<UdpSocket> {
-    let socket = new(address, device, Type::DGRAM)?;
+fn bind(at: Binding<'_>, is_shared: bool) -> io::Result<UdpSocket> {
+    let socket = at.socket(Type::DGRAM)?;
     if is_shared {
         setsockopt(&socket, sockopt::ReusePort, &true)?;
     }
     buffers::enlarge(&socket);
-    socket.bind(&address.into())?;
+    socket.bind(&at.address.into())?;
     Ok(socket.into())
 }
 
@@ -143,7 +166,7 @@ mod tests {
             cases.extend([("[::]:0", "[::1]:0"), ("[::]:0", "127.0.0.1:0")]);
         }
         for (listen, from) in cases {
-            let sockets = open(listen.parse().unwrap(), None, 3).unwrap();
+            let sockets = open(at(listen.parse().unwrap()), 3).unwrap();
             let port = sockets[0].local_addr().unwrap().port();
             let mut used = BTreeSet::new();
             for _ in 0..100 {
@@ -164,10 +187,33 @@ mod tests {
         }
     }
 
+    fn at(address: SocketAddr) -> Binding<'static> {
+        Binding {
+            address,
+            device: None,
+            is_free: false,
+        }
+    }
+
+    #[test]
+    fn a_free_socket_listens_on_an_address_that_the_machine_lacks() {
+        let absent = at("192.0.2.77:0".parse().unwrap());
+        assert!(
+            open(
+                Binding {
+                    is_free: true,
+                    ..absent
+                },
+                2
+            )
+            .is_ok()
+        );
+    }
+
     #[test]
     fn a_second_node_cannot_share_the_port() {
-        let first = open("127.0.0.1:0".parse().unwrap(), None, 2).unwrap();
-        let second = open(first[0].local_addr().unwrap(), None, 2);
+        let first = open(at("127.0.0.1:0".parse().unwrap()), 2).unwrap();
+        let second = open(at(first[0].local_addr().unwrap()), 2);
         assert_eq!(second.unwrap_err().kind(), io::ErrorKind::AddrInUse);
     }
 }

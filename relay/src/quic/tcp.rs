@@ -77,10 +77,10 @@ impl Tls {
     }
 }
 
-pub(super) fn listen(address: SocketAddr, device: Option<&str>) -> io::Result<TcpListener> {
-    let socket = sockets::new(address, device, Type::STREAM)?;
+pub(super) fn listen(at: sockets::Binding<'_>) -> io::Result<TcpListener> {
+    let socket = at.socket(Type::STREAM)?;
     socket.set_reuse_address(true)?;
-    socket.bind(&address.into())?;
+    socket.bind(&at.address.into())?;
     socket.listen(BACKLOG)?;
     TcpListener::from_std(socket.into())
 }

@@ -25,10 +25,12 @@ async fn a_link_is_bounded_by_the_capacity_in_the_table() {
     tokio::spawn(async move { while viewer.next().await.is_some() {} });
     tokio::spawn(async move {
         let mut beat = interval(Duration::from_millis(20));
-        publisher.group(1, 0, 0);
-        for index in 0.. {
-            beat.tick().await;
-            publisher.frame(frame(1, index, 5_000));
+        for group in 1.. {
+            publisher.group(group, group * 1_000_000, 0);
+            for index in 0..50 {
+                beat.tick().await;
+                publisher.frame(frame(group, index, 5_000));
+            }
         }
     });
     let capacity_and_window = || {
@@ -63,12 +65,23 @@ async fn a_link_is_bounded_by_the_capacity_in_the_table() {
     .await;
 
     // Its track needs twice as much. Once that is measured, further video is refused.
-    let second = world.handle("b").publish(track("screen"));
-    second.group(1, 0, 0);
-    second.frame(frame(1, 0, 5_000));
-    let _viewer = subscribe("screen");
     let refused = "longspan_rejected_total{reason=\"subscription_over_capacity\"}";
-    eventually(refused, PATIENCE, async || counted(refused) >= 1.0).await;
+    eventually("the link is overloaded", PATIENCE, async || {
+        let peer = world.nodes["b"].peer("a").expect("it is connected");
+        peer["sending"]["state"] == "congested"
+    })
+    .await;
+    let mut viewers = Vec::new();
+    eventually(refused, PATIENCE, async || {
+        // One that is admitted before the load is known gets a track of its own.
+        let name = format!("screen-{}", viewers.len());
+        let publisher = world.handle("b").publish(track(&name));
+        publisher.group(1, 0, 0);
+        publisher.frame(frame(1, 0, 100));
+        viewers.push((subscribe(&name), publisher));
+        counted(refused) >= 1.0
+    })
+    .await;
 
     world.tell(&names);
     eventually("the usual capacity counts again", PATIENCE, async || {

@@ -19,7 +19,7 @@ fn gap_after_a_cut(seed: u64) -> Duration {
     });
     let mut world = World::new(layout, Setup::new(seed, Tables::Static));
     world.run(ms(2_000));
-    let stream = world.add_stream(origin, false);
+    let stream = world.add_small_stream(origin, ms(20), 50);
     world.publish(stream);
     let viewer = world.view(edge, stream, 0);
     world.run(ms(5_000 + seed * 137 % 1_000));
