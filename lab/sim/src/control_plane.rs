@@ -65,7 +65,7 @@ pub(crate) enum FromNode {
 }
 
 pub(crate) enum ToNode {
-    Message(to_node::Message),
+    Message(Box<to_node::Message>),
     Claimed(usize, Result<Granted, String>),
     /// The controller closed the session, or does not lead: then with the leader, if it knows it.
     Broken(Option<usize>),
@@ -446,13 +446,13 @@ impl World {
                     if let (Some(node), Some(message)) =
                         (controller.conns.get(&conn).copied(), message.message)
                     {
-                        self.send_to_node(node, conn, ToNode::Message(message));
+                        self.send_to_node(node, conn, ToNode::Message(Box::new(message)));
                     }
                 }
                 Output::Directory(conn, directory) => {
                     if let Some(node) = controller.conns.get(&conn).copied() {
                         let message = to_node::Message::Directory((*directory).clone());
-                        self.send_to_node(node, conn, ToNode::Message(message));
+                        self.send_to_node(node, conn, ToNode::Message(Box::new(message)));
                     }
                 }
                 Output::Close(conn, why) => {

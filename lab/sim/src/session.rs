@@ -248,7 +248,7 @@ impl World {
                     return;
                 }
                 match message {
-                    ToNode::Message(message) => self.node_receives(node, message),
+                    ToNode::Message(message) => self.node_receives(node, *message),
                     ToNode::Claimed(stream, answer) => self.claimed(stream, answer),
                     ToNode::Broken(leader) => self.session_ended(node, leader),
                 }

@@ -1,8 +1,6 @@
 //! Runs the monitor of one connection: sends its probes, and tells the forwarding core what it finds out.
 
-use std::time::Duration;
-
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use longspan_proto::time::Time;
 use longspan_topology::link::{Event, LinkState, LinkUse};

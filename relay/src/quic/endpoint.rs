@@ -135,7 +135,13 @@ impl Endpoint {
     ) -> io::Result<Port> {
         let mut config = config.clone();
         config.tcp &= node.hooks.socket.is_none();
-        let (sockets, listener) = listen(&config, threads.len(), &net)?;
+        // The kernel stops dividing packets among sockets that are bound to a device again.
+        let count = if config.device.is_some() {
+            1
+        } else {
+            threads.len()
+        };
+        let (sockets, listener) = listen(&config, count, &net)?;
         let all = sockets
             .iter()
             .map(SockRef::from)
