@@ -17,7 +17,7 @@ use super::{
     CRUISE, Estimate, PACED_UP_TO, PACKET,
     base::Base,
     health::Counts,
-    loss::{DOUBTFUL, RandomLoss},
+    loss::RandomLoss,
     samples::{Sample, Samples},
     time_for,
 };
@@ -29,7 +29,7 @@ const PASSED: f64 = 0.88;
 /// A test that has passed although its delay grew by this share of its duration has met a full link.
 const CROWDING: f64 = 0.05;
 /// The share for a proof inside a reliable transport, which starts slowly.
-const PASSED_RELIABLE: f64 = 0.67;
+const PASSED_RELIABLE: f64 = 0.5;
 /// The reduction when bursts meet a queue although the average rate is below the capacity.
 const REDUCE: f64 = 0.85;
 /// A test has this many bytes, within [`TEST_TIME`]; twice as many where random loss blurs the result.
@@ -49,6 +49,8 @@ const BACKLOG: Duration = Duration::from_millis(80);
 /// Steady loss above this share may be that of key frames at a short queue, so the link is tested once in a while.
 const SUSPICIOUS_LOSS: f64 = 0.01;
 const SUSPICIOUS_EVERY: Duration = Duration::from_secs(600);
+/// Behind a policer only this much more loss than the probes have counts as random. Its bursts and other senders blur tests.
+const POLICED_LOSS: f64 = 0.03;
 /// A delay up to this may be that of processes that wait for a core. It lowers an estimate only step by step.
 const STALL: Duration = Duration::from_millis(100);
 /// The time in which the recent delivery rate falls to half.
@@ -66,6 +68,7 @@ pub(super) struct Estimator {
     is_bound_paced: bool,
     is_reliable: bool,
     pub is_starved: bool,
+    pub probe_loss: Option<f64>,
     base: Base,
     loss: RandomLoss,
     limit: Limit,
@@ -289,8 +292,10 @@ impl Estimator {
             Some(_) if sample.delivered == 0.0 => self.handle_outage(now),
             Some(test)
                 if self.is_starved
+                    && test.kind == Kind::Search
                     && test.control_for.is_none()
-                    && !self.is_confirmed()
+                    && self.bottleneck().is_none()
+                    && !self.loss.is_under_test()
                     && !self.loss.is_exceeded_by(sample) =>
             {
                 self.limit = Limit::None
@@ -404,12 +409,10 @@ impl Estimator {
                 }
             }
         };
-        // A policer that others use too drops packets at any rate of ours.
         let is_policed = self.bottleneck().is_some_and(|it| it.is_policer);
-        let random_loss = if is_policed {
-            random_loss.min(DOUBTFUL)
-        } else {
-            random_loss
+        let random_loss = match self.probe_loss.filter(|_| is_policed) {
+            Some(probes) => random_loss.min(POLICED_LOSS + 1.5 * probes),
+            None => random_loss,
         };
         let carried = high.delivered / (1.0 - random_loss).max(0.1);
         let queue = self.queue_of(&high, Some(rate), 4);
@@ -428,8 +431,13 @@ impl Estimator {
             && (1.0 + high.stretch) * PASSED <= 1.0
             && kind != Kind::Proof;
         let has_passed = (carried >= needed * offered || is_unharmed) && !high.is_marked;
-        let is_policer =
-            high.loss > random_loss && queue.is_some_and(|queue| queue < Duration::from_millis(3));
+        let is_policer = match is_policed {
+            true => queue <= Some(STALL / 4),
+            false => {
+                high.loss > random_loss
+                    && queue.is_some_and(|queue| queue < Duration::from_millis(3))
+            }
+        };
         let is_crowding = self.is_busy && high.stretch > CROWDING && self.bottleneck().is_some();
         match kind {
             Kind::Trouble if has_passed && high.loss <= random_loss => self.loss.settle(true),

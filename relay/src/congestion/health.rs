@@ -28,7 +28,7 @@ const FORGET: Duration = Duration::from_secs(600);
 const PROOF: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(16));
 /// Proofs take at most this share of the time.
 const PROOF_SHARE: u32 = 5;
-/// TCP is tested at this multiple of UDP's capacity. It passes with two thirds of that, for its slow start.
+/// TCP is tested at this multiple of UDP's capacity. It passes with half of that, for its slow start.
 const FALLBACK_GAIN: f64 = 3.0;
 /// Behind a bottleneck with a queue, TCP is tried after this time, and then every [`FORGET`]: it probably shares that queue,
 /// and its test delays the tracks.
@@ -104,6 +104,7 @@ struct Failure {
     /// The same of the fallback when its test began.
     fallback_proofs: Option<u64>,
     next_fallback_test: Time,
+    fallback_pause: Duration,
 }
 
 impl Health {
@@ -162,6 +163,7 @@ impl Health {
             proofs: 0,
             fallback_proofs: None,
             next_fallback_test: now + FALLBACK_AFTER,
+            fallback_pause: PROOF.0,
         });
         (failure.load, failure.at) = (failure.load.max(self.peak.0), now);
         failure.proofs = estimate.proofs;
@@ -194,12 +196,11 @@ impl Health {
             .is_some_and(|before| tcp.proofs > before);
         let capacity = seen.estimate.capacity.filter(|_| is_due && !is_proven)?;
         failure.fallback_proofs = Some(tcp.proofs);
-        failure.next_fallback_test = now
-            + if seen.estimate.is_policer {
-                FALLBACK_AFTER
-            } else {
-                FORGET
-            };
+        failure.fallback_pause = match seen.estimate.is_policer {
+            true => FORGET.min(2 * failure.fallback_pause),
+            false => FORGET,
+        };
+        failure.next_fallback_test = now + failure.fallback_pause;
         Some(Proof {
             is_of_fallback: true,
             rate: (FALLBACK_GAIN * capacity as f64) as u64,

@@ -7,7 +7,7 @@ const HORIZON: f64 = 3_000.0;
 /// No path that is worth using loses more by itself; the worst hours across a border have 40 %.
 const MAX_SHARE: f64 = 0.5;
 /// More loss than this behind a bottleneck is measured again at a lower rate: a policer lets a first burst through.
-pub(super) const DOUBTFUL: f64 = 0.2;
+const DOUBTFUL: f64 = 0.2;
 /// Losses in bursts of 4 packets vary 2 · 4 − 1 times as much as independent ones.
 const BURST_VARIANCE: f64 = 7.0;
 
@@ -54,6 +54,11 @@ impl RandomLoss {
     /// The losses that are in doubt were those of an outage.
     pub fn forget_rise(&mut self) {
         (self.excess, self.doubtful, self.under_test) = Default::default();
+    }
+
+    /// Whether a rise waits for the result of a test.
+    pub fn is_under_test(&self) -> bool {
+        self.under_test.1 > 0.0
     }
 
     /// A test has told whether the rise was random.

@@ -109,6 +109,11 @@ impl Sender {
         self.estimator.is_starved = is_starved;
     }
 
+    /// The share of this end's probes that are lost.
+    pub fn set_probe_loss(&mut self, share: f64) {
+        self.estimator.probe_loss = Some(share);
+    }
+
     /// The packets travel inside a transport that holds the sender back instead of losing them.
     pub fn set_reliable(&mut self) {
         self.estimator.set_reliable();

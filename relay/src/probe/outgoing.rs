@@ -120,12 +120,14 @@ impl Outgoing {
         let is_paced = state.capacity <= PACED_UP_TO || state.share.is_some();
         let [rate, room] = (state.share).map_or([u64::MAX; 2], |share| [share.rate, share.room]);
         let [rate, room] = [rate, room].map(|it| it.min(state.capacity));
+        let probe_loss = peer.link.outgoing_loss();
         let (is_down, is_starved) = (peer.link.is_down(), now < self.starved_until);
         self.estimate = peer.flow.change(|sender, now| {
             if is_down {
                 sender.handle_outage(now);
             }
             sender.set_starved(is_starved);
+            sender.set_probe_loss(probe_loss);
             sender.set_bound(rate, is_paced);
             sender.update(now);
             sender.estimate()
