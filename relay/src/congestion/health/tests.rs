@@ -61,7 +61,7 @@ fn a_narrow_link_is_congested_for_a_while_and_keeps_its_limit() {
 }
 
 #[test]
-fn tcp_replaces_udp_only_after_it_has_carried_twice_as_much() {
+fn tcp_replaces_udp_only_after_it_has_carried_more() {
     for (is_policer, first_test) in [(true, 4), (false, 33)] {
         let (mut health, mut seen) = failed(is_policer);
         seen.fallback = Some(Estimate::default());
