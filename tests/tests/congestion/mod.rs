@@ -160,7 +160,7 @@ fn two_connections_come_to_share_a_link() {
             counts.mean_wait_ms()
         );
         let (a, b) = (shares[0].min(shares[1]), shares[0].max(shares[1]));
-        assert!(b / a < 3.0, "{shares:?}");
+        assert!(b / a < 2.5, "{shares:?}");
         assert!(a + b > 0.75 * mbit as f64, "{shares:?}");
         assert!(counts.dropped_share() < 0.03, "{counts:?}");
     }
