@@ -4,7 +4,7 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use longspan_proto::ids::NodeId;
 
-use crate::{limits::Limits, store::etcd::EtcdConfig};
+use crate::{limits::Limits, platform::outbound::AllowList, store::etcd::EtcdConfig};
 
 /// Everything a controller needs to run. Plain data; the binary parses it from TOML.
 #[derive(Debug, Clone)]
@@ -31,6 +31,10 @@ pub struct Config {
     pub admin_token: String,
     /// What all controllers sign room tickets with. `None`: every edge may reach every room.
     pub ticket_secret: Option<String>,
+    /// One more secret that can decrypt the secrets in the store, beside the admin token and the keys.
+    pub encryption_key: Option<String>,
+    /// Where webhooks and requests for key sets may go.
+    pub outbound: AllowList,
     /// Deletes all leased records of an earlier run at start. For a backbone whose nodes are all restarted
     /// together (`longspan up`); never while other controllers run.
     pub clear_leases: bool,

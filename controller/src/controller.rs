@@ -8,7 +8,7 @@ use std::{
 
 use longspan_task::essential;
 use longspan_tls::{Certificate, authority::Authority};
-use rustls::ServerConfig;
+use rustls::{ClientConfig, ServerConfig};
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
 
@@ -17,7 +17,8 @@ use crate::{
     driver::{self, Candidate, Driver, Handle, Leadership, show_certificate},
     enrolment::{self, Enrolment},
     grpc,
-    http::{self, App},
+    http::{self, App, Forwarder},
+    platform::{Platform, outbound::Outbound, vault::Vault},
     store::{Store, embedded::Embedded, etcd::Etcd},
 };
 
@@ -182,8 +183,31 @@ impl Controller {
         }
     }
 
+    fn platform(&self) -> Platform {
+        let config = &self.config;
+        let enrolment = config.enrolment.as_ref();
+        let secrets = [
+            Some(&config.admin_token),
+            config.encryption_key.as_ref(),
+            config.ticket_secret.as_ref(),
+            enrolment.and_then(|it| it.ca_key.as_ref()),
+        ];
+        let secrets = secrets.into_iter().flatten().map(String::as_bytes);
+        let own_key = config.tls.iter().map(|tls| &tls.key[..]);
+        Platform {
+            id: config.id.clone(),
+            handle: self.handle.clone(),
+            vault: Vault::new(config.id.clone(), secrets.chain(own_key)),
+            outbound: Outbound::new(config.outbound.clone()),
+            key_file: enrolment.and_then(|it| it.user_keys.clone()),
+            keys: Default::default(),
+        }
+    }
+
     /// Serves until `shutdown`, then ends all sessions and gives up the election.
     pub async fn run(self, shutdown: CancellationToken) {
+        let platform = Arc::new(self.platform());
+        let forwarder = Forwarder::new(self.secure.as_ref().map(|it| it.client.clone()));
         let Config {
             limits,
             admin_token,
@@ -198,15 +222,11 @@ impl Controller {
                     .run_until_cancelled_owned(essential("certificate renewal", keep)),
             );
         }
-        if let Some(file) = self.enrolment.as_ref().and_then(|it| it.user_keys.clone()) {
-            let handle = self.handle.clone();
-            let keep = async move { driver::user_keys::keep(handle, &file).await };
-            tokio::spawn(
-                shutdown
-                    .clone()
-                    .run_until_cancelled_owned(essential("user keys", keep)),
-            );
-        }
+        tokio::spawn(
+            shutdown
+                .clone()
+                .run_until_cancelled_owned(essential("platform", platform.clone().run())),
+        );
         if let Some(url) = self.announced {
             let (store, id) = (self.handle.store.clone(), self.config.id.clone());
             let keep = async move { driver::announce::keep(&*store, &id, &url).await };
@@ -224,17 +244,16 @@ impl Controller {
                     .run_until_cancelled_owned(essential("certificate metrics", show)),
             );
         }
-        let nodes = grpc::Service::new(self.handle.clone(), limits);
-        let joining = grpc::enrolment::Service::new(self.handle.clone(), self.enrolment.clone());
-        let services = (nodes, joining);
-        let app = App::new(
-            self.config.id,
-            self.handle,
+        let joining = grpc::enrolment::Service::new(platform.clone(), self.enrolment.clone());
+        let api = http::router(App::new(
+            platform.clone(),
+            forwarder,
             &admin_token,
             (self.http_url, &self.grpc_url),
             self.enrolment,
             shutdown.clone(),
-        );
+        ));
+        let services = (grpc::Service::new(platform, api.clone(), limits), joining);
         let leading = self.driver.run(clear_leases, shutdown.clone());
         let nodes = async {
             let tls = self.secure.map(|secure| secure.server);
@@ -244,7 +263,7 @@ impl Controller {
             }
         };
         let operators = async {
-            if let Err(why) = http::serve(app, self.http).await {
+            if let Err(why) = http::serve(api, self.http, shutdown.clone()).await {
                 tracing::error!(%why, "HTTP listener failed");
             }
         };
@@ -284,6 +303,7 @@ impl Config {
 /// TLS for gRPC.
 struct Secure {
     server: Arc<ServerConfig>,
+    client: Arc<ClientConfig>,
     own: Arc<Certificate>,
 }
 
@@ -292,7 +312,12 @@ impl Secure {
         let unusable = |why: String| BindError::Tls(format!("invalid gRPC certificates: {why}"));
         let own = Certificate::new(&tls.chain(), &tls.key).map_err(|e| unusable(e.to_string()))?;
         let server = grpc::server_config(tls, own.clone()).map_err(unusable)?;
-        Ok(Secure { server, own })
+        let client = grpc::client_config(tls, own.clone()).map_err(unusable)?;
+        Ok(Secure {
+            server,
+            client,
+            own,
+        })
     }
 }
 
@@ -315,7 +340,6 @@ fn enrolment(config: &Config, url: &str) -> Result<enrolment::Shared, String> {
         authority,
         authority_key: settings.ca_key.clone(),
         lifetime: settings.lifetime,
-        user_keys: settings.user_keys.clone(),
         admin_token: config.admin_token.clone(),
         ticket_secret: config.ticket_secret.clone(),
         etcd,

@@ -12,6 +12,7 @@ mod grpc;
 mod http;
 mod limits;
 mod placement;
+mod platform;
 pub mod state;
 pub mod store;
 mod stream_keys;
@@ -19,6 +20,7 @@ mod stream_keys;
 pub use config::{Config, EnrolmentConfig, GRPC_PORT, MIN_ADMIN_TOKEN, StoreConfig, Tls};
 pub use controller::{BindError, Controller, Ready};
 pub use limits::Limits;
+pub use platform::{keys::public as public_keys, outbound::AllowList};
 pub use store::etcd::{Access, EtcdConfig, Pem};
 
 #[cfg(test)]

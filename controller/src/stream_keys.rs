@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aws_lc_rs::{constant_time::verify_slices_are_equal, rand};
 use longspan_proto::{
-    ids::{RoomName, Stream},
+    ids::{RoomName, Stream, Tenant},
     stream_key::{RANDOM, StreamKey},
 };
 use serde::{Deserialize, Serialize};
@@ -161,9 +161,18 @@ pub async fn check(store: &dyn Store, key: &StreamKey, now_ms: u64) -> Result<Re
     Ok(record)
 }
 
-/// Takes a key back. False: there is none of that id.
-pub async fn revoke(store: &dyn Store, id: &str) -> Result<bool, Error> {
+/// Revokes a key; with `tenant`, only one of that tenant. False: there is no such key.
+pub async fn revoke(store: &dyn Store, id: &str, tenant: Option<&Tenant>) -> Result<bool, Error> {
     let at = format!("{}{id}", prefix());
+    if let Some(tenant) = tenant {
+        let entries = store.read(&at, None).await?.entries;
+        let record = entries
+            .first()
+            .and_then(|entry| read::<Record>(&entry.value));
+        if record.is_none_or(|record| record.room.tenant != *tenant) {
+            return Ok(false);
+        }
+    }
     let txn = Txn {
         compares: vec![Compare::Present(at.clone())],
         writes: vec![Write::Delete(at)],

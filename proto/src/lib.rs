@@ -5,6 +5,7 @@
 //! * [`stream_key`]: with which an encoder publishes.
 //! * [`wire`]: the binary format between nodes; `proto/WIRE.md` is normative.
 //! * [`backoff`]: pauses between retries.
+//! * [`features`]: what nodes announce that they support.
 //! * [`hash`]: hashes that are the same in every version.
 //! * [`text`]: decoding of text files that people write.
 //! * [`time`]: clock values, which pure cores take as arguments.
@@ -13,6 +14,7 @@
 //! Nothing here opens a socket or reads a clock.
 
 pub mod backoff;
+pub mod features;
 pub mod hash;
 pub mod ids;
 pub mod join_token;

@@ -144,6 +144,7 @@ impl Config {
             rtmp_url: self.rtmp_url.clone(),
             admin_url: self.admin_url.clone(),
             version: env!("CARGO_PKG_VERSION").into(),
+            features: longspan_proto::features::announced(),
             attached: Vec::new(),
             draining: false,
             cordoned: false,

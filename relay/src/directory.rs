@@ -94,6 +94,8 @@ pub struct NodeInfo {
     pub admin_url: String,
     /// The program's version.
     pub version: String,
+    /// What it supports ([`longspan_proto::features`]).
+    pub features: u64,
     /// For an edge: the relays it is attached to, best first.
     pub attached: Vec<NodeId>,
     /// An operator drains it.
@@ -160,6 +162,7 @@ impl NodeInfo {
             rtmp_url: self.rtmp_url.clone(),
             admin_url: self.admin_url.clone(),
             version: self.version.clone(),
+            features: self.features,
             attached: self.attached.iter().map(ToString::to_string).collect(),
             draining: self.draining,
             cordoned: self.cordoned,
@@ -229,6 +232,7 @@ impl NodeInfo {
             rtmp_url: node.rtmp_url,
             admin_url: node.admin_url,
             version: node.version,
+            features: node.features,
             attached: node
                 .attached
                 .iter()
@@ -263,6 +267,7 @@ pub(crate) mod tests {
             rtmp_url: String::new(),
             admin_url: String::new(),
             version: String::new(),
+            features: 0,
             attached: Vec::new(),
             draining: false,
             cordoned: false,

@@ -106,6 +106,9 @@ impl Rooms {
                     (new.group, new.moved) = (held.group, held.moved);
                     new.members.clone_from(&held.members);
                 }
+                if new.control.is_none() {
+                    new.control = held.as_ref().and_then(|held| held.control.clone());
+                }
                 let is_newer = held
                     .as_ref()
                     .is_none_or(|held| held.revision <= new.revision && **held != new);
@@ -113,6 +116,27 @@ impl Rooms {
                     *held = Some(Arc::new(new));
                 }
                 is_newer
+            });
+        }
+    }
+
+    /// Takes a room's control ahead of its state, which the controller may defer.
+    pub fn set_control(&self, confirm: control::Confirm) {
+        let (Ok(tenant), Ok(room)) = (Tenant::new(&confirm.tenant), Room::new(&confirm.room))
+        else {
+            return;
+        };
+        let name = RoomName { tenant, room };
+        let held = self
+            .lock()
+            .rooms
+            .get(&name)
+            .and_then(|entry| entry.state.borrow().clone());
+        if let Some(held) = held {
+            self.update(control::RoomState {
+                revision: confirm.revision,
+                control: confirm.control,
+                ..control::RoomState::clone(&held)
             });
         }
     }

@@ -14,13 +14,13 @@ use longspan_proto::{
 };
 use longspan_topology::routes::Routes;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     calls::served::Served,
     config::Config,
-    control::client::Client,
+    control::{client::Client, queries::IncomingQuery},
     directory::Directory,
     engine::Engine,
     forward::Input,
@@ -63,6 +63,10 @@ pub(crate) struct Shared {
     pub unreachable: watch::Sender<BTreeSet<NodeId>>,
     /// The keys of users' tokens, as a controller sent them last.
     pub user_keys: watch::Sender<Option<control::UserKeys>>,
+    /// The keys in the store, as a controller sent them last.
+    pub keyring: watch::Sender<Option<Arc<control::Keyring>>>,
+    /// To the service that answers the controller's queries, if there is one.
+    pub queries: OnceLock<mpsc::Sender<IncomingQuery>>,
     /// Another node has this node's name: this one keeps away from others, which would take it for that one.
     pub name_in_use: watch::Sender<bool>,
     /// The room log that this node hosts, if it does.

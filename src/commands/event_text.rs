@@ -42,6 +42,11 @@ pub fn describe(event: Event) -> (String, String) {
             (format!("stream key {key} ({room}/{stream})"), format!("created by {owner} for {identity}")),
         StreamKeyRevoked { key, owner } => about("stream key", &key, &revoked(&owner)),
 
+        Changed { kind, name, action, reason, owner } => {
+            let separator = if reason.is_empty() { "" } else { ": " };
+            about(&kind, &name, &format!("{action} by {owner}{separator}{reason}"))
+        }
+
         StreamClaimed { room, stream, origin, generation, took_over } => {
             let replaced = took_over.map(|edge| format!(", replacing the publisher at {edge}")).unwrap_or_default();
             (format!("stream {room}/{stream}"), format!("published at {origin}, generation {generation}{replaced}"))

@@ -129,7 +129,10 @@ impl Status {
         if let Some(why) = all.store_error {
             self.report(Severity::Critical, "store", why);
         }
-        for Controller { id, url, reachable } in &all.controllers {
+        for Controller {
+            id, url, reachable, ..
+        } in &all.controllers
+        {
             if *reachable == Some(false) {
                 let message = format!("unreachable at {url}");
                 self.report(Severity::Warning, &format!("controller {id}"), message);

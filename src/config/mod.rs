@@ -217,6 +217,10 @@ pub struct ControllerNode {
     pub http_url: Option<String>,
     /// File with the secret from which room tickets are signed.
     pub ticket_secret: Option<PathBuf>,
+    /// File with a secret that can decrypt the secrets in the store.
+    pub encryption_key: Option<PathBuf>,
+    /// Where webhooks and JWKS URLs may lead.
+    pub outbound_allow: Option<Vec<String>>,
 }
 
 /// `[store]`

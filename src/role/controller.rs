@@ -88,6 +88,17 @@ pub fn convert(config: config::Controller) -> Outcome<controller::Config> {
             Some(file) => Some(read_token(file)?),
             None => None,
         },
+        encryption_key: config
+            .controller
+            .encryption_key
+            .as_deref()
+            .map(read_token)
+            .transpose()?,
+        outbound: match &config.controller.outbound_allow {
+            Some(entries) => controller::AllowList::parse(entries)
+                .map_err(|why| Failure::usage(format!("controller.outbound_allow: {why}")))?,
+            None => Default::default(),
+        },
         clear_leases,
         limits: Limits {
             capacities,

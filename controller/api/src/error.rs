@@ -10,7 +10,7 @@ pub struct ErrorResponse {
     pub error: ErrorCode,
     /// An explanation for people.
     pub message: String,
-    /// The leader's URL, if this controller is a follower. Repeat the request there.
+    /// The leader's URL, if this controller is a follower that cannot forward to it. Repeat the request there.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
 }
@@ -20,8 +20,10 @@ string_enum! {
     ErrorCode {
         /// 400: the request is invalid. 413: its body is too large.
         BadRequest = "bad_request",
-        /// 401: the admin token is missing or wrong.
+        /// 401: the token is missing, wrong or expired.
         Unauthorized = "unauthorized",
+        /// 403: the token's role does not allow the operation, or it is for another tenant or room.
+        Forbidden = "forbidden",
         /// 404: the route or the named object does not exist.
         NotFound = "not_found",
         /// 405: the route does not support the method.
@@ -34,7 +36,7 @@ string_enum! {
         OneController = "one_controller",
         /// 409: the limit of stream keys is reached.
         TooManyStreamKeys = "too_many_stream_keys",
-        /// 503: this controller is not the leader, or the store is unreachable.
+        /// 503: the leader or the store is unreachable.
         Unavailable = "unavailable",
     }
 }

@@ -110,6 +110,14 @@ pub enum Event {
         #[serde(default)]
         owner: String,
     },
+    /// A tenant, key, API token, webhook, room, stream or participant (`kind`) was changed. `action` says how.
+    Changed {
+        kind: String,
+        name: String,
+        action: String,
+        reason: String,
+        owner: String,
+    },
     /// A machine at `address` joined with a token and received a certificate.
     NodeEnrolled {
         node: String,

@@ -21,10 +21,12 @@ mod nodes;
 mod overrides;
 mod params;
 mod policies;
+mod room_control;
 mod rooms;
 mod routes;
+mod tenants;
 
 pub use self::{
     credentials::*, discovery::*, error::*, events::*, groups::*, links::*, nodes::*, overrides::*,
-    params::*, policies::*, rooms::*, routes::*,
+    params::*, policies::*, room_control::*, rooms::*, routes::*, tenants::*,
 };

@@ -92,6 +92,9 @@ pub struct NodeInfo {
     pub admin: String,
     /// Its Longspan version.
     pub version: String,
+    /// Features of the responding controller that its version lacks.
+    #[serde(default)]
+    pub lacks: Vec<String>,
     /// The relays an edge is attached to, the primary first.
     #[schema(value_type = Vec<String>)]
     pub attached: Vec<NodeId>,

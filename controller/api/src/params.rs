@@ -37,7 +37,7 @@ pub struct RoomPath {
     pub room: String,
 }
 
-/// The path of a join token or a stream key.
+/// The path of a token or a key.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub struct CredentialPath {
@@ -49,7 +49,7 @@ pub struct CredentialPath {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct TenantQuery {
-    /// The room's tenant. Default: `default`.
+    /// The room's tenant. Default: that of the `app` token, or `default`.
     pub tenant: Option<String>,
 }
 
@@ -57,7 +57,7 @@ pub struct TenantQuery {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct TenantFilter {
-    /// List only this tenant's rooms.
+    /// List only what belongs to this tenant.
     pub tenant: Option<String>,
 }
 

@@ -4,7 +4,7 @@ use longspan_proto::ids::{NodeId, Stream, Track};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::Group;
+use crate::{Group, RoomSettings, UnreachedEdge};
 
 /// A room.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -33,6 +33,12 @@ pub struct Room {
     pub streams: Vec<RoomStream>,
     /// The edges that serve it.
     pub edges: Vec<RoomEdge>,
+    /// How it was created or ended.
+    #[serde(flatten)]
+    pub settings: RoomSettings,
+    /// The edges that have not confirmed its settings. Only in the response to its creation.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unreached: Vec<UnreachedEdge>,
 }
 
 impl Room {
@@ -60,6 +66,9 @@ pub struct RoomStream {
     pub generation: String,
     /// The HLS media sequence number of its first group of frames.
     pub hls_base: u64,
+    /// The publisher's identity. Empty for an anonymous one.
+    #[serde(default)]
+    pub identity: String,
     /// When publishing started, Unix ms.
     pub claimed_ms: u64,
 }

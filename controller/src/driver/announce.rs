@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use longspan_proto::ids::NodeId;
+use longspan_proto::{features, ids::NodeId};
 
 use crate::{
     clock::unix_ms,
@@ -21,6 +21,7 @@ pub async fn keep(store: &dyn Store, id: &NodeId, url: &str) {
         let record = record::Controller {
             url: url.to_owned(),
             seen_ms: unix_ms(),
+            features: features::announced(),
         };
         let write = Write::Put {
             key: Key::Controller(id.clone()).to_string(),

@@ -41,6 +41,7 @@ pub fn entry(controller: &NodeId, at_ms: u64, event: &Event) -> Option<Value> {
         }
         Event::JoinTokenMade { owner, .. }
         | Event::JoinTokenRevoked { owner, .. }
+        | Event::Changed { owner, .. }
         | Event::StreamKeyMade { owner, .. }
         | Event::StreamKeyRevoked { owner, .. } => {
             return Some(record::audit(at_ms, &format!("operator {owner}"), event));

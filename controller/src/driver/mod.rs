@@ -8,11 +8,11 @@ mod feed;
 mod metrics;
 mod outputs;
 pub mod pushes;
+mod queries;
 mod renewals;
 mod term;
 #[cfg(test)]
 mod tests;
-pub mod user_keys;
 
 use std::{
     sync::Arc,
@@ -21,8 +21,8 @@ use std::{
 
 use longspan_proto::backoff::Backoff;
 use longspan_proto::{
-    control::UserKeys,
-    ids::{Generation, RoomName, Stream},
+    control::query::Request,
+    ids::{Generation, NodeId, RoomName, Stream},
     wire::ticket::Signer,
 };
 use tokio::sync::{mpsc, oneshot, watch};
@@ -35,11 +35,11 @@ pub use metrics::show_certificate;
 use crate::{
     limits::Limits,
     state::{
-        Claim, ClaimError, CloseReason, Conn, Event, Granted, Join, MembershipRequest, MoveRequest,
-        MoveStarted, NodeMessage, OverrideRequest, PolicyRequest, RequestError, RoomPolicy,
-        RoomTrace, State, record,
+        Claim, ClaimError, CloseReason, Conn, Event, Granted, Join, Keys, MembershipRequest,
+        MoveRequest, MoveStarted, NodeMessage, OverrideRequest, PolicyRequest, RequestError,
+        RoomPolicy, RoomTrace, State, record,
     },
-    store::{Error, LeaseId, Store},
+    store::{Error, LeaseId, Revision, Store},
 };
 
 /// Messages waiting for the loop; further senders wait.
@@ -127,8 +127,10 @@ pub enum Message {
         PolicyRequest,
         oneshot::Sender<Result<RoomPolicy, RequestError>>,
     ),
-    /// The keys of users' tokens, for edges that joined by a token.
-    UserKeys(UserKeys),
+    /// The keys of users' tokens.
+    UserKeys(Keys),
+    /// A request to a node; see [`Handle::query`].
+    Query(NodeId, Box<Request>, queries::Replier),
     /// Something that the state does not know of, for the log, the audit and listeners.
     Report(Event),
     /// Reads the state.
@@ -144,6 +146,8 @@ pub struct Handle {
     pub leadership: watch::Receiver<Leadership>,
     /// Why the store accepts no writes from the leader, or does not respond to a follower.
     pub store_lost: watch::Receiver<Option<Arc<str>>>,
+    /// The state has all changes in the store up to this revision.
+    pub watched: watch::Receiver<Revision>,
     /// Events as JSON.
     pub events: feed::Feed,
     /// The store, for records that the state does not keep.
@@ -186,6 +190,7 @@ pub struct Driver {
     messages: mpsc::Receiver<Message>,
     leadership: watch::Sender<Leadership>,
     store_lost: watch::Sender<Option<Arc<str>>>,
+    watched: watch::Sender<Revision>,
     events: feed::Feed,
     ticket_signer: Option<Arc<Signer>>,
 }
@@ -200,7 +205,9 @@ impl Driver {
         let (leadership, leadership_changes) = watch::channel(starting);
         let (store_lost, store_lost_changes) = watch::channel(None);
         let events = feed::Feed::new(limits.events);
+        let watched = watch::Sender::new(0);
         let handle = Handle {
+            watched: watched.subscribe(),
             messages: send,
             leadership: leadership_changes,
             store_lost: store_lost_changes,
@@ -214,6 +221,7 @@ impl Driver {
             messages,
             leadership,
             store_lost,
+            watched,
             events,
             ticket_signer: None,
         };

@@ -49,7 +49,7 @@ impl Term<'_> {
         self.write_audit();
     }
 
-    fn push(&mut self, conn: Conn, push: impl FnOnce(&pushes::Sender) -> bool) {
+    pub(super) fn push(&mut self, conn: Conn, push: impl FnOnce(&pushes::Sender) -> bool) {
         let session = self.sessions.get(&conn);
         if session.is_some_and(|session| !push(&session.pushes)) {
             let limit = self.driver.limits.session_queue;

@@ -22,13 +22,14 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Driver, Leadership, Message, Session,
     election::{self, Elected},
+    queries::Replier,
     renewals::Renewals,
 };
 use crate::{
     clock::unix_ms,
     state::{
-        CallId, ClaimError, Conn, Granted, Input, MoveStarted, Now, RequestError, RequestId,
-        RoomPolicy, RoomTrace, State, StoreReply, key::Key,
+        CallId, ClaimError, Conn, Granted, Input, MoveStarted, NodeMessage, Now, RequestError,
+        RequestId, RoomPolicy, RoomTrace, State, StoreReply, key::Key,
     },
     store::{Error, LeaseId, Revision, Store, Watch},
 };
@@ -56,6 +57,8 @@ pub(super) struct Term<'a> {
     pub(super) traces: Requests<Option<RoomTrace>>,
     pub(super) moves: Requests<Result<MoveStarted, RequestError>>,
     pub(super) policies: Requests<Result<RoomPolicy, RequestError>>,
+    /// Queries that nodes have not answered yet.
+    pub(super) queries: HashMap<RequestId, (Conn, Replier)>,
 
     /// None while the store is lost.
     pub(super) watch: Option<Watch>,
@@ -102,6 +105,7 @@ pub async fn lead(driver: &mut Driver, elected: Elected, shutdown: &Cancellation
         traces: HashMap::new(),
         moves: HashMap::new(),
         policies: HashMap::new(),
+        queries: HashMap::new(),
         watch: None,
         renewals: None,
         calls: JoinSet::new(),
@@ -171,7 +175,11 @@ impl Term<'_> {
                     Err(why) => tracing::warn!(%why, "cannot write audit record; dropping it"),
                 },
                 batch = next_batch(&mut self.watch) => match batch {
-                    Ok(batch) => self.input(Input::StoreChanged(batch)),
+                    Ok(batch) => {
+                        let revision = batch.revision;
+                        self.input(Input::StoreChanged(batch));
+                        self.driver.watched.send_replace(revision);
+                    }
                     // The watch is too far behind, or closed: all records are read again.
                     Err(why) => self.recover(&why),
                 },
@@ -183,7 +191,10 @@ impl Term<'_> {
                     let now = self.now();
                     self.state.handle_timeout(now);
                 }
-                _ = gauges.tick() => self.set_gauges(),
+                _ = gauges.tick() => {
+                    self.set_gauges();
+                    self.queries.retain(|_, (_, reply)| !reply.is_closed());
+                }
             }
         }
     }
@@ -213,6 +224,7 @@ impl Term<'_> {
         let contents = elected.contents;
         self.watch = Some(contents.watch);
         self.audit_next = self.audit_next.max(contents.audit_next);
+        self.driver.watched.send_replace(contents.snapshot.revision);
         let at = self.time(elected.renewed);
         self.input(Input::ElectionRenewed(at));
         self.input(Input::Leading {
@@ -286,7 +298,7 @@ impl Term<'_> {
         }));
     }
 
-    fn next_id(&mut self) -> u64 {
+    pub(super) fn next_id(&mut self) -> u64 {
         self.last_id += 1;
         self.last_id
     }
@@ -315,6 +327,8 @@ impl Term<'_> {
                 self.sessions.remove(&conn);
                 self.input(Input::Disconnected(conn));
             }
+            Message::Query(node, request, reply) => self.query(&node, *request, reply),
+            Message::Received(conn, NodeMessage::Answer(answer)) => self.answered(conn, answer),
             Message::Received(conn, message) => self.input(Input::Received(conn, message)),
             Message::Claim(claim, reply) => {
                 let id = self.next_id();
@@ -363,7 +377,10 @@ impl Term<'_> {
             }
             Message::UserKeys(keys) => self.input(Input::UserKeys(keys)),
             Message::Report(event) => self.event(&event),
-            Message::Inspect(read) => read(&self.state),
+            Message::Inspect(read) => {
+                self.input(Input::Time);
+                read(&self.state);
+            }
         }
     }
 }

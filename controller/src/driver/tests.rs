@@ -261,6 +261,7 @@ fn new_node(id: &str, role: Role) -> Join {
         rtmp: String::new(),
         admin: String::new(),
         version: String::new(),
+        features: 0,
         attached: Vec::new(),
     };
     Join {

@@ -10,7 +10,7 @@ pub mod record;
 mod renewal;
 mod tokens;
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 pub use enrol::{Enrolled, Request, enrol, known_controllers};
 pub use renewal::{keep_own, renew, renew_own};
@@ -29,8 +29,6 @@ pub struct Enrolment {
     pub authority_key: Option<String>,
     /// How long their certificates are valid.
     pub lifetime: Duration,
-    /// The file of users' keys, for edges and controllers; read anew for each.
-    pub user_keys: Option<PathBuf>,
     /// The operator's token, for further controllers.
     pub admin_token: String,
     /// What room tickets are signed with, for further controllers.

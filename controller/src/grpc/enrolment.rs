@@ -1,6 +1,6 @@
 //! What machines reach that have no certificate yet.
 
-use std::{fs, sync::Arc, time::SystemTime};
+use std::{sync::Arc, time::SystemTime};
 
 use longspan_proto::{
     control::{
@@ -17,6 +17,7 @@ use crate::{
     clock::unix_ms,
     driver::{Handle, Message},
     enrolment::{self, Enrolled, Enrolment, Error},
+    platform::Platform,
     state::Event,
 };
 
@@ -26,14 +27,19 @@ const MAX_HOSTS: usize = 8;
 /// The service.
 pub struct Service {
     handle: Handle,
+    platform: Arc<Platform>,
     /// None: this controller signs no certificates.
     enrolment: enrolment::Shared,
 }
 
 impl Service {
     /// In front of this store.
-    pub fn new(handle: Handle, enrolment: enrolment::Shared) -> Service {
-        Service { handle, enrolment }
+    pub fn new(platform: Arc<Platform>, enrolment: enrolment::Shared) -> Service {
+        Service {
+            handle: platform.handle.clone(),
+            platform,
+            enrolment,
+        }
     }
 
     async fn take(
@@ -80,10 +86,10 @@ impl Server for Service {
             address: address.clone(),
         };
         let _ = self.handle.messages.send(Message::Report(event)).await;
-        let user_keys = match (&enrolment.user_keys, enrolled.role) {
-            (None, _) | (_, Role::Relay) => String::new(),
-            (Some(file), Role::Edge | Role::Controller) => fs::read_to_string(file)
-                .map_err(|error| status(&Error::File(format!("{}: {error}", file.display()))))?,
+        let user_keys = match enrolled.role {
+            Role::Relay => String::new(),
+            Role::Edge | Role::Controller => (self.platform.key_file_for_joining().await)
+                .map_err(|why| Status::unavailable(why.to_string()))?,
         };
         let controller = match enrolled.role {
             Role::Controller => Some(secrets(&enrolment).map_err(|error| status(&error))?),

@@ -3,6 +3,7 @@
 //! Only the leader serves. Other controllers answer UNAVAILABLE and name the leader, to which nodes connect
 //! at once. Nodes also have a list of all controllers.
 
+mod api;
 mod certificate;
 pub mod enrolment;
 mod parse;
@@ -11,6 +12,7 @@ mod stream_keys;
 
 use std::{
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -19,8 +21,9 @@ use futures_util::{FutureExt, Stream};
 use longspan_proto::{
     LEADER_METADATA,
     control::{
-        ClaimReply, ClaimRequest, FromNode, PingReply, PingRequest, ReleaseReply, ReleaseRequest,
-        StreamKeyReply, StreamKeyRequest, ToNode, from_node, nodes_server::Nodes,
+        ClaimReply, ClaimRequest, ControlRequest, FromNode, HttpReply, HttpRequest, Keyring,
+        PingReply, PingRequest, RefreshKeysRequest, ReleaseReply, ReleaseRequest, StreamKeyReply,
+        StreamKeyRequest, ToNode, from_node, nodes_server::Nodes,
     },
 };
 use tokio::sync::oneshot;
@@ -30,9 +33,10 @@ use crate::{
     clock::unix_ms,
     driver::{Handle, Leadership, Message, Session, SessionEnd, pushes},
     limits::Limits,
+    platform::Platform,
     state::{Caller, ClaimError, CloseReason, Conn, State},
 };
-pub use serve::{serve, server_config};
+pub use serve::{client_config, serve, server_config};
 
 /// How long a new session may take to send its join.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -41,11 +45,19 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Service {
     handle: Handle,
     limits: Limits,
+    platform: Arc<Platform>,
+    /// The operator API.
+    api: axum::Router,
 }
 
 impl Service {
-    pub fn new(handle: Handle, limits: Limits) -> Service {
-        Service { handle, limits }
+    pub fn new(platform: Arc<Platform>, api: axum::Router, limits: Limits) -> Service {
+        Service {
+            handle: platform.handle.clone(),
+            limits,
+            platform,
+            api,
+        }
     }
 
     /// Sends a request to the loop. It drops the reply if it does not lead any more.
@@ -85,6 +97,7 @@ fn check_leading(handle: &Handle) -> Result<(), Status> {
 #[tonic::async_trait]
 impl Nodes for Service {
     type SessionStream = Pushes;
+    type ForwardStream = api::Replies;
 
     async fn session(
         &self,
@@ -175,6 +188,27 @@ impl Nodes for Service {
         request: Request<StreamKeyRequest>,
     ) -> Result<Response<StreamKeyReply>, Status> {
         stream_keys::check(&self.handle, request).await
+    }
+
+    async fn control_room(
+        &self,
+        request: Request<ControlRequest>,
+    ) -> Result<Response<HttpReply>, Status> {
+        self.serve_room_admin(request).await.map(Response::new)
+    }
+
+    async fn forward(
+        &self,
+        request: Request<HttpRequest>,
+    ) -> Result<Response<api::Replies>, Status> {
+        self.serve_follower(request).await.map(Response::new)
+    }
+
+    async fn refresh_keys(
+        &self,
+        request: Request<RefreshKeysRequest>,
+    ) -> Result<Response<Keyring>, Status> {
+        self.refreshed_keys(request).await.map(Response::new)
     }
 
     async fn ping(&self, request: Request<PingRequest>) -> Result<Response<PingReply>, Status> {

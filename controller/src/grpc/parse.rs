@@ -125,6 +125,7 @@ pub fn join(join: control::Join) -> Parsed<Join> {
             rtmp: text("join.node.rtmp_url", node.rtmp_url)?,
             admin: text("join.node.admin_url", node.admin_url)?,
             version: text("join.node.version", node.version)?,
+            features: node.features,
             attached: attached("join.node.attached", &node.attached)?,
         },
         held: held
@@ -224,6 +225,7 @@ pub fn message(message: FromNode, max_links: usize) -> Parsed<NodeMessage> {
             };
             NodeMessage::Status(status, groups, moves, policies)
         }
+        M::Answer(answer) => NodeMessage::Answer(answer),
         M::Traced(traced) => {
             let count = traced.tracks.len();
             if count > MAX_TRACED {
@@ -505,7 +507,7 @@ fn attached(field: &str, relays: &[String]) -> Parsed<Vec<NodeId>> {
     relays.iter().map(|relay| name(field, relay)).collect()
 }
 
-fn room(field: &str, tenant: &str, room: &str) -> Parsed<RoomName> {
+pub fn room(field: &str, tenant: &str, room: &str) -> Parsed<RoomName> {
     let tenant: Tenant = name(&format!("{field}.tenant"), tenant)?;
     let room: Room = name(&format!("{field}.room"), room)?;
     Ok(RoomName { tenant, room })

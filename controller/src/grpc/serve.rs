@@ -6,7 +6,7 @@ use futures_util::stream;
 use longspan_proto::control::{enrolment_server::EnrolmentServer, nodes_server::NodesServer};
 use longspan_tls::{Certificate, Listener};
 use rustls::{
-    RootCertStore, ServerConfig,
+    ClientConfig, RootCertStore, ServerConfig,
     crypto::aws_lc_rs::default_provider,
     pki_types::{CertificateDer, pem::PemObject},
     server::WebPkiClientVerifier,
@@ -47,8 +47,7 @@ fn certified(request: Request<()>) -> Result<Request<()>, Status> {
     }
 }
 
-/// Both sides show certificates of the same CA; a machine that joins has none yet, and `Nodes` asks for one.
-pub fn server_config(tls: &Tls, own: Arc<Certificate>) -> Result<Arc<ServerConfig>, String> {
+fn roots(tls: &Tls) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
     for ca in CertificateDer::pem_slice_iter(&tls.ca) {
         let ca = ca.map_err(|error| format!("invalid CA certificate: {error}"))?;
@@ -56,6 +55,23 @@ pub fn server_config(tls: &Tls, own: Arc<Certificate>) -> Result<Arc<ServerConfi
             .add(ca)
             .map_err(|error| format!("invalid CA certificate: {error}"))?;
     }
+    Ok(roots)
+}
+
+/// For a follower's connection to the leader.
+pub fn client_config(tls: &Tls, own: Arc<Certificate>) -> Result<Arc<ClientConfig>, String> {
+    let mut config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_protocol_versions(&[&TLS13])
+        .map_err(|error| error.to_string())?
+        .with_root_certificates(roots(tls)?)
+        .with_client_cert_resolver(own);
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    Ok(Arc::new(config))
+}
+
+/// Both sides show certificates of the same CA; a machine that joins has none yet, and `Nodes` asks for one.
+pub fn server_config(tls: &Tls, own: Arc<Certificate>) -> Result<Arc<ServerConfig>, String> {
+    let roots = roots(tls)?;
     let provider = Arc::new(default_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone())
         .allow_unauthenticated()

@@ -32,6 +32,7 @@ pub async fn check(
         stream,
         identity,
         ends_ms,
+        made_ms,
         ..
     } = checked.map_err(|error| status(&edge, &key, &error))?;
     Ok(Response::new(StreamKeyReply {
@@ -40,6 +41,7 @@ pub async fn check(
         stream: stream.to_string(),
         identity,
         ends_ms: ends_ms.unwrap_or_default(),
+        made_ms,
     }))
 }
 

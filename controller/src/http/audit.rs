@@ -49,6 +49,7 @@ fn change(at_ms: u64, what: &Value) -> Option<String> {
             role, region, uses, ..
         } => format!("{role} in {region}, {uses} uses"),
         Event::GroupChanged { reason, .. } => reason,
+        Event::Changed { action, .. } => action,
         _ => return None,
     })
 }

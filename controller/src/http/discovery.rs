@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use axum::{Json, extract::State, http::Uri};
 use futures_util::future::join_all;
 use longspan_api::{Addresses, Controller, Controllers, RelayAddresses, Role};
+use longspan_proto::features;
 use tokio::{net::TcpStream, time::timeout};
 
 use super::{App, Failure, Reply};
@@ -35,22 +36,30 @@ pub async fn list_controllers(app: State<App>) -> Json<Controllers> {
         Err(why) => (BTreeMap::new(), Some(why)),
     };
     let own = app.id.to_string();
-    urls.insert(own.clone(), app.grpc_url.to_string());
+    urls.insert(
+        own.clone(),
+        (app.grpc_url.to_string(), features::announced()),
+    );
     let leader = match &*app.handle.leadership.borrow() {
         Leadership::Own => Some(own.clone()),
         Leadership::Other(leader) => {
-            urls.insert(leader.id.to_string(), leader.url.clone());
+            urls.entry(leader.id.to_string()).or_default().0 = leader.url.clone();
             Some(leader.id.to_string())
         }
         Leadership::Unknown(_) => None,
     };
-    let controllers = urls.into_iter().map(|(id, url)| async {
+    let controllers = urls.into_iter().map(async |(id, (url, bits))| {
         let reachable = if id == own {
             Some(true)
         } else {
             accepts_connections(&url).await
         };
-        Controller { id, url, reachable }
+        Controller {
+            id,
+            url,
+            reachable,
+            lacks: features::missing(bits, false),
+        }
     });
     Json(Controllers {
         leader,
@@ -66,15 +75,15 @@ pub(super) async fn is_running_controller(app: &App, id: &str) -> Result<bool, F
     }
     let mut urls = announced(app).await.map_err(Failure::unavailable)?;
     // Its replacement may have taken over the address.
-    let url = urls.remove(id);
-    match url.filter(|url| !urls.values().any(|other| other == url)) {
+    let url = urls.remove(id).map(|(url, _)| url);
+    match url.filter(|url| !urls.values().any(|(other, _)| other == url)) {
         Some(url) => Ok(accepts_connections(&url).await == Some(true)),
         None => Ok(false),
     }
 }
 
-/// The URLs of the controllers that have run recently, by name.
-async fn announced(app: &App) -> Result<BTreeMap<String, String>, String> {
+/// The URLs and features of the controllers that have run recently, by name.
+async fn announced(app: &App) -> Result<BTreeMap<String, (String, u64)>, String> {
     let prefix = format!("{ROOT}controllers/");
     let read = timeout(TIMEOUT, app.handle.store.read(&prefix, None)).await;
     let read = read.map_err(|_| format!("no response within {} s", TIMEOUT.as_secs()))?;
@@ -85,7 +94,7 @@ async fn announced(app: &App) -> Result<BTreeMap<String, String>, String> {
             return None;
         };
         let stored: record::Controller = record::read(&entry.value)?;
-        (stored.seen_ms >= since_ms).then(|| (id.into(), stored.url))
+        (stored.seen_ms >= since_ms).then(|| (id.into(), (stored.url, stored.features)))
     });
     Ok(urls.collect())
 }

@@ -7,7 +7,7 @@ use axum::{
 };
 use longspan_api::{ErrorCode, ErrorResponse};
 
-use crate::state::RequestError;
+use crate::{platform, state::RequestError};
 
 /// The result of a handler.
 pub type Reply<T> = Result<Json<T>, Failure>;
@@ -60,6 +60,17 @@ impl From<RequestError> for Failure {
             }
             RequestError::Refused(why) => Failure::conflict(ErrorCode::Refused, why),
             RequestError::Unavailable(why) => Failure::unavailable(why),
+        }
+    }
+}
+
+impl From<platform::Error> for Failure {
+    fn from(why: platform::Error) -> Failure {
+        match why {
+            platform::Error::Invalid(_) => Failure::bad(why),
+            platform::Error::NotFound(_) => Failure::not_found(why),
+            platform::Error::Refused(_) => Failure::conflict(ErrorCode::Refused, why),
+            platform::Error::Unavailable(_) => Failure::unavailable(why),
         }
     }
 }

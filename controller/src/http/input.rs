@@ -13,15 +13,17 @@ use axum::{
     http::request::Parts,
 };
 use longspan_api::{ErrorCode, RoomPath, TenantQuery};
-use longspan_proto::ids::{NameError, RoomName, Tenant};
+use longspan_proto::ids::{NameError, RoomName};
 use serde::de::DeserializeOwned;
 
-use super::Failure;
+use super::{App, Failure, auth::Call};
 
 /// The longest body, reason and owner, in bytes.
 pub const MAX_BODY: usize = 16 * 1_024;
 const MAX_REASON: usize = 512;
 const MAX_OWNER: usize = 128;
+/// The longest identity, in bytes, as in users' tokens.
+pub const MAX_IDENTITY: usize = 256;
 
 /// A JSON body, whatever its content type. An empty one counts as `{}`, so that the error names the missing field.
 pub struct Body<T>(pub T);
@@ -70,28 +72,22 @@ impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T>
     }
 }
 
-/// The room in the path, with the tenant in the query.
+/// The room in the path, with the tenant in the query; if the caller may access it.
 pub struct NamedRoom(pub RoomName);
 
-impl<S: Send + Sync> FromRequestParts<S> for NamedRoom {
+impl FromRequestParts<App> for NamedRoom {
     type Rejection = Failure;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Failure> {
+    async fn from_request_parts(parts: &mut Parts, state: &App) -> Result<Self, Failure> {
+        let call = Call::from_request_parts(parts, state).await?;
         let Path::<RoomPath>(path) = Path::from_request_parts(parts, state).await?;
         let Query(TenantQuery { tenant }) = Query::from_request_parts(parts, state).await?;
-        room_name(&path.room, tenant.as_deref()).map(NamedRoom)
+        call.room(&path.room, tenant.as_deref()).map(NamedRoom)
     }
 }
 
 pub fn parsed<T: FromStr<Err = NameError>>(text: &str) -> Result<T, Failure> {
     text.parse().map_err(Failure::bad)
-}
-
-pub fn room_name(room: &str, tenant: Option<&str>) -> Result<RoomName, Failure> {
-    Ok(RoomName {
-        room: parsed(room)?,
-        tenant: tenant.map_or_else(|| Ok(Tenant::default_tenant()), parsed)?,
-    })
 }
 
 pub fn within<T: PartialOrd + Display>(
@@ -112,19 +108,19 @@ pub fn seconds(name: &str, value: f64, min: Duration, max: Duration) -> Result<D
     within(name, value, min.as_secs_f64()..=max.as_secs_f64()).map(Duration::from_secs_f64)
 }
 
-/// The reason and the owner for the audit log.
-pub fn reason_and_owner(reason: &str, owner: Option<&str>) -> Result<(String, String), Failure> {
-    let reason = one_line("reason", reason.trim(), MAX_REASON)?;
-    if reason.is_empty() {
-        return Err(Failure::bad("reason is required for the audit log"));
-    }
-    Ok((reason.to_owned(), operator(owner)?))
+/// The reason for the audit log.
+pub fn reason(reason: &str) -> Result<String, Failure> {
+    one_line("reason", reason.trim(), MAX_REASON).map(str::to_owned)
 }
 
-/// The owner for the audit log.
-pub fn operator(owner: Option<&str>) -> Result<String, Failure> {
+/// The owner that the bearer of the admin token claims, for the audit log.
+pub fn owner(owner: Option<&str>) -> Result<String, Failure> {
     match one_line("owner", owner.unwrap_or_default().trim(), MAX_OWNER)? {
         "" => Ok("unnamed".to_owned()),
+        // It must not pass for a named token or a user.
+        owner if owner.starts_with("token:") || owner.starts_with("user:") => {
+            Ok(format!("admin as {owner}"))
+        }
         owner => Ok(owner.to_owned()),
     }
 }

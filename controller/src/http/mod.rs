@@ -1,6 +1,6 @@
 //! HTTP for operators: JSON under `/api/v1/`, and the dashboard at `/`.
 //!
-//! Everything under `/api/v1/` except the OpenAPI document needs the admin token. `GET` changes nothing. The
+//! Everything under `/api/v1/` except the OpenAPI document needs a token with a role that [`operations`] lists. `GET` changes nothing. The
 //! document is generated: a handler's name is its operation ID and its doc comment is its description.
 
 mod audit;
@@ -8,13 +8,17 @@ mod auth;
 mod discovery;
 mod events;
 mod failure;
+mod forward;
 mod input;
+mod keys;
 mod nodes;
 mod overrides;
 mod prometheus;
+mod room_control;
 mod rooms;
 mod routes;
 mod stream_keys;
+mod tenants;
 mod tokens;
 
 use std::sync::Arc;
@@ -38,12 +42,27 @@ use utoipa::{
         security::{Http, HttpAuthScheme, SecurityScheme},
     },
 };
-use utoipa_axum::{router::OpenApiRouter, routes};
+use utoipa_axum::{
+    router::{OpenApiRouter, UtoipaMethodRouter},
+    routes,
+};
 
-use self::failure::{Failure, Reply};
+pub use self::{
+    auth::Principal,
+    forward::{Forwarder, serve as serve_forwarded},
+};
+use self::{
+    auth::{
+        ADMINISTER, ADMINISTER_TENANT, MODERATE, OPERATE, OPERATE_TENANT, READ, READ_ROOM,
+        READ_TENANT, Roles,
+    },
+    failure::{Failure, Reply},
+};
 use crate::{
     driver::{Handle, Leadership, Message},
-    enrolment, state,
+    enrolment,
+    platform::Platform,
+    state,
 };
 
 /// The dashboard, built from `web/src`.
@@ -56,6 +75,8 @@ const LESSON: &str = include_str!("../../../web/dist/index.html");
 pub struct App {
     id: NodeId,
     handle: Handle,
+    platform: Arc<Platform>,
+    forwarder: Forwarder,
     token: Arc<str>,
     /// This controller's URL for operators.
     url: Option<String>,
@@ -67,16 +88,18 @@ pub struct App {
 
 impl App {
     pub fn new(
-        id: NodeId,
-        handle: Handle,
+        platform: Arc<Platform>,
+        forwarder: Forwarder,
         token: &str,
         (url, grpc_url): (Option<String>, &str),
         enrolment: enrolment::Shared,
         shutdown: CancellationToken,
     ) -> App {
         App {
-            id,
-            handle,
+            id: platform.id.clone(),
+            handle: platform.handle.clone(),
+            platform,
+            forwarder,
             token: token.into(),
             url,
             grpc_url: grpc_url.into(),
@@ -108,12 +131,17 @@ impl App {
         self.inspect(|_| ()).await
     }
 
+    /// The platform's services, if this controller leads.
+    async fn leader(&self) -> Result<&Platform, Failure> {
+        self.require_leader().await.map(|()| &*self.platform)
+    }
+
     async fn report(&self, event: Event) {
         // Fails only while the controller stops.
         let _ = self.handle.messages.send(Message::Report(event)).await;
     }
 
-    /// The error of a follower. Released Ansible playbooks match "controller NAME leads" and "nobody leads".
+    /// The error of a follower that cannot forward. Released Ansible playbooks match "controller NAME leads" and "nobody leads".
     fn not_leading(&self) -> Failure {
         match &*self.handle.leadership.borrow() {
             Leadership::Own => Failure::unavailable("this controller is shutting down"),
@@ -138,96 +166,119 @@ impl App {
 #[openapi(
     info(
         title = "Longspan operator API",
-        description = "Served by each controller on `controller.http_listen`. Every operation needs the admin token \
-            as a bearer token. A follower responds to most operations with 503 and the leader's URL."
-    ),
+        description = "Served by each controller; a follower forwards to the leader. Every operation needs a bearer \
+            token: the admin token, or an API token with one of the operation's roles (`x-roles`). An `app` token \
+            reaches only its own tenant. `room_admin` is a user with `roomAdmin`, who sends the same requests to an edge."
+),
     security(("admin" = [])),
     components(schemas(ErrorResponse))
 )]
 struct Document;
 
-/// The operations, by the tag under which they are listed.
-fn operations() -> [(&'static str, OpenApiRouter<App>); 7] {
+/// Restricts an operation to these roles, and says so in the document.
+fn restrict(mut route: UtoipaMethodRouter<App>, roles: Roles) -> UtoipaMethodRouter<App> {
+    for path in route.1.paths.values_mut() {
+        for operation in path.get.iter_mut().chain(&mut path.post) {
+            let extensions = operation.extensions.get_or_insert_default();
+            extensions.insert("x-roles".into(), roles.into());
+        }
+    }
+    let (schemas, paths, router) = route;
+    (
+        schemas,
+        paths,
+        router.route_layer(middleware::from_fn_with_state(roles, auth::authorize)),
+    )
+}
+
+/// The operations by the tag under which they are listed, each with the roles that may call it.
+#[rustfmt::skip]
+fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
     macro_rules! all {
-        ($($module:ident::$handler:ident),+) => {
-            OpenApiRouter::new()$(.routes(routes!($module::$handler)))+
+        ($($module:ident::$handler:ident => $roles:ident,)+) => {
+            OpenApiRouter::new()$(.routes(restrict(routes!($module::$handler), $roles)))+
         };
     }
-    [
-        (
-            "nodes",
-            all![
-                nodes::list_nodes,
-                nodes::get_node,
-                overrides::cordon_node,
-                overrides::uncordon_node,
-                overrides::drain_node,
-                overrides::undrain_node,
-                nodes::revoke_node,
-                nodes::unrevoke_node,
-                nodes::remove_node
-            ],
-        ),
-        (
-            "links",
-            all![
-                routes::list_links,
-                overrides::cordon_link,
-                overrides::uncordon_link,
-                overrides::set_link_cost,
-                overrides::set_link_price
-            ],
-        ),
-        (
-            "routes",
-            all![
-                routes::get_route_table,
-                routes::explain_route,
-                routes::get_topology,
-                overrides::pin_route,
-                overrides::unpin_route
-            ],
-        ),
-        (
-            "rooms",
-            all![
-                rooms::list_rooms,
-                rooms::get_room,
-                rooms::trace_room,
-                rooms::move_room,
-                rooms::list_groups,
-                rooms::list_policies,
-                rooms::get_policy,
-                rooms::set_policy
-            ],
-        ),
-        (
-            "credentials",
-            all![
-                tokens::list_join_tokens,
-                tokens::create_join_token,
-                tokens::revoke_join_token,
-                stream_keys::list_stream_keys,
-                stream_keys::create_stream_key,
-                stream_keys::revoke_stream_key
-            ],
-        ),
-        (
-            "activity",
-            all![
-                overrides::list_overrides,
-                audit::list_audit_records,
-                events::stream_events
-            ],
-        ),
-        (
-            "discovery",
-            all![
-                discovery::list_controllers,
-                discovery::list_addresses,
-                prometheus::list_prometheus_targets
-            ],
-        ),
+    vec![
+        ("nodes", all![
+            nodes::list_nodes => READ,
+            nodes::get_node => READ,
+            overrides::cordon_node => OPERATE,
+            overrides::uncordon_node => OPERATE,
+            overrides::drain_node => OPERATE,
+            overrides::undrain_node => OPERATE,
+            nodes::revoke_node => OPERATE,
+            nodes::unrevoke_node => ADMINISTER,
+            nodes::remove_node => OPERATE,
+        ]),
+        ("links", all![
+            routes::list_links => READ,
+            overrides::cordon_link => OPERATE,
+            overrides::uncordon_link => OPERATE,
+            overrides::set_link_cost => OPERATE,
+            overrides::set_link_price => OPERATE,
+        ]),
+        ("routes", all![
+            routes::get_route_table => READ,
+            routes::explain_route => READ,
+            routes::get_topology => READ,
+            overrides::pin_route => OPERATE,
+            overrides::unpin_route => OPERATE,
+        ]),
+        ("tenants", all![
+            tenants::list_tenants => READ_TENANT,
+            tenants::create_tenant => ADMINISTER,
+            tenants::get_tenant => READ_TENANT,
+            tenants::set_tenant => ADMINISTER,
+            tenants::remove_tenant => ADMINISTER,
+        ]),
+        ("rooms", all![
+            rooms::list_rooms => READ_TENANT,
+            room_control::create_room => OPERATE_TENANT,
+            rooms::get_room => READ_ROOM,
+            room_control::end_room => MODERATE,
+            room_control::list_streams => READ_ROOM,
+            room_control::stop_stream => MODERATE,
+            rooms::trace_room => READ,
+            rooms::move_room => OPERATE,
+            rooms::list_groups => READ,
+            rooms::list_policies => READ_TENANT,
+            rooms::get_policy => READ_TENANT,
+            rooms::set_policy => OPERATE_TENANT,
+        ]),
+        ("participants", all![
+            room_control::list_participants => READ_ROOM,
+            room_control::list_restrictions => READ_ROOM,
+            room_control::remove_participant => MODERATE,
+            room_control::ban_participant => MODERATE,
+            room_control::unban_participant => MODERATE,
+            room_control::set_permissions => MODERATE,
+        ]),
+        ("credentials", all![
+            tokens::list_join_tokens => READ,
+            tokens::create_join_token => ADMINISTER,
+            tokens::revoke_join_token => ADMINISTER,
+            keys::list_api_tokens => ADMINISTER,
+            keys::create_api_token => ADMINISTER,
+            keys::revoke_api_token => ADMINISTER,
+            keys::list_keys => READ_TENANT,
+            keys::create_key => ADMINISTER_TENANT,
+            keys::bind_key => ADMINISTER,
+            keys::revoke_key => ADMINISTER_TENANT,
+            stream_keys::list_stream_keys => READ_TENANT,
+            stream_keys::create_stream_key => ADMINISTER_TENANT,
+            stream_keys::revoke_stream_key => ADMINISTER_TENANT,
+        ]),
+        ("activity", all![
+            overrides::list_overrides => READ,
+            audit::list_audit_records => READ,
+            events::stream_events => READ,
+        ]),
+        ("discovery", all![
+            discovery::list_controllers => READ,
+            discovery::list_addresses => READ,
+            prometheus::list_prometheus_targets => READ,
+        ]),
     ]
 }
 
@@ -264,21 +315,31 @@ fn api() -> (Router<App>, openapi::OpenApi) {
 pub fn router(app: App) -> Router {
     let (api, document) = api();
     let document = Arc::new(document);
-    api.layer(DefaultBodyLimit::max(input::MAX_BODY))
-        .route_layer(middleware::from_fn_with_state(app.clone(), auth::guard))
-        .route("/api/v1/openapi.json", get(async move || Json(document)))
-        .route("/", get(async || page(DASHBOARD)))
-        .route("/index.html", get(async || page(DASHBOARD)))
-        .route("/lesson", get(async || page(LESSON)))
-        .fallback(missing)
-        .method_not_allowed_fallback(wrong_method)
-        .with_state(app)
+    api.route_layer(middleware::from_fn_with_state(
+        app.clone(),
+        auth::authenticate,
+    ))
+    .route_layer(middleware::from_fn_with_state(
+        app.clone(),
+        forward::to_leader,
+    ))
+    .layer(DefaultBodyLimit::max(input::MAX_BODY))
+    .route("/api/v1/openapi.json", get(async move || Json(document)))
+    .route("/", get(async || page(DASHBOARD)))
+    .route("/index.html", get(async || page(DASHBOARD)))
+    .route("/lesson", get(async || page(LESSON)))
+    .fallback(missing)
+    .method_not_allowed_fallback(wrong_method)
+    .with_state(app)
 }
 
 /// Serves until `shutdown`.
-pub async fn serve(app: App, listener: TcpListener) -> std::io::Result<()> {
-    let shutdown = app.shutdown.clone();
-    axum::serve(listener, router(app))
+pub async fn serve(
+    router: Router,
+    listener: TcpListener,
+    shutdown: CancellationToken,
+) -> std::io::Result<()> {
+    axum::serve(listener, router)
         .with_graceful_shutdown(shutdown.cancelled_owned())
         .await
 }

@@ -1,13 +1,14 @@
 //! Nodes and their membership in the backbone.
 
-use axum::{Json, extract::State};
+use axum::Json;
 use longspan_api::{self as api, Change, Node, NodePath};
 use longspan_proto::ids::NodeId;
 
 use super::{
-    App, Reply,
+    Reply,
+    auth::Call,
     discovery::is_running_controller,
-    input::{Body, Path, parsed, reason_and_owner},
+    input::{Body, Path, parsed},
 };
 use crate::{
     driver::Message,
@@ -16,13 +17,13 @@ use crate::{
 
 /// List nodes, including those that are down
 #[utoipa::path(get, path = "/nodes", responses((status = OK, body = Vec<Node>)))]
-pub async fn list_nodes(State(app): State<App>) -> Reply<Vec<Node>> {
+pub async fn list_nodes(app: Call) -> Reply<Vec<Node>> {
     app.inspect(|state| state.view_members()).await.map(Json)
 }
 
 /// Get a node
 #[utoipa::path(get, path = "/nodes/{id}", params(NodePath), responses((status = OK, body = Node)))]
-pub async fn get_node(State(app): State<App>, Path(node): Path<NodePath>) -> Reply<Node> {
+pub async fn get_node(app: Call, Path(node): Path<NodePath>) -> Reply<Node> {
     let id = node.id;
     let node = app.inspect(move |state| {
         let mut nodes = state.view_members().into_iter();
@@ -37,14 +38,14 @@ pub async fn get_node(State(app): State<App>, Path(node): Path<NodePath>) -> Rep
 /// The node is disconnected everywhere within seconds and cannot reconnect.
 #[utoipa::path(post, path = "/nodes/{id}/revoke", params(NodePath),
     request_body = api::MembershipRequest, responses((status = OK, body = Change)))]
-pub async fn revoke_node(app: State<App>, node: Path<NodePath>, body: Request) -> Reply<Change> {
+pub async fn revoke_node(app: Call, node: Path<NodePath>, body: Request) -> Reply<Change> {
     change(&app, &node, MembershipAction::Revoke, body).await
 }
 
 /// Accept a revoked node's certificates again
 #[utoipa::path(post, path = "/nodes/{id}/unrevoke", params(NodePath),
     request_body = api::MembershipRequest, responses((status = OK, body = Change)))]
-pub async fn unrevoke_node(app: State<App>, node: Path<NodePath>, body: Request) -> Reply<Change> {
+pub async fn unrevoke_node(app: Call, node: Path<NodePath>, body: Request) -> Reply<Change> {
     change(&app, &node, MembershipAction::Unrevoke, body).await
 }
 
@@ -53,7 +54,7 @@ pub async fn unrevoke_node(app: State<App>, node: Path<NodePath>, body: Request)
 /// A revocation stays in effect.
 #[utoipa::path(post, path = "/nodes/{id}/remove", params(NodePath),
     request_body = api::MembershipRequest, responses((status = OK, body = Change)))]
-pub async fn remove_node(app: State<App>, node: Path<NodePath>, body: Request) -> Reply<Change> {
+pub async fn remove_node(app: Call, node: Path<NodePath>, body: Request) -> Reply<Change> {
     app.require_leader().await?;
     if is_running_controller(&app, &node.id).await? {
         let why = format!("{} is a running controller: stop it first", node.id);
@@ -65,13 +66,13 @@ pub async fn remove_node(app: State<App>, node: Path<NodePath>, body: Request) -
 type Request = Body<api::MembershipRequest>;
 
 async fn change(
-    app: &App,
+    app: &Call,
     node: &NodePath,
     action: MembershipAction,
     Body(body): Request,
 ) -> Reply<Change> {
     let node: NodeId = parsed(&node.id)?;
-    let (reason, owner) = reason_and_owner(&body.reason, body.owner.as_deref())?;
+    let (reason, owner) = app.reason_and_owner(&body.reason, body.owner.as_deref())?;
     let target = format!("node {node}");
     let request = MembershipRequest {
         node,

@@ -2,15 +2,16 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
-use axum::{Json, extract::State};
+use axum::Json;
 use longspan_api::{
     Change, LinkPath, LinkRequest, ListedOverride, NodeRequest, OverrideResult, PinRequest,
     ScopePath,
 };
 
 use super::{
-    App, Failure, Reply,
-    input::{Body, Path, parsed, reason_and_owner, seconds, within},
+    Failure, Reply,
+    auth::Call,
+    input::{Body, Path, parsed, seconds, within},
 };
 use crate::{
     clock::unix_ms,
@@ -42,7 +43,7 @@ type Outcome = Reply<OverrideResult>;
 
 /// List the overrides in effect
 #[utoipa::path(get, path = "/overrides", responses((status = OK, body = Vec<ListedOverride>)))]
-pub async fn list_overrides(State(app): State<App>) -> Reply<Vec<ListedOverride>> {
+pub async fn list_overrides(app: Call) -> Reply<Vec<ListedOverride>> {
     let overrides = app.inspect(|state| {
         let overrides = state.overrides().map(|(target, set)| ListedOverride {
             target: target.to_string(),
@@ -58,18 +59,14 @@ pub async fn list_overrides(State(app): State<App>) -> Reply<Vec<ListedOverride>
 /// Routes no longer cross a cordoned relay, and no new users are sent to a cordoned edge.
 #[utoipa::path(post, path = "/nodes/{id}/cordon", params(ScopePath),
     request_body = NodeRequest, responses((status = OK, body = OverrideResult)))]
-pub async fn cordon_node(app: State<App>, id: Path<ScopePath>, body: Body<NodeRequest>) -> Outcome {
+pub async fn cordon_node(app: Call, id: Path<ScopePath>, body: Body<NodeRequest>) -> Outcome {
     node(&app, &id, Set(OverrideKind::Cordon), body.0).await
 }
 
 /// Uncordon a node or a region
 #[utoipa::path(post, path = "/nodes/{id}/uncordon", params(ScopePath),
     request_body = NodeRequest, responses((status = OK, body = OverrideResult)))]
-pub async fn uncordon_node(
-    app: State<App>,
-    id: Path<ScopePath>,
-    body: Body<NodeRequest>,
-) -> Outcome {
+pub async fn uncordon_node(app: Call, id: Path<ScopePath>, body: Body<NodeRequest>) -> Outcome {
     node(&app, &id, OverrideAction::Uncordon, body.0).await
 }
 
@@ -78,7 +75,7 @@ pub async fn uncordon_node(
 /// Traffic moves off the relay or edge. Its `state` becomes `drained` when nothing is left.
 #[utoipa::path(post, path = "/nodes/{id}/drain", params(ScopePath),
     request_body = NodeRequest, responses((status = OK, body = OverrideResult)))]
-pub async fn drain_node(app: State<App>, id: Path<ScopePath>, body: Body<NodeRequest>) -> Outcome {
+pub async fn drain_node(app: Call, id: Path<ScopePath>, body: Body<NodeRequest>) -> Outcome {
     if let (true, Scope::Node(id)) = (body.0.dry_run, parsed(&id.id)?) {
         let plan = app.inspect(move |state| match state.is_edge(&id) {
             true => state.view_edge_drain(&id).map(OverrideResult::EdgeDrain),
@@ -97,15 +94,11 @@ pub async fn drain_node(app: State<App>, id: Path<ScopePath>, body: Body<NodeReq
 /// Cancel a drain
 #[utoipa::path(post, path = "/nodes/{id}/undrain", params(ScopePath),
     request_body = NodeRequest, responses((status = OK, body = OverrideResult)))]
-pub async fn undrain_node(
-    app: State<App>,
-    id: Path<ScopePath>,
-    body: Body<NodeRequest>,
-) -> Outcome {
+pub async fn undrain_node(app: Call, id: Path<ScopePath>, body: Body<NodeRequest>) -> Outcome {
     node(&app, &id, OverrideAction::Undrain, body.0).await
 }
 
-async fn node(app: &App, node: &ScopePath, action: OverrideAction, body: NodeRequest) -> Outcome {
+async fn node(app: &Call, node: &ScopePath, action: OverrideAction, body: NodeRequest) -> Outcome {
     let is_drain = matches!(action, Set(OverrideKind::Drain { .. }));
     if !is_drain && (body.force || body.deadline_s.is_some()) {
         return Err(Failure::bad("force and deadline_s only apply to drain"));
@@ -115,6 +108,7 @@ async fn node(app: &App, node: &ScopePath, action: OverrideAction, body: NodeReq
         Scope::Region(region) => Target::Region(region),
     };
     let mut request = request(
+        app,
         target,
         action,
         body.reason,
@@ -131,11 +125,7 @@ async fn node(app: &App, node: &ScopePath, action: OverrideAction, body: NodeReq
 /// Route tables no longer use it. A node with no other path still falls back to it as a last resort.
 #[utoipa::path(post, path = "/links/{from}/{to}/cordon", params(LinkPath),
     request_body = LinkRequest, responses((status = OK, body = OverrideResult)))]
-pub async fn cordon_link(
-    app: State<App>,
-    ends: Path<LinkPath>,
-    body: Body<LinkRequest>,
-) -> Outcome {
+pub async fn cordon_link(app: Call, ends: Path<LinkPath>, body: Body<LinkRequest>) -> Outcome {
     link(
         &app,
         &ends,
@@ -149,11 +139,7 @@ pub async fn cordon_link(
 /// Uncordon links between nodes or regions
 #[utoipa::path(post, path = "/links/{from}/{to}/uncordon", params(LinkPath),
     request_body = LinkRequest, responses((status = OK, body = OverrideResult)))]
-pub async fn uncordon_link(
-    app: State<App>,
-    ends: Path<LinkPath>,
-    body: Body<LinkRequest>,
-) -> Outcome {
+pub async fn uncordon_link(app: Call, ends: Path<LinkPath>, body: Body<LinkRequest>) -> Outcome {
     link(
         &app,
         &ends,
@@ -169,11 +155,7 @@ pub async fn uncordon_link(
 /// Without `added_ms` and `factor`, the adjustment is removed.
 #[utoipa::path(post, path = "/links/{from}/{to}/cost", params(LinkPath),
     request_body = LinkRequest, responses((status = OK, body = OverrideResult)))]
-pub async fn set_link_cost(
-    app: State<App>,
-    ends: Path<LinkPath>,
-    body: Body<LinkRequest>,
-) -> Outcome {
+pub async fn set_link_cost(app: Call, ends: Path<LinkPath>, body: Body<LinkRequest>) -> Outcome {
     let action = match (body.0.added_ms, body.0.factor) {
         (None, None) => Clear,
         (Some(ms), None) => Set(OverrideKind::CostAdded {
@@ -192,11 +174,7 @@ pub async fn set_link_cost(
 /// The cheapest path within a room's latency budget is chosen. Without `price`, the link is free again.
 #[utoipa::path(post, path = "/links/{from}/{to}/price", params(LinkPath),
     request_body = LinkRequest, responses((status = OK, body = OverrideResult)))]
-pub async fn set_link_price(
-    app: State<App>,
-    ends: Path<LinkPath>,
-    body: Body<LinkRequest>,
-) -> Outcome {
+pub async fn set_link_price(app: Call, ends: Path<LinkPath>, body: Body<LinkRequest>) -> Outcome {
     let price = body.0.price.map(|price| within("price", price, PRICES));
     let action = price
         .transpose()?
@@ -205,7 +183,7 @@ pub async fn set_link_price(
 }
 
 async fn link(
-    app: &App,
+    app: &Call,
     ends: &LinkPath,
     target: fn(Link) -> Target,
     action: OverrideAction,
@@ -227,6 +205,7 @@ async fn link(
         return Err(Failure::bad("price only applies to the price operation"));
     }
     let mut request = request(
+        app,
         target,
         action,
         body.reason,
@@ -241,7 +220,7 @@ async fn link(
 /// Pin the path from a node to a relay
 #[utoipa::path(post, path = "/routes/pin",
     request_body = PinRequest, responses((status = OK, body = OverrideResult)))]
-pub async fn pin_route(app: State<App>, Body(body): Body<PinRequest>) -> Outcome {
+pub async fn pin_route(app: Call, Body(body): Body<PinRequest>) -> Outcome {
     within("the length of via", body.via.len(), 0..=MAX_PIN - 1)?;
     let nodes = body.via.iter().chain([&body.to]).map(|node| parsed(node));
     let nodes = nodes.collect::<Result<_, _>>()?;
@@ -251,13 +230,14 @@ pub async fn pin_route(app: State<App>, Body(body): Body<PinRequest>) -> Outcome
 /// Unpin the path from a node to a relay
 #[utoipa::path(post, path = "/routes/unpin",
     request_body = PinRequest, responses((status = OK, body = OverrideResult)))]
-pub async fn unpin_route(app: State<App>, Body(body): Body<PinRequest>) -> Outcome {
+pub async fn unpin_route(app: Call, Body(body): Body<PinRequest>) -> Outcome {
     route(&app, Clear, body).await
 }
 
-async fn route(app: &App, action: OverrideAction, body: PinRequest) -> Outcome {
+async fn route(app: &Call, action: OverrideAction, body: PinRequest) -> Outcome {
     let target = Target::Pin(parsed(&body.from)?, parsed(&body.to)?);
     let request = request(
+        app,
         target,
         action,
         body.reason,
@@ -269,6 +249,7 @@ async fn route(app: &App, action: OverrideAction, body: PinRequest) -> Outcome {
 }
 
 fn request(
+    app: &Call,
     target: Target,
     action: OverrideAction,
     reason: Option<String>,
@@ -280,7 +261,7 @@ fn request(
     let reason = reason
         .as_deref()
         .unwrap_or(if dry_run { "preview" } else { "" });
-    let (reason, owner) = reason_and_owner(reason, owner.as_deref())?;
+    let (reason, owner) = app.reason_and_owner(reason, owner.as_deref())?;
     if ttl_s.is_some() && !matches!(action, Set(_)) {
         return Err(Failure::bad("ttl_s only applies when setting an override"));
     }
@@ -296,7 +277,7 @@ fn request(
     })
 }
 
-async fn submit(app: &App, request: OverrideRequest, dry_run: bool) -> Outcome {
+async fn submit(app: &Call, request: OverrideRequest, dry_run: bool) -> Outcome {
     if dry_run {
         let preview = app.inspect(move |state| state.preview_override(&request));
         return Ok(Json(OverrideResult::Preview(preview.await??)));

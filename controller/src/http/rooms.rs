@@ -2,20 +2,21 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use axum::{Json, extract::State};
+use axum::Json;
 use longspan_api::{
-    self as api, Group, MoveStarted, Retention, Room, RoomPath, RoomPolicy, RoomTrace,
-    TenantFilter, TenantQuery,
+    self as api, Group, MoveStarted, PolicySettings, Retention, Room, RoomPath, RoomPolicy,
+    RoomTrace, RoomsQuery, TenantFilter, TenantQuery,
 };
-use longspan_proto::{ids::Tenant, wire::ticket::MAX_COUNTRIES};
+use longspan_proto::{ids::RoomName, wire::ticket::MAX_COUNTRIES};
 use longspan_topology::{
     graph::{self, Country},
     policy::Mode,
 };
 
 use super::{
-    App, Failure, Reply,
-    input::{Body, NamedRoom, Query, parsed, reason_and_owner, seconds, within},
+    Failure, Reply,
+    auth::Call,
+    input::{Body, NamedRoom, Query, parsed, seconds, within},
 };
 use crate::{
     driver::Message,
@@ -28,25 +29,40 @@ const MAX_RETENTION: u64 = (1 << 53) - 1;
 const MAX_AGE: Duration = Duration::from_secs(10 * 365 * 24 * 3_600);
 
 /// List rooms
-#[utoipa::path(get, path = "/rooms", params(TenantFilter), responses((status = OK, body = Vec<Room>)))]
-pub async fn list_rooms(app: State<App>, Query(only): Query<TenantFilter>) -> Reply<Vec<Room>> {
-    let mut rooms = app.inspect(|state| state.view_rooms()).await?;
-    rooms.retain(|room| only.tenant.as_ref().is_none_or(|it| room.tenant == *it));
-    Ok(Json(rooms))
+#[utoipa::path(get, path = "/rooms", params(TenantFilter, RoomsQuery), responses((status = OK, body = Vec<Room>)))]
+pub async fn list_rooms(
+    app: Call,
+    Query(only): Query<TenantFilter>,
+    Query(page): Query<RoomsQuery>,
+) -> Reply<Vec<Room>> {
+    let tenant = app.tenant_filter(only.tenant.as_deref())?;
+    let limit = within("limit", page.limit.unwrap_or(usize::MAX), 1..=usize::MAX)?;
+    let after = page.after.map(|after| match after.split_once('/') {
+        Some((tenant, room)) => app.room(room, Some(tenant)),
+        None => app.room(&after, tenant.as_deref()),
+    });
+    let after = after.transpose()?;
+    let rooms =
+        app.inspect(move |state| state.view_rooms_page(tenant.as_ref(), after.as_ref(), limit));
+    rooms.await.map(Json)
 }
 
 /// Get a room with its placement group and the paths of its streams
 #[utoipa::path(get, path = "/rooms/{room}", params(RoomPath, TenantQuery),
     responses((status = OK, body = Room)))]
-pub async fn get_room(app: State<App>, NamedRoom(name): NamedRoom) -> Reply<Room> {
+pub async fn get_room(app: Call, NamedRoom(name): NamedRoom) -> Reply<Room> {
+    view_room(&app, name).await.map(Json)
+}
+
+pub(super) async fn view_room(app: &Call, name: RoomName) -> Result<Room, Failure> {
     let room = app.inspect(move |state| state.view_room(&name).ok_or_else(|| state.no_room(&name)));
-    Ok(Json(room.await??))
+    Ok(room.await??)
 }
 
 /// Compare the paths that a room's edges report with the route tables
 #[utoipa::path(get, path = "/rooms/{room}/trace", params(RoomPath, TenantQuery),
     responses((status = OK, body = RoomTrace)))]
-pub async fn trace_room(app: State<App>, NamedRoom(name): NamedRoom) -> Reply<RoomTrace> {
+pub async fn trace_room(app: Call, NamedRoom(name): NamedRoom) -> Reply<RoomTrace> {
     let room = name.clone();
     match app.request(|reply| Message::Trace(room, reply)).await? {
         Some(trace) => Ok(Json(trace)),
@@ -56,7 +72,7 @@ pub async fn trace_room(app: State<App>, NamedRoom(name): NamedRoom) -> Reply<Ro
 
 /// List placement groups
 #[utoipa::path(get, path = "/groups", responses((status = OK, body = Vec<Group>)))]
-pub async fn list_groups(app: State<App>) -> Reply<Vec<Group>> {
+pub async fn list_groups(app: Call) -> Reply<Vec<Group>> {
     app.inspect(|state| state.view_groups()).await.map(Json)
 }
 
@@ -66,7 +82,7 @@ pub async fn list_groups(app: State<App>) -> Reply<Vec<Group>> {
 #[utoipa::path(post, path = "/rooms/{room}/move", params(RoomPath, TenantQuery),
     request_body = api::MoveRequest, responses((status = OK, body = MoveStarted)))]
 pub async fn move_room(
-    app: State<App>,
+    app: Call,
     NamedRoom(room): NamedRoom,
     Body(body): Body<api::MoveRequest>,
 ) -> Reply<MoveStarted> {
@@ -80,7 +96,7 @@ pub async fn move_room(
         })?),
         _ => return Err(Failure::bad("region and group are mutually exclusive")),
     };
-    let (reason, owner) = reason_and_owner(&body.reason, body.owner.as_deref())?;
+    let (reason, owner) = app.reason_and_owner(&body.reason, body.owner.as_deref())?;
     let request = MoveRequest {
         room,
         to,
@@ -94,11 +110,8 @@ pub async fn move_room(
 /// List the policies of all rooms that have one
 #[utoipa::path(get, path = "/policies", params(TenantFilter),
     responses((status = OK, body = Vec<RoomPolicy>)))]
-pub async fn list_policies(
-    app: State<App>,
-    Query(only): Query<TenantFilter>,
-) -> Reply<Vec<RoomPolicy>> {
-    let tenant = only.tenant.as_deref().map(parsed::<Tenant>).transpose()?;
+pub async fn list_policies(app: Call, Query(only): Query<TenantFilter>) -> Reply<Vec<RoomPolicy>> {
+    let tenant = app.tenant_filter(only.tenant.as_deref())?;
     let policies = app.inspect(move |state| state.view_policies(tenant.as_ref()));
     policies.await.map(Json)
 }
@@ -106,7 +119,7 @@ pub async fn list_policies(
 /// Get a room's message retention and routing policy
 #[utoipa::path(get, path = "/rooms/{room}/policy", params(RoomPath, TenantQuery),
     responses((status = OK, body = RoomPolicy)))]
-pub async fn get_policy(app: State<App>, NamedRoom(name): NamedRoom) -> Reply<RoomPolicy> {
+pub async fn get_policy(app: Call, NamedRoom(name): NamedRoom) -> Reply<RoomPolicy> {
     let policy = app.inspect(move |state| state.view_policy(&name));
     Ok(Json(policy.await??))
 }
@@ -118,10 +131,41 @@ pub async fn get_policy(app: State<App>, NamedRoom(name): NamedRoom) -> Reply<Ro
 #[utoipa::path(post, path = "/rooms/{room}/policy", params(RoomPath, TenantQuery),
     request_body = api::PolicyRequest, responses((status = OK, body = RoomPolicy)))]
 pub async fn set_policy(
-    app: State<App>,
+    app: Call,
     NamedRoom(room): NamedRoom,
     Body(body): Body<api::PolicyRequest>,
 ) -> Reply<RoomPolicy> {
+    let (retention, paths) = policy_change(PolicySettings {
+        messages: body.messages,
+        bytes: body.bytes,
+        age_s: body.age_s,
+        mode: body.mode,
+        residency: body.residency,
+        force: body.force,
+    })?;
+    let is_empty = retention == Retention::default() && paths == PathPolicyChange::default();
+    if body.reset != is_empty {
+        return Err(Failure::bad(match body.reset {
+            true => "reset cannot be combined with other settings",
+            false => "nothing to change: set messages, bytes, age_s, mode, residency or reset",
+        }));
+    }
+    let (reason, owner) = app.reason_and_owner(&body.reason, body.owner.as_deref())?;
+    let request = PolicyRequest {
+        room,
+        retention: (!body.reset).then_some(retention),
+        paths,
+        force: body.force,
+        reason,
+        owner,
+    };
+    let policy = app.request(|reply| Message::SetPolicy(request, reply));
+    Ok(Json(policy.await??))
+}
+
+pub(super) fn policy_change(
+    body: PolicySettings,
+) -> Result<(Retention, PathPolicyChange), Failure> {
     let limit = |name, value: Option<u64>| value.map(|it| within(name, it, 0..=MAX_RETENTION));
     let age = body
         .age_s
@@ -135,24 +179,7 @@ pub async fn set_policy(
         mode: body.mode.map(mode).transpose()?,
         residency: body.residency.as_deref().map(residency).transpose()?,
     };
-    let is_empty = retention == Retention::default() && paths == PathPolicyChange::default();
-    if body.reset != is_empty {
-        return Err(Failure::bad(match body.reset {
-            true => "reset cannot be combined with other settings",
-            false => "nothing to change: set messages, bytes, age_s, mode, residency or reset",
-        }));
-    }
-    let (reason, owner) = reason_and_owner(&body.reason, body.owner.as_deref())?;
-    let request = PolicyRequest {
-        room,
-        retention: (!body.reset).then_some(retention),
-        paths,
-        force: body.force,
-        reason,
-        owner,
-    };
-    let policy = app.request(|reply| Message::SetPolicy(request, reply));
-    Ok(Json(policy.await??))
+    Ok((retention, paths))
 }
 
 fn mode(mode: api::Mode) -> Result<Mode, Failure> {

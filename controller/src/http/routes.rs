@@ -1,6 +1,6 @@
 //! Links, and the routes that are computed from them.
 
-use axum::{Json, extract::State};
+use axum::Json;
 use longspan_api::{
     ExplainQuery, Link, RoomExplanation, RouteTable, StreamExplanation, TablePath, TableQuery,
     TenantQuery, Topology,
@@ -9,24 +9,22 @@ use longspan_proto::ids::{NodeId, Region};
 use longspan_topology::routes::Path;
 
 use super::{
-    App, Failure, Reply,
-    input::{Query, parsed, room_name},
+    Failure, Reply,
+    auth::Call,
+    input::{Query, parsed},
 };
 use crate::state::RequestError;
 
 /// List links, one entry per direction
 #[utoipa::path(get, path = "/links", responses((status = OK, body = Vec<Link>)))]
-pub async fn list_links(app: State<App>) -> Reply<Vec<Link>> {
+pub async fn list_links(app: Call) -> Reply<Vec<Link>> {
     app.inspect(|state| state.view_links()).await.map(Json)
 }
 
 /// Get a node's route table
 #[utoipa::path(get, path = "/routes/table", params(TableQuery),
     responses((status = OK, body = RouteTable)))]
-pub async fn get_route_table(
-    app: State<App>,
-    Query(query): Query<TableQuery>,
-) -> Reply<RouteTable> {
+pub async fn get_route_table(app: Call, Query(query): Query<TableQuery>) -> Reply<RouteTable> {
     let id: NodeId = parsed(&query.node)?;
     let table = app.inspect(move |state| {
         let Some(table) = state.router().table(&id) else {
@@ -55,11 +53,11 @@ pub async fn get_route_table(
 #[utoipa::path(get, path = "/routes/explain", params(ExplainQuery, TenantQuery),
     responses((status = OK, body = RoomExplanation)))]
 pub async fn explain_route(
-    app: State<App>,
+    app: Call,
     Query(ExplainQuery { room, from }): Query<ExplainQuery>,
     Query(TenantQuery { tenant }): Query<TenantQuery>,
 ) -> Reply<RoomExplanation> {
-    let name = room_name(&room, tenant.as_deref())?;
+    let name = app.room(&room, tenant.as_deref())?;
     let id: NodeId = parsed(&from)?;
     let explained = app.inspect(move |state| {
         let edge_in_region = || state.edge_in(&Region::new(&from).ok()?);
@@ -90,7 +88,7 @@ pub async fn explain_route(
 
 /// Get nodes, links and primary paths in one response
 #[utoipa::path(get, path = "/topology", responses((status = OK, body = Topology)))]
-pub async fn get_topology(app: State<App>) -> Reply<Topology> {
+pub async fn get_topology(app: Call) -> Reply<Topology> {
     let topology = app.inspect(|state| {
         let routes = state.router().tables().map(|(from, table)| {
             let paths = table.paths.iter();

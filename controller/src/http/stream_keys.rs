@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axum::{Json, extract::State};
+use axum::Json;
 use longspan_api::{
     self as api, CredentialPath, CredentialState, ErrorCode, Event, NewStreamKey, RevokeRequest,
     Revoked, StreamGrant, StreamKeyRequest,
@@ -13,8 +13,9 @@ use longspan_proto::{
 };
 
 use super::{
-    App, Failure, Reply,
-    input::{Body, Path, operator, parsed, room_name, seconds, within},
+    Failure, Reply,
+    auth::Call,
+    input::{Body, MAX_IDENTITY, Path, parsed, seconds, within},
 };
 use crate::{
     clock::unix_ms,
@@ -23,18 +24,16 @@ use crate::{
 
 const MIN_TTL: Duration = Duration::from_secs(1);
 const MAX_TTL: Duration = Duration::from_secs(10 * 365 * 24 * 3_600);
-/// The longest identity, in bytes, as in users' tokens.
-const MAX_IDENTITY: usize = 256;
 
 /// Create a stream key, with which an encoder publishes one stream
 #[utoipa::path(post, path = "/stream-keys",
     request_body = StreamKeyRequest, responses((status = OK, body = NewStreamKey)))]
 pub async fn create_stream_key(
-    app: State<App>,
+    app: Call,
     Body(body): Body<StreamKeyRequest>,
 ) -> Reply<NewStreamKey> {
-    let owner = operator(body.owner.as_deref())?;
-    let room = room_name(&body.room, body.tenant.as_deref())?;
+    let owner = app.owner(body.owner.as_deref())?;
+    let room = app.room(&body.room, body.tenant.as_deref())?;
     let stream: Stream = parsed(&body.stream)?;
     if stream.is_reserved() {
         let message = format!("invalid stream {stream}: names that start with @ are reserved");
@@ -74,9 +73,10 @@ pub async fn create_stream_key(
 
 /// List stream keys
 #[utoipa::path(get, path = "/stream-keys", responses((status = OK, body = Vec<api::StreamKey>)))]
-pub async fn list_stream_keys(app: State<App>) -> Reply<Vec<api::StreamKey>> {
+pub async fn list_stream_keys(app: Call) -> Reply<Vec<api::StreamKey>> {
     let keys = stream_keys::list(&*app.handle.store).await;
     let keys = keys.map_err(failure)?.into_iter();
+    let keys = keys.filter(|(_, key)| app.own_tenant().is_none_or(|own| *own == key.room.tenant));
     let keys = keys.map(|(id, key)| api::StreamKey {
         id,
         state: match key.has_ended(unix_ms()) {
@@ -96,17 +96,17 @@ pub async fn list_stream_keys(app: State<App>) -> Reply<Vec<api::StreamKey>> {
 #[utoipa::path(post, path = "/stream-keys/{id}/revoke", params(CredentialPath),
     request_body = Option<RevokeRequest>, responses((status = OK, body = Revoked)))]
 pub async fn revoke_stream_key(
-    app: State<App>,
+    app: Call,
     Path(path): Path<CredentialPath>,
     Body(body): Body<RevokeRequest>,
 ) -> Reply<Revoked> {
-    let owner = operator(body.owner.as_deref())?;
+    let owner = app.owner(body.owner.as_deref())?;
     let id = path.id;
     if !StreamKey::is_id(&id) {
         return Err(Failure::bad(format!("invalid stream key ID {id:?}")));
     }
     app.require_leader().await?;
-    let revoked = stream_keys::revoke(&*app.handle.store, &id).await;
+    let revoked = stream_keys::revoke(&*app.handle.store, &id, app.own_tenant()).await;
     if !revoked.map_err(failure)? {
         return Err(Failure::not_found(format!("stream key {id} not found")));
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axum::{Json, extract::State};
+use axum::Json;
 use longspan_api::{
     self as api, CredentialPath, CredentialState, ErrorCode, Event, JoinToken, JoinTokenRequest,
     NewJoinToken, Place, RevokeRequest, Revoked,
@@ -14,8 +14,9 @@ use longspan_topology::{
 };
 
 use super::{
-    App, Failure, Reply,
-    input::{Body, Path, operator, parsed, seconds, within},
+    Failure, Reply,
+    auth::Call,
+    input::{Body, Path, parsed, seconds, within},
 };
 use crate::{
     clock::unix_ms,
@@ -32,10 +33,10 @@ const MAX_USES: u32 = 1_000;
 #[utoipa::path(post, path = "/join-tokens",
     request_body = JoinTokenRequest, responses((status = OK, body = NewJoinToken)))]
 pub async fn create_join_token(
-    app: State<App>,
+    app: Call,
     Body(body): Body<JoinTokenRequest>,
 ) -> Reply<NewJoinToken> {
-    let owner = operator(body.owner.as_deref())?;
+    let owner = app.owner(body.owner.as_deref())?;
     let role = match &body.role {
         api::Role::Relay => Role::Relay,
         api::Role::Edge => Role::Edge,
@@ -85,7 +86,7 @@ pub async fn create_join_token(
 
 /// List join tokens
 #[utoipa::path(get, path = "/join-tokens", responses((status = OK, body = Vec<JoinToken>)))]
-pub async fn list_join_tokens(app: State<App>) -> Reply<Vec<JoinToken>> {
+pub async fn list_join_tokens(app: Call) -> Reply<Vec<JoinToken>> {
     let tokens = enrolment::list(&*app.handle.store).await.map_err(failure)?;
     let tokens = tokens.into_iter().map(|(id, token)| JoinToken {
         id,
@@ -109,11 +110,11 @@ pub async fn list_join_tokens(app: State<App>) -> Reply<Vec<JoinToken>> {
 #[utoipa::path(post, path = "/join-tokens/{id}/revoke", params(CredentialPath),
     request_body = Option<RevokeRequest>, responses((status = OK, body = Revoked)))]
 pub async fn revoke_join_token(
-    app: State<App>,
+    app: Call,
     Path(path): Path<CredentialPath>,
     Body(body): Body<RevokeRequest>,
 ) -> Reply<Revoked> {
-    let owner = operator(body.owner.as_deref())?;
+    let owner = app.owner(body.owner.as_deref())?;
     app.require_leader().await?;
     let (id, store) = (path.id, &*app.handle.store);
     let is_id = id.len() == 8 && id.bytes().all(|byte| byte.is_ascii_hexdigit());

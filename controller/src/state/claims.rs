@@ -62,6 +62,15 @@ impl Claims {
         held.into_iter().flatten().cloned().collect()
     }
 
+    /// The streams for which claims are being processed.
+    pub(super) fn waiting_for(&self) -> impl Iterator<Item = (&RoomName, &Stream)> {
+        let queues = self
+            .queues
+            .iter()
+            .filter(|(_, queue)| !queue.claims.is_empty());
+        queues.map(|((room, stream), _)| (room, stream))
+    }
+
     pub(super) fn count_held(&self, edge: &NodeId) -> usize {
         self.held.get(edge).map_or(0, BTreeSet::len)
     }
@@ -180,6 +189,7 @@ impl State {
                 _ => {}
             },
         }
+        self.check_publishers(&claim.room, &claim.stream)?;
         match self.store_refuses("no stream can be claimed now") {
             Some(why) => Err(ClaimError::Unavailable(why)),
             None => Ok(()),

@@ -107,6 +107,7 @@ fn to_control(info: &record::Node, attached: Vec<NodeId>) -> control::Node {
         rtmp_url: info.rtmp.clone(),
         admin_url: info.admin.clone(),
         version: info.version.clone(),
+        features: info.features,
         attached: attached.iter().map(ToString::to_string).collect(),
         ..control::Node::default()
     }

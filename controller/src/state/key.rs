@@ -11,7 +11,8 @@ pub const ROOT: &str = "/longspan/v1/";
 
 /// The prefixes below [`ROOT`] that a controller reads when it is elected. Generations are not among
 /// them: there is one for every stream that ever existed, so they are read one by one when needed.
-pub const READ_TO_LEAD: [&str; 9] = [
+pub const READ_TO_LEAD: [&str; 10] = [
+    "platform/",
     "nodes/",
     "tenants/",
     "classes/",
@@ -59,6 +60,21 @@ pub enum Key {
     Override(Target),
     /// `election`; leased by the leader.
     Election,
+    /// `platform/…`; never leased.
+    Platform(PlatformKey),
+}
+
+/// A record below `platform/` that the state mirrors.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum PlatformKey {
+    /// `tenants/{tenant}/tenant`
+    Tenant(Tenant),
+    /// `tenants/{tenant}/rooms/{room}/control`
+    Control(RoomName),
+    /// `tenants/{tenant}/rooms/{room}/identities/{hash}`
+    Restriction(RoomName, String),
+    /// `api-tokens/{name}`
+    ApiToken(NodeId),
 }
 
 /// What an override applies to.
@@ -213,6 +229,15 @@ impl Key {
                     _ => return None,
                 })
             }
+            ["platform", ref rest @ ..] => Key::Platform(match *rest {
+                ["tenants", t, "tenant"] => PlatformKey::Tenant(Tenant::new(t).ok()?),
+                ["tenants", t, "rooms", r, "control"] => PlatformKey::Control(room(t, r)?),
+                ["tenants", t, "rooms", r, "identities", hash] => {
+                    PlatformKey::Restriction(room(t, r)?, hash.to_owned())
+                }
+                ["api-tokens", name] => PlatformKey::ApiToken(NodeId::new(name).ok()?),
+                _ => return None,
+            }),
             ["groups", "last"] => Key::LastGroup,
             ["groups", id] => Key::Group(parse_generation(id)?),
             ["classes", number] => Key::Class(number.parse().ok()?),
@@ -269,6 +294,22 @@ impl fmt::Display for Key {
             Key::Override(Target::Cost(link)) => of_link(f, link, "cost"),
             Key::Override(Target::Price(link)) => of_link(f, link, "price"),
             Key::Election => write!(f, "{ROOT}election"),
+            Key::Platform(key) => write!(f, "{ROOT}platform/{key}"),
+        }
+    }
+}
+
+impl fmt::Display for PlatformKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            PlatformKey::Tenant(tenant) => write!(f, "tenants/{tenant}/tenant"),
+            PlatformKey::Control(RoomName { tenant, room }) => {
+                write!(f, "tenants/{tenant}/rooms/{room}/control")
+            }
+            PlatformKey::Restriction(RoomName { tenant, room }, hash) => {
+                write!(f, "tenants/{tenant}/rooms/{room}/identities/{hash}")
+            }
+            PlatformKey::ApiToken(name) => write!(f, "api-tokens/{name}"),
         }
     }
 }
@@ -309,6 +350,10 @@ mod tests {
             "/longspan/v1/overrides/links/region:hk/sg-relay-1/*/cordon",
             "/longspan/v1/overrides/pins/hk-relay-1/sg-relay-1",
             "/longspan/v1/election",
+            "/longspan/v1/platform/tenants/school/tenant",
+            "/longspan/v1/platform/tenants/school/rooms/math.7/control",
+            "/longspan/v1/platform/tenants/school/rooms/math.7/identities/00ff",
+            "/longspan/v1/platform/api-tokens/backend",
         ] {
             let key = Key::parse(text).unwrap_or_else(|| panic!("{text} is a key"));
             assert_eq!(key.to_string(), text);

@@ -68,6 +68,7 @@ impl State {
         });
         self.read_overrides(now);
         self.read_policies(now);
+        self.forget_deleted_controls(now);
         self.revoke_stale_leases();
         self.apply_all(now);
         self.resume_moves(now);
@@ -170,6 +171,7 @@ impl State {
                     self.policy_stored(now, name, Some(policy));
                 }
             }
+            (Key::Platform(key), _) => self.platform_stored(now, key, Some(value)),
             (Key::Class(number), _) => {
                 if let Some(class) = record::read(value) {
                     self.class_stored(now, number, &class);
@@ -218,6 +220,9 @@ impl State {
             since_ms: record.since_ms,
             ..RoomEdge::default()
         };
+        if room.edges.is_empty() || record.since_ms < room.used_since_ms {
+            room.used_since_ms = record.since_ms;
+        }
         room.edges.entry(edge.clone()).or_insert(serving);
         if let Some(node) = self.nodes.get_mut(&edge) {
             node.rooms.insert(name);
@@ -308,6 +313,7 @@ impl State {
             Key::Revoked(id) => self.revocation_stored(now, id, None),
             Key::Override(target) => self.override_stored(now, target, None),
             Key::Policy(name) => self.policy_stored(now, name, None),
+            Key::Platform(key) => self.platform_stored(now, key, None),
             Key::Group(id) => self.group_record_deleted(now, id),
             Key::Member(_)
             | Key::Room(_)

@@ -18,6 +18,7 @@
 mod calls;
 mod claims;
 mod commit;
+pub mod controls;
 mod directory;
 mod edge_drain;
 mod groups;
@@ -68,6 +69,7 @@ use self::{
 use crate::{limits::Limits, store::Revision};
 pub use io::*;
 pub(crate) use membership::CONTROLLER_KEPT;
+pub use user_keys::Keys;
 
 /// The state of a leading controller.
 pub struct State {
@@ -124,8 +126,9 @@ pub struct State {
     overrides: overrides::Overrides,
     membership: membership::Membership,
     name_conflicts: name_conflicts::NameConflicts,
-    /// The keys of users' tokens; none: this controller has no file of them.
-    user_keys: Option<control::UserKeys>,
+    /// The keys of users' tokens; none: they have not been read yet.
+    user_keys: Option<Keys>,
+    controls: controls::Controls,
     policies: policies::Policies,
     groups: groups::Groups,
     moves: moves::Moves,
@@ -169,6 +172,7 @@ impl State {
             membership: membership::Membership::default(),
             name_conflicts: name_conflicts::NameConflicts::default(),
             user_keys: None,
+            controls: controls::Controls::default(),
             policies: policies::Policies::default(),
             groups: groups::Groups::default(),
             moves: moves::Moves::default(),
@@ -189,6 +193,7 @@ impl State {
                 self.lead_until = at + self.limits.election_ttl;
                 self.routing_paused = false;
             }
+            Input::Time => {}
             Input::StoreLost(why) => self.store_lost(why),
             Input::EraRaised(era) => self.era_raised(now, era),
             Input::StoreChanged(batch) => self.store_changed(now, batch),

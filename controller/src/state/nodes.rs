@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_proto::{
     control::{self, ToNode, to_node},
+    features::ROOM_CONTROL,
     ids::{NodeId, Region, RoomName},
     time::Time,
     wire::Role,
@@ -328,6 +329,7 @@ impl State {
                 self.moves_reported(now, &id, moves);
                 self.policies_reported(&id, policies);
             }
+            NodeMessage::Answer(_) => {}
             NodeMessage::Traced(trace, tracks) => {
                 self.name_confirmed(&id, trace);
                 self.traced(&id, trace, tracks);
@@ -355,6 +357,29 @@ impl State {
             }
         }
         renewed.iter().for_each(|id| self.sync(id));
+    }
+
+    /// The connection over which a node can be queried, or why there is none.
+    pub fn conn_for_queries(&self, id: &NodeId) -> Result<Conn, &'static str> {
+        match self.nodes.get(id) {
+            Some(node) if !ROOM_CONTROL.is_in(node.info.features) => {
+                Err("it runs an older release")
+            }
+            node => node
+                .and_then(|it| it.conn)
+                .ok_or("it has no session with the controller"),
+        }
+    }
+
+    pub(super) fn edge_in_session(&self, id: &NodeId, session: LeaseId) -> Option<&Node> {
+        let node = self.nodes.get(id);
+        node.filter(|node| !node.is_relay() && node.conn.is_some() && node.lease == session)
+    }
+
+    /// Whether the edge that has this session serves a room.
+    pub fn serves(&self, edge: &NodeId, session: LeaseId, room: &RoomName) -> bool {
+        let edge = self.edge_in_session(edge, session);
+        edge.is_some_and(|edge| edge.rooms.contains(room))
     }
 
     pub(super) fn nodes_in<'a>(&'a self, region: &'a Region) -> impl Iterator<Item = &'a Node> {

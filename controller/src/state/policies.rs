@@ -9,6 +9,7 @@
 //! meaning. A class applies to streams that are claimed from then on, so all subscribers of one generation name
 //! the same class.
 
+mod defaults;
 mod residency;
 mod view;
 
@@ -58,7 +59,8 @@ impl Policies {
 }
 
 impl record::Policy {
-    fn is_reset(&self) -> bool {
+    /// Whether it sets nothing.
+    pub fn is_reset(&self) -> bool {
         self.retention == Retention::default() && self.paths.is_none()
     }
 }
@@ -92,14 +94,15 @@ impl State {
             None => Default::default(),
             Some(new) => {
                 let old = before.map(|before| before.retention).unwrap_or_default();
-                let retention = Retention {
-                    messages: new.messages.or(old.messages),
-                    bytes: new.bytes.or(old.bytes),
-                    age_ms: new.age_ms.or(old.age_ms),
+                self.check_residency(&request.paths, request.force)?;
+                // A room that sets only its mode keeps its tenant's residency.
+                let paths = match request.paths == PathPolicyChange::default() {
+                    true => before.and_then(|before| before.paths.clone()),
+                    false => {
+                        self.new_path_policy(&request.paths, self.path_policy_of(&request.room))?
+                    }
                 };
-                let paths = before.and_then(|before| before.paths.clone());
-                self.check_residency(request)?;
-                (retention, self.new_path_policy(&request.paths, paths)?)
+                (defaults::merge(new, old), paths)
             }
         };
         let next = before.map_or(1, |before| self.wire_version(before).0 + 1);
@@ -113,8 +116,8 @@ impl State {
         })
     }
 
-    fn check_residency(&self, request: &PolicyRequest) -> Result<(), RequestError> {
-        let Some(residency) = request.paths.residency.as_ref().filter(|_| !request.force) else {
+    fn check_residency(&self, change: &PathPolicyChange, force: bool) -> Result<(), RequestError> {
+        let Some(residency) = change.residency.as_ref().filter(|_| !force) else {
             return Ok(());
         };
         let relays = || self.nodes.values().filter(|node| node.is_relay());
@@ -216,7 +219,7 @@ impl State {
 
     /// The path policy of a stream that is claimed now.
     pub(super) fn path_policy_of(&self, room: &RoomName) -> Option<PathPolicy> {
-        self.policies.by_room.get(room)?.paths.clone()
+        self.policy_of(room)?.paths
     }
 
     /// Takes all policies from the store's snapshot.
@@ -257,7 +260,7 @@ impl State {
 
     /// Rooms' groups, their members or the era may have changed.
     pub(super) fn push_policies_soon(&mut self, now: Now) {
-        if !self.policies.by_room.is_empty() {
+        if !self.policies.by_room.is_empty() || !self.controls.tenants.is_empty() {
             self.policies.schedule(now.time + PUSH_DELAY);
         }
     }
@@ -283,14 +286,14 @@ impl State {
             return;
         }
         let mut lists: BTreeMap<NodeId, Vec<control::RoomPolicy>> = BTreeMap::new();
-        for (name, policy) in &self.policies.by_room {
-            let Some(group) = self.rooms.get(name).and_then(|room| room.group) else {
+        for (name, room) in &self.rooms {
+            let Some((policy, group)) = self.policy_of(name).zip(room.group) else {
                 continue;
             };
             let message = control::RoomPolicy {
                 tenant: name.tenant.to_string(),
                 room: name.room.to_string(),
-                word: self.wire_version(policy).0,
+                word: self.wire_version(&policy).0,
                 group: group.0,
                 keep: Some(to_control(policy.retention)),
             };
@@ -348,8 +351,7 @@ impl State {
 
     /// The retention that edges are sent with a room.
     pub(super) fn retention_of(&self, name: &RoomName) -> Option<control::Retention> {
-        let policy = self.policies.by_room.get(name)?;
-        Some(to_control(policy.retention))
+        Some(to_control(self.policy_of(name)?.retention))
     }
 }
 

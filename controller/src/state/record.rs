@@ -91,6 +91,9 @@ pub struct Node {
     pub admin: String,
     /// The program's version.
     pub version: String,
+    /// What it supports ([`longspan_proto::features`]).
+    #[serde(default)]
+    pub features: u64,
     /// The relays an edge is attached to, best first.
     pub attached: Vec<NodeId>,
 }
@@ -127,6 +130,9 @@ pub struct Controller {
     pub url: String,
     /// When it wrote this, Unix ms.
     pub seen_ms: u64,
+    /// What it supports ([`longspan_proto::features`]).
+    #[serde(default)]
+    pub features: u64,
 }
 
 /// `known/{id}`: a node that was here once.

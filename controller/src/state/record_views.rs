@@ -1,6 +1,7 @@
 //! Stored records as the operator API shows them.
 
 use longspan_api as api;
+use longspan_proto::wire::Role;
 use longspan_topology::policy::Mode;
 
 use super::record::{self, OverrideKind};
@@ -23,6 +24,7 @@ impl From<&record::Node> for api::NodeInfo {
             rtmp: node.rtmp.clone(),
             admin: node.admin.clone(),
             version: node.version.clone(),
+            lacks: longspan_proto::features::missing(node.features, node.role == Role::Relay),
             attached: node.attached.clone(),
         }
     }

@@ -47,6 +47,8 @@ pub(super) struct Room {
     /// Relays that serve it.
     pub relays: BTreeSet<NodeId>,
     pub idle_since: Option<Time>,
+    /// Since when edges serve it without interruption, Unix ms.
+    pub used_since_ms: u64,
 }
 
 #[derive(Debug, Clone)]
@@ -119,6 +121,9 @@ impl State {
         room.idle_since = None;
         let mut is_new_edge = false;
         if node.info.role == Role::Edge {
+            if room.edges.is_empty() {
+                room.used_since_ms = now.unix_ms;
+            }
             let entry = room.edges.entry(id.clone());
             is_new_edge = matches!(entry, btree_map::Entry::Vacant(_));
             let edge = entry.or_insert(RoomEdge {
@@ -165,6 +170,9 @@ impl State {
         let was_edge = room.edges.remove(id).is_some();
         room.update_idle(now.time);
         if was_edge {
+            if room.edges.is_empty() {
+                self.admit_next_room(&name.tenant);
+            }
             self.notify_room(name);
         }
     }
@@ -196,6 +204,7 @@ impl State {
                 .map_or_else(Vec::new, |group| self.member_names(group)),
             moved: room.moved.map_or(0, |transfer| transfer.0),
             keep: self.retention_of(name),
+            control: Some(self.room_control(name)),
         };
         Some(ToNode {
             message: Some(to_node::Message::Room(state)),

@@ -1,42 +1,94 @@
-//! The keys with which users' tokens are signed, for edges that joined by a token.
+//! Which edge gets which of the keys that sign users' tokens.
 
 use longspan_proto::{
-    control::{self, to_node},
+    control::{Keyring, UserKey, UserKeys, to_node},
+    features::ROOM_CONTROL,
     ids::NodeId,
     text::hex,
 };
 use serde::Deserialize;
 
-use super::{State, key::Key, record};
+use super::{State, key::Key, nodes::Node, record};
+use crate::store::LeaseId;
+
+/// All keys in the store.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Keys {
+    /// The tenants' keys, for all edges that enforce a binding.
+    pub keyring: Keyring,
+    /// The keys from controllers' files, which sign for any tenant. Only for edges that joined by a token: the others
+    /// have files of their own.
+    pub unbound: Vec<UserKey>,
+    /// The same as a file, which older edges understand too. None if no controller has a file.
+    pub file: Option<UserKeys>,
+}
 
 impl State {
-    /// The keys of users' tokens have changed.
-    pub(super) fn set_user_keys(&mut self, keys: control::UserKeys) {
+    /// The keys of users' tokens may have changed.
+    pub(super) fn set_user_keys(&mut self, keys: Keys) {
+        if self.user_keys.as_ref() == Some(&keys) {
+            return;
+        }
         self.user_keys = Some(keys);
-        let connected: Vec<NodeId> = self.conns.values().cloned().collect();
-        for node in connected {
-            self.push_user_keys_to(&node);
+        for edge in self.edges() {
+            self.push_user_keys_to(&edge);
         }
     }
 
-    /// Sends them to an edge that joined by a token, if it is the machine that did: whoever has them can let anybody in.
     pub(super) fn push_user_keys_to(&mut self, id: &NodeId) {
+        let Some(node) = self.nodes.get(id).filter(|node| !node.is_relay()) else {
+            return;
+        };
+        let file = self.user_keys.as_ref().and_then(|keys| keys.file.clone());
+        let file = file.filter(|_| self.is_member(node));
+        let keyring = self.keyring(node).map(to_node::Message::Keyring);
+        if let Some(conn) = node.conn {
+            for message in keyring
+                .into_iter()
+                .chain(file.map(to_node::Message::UserKeys))
+            {
+                self.push(conn, message);
+            }
+        }
+    }
+
+    /// The keyring of the edge that has this session.
+    pub fn keyring_of(&self, edge: &NodeId, session: LeaseId) -> Option<Keyring> {
+        self.keyring(self.edge_in_session(edge, session)?)
+    }
+
+    fn keyring(&self, node: &Node) -> Option<Keyring> {
+        let keys = self.user_keys.as_ref();
+        let keys = keys.filter(|_| ROOM_CONTROL.is_in(node.info.features))?;
+        let mut keyring = keys.keyring.clone();
+        if self.is_member(node) {
+            keyring.keys.extend_from_slice(&keys.unbound);
+        }
+        Some(keyring)
+    }
+
+    /// Whether it is the machine that joined by a token under its name.
+    fn is_member(&self, node: &Node) -> bool {
         // Of `enrolment::record::Member` only this: enrolment builds on this module, not the other way round.
         #[derive(Deserialize)]
         struct Member {
             key: String,
         }
-        let Some((keys, node)) = self.user_keys.clone().zip(self.nodes.get(id)) else {
-            return;
-        };
-        let member = self.mirror.get(&Key::Member(id.clone()));
+        let member = self.mirror.get(&Key::Member(node.info.id.clone()));
         let member = member.and_then(|stored| record::read::<Member>(&stored.value));
-        let is_member = member.is_some_and(|member| {
-            let key = node.caller.key;
-            key.is_some_and(|key| hex(&key) == member.key)
-        });
-        if let Some(conn) = node.conn.filter(|_| is_member && !node.is_relay()) {
-            self.push(conn, to_node::Message::UserKeys(keys));
-        }
+        member.is_some_and(|member| node.caller.key.is_some_and(|key| hex(&key) == member.key))
+    }
+
+    /// All edges with a session or a lease.
+    pub fn edges(&self) -> Vec<NodeId> {
+        let edges = self.nodes.values().filter(|node| !node.is_relay());
+        edges.map(|node| node.info.id.clone()).collect()
+    }
+
+    /// The edges that do not get tenants' keys.
+    pub fn older_edges(&self) -> Vec<String> {
+        let edges = self.nodes.values().filter(|node| !node.is_relay());
+        let older = edges.filter(|node| !ROOM_CONTROL.is_in(node.info.features));
+        older.map(|node| node.info.id.to_string()).collect()
     }
 }

@@ -5,7 +5,7 @@ use longspan_api::{
     StreamPath,
 };
 use longspan_proto::{
-    ids::{NodeId, Region, RoomName, Stream},
+    ids::{NodeId, Region, RoomName, Stream, Tenant},
     time::Time,
 };
 use longspan_routing::{NodeOverride, Router};
@@ -252,8 +252,24 @@ impl State {
 
     /// All rooms, ordered by name, without paths.
     pub fn view_rooms(&self) -> Vec<api::Room> {
-        let names = self.rooms.keys();
-        names.filter_map(|name| self.view(name, false)).collect()
+        self.view_rooms_page(None, None, usize::MAX)
+    }
+
+    /// At most `limit` rooms after `after`, of one tenant or of all.
+    pub fn view_rooms_page(
+        &self,
+        tenant: Option<&Tenant>,
+        after: Option<&RoomName>,
+        limit: usize,
+    ) -> Vec<api::Room> {
+        let names = self.rooms.keys().chain(self.controls.rooms.keys());
+        let names = names
+            .filter(|it| tenant.is_none_or(|tenant| it.tenant == *tenant) && Some(*it) > after);
+        let names = names.collect::<std::collections::BTreeSet<_>>().into_iter();
+        names
+            .filter_map(|name| self.view(name, false))
+            .take(limit)
+            .collect()
     }
 
     /// One room, with its placement group and the paths of its streams.
@@ -262,7 +278,14 @@ impl State {
     }
 
     fn view(&self, name: &RoomName, with_details: bool) -> Option<api::Room> {
-        let room = self.rooms.get(name)?;
+        // A room that was created or ended exists before anybody joins it.
+        let record = self.room_record(name);
+        let record = record.filter(|it| it.is_created() || it.is_closed(self.now.unix_ms));
+        let unused = record.map(|record| super::Room {
+            created_ms: record.created_ms,
+            ..Default::default()
+        });
+        let room = self.rooms.get(name).or(unused.as_ref())?;
         let streams = room
             .streams
             .iter()
@@ -271,6 +294,7 @@ impl State {
                 origin: published.record.origin.clone(),
                 generation: published.record.generation.to_string(),
                 hls_base: published.record.hls_base,
+                identity: published.record.identity.clone(),
                 claimed_ms: published.record.claimed_ms,
             });
         let edges = room.edges.iter().map(|(edge, serving)| {
@@ -293,6 +317,8 @@ impl State {
         Some(api::Room {
             room: name.room.to_string(),
             tenant: name.tenant.to_string(),
+            settings: self.room_settings(name),
+            unreached: Vec::new(),
             created_ms: room.created_ms,
             group: room.group.map(|group| group.to_string()),
             moved: room.moved.map(|transfer| transfer.to_string()),

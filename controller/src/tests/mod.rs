@@ -54,6 +54,8 @@ impl Running {
             admin_token: TOKEN.into(),
             clear_leases: false,
             ticket_secret: None,
+            encryption_key: None,
+            outbound: Default::default(),
             enrolment: None,
             limits: Limits {
                 lease_ttl: Duration::from_secs(2),

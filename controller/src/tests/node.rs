@@ -206,6 +206,8 @@ impl Node {
             ToNodeMessage::Moves(_)
             | ToNodeMessage::Policies(_)
             | ToNodeMessage::Ticket(_)
+            | ToNodeMessage::Keyring(_)
+            | ToNodeMessage::Query(_)
             | ToNodeMessage::UserKeys(_) => {}
             ToNodeMessage::Trace(trace) => {
                 let tracks = self.traced.clone();

@@ -77,6 +77,8 @@ pub struct Member {
     name: Arc<str>,
     room: RoomName,
     grants: Grants,
+    /// It may publish nothing, whatever its grants.
+    is_muted: bool,
     limits: Limits,
     phase: Phase,
     connected_at: Time,
@@ -150,6 +152,7 @@ impl Member {
             name,
             room,
             grants,
+            is_muted: false,
             phase: Phase::New,
             connected_at: now,
             last_received: now,
@@ -165,6 +168,11 @@ impl Member {
             before_last: (0, None),
             limits,
         }
+    }
+
+    /// Forbids or allows publishing.
+    pub(crate) fn set_muted(&mut self, is_muted: bool) {
+        self.is_muted = is_muted;
     }
 
     /// Whether the member accepts that repeated state is left out while it lags
@@ -251,7 +259,12 @@ impl Member {
             return self.refuse(None, "not_joined", why, None);
         };
         let key = publish.key.as_deref();
-        if let Err(forbidden) = self.grants.check(publish.class, &publish.topic, key) {
+        let grants = if self.is_muted {
+            &Grants::Nothing
+        } else {
+            &self.grants
+        };
+        if let Err(forbidden) = grants.check(publish.class, &publish.topic, key) {
             return self.refuse(Some(n), forbidden.slug(), forbidden.to_string(), None);
         }
         if !self.rate.allows(now) {

@@ -147,8 +147,9 @@ impl Messages {
                     member: member.skipping(skips).with_history(history),
                     membership,
                     hidden,
+                    rights: permit.rights(),
                 };
-                connection.run(permit.expired()).await;
+                connection.run(permit.ended()).await;
             })
         }))
     }

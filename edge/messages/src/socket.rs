@@ -8,6 +8,7 @@ use axum::{
 };
 use longspan_proto::wire::room::Request;
 use longspan_streams::metrics::{Session, rejected};
+use longspan_streams::{RightsWatch, auth::Denied};
 use metrics::counter;
 use tokio::time::{sleep, sleep_until, timeout};
 use tokio_tungstenite::tungstenite::{self, error::ProtocolError};
@@ -68,23 +69,24 @@ pub(crate) struct Connection<'a> {
     pub(crate) membership: Membership,
     /// Whether presence leaves this member out.
     pub(crate) hidden: bool,
+    pub(crate) rights: RightsWatch,
 }
 
 /// The connection has ended.
 struct Disconnected;
 
 impl Connection<'_> {
-    pub(crate) async fn run(mut self, expired: impl Future<Output = ()>) {
+    pub(crate) async fn run(mut self, ended: impl Future<Output = Denied>) {
         // An error means that there is nobody left to send to.
-        let _ = self.serve(expired).await;
+        let _ = self.serve(ended).await;
         // Count what the hub wrote since this task last did.
         if let Some((_, bytes)) = self.membership.writer.take_back() {
             self.session.sent(bytes);
         }
     }
 
-    async fn serve(&mut self, expired: impl Future<Output = ()>) -> Result<(), Disconnected> {
-        tokio::pin!(expired);
+    async fn serve(&mut self, ended: impl Future<Output = Denied>) -> Result<(), Disconnected> {
+        tokio::pin!(ended);
         let stop = self.context.streams.stop.clone();
         let mut goaway = self.context.goaway.subscribe();
         // It may have been set while the connection was being made.
@@ -107,8 +109,8 @@ impl Connection<'_> {
                     timer.as_mut().reset(self.context.clock.instant(self.member.poll_timeout()));
                     actions
                 }
-                () = &mut expired => {
-                    return self.close(CLOSE_POLICY, "token_expired", "the token has expired").await;
+                denied = &mut ended => {
+                    return self.close(CLOSE_POLICY, denied.slug(), &denied.to_string()).await;
                 }
                 Ok(()) = goaway.changed() => match &*goaway.borrow_and_update() {
                     Some(goaway) => self.member.goaway(goaway),
@@ -168,6 +170,7 @@ impl Connection<'_> {
             Some(Ok(Message::Binary(_))) => Err(wrong_frame("binary", "longspan.v1+json")),
             Some(Err(error)) => return Err(self.read_failed(error).await),
         };
+        self.member.set_muted(!self.rights.get().messages);
         Ok(self.member.receive(now, message))
     }
 

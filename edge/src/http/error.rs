@@ -108,12 +108,20 @@ impl From<PathRejection> for ApiError {
 impl From<Denied> for ApiError {
     fn from(denied: Denied) -> ApiError {
         let status = match denied {
-            Denied::Missing | Denied::Invalid(_) | Denied::KeyInvalid(_) => {
-                StatusCode::UNAUTHORIZED
-            }
-            Denied::Forbidden(_) | Denied::Refused(_) | Denied::KeyMismatch { .. } => {
-                StatusCode::FORBIDDEN
-            }
+            Denied::Missing
+            | Denied::UnknownKey
+            | Denied::Expired
+            | Denied::Invalid(_)
+            | Denied::KeyInvalid(_) => StatusCode::UNAUTHORIZED,
+            Denied::RoomEnded
+            | Denied::Removed
+            | Denied::Banned { .. }
+            | Denied::Muted
+            | Denied::StreamStopped
+            | Denied::Forbidden(_)
+            | Denied::Refused(_)
+            | Denied::KeyMismatch { .. } => StatusCode::FORBIDDEN,
+            Denied::RoomFull { .. } | Denied::Quota { .. } => StatusCode::TOO_MANY_REQUESTS,
             Denied::Unanswered | Denied::KeyUnchecked(_) => StatusCode::SERVICE_UNAVAILABLE,
         };
         ApiError::new(status, denied.slug(), denied.to_string())

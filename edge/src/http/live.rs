@@ -13,6 +13,7 @@ use futures_util::{Stream, StreamExt, stream};
 use longspan_proto::ids::{self, Room, Track};
 use longspan_streams::{
     Action, Protocol,
+    auth::Denied,
     metrics::rejected,
     muxed::{Format, Viewer},
 };
@@ -60,7 +61,7 @@ pub(super) async fn file(
         Body::from_stream(stream::empty::<Result<Bytes, Infallible>>())
     } else {
         let viewer = streams.watch(&permit, rendition, format).await?;
-        let pieces = pieces(viewer, permit.expired());
+        let pieces = pieces(viewer, permit.ended());
         match version {
             Version::HTTP_2 => pumped(&shared, pieces),
             _ => Body::from_stream(pieces),
@@ -103,21 +104,18 @@ fn with_audio(format: Format, audio: Option<&str>) -> Result<Format, ApiError> {
 
 type Piece = Result<Bytes, Infallible>;
 
-/// The stream, until it ends or the viewer's token does.
+/// The stream, until it ends or the viewer's permit does.
 fn pieces(
     viewer: Viewer,
-    expired: impl Future<Output = ()> + Send + 'static,
+    ended: impl Future<Output = Denied> + Send + 'static,
 ) -> impl Stream<Item = Piece> + Send + 'static {
-    let expired = async {
-        expired.await;
-        rejected("token_expired");
-    };
+    let ended = async { rejected(ended.await.slug()) };
     let pieces = stream::unfold(viewer, |mut viewer| async move {
         let bytes = viewer.next_bytes().await?;
         viewer.sent(bytes.len());
         Some((Ok(bytes), viewer))
     });
-    pieces.take_until(Box::pin(expired))
+    pieces.take_until(Box::pin(ended))
 }
 
 /// The same for HTTP/2, where a client can stop to read one response and continue with others: the connection's write

@@ -11,6 +11,7 @@ mod messages;
 mod page;
 mod redirect;
 mod room;
+mod room_admin;
 mod room_info;
 mod router;
 mod webrtc;

@@ -71,7 +71,7 @@ pub(super) async fn events(
         let event = Event::default().event("room").json_data(&now);
         Some((event, (shared, room, Some(now))))
     });
-    let events = events.take_until(permit.expired()).take_until(stopped);
+    let events = events.take_until(permit.ended()).take_until(stopped);
     // Otherwise nginx holds events back until its buffer is full.
     let unbuffered = [("x-accel-buffering", "no")];
     let events = Sse::new(events).keep_alive(KeepAlive::default());

@@ -33,6 +33,8 @@ pub(super) struct RoomInfo {
     viewers: u32,
     /// Members of the room's messages at this edge.
     members: u32,
+    /// The metadata with which the room was created; empty without any.
+    metadata: String,
 }
 
 /// A published stream.
@@ -118,6 +120,7 @@ impl RoomInfo {
             streams,
             viewers: room.viewers(),
             members: room.members(),
+            metadata: room.metadata(),
         }
     }
 }

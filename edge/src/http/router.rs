@@ -7,7 +7,7 @@ use axum::{
     extract::{DefaultBodyLimit, Request},
     http::{Extensions, HeaderMap, Method, StatusCode, Uri, Version, header},
     middleware::from_fn,
-    routing::connect,
+    routing::{connect, get},
 };
 use longspan_webrtc::MAX_OFFER;
 use tower_http::compression::CompressionLayer;
@@ -17,7 +17,7 @@ use utoipa::{
 };
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-use super::{cors, error::ApiError, hls, live, messages, page, redirect, room, webrtc};
+use super::{cors, error::ApiError, hls, live, messages, page, redirect, room, room_admin, webrtc};
 use crate::shared::Shared;
 
 #[derive(OpenApi)]
@@ -53,6 +53,14 @@ fn routes() -> OpenApiRouter<Arc<Shared>> {
         ))
         // The handlers have a lower limit, and name it.
         .layer(DefaultBodyLimit::max(2 * MAX_OFFER));
+    let admin = OpenApiRouter::new()
+        .routes(routes!(room_admin::forward))
+        .route("/api/v1/rooms/{room}", get(room_admin::forward))
+        .route(
+            "/api/v1/rooms/{room}/{*operation}",
+            get(room_admin::forward),
+        )
+        .layer(DefaultBodyLimit::max(room_admin::MAX_BODY));
     let elsewhere = || from_fn(redirect::to_other_edge);
     OpenApiRouter::with_openapi(Document::openapi())
         .merge(hls.layer(elsewhere()))
@@ -63,6 +71,7 @@ fn routes() -> OpenApiRouter<Arc<Shared>> {
         .routes(routes!(document))
         .route_layer(gzip)
         .merge(webrtc.routes(routes!(live::file)).layer(elsewhere()))
+        .merge(admin)
         .routes(routes!(room::events))
         .routes(routes!(messages::open))
         // Over HTTP/2 a WebSocket begins with CONNECT (RFC 8441).

@@ -1,4 +1,4 @@
-//! Access control with JSON Web Tokens (RFC 7519), HS256, with LiveKit's grants.
+//! Access control with JSON Web Tokens (RFC 7519), with LiveKit's grants.
 //!
 //! ```json
 //! {"sub":"teacher-7","exp":1800000000,"tenant":"school-3",
@@ -8,17 +8,23 @@
 //!
 //! As in LiveKit, a grant that is absent is given: `roomJoin` alone allows everything in the room.
 //! The claim `messages` narrows which messages may be published ([`crate::grants`]). The header's
-//! `kid` or the claim `iss` selects the key; without either all are tried. A token is checked on
+//! `kid` or the claim `iss` selects the key, which may belong to one tenant. A token is checked on
 //! connecting (for HLS at each request). When it expires its holder leaves a room's messages, and with
 //! `auth.streams_end` publishing and playing end, too. Pure: the time is an argument.
 
+mod keys;
+
 use std::{collections::BTreeMap, fmt, time::Duration};
 
-use jsonwebtoken::{Algorithm, DecodingKey, Validation, dangerous, errors::ErrorKind};
-use longspan_proto::ids::{Room, RoomName, Tenant};
+use jsonwebtoken::{Validation, dangerous, errors::ErrorKind};
+use longspan_proto::{
+    control::Keyring,
+    ids::{Room, RoomName, Tenant},
+};
 use parking_lot::RwLock;
 use serde::Deserialize;
 
+use self::keys::{ALGORITHMS, Key, StoredKeys};
 use crate::grants::Grants;
 
 /// The shortest secret: the hash's own length (RFC 7518 §3.2).
@@ -29,6 +35,9 @@ pub const MAX_TOKEN: usize = 8 * 1024;
 
 /// The longest `sub`, in bytes: it is stored with each stream that the identity publishes.
 pub const MAX_IDENTITY: usize = 256;
+
+/// A longer `name` is cut to this many bytes.
+const MAX_NAME: usize = 256;
 
 /// How far the clocks of this edge and of the issuer of tokens may differ, in seconds.
 pub const LEEWAY: u64 = 10;
@@ -77,12 +86,14 @@ pub enum ConfigError {
 /// What a user wants to do in a room.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verb {
-    /// Publish a stream.
+    /// Publish a stream. The room may override [`Access::can_publish`].
     Publish,
     /// Watch streams, and see which there are.
     Watch,
     /// Join the room's messages ([`Access::grants`] says which may be published).
     Join,
+    /// Moderate the room.
+    Administer,
 }
 
 /// A user's identity, and what it may do.
@@ -92,7 +103,17 @@ pub struct Access {
     pub room: RoomName,
     /// The token's subject; empty for the anonymous identity of an open edge.
     pub identity: String,
-    /// Which messages may be published.
+    /// The token's `name`, for people; may be empty.
+    pub name: String,
+    /// When the token was issued, Unix ms; 0 if it does not say.
+    pub issued_ms: u64,
+    /// Whether it may publish streams, unless the room says otherwise.
+    pub can_publish: bool,
+    /// The same for messages.
+    pub can_publish_data: bool,
+    /// Whether it may moderate the room.
+    pub is_admin: bool,
+    /// Which messages may be published, if any may.
     pub grants: Grants,
     /// Whether presence leaves this user out.
     pub hidden: bool,
@@ -132,6 +153,44 @@ pub enum Denied {
     /// No controller can check the stream key.
     #[error("cannot check the stream key because no controller responds: {0}")]
     KeyUnchecked(String),
+    /// No key has the token's key ID.
+    #[error("the token is not valid: its key ID (kid or iss) is unknown")]
+    UnknownKey,
+    /// The token has expired during the session.
+    #[error("the token has expired; reconnect with a new one")]
+    Expired,
+    /// The room was ended.
+    #[error("the room has ended")]
+    RoomEnded,
+    /// The identity was removed after its token was issued.
+    #[error("this user was removed from the room, and needs a token that was issued later (iat)")]
+    Removed,
+    /// The identity is banned.
+    #[error("this user is banned from the room for another {seconds} s")]
+    Banned {
+        /// How long.
+        seconds: u64,
+    },
+    /// The identity may publish neither audio nor video.
+    #[error("a moderator has forbidden this user to publish audio and video")]
+    Muted,
+    /// The stream was stopped.
+    #[error("a moderator has stopped this stream")]
+    StreamStopped,
+    /// The room has as many participants as it may.
+    #[error("the room has reached its limit of {limit} participants (max_participants)")]
+    RoomFull {
+        /// The limit.
+        limit: u32,
+    },
+    /// The tenant has reached a quota.
+    #[error("the tenant has reached its quota {name} of {limit}")]
+    Quota {
+        /// The quota's name.
+        name: &'static str,
+        /// Its value.
+        limit: String,
+    },
 }
 
 impl Access {
@@ -140,6 +199,11 @@ impl Access {
         Access {
             room,
             identity,
+            name: String::new(),
+            issued_ms: 0,
+            can_publish: true,
+            can_publish_data: false,
+            is_admin: false,
             grants: Grants::Nothing,
             hidden: false,
             expires,
@@ -158,7 +222,15 @@ impl Denied {
     pub fn slug(&self) -> &'static str {
         match self {
             Denied::Missing => "token_missing",
-            Denied::Invalid(_) => "token_invalid",
+            Denied::Invalid(_) | Denied::UnknownKey => "token_invalid",
+            Denied::Expired => "token_expired",
+            Denied::RoomEnded => "room_ended",
+            Denied::Removed => "removed",
+            Denied::Banned { .. } => "banned",
+            Denied::Muted => "muted",
+            Denied::StreamStopped => "stream_stopped",
+            Denied::RoomFull { .. } => "room_full",
+            Denied::Quota { .. } => "quota_exceeded",
             Denied::Forbidden(_) | Denied::KeyMismatch { .. } => "forbidden",
             Denied::KeyInvalid(_) => "stream_key_invalid",
             Denied::KeyUnchecked(_) => "unavailable",
@@ -171,14 +243,14 @@ impl Denied {
 /// Checks tokens.
 pub struct Auth {
     keys: RwLock<Keys>,
-    validation: Validation,
+    stored: RwLock<StoredKeys>,
 }
 
 /// The part of the configuration that can be reloaded.
 struct Keys {
     is_open: bool,
     streams_end: bool,
-    by_id: Vec<(String, DecodingKey)>,
+    configured: Vec<Key>,
 }
 
 impl fmt::Debug for Auth {
@@ -189,13 +261,23 @@ impl fmt::Debug for Auth {
     }
 }
 
+/// The claims that select a key.
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct Hints {
+    iss: serde_json::Value,
+    tenant: serde_json::Value,
+}
+
 #[derive(Deserialize)]
 struct Claims {
     sub: Option<String>,
-    iss: Option<String>,
     /// Numbers with or without a fraction (RFC 7519 §2, NumericDate).
     exp: Option<f64>,
     nbf: Option<f64>,
+    /// Of any type, like `name`: earlier releases ignored both.
+    iat: Option<serde_json::Value>,
+    name: Option<serde_json::Value>,
     tenant: Option<String>,
     #[serde(default)]
     video: VideoGrants,
@@ -212,21 +294,26 @@ struct VideoGrants {
     can_subscribe: Option<bool>,
     can_publish_data: Option<bool>,
     hidden: Option<bool>,
+    room_admin: serde_json::Value,
 }
 
 impl Auth {
     /// Fails if the configuration is not safe or allows nobody.
     pub fn new(config: &Config) -> Result<Auth, ConfigError> {
-        let mut validation = Validation::new(Algorithm::HS256);
-        // `exp` and `nbf` are checked here, against an argument. The audience is the room, not
-        // `aud`.
-        validation.required_spec_claims.clear();
-        validation.validate_exp = false;
-        validation.validate_aud = false;
         Ok(Auth {
             keys: RwLock::new(Keys::new(config)?),
-            validation,
+            stored: RwLock::default(),
         })
+    }
+
+    /// Replaces the keys that the controllers have sent.
+    pub fn set_keyring(&self, keyring: &Keyring) {
+        *self.stored.write() = StoredKeys::new(keyring);
+    }
+
+    /// Whether the controllers may find further keys on request.
+    pub(crate) fn has_key_sets(&self) -> bool {
+        self.stored.read().has_key_sets
     }
 
     /// Replaces the configuration for later connections; keeps the old one if the new one is
@@ -247,16 +334,20 @@ impl Auth {
         now: u64,
     ) -> Result<Access, Denied> {
         let Some(token) = token.filter(|token| !token.is_empty()) else {
-            return if self.keys.read().is_open {
+            return if self.keys.read().is_open && verb != Verb::Administer {
                 Ok(anonymous(room))
             } else {
                 Err(Denied::Missing)
             };
         };
-        let claims = self.verify(token)?;
+        let (claims, bound) = self.verify(token)?;
         let expires = check_times(&claims, now)?;
         let video = &claims.video;
-        if !video.room_join {
+        let is_admin = video.room_admin == true;
+        if verb == Verb::Administer && !is_admin {
+            return Err(forbidden("it has no grant video.roomAdmin"));
+        }
+        if verb != Verb::Administer && !video.room_join {
             return Err(forbidden("it has no grant video.roomJoin"));
         }
         match &video.room {
@@ -266,17 +357,17 @@ impl Auth {
             }
             None => return Err(forbidden("it names no room in video.room")),
         }
-        let (allowed, grant) = match verb {
-            Verb::Publish => (video.can_publish, "canPublish"),
-            Verb::Watch => (video.can_subscribe, "canSubscribe"),
-            Verb::Join => (None, "roomJoin"),
-        };
-        if allowed == Some(false) {
-            return Err(Denied::Forbidden(format!("video.{grant} is false")));
+        if verb == Verb::Watch && video.can_subscribe == Some(false) {
+            return Err(forbidden("video.canSubscribe is false"));
         }
-        let tenant = match &claims.tenant {
-            None => Tenant::default_tenant(),
-            Some(tenant) => Tenant::new(tenant).map_err(|e| Denied::Invalid(e.to_string()))?,
+        let named = claims.tenant.as_deref().map(Tenant::new).transpose();
+        let tenant = match (named.map_err(|e| Denied::Invalid(e.to_string()))?, bound) {
+            (Some(named), Some(bound)) if named != bound => {
+                return Err(Denied::Forbidden(format!(
+                    "its key does not sign for the tenant {named}"
+                )));
+            }
+            (named, bound) => named.or(bound).unwrap_or_else(Tenant::default_tenant),
         };
         let identity = claims.sub.unwrap_or_default();
         if identity.is_empty() || identity.len() > MAX_IDENTITY {
@@ -285,23 +376,29 @@ impl Auth {
                 identity.len()
             )));
         }
-        let grants = match (claims.messages, video.can_publish_data) {
-            (Some(claim), allowed) => {
-                let read = Grants::read(claim, &identity).map_err(Denied::Invalid)?;
-                match allowed {
-                    Some(false) => Grants::Nothing,
-                    _ => read,
-                }
-            }
-            (None, Some(false)) => Grants::Nothing,
-            (None, _) => Grants::All,
+        let grants = match claims.messages {
+            Some(claim) => Grants::read(claim, &identity).map_err(Denied::Invalid)?,
+            None => Grants::All,
         };
+        let name = claims
+            .name
+            .as_ref()
+            .and_then(|it| it.as_str())
+            .unwrap_or_default();
         Ok(Access {
             room: RoomName {
                 tenant,
                 room: room.clone(),
             },
             identity,
+            name: name[..name.floor_char_boundary(MAX_NAME)].to_owned(),
+            issued_ms: claims
+                .iat
+                .and_then(|it| it.as_f64())
+                .map_or(0, |it| (it * 1e3) as u64),
+            can_publish: video.can_publish != Some(false),
+            can_publish_data: video.can_publish_data != Some(false),
+            is_admin,
             grants,
             hidden: claims.video.hidden == Some(true),
             expires: Some(expires),
@@ -313,7 +410,8 @@ impl Auth {
         self.keys.read().streams_end
     }
 
-    fn verify(&self, token: &str) -> Result<Claims, Denied> {
+    /// The token's claims, and the tenant of its key.
+    fn verify(&self, token: &str) -> Result<(Claims, Option<Tenant>), Denied> {
         if token.len() > MAX_TOKEN {
             return Err(Denied::Invalid(format!(
                 "it has {} bytes; the limit is {MAX_TOKEN}",
@@ -321,33 +419,28 @@ impl Auth {
             )));
         }
         let header = jsonwebtoken::decode_header(token).map_err(unreadable)?;
-        if header.alg != Algorithm::HS256 {
+        if !ALGORITHMS.contains(&header.alg) {
             return Err(Denied::Invalid(format!(
-                "its algorithm is {:?}; HS256 is accepted",
+                "its algorithm is {:?}; HS256, RS256, ES256 and EdDSA are accepted",
                 header.alg
             )));
         }
-        let id = match header.kid {
-            Some(kid) => Some(kid),
-            // Not trusted: it only selects the key that the signature is checked with.
-            None => {
-                dangerous::insecure_decode_claims::<Claims>(token)
-                    .map_err(unreadable)?
-                    .iss
-            }
-        };
-        let keys = self.keys.read();
-        let mut candidates = keys
-            .by_id
-            .iter()
-            .filter(|(known, _)| id.as_ref().is_none_or(|id| id == known))
-            .peekable();
-        if candidates.peek().is_none() {
-            return Err(invalid("its key ID (kid or iss) is unknown"));
+        // Not trusted: it only selects the keys that the signature is checked with.
+        let hints: Hints = dangerous::insecure_decode_claims(token).map_err(unreadable)?;
+        let id = header.kid.as_deref().or(hints.iss.as_str());
+        let (keys, stored) = (self.keys.read(), self.stored.read());
+        let candidates = stored.candidates(&keys.configured, header.alg, id, hints.tenant.as_str());
+        if candidates.is_empty() {
+            return Err(Denied::UnknownKey);
         }
-        for (_, key) in candidates {
-            match jsonwebtoken::decode::<Claims>(token, key, &self.validation) {
-                Ok(data) => return Ok(data.claims),
+        // `exp` and `nbf` are checked by the caller, against an argument. The audience is the room, not `aud`.
+        let mut validation = Validation::new(header.alg);
+        validation.required_spec_claims.clear();
+        validation.validate_exp = false;
+        validation.validate_aud = false;
+        for key in candidates {
+            match jsonwebtoken::decode::<Claims>(token, &key.key, &validation) {
+                Ok(data) => return Ok((data.claims, key.tenant.clone())),
                 Err(error) if *error.kind() == ErrorKind::InvalidSignature => {}
                 // The signature is right, and a claim has the wrong type.
                 Err(error) => return Err(unreadable(error)),
@@ -359,37 +452,23 @@ impl Auth {
 
 impl Keys {
     fn new(config: &Config) -> Result<Keys, ConfigError> {
-        if !config.open && config.jwt_keys.is_empty() {
-            return Err(ConfigError::NobodyEnters);
-        }
-        let mut by_id = Vec::with_capacity(config.jwt_keys.len());
-        for (id, secret) in &config.jwt_keys {
-            if secret.len() < MIN_SECRET {
-                return Err(ConfigError::ShortSecret {
-                    id: id.clone(),
-                    len: secret.len(),
-                });
-            }
-            by_id.push((id.clone(), DecodingKey::from_secret(secret.as_bytes())));
-        }
         Ok(Keys {
             is_open: config.open,
             streams_end: config.streams_end,
-            by_id,
+            configured: keys::configured(config)?,
         })
     }
 }
 
 fn anonymous(room: &Room) -> Access {
+    let room = RoomName {
+        tenant: Tenant::default_tenant(),
+        room: room.clone(),
+    };
     Access {
-        room: RoomName {
-            tenant: Tenant::default_tenant(),
-            room: room.clone(),
-        },
-        identity: String::new(),
+        can_publish_data: true,
         grants: Grants::All,
-        hidden: false,
-        expires: None,
+        ..Access::without_grants(room, String::new(), None)
     }
 }
 

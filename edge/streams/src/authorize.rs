@@ -1,21 +1,28 @@
-//! Decides whether a user may publish, watch or join: by token or stream key, then by the application's webhook.
+//! Decides whether a user may publish, watch or join: by token or stream key, by the room's control, then by the application's webhook.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use longspan_proto::{
     ids::{Room, Stream},
     stream_key::{Error as KeyError, StreamKey},
 };
 
+use tokio::time::{Instant, timeout};
+
 use crate::{
     auth::{Access, Denied, Verb},
-    clock::wall_seconds,
+    clock::{wall_micros, wall_seconds},
+    control::{self, Marks},
     permit::Permit,
     protocol::Protocol,
     stream_key,
     streams::Streams,
     webhook::AuthRequest,
 };
+
+/// How long a user waits for the room's control, or for the keys of an edge that has just started. A session that
+/// begins without the control is checked when that arrives, and gets nothing of the room before.
+const CONTROLLER_WAIT: Duration = Duration::from_secs(1);
 
 /// What a client presents, and how it is connected.
 #[derive(Clone, Copy)]
@@ -39,6 +46,8 @@ pub enum Action {
     List(Room),
     /// Join a room's messages.
     Join(Room),
+    /// Moderate a room.
+    Administer(Room),
 }
 
 impl Streams {
@@ -48,12 +57,14 @@ impl Streams {
         credential: Credential<'_>,
         action: Action,
     ) -> Result<Permit, Denied> {
+        let attends = !matches!(action, Action::List(_) | Action::Administer(_));
         let (verb, room, stream) = match action {
             Action::Publish(Some((room, stream))) => (Verb::Publish, Some(room), Some(stream)),
             Action::Publish(None) => (Verb::Publish, None, None),
             Action::Watch(room, stream) => (Verb::Watch, Some(room), Some(stream)),
             Action::List(room) => (Verb::Watch, Some(room), None),
             Action::Join(room) => (Verb::Join, Some(room), None),
+            Action::Administer(room) => (Verb::Administer, Some(room), None),
         };
         let key = parse_key(credential.secret.filter(|_| verb == Verb::Publish))?;
         let (access, stream) = match (&key, room) {
@@ -61,32 +72,101 @@ impl Streams {
                 let (access, stream) = self.check_key(key, room.zip(stream)).await?;
                 (access, Some(stream))
             }
-            (None, Some(room)) => (self.check_token(credential, &room, verb)?, stream),
+            (None, Some(room)) => (self.check_token(credential, &room, verb).await?, stream),
             (None, None) => return Err(Denied::KeyInvalid(KeyError::Prefix.to_string())),
         };
-        let protocol = credential.protocol;
-        let permit = Permit {
-            access,
-            protocol,
-            verb,
-            stream,
-            key,
-        };
+        let mut permit = Permit::new(access, credential.protocol, verb, stream);
+        permit.key = key;
+        // Beyond the limit on rooms the session itself is refused.
+        permit.room = self.rooms.get(&permit.access.room).ok();
+        if let Some(room) = permit.room.as_ref().filter(|_| self.node.has_controller()) {
+            room.known(CONTROLLER_WAIT).await;
+        }
+        self.check_control(&mut permit, false)?;
         self.webhook
             .check(|| auth_request(&permit, credential.address))
             .await?;
+        if attends {
+            self.check_control(&mut permit, true)?;
+        }
         Ok(permit)
     }
 
-    fn check_token(
+    /// Checks the room's control. With `attends` the user becomes a participant.
+    fn check_control(&self, permit: &mut Permit, attends: bool) -> Result<(), Denied> {
+        let state = permit
+            .room
+            .as_ref()
+            .and_then(|room| room.state().borrow().clone());
+        let (sent, none) = (
+            state.as_ref().and_then(|it| it.control.as_ref()),
+            Default::default(),
+        );
+        let (control, access) = (sent.unwrap_or(&none), &permit.access);
+        let published = permit.published().cloned();
+        control::check(control, access, published.as_ref(), wall_micros() / 1_000)?;
+        permit.marks = sent.map(|it| Marks::new(it, &access.identity, published.as_ref()));
+        if let Some(room) = permit.room.as_ref().filter(|_| attends) {
+            let session = (permit.protocol.name, published);
+            permit.attendance = self
+                .rooms
+                .attend(room, control, access, session)?
+                .map(Arc::new);
+        }
+        Ok(())
+    }
+
+    /// Takes the controllers' keys if they have changed.
+    fn update_keyring(&self) {
+        let mut sent = self.keyring.lock();
+        if sent.has_changed().unwrap_or(false)
+            && let Some(keyring) = &*sent.borrow_and_update()
+        {
+            self.auth.set_keyring(keyring);
+        }
+    }
+
+    /// Tries to get a key that this edge does not know yet.
+    async fn find_keys(&self) {
+        if self.auth.has_key_sets() {
+            let mut refreshed = self.keys_refreshed.lock().await;
+            // Anybody can send such a token. Those who waited here use the keys of the request before.
+            if refreshed.is_none_or(|at| at.elapsed() >= CONTROLLER_WAIT) {
+                // The controller also sends them over the session, in order with other changes.
+                let mut sent = self.node.keyring();
+                if let Ok(fresh) = self.node.refresh_keys().await {
+                    let has_arrived = sent.wait_for(|it| it.as_deref() == Some(&fresh));
+                    let _ = timeout(CONTROLLER_WAIT, has_arrived).await;
+                }
+                *refreshed = Some(Instant::now());
+            }
+        } else if self.node.has_controller() {
+            let _ = timeout(
+                CONTROLLER_WAIT,
+                self.node.keyring().wait_for(Option::is_some),
+            )
+            .await;
+        }
+    }
+
+    async fn check_token(
         &self,
         credential: Credential<'_>,
         room: &Room,
         verb: Verb,
     ) -> Result<Access, Denied> {
-        let mut access = self
-            .auth
-            .admit(credential.secret, room, verb, wall_seconds())?;
+        let admit = || {
+            self.update_keyring();
+            self.auth
+                .admit(credential.secret, room, verb, wall_seconds())
+        };
+        let mut access = match admit() {
+            Err(Denied::UnknownKey) => {
+                self.find_keys().await;
+                admit()?
+            }
+            result => result?,
+        };
         if verb != Verb::Join && !self.auth.streams_end() {
             access.expires = None;
         }
@@ -126,7 +206,7 @@ fn auth_request(permit: &Permit, address: IpAddr) -> AuthRequest {
         action: match (permit.verb, &permit.stream) {
             (Verb::Publish, _) => "publish",
             (Verb::Watch, Some(_)) => "play",
-            (Verb::Watch, None) | (Verb::Join, _) => "join",
+            (Verb::Watch, None) | (Verb::Join | Verb::Administer, _) => "join",
         },
         tenant: room.tenant.to_string(),
         room: room.room.to_string(),

@@ -60,8 +60,8 @@ struct Pattern {
 /// Why a message may not be published.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Forbidden {
-    /// The token allows no publishing at all.
-    #[error("the token does not allow publishing (video.canPublishData)")]
+    /// The user may not publish at all.
+    #[error("the token (video.canPublishData) or a moderator does not allow publishing")]
     Everything,
     /// Only edges write it.
     #[error("{what} {requested:?} is reserved for presence")]

@@ -5,7 +5,7 @@
 //!                                          └─► watch, feed ◄─ Feed ◄─ Reader ◄─ subscribe ◄═ backbone
 //! ```
 //!
-//! * [`Streams::authorize`] checks a token or a stream key, and calls the application's webhook.
+//! * [`Streams::authorize`] checks a token or a stream key and the room's control, and calls the application's webhook.
 //! * [`Streams::publish`] claims a stream. Its [`Publisher`](publish::Publisher) handles expiry, revocation, takeover
 //!   and lost claims, so a protocol only writes packets until it is told to stop.
 //! * [`Streams::subscribe`] receives a stream across generations and path changes.
@@ -17,6 +17,7 @@
 pub mod auth;
 mod authorize;
 pub mod clock;
+mod control;
 pub mod drain;
 pub mod grants;
 pub mod gzip;
@@ -25,6 +26,7 @@ mod key_frame;
 mod limits;
 pub mod metrics;
 pub mod muxed;
+pub mod participants;
 mod permit;
 mod protocol;
 pub mod publish;
@@ -37,8 +39,9 @@ mod watch;
 pub mod webhook;
 
 pub use authorize::{Action, Credential};
+pub use control::Rights;
 pub use limits::Limits;
-pub use permit::Permit;
+pub use permit::{Permit, RightsWatch};
 pub use protocol::Protocol;
 pub use streams::Streams;
 pub use watch::Seat;

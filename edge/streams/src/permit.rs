@@ -1,20 +1,23 @@
 //! The result of authorization, which publishing and watching require.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use longspan_proto::{
     ids::{RoomName, Stream},
     stream_key::StreamKey,
 };
+use longspan_relay::node::RoomView;
 use tokio::time::sleep;
 
 use crate::{
     auth::{Access, Denied, Verb},
     clock::wall_micros,
+    control::{self, Marks, Rights},
     protocol::Protocol,
+    rooms::{Attendance, Room},
 };
 
-/// Allows one user one action.
+/// Allows one user one action. The user is a participant while a clone of it exists.
 #[derive(Clone)]
 pub struct Permit {
     /// The user's identity, room and grants.
@@ -24,6 +27,36 @@ pub struct Permit {
     pub(crate) stream: Option<Stream>,
     /// The key that the user presented. It may be revoked later.
     pub(crate) key: Option<StreamKey>,
+    /// The room whose control applies.
+    pub(crate) room: Option<Arc<Room>>,
+    /// None: the room's control was not known yet.
+    pub(crate) marks: Option<Marks>,
+    pub(crate) attendance: Option<Arc<Attendance>>,
+}
+
+/// Follows what a user may publish.
+pub struct RightsWatch {
+    access: Access,
+    state: Option<RoomView>,
+    current: Rights,
+}
+
+impl RightsWatch {
+    /// The rights now. Cheap while the room has not changed.
+    pub fn get(&mut self) -> Rights {
+        if let Some(state) = self
+            .state
+            .as_mut()
+            .filter(|it| it.has_changed().unwrap_or(false))
+            && let Some(control) = state
+                .borrow_and_update()
+                .as_ref()
+                .and_then(|it| it.control.as_ref())
+        {
+            self.current = Rights::new(control, &self.access);
+        }
+        self.current
+    }
 }
 
 impl Permit {
@@ -35,13 +68,31 @@ impl Permit {
         stream: Stream,
         identity: &str,
     ) -> Permit {
+        let access = Access::without_grants(room, identity.to_owned(), None);
+        Permit::new(access, protocol, verb, Some(stream))
+    }
+
+    pub(crate) fn new(
+        access: Access,
+        protocol: Protocol,
+        verb: Verb,
+        stream: Option<Stream>,
+    ) -> Permit {
         Permit {
-            access: Access::without_grants(room, identity.to_owned(), None),
+            access,
             protocol,
             verb,
-            stream: Some(stream),
+            stream,
             key: None,
+            room: None,
+            marks: None,
+            attendance: None,
         }
+    }
+
+    /// The stream that it allows to publish.
+    pub(crate) fn published(&self) -> Option<&Stream> {
+        self.stream.as_ref().filter(|_| self.verb == Verb::Publish)
     }
 
     /// The stream to which it allows `verb`.
@@ -50,14 +101,51 @@ impl Permit {
         stream.ok_or_else(|| Denied::Forbidden("it was checked for another action".to_owned()))
     }
 
-    /// Completes when the session must end because its token has expired; never if it may continue.
-    pub fn expired(&self) -> impl Future<Output = ()> + Send + use<> {
+    /// What the user may publish, which a moderator can change at any time.
+    pub fn rights(&self) -> RightsWatch {
+        let mut state = self.room.as_ref().map(|room| room.state());
+        state.iter_mut().for_each(RoomView::mark_changed);
+        RightsWatch {
+            current: Rights::new(&Default::default(), &self.access),
+            access: self.access.clone(),
+            state,
+        }
+    }
+
+    /// Completes when the session must end: its token has expired, or the room's control ends it.
+    pub fn ended(&self) -> impl Future<Output = Denied> + Send + use<> {
         let left = self.access.time_left(Duration::from_micros(wall_micros()));
+        let expired = async move {
+            sleep(left?).await;
+            Some(Denied::Expired)
+        };
+        let permit = self.clone();
         async move {
-            match left {
-                Some(left) => sleep(left).await,
-                None => std::future::pending().await,
+            tokio::select! {
+                Some(denied) = expired => denied,
+                Some(denied) = permit.withdrawn() => denied,
+                else => std::future::pending().await,
             }
+        }
+    }
+
+    async fn withdrawn(&self) -> Option<Denied> {
+        let (mut state, mut began) = (self.room.as_ref()?.state(), self.marks);
+        loop {
+            let current = state.borrow_and_update().clone();
+            if let Some(control) = current.as_ref().and_then(|it| it.control.as_ref()) {
+                let marks = Marks::new(control, &self.access.identity, self.published());
+                let checked = control::check(
+                    control,
+                    &self.access,
+                    self.published(),
+                    wall_micros() / 1_000,
+                );
+                if let Err(denied) = checked.and(began.get_or_insert(marks).check(marks)) {
+                    return Some(denied);
+                }
+            }
+            state.changed().await.ok()?;
         }
     }
 }

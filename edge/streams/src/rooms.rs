@@ -1,11 +1,13 @@
 //! The rooms in use at this edge: their state as the controllers report it, and their viewers and
 //! members here.
 
+mod attendance;
+
 use std::{
     cmp::Reverse,
     collections::HashMap,
     sync::{
-        Arc, Weak,
+        Arc, OnceLock, Weak,
         atomic::{AtomicU32, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -20,6 +22,10 @@ use longspan_relay::node::{Handle, RoomWatch};
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::watch;
+
+pub(crate) use self::attendance::Attendance;
+pub use self::attendance::Observer;
+use crate::participants::{Elsewhere, Participants};
 
 /// A stream that the controllers omit stays available while its frames arrive, with pauses up to this long. Video that
 /// stands still is repeated more often.
@@ -39,12 +45,17 @@ pub struct Rooms {
     limit: usize,
     linger: Duration,
     open: Mutex<HashMap<RoomName, Entry>>,
+    /// By tenant. Locked before anything else.
+    tenants_elsewhere: Mutex<HashMap<String, Elsewhere>>,
+    observer: OnceLock<Observer>,
 }
 
 struct Entry {
     room: Arc<Room>,
     /// Since when the room is unused.
     idle: Option<Instant>,
+    /// Its bytes at the last sweep.
+    swept: (Instant, u64),
 }
 
 /// One room, while it is in use and a little longer.
@@ -57,6 +68,9 @@ pub struct Room {
     pub(crate) sent: AtomicU64,
     /// Bytes from its users.
     pub(crate) received: AtomicU64,
+    /// Both in bit/s, between the last two sweeps.
+    bps: AtomicU64,
+    participants: Mutex<Participants>,
     /// Counts changes of the paths on which its streams arrive.
     changes: watch::Sender<u64>,
     /// One for each reader of its streams.
@@ -111,6 +125,8 @@ impl Rooms {
             limit,
             linger,
             open: Mutex::default(),
+            tenants_elsewhere: Mutex::default(),
+            observer: OnceLock::new(),
         }
     }
 
@@ -131,12 +147,15 @@ impl Rooms {
             members: AtomicU32::new(0),
             sent: AtomicU64::new(0),
             received: AtomicU64::new(0),
+            bps: AtomicU64::new(0),
+            participants: Mutex::default(),
             changes: watch::Sender::new(0),
             arrivals: Mutex::default(),
         });
         let entry = Entry {
             room: room.clone(),
             idle: None,
+            swept: (now(), 0),
         };
         open.insert(name.clone(), entry);
         Ok(room)
@@ -144,9 +163,18 @@ impl Rooms {
 
     /// Removes rooms that have been unused for long enough. Called every second.
     pub(crate) fn sweep(&self, now: Instant) {
+        self.sweep_participants();
         let mut open = self.open.lock();
         open.retain(|_, entry| {
-            if Arc::strong_count(&entry.room) > 1 {
+            let room = &entry.room;
+            let bytes = room.sent.load(Ordering::Relaxed) + room.received.load(Ordering::Relaxed);
+            let (since, before) = std::mem::replace(&mut entry.swept, (now, bytes));
+            let seconds = now.duration_since(since).as_secs_f64().max(1.0);
+            room.bps.store(
+                ((bytes - before) as f64 * 8.0 / seconds) as u64,
+                Ordering::Relaxed,
+            );
+            if Arc::strong_count(room) > 1 || room.participants.lock().count() > 0 {
                 entry.idle = None;
                 return true;
             }
@@ -275,6 +303,11 @@ impl Room {
                 "room is no longer in use at this edge"
             );
         }
+    }
+
+    /// The application's metadata; may be empty.
+    pub fn metadata(&self) -> String {
+        self.with_control(|control| control.metadata.clone())
     }
 
     /// Viewers at this edge.

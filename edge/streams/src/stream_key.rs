@@ -27,7 +27,10 @@ fn parse(reply: StreamKeyReply) -> Result<(Access, Stream), NameError> {
         room: Room::new(&reply.room)?,
     };
     let expires = (reply.ends_ms > 0).then(|| reply.ends_ms.div_ceil(1_000));
-    let access = Access::without_grants(room, reply.identity, expires);
+    let access = Access {
+        issued_ms: reply.made_ms,
+        ..Access::without_grants(room, reply.identity, expires)
+    };
     Ok((access, Stream::new(&reply.stream)?))
 }
 

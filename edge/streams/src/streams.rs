@@ -2,9 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
+use longspan_proto::control::Keyring;
 use longspan_relay::node::{Handle, Verb};
 use tokio::{
-    sync::Semaphore,
+    sync::{Mutex, Semaphore, watch},
     time::{Instant, sleep, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -44,6 +45,10 @@ pub struct Streams {
     /// Cancelled when the edge stops.
     pub stop: CancellationToken,
     pub(crate) clock: Clock,
+    /// The controllers' keys, which [`Streams::auth`] takes before it checks a token.
+    pub(crate) keyring: parking_lot::Mutex<watch::Receiver<Option<Arc<Keyring>>>>,
+    /// When the controller last fetched the key sets for this edge.
+    pub(crate) keys_refreshed: Mutex<Option<Instant>>,
     pub(crate) publications: Arc<Publications>,
     pub(crate) registry: Registry,
     pub(crate) catalogs: CatalogCache,
@@ -55,7 +60,11 @@ impl Streams {
     /// Nothing happens in the background until [`run`](Streams::run).
     pub fn new(node: Handle, auth: Auth, webhook: Webhook, limits: Limits) -> Streams {
         crate::metrics::describe();
+        let mut keyring = node.keyring();
+        keyring.mark_changed();
         Streams {
+            keyring: keyring.into(),
+            keys_refreshed: Mutex::default(),
             auth,
             webhook,
             limits,
@@ -73,7 +82,7 @@ impl Streams {
         }
     }
 
-    /// Follows drains, removes unused rooms and forwards key frame requests to publishers, until the edge stops.
+    /// Follows drains, removes unused rooms, answers the controller and forwards key frame requests to publishers, until the edge stops.
     pub async fn run(self: Arc<Self>) {
         let sweep = async {
             loop {
@@ -89,7 +98,20 @@ impl Streams {
                 }
             }
         };
-        let all = async { tokio::join!(self.admission.follow_directory(), sweep, key_frames) };
+        let queries = async {
+            let mut queries = self.node.queries();
+            while let Some(query) = queries.recv().await {
+                query.responder.reply(self.rooms.answer(query.request));
+            }
+        };
+        let all = async {
+            tokio::join!(
+                self.admission.follow_directory(),
+                sweep,
+                key_frames,
+                queries
+            )
+        };
         self.stop.run_until_cancelled(all).await;
     }
 

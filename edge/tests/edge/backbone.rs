@@ -11,9 +11,10 @@ use futures_util::Stream;
 use longspan_edge::{Addresses, Config, Edge, Handle, Limits, Tls, WebRtc, auth, webhook};
 use longspan_proto::{
     control::{
-        self, ClaimReply, ClaimRequest, Directory, FromNode, Node, PingReply, PingRequest,
-        ReleaseReply, ReleaseRequest, RoomState, StreamKeyReply, StreamKeyRequest, StreamState,
-        ToNode, Welcome, from_node,
+        self, ClaimReply, ClaimRequest, ControlRequest, Directory, FromNode, HttpReply,
+        HttpRequest, Keyring, Node, PingReply, PingRequest, RefreshKeysRequest, ReleaseReply,
+        ReleaseRequest, RoomState, StreamKeyReply, StreamKeyRequest, StreamState, ToNode, Welcome,
+        from_node,
         nodes_server::{Nodes, NodesServer},
         to_node,
     },
@@ -114,6 +115,7 @@ impl Controller {
             stream: "teacher".to_owned(),
             identity: "ms-li".to_owned(),
             ends_ms: 0,
+            made_ms: 0,
         };
         let mut state = self.0.lock().unwrap();
         state.stream_keys.insert(key.to_owned(), opens);
@@ -248,6 +250,29 @@ impl Nodes for Controller {
         known
             .map(Response::new)
             .ok_or_else(|| Status::permission_denied("this stream key is not known"))
+    }
+
+    type ForwardStream = tokio_stream::Empty<Result<HttpReply, Status>>;
+
+    async fn forward(
+        &self,
+        _: Request<HttpRequest>,
+    ) -> Result<Response<Self::ForwardStream>, Status> {
+        Err(Status::unimplemented("forward"))
+    }
+
+    async fn control_room(
+        &self,
+        _: Request<ControlRequest>,
+    ) -> Result<Response<HttpReply>, Status> {
+        Err(Status::unimplemented("control_room"))
+    }
+
+    async fn refresh_keys(
+        &self,
+        _: Request<RefreshKeysRequest>,
+    ) -> Result<Response<Keyring>, Status> {
+        Err(Status::unimplemented("refresh_keys"))
     }
 
     async fn ping(&self, _: Request<PingRequest>) -> Result<Response<PingReply>, Status> {

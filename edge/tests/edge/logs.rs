@@ -626,6 +626,7 @@ fn info(id: &NodeId, role: Role, address: SocketAddr) -> NodeInfo {
         rtmp_url: String::new(),
         admin_url: String::new(),
         version: String::new(),
+        features: 0,
         attached: Vec::new(),
         draining: false,
         cordoned: false,

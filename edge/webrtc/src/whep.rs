@@ -47,7 +47,7 @@ impl Server {
         let (opened, session) = self.open(&permit, offer, Direction::Out, side).await?;
         streams.tasks.spawn(async move {
             tokio::select! {
-                () = permit.expired() => rejected("token_expired"),
+                denied = permit.ended() => rejected(denied.slug()),
                 () = feed_closed => {}
                 () = session.ended() => return,
             }

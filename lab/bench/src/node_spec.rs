@@ -169,6 +169,7 @@ impl KnownNode {
             rtmp_url: String::new(),
             admin_url: String::new(),
             version: String::new(),
+            features: 0,
             attached: self.attached.clone(),
             draining: false,
             cordoned: false,

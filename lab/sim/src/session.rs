@@ -105,6 +105,7 @@ impl World {
             rtmp: String::new(),
             admin: String::new(),
             version: String::new(),
+            features: 0,
             attached: match placed.role {
                 Role::Edge => self.attached(node),
                 _ => Vec::new(),
@@ -296,6 +297,8 @@ impl World {
             | to_node::Message::Moves(_)
             | to_node::Message::Policies(_)
             | to_node::Message::Ticket(_)
+            | to_node::Message::Keyring(_)
+            | to_node::Message::Query(_)
             | to_node::Message::UserKeys(_) => {}
         }
     }

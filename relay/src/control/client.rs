@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use longspan_proto::{
     control::{
-        ClaimRequest, HeldStream, ReleaseRequest, StreamKeyReply, StreamKeyRequest,
+        ClaimRequest, ControlRequest, HeldStream, HttpReply, HttpRequest, Keyring,
+        RefreshKeysRequest, ReleaseRequest, StreamKeyReply, StreamKeyRequest,
         nodes_client::NodesClient,
     },
     ids::{Generation, NodeId, RoomName, Stream},
@@ -219,6 +220,40 @@ impl Client {
             async move { session.client.check_stream_key(request).await }
         };
         self.request(check).await
+    }
+
+    /// Sends a request of a room's administrator to the operator API.
+    pub async fn control_room(
+        &self,
+        edge: &str,
+        room: &RoomName,
+        actor: &str,
+        http: &HttpRequest,
+    ) -> Result<HttpReply, ClaimError> {
+        let control = |mut session: Session| {
+            let request = ControlRequest {
+                session: session.id,
+                edge: edge.into(),
+                tenant: room.tenant.to_string(),
+                room: room.room.to_string(),
+                actor: actor.into(),
+                request: Some(http.clone()),
+            };
+            async move { session.client.control_room(request).await }
+        };
+        self.request(control).await
+    }
+
+    /// The keys after the controller has fetched the key sets again.
+    pub async fn refresh_keys(&self, edge: &str) -> Result<Keyring, ClaimError> {
+        let refresh = |mut session: Session| {
+            let request = RefreshKeysRequest {
+                session: session.id,
+                edge: edge.into(),
+            };
+            async move { session.client.refresh_keys(request).await }
+        };
+        self.request(refresh).await
     }
 
     /// Removes a claim of this generation or an older one.

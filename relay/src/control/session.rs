@@ -26,7 +26,7 @@ use tonic::{Code, transport::Channel};
 
 use super::{
     advertise::Advertised,
-    client,
+    client, queries,
     rotation::{WELCOME_TIMEOUT, heartbeat_interval},
     status,
 };
@@ -296,6 +296,12 @@ impl Session<'_> {
             }
             Some(to_node::Message::UserKeys(keys)) => {
                 drop(self.shared.user_keys.send_replace(Some(keys)));
+            }
+            Some(to_node::Message::Keyring(keyring)) => {
+                drop(self.shared.keyring.send_replace(Some(Arc::new(keyring))));
+            }
+            Some(to_node::Message::Query(query)) => {
+                queries::receive(self.shared, query, &self.sender);
             }
             Some(to_node::Message::Trace(asked)) => {
                 let traced = Traced {

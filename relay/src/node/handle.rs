@@ -8,7 +8,10 @@ use std::{
 
 use bytes::Bytes;
 use longspan_proto::{
-    control::{GroupStatus, Groups, MoveStatus, Moves, RoomState, StreamKeyReply, UserKeys},
+    control::{
+        GroupStatus, Groups, HttpReply, HttpRequest, Keyring, MoveStatus, Moves, RoomState,
+        StreamKeyReply, UserKeys,
+    },
     ids::{Generation, Net, NodeId, RoomName, Stream, TrackId},
     wire::{Role, Start, call::Open, call::Verb, transfer::TransferTarget},
 };
@@ -17,8 +20,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
 use super::{
-    Call, CallError, Claim, ClaimError, Clock, Directory, Fixed, IncomingCall, Publisher,
-    RoomWatch, Subscription, count_lost_packet, media::Subscribe,
+    Call, CallError, Claim, ClaimError, Clock, Directory, Fixed, IncomingCall, IncomingQuery,
+    Publisher, RoomWatch, Subscription, count_lost_packet, media::Subscribe,
 };
 use crate::{calls, control, shared::Shared, tls};
 
@@ -195,6 +198,39 @@ impl Handle {
     /// The keys of users' tokens, whenever a controller sends them; for an edge.
     pub fn user_keys(&self) -> watch::Receiver<Option<UserKeys>> {
         self.shared.user_keys.subscribe()
+    }
+
+    /// The keys in the store, whenever a controller sends them; for an edge.
+    pub fn keyring(&self) -> watch::Receiver<Option<Arc<Keyring>>> {
+        self.shared.keyring.subscribe()
+    }
+
+    /// Has the controller fetch the key sets again, and returns the keys.
+    pub async fn refresh_keys(&self) -> Result<Keyring, ClaimError> {
+        self.shared.control.refresh_keys(self.id()).await
+    }
+
+    /// Sends a request of the room's administrator `actor` to the operator API.
+    pub async fn control_room(
+        &self,
+        room: &RoomName,
+        actor: &str,
+        request: &HttpRequest,
+    ) -> Result<HttpReply, ClaimError> {
+        let control = &self.shared.control;
+        control.control_room(self.id(), room, actor, request).await
+    }
+
+    /// Whether the node has a session with a controller.
+    pub fn has_controller(&self) -> bool {
+        self.shared.control.state().is_ok()
+    }
+
+    /// The controller's queries. Only the first caller receives any.
+    pub fn queries(&self) -> mpsc::Receiver<IncomingQuery> {
+        let (sender, receiver) = mpsc::channel(control::queries::QUEUE);
+        let _ = self.shared.queries.set(sender);
+        receiver
     }
 
     /// The paths to a node, best first. Each has the nodes after this one.

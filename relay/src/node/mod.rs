@@ -39,6 +39,7 @@ use tokio_util::{
 pub use crate::{
     calls::call::{Call, CallError, CallReceiver, CallSender, IncomingCall},
     config::{BindError, Config, Fixed, Hooks, Io, Limits, NetConfig, WrapSocket, WrapStream},
+    control::queries::{IncomingQuery, Responder},
     directory::{Directory, NetInfo, NodeInfo, Nodes},
     engine::Clock,
     room_log::{MAX_PACKET, RoomLog, RoomLogStatus, SMALL_PACKET, count_lost_packet},
@@ -114,6 +115,8 @@ impl Node {
             reports: watch::Sender::default(),
             unreachable: watch::Sender::new(BTreeSet::new()),
             user_keys: watch::Sender::default(),
+            keyring: watch::Sender::default(),
+            queries: OnceLock::new(),
             name_in_use: watch::Sender::new(false),
             room_log: OnceLock::new(),
             stop: CancellationToken::new(),

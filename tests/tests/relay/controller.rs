@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use longspan_proto::{
     LEADER_METADATA,
     control::{
-        self, ClaimReply, ClaimRequest, FromNode, PingReply, PingRequest, ReleaseReply,
-        ReleaseRequest, StreamKeyReply, StreamKeyRequest, ToNode, Welcome, from_node, nodes_server,
-        to_node,
+        self, ClaimReply, ClaimRequest, ControlRequest, FromNode, HttpReply, HttpRequest, Keyring,
+        PingReply, PingRequest, RefreshKeysRequest, ReleaseReply, ReleaseRequest, StreamKeyReply,
+        StreamKeyRequest, ToNode, Welcome, from_node, nodes_server, to_node,
     },
 };
 use tokio::{net::TcpListener, sync::mpsc};
@@ -110,6 +110,29 @@ impl nodes_server::Nodes for Service {
         Err(Status::permission_denied("there are no stream keys"))
     }
 
+    type ForwardStream = tokio_stream::Empty<Result<HttpReply, Status>>;
+
+    async fn forward(
+        &self,
+        _: Request<HttpRequest>,
+    ) -> Result<Response<Self::ForwardStream>, Status> {
+        Err(Status::unimplemented("forward"))
+    }
+
+    async fn control_room(
+        &self,
+        _: Request<ControlRequest>,
+    ) -> Result<Response<HttpReply>, Status> {
+        Err(Status::unimplemented("control_room"))
+    }
+
+    async fn refresh_keys(
+        &self,
+        _: Request<RefreshKeysRequest>,
+    ) -> Result<Response<Keyring>, Status> {
+        Err(Status::unimplemented("refresh_keys"))
+    }
+
     async fn ping(&self, _: Request<PingRequest>) -> Result<Response<PingReply>, Status> {
         Ok(Response::new(PingReply::default()))
     }
@@ -145,6 +168,29 @@ impl nodes_server::Nodes for Follower {
         _: Request<StreamKeyRequest>,
     ) -> Result<Response<StreamKeyReply>, Status> {
         Err(Status::unavailable("another leads"))
+    }
+
+    type ForwardStream = tokio_stream::Empty<Result<HttpReply, Status>>;
+
+    async fn forward(
+        &self,
+        _: Request<HttpRequest>,
+    ) -> Result<Response<Self::ForwardStream>, Status> {
+        Err(Status::unimplemented("forward"))
+    }
+
+    async fn control_room(
+        &self,
+        _: Request<ControlRequest>,
+    ) -> Result<Response<HttpReply>, Status> {
+        Err(Status::unimplemented("control_room"))
+    }
+
+    async fn refresh_keys(
+        &self,
+        _: Request<RefreshKeysRequest>,
+    ) -> Result<Response<Keyring>, Status> {
+        Err(Status::unimplemented("refresh_keys"))
     }
 
     async fn ping(&self, _: Request<PingRequest>) -> Result<Response<PingReply>, Status> {

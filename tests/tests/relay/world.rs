@@ -254,6 +254,7 @@ pub fn info(name: &str, address: SocketAddr) -> NodeInfo {
         rtmp_url: String::new(),
         admin_url: String::new(),
         version: String::new(),
+        features: 0,
         attached: Vec::new(),
         draining: false,
         cordoned: false,

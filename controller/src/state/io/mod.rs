@@ -13,7 +13,7 @@ pub use longspan_api::{
     RoomPolicy, RoomTrace,
 };
 use longspan_proto::{
-    control::{Directory, ToNode, UserKeys},
+    control::{Directory, ToNode},
     ids::{Generation, NodeId, RoomName, Stream},
     time::Time,
 };
@@ -43,6 +43,8 @@ pub enum Input {
     },
     /// The election's lease was renewed at this time and lasts its TTL from then on.
     ElectionRenewed(Time),
+    /// Only the time has advanced. Views depend on it.
+    Time,
     /// The store accepts no writes; the reason.
     StoreLost(Arc<str>),
     /// The store's era was raised.
@@ -51,8 +53,8 @@ pub enum Input {
     StoreChanged(Batch),
     /// The store answered a call.
     StoreReplied(CallId, Result<StoreReply, store::Error>),
-    /// The keys of users' tokens, which edges that joined by a token are sent.
-    UserKeys(UserKeys),
+    /// The keys of users' tokens.
+    UserKeys(super::Keys),
     /// A node opened its session.
     Joined {
         /// The session's connection.

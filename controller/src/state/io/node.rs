@@ -120,6 +120,8 @@ pub enum NodeMessage {
     ),
     /// The answer to a [`Trace`](longspan_proto::control::Trace).
     Traced(u64, Vec<TracedTrack>),
+    /// The answer to a [`Query`](longspan_proto::control::Query), which the driver has sent.
+    Answer(longspan_proto::control::Answer),
 }
 
 /// A placement group as one of its members sees it.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use longspan_proto::ids::{NodeId, Region, RoomName};
+use longspan_proto::ids::{NodeId, Region, RoomName, Tenant};
 use longspan_topology::{graph::Country, policy::Mode};
 
 use super::super::{
@@ -128,6 +128,25 @@ pub struct PolicyRequest {
     /// A limit that is not named stays as it was requested before. None: reset the whole policy.
     pub retention: Option<Retention>,
     /// Which paths its tracks may take, for streams claimed from then on.
+    pub paths: PathPolicyChange,
+    /// Also a residency that no relay satisfies now.
+    pub force: bool,
+    /// The operator's reason.
+    pub reason: String,
+    /// Who requests it.
+    pub owner: String,
+}
+
+/// A request to change the default policy of a tenant's rooms.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DefaultPolicyRequest {
+    /// The tenant.
+    pub tenant: Tenant,
+    /// Start from an empty policy.
+    pub reset: bool,
+    /// A limit that is not named stays as it was.
+    pub retention: Retention,
+    /// Which paths tracks may take, for streams claimed from then on.
     pub paths: PathPolicyChange,
     /// Also a residency that no relay satisfies now.
     pub force: bool,

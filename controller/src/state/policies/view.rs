@@ -34,9 +34,13 @@ impl State {
 
     /// A room's policy, and what is in effect.
     pub fn view_policy(&self, name: &RoomName) -> Result<RoomPolicy, RequestError> {
-        let policy = self.policies.by_room.get(name);
+        let policy = self.policy_of(name);
+        let policy = policy.as_ref();
         let room = self.rooms.get(name);
-        if room.is_none() && policy.is_none() {
+        if room.is_none()
+            && !self.policies.by_room.contains_key(name)
+            && self.room_record(name).is_none()
+        {
             return Err(self.no_room(name));
         }
         let group = room.and_then(|room| room.group);

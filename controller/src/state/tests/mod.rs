@@ -80,6 +80,7 @@ pub fn info(id: &str, boot: u64) -> record::Node {
         rtmp: String::new(),
         admin: String::new(),
         version: String::new(),
+        features: 0,
         attached: Vec::new(),
     }
 }

@@ -98,7 +98,9 @@ impl Ingest {
 
     /// Decides what replaces the video when it stops.
     pub fn set_video_source(&mut self, source: VideoSource) {
+        let was_black = self.repeater.is_black();
         self.repeater.source = source;
+        self.changed |= self.repeater.is_black() != was_black;
     }
 
     /// Takes the publisher's `onMetaData`. The next sample comes with a catalog if it has changed.

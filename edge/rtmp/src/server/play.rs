@@ -7,7 +7,6 @@ use longspan_media::{VideoCodec, flv};
 use longspan_streams::{
     Action,
     muxed::{Format, Frame, Header, Viewer},
-    publish::End,
     subscribe::WatchError,
 };
 
@@ -47,7 +46,7 @@ impl Connection {
         let _ = self.session.handle(Input::Accept);
         let stop = self.streams.stop.clone();
         let mut sent = Sent::default();
-        let mut expired = pin!(permit.expired());
+        let mut ended = pin!(permit.ended());
         let mut elsewhere = pin!(self.elsewhere().fuse());
         loop {
             while let Some(event) = self.next_event() {
@@ -68,7 +67,7 @@ impl Connection {
                     }
                 },
                 server = &mut elsewhere => self.redirect(server),
-                () = &mut expired => return Err(self.reject(PLAY_FAILED, End::Expired.slug(), End::Expired)),
+                denied = &mut ended => return Err(self.reject(PLAY_FAILED, denied.slug(), denied)),
                 () = stop.cancelled() => {
                     let _ = self.session.handle(Input::End);
                 }

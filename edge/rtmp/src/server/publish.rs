@@ -109,7 +109,7 @@ impl Connection {
             End::Superseded { .. } | End::Refused(Refused::Held(_) | Refused::Reserved(_)) => {
                 BAD_NAME
             }
-            End::Expired | End::Revoked(_) => DENIED,
+            End::Denied(_) | End::Revoked(_) => DENIED,
             End::Refused(_) | End::Idle(_) | End::Media(_) | End::Stopping => REJECTED,
         };
         self.reject(code, end.slug(), end)

@@ -61,16 +61,20 @@ fn a_livekit_token_gives_access_to_its_room() {
 #[test]
 fn video_grants_are_applied() {
     for (path, verb) in [
-        ("video.canPublish", Verb::Publish),
+        ("video.roomAdmin", Verb::Administer),
         ("video.canSubscribe", Verb::Watch),
         ("video.roomJoin", Verb::Join),
     ] {
         let denied = admit(with(path, json!(false)), verb).unwrap_err();
         assert_eq!(denied.slug(), "forbidden", "{path}");
     }
-    assert!(admit(with("video.canPublish", json!(false)), Verb::Watch).is_ok());
+    assert!(
+        !admit(with("video.canPublish", json!(false)), Verb::Watch)
+            .unwrap()
+            .can_publish
+    );
     let without_data = admit(with("video.canPublishData", json!(false)), Verb::Join).unwrap();
-    assert_eq!(without_data.grants, Grants::Nothing);
+    assert!(!without_data.can_publish_data);
     let other = admit(with("video.room", json!("physics")), Verb::Watch).unwrap_err();
     assert_eq!(
         other.to_string(),
@@ -179,7 +183,7 @@ fn the_claim_messages_narrows_what_may_be_published() {
     let mut without_data = with("messages", claim);
     without_data["video"]["canPublishData"] = json!(false);
     let without_data = admit(without_data, Verb::Join).unwrap();
-    assert_eq!(without_data.grants, Grants::Nothing);
+    assert!(!without_data.can_publish_data);
     let misspelt = json!({"publish": [{"topic": "hand", "key": ["hand/$member"]}]});
     let denied = admit(with("messages", misspelt), Verb::Watch).unwrap_err();
     assert_eq!(

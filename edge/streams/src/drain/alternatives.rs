@@ -67,6 +67,7 @@ mod tests {
             rtmp_url: String::new(),
             admin_url: String::new(),
             version: String::new(),
+            features: 0,
             attached: Vec::new(),
             draining: false,
             cordoned: false,

@@ -177,8 +177,8 @@ impl Muxing {
             if self.last_group {
                 return self.close();
             }
-            self.started = true;
             self.update_viewed(&sample);
+            self.started = true;
         }
         let Some(catalog) = self.viewed.as_ref().filter(|_| self.started) else {
             return;
@@ -195,14 +195,16 @@ impl Muxing {
         self.gop.push(sample, self.limits.max_bytes);
     }
 
-    /// Sets the viewers' catalog from this video key frame on. A decoder config that comes with the media
-    /// is newer than the publisher's catalog, which comes on another track.
+    /// Sets the viewers' catalog from this video key frame on. The video's decoder config changes only with a frame
+    /// that brings one: the publisher's catalog comes on another track, and may be ahead of the video or behind it.
     fn update_viewed(&mut self, key_frame: &Sample) {
         let Some(published) = &self.published else {
             return;
         };
         let mut next = self.gap_filler.viewer_catalog(published);
-        if let Some(config) = &key_frame.config {
+        let current = self.viewed.as_ref().filter(|_| self.started);
+        let current = current.and_then(|it| it.video()).map(|it| &it.config);
+        if let Some(config) = key_frame.config.as_ref().or(current) {
             next.set_config(Kind::Video, config);
         }
         if let Some(viewed) = &self.viewed {

@@ -88,9 +88,9 @@ pub enum End {
     /// The controllers lost the claim, and rejected a new one.
     #[error(transparent)]
     Refused(Refused),
-    /// Its token or stream key has expired.
-    #[error("the token has expired; reconnect with a new one")]
-    Expired,
+    /// Its token or stream key has expired, or the room's control ends it.
+    #[error(transparent)]
+    Denied(Denied),
     /// Its stream key was revoked.
     #[error("{0}")]
     Revoked(String),
@@ -111,7 +111,7 @@ impl End {
         match self {
             End::Superseded { .. } => "superseded",
             End::Refused(refused) => refused.slug(),
-            End::Expired => "token_expired",
+            End::Denied(denied) => denied.slug(),
             End::Revoked(_) => "stream_key_revoked",
             End::Idle(_) => "publisher_idle",
             End::Media(_) => "media",

@@ -1,9 +1,9 @@
 //! The lifecycle of a publisher, for all protocols.
 
-use std::{pin::Pin, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
-use longspan_media::{Ingest, Ingested, Packet, VideoSource};
+use longspan_media::{Content, Ingest, Ingested, Kind, Packet, VideoSource};
 use longspan_proto::ids::Generation;
 use tokio::{
     sync::Notify,
@@ -17,8 +17,8 @@ use super::{
 use crate::{
     auth::Verb,
     clock::{sleep_until_some, wall_micros},
-    metrics::Session,
-    permit::Permit,
+    metrics::{Session, dropped},
+    permit::{Permit, RightsWatch},
     stream_key,
     streams::Streams,
 };
@@ -42,6 +42,10 @@ pub struct Options {
 pub struct Publisher {
     claim: Claim,
     ingest: Ingest,
+    rights: RightsWatch,
+    source: VideoSource,
+    /// Video tracks that were forbidden and have had no key frame since.
+    blanked: BTreeSet<u8>,
     overlap: Duration,
     /// Once it is superseded: when it ends, and why.
     leaving: Option<(Instant, Generation)>,
@@ -79,6 +83,9 @@ impl Streams {
         Ok(Publisher {
             claim,
             ingest,
+            rights: permit.rights(),
+            source: options.source,
+            blanked: BTreeSet::new(),
             overlap: options.overlap,
             leaving: None,
             withdrawn: withdrawn(self.clone(), permit).boxed(),
@@ -96,7 +103,7 @@ async fn withdrawn(streams: Arc<Streams>, permit: Permit) -> End {
         Some(stream_key::revoked(&streams.node, key, streams.limits.stream_key_check).await)
     };
     tokio::select! {
-        () = permit.expired() => End::Expired,
+        denied = permit.ended() => End::Denied(denied),
         Some(why) = revoked => End::Revoked(why),
         () = streams.stop.cancelled() => End::Stopping,
     }
@@ -126,9 +133,37 @@ impl Publisher {
 
     /// Publishes a packet. After an error the client must be disconnected.
     pub fn write(&mut self, packet: Packet) -> Result<(), MediaError> {
+        if !self.is_allowed(&packet) {
+            dropped("muted", 1);
+            return Ok(());
+        }
         let wall = wall_micros();
         let ingested = self.ingest.push(packet, wall)?;
         self.publish(ingested, wall)
+    }
+
+    /// Whether a moderator allows this packet. Viewers get silence and black in place of others.
+    fn is_allowed(&mut self, packet: &Packet) -> bool {
+        let Content::Media { key, .. } = packet.content else {
+            return true;
+        };
+        let rights = self.rights.get();
+        if packet.codec.kind() == Kind::Audio {
+            return rights.audio;
+        }
+        if !rights.video {
+            self.blanked.insert(packet.track);
+            // A screen's last image would be repeated.
+            self.ingest.set_video_source(VideoSource::Camera);
+        } else if self.blanked.contains(&packet.track) {
+            if key {
+                self.blanked.remove(&packet.track);
+                self.ingest.set_video_source(self.source);
+            } else {
+                self.key_frame_requests().notify_one();
+            }
+        }
+        !self.blanked.contains(&packet.track)
     }
 
     fn publish(&mut self, ingested: Vec<Ingested>, wall: u64) -> Result<(), MediaError> {

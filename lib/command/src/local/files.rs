@@ -79,6 +79,11 @@ pub fn write(dir: &DataDir, options: &BackboneOptions<'_>) -> Outcome<Credential
     let token = jwt_keys::secret()?;
     write_private(&dir.file("admin-token"), token.as_bytes())?;
     write_private(&dir.file("ticket-secret"), jwt_keys::secret()?.as_bytes())?;
+    // The store outlives all other secrets of a run.
+    let encryption_key = dir.file("encryption-key");
+    if !encryption_key.exists() {
+        write_private(&encryption_key, jwt_keys::secret()?.as_bytes())?;
+    }
     let keys = dir.file("jwt-keys.toml");
     if jwt_keys::read(&keys)?.is_empty() {
         jwt_keys::create(&keys, KEY_ID)?;
@@ -181,6 +186,12 @@ fn controller(dir: &DataDir, options: &BackboneOptions<'_>) -> Table {
                 ("grpc_listen", controller.grpc.to_string().into()),
                 ("http_listen", controller.http.to_string().into()),
                 ("ticket_secret", text(dir.file("ticket-secret"))),
+                ("encryption_key", text(dir.file("encryption-key"))),
+                // A developer's backend runs on the same machine.
+                (
+                    "outbound_allow",
+                    vec!["public", "127.0.0.0/8", "::1"].into(),
+                ),
             ]),
         ),
         ("store", store),

@@ -1,0 +1,190 @@
+//! Creating and ending rooms, and moderating their participants.
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::{PolicySettings, UnreachedEdge};
+
+/// Creates a room, reopens an ended one, or replaces the settings of an open one.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CreateRoomRequest {
+    /// Its name.
+    pub room: String,
+    /// Its tenant. Default: that of the `app` token, or `default`.
+    pub tenant: Option<String>,
+    /// Any text that participants may read. At most 4096 bytes.
+    pub metadata: Option<String>,
+    /// Refuse further participants beyond this number, except room administrators.
+    pub max_participants: Option<u32>,
+    /// End it when it has been empty for this many seconds after somebody was in it.
+    pub end_when_empty_s: Option<f64>,
+    /// Its message retention and routing. Default: the tenant's.
+    pub policy: Option<PolicySettings>,
+    /// The reason, for the audit log. At most 512 bytes.
+    pub reason: Option<String>,
+    /// The operator, for the audit log.
+    pub owner: Option<String>,
+}
+
+/// How a room was created or ended.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct RoomSettings {
+    /// Whether it has ended and refuses participants.
+    #[serde(default)]
+    pub closed: bool,
+    /// When it was ended last, Unix ms.
+    pub ended_ms: Option<u64>,
+    /// When an ended room opens again by itself, Unix ms.
+    pub closed_until_ms: Option<u64>,
+    /// Its metadata.
+    pub metadata: Option<String>,
+    /// Its participant limit.
+    pub max_participants: Option<u32>,
+    /// It ends when it has been empty for this many seconds.
+    pub end_when_empty_s: Option<f64>,
+}
+
+/// Ends a room, or stops a stream.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct EndRequest {
+    /// Refuse reconnecting clients for this many seconds. Default: 3600 for a room, 60 for a stream.
+    pub closed_for_s: Option<f64>,
+    /// The reason, for the audit log. At most 512 bytes.
+    pub reason: Option<String>,
+    /// The operator, for the audit log.
+    pub owner: Option<String>,
+}
+
+/// Removes a participant, or lifts a ban.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ParticipantRequest {
+    /// The reason, for the audit log. At most 512 bytes.
+    pub reason: Option<String>,
+    /// The operator, for the audit log.
+    pub owner: Option<String>,
+}
+
+/// Bans a participant.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BanRequest {
+    /// Refuse all of the identity's tokens for this many seconds.
+    pub ttl_s: f64,
+    /// The reason, for the audit log. At most 512 bytes.
+    pub reason: Option<String>,
+    /// The operator, for the audit log.
+    pub owner: Option<String>,
+}
+
+/// Changes what a participant may publish. Omitted permissions keep their values.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PermissionsRequest {
+    /// Allow or forbid audio.
+    pub audio: Option<bool>,
+    /// Allow or forbid video.
+    pub video: Option<bool>,
+    /// Allow or forbid messages.
+    pub messages: Option<bool>,
+    /// First return all three to what the token allows.
+    #[serde(default)]
+    pub reset: bool,
+}
+
+/// What a participant may publish. Null: what the token allows.
+// Also part of a stored record, `platform/tenants/{tenant}/rooms/{room}/identities/…`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Permissions {
+    /// Audio.
+    pub audio: Option<bool>,
+    /// Video.
+    pub video: Option<bool>,
+    /// Messages.
+    pub messages: Option<bool>,
+}
+
+/// One page of a room's participants, ordered by identity.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Participants {
+    /// The participants.
+    pub participants: Vec<Participant>,
+    /// The value of `after` for the next page. Null on the last one.
+    pub next: Option<String>,
+    /// The edges whose participants are missing.
+    pub unreached: Vec<UnreachedEdge>,
+}
+
+/// An identity with at least one session in a room.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Participant {
+    /// The subject of its tokens.
+    pub identity: String,
+    /// The `name` claim of its token. Empty without one.
+    pub name: String,
+    /// When it joined, Unix ms.
+    pub joined_ms: u64,
+    /// The edges that it is connected to.
+    pub edges: Vec<String>,
+    /// The protocols of its sessions.
+    pub protocols: Vec<String>,
+    /// The streams that it publishes.
+    pub streams: Vec<String>,
+    /// Its permissions.
+    pub permissions: Permissions,
+}
+
+/// An identity that was removed or banned, or whose permissions were changed.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Restriction {
+    /// The subject of its tokens.
+    pub identity: String,
+    /// Tokens that were issued before this time are refused, Unix ms.
+    pub removed_ms: Option<u64>,
+    /// When its ban expires, Unix ms.
+    pub banned_until_ms: Option<u64>,
+    /// Its permissions.
+    pub permissions: Permissions,
+}
+
+/// The path of a participant.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub struct ParticipantPath {
+    /// The room's name.
+    pub room: String,
+    /// The subject of the participant's tokens, percent-encoded.
+    pub identity: String,
+}
+
+/// The path of a stream.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub struct RoomStreamPath {
+    /// The room's name.
+    pub room: String,
+    /// The stream's name.
+    pub stream: String,
+}
+
+/// Selects a page of participants.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct ParticipantsQuery {
+    /// List only identities after this one.
+    pub after: Option<String>,
+    /// The maximum number, 1 to 1000. Default: 100.
+    pub limit: Option<usize>,
+}
+
+/// Selects a page of rooms, which are ordered by tenant and name.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct RoomsQuery {
+    /// List only rooms after this one: `TENANT/ROOM`, or `ROOM` if the list is of one tenant.
+    pub after: Option<String>,
+    /// The maximum number. A shorter page is the last. Default: all.
+    pub limit: Option<usize>,
+}

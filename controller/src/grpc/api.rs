@@ -1,0 +1,117 @@
+//! The parts of the service that lead to the operator API and to the platform.
+
+use futures_util::{
+    StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
+use longspan_proto::{
+    control::{ControlRequest, HttpReply, HttpRequest, Keyring, RefreshKeysRequest},
+    ids::NodeId,
+};
+use longspan_tls::{PeerCertificate, Role};
+use tonic::{Request, Status};
+
+use super::{Service, certificate, check_leading, parse, rejected};
+use crate::http::{self, Principal};
+
+/// The longest response to an edge, in bytes; below gRPC's limit for a message.
+const MAX_REPLY: usize = 3 << 20;
+
+/// The head of a response, then its body.
+pub type Replies = BoxStream<'static, Result<HttpReply, Status>>;
+
+/// The edge that a request names, if its certificate is that edge's.
+fn edge<T>(request: &Request<T>, name: &str) -> Result<NodeId, Status> {
+    let edge = NodeId::new(name).map_err(|why| rejected("bad_message", &why.to_string()))?;
+    let certificates = request.peer_certs();
+    certificate::check(certificates.as_deref().map(Vec::as_slice), &edge, None)?;
+    Ok(edge)
+}
+
+impl Service {
+    pub(super) async fn serve_follower(
+        &self,
+        request: Request<HttpRequest>,
+    ) -> Result<Replies, Status> {
+        if let Some(leaf) = request
+            .peer_certs()
+            .as_ref()
+            .and_then(|chain| chain.first())
+        {
+            let peer = PeerCertificate::read(leaf)
+                .map_err(|why| Status::permission_denied(why.to_string()))?;
+            peer.check_role(Role::Controller)
+                .map_err(|why| Status::permission_denied(why.to_string()))?;
+        }
+        let (head, body) =
+            http::serve_forwarded(self.api.clone(), request.into_inner(), None).await?;
+        let body = body.map_ok(|body| HttpReply {
+            body,
+            ..HttpReply::default()
+        });
+        Ok(stream::iter([Ok(head)]).chain(body).boxed())
+    }
+
+    pub(super) async fn serve_room_admin(
+        &self,
+        request: Request<ControlRequest>,
+    ) -> Result<HttpReply, Status> {
+        check_leading(&self.handle)?;
+        let edge = edge(&request, &request.get_ref().edge)?;
+        let request = request.into_inner();
+        let room = parse::room("control", &request.tenant, &request.room);
+        let room = room.map_err(|why| rejected("bad_message", &why))?;
+        let name = room.clone();
+        let serves = self
+            .platform
+            .inspect(move |state| state.serves(&edge, request.session, &name));
+        if !serves
+            .await
+            .map_err(|why| Status::unavailable(why.to_string()))?
+        {
+            return Err(Status::permission_denied(format!(
+                "this edge does not serve {room}"
+            )));
+        }
+        let principal = Some(Principal::RoomAdmin {
+            room,
+            identity: request.actor,
+        });
+        let request = request.request.unwrap_or_default();
+        let (head, body) = http::serve_forwarded(self.api.clone(), request, principal).await?;
+        let body = body.try_fold(Vec::new(), async |mut all, bytes| {
+            all.extend_from_slice(&bytes);
+            match all.len() > MAX_REPLY {
+                true => Err(Status::resource_exhausted(
+                    "the response is too large; request a smaller page",
+                )),
+                false => Ok(all),
+            }
+        });
+        Ok(HttpReply {
+            body: body.await?.into(),
+            ..head
+        })
+    }
+
+    pub(super) async fn refreshed_keys(
+        &self,
+        request: Request<RefreshKeysRequest>,
+    ) -> Result<Keyring, Status> {
+        check_leading(&self.handle)?;
+        let (edge, session) = (
+            edge(&request, &request.get_ref().edge)?,
+            request.get_ref().session,
+        );
+        // In a task of its own: the edge may give up before a slow server has answered.
+        let platform = self.platform.clone();
+        let _ = tokio::spawn(async move { platform.refresh_key_sets().await }).await;
+        let keyring = self
+            .handle
+            .inspect(move |state| state.keyring_of(&edge, session));
+        keyring
+            .await
+            .flatten()
+            .ok_or_else(|| Status::unavailable("unknown session; join first"))
+    }
+}

@@ -1,0 +1,176 @@
+//! Signing keys and API tokens: `/api/v1/keys` and `/api/v1/api-tokens`.
+
+use std::time::Duration;
+
+use axum::Json;
+use longspan_api::{
+    ApiRole, ApiToken, ApiTokenRequest, Applied, BindRequest, CredentialPath, NewSigningKey,
+    RevokeRequest, Revoked, SigningKey, SigningKeyRequest, TenantFilter,
+};
+use longspan_proto::ids::NodeId;
+
+use super::{
+    Failure, Reply,
+    auth::{Call, forbidden},
+    input::{Body, Path, Query, parsed, seconds, within},
+};
+use crate::{
+    clock::unix_ms,
+    platform::keys::{NewKey, public},
+};
+
+const MIN_TTL: Duration = Duration::from_secs(1);
+const MAX_TTL: Duration = Duration::from_secs(10 * 365 * 24 * 3_600);
+
+/// Names of credentials follow the rules of nodes' names.
+fn name(what: &str, text: &str) -> Result<NodeId, Failure> {
+    text.parse().map_err(|_| {
+        Failure::bad(format!(
+            "invalid {what} {text:?}: use 1 to 63 lowercase letters, digits and hyphens"
+        ))
+    })
+}
+
+/// List the keys that sign users' access tokens
+#[utoipa::path(get, path = "/keys", params(TenantFilter), responses((status = OK, body = Vec<SigningKey>)))]
+pub async fn list_keys(app: Call, Query(only): Query<TenantFilter>) -> Reply<Vec<SigningKey>> {
+    let tenant = app.tenant_filter(only.tenant.as_deref())?;
+    Ok(Json(
+        app.leader().await?.signing_keys(tenant.as_ref()).await?,
+    ))
+}
+
+/// Create a key that signs the access tokens of one tenant
+#[utoipa::path(post, path = "/keys", request_body = Option<SigningKeyRequest>,
+    responses((status = OK, body = NewSigningKey)))]
+pub async fn create_key(app: Call, Body(body): Body<SigningKeyRequest>) -> Reply<NewSigningKey> {
+    let (tenant, author) = (
+        app.tenant(body.tenant.as_deref())?,
+        app.author(None, body.owner.as_deref())?,
+    );
+    // It would hide a key of that ID in an edge's own file.
+    if body.id.is_some() && app.own_tenant().is_some() {
+        return Err(forbidden(
+            "only administrators may choose a key's ID; omit id",
+        ));
+    }
+    let id = body.id.map(|id| name("key ID", &id)).transpose()?;
+    let new = match (body.public_key, body.kid, body.jwks_url) {
+        (None, None, None) => NewKey::Secret,
+        (None, None, Some(url)) => NewKey::KeySet(url),
+        (Some(text), kid, None) => {
+            let key = public::parse(&text);
+            let mut key = key.map_err(|why| Failure::bad(format!("invalid public_key: {why}")))?;
+            key.kid = kid.unwrap_or(key.kid);
+            within("the length of kid", key.kid.len(), 0..=public::MAX_KID)?;
+            NewKey::Public(key)
+        }
+        (None, Some(_), _) => return Err(Failure::bad("kid only applies to public_key")),
+        (Some(_), _, Some(_)) => {
+            return Err(Failure::bad(
+                "public_key and jwks_url are mutually exclusive",
+            ));
+        }
+    };
+    let platform = app.leader().await?;
+    Ok(Json(
+        platform
+            .create_key(&tenant, id.map(Into::into), new, &author)
+            .await?,
+    ))
+}
+
+/// Bind a key from a controller's key file to one tenant
+#[utoipa::path(post, path = "/keys/{id}/bind", params(CredentialPath),
+    request_body = BindRequest, responses((status = OK, body = Applied)))]
+pub async fn bind_key(
+    app: Call,
+    path: Path<CredentialPath>,
+    Body(body): Body<BindRequest>,
+) -> Reply<Applied> {
+    let (tenant, author) = (
+        parsed(&body.tenant)?,
+        app.author(None, body.owner.as_deref())?,
+    );
+    Ok(Json(
+        app.leader()
+            .await?
+            .bind_key(&path.id, &tenant, body.force, &author)
+            .await?,
+    ))
+}
+
+/// Revoke a signing key
+///
+/// Its tokens are refused from now on. Sessions that are open continue, except HLS.
+#[utoipa::path(post, path = "/keys/{id}/revoke", params(CredentialPath),
+    request_body = Option<RevokeRequest>, responses((status = OK, body = Applied)))]
+pub async fn revoke_key(
+    app: Call,
+    path: Path<CredentialPath>,
+    Body(body): Body<RevokeRequest>,
+) -> Reply<Applied> {
+    let author = app.author(None, body.owner.as_deref())?;
+    Ok(Json(
+        app.leader()
+            .await?
+            .revoke_key(&path.id, app.own_tenant(), &author)
+            .await?,
+    ))
+}
+
+/// List API tokens
+#[utoipa::path(get, path = "/api-tokens", responses((status = OK, body = Vec<ApiToken>)))]
+pub async fn list_api_tokens(app: Call) -> Reply<Vec<ApiToken>> {
+    Ok(Json(app.leader().await?.api_tokens().await?))
+}
+
+/// Create a named token for this API
+#[utoipa::path(post, path = "/api-tokens", request_body = ApiTokenRequest, responses((status = OK, body = ApiToken)))]
+pub async fn create_api_token(app: Call, Body(body): Body<ApiTokenRequest>) -> Reply<ApiToken> {
+    let (name, author) = (
+        name("name", &body.name)?,
+        app.author(None, body.owner.as_deref())?,
+    );
+    let tenant = match (&body.role, body.tenant) {
+        (ApiRole::Other(role), _) => {
+            return Err(Failure::bad(format!(
+                "invalid role {role:?}: expected viewer, operator, admin or app"
+            )));
+        }
+        (ApiRole::App, Some(tenant)) => Some(parsed(&tenant)?),
+        (ApiRole::App, None) => return Err(Failure::bad("the role app requires a tenant")),
+        (_, Some(_)) => return Err(Failure::bad("only the role app has a tenant")),
+        (_, None) => None,
+    };
+    let ttl = body
+        .ttl_s
+        .map(|s| seconds("ttl_s", s, MIN_TTL, MAX_TTL))
+        .transpose()?;
+    let expires_ms = ttl.map(|ttl| unix_ms() + ttl.as_millis() as u64);
+    let platform = app.leader().await?;
+    Ok(Json(
+        platform
+            .create_api_token(name, (body.role, tenant), expires_ms, &author)
+            .await?,
+    ))
+}
+
+/// Revoke an API token, by its name
+#[utoipa::path(post, path = "/api-tokens/{id}/revoke", params(CredentialPath),
+    request_body = Option<RevokeRequest>, responses((status = OK, body = Revoked)))]
+pub async fn revoke_api_token(
+    app: Call,
+    Path(path): Path<CredentialPath>,
+    Body(body): Body<RevokeRequest>,
+) -> Reply<Revoked> {
+    let (name, author) = (
+        name("name", &path.id)?,
+        app.author(None, body.owner.as_deref())?,
+    );
+    app.leader().await?.revoke_api_token(&name, &author).await?;
+    Ok(Json(Revoked {
+        id: path.id,
+        revoked: true,
+    }))
+}

@@ -1,0 +1,263 @@
+//! Creating and ending rooms, and moderating their participants and streams.
+
+use std::time::Duration;
+
+use axum::Json;
+use longspan_api::{
+    Applied, BanRequest, CreateRoomRequest, EndRequest, ParticipantPath, ParticipantRequest,
+    Participants, ParticipantsQuery, Permissions, PermissionsRequest, Restriction, Room, RoomPath,
+    RoomStream, RoomStreamPath, TenantQuery,
+};
+use longspan_proto::ids::{RoomName, Stream};
+
+use super::{
+    Failure, Reply,
+    auth::Call,
+    input::{Body, MAX_IDENTITY, NamedRoom, Path, Query, parsed, seconds, within},
+    rooms::{policy_change, view_room},
+};
+use crate::{
+    driver::Message,
+    platform::{
+        Author,
+        rooms::{CLOSED_FOR, Moderation, STOPPED_FOR, Settings},
+    },
+    state::PolicyRequest,
+};
+
+/// In bytes.
+const MAX_METADATA: usize = 4_096;
+const DEFAULT_PAGE: usize = 100;
+const MAX_PAGE: usize = 1_000;
+const SECOND: Duration = Duration::from_secs(1);
+/// The longest ban, and the longest that a room stays closed.
+const YEAR: Duration = Duration::from_secs(366 * 24 * 3_600);
+/// A room without users is forgotten after an hour.
+const MAX_EMPTY: Duration = Duration::from_secs(3_000);
+
+/// Create a room
+///
+/// Rooms also open by themselves when somebody joins. Creating one gives it settings, or reopens it after its end.
+/// For an open room it replaces `metadata`, `max_participants` and `end_when_empty_s`.
+#[utoipa::path(post, path = "/rooms", request_body = CreateRoomRequest, responses((status = OK, body = Room)))]
+pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Reply<Room> {
+    let room = app.room(&body.room, body.tenant.as_deref())?;
+    let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
+    let metadata = body.metadata.as_ref().map_or(0, String::len);
+    within("the length of metadata", metadata, 0..=MAX_METADATA)?;
+    let limit = body
+        .max_participants
+        .map(|it| within("max_participants", it, 1..=u32::MAX));
+    let empty = body
+        .end_when_empty_s
+        .map(|s| seconds("end_when_empty_s", s, SECOND, MAX_EMPTY));
+    let settings = Settings {
+        metadata: body.metadata,
+        max_participants: limit.transpose()?,
+        end_when_empty: empty.transpose()?,
+    };
+    let platform = app.leader().await?;
+    if let Some(policy) = body.policy {
+        let force = policy.force;
+        let (retention, paths) = policy_change(policy)?;
+        let request = PolicyRequest {
+            room: room.clone(),
+            retention: Some(retention),
+            paths,
+            force,
+            reason: author.reason.clone(),
+            owner: author.owner.clone(),
+        };
+        app.request(|reply| Message::SetPolicy(request, reply))
+            .await??;
+    }
+    let applied = platform.create_room(&room, settings, &author).await?;
+    Ok(Json(Room {
+        unreached: applied.unreached,
+        ..view_room(&app, room).await?
+    }))
+}
+
+/// End a room
+///
+/// Closes all sessions. The room refuses clients until it is created again or `closed_for_s` has passed.
+#[utoipa::path(post, path = "/rooms/{room}/end", params(RoomPath, TenantQuery),
+    request_body = Option<EndRequest>, responses((status = OK, body = Applied)))]
+pub async fn end_room(
+    app: Call,
+    NamedRoom(room): NamedRoom,
+    Body(body): Body<EndRequest>,
+) -> Reply<Applied> {
+    let (closed_for, author) = ending(&app, body, CLOSED_FOR)?;
+    view_room(&app, room.clone()).await?;
+    Ok(Json(
+        app.leader()
+            .await?
+            .end_room(&room, closed_for, &author)
+            .await?,
+    ))
+}
+
+fn ending(app: &Call, body: EndRequest, default: Duration) -> Result<(Duration, Author), Failure> {
+    let time = body
+        .closed_for_s
+        .map(|s| seconds("closed_for_s", s, Duration::ZERO, YEAR));
+    let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
+    Ok((time.transpose()?.unwrap_or(default), author))
+}
+
+/// List a room's streams
+#[utoipa::path(get, path = "/rooms/{room}/streams", params(RoomPath, TenantQuery),
+    responses((status = OK, body = Vec<RoomStream>)))]
+pub async fn list_streams(app: Call, NamedRoom(room): NamedRoom) -> Reply<Vec<RoomStream>> {
+    Ok(Json(view_room(&app, room).await?.streams))
+}
+
+/// Stop a stream
+///
+/// Disconnects its publisher. Nobody can publish it until `closed_for_s` has passed; 0 lifts an earlier stop.
+#[utoipa::path(post, path = "/rooms/{room}/streams/{stream}/stop", params(RoomStreamPath, TenantQuery),
+    request_body = Option<EndRequest>, responses((status = OK, body = Applied)))]
+pub async fn stop_stream(
+    app: Call,
+    NamedRoom(room): NamedRoom,
+    path: Path<RoomStreamPath>,
+    Body(body): Body<EndRequest>,
+) -> Reply<Applied> {
+    let stream: Stream = parsed(&path.stream)?;
+    let (stopped_for, author) = ending(&app, body, STOPPED_FOR)?;
+    view_room(&app, room.clone()).await?;
+    Ok(Json(
+        app.leader()
+            .await?
+            .stop_stream(&room, &stream, stopped_for, &author)
+            .await?,
+    ))
+}
+
+/// List a room's participants
+#[utoipa::path(get, path = "/rooms/{room}/participants", params(RoomPath, TenantQuery, ParticipantsQuery),
+    responses((status = OK, body = Participants)))]
+pub async fn list_participants(
+    app: Call,
+    NamedRoom(room): NamedRoom,
+    Query(page): Query<ParticipantsQuery>,
+) -> Reply<Participants> {
+    let limit = within("limit", page.limit.unwrap_or(DEFAULT_PAGE), 1..=MAX_PAGE)?;
+    let after = page.after.unwrap_or_default();
+    within("the length of after", after.len(), 0..=MAX_IDENTITY)?;
+    view_room(&app, room.clone()).await?;
+    Ok(Json(
+        app.leader()
+            .await?
+            .participants(&room, after, limit)
+            .await?,
+    ))
+}
+
+/// List the identities that are removed or banned, or have permissions of their own
+#[utoipa::path(get, path = "/rooms/{room}/restrictions", params(RoomPath, TenantQuery),
+    responses((status = OK, body = Vec<Restriction>)))]
+pub async fn list_restrictions(app: Call, NamedRoom(room): NamedRoom) -> Reply<Vec<Restriction>> {
+    let all = app.inspect(move |state| state.restrictions(&room)).await?;
+    let all = all.into_iter().map(|it| Restriction {
+        identity: it.identity,
+        removed_ms: Some(it.removed_ms).filter(|ms| *ms > 0),
+        banned_until_ms: Some(it.banned_until_ms).filter(|ms| *ms > 0),
+        permissions: it.permissions,
+    });
+    Ok(Json(all.collect()))
+}
+
+/// Remove a participant
+///
+/// Closes the identity's sessions, and for 30 days refuses its tokens that were issued before (`iat`) or have no
+/// `iat`. A new token is accepted.
+#[utoipa::path(post, path = "/rooms/{room}/participants/{identity}/remove", params(ParticipantPath, TenantQuery),
+    request_body = Option<ParticipantRequest>, responses((status = OK, body = Applied)))]
+pub async fn remove_participant(
+    app: Call,
+    NamedRoom(room): NamedRoom,
+    path: Path<ParticipantPath>,
+    Body(body): Body<ParticipantRequest>,
+) -> Reply<Applied> {
+    let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
+    moderate(&app, &room, &path, Moderation::Remove, author).await
+}
+
+/// Ban a participant
+///
+/// Removes the identity, and also refuses new tokens until `ttl_s` has passed.
+#[utoipa::path(post, path = "/rooms/{room}/participants/{identity}/ban", params(ParticipantPath, TenantQuery),
+    request_body = BanRequest, responses((status = OK, body = Applied)))]
+pub async fn ban_participant(
+    app: Call,
+    NamedRoom(room): NamedRoom,
+    path: Path<ParticipantPath>,
+    Body(body): Body<BanRequest>,
+) -> Reply<Applied> {
+    let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
+    let ban = Moderation::Ban(seconds("ttl_s", body.ttl_s, SECOND, YEAR)?);
+    moderate(&app, &room, &path, ban, author).await
+}
+
+/// Lift a participant's ban and removal
+///
+/// All of the identity's tokens are accepted again.
+#[utoipa::path(post, path = "/rooms/{room}/participants/{identity}/unban", params(ParticipantPath, TenantQuery),
+    request_body = Option<ParticipantRequest>, responses((status = OK, body = Applied)))]
+pub async fn unban_participant(
+    app: Call,
+    NamedRoom(room): NamedRoom,
+    path: Path<ParticipantPath>,
+    Body(body): Body<ParticipantRequest>,
+) -> Reply<Applied> {
+    let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
+    moderate(&app, &room, &path, Moderation::Unban, author).await
+}
+
+/// Allow or forbid a participant to publish audio, video and messages
+///
+/// Overrides the identity's tokens, also in open sessions, until the room ends or for 24 hours. A token without
+/// `canPublish` may then publish the streams `IDENTITY` and `IDENTITY-screen`.
+#[utoipa::path(post, path = "/rooms/{room}/participants/{identity}/permissions", params(ParticipantPath, TenantQuery),
+    request_body = PermissionsRequest, responses((status = OK, body = Applied)))]
+pub async fn set_permissions(
+    app: Call,
+    NamedRoom(room): NamedRoom,
+    path: Path<ParticipantPath>,
+    Body(body): Body<PermissionsRequest>,
+) -> Reply<Applied> {
+    let permissions = Permissions {
+        audio: body.audio,
+        video: body.video,
+        messages: body.messages,
+    };
+    if permissions == Permissions::default() && !body.reset {
+        return Err(Failure::bad(
+            "nothing to change: set audio, video, messages or reset",
+        ));
+    }
+    let permit = Moderation::Permit(permissions, body.reset);
+    moderate(&app, &room, &path, permit, app.author(None, None)?).await
+}
+
+async fn moderate(
+    app: &Call,
+    room: &RoomName,
+    path: &ParticipantPath,
+    moderation: Moderation,
+    author: Author,
+) -> Reply<Applied> {
+    within(
+        "the length of identity",
+        path.identity.len(),
+        1..=MAX_IDENTITY,
+    )?;
+    Ok(Json(
+        app.leader()
+            .await?
+            .moderate(room, &path.identity, moderation, &author)
+            .await?,
+    ))
+}

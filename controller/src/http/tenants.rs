@@ -1,0 +1,126 @@
+//! Tenants: `/api/v1/tenants`.
+
+use axum::Json;
+use longspan_api::{Applied, Quotas, RemoveTenantRequest, Tenant, TenantPath, TenantRequest};
+use longspan_proto::ids;
+
+use super::{
+    Failure, Reply,
+    auth::Call,
+    input::{Body, Path, parsed, within},
+    rooms::policy_change,
+};
+use crate::state::DefaultPolicyRequest;
+
+const QUOTAS: [&str; 4] = ["rooms", "publishers", "viewers", "mbps"];
+const MAX_MBPS: f64 = 1e9;
+
+/// List tenants
+#[utoipa::path(get, path = "/tenants", responses((status = OK, body = Vec<Tenant>)))]
+pub async fn list_tenants(app: Call) -> Reply<Vec<Tenant>> {
+    let mut tenants = app.leader().await?.tenants().await?;
+    tenants.retain(|it| app.own_tenant().is_none_or(|own| **own == *it.tenant));
+    Ok(Json(tenants))
+}
+
+/// Get a tenant with its usage
+#[utoipa::path(get, path = "/tenants/{tenant}", params(TenantPath), responses((status = OK, body = Tenant)))]
+pub async fn get_tenant(app: Call, path: Path<TenantPath>) -> Reply<Tenant> {
+    let (name, platform) = (app.tenant(Some(&path.tenant))?, app.leader().await?);
+    let mut tenant = platform.tenant(&name).await?;
+    tenant.usage = Some(platform.tenant_usage(&name).await?);
+    Ok(Json(tenant))
+}
+
+/// Create a tenant
+#[utoipa::path(post, path = "/tenants", request_body = TenantRequest, responses((status = OK, body = Tenant)))]
+pub async fn create_tenant(app: Call, Body(body): Body<TenantRequest>) -> Reply<Tenant> {
+    let name = body
+        .tenant
+        .as_deref()
+        .ok_or_else(|| Failure::bad("tenant is required"))?;
+    set(&app, parsed(name)?, true, body).await
+}
+
+/// Change a tenant's quotas or default room policy
+#[utoipa::path(post, path = "/tenants/{tenant}", params(TenantPath),
+    request_body = TenantRequest, responses((status = OK, body = Tenant)))]
+pub async fn set_tenant(
+    app: Call,
+    path: Path<TenantPath>,
+    Body(body): Body<TenantRequest>,
+) -> Reply<Tenant> {
+    if body.tenant.as_ref().is_some_and(|it| *it != path.tenant) {
+        return Err(Failure::bad("a tenant cannot be renamed"));
+    }
+    set(&app, parsed(&path.tenant)?, false, body).await
+}
+
+async fn set(app: &Call, tenant: ids::Tenant, is_new: bool, body: TenantRequest) -> Reply<Tenant> {
+    let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
+    let (new, unlimited) = (
+        body.quotas.unwrap_or_default(),
+        body.unlimited.unwrap_or_default(),
+    );
+    new.mbps
+        .map(|it| within("quotas.mbps", it, 0.0..=MAX_MBPS))
+        .transpose()?;
+    if let Some(unknown) = unlimited.iter().find(|it| !QUOTAS.contains(&it.as_str())) {
+        let known = QUOTAS.join(", ");
+        return Err(Failure::bad(format!(
+            "unknown quota {unknown:?}; expected one of: {known}"
+        )));
+    }
+    let is_kept = |quota: &str| !unlimited.iter().any(|it| it == quota);
+    let set_quotas = |quotas: &mut Quotas| {
+        quotas.rooms = new.rooms.or(quotas.rooms.filter(|_| is_kept("rooms")));
+        quotas.publishers = new
+            .publishers
+            .or(quotas.publishers.filter(|_| is_kept("publishers")));
+        quotas.viewers = new
+            .viewers
+            .or(quotas.viewers.filter(|_| is_kept("viewers")));
+        quotas.mbps = new.mbps.or(quotas.mbps.filter(|_| is_kept("mbps")));
+    };
+    let mut policy = None;
+    if body.policy.is_some() || body.reset_policy {
+        let settings = body.policy.unwrap_or_default();
+        let force = settings.force;
+        let (retention, paths) = policy_change(settings)?;
+        policy = Some(DefaultPolicyRequest {
+            tenant: tenant.clone(),
+            reset: body.reset_policy,
+            retention,
+            paths,
+            force,
+            reason: author.reason.clone(),
+            owner: author.owner.clone(),
+        });
+    }
+    let platform = app.leader().await?;
+    Ok(Json(
+        platform
+            .set_tenant(&tenant, is_new, set_quotas, policy, &author)
+            .await?,
+    ))
+}
+
+/// Remove a tenant
+#[utoipa::path(post, path = "/tenants/{tenant}/remove", params(TenantPath),
+    request_body = Option<RemoveTenantRequest>, responses((status = OK, body = Applied)))]
+pub async fn remove_tenant(
+    app: Call,
+    path: Path<TenantPath>,
+    Body(body): Body<RemoveTenantRequest>,
+) -> Reply<Applied> {
+    let (tenant, author) = (
+        parsed(&path.tenant)?,
+        app.author(body.reason.as_deref(), body.owner.as_deref())?,
+    );
+    Ok(Json(
+        app.leader()
+            .await?
+            .remove_tenant(&tenant, body.force, &author)
+            .await?,
+    ))
+}

@@ -1,0 +1,358 @@
+//! Tenants, and what edges enforce in their rooms. `platform` writes these records; here they are mirrored and sent to
+//! edges with each room.
+
+pub mod record;
+
+use std::collections::BTreeMap;
+
+use longspan_api::{Quotas, RoomSettings, TenantUsage};
+use longspan_proto::{
+    control,
+    ids::{NodeId, RoomName, Stream, Tenant},
+};
+
+use super::{
+    ClaimError, Now, State,
+    key::{Key, PlatformKey},
+    record::read,
+    rooms::Room,
+};
+
+/// The parsed records.
+#[derive(Debug, Default)]
+pub(super) struct Controls {
+    pub tenants: BTreeMap<Tenant, record::Tenant>,
+    pub rooms: BTreeMap<RoomName, record::Control>,
+    /// By the hash in their keys.
+    restrictions: BTreeMap<RoomName, BTreeMap<String, record::Restriction>>,
+}
+
+/// A room whose participants must be counted.
+#[derive(Debug, Clone)]
+pub struct CountedRoom {
+    /// The room.
+    pub name: RoomName,
+    /// The edges that serve it.
+    pub edges: Vec<NodeId>,
+    /// Its record, if it was created and has not ended.
+    pub control: Option<record::Control>,
+    /// Its tenant has a quota that edges enforce.
+    pub has_quota: bool,
+    /// It has streams, viewers or members. That includes anonymous users and those at older edges.
+    pub has_sessions: bool,
+}
+
+fn set<K: Ord, V: PartialEq>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) -> bool {
+    let is_changed = map.get(&key) != value.as_ref();
+    match value {
+        Some(value) => map.insert(key, value),
+        None => map.remove(&key),
+    };
+    is_changed
+}
+
+impl State {
+    /// A record was written, or deleted.
+    pub(super) fn platform_stored(&mut self, now: Now, key: PlatformKey, value: Option<&str>) {
+        let controls = &mut self.controls;
+        match key {
+            PlatformKey::Tenant(tenant) => {
+                if set(&mut controls.tenants, tenant.clone(), value.and_then(read)) {
+                    self.default_policy_stored(now);
+                    let rooms = self.rooms_of(&tenant).map(|(name, _)| name.clone());
+                    for name in rooms.collect::<Vec<_>>() {
+                        self.notify_room(&name);
+                    }
+                }
+            }
+            PlatformKey::Control(name) => {
+                let was_closed = self.is_closed(&name);
+                if set(&mut self.controls.rooms, name.clone(), value.and_then(read)) {
+                    // A reopened room queues for the quota behind those in use.
+                    if let Some(room) = self.rooms.get_mut(&name).filter(|_| was_closed) {
+                        room.used_since_ms = now.unix_ms;
+                    }
+                    self.notify_room(&name);
+                    self.admit_next_room(&name.tenant);
+                }
+            }
+            PlatformKey::Restriction(name, hash) => {
+                let of_room = controls.restrictions.entry(name.clone()).or_default();
+                let is_changed = set(of_room, hash, value.and_then(read));
+                if of_room.is_empty() {
+                    controls.restrictions.remove(&name);
+                }
+                if is_changed {
+                    self.notify_room(&name);
+                }
+            }
+            PlatformKey::ApiToken(_) => {}
+        }
+    }
+
+    /// Forgets the records that were deleted while the store was lost.
+    pub(super) fn forget_deleted_controls(&mut self, now: Now) {
+        let Controls {
+            tenants,
+            rooms,
+            restrictions,
+        } = &self.controls;
+        let restrictions = restrictions.iter().flat_map(|(room, all)| {
+            let hashes = all.keys().cloned();
+            hashes.map(|hash| PlatformKey::Restriction(room.clone(), hash))
+        });
+        let known = (tenants.keys().cloned().map(PlatformKey::Tenant))
+            .chain(rooms.keys().cloned().map(PlatformKey::Control))
+            .chain(restrictions);
+        let deleted = known.filter(|key| !self.mirror.contains_key(&Key::Platform(key.clone())));
+        for key in deleted.collect::<Vec<_>>() {
+            self.platform_stored(now, key, None);
+        }
+    }
+
+    pub(super) fn rooms_of<'a>(
+        &'a self,
+        tenant: &'a Tenant,
+    ) -> impl Iterator<Item = (&'a RoomName, &'a Room)> {
+        let rooms = self.rooms.iter();
+        rooms.filter(move |(name, _)| name.tenant == *tenant)
+    }
+
+    fn quotas(&self, tenant: &Tenant) -> Quotas {
+        let tenant = self.controls.tenants.get(tenant);
+        tenant.map(|it| it.quotas).unwrap_or_default()
+    }
+
+    fn is_closed(&self, name: &RoomName) -> bool {
+        let control = self.controls.rooms.get(name);
+        control.is_some_and(|it| it.is_closed(self.now.unix_ms))
+    }
+
+    /// A tenant's rooms that edges serve and that have not ended, in the order in which they came into use.
+    pub fn rooms_in_use(&self, tenant: &Tenant) -> Vec<RoomName> {
+        let rooms = self.rooms_of(tenant);
+        let used = rooms.filter(|(name, room)| !room.edges.is_empty() && !self.is_closed(name));
+        let mut used: Vec<_> = used
+            .map(|(name, room)| (room.used_since_ms, name))
+            .collect();
+        used.sort_unstable();
+        used.into_iter().map(|(_, name)| name.clone()).collect()
+    }
+
+    /// A room may have fallen out of use: the first one beyond the tenant's quota takes its place.
+    pub(super) fn admit_next_room(&mut self, tenant: &Tenant) {
+        let last = self.quotas(tenant).rooms.and_then(|it| it.checked_sub(1));
+        let next = last.and_then(|last| self.rooms_in_use(tenant).into_iter().nth(last as usize));
+        if let Some(name) = next {
+            self.notify_room(&name);
+        }
+    }
+
+    /// Refuses a new stream beyond the tenant's quota.
+    pub(super) fn check_publishers(
+        &self,
+        room: &RoomName,
+        stream: &Stream,
+    ) -> Result<(), ClaimError> {
+        let Some(quota) = self.quotas(&room.tenant).publishers else {
+            return Ok(());
+        };
+        let published = self.rooms_of(&room.tenant);
+        let published =
+            published.flat_map(|(name, it)| it.streams.keys().map(move |it| (name, it)));
+        let claimed = self
+            .claims
+            .waiting_for()
+            .filter(|(it, _)| it.tenant == room.tenant);
+        let all: std::collections::BTreeSet<_> = published.chain(claimed).collect();
+        if all.contains(&(room, stream)) || all.len() < quota as usize {
+            return Ok(());
+        }
+        Err(ClaimError::Limit {
+            what: "the tenant's quota of publishers",
+            limit: quota as usize,
+        })
+    }
+
+    /// What edges enforce in a room.
+    pub fn room_control(&self, name: &RoomName) -> control::RoomControl {
+        let record = self.controls.rooms.get(name).cloned().unwrap_or_default();
+        let quotas = self.quotas(&name.tenant);
+        let is_beyond = |quota: &u32| {
+            let position = self
+                .rooms_in_use(&name.tenant)
+                .iter()
+                .position(|it| it == name);
+            position.is_some_and(|position| position >= *quota as usize)
+        };
+        let restrictions = self.restrictions(name).into_iter();
+        let restrictions = restrictions.map(|it| control::Restriction {
+            identity: it.identity,
+            removed_ms: it.removed_ms,
+            banned_until_ms: it.banned_until_ms,
+            permissions: Some(control::Permissions {
+                audio: it.permissions.audio,
+                video: it.permissions.video,
+                messages: it.permissions.messages,
+            }),
+        });
+        let stopped = record.stopped.iter();
+        let stopped = stopped.map(|(stream, stop)| control::StoppedStream {
+            stream: stream.to_string(),
+            stopped_ms: stop.at_ms,
+            until_ms: stop.until_ms,
+        });
+        let created = record.is_created().then_some(&record);
+        control::RoomControl {
+            ended_ms: record.ended_ms,
+            closed_until_ms: record.closed_until_ms,
+            max_participants: created.and_then(|it| it.max_participants).unwrap_or(0),
+            metadata: created
+                .and_then(|it| it.metadata.clone())
+                .unwrap_or_default(),
+            restrictions: restrictions.collect(),
+            stopped: stopped.collect(),
+            quota_viewers: quotas.viewers,
+            quota_bps: quotas.mbps.map(|mbps| (mbps * 1e6) as u64),
+            exceeded_quota_rooms: quotas.rooms.filter(is_beyond),
+        }
+    }
+
+    /// The request with which edges confirm a room's control, and the edges that serve the room.
+    pub fn confirmation(&self, name: &RoomName) -> (control::Confirm, Vec<NodeId>) {
+        let confirm = control::Confirm {
+            tenant: name.tenant.to_string(),
+            room: name.room.to_string(),
+            revision: self.wire_revision(),
+            control: Some(self.room_control(name)),
+        };
+        (confirm, self.edges_of(name))
+    }
+
+    /// The edges that serve a room.
+    pub fn edges_of(&self, name: &RoomName) -> Vec<NodeId> {
+        let room = self.rooms.get(name);
+        room.into_iter()
+            .flat_map(|it| it.edges.keys().cloned())
+            .collect()
+    }
+
+    /// A room's restrictions that are in effect, ordered by identity.
+    pub fn restrictions(&self, name: &RoomName) -> Vec<record::Restriction> {
+        let ended_ms = self.controls.rooms.get(name).map_or(0, |it| it.ended_ms);
+        let all = self.controls.restrictions.get(name).into_iter().flatten();
+        let current = all.filter_map(|(_, it)| it.in_effect(self.now.unix_ms, ended_ms));
+        let mut current: Vec<_> = current.collect();
+        current.sort_unstable_by(|a, b| a.identity.cmp(&b.identity));
+        current
+    }
+
+    /// The number of room records and of restrictions that a tenant has.
+    pub fn count_controls(&self, tenant: &Tenant) -> (usize, usize) {
+        let rooms = self.controls.rooms.keys();
+        let restrictions = self.controls.restrictions.iter();
+        let restrictions = restrictions.filter(|(room, _)| room.tenant == *tenant);
+        (
+            rooms.filter(|room| room.tenant == *tenant).count(),
+            restrictions.map(|(_, all)| all.len()).sum(),
+        )
+    }
+
+    /// How a room was created or ended; none if it was neither.
+    pub fn room_record(&self, name: &RoomName) -> Option<&record::Control> {
+        self.controls.rooms.get(name)
+    }
+
+    pub(super) fn room_settings(&self, name: &RoomName) -> RoomSettings {
+        let record = self.controls.rooms.get(name).cloned().unwrap_or_default();
+        let closed = record.is_closed(self.now.unix_ms);
+        let shown = Some(&record).filter(|it| closed || it.is_created());
+        RoomSettings {
+            closed,
+            ended_ms: Some(record.ended_ms).filter(|ms| *ms > 0),
+            closed_until_ms: closed.then_some(record.closed_until_ms),
+            metadata: shown.and_then(|it| it.metadata.clone()),
+            max_participants: shown.and_then(|it| it.max_participants),
+            end_when_empty_s: shown.and_then(|it| Some(it.end_when_empty_ms? as f64 / 1e3)),
+        }
+    }
+
+    /// A tenant's rooms and publishers, and the edges that know the rest of its usage.
+    pub fn tenant_usage(&self, tenant: &Tenant) -> (TenantUsage, Vec<NodeId>) {
+        let rooms = || self.rooms_of(tenant).map(|(_, room)| room);
+        let usage = TenantUsage {
+            rooms: self.rooms_in_use(tenant).len() as u32,
+            publishers: rooms().map(|room| room.streams.len() as u32).sum(),
+            ..TenantUsage::default()
+        };
+        let mut edges: Vec<NodeId> = rooms().flat_map(|it| it.edges.keys().cloned()).collect();
+        edges.sort_unstable();
+        edges.dedup();
+        (usage, edges)
+    }
+
+    /// The rooms with a limit or quota on their participants, and those that end when they are empty.
+    pub fn counted_rooms(&self) -> Vec<CountedRoom> {
+        if self.controls.rooms.is_empty() && self.controls.tenants.is_empty() {
+            return Vec::new();
+        }
+        // Until edges have named their rooms again, all rooms look empty.
+        if self.grace.until().is_some() {
+            return Vec::new();
+        }
+        let counted = self.rooms.iter().filter_map(|(name, room)| {
+            let control = self.controls.rooms.get(name).filter(|it| it.is_created());
+            let quotas = self.quotas(&name.tenant);
+            let has_quota = quotas.viewers.is_some() || quotas.mbps.is_some();
+            let is_used = !room.edges.is_empty();
+            let is_counted = (has_quota && is_used)
+                || control.is_some_and(|it| {
+                    (it.max_participants.is_some() && is_used) || it.end_when_empty_ms.is_some()
+                });
+            is_counted.then(|| CountedRoom {
+                name: name.clone(),
+                edges: room.edges.keys().cloned().collect(),
+                control: control.cloned(),
+                has_quota,
+                has_sessions: !room.streams.is_empty()
+                    || room
+                        .edges
+                        .values()
+                        .any(|it| it.viewers > 0 || it.members > 0),
+            })
+        });
+        counted.collect()
+    }
+
+    /// The keys and revisions of records that no longer have any effect.
+    pub fn expired_controls(&self) -> Vec<(String, u64)> {
+        let now_ms = self.now.unix_ms;
+        let rooms = self.controls.rooms.iter();
+        let rooms = rooms.filter(|(_, it)| it.has_expired(now_ms));
+        let rooms = rooms.map(|(name, _)| PlatformKey::Control(name.clone()));
+        let restrictions = self.controls.restrictions.iter().flat_map(|(name, all)| {
+            let expired = all
+                .iter()
+                .filter(move |(_, it)| it.in_effect(now_ms, 0).is_none());
+            expired.map(|(hash, _)| PlatformKey::Restriction(name.clone(), hash.clone()))
+        });
+        let stored = |key| Some((self.mirror.get(&key)?.revision, key));
+        let keys = rooms
+            .chain(restrictions)
+            .map(Key::Platform)
+            .filter_map(stored);
+        keys.map(|(revision, key)| (key.to_string(), revision))
+            .collect()
+    }
+
+    /// All tenants that have a record.
+    pub fn tenants(&self) -> BTreeMap<Tenant, record::Tenant> {
+        self.controls.tenants.clone()
+    }
+
+    /// The API token of this name.
+    pub fn api_token(&self, name: &NodeId) -> Option<record::ApiToken> {
+        let key = Key::Platform(PlatformKey::ApiToken(name.clone()));
+        read(&self.mirror.get(&key)?.value)
+    }
+}

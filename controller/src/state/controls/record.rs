@@ -1,0 +1,169 @@
+//! The records below `platform/` that the state mirrors. Times are Unix ms; 0: never.
+
+use std::collections::BTreeMap;
+
+use longspan_api::{ApiRole, Permissions, Quotas};
+use longspan_proto::ids::{self, Stream};
+use serde::{Deserialize, Serialize};
+
+use crate::state::record::Policy;
+
+const DAY_MS: u64 = 24 * 3_600_000;
+/// How long a removal refuses earlier tokens.
+const REMOVAL_MS: u64 = 30 * DAY_MS;
+/// How long permissions last if their room is not ended before: longer than any class.
+const PERMISSIONS_MS: u64 = DAY_MS;
+
+/// `platform/tenants/{tenant}/tenant`
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Tenant {
+    /// When it was created.
+    pub created_ms: u64,
+    /// Its quotas.
+    pub quotas: Quotas,
+    /// What applies where a room's own policy has no value.
+    pub policy: Option<Policy>,
+}
+
+/// `platform/tenants/{tenant}/rooms/{room}/control`: a room that was created or ended, or has stopped streams.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Control {
+    /// When it was created last.
+    pub created_ms: u64,
+    /// When somebody first joined after that. Only recorded with `end_when_empty_ms`.
+    pub started_ms: u64,
+    /// When it was ended last.
+    pub ended_ms: u64,
+    /// It refuses participants until then.
+    pub closed_until_ms: u64,
+    /// The application's text.
+    pub metadata: Option<String>,
+    /// The participant limit.
+    pub max_participants: Option<u32>,
+    /// It ends when it has been empty for this long.
+    pub end_when_empty_ms: Option<u64>,
+    /// Streams that were stopped.
+    pub stopped: BTreeMap<Stream, Stop>,
+}
+
+/// A stopped stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stop {
+    /// When it was stopped.
+    pub at_ms: u64,
+    /// It cannot be published before then.
+    pub until_ms: u64,
+}
+
+impl Control {
+    /// Whether it was created and has not ended since. Only then do its settings apply.
+    pub fn is_created(&self) -> bool {
+        self.created_ms > self.ended_ms
+    }
+
+    /// Whether it refuses participants.
+    pub fn is_closed(&self, now_ms: u64) -> bool {
+        now_ms < self.closed_until_ms
+    }
+
+    /// Whether it can be deleted. It outlasts the permissions that its end has cancelled.
+    pub fn has_expired(&self, now_ms: u64) -> bool {
+        let stops = self.stopped.values().map(|stop| stop.until_ms);
+        let last = stops.fold(self.ended_ms.max(self.closed_until_ms), u64::max);
+        !self.is_created() && last + PERMISSIONS_MS < now_ms
+    }
+}
+
+/// `platform/tenants/{tenant}/rooms/{room}/identities/{hash of the identity}`
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Restriction {
+    /// The subject of its tokens.
+    pub identity: String,
+    /// Tokens that were issued before are refused.
+    pub removed_ms: u64,
+    /// All tokens are refused until then.
+    pub banned_until_ms: u64,
+    /// What it may publish.
+    pub permissions: Permissions,
+    /// When the permissions were changed.
+    pub permissions_ms: u64,
+}
+
+impl Restriction {
+    /// The parts that have not expired, in a room that was last ended at `ended_ms`. None if nothing is left.
+    pub fn in_effect(&self, now_ms: u64, ended_ms: u64) -> Option<Restriction> {
+        let mut current = self.clone();
+        if self.permissions_ms <= ended_ms || self.permissions_ms + PERMISSIONS_MS < now_ms {
+            current.permissions = Permissions::default();
+        }
+        if self.banned_until_ms <= now_ms {
+            current.banned_until_ms = 0;
+        }
+        if self.removed_ms + REMOVAL_MS < now_ms {
+            current.removed_ms = 0;
+        }
+        let is_left = current.removed_ms > 0
+            || current.banned_until_ms > 0
+            || current.permissions != Permissions::default();
+        is_left.then_some(current)
+    }
+}
+
+/// `platform/api-tokens/{name}`
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ApiToken {
+    /// SHA-256 of the token, in hex.
+    pub hash: String,
+    /// What it may do.
+    pub role: ApiRole,
+    /// The tenant of an `app` token.
+    pub tenant: Option<ids::Tenant>,
+    /// When it was created.
+    pub created_ms: u64,
+    /// When it expires.
+    pub expires_ms: Option<u64>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn permissions_end_with_the_room_or_after_a_day_and_a_removal_after_thirty() {
+        let at = 100 * DAY_MS;
+        let muted = Restriction {
+            permissions: Permissions {
+                audio: Some(false),
+                ..Permissions::default()
+            },
+            permissions_ms: at,
+            ..Restriction::default()
+        };
+        assert_eq!(muted.in_effect(at + DAY_MS, at - 1), Some(muted.clone()));
+        assert_eq!(muted.in_effect(at + DAY_MS + 1, 0), None);
+        assert_eq!(muted.in_effect(at + 2, at + 1), None);
+        let banned = Restriction {
+            removed_ms: at,
+            banned_until_ms: at + 40 * DAY_MS,
+            ..Restriction::default()
+        };
+        let after = |days| banned.in_effect(at + days * DAY_MS, at + 1);
+        assert_eq!(after(30), Some(banned.clone()));
+        assert_eq!(after(31).map(|it| it.removed_ms), Some(0));
+        assert_eq!(after(40), None);
+    }
+
+    #[test]
+    fn a_created_room_is_kept_and_an_ended_one_outlasts_its_permissions() {
+        let mut room = Control {
+            created_ms: 1,
+            ..Control::default()
+        };
+        assert!(!room.has_expired(1_000 * DAY_MS));
+        (room.ended_ms, room.closed_until_ms) = (10, 20);
+        assert!(room.is_closed(19) && !room.is_closed(20));
+        assert!(!room.has_expired(20 + DAY_MS) && room.has_expired(21 + DAY_MS));
+    }
+}

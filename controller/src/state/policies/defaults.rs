@@ -1,0 +1,71 @@
+//! The default policies of tenants. They apply where a room's own policy has no value.
+
+use longspan_proto::ids::{Generation, RoomName, Tenant};
+
+use super::super::{
+    DefaultPolicyRequest, Now, RequestError, State,
+    record::{Policy, Retention},
+};
+
+/// The limits of `new`, and those of `old` where it has none.
+pub(super) fn merge(new: Retention, old: Retention) -> Retention {
+    Retention {
+        messages: new.messages.or(old.messages),
+        bytes: new.bytes.or(old.bytes),
+        age_ms: new.age_ms.or(old.age_ms),
+    }
+}
+
+impl State {
+    fn default_policy(&self, tenant: &Tenant) -> Option<&Policy> {
+        self.controls.tenants.get(tenant)?.policy.as_ref()
+    }
+
+    /// A room's own policy, completed by its tenant's.
+    pub(super) fn policy_of(&self, room: &RoomName) -> Option<Policy> {
+        match (
+            self.policies.by_room.get(room),
+            self.default_policy(&room.tenant),
+        ) {
+            (Some(own), Some(default)) => Some(Policy {
+                version: own.version.max(default.version),
+                retention: merge(own.retention, default.retention),
+                paths: own.paths.clone().or_else(|| default.paths.clone()),
+                ..own.clone()
+            }),
+            (own, default) => own.or(default).cloned(),
+        }
+    }
+
+    /// The policy that a request results in, and whether its class must be stored first.
+    pub fn plan_default_policy(
+        &self,
+        request: &DefaultPolicyRequest,
+    ) -> Result<(Policy, bool), RequestError> {
+        self.check_residency(&request.paths, request.force)?;
+        let before = self
+            .default_policy(&request.tenant)
+            .filter(|_| !request.reset);
+        let paths = self.new_path_policy(&request.paths, before.and_then(|it| it.paths.clone()))?;
+        let is_new_class = paths
+            .as_ref()
+            .is_some_and(|it| self.router.classes().get(it.number).is_none());
+        let policy = Policy {
+            // Above the versions of all rooms' own policies, which were committed since theirs were chosen.
+            version: Generation(self.wire_revision()),
+            retention: merge(
+                request.retention,
+                before.map(|it| it.retention).unwrap_or_default(),
+            ),
+            paths,
+            reason: request.reason.clone(),
+            owner: request.owner.clone(),
+            since_ms: self.now.unix_ms,
+        };
+        Ok((policy, is_new_class))
+    }
+
+    pub(in crate::state) fn default_policy_stored(&mut self, now: Now) {
+        self.policies.schedule(now.time);
+    }
+}

@@ -1,0 +1,147 @@
+//! The keys that verify tokens: those of the edge's own file, and those that the controllers send.
+
+use std::collections::{HashMap, HashSet};
+
+use jsonwebtoken::{Algorithm, DecodingKey, jwk::AlgorithmParameters, jwk::Jwk};
+use longspan_proto::{
+    control::{Keyring, UserKey, user_key::Material},
+    ids::Tenant,
+};
+
+use super::{Config, ConfigError, MIN_SECRET};
+
+/// The algorithms of tokens.
+pub(super) const ALGORITHMS: [Algorithm; 4] = [
+    Algorithm::HS256,
+    Algorithm::RS256,
+    Algorithm::ES256,
+    Algorithm::EdDSA,
+];
+
+/// Bounds the work for one token, which anybody can send.
+const MAX_TRIED: usize = 128;
+
+/// A key for one algorithm.
+pub(super) struct Key {
+    id: String,
+    /// The only tenant that it signs for; none: any.
+    pub tenant: Option<Tenant>,
+    algorithm: Algorithm,
+    pub key: DecodingKey,
+}
+
+/// The keys that a controller has sent.
+#[derive(Default)]
+pub(super) struct StoredKeys {
+    /// The oldest first.
+    keys: Vec<Key>,
+    by_id: HashMap<String, Vec<usize>>,
+    superseded: HashSet<String>,
+    pub has_key_sets: bool,
+}
+
+/// The keys of a configuration.
+pub(super) fn configured(config: &Config) -> Result<Vec<Key>, ConfigError> {
+    if !config.open && config.jwt_keys.is_empty() {
+        return Err(ConfigError::NobodyEnters);
+    }
+    let key = |(id, secret): (&String, &String)| match secret.len() {
+        len if len < MIN_SECRET => Err(ConfigError::ShortSecret {
+            id: id.clone(),
+            len,
+        }),
+        _ => Ok(Key {
+            id: id.clone(),
+            tenant: None,
+            algorithm: Algorithm::HS256,
+            key: DecodingKey::from_secret(secret.as_bytes()),
+        }),
+    };
+    config.jwt_keys.iter().map(key).collect()
+}
+
+impl Key {
+    /// None if this release does not understand it.
+    fn parse(sent: &UserKey) -> Option<Key> {
+        let (algorithm, key) = match sent.material.as_ref()? {
+            Material::Secret(secret) => (
+                Algorithm::HS256,
+                DecodingKey::from_secret(secret.as_bytes()),
+            ),
+            Material::Jwk(json) => {
+                let jwk: Jwk = serde_json::from_str(json).ok()?;
+                let algorithm = match jwk.algorithm {
+                    AlgorithmParameters::RSA(_) => Algorithm::RS256,
+                    AlgorithmParameters::EllipticCurve(_) => Algorithm::ES256,
+                    AlgorithmParameters::OctetKeyPair(_) => Algorithm::EdDSA,
+                    _ => return None,
+                };
+                (algorithm, DecodingKey::from_jwk(&jwk).ok()?)
+            }
+        };
+        let tenant = match sent.tenant.as_str() {
+            "" => None,
+            tenant => Some(Tenant::new(tenant).ok()?),
+        };
+        Some(Key {
+            id: sent.id.clone(),
+            tenant,
+            algorithm,
+            key,
+        })
+    }
+}
+
+impl StoredKeys {
+    pub fn new(keyring: &Keyring) -> StoredKeys {
+        let keys: Vec<Key> = keyring.keys.iter().filter_map(Key::parse).collect();
+        let mut by_id: HashMap<String, Vec<usize>> = HashMap::new();
+        for (index, key) in keys.iter().enumerate() {
+            by_id.entry(key.id.clone()).or_default().push(index);
+        }
+        StoredKeys {
+            keys,
+            by_id,
+            superseded: keyring.superseded.iter().cloned().collect(),
+            has_key_sets: keyring.has_key_sets,
+        }
+    }
+
+    /// The keys to try for a token that names this key ID and tenant. Tenants may use the same ID, so those of the
+    /// named tenant come first. Without an ID only the keys of that tenant are tried, and those of none.
+    pub fn candidates<'a>(
+        &'a self,
+        configured: &'a [Key],
+        algorithm: Algorithm,
+        id: Option<&str>,
+        tenant: Option<&str>,
+    ) -> Vec<&'a Key> {
+        let is_foreign =
+            |key: &Key, tenant: &str| key.tenant.as_deref().is_some_and(|own| own != tenant);
+        let mut keys: Vec<&Key> = match id {
+            Some(id) => self
+                .by_id
+                .get(id)
+                .into_iter()
+                .flatten()
+                .map(|it| &self.keys[*it])
+                .collect(),
+            None => {
+                let default = Tenant::default_tenant();
+                let tenant = tenant.unwrap_or(&default);
+                self.keys
+                    .iter()
+                    .filter(|key| !is_foreign(key, tenant))
+                    .collect()
+            }
+        };
+        let own = configured
+            .iter()
+            .filter(|key| id.is_none_or(|id| id == key.id));
+        keys.extend(own.filter(|key| !self.superseded.contains(&key.id)));
+        keys.retain(|key| key.algorithm == algorithm);
+        keys.sort_by_key(|key| tenant.is_some_and(|tenant| is_foreign(key, tenant)));
+        keys.truncate(MAX_TRIED);
+        keys
+    }
+}

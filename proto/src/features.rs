@@ -1,0 +1,57 @@
+//! What a node or controller announces that it supports (`Node.features`), so that a feature is used only where it is
+//! understood.
+
+/// A capability that earlier releases lack.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Feature {
+    bit: u64,
+    /// Its name in the operator API.
+    pub name: &'static str,
+    /// Whether relays need it. Edges and controllers need every feature.
+    pub concerns_relays: bool,
+}
+
+/// Tenants' keys, quotas and room control; and the `Query` message that all features use.
+pub const ROOM_CONTROL: Feature = Feature {
+    bit: 1,
+    name: "room_control",
+    concerns_relays: false,
+};
+
+/// Events in the room log, and messages through the operator API.
+pub const EVENTS: Feature = Feature {
+    bit: 1 << 1,
+    name: "events",
+    concerns_relays: true,
+};
+
+/// Load reports, and the credentials of redirects.
+pub const STEERING: Feature = Feature {
+    bit: 1 << 2,
+    name: "steering",
+    concerns_relays: false,
+};
+
+/// The features of this release.
+pub const SUPPORTED: &[Feature] = &[ROOM_CONTROL];
+
+/// The bits that this release announces.
+pub fn announced() -> u64 {
+    SUPPORTED.iter().fold(0, |bits, feature| bits | feature.bit)
+}
+
+/// The names of this release's features that a node with these bits holds back.
+pub fn missing(bits: u64, is_relay: bool) -> Vec<String> {
+    let needed = SUPPORTED
+        .iter()
+        .filter(|it| it.concerns_relays || !is_relay);
+    let missing = needed.filter(|feature| !feature.is_in(bits));
+    missing.map(|feature| feature.name.to_owned()).collect()
+}
+
+impl Feature {
+    /// Whether a node that announces these bits supports it.
+    pub fn is_in(self, bits: u64) -> bool {
+        bits & self.bit != 0
+    }
+}
