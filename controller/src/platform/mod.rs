@@ -13,6 +13,8 @@ pub mod outbound;
 pub mod records;
 pub mod rooms;
 pub mod tenants;
+#[cfg(test)]
+mod tests;
 pub mod usage;
 pub mod vault;
 

@@ -114,8 +114,15 @@ impl State {
         &'a self,
         tenant: &'a Tenant,
     ) -> impl Iterator<Item = (&'a RoomName, &'a Room)> {
-        let rooms = self.rooms.iter();
-        rooms.filter(move |(name, _)| name.tenant == *tenant)
+        // No name sorts before this one.
+        let first = "-".parse().ok().map(|room| RoomName {
+            tenant: tenant.clone(),
+            room,
+        });
+        let rooms = first
+            .into_iter()
+            .flat_map(|first| self.rooms.range(first..));
+        rooms.take_while(move |(name, _)| name.tenant == *tenant)
     }
 
     fn quotas(&self, tenant: &Tenant) -> Quotas {

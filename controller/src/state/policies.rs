@@ -286,8 +286,18 @@ impl State {
             return;
         }
         let mut lists: BTreeMap<NodeId, Vec<control::RoomPolicy>> = BTreeMap::new();
-        for (name, room) in &self.rooms {
-            let Some((policy, group)) = self.policy_of(name).zip(room.group) else {
+        // A relay takes only so many, so those that have only their tenant's come last.
+        let own = &self.policies.by_room;
+        let tenants = self
+            .controls
+            .tenants
+            .iter()
+            .filter(|(_, it)| it.policy.is_some());
+        let others = tenants.flat_map(|(tenant, _)| self.rooms_of(tenant));
+        let others = others.filter(|(name, room)| room.is_used() && !own.contains_key(*name));
+        for name in own.keys().chain(others.map(|(name, _)| name)) {
+            let group = self.rooms.get(name).and_then(|room| room.group);
+            let Some((policy, group)) = self.policy_of(name).zip(group) else {
                 continue;
             };
             let message = control::RoomPolicy {
@@ -305,7 +315,8 @@ impl State {
             }
         }
         for node in self.nodes.values_mut().filter(|node| node.is_relay()) {
-            let policies = lists.remove(&node.info.id).unwrap_or_default();
+            let mut policies = lists.remove(&node.info.id).unwrap_or_default();
+            policies.truncate(self.limits.policies);
             let policies = control::Policies { policies };
             if let Some(conn) = node.conn.filter(|_| node.policies_sent != policies) {
                 node.policies_sent = policies.clone();

@@ -141,6 +141,7 @@ impl State {
             self.place_room(now, &name);
         }
         if is_new_edge {
+            self.default_policy_applies(now, &name.tenant);
             self.notify_room(&name);
         } else if is_first_on_conn {
             self.notify_nodes(&name, vec![id.clone()]);

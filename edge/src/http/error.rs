@@ -122,7 +122,9 @@ impl From<Denied> for ApiError {
             | Denied::Refused(_)
             | Denied::KeyMismatch { .. } => StatusCode::FORBIDDEN,
             Denied::RoomFull { .. } | Denied::Quota { .. } => StatusCode::TOO_MANY_REQUESTS,
-            Denied::Unanswered | Denied::KeyUnchecked(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Denied::Unanswered | Denied::KeysUnavailable | Denied::KeyUnchecked(_) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
         };
         ApiError::new(status, denied.slug(), denied.to_string())
     }

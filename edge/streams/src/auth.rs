@@ -156,6 +156,9 @@ pub enum Denied {
     /// No key has the token's key ID.
     #[error("the token is not valid: its key ID (kid or iss) is unknown")]
     UnknownKey,
+    /// The edge has not got the keys in the store since it started.
+    #[error("cannot check the token because no controller responds; try again")]
+    KeysUnavailable,
     /// The token has expired during the session.
     #[error("the token has expired; reconnect with a new one")]
     Expired,
@@ -233,7 +236,7 @@ impl Denied {
             Denied::Quota { .. } => "quota_exceeded",
             Denied::Forbidden(_) | Denied::KeyMismatch { .. } => "forbidden",
             Denied::KeyInvalid(_) => "stream_key_invalid",
-            Denied::KeyUnchecked(_) => "unavailable",
+            Denied::KeyUnchecked(_) | Denied::KeysUnavailable => "unavailable",
             Denied::Refused(_) => "webhook_denied",
             Denied::Unanswered => "webhook_unanswered",
         }

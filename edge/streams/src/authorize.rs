@@ -161,6 +161,11 @@ impl Streams {
                 .admit(credential.secret, room, verb, wall_seconds())
         };
         let mut access = match admit() {
+            Err(Denied::UnknownKey)
+                if !self.node.has_controller() && self.node.keyring().borrow().is_none() =>
+            {
+                return Err(Denied::KeysUnavailable);
+            }
             Err(Denied::UnknownKey) => {
                 self.find_keys().await;
                 admit()?

@@ -48,6 +48,7 @@ mod status;
 mod stop;
 mod store;
 mod takeover;
+mod tenants;
 mod webrtc;
 mod webrtc_limits;
 mod whip_clients;

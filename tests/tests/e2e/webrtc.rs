@@ -74,7 +74,7 @@ pub async fn page(browser: &std::sync::Arc<Browser>, edge: &str) -> Page {
     page
 }
 
-async fn publish(page: &mut Page, url: &str) -> Value {
+pub async fn publish(page: &mut Page, url: &str) -> Value {
     let camera = "await navigator.mediaDevices.getUserMedia({ audio: true, video: { width: 320, height: 180 } })";
     page.eval(&format!("(async () => ({SESSION})({url:?}, {camera}))()"))
         .await

@@ -112,7 +112,7 @@ impl Platform {
     }
 
     /// Gives the keys in the store to the state, which sends them to edges. Returns their revision.
-    pub(super) async fn publish_keys(&self) -> Result<Revision, Error> {
+    pub(in crate::platform) async fn publish_keys(&self) -> Result<Revision, Error> {
         let _in_order = self.keys.publishing.lock().await;
         let (revision, stored) = self.stored_keys().await?;
         let keys = stored.map(|it| it.for_edges()).transpose()?;

@@ -65,6 +65,13 @@ impl State {
         Ok((policy, is_new_class))
     }
 
+    /// A room of this tenant has come into use.
+    pub(in crate::state) fn default_policy_applies(&mut self, now: Now, tenant: &Tenant) {
+        if self.default_policy(tenant).is_some() {
+            self.push_policies_soon(now);
+        }
+    }
+
     pub(in crate::state) fn default_policy_stored(&mut self, now: Now) {
         self.policies.schedule(now.time);
     }

@@ -48,7 +48,7 @@ impl Connection {
             .await;
         let permit = permit.map_err(|denied| {
             // Encoders do not retry after `DENIED`.
-            let code = if let Denied::KeyUnchecked(_) = denied {
+            let code = if let Denied::KeyUnchecked(_) | Denied::KeysUnavailable = denied {
                 REJECTED
             } else {
                 DENIED

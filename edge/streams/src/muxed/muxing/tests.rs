@@ -469,3 +469,30 @@ fn a_static_screen_without_audio_plays_between_its_frames() {
         assert!(until - silence.last().unwrap().timestamp < 22_000);
     }
 }
+
+#[test]
+fn a_catalog_that_is_ahead_of_black_frames_does_not_change_their_decoder_config() {
+    let (camera, samples) = lesson();
+    let black = black_frame(VideoCodec::H264, 0);
+    // The camera is on again, and its catalog has overtaken the video.
+    let mut watched = Watched::new(&camera, Format::Flv);
+    watched.push(&black);
+    watched.push(&Sample {
+        timestamp: 40_000,
+        config: None,
+        ..black.clone()
+    });
+    watched.push(&Sample {
+        timestamp: 80_000,
+        ..samples[keys(&samples)[0]].clone()
+    });
+    let video = watched
+        .frames
+        .iter()
+        .filter(|frame| frame.kind == Kind::Video);
+    let configs: Vec<_> = video
+        .map(|frame| &frame.header.catalog.video().unwrap().config)
+        .collect();
+    let black = black.config.as_ref().unwrap();
+    assert_eq!(configs, [black, black, &camera.video().unwrap().config]);
+}

@@ -1,0 +1,198 @@
+//! A key opens the rooms of its tenant only, and lives in the store.
+
+use std::sync::{Arc, Mutex};
+
+use aws_lc_rs::{
+    rand::SystemRandom,
+    signature::{
+        ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, RSA_PKCS1_SHA256, RsaKeyPair,
+    },
+};
+use axum::{Router, http::StatusCode, routing::get};
+use longspan_tests::eventually;
+use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519, PKCS_RSA_SHA256};
+use tokio::net::TcpListener;
+
+use super::*;
+
+const ARGS: [&str; 3] = ["--no-sample", "--regions", "hk,sg"];
+
+/// The tenant whose room a token opens, or the error's slug.
+async fn opens(edge: &str, token: &str) -> String {
+    let answer = http::get_as(&format!("{edge}/rooms/math"), Some(token))
+        .await
+        .unwrap()
+        .json();
+    answer["tenant"]
+        .as_str()
+        .or(answer["error"].as_str())
+        .unwrap()
+        .to_owned()
+}
+
+async fn until(edge: &str, token: &str, expected: &str) {
+    eventually(expected, BOUND, async || {
+        (opens(edge, token).await == expected).then_some(())
+    })
+    .await;
+}
+
+fn signed(algorithm: &str, kid: &str, pair: &KeyPair) -> String {
+    let (der, random) = (pair.serialize_der(), SystemRandom::new());
+    jwt(
+        &json!({"alg": algorithm, "kid": kid}),
+        &claims("math", "anna"),
+        |text| match algorithm {
+            "RS256" => {
+                let key = RsaKeyPair::from_pkcs8(&der).unwrap();
+                let mut signature = vec![0; key.public_modulus_len()];
+                key.sign(&RSA_PKCS1_SHA256, &random, text, &mut signature)
+                    .unwrap();
+                signature
+            }
+            "ES256" => {
+                let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &der).unwrap();
+                key.sign(&random, text).unwrap().as_ref().to_vec()
+            }
+            _ => Ed25519KeyPair::from_pkcs8(&der)
+                .unwrap()
+                .sign(text)
+                .as_ref()
+                .to_vec(),
+        },
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_sign_for_their_tenant_only_and_survive_a_restart() {
+    let backbone = Backbone::start(&ARGS);
+    let (admin, edge) = (Api::admin(&backbone), backbone.region("sg").http);
+    let (north, south) = (
+        School::create(&admin, "north").await,
+        School::create(&admin, "south").await,
+    );
+    let (anna, ben) = (north.student("math", "anna"), south.student("math", "ben"));
+    until(&edge, &anna, "north").await;
+    until(&edge, &ben, "south").await;
+    for tenant in ["south", "default"] {
+        let mut foreign = claims("math", "anna");
+        foreign["tenant"] = tenant.into();
+        assert_eq!(opens(&edge, &north.sign(&foreign)).await, "forbidden");
+    }
+    let revoke = format!("/keys/{}/revoke", south.key["id"].as_str().unwrap());
+    assert_eq!(north.api.try_post(&revoke, json!({})).await.0, 404);
+
+    for (name, algorithm) in [
+        ("RS256", &PKCS_RSA_SHA256),
+        ("ES256", &PKCS_ECDSA_P256_SHA256),
+        ("EdDSA", &PKCS_ED25519),
+    ] {
+        let pair = KeyPair::generate_for(algorithm).unwrap();
+        north
+            .api
+            .post(
+                "/keys",
+                json!({"public_key": pair.public_key_pem(), "kid": name}),
+            )
+            .await;
+        until(&edge, &signed(name, name, &pair), "north").await;
+        let other = KeyPair::generate_for(algorithm).unwrap();
+        assert_eq!(
+            opens(&edge, &signed(name, name, &other)).await,
+            "token_invalid"
+        );
+        // A public key is no secret for HS256.
+        let key = json!({"id": name, "secret": pair.public_key_pem()});
+        let forger = School {
+            key,
+            api: admin.clone(),
+        };
+        assert_eq!(
+            opens(&edge, &forger.student("math", "anna")).await,
+            "token_invalid"
+        );
+    }
+
+    let set = Arc::new(Mutex::new(None::<String>));
+    let served = set.clone();
+    let server = Router::new().route(
+        "/jwks",
+        get(async move || {
+            served
+                .lock()
+                .unwrap()
+                .clone()
+                .ok_or(StatusCode::BAD_GATEWAY)
+        }),
+    );
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let source = json!({"jwks_url": format!("http://{}/jwks", listener.local_addr().unwrap())});
+    tokio::spawn(async { axum::serve(listener, server).await });
+    assert_eq!(south.api.try_post("/keys", source.clone()).await.0, 400);
+    let rotate = |kid: &str| {
+        let pair = KeyPair::generate_for(&PKCS_ED25519).unwrap();
+        let x = URL_SAFE_NO_PAD.encode(pair.public_key_raw());
+        let keys = json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": kid, "x": x}]});
+        *set.lock().unwrap() = Some(keys.to_string());
+        signed("EdDSA", kid, &pair)
+    };
+    let first = rotate("first");
+    south.api.post("/keys", source).await;
+    until(&edge, &first, "south").await;
+    let second = rotate("second");
+    until(&edge, &second, "south").await;
+    assert_eq!(opens(&edge, &first).await, "token_invalid");
+
+    south
+        .api
+        .post(&revoke, json!({"owner": "somebody else"}))
+        .await;
+    until(&edge, &ben, "token_invalid").await;
+    eventually("the audit log names the token", BOUND, async || {
+        let records = admin.get("/audit").await;
+        let mut revoked = records
+            .as_array()?
+            .iter()
+            .filter(|it| it["change"] == "revoked");
+        revoked
+            .next()
+            .map(|it| assert_eq!(it["actor"], "operator token:south"))
+    })
+    .await;
+
+    // With another admin token and CA, and while the key set's server fails.
+    *set.lock().unwrap() = None;
+    let backbone = backbone.start_again(&ARGS);
+    let (admin, edge) = (Api::admin(&backbone), backbone.region("hk").http);
+    until(&edge, &anna, "north").await;
+    assert_eq!(opens(&edge, &first).await, "token_invalid");
+    assert_eq!(opens(&edge, &second).await, "south");
+    let south = Api {
+        base: admin.base.clone(),
+        ..south.api
+    };
+    eventually("a warning", BOUND, async || {
+        south.get("/keys").await[0]["warnings"][0]
+            .as_str()
+            .map(drop)
+    })
+    .await;
+    let store = std::fs::read(backbone.data().join("store.redb")).unwrap();
+    let contains = |text: &str| store.windows(text.len()).any(|it| it == text.as_bytes());
+    assert!(contains(north.key["id"].as_str().unwrap()));
+    assert!(!contains(north.key["secret"].as_str().unwrap()) && !contains(&south.token));
+
+    assert_eq!(
+        admin.try_post("/tenants/north/remove", json!({})).await.0,
+        409
+    );
+    admin
+        .post("/tenants/north/remove", json!({"force": true}))
+        .await;
+    until(&edge, &anna, "token_invalid").await;
+    let north = Api {
+        base: admin.base.clone(),
+        ..north.api
+    };
+    assert_eq!(north.try_post("/keys", json!({})).await.0, 401);
+}

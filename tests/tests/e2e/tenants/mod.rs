@@ -1,0 +1,203 @@
+//! A platform's backend and its users: tenants, keys, quotas and room control.
+
+mod keys;
+mod limits;
+mod moderation;
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use aws_lc_rs::hmac;
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use bytes::Bytes;
+use futures_util::{SinkExt, StreamExt};
+use http_body_util::{BodyExt, Full};
+use hyper::Request;
+use hyper_util::{client::legacy::Client, rt::TokioExecutor};
+use serde_json::{Value, json};
+use tokio::{net::TcpStream, time::timeout};
+use tokio_tungstenite::{
+    MaybeTlsStream, WebSocketStream, connect_async,
+    tungstenite::{Error, Message},
+};
+
+use super::{backbone::Backbone, http};
+
+const BOUND: Duration = Duration::from_secs(60);
+
+/// The operator API at a controller, or at an edge, with one token.
+#[derive(Clone)]
+struct Api {
+    base: String,
+    token: String,
+}
+
+impl Api {
+    fn admin(backbone: &Backbone) -> Api {
+        let text = |name: &str| backbone.info[name].as_str().expect(name).to_owned();
+        Api {
+            base: text("dashboard").trim_end_matches('/').to_owned(),
+            token: text("admin_token"),
+        }
+    }
+
+    async fn try_post(&self, path: &str, body: Value) -> (u16, Value) {
+        let request = Request::post(format!("{}/api/v1{path}", self.base))
+            .header("authorization", format!("Bearer {}", self.token))
+            .body(Full::new(Bytes::from(body.to_string())));
+        let client = Client::builder(TokioExecutor::new()).build_http();
+        let response = client.request(request.unwrap()).await.unwrap();
+        let status = response.status().as_u16();
+        let body = response.into_body().collect().await.unwrap().to_bytes();
+        (status, serde_json::from_slice(&body).unwrap())
+    }
+
+    async fn post(&self, path: &str, body: Value) -> Value {
+        let (status, reply) = self.try_post(path, body).await;
+        assert_eq!(status, 200, "{path}: {reply}");
+        reply
+    }
+
+    async fn get(&self, path: &str) -> Value {
+        let url = format!("{}/api/v1{path}", self.base);
+        let answer = http::get_as(&url, Some(&self.token)).await.unwrap();
+        assert_eq!(answer.status, 200, "{path}: {}", answer.json());
+        answer.json()
+    }
+}
+
+/// A tenant's backend.
+struct School {
+    api: Api,
+    key: Value,
+}
+
+impl School {
+    async fn create(admin: &Api, name: &str) -> School {
+        admin.post("/tenants", json!({"tenant": name})).await;
+        let token = json!({"name": name, "role": "app", "tenant": name});
+        let token = admin.post("/api-tokens", token).await["token"]
+            .as_str()
+            .unwrap()
+            .to_owned();
+        let api = Api {
+            token,
+            ..admin.clone()
+        };
+        let key = api.post("/keys", json!({})).await;
+        School { api, key }
+    }
+
+    fn sign(&self, claims: &Value) -> String {
+        let key = hmac::Key::new(
+            hmac::HMAC_SHA256,
+            self.key["secret"].as_str().unwrap().as_bytes(),
+        );
+        let header = json!({"alg": "HS256", "kid": self.key["id"]});
+        jwt(&header, claims, |text| {
+            hmac::sign(&key, text).as_ref().to_vec()
+        })
+    }
+
+    fn student(&self, room: &str, identity: &str) -> String {
+        self.sign(&claims(room, identity))
+    }
+
+    fn teacher(&self, room: &str, identity: &str) -> String {
+        let mut claims = claims(room, identity);
+        claims["video"] = json!({"room": room, "roomJoin": true, "roomAdmin": true});
+        self.sign(&claims)
+    }
+}
+
+/// Those of a student.
+fn claims(room: &str, identity: &str) -> Value {
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap()
+        .as_secs_f64();
+    json!({"sub": identity, "name": identity.to_uppercase(), "iat": now, "exp": now + 3_600.0,
+           "video": {"room": room, "roomJoin": true, "canPublish": false}})
+}
+
+fn jwt(header: &Value, claims: &Value, sign: impl Fn(&[u8]) -> Vec<u8>) -> String {
+    let [header, claims] = [header, claims].map(|it| URL_SAFE_NO_PAD.encode(it.to_string()));
+    let text = format!("{header}.{claims}");
+    format!("{text}.{}", URL_SAFE_NO_PAD.encode(sign(text.as_bytes())))
+}
+
+/// A room's WebSocket.
+#[derive(Debug)]
+struct Socket {
+    socket: WebSocketStream<MaybeTlsStream<TcpStream>>,
+    sent: u64,
+}
+
+impl Socket {
+    /// The error is the edge's.
+    async fn join(edge: &str, room: &str, token: &str) -> Result<Socket, Value> {
+        let url = format!(
+            "{}/rooms/{room}/messages?token={token}",
+            edge.replacen("http", "ws", 1)
+        );
+        let socket = match connect_async(url).await {
+            Ok((socket, _)) => socket,
+            Err(Error::Http(refusal)) => {
+                return Err(serde_json::from_slice(refusal.body().as_deref().unwrap()).unwrap());
+            }
+            Err(error) => panic!("{error}"),
+        };
+        let mut socket = Socket { socket, sent: 0 };
+        let session = format!("{:032x}", rand::random::<u128>());
+        socket.send(json!({"t": "hello", "session": session})).await;
+        assert_eq!(
+            socket.next(&["welcome", "err"]).await.unwrap()["t"],
+            "welcome"
+        );
+        Ok(socket)
+    }
+
+    /// The slug with which the edge refuses this token; "ok" if it does not.
+    async fn refusal(edge: &str, room: &str, token: &str) -> String {
+        let refusal = Socket::join(edge, room, token).await.err();
+        refusal.map_or("ok".into(), |it| it["error"].as_str().unwrap().to_owned())
+    }
+
+    async fn send(&mut self, message: Value) {
+        self.socket
+            .send(Message::text(message.to_string()))
+            .await
+            .unwrap();
+    }
+
+    /// The next message of one of these types; else the reason with which the edge closes.
+    async fn next(&mut self, types: &[&str]) -> Result<Value, String> {
+        loop {
+            match timeout(BOUND, self.socket.next()).await.expect("a message") {
+                Some(Ok(Message::Text(text))) => {
+                    let message: Value = serde_json::from_str(&text).unwrap();
+                    if types.iter().any(|it| message["t"] == *it) {
+                        return Ok(message);
+                    }
+                }
+                Some(Ok(Message::Close(Some(frame)))) => return Err(frame.reason.to_string()),
+                Some(Ok(_)) => {}
+                other => return Err(format!("{other:?}")),
+            }
+        }
+    }
+
+    /// Whether a chat message is accepted.
+    async fn chats(&mut self) -> bool {
+        self.sent += 1;
+        self.send(
+            json!({"t": "pub", "n": self.sent, "class": "log", "topic": "chat", "body": "hi"}),
+        )
+        .await;
+        let answer = self.next(&["ack", "err"]).await.unwrap();
+        assert!(
+            answer["t"] == "ack" || answer["error"] == "forbidden",
+            "{answer}"
+        );
+        answer["t"] == "ack"
+    }
+}
