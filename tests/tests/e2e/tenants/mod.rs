@@ -9,16 +9,17 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use aws_lc_rs::hmac;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
-use futures_util::{SinkExt, StreamExt};
+use futures_util::{SinkExt, StreamExt, stream::SplitSink};
 use http_body_util::{BodyExt, Full};
 use hyper::Request;
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use serde_json::{Value, json};
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{net::TcpStream, sync::mpsc, time::timeout};
 use tokio_tungstenite::{
     MaybeTlsStream, WebSocketStream, connect_async,
     tungstenite::{Error, Message},
 };
+use tokio_util::task::AbortOnDropHandle;
 
 use super::{backbone::Backbone, http};
 
@@ -128,7 +129,10 @@ fn jwt(header: &Value, claims: &Value, sign: impl Fn(&[u8]) -> Vec<u8>) -> Strin
 /// A room's WebSocket.
 #[derive(Debug)]
 struct Socket {
-    socket: WebSocketStream<MaybeTlsStream<TcpStream>>,
+    sink: SplitSink<WebSocketStream<MaybeTlsStream<TcpStream>>, Message>,
+    received: mpsc::UnboundedReceiver<Message>,
+    /// Reads all the time, which answers the edge's pings.
+    _reader: AbortOnDropHandle<()>,
     sent: u64,
 }
 
@@ -146,7 +150,18 @@ impl Socket {
             }
             Err(error) => panic!("{error}"),
         };
-        let mut socket = Socket { socket, sent: 0 };
+        let ((sink, mut stream), (sender, received)) = (socket.split(), mpsc::unbounded_channel());
+        let _reader = AbortOnDropHandle::new(tokio::spawn(async move {
+            while let Some(Ok(message)) = stream.next().await {
+                let _ = sender.send(message);
+            }
+        }));
+        let mut socket = Socket {
+            sink,
+            received,
+            _reader,
+            sent: 0,
+        };
         let session = format!("{:032x}", rand::random::<u128>());
         socket.send(json!({"t": "hello", "session": session})).await;
         assert_eq!(
@@ -163,7 +178,7 @@ impl Socket {
     }
 
     async fn send(&mut self, message: Value) {
-        self.socket
+        self.sink
             .send(Message::text(message.to_string()))
             .await
             .unwrap();
@@ -172,16 +187,19 @@ impl Socket {
     /// The next message of one of these types; else the reason with which the edge closes.
     async fn next(&mut self, types: &[&str]) -> Result<Value, String> {
         loop {
-            match timeout(BOUND, self.socket.next()).await.expect("a message") {
-                Some(Ok(Message::Text(text))) => {
+            match timeout(BOUND, self.received.recv())
+                .await
+                .expect("a message")
+            {
+                Some(Message::Text(text)) => {
                     let message: Value = serde_json::from_str(&text).unwrap();
                     if types.iter().any(|it| message["t"] == *it) {
                         return Ok(message);
                     }
                 }
-                Some(Ok(Message::Close(Some(frame)))) => return Err(frame.reason.to_string()),
-                Some(Ok(_)) => {}
-                other => return Err(format!("{other:?}")),
+                Some(Message::Close(Some(frame))) => return Err(frame.reason.to_string()),
+                Some(_) => {}
+                None => return Err("the connection broke".into()),
             }
         }
     }

@@ -74,9 +74,9 @@ async fn a_student_is_silenced_and_removed_whatever_her_client_does() {
         .await
     };
 
-    let mut lesson = media::publish(
+    let mut lesson = webrtc::encode(
         &format!("{}/live/math/teacher?token={token}", near.rtmp),
-        None,
+        "0",
     );
     let mut by_flv = watch(flv(&far.http, "teacher", &anna)).await;
     let mut socket = Socket::join(&far.http, "math", &anna).await.unwrap();
