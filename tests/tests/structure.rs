@@ -138,6 +138,7 @@ fn crates_point_only_where_the_architecture_says() {
         (
             "fuzz",
             vec![
+                "controller",
                 "proto",
                 "relay",
                 "roomlog",

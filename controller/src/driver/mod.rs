@@ -21,7 +21,7 @@ use std::{
 
 use longspan_proto::backoff::Backoff;
 use longspan_proto::{
-    control::query::Request,
+    control::{answer::Reply, query::Request},
     ids::{Generation, NodeId, RoomName, Stream},
     wire::ticket::Signer,
 };
@@ -78,6 +78,9 @@ pub enum SessionEnd {
     Slow(usize),
 }
 
+/// Receives a node's reply to a query, or why there is none.
+pub type Replier = oneshot::Sender<Result<Reply, String>>;
+
 /// A message to the loop. Requests carry the sender of their answer.
 pub enum Message {
     /// A node opens its session.
@@ -130,7 +133,7 @@ pub enum Message {
     /// The keys of users' tokens.
     UserKeys(Keys),
     /// A request to a node; see [`Handle::query`].
-    Query(NodeId, Box<Request>, queries::Replier),
+    Query(NodeId, Box<Request>, Replier),
     /// Something that the state does not know of, for the log, the audit and listeners.
     Report(Event),
     /// Reads the state.

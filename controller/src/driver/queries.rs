@@ -6,13 +6,10 @@ use longspan_proto::{
     control::{Answer, Query, ToNode, answer::Reply, query::Request, to_node},
     ids::NodeId,
 };
-use tokio::{sync::oneshot, time::timeout};
+use tokio::time::timeout;
 
-use super::{Handle, Message, term::Term};
+use super::{Handle, Message, Replier, term::Term};
 use crate::state::Conn;
-
-/// Receives a node's reply, or why there is none.
-pub type Replier = oneshot::Sender<Result<Reply, String>>;
 
 impl Handle {
     /// Sends a request to a node and waits at most `wait` for its reply. The error says why there is none.

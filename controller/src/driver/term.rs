@@ -20,9 +20,8 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Driver, Leadership, Message, Session,
+    Driver, Leadership, Message, Replier, Session,
     election::{self, Elected},
-    queries::Replier,
     renewals::Renewals,
 };
 use crate::{

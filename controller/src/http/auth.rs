@@ -12,10 +12,7 @@ use axum::{
 use longspan_api::{ApiRole, ErrorCode};
 use longspan_proto::ids::{RoomName, Tenant};
 
-use super::{
-    App, Failure,
-    input::{self, parsed},
-};
+use super::{App, Failure, author};
 use crate::{
     clock::unix_ms,
     platform::{Author, api_tokens},
@@ -181,7 +178,10 @@ impl Call {
 
     /// The tenant to which a list is limited; none: all.
     pub fn tenant_filter(&self, named: Option<&str>) -> Result<Option<Tenant>, Failure> {
-        match (named.map(parsed::<Tenant>).transpose()?, self.own_tenant()) {
+        match (
+            named.map(Tenant::new).transpose().map_err(Failure::bad)?,
+            self.own_tenant(),
+        ) {
             (Some(named), Some(own)) if named != *own => Err(forbidden(format!(
                 "this token is for the tenant {own}, not for {named}"
             ))),
@@ -200,7 +200,7 @@ impl Call {
     pub fn room(&self, room: &str, tenant: Option<&str>) -> Result<RoomName, Failure> {
         let name = RoomName {
             tenant: self.tenant(tenant)?,
-            room: parsed(room)?,
+            room: room.parse().map_err(Failure::bad)?,
         };
         match &self.principal {
             Principal::RoomAdmin { room, .. } if *room != name => Err(forbidden(format!(
@@ -214,7 +214,7 @@ impl Call {
     /// The owner for the audit log. Only the admin token, which has no name, may claim one.
     pub fn owner(&self, claimed: Option<&str>) -> Result<String, Failure> {
         match &self.principal {
-            Principal::Admin => input::owner(claimed),
+            Principal::Admin => author::owner(claimed),
             Principal::Token { name, .. } => Ok(format!("token:{name}")),
             Principal::RoomAdmin { identity, .. } => {
                 Ok(format!("user:{}", identity.escape_debug()))
@@ -225,7 +225,7 @@ impl Call {
     /// The owner and an optional reason.
     pub fn author(&self, reason: Option<&str>, owner: Option<&str>) -> Result<Author, Failure> {
         Ok(Author {
-            reason: input::reason(reason.unwrap_or_default())?,
+            reason: author::reason(reason.unwrap_or_default())?,
             owner: self.owner(owner)?,
         })
     }

@@ -5,6 +5,7 @@
 
 mod audit;
 mod auth;
+mod author;
 mod discovery;
 mod events;
 mod failure;

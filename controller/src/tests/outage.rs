@@ -263,7 +263,7 @@ async fn another_controller_takes_over_all_records() {
         "{result}"
     );
     let (status, body) = second.get_as("/api/v1/nodes", Some(super::TOKEN)).await;
-    assert_eq!(status, 503, "{body}");
+    assert_eq!(status, 200, "{body}");
 
     let mut edge = Node::join(&first.grpc, info.clone(), 0).await.unwrap();
     edge.watch("class").await;

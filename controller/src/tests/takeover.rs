@@ -6,6 +6,7 @@ use longspan_proto::{
     LEADER_METADATA,
     control::{self, Role},
 };
+use longspan_tests::eventually;
 use longspan_topology::encoding;
 use tonic::{Code, Status};
 
@@ -100,23 +101,21 @@ async fn takeover_is_fast_and_changes_no_route() {
     bj.until(|bj| bj.version() > version).await.unwrap();
     assert_eq!(bj.path("sg-relay").join(" "), way);
 
-    let leader = match second.get_as("/api/v1/nodes", Some(TOKEN)).await.0 {
-        200 => &second,
-        _ => &third,
-    };
-    let asked = leader.get("/api/v1/overrides").await;
-    assert_eq!(asked[0]["reason"], "stays", "{asked}");
-    let (status, body) = match std::ptr::eq(leader, &second) {
-        true => third.get_as("/api/v1/nodes", Some(TOKEN)).await,
-        false => second.get_as("/api/v1/nodes", Some(TOKEN)).await,
-    };
-    assert_eq!(status, 503);
-    let body: serde_json::Value = serde_json::from_str(&body).unwrap();
-    assert_eq!(
-        body["leader"],
-        leader.http.as_str(),
-        "operators are told where"
-    );
+    // One of them forwards to the other.
+    for controller in [&second, &third] {
+        let asked = eventually("it knows the leader", Duration::from_secs(30), async || {
+            let (status, body) = controller.get_as("/api/v1/overrides", Some(TOKEN)).await;
+            (status == 200).then(|| serde_json::from_str::<serde_json::Value>(&body).unwrap())
+        });
+        assert_eq!(asked.await[0]["reason"], "stays");
+        assert_eq!(
+            controller
+                .get_as("/api/v1/overrides", Some("wrong"))
+                .await
+                .0,
+            401
+        );
+    }
 }
 
 #[tokio::test]
@@ -196,12 +195,13 @@ async fn loss_of_all_controllers_and_etcd_changes_no_route() {
 }
 
 #[tokio::test]
-async fn operators_are_sent_to_the_leader() {
+async fn operators_are_sent_to_a_leader_that_followers_cannot_reach() {
     let etcd = test_etcd::Server::start(&test_etcd::programs()[0]).await;
     let start = async |id: &str, http_url: &str| {
         let endpoints = vec![etcd.endpoint()];
         let mut config = Running::config(id, StoreConfig::Etcd(EtcdConfig::open_to_all(endpoints)));
         config.http_url = Some(http_url.into());
+        config.grpc_url = Some("http://127.0.0.1:0".into());
         Running::start(config).await
     };
     let leader = start("controller-1", "http://127.0.0.1:7480").await;

@@ -48,7 +48,6 @@ fn tokens_of_the_examples_are_accepted() {
     ] {
         let access = auth.admit(Some(&token), &room, Verb::Watch, now).unwrap();
         assert_eq!(access.identity, "anna");
-        let publishing = auth.admit(Some(&token), &room, Verb::Publish, now);
-        assert_eq!(publishing.unwrap_err().slug(), "forbidden");
+        assert!(!access.can_publish);
     }
 }

@@ -3,7 +3,7 @@
 use longspan_proto::control::{Answer, FromNode, Query, answer::Reply, from_node, query::Request};
 use tokio::sync::mpsc;
 
-use crate::shared::Shared;
+use crate::rooms::Rooms;
 
 /// Queries that wait for the node's service. Further ones are answered with an error.
 pub(crate) const QUEUE: usize = 1_024;
@@ -36,7 +36,12 @@ impl Responder {
 }
 
 /// Answers a query, or passes it to the node's service.
-pub(super) fn receive(shared: &Shared, query: Query, session: &mpsc::Sender<FromNode>) {
+pub(super) fn receive(
+    query: Query,
+    rooms: &Rooms,
+    service: Option<&mpsc::Sender<IncomingQuery>>,
+    session: &mpsc::Sender<FromNode>,
+) {
     let responder = Responder {
         id: query.id,
         session: session.downgrade(),
@@ -45,10 +50,10 @@ pub(super) fn receive(shared: &Shared, query: Query, session: &mpsc::Sender<From
     match query.request {
         None => refuse(responder, "its version does not support the request"),
         Some(Request::Confirm(confirm)) => {
-            shared.rooms.set_control(confirm);
+            rooms.set_control(confirm);
             responder.reply(Reply::Done(Default::default()));
         }
-        Some(request) => match shared.queries.get() {
+        Some(request) => match service {
             None => refuse(responder, "it does not serve such requests"),
             Some(service) => {
                 if let Err(full) = service.try_send(IncomingQuery { request, responder }) {

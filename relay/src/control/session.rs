@@ -301,7 +301,8 @@ impl Session<'_> {
                 drop(self.shared.keyring.send_replace(Some(Arc::new(keyring))));
             }
             Some(to_node::Message::Query(query)) => {
-                queries::receive(self.shared, query, &self.sender);
+                let Shared { rooms, queries, .. } = &**self.shared;
+                queries::receive(query, rooms, queries.get(), &self.sender);
             }
             Some(to_node::Message::Trace(asked)) => {
                 let traced = Traced {

@@ -6,6 +6,7 @@ mod amf0;
 mod flv;
 mod media;
 mod messages;
+mod public_keys;
 mod rtmp_session;
 mod transcode;
 mod webrtc;
@@ -27,6 +28,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("flv", flv::run),
     ("media", media::run),
     ("messages", messages::run),
+    ("public_keys", public_keys::run),
     ("rtmp_session", rtmp_session::run),
     ("transcode", transcode::run),
     ("webrtc", webrtc::run),

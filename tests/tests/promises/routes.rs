@@ -43,6 +43,7 @@ pub async fn served(backbone: &Backbone, listed: &Names, real: &Real) -> Names {
         let (status, slug) = ask(method.parse().expect("a method"), &url, token).await;
         // Requests that would change something are invalid, so nothing changes.
         let expected = match (listener, method) {
+            ("edge", _) if path.starts_with("/api/") => slug == "token_missing",
             ("edge", "POST" | "PATCH") => status == StatusCode::UNSUPPORTED_MEDIA_TYPE,
             ("edge", _) if path.ends_with("{session}") => slug == "unknown_session",
             // An unknown id and an unknown path have the same error, but only a known path rejects a method.
@@ -53,7 +54,9 @@ pub async fn served(backbone: &Backbone, listed: &Names, real: &Real) -> Names {
             // The sample lesson has no renditions.
             _ if path.contains("{track}") => slug == "unknown_track",
             // It needs a WebSocket handshake.
-            _ if path.ends_with("/messages") => status.is_client_error() && !is_missing(status),
+            _ if listener == "edge" && path.ends_with("/messages") => {
+                status.is_client_error() && !is_missing(status)
+            }
             _ => status.is_success(),
         };
         if expected {
@@ -129,6 +132,9 @@ impl Real {
             .replace("{stream}", self.stream)
             .replace("{track}", "audio-1")
             .replace("{session}", "unknown")
+            .replace("{tenant}", "default")
+            .replace("{identity}", "anna")
+            .replace("{operation}", "participants")
             .replace("{id}", self.node)
             .replace("{from}", from)
             .replace("{to}", to);
@@ -168,7 +174,7 @@ fn described(document: &Value) -> Names {
 /// The status, and the slug of an error. Other bodies are not read: some are endless.
 async fn ask(method: Method, url: &str, token: Option<&str>) -> (StatusCode, Value) {
     let client = Client::builder(TokioExecutor::new()).build_http::<Full<Bytes>>();
-    let body = if method == Method::POST { "{}" } else { "" };
+    let body = if method == Method::POST { "{" } else { "" };
     let mut request = Request::builder().method(method).uri(url);
     if let Some(token) = token {
         request = request.header("authorization", format!("Bearer {token}"));

@@ -76,6 +76,7 @@ fn operation(request: &str, operation: &Value) -> [String; 6] {
         format!("### {}", text(&operation["operationId"])),
         format!("`{request}`: {}", text(&operation["summary"])),
         text(&operation["description"]).to_owned(),
+        roles(operation),
         table(
             ["Parameter", "In", "Type", "Required", "Description"],
             parameters,
@@ -199,4 +200,13 @@ fn items(value: &Value) -> impl Iterator<Item = &Value> {
 
 fn entries(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
     value.as_object().into_iter().flatten()
+}
+
+fn roles(operation: &Value) -> String {
+    let roles = operation["x-roles"].as_array().into_iter().flatten();
+    let roles: Vec<String> = roles.map(|role| format!("`{}`", text(role))).collect();
+    match roles.is_empty() {
+        true => String::new(),
+        false => format!("Roles: {}.", roles.join(", ")),
+    }
 }

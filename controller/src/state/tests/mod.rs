@@ -10,6 +10,7 @@ mod overrides;
 mod path_policies;
 mod policies;
 mod takeover;
+mod tenants;
 mod tickets;
 mod traces;
 

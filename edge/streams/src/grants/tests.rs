@@ -74,7 +74,7 @@ fn a_grant_allows_its_topics_classes_and_keys_and_no_others() {
     );
     assert_eq!(
         outcome(&Grants::Nothing, Class::Log, "chat", None),
-        "forbidden: the token does not allow publishing (video.canPublishData)"
+        "forbidden: the token (video.canPublishData) or a moderator does not allow publishing"
     );
 }
 

@@ -1,0 +1,79 @@
+//! Which edges get tenants' keys, and the quota of rooms.
+
+use longspan_proto::{
+    control::{Keyring, UserKey},
+    features,
+};
+
+use super::*;
+use crate::state::{Keys, key::PlatformKey};
+
+#[test]
+fn a_tenants_key_reaches_no_relay_and_no_older_edge() {
+    let mut world = World::new();
+    let older = world.join("hk-edge-1", 1, 0);
+    let [edge, relay] = ["sg-edge-1", "sg-relay-1"].map(|id| {
+        let mut join = join(id, 1, 0);
+        join.node.features = features::announced();
+        world.join_with(0, join)
+    });
+    let key = UserKey {
+        tenant: "north".into(),
+        ..UserKey::default()
+    };
+    let keyring = Keyring {
+        keys: vec![key],
+        ..Keyring::default()
+    };
+    // These edges did not join by a token, so they have key files of their own.
+    let keys = Keys {
+        keyring: keyring.clone(),
+        unbound: vec![UserKey::default()],
+        file: Some(Default::default()),
+    };
+    world.input(0, Input::UserKeys(keys));
+    world.settle();
+    let sent = |conn| {
+        let sent = world.controllers[0].pushed[&conn].iter().cloned();
+        let is_keys = |it: &_| {
+            matches!(
+                it,
+                to_node::Message::Keyring(_) | to_node::Message::UserKeys(_)
+            )
+        };
+        sent.filter(is_keys).collect::<Vec<_>>()
+    };
+    assert_eq!(sent(edge), [to_node::Message::Keyring(keyring)]);
+    assert_eq!((sent(older), sent(relay)), (vec![], vec![]));
+    assert_eq!(world.state().older_edges(), ["hk-edge-1"]);
+}
+
+#[test]
+fn a_room_beyond_the_quota_opens_when_another_falls_out_of_use() {
+    let mut world = World::new();
+    let edge = world.join("hk-edge-1", 1, 0);
+    world.settle();
+    let (now, tenant) = (world.now(), PlatformKey::Tenant(room("math").tenant));
+    let record = r#"{"v": 1, "created_ms": 1, "quotas": {"rooms": 1}}"#;
+    world.controllers[0]
+        .state
+        .platform_stored(now, tenant, Some(record));
+    for name in ["math", "art"] {
+        world.watch(edge, name);
+        world.advance(Duration::from_millis(10));
+    }
+    let exceeded = |world: &World, name| {
+        world
+            .room_sent(edge, name)?
+            .control
+            .as_ref()?
+            .exceeded_quota_rooms
+    };
+    assert_eq!(
+        (exceeded(&world, "math"), exceeded(&world, "art")),
+        (None, Some(1))
+    );
+    world.receive(edge, NodeMessage::Unwatch(room("math")));
+    world.settle();
+    assert_eq!(exceeded(&world, "art"), None);
+}
