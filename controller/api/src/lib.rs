@@ -22,11 +22,12 @@ mod overrides;
 mod params;
 mod policies;
 mod room_control;
+mod room_events;
 mod rooms;
 mod routes;
 mod tenants;
 
 pub use self::{
     credentials::*, discovery::*, error::*, events::*, groups::*, links::*, nodes::*, overrides::*,
-    params::*, policies::*, room_control::*, rooms::*, routes::*, tenants::*,
+    params::*, policies::*, room_control::*, room_events::*, rooms::*, routes::*, tenants::*,
 };

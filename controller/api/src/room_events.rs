@@ -1,0 +1,211 @@
+//! Webhooks, and a room's events, attendance and messages.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use utoipa::{IntoParams, ToSchema};
+
+use crate::UnreachedEdge;
+
+/// Registers a URL that receives a tenant's events.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct WebhookRequest {
+    /// An `https://` or `http://` URL that `controller.outbound_allow` allows.
+    pub url: String,
+    /// The tenant. Default: that of the `app` token, or `default`.
+    pub tenant: Option<String>,
+}
+
+/// A URL that receives a tenant's events.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Webhook {
+    /// Its ID.
+    pub id: String,
+    /// Its tenant.
+    pub tenant: String,
+    /// Its URL.
+    pub url: String,
+    /// When it was created, Unix ms.
+    pub created_ms: u64,
+    /// The signing secret, `whsec_…`. Only in the response that creates it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret: Option<String>,
+}
+
+/// The path of a webhook.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub struct WebhookPath {
+    /// The webhook's ID.
+    pub id: String,
+}
+
+string_enum! {
+    /// What happened in a room.
+    RoomEventType {
+        /// The first participant joined, or the first stream started.
+        RoomStarted = "room.started",
+        /// The room was ended, or has been empty for a while.
+        RoomEnded = "room.ended",
+        /// A stream got a publisher.
+        StreamStarted = "stream.started",
+        /// A stream lost its last publisher.
+        StreamEnded = "stream.ended",
+        /// An identity's first session began.
+        ParticipantJoined = "participant.joined",
+        /// An identity's last session ended.
+        ParticipantLeft = "participant.left",
+    }
+}
+
+/// An event of a room; also the body of a webhook request.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct RoomEvent {
+    /// Unique, and the same in each attempt to deliver it.
+    pub id: String,
+    /// Increases by one with each event of the room. It does not start at 1.
+    pub seq: u64,
+    /// What happened.
+    #[serde(rename = "type")]
+    pub kind: RoomEventType,
+    /// When it happened, in RFC 3339.
+    pub timestamp: String,
+    /// Where and to whom.
+    pub data: RoomEventData,
+}
+
+/// The details of an event.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct RoomEventData {
+    /// The room's tenant.
+    pub tenant: String,
+    /// The room.
+    pub room: String,
+    /// When it happened, Unix ms.
+    pub at_ms: u64,
+    /// The participant, or the stream's publisher.
+    pub identity: Option<String>,
+    /// The `name` claim of the participant's token.
+    pub name: Option<String>,
+    /// The stream.
+    pub stream: Option<String>,
+    /// The edge of the participant or publisher.
+    pub edge: Option<String>,
+    /// Why a participant left or a stream ended: `disconnected`, `removed`, `room_ended`, `edge_stopped` or
+    /// `edge_lost`. Why a room ended: `ended` or `empty`.
+    pub reason: Option<String>,
+}
+
+/// One page of a room's events, the oldest first.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct RoomEvents {
+    /// The events.
+    pub events: Vec<RoomEvent>,
+    /// The value of `after` for the next page. Null on the last one.
+    pub next: Option<u64>,
+}
+
+/// Selects a page of events or messages.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct SequenceQuery {
+    /// List only those with a higher `seq`.
+    pub after: Option<u64>,
+    /// The maximum number, 1 to 1000. Default: 100.
+    pub limit: Option<usize>,
+}
+
+/// Who has been in a room, ordered by identity.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Attendance {
+    /// The participants.
+    pub participants: Vec<Attendee>,
+}
+
+/// One identity's time in a room.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Attendee {
+    /// The subject of its tokens.
+    pub identity: String,
+    /// The `name` claim of its token. Empty without one.
+    pub name: String,
+    /// When it first joined, Unix ms.
+    pub first_joined_ms: u64,
+    /// When it last left, Unix ms. Null while it is in the room.
+    pub last_left_ms: Option<u64>,
+    /// How often it joined.
+    pub joins: u32,
+    /// Its total time in the room, in seconds.
+    pub duration_s: f64,
+}
+
+/// Selects the format of the attendance.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct AttendanceQuery {
+    /// `json` or `csv`. Default: `json`.
+    pub format: Option<String>,
+}
+
+/// Sends a message to a room, or to one member.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct MessageRequest {
+    /// Its topic. At most 64 bytes.
+    pub topic: String,
+    /// Any JSON value.
+    pub body: Value,
+    /// Send it only to the connected members with this identity, as an `ephemeral` message. Default: append it to
+    /// the room's message log.
+    pub to: Option<String>,
+}
+
+/// Sets or deletes a key of a room's state.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct StateRequest {
+    /// Its topic. At most 64 bytes.
+    pub topic: String,
+    /// The key. At most 128 bytes.
+    pub key: String,
+    /// Any JSON value. Null deletes the key.
+    #[serde(default)]
+    pub body: Value,
+}
+
+/// The result of sending a message or setting state.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct MessageSent {
+    /// Its sequence number in the room's message log. Null with `to`.
+    pub seq: Option<u64>,
+    /// With `to`: the number of connections that it was sent to.
+    pub connections: Option<u32>,
+    /// With `to`: the edges that were not reached.
+    pub unreached: Vec<UnreachedEdge>,
+}
+
+/// One page of a room's retained messages, the oldest first.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct RoomMessages {
+    /// The messages, without those of presence.
+    pub messages: Vec<RoomMessage>,
+    /// The value of `after` for the next page. Null on the last one.
+    pub next: Option<u64>,
+}
+
+/// A message in a room's log.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct RoomMessage {
+    /// Its sequence number.
+    pub seq: u64,
+    /// When it was appended, Unix ms.
+    pub at_ms: u64,
+    /// The member who sent it. Empty for the application.
+    pub from: String,
+    /// Its topic.
+    pub topic: String,
+    /// The key, if it changes the room's state.
+    pub key: Option<String>,
+    /// Its body. Byte strings are in base64url.
+    pub body: Value,
+}
