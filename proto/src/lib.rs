@@ -36,4 +36,8 @@ pub const LEADER_METADATA: &str = "longspan-leader";
 )]
 pub mod control {
     tonic::include_proto!("longspan.control.v1");
+
+    // prost derives `Eq` for no message with repeated messages.
+    impl Eq for EventReport {}
+    impl Eq for JournalChange {}
 }

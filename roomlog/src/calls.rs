@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use longspan_proto::{
+    control::journal_change::Change,
     ids::{Generation, RoomName},
     wire::{
         call::{Open, Status, Verb},
@@ -296,6 +297,7 @@ fn host_request(
         },
         Request::QueryHeld { session } => Command::QueryHeld { room, session },
         Request::Roster(roster) => Command::SetRoster { room, roster },
+        Request::Events(report) => Command::journal(room, Change::Report(report)),
         Request::Heartbeat { session } => {
             return HostRequest::Heartbeat {
                 group,

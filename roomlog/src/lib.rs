@@ -4,6 +4,7 @@
 //! Pure cores:
 //!
 //! * [`Room`]: one room: order, sessions, keyed state, retained messages, presence.
+//! * [`journal`]: one room's events and attendance.
 //! * [`state_machine`]: all rooms of a placement group, changed by the entries of its log.
 //! * [`group`]: one member of a placement group, which replicates the log by Raft.
 //! * [`room_transfer`]: transfers rooms to other groups.
@@ -14,6 +15,7 @@
 //!
 //! * `host`: runs the relay's members; [`disk`]: stores their logs.
 //! * `service`: accepts calls; `calls`: serves those of edges; `incoming_transfers`: those of other groups.
+//! * `queries`: answers the controller.
 //! * `tracks`: publishes new messages.
 
 mod calls;
@@ -22,8 +24,10 @@ pub mod disk_retry;
 pub mod group;
 mod host;
 mod incoming_transfers;
+pub mod journal;
 mod limits;
 pub mod policy;
+mod queries;
 mod refusal;
 mod room;
 pub mod room_transfer;
@@ -83,6 +87,7 @@ pub fn host(node: &mut Node) -> Result<(), OpenError> {
     node.add_service(service::run(node.handle(), host.clone()));
     if let Some(host) = host {
         node.host(host.clone());
+        node.add_service(queries::run(node.handle(), host.clone()));
         node.add_service(host::run(node.handle(), host));
     }
     Ok(())

@@ -200,6 +200,7 @@ const PURE: &[&str] = &[
     "roomlog/src/group",
     "roomlog/src/host/edge_heartbeats.rs",
     "roomlog/src/host/group_record.rs",
+    "roomlog/src/journal",
     "roomlog/src/policy.rs",
     "roomlog/src/disk_retry.rs",
     "roomlog/src/room",

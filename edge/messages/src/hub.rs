@@ -8,6 +8,7 @@ mod state;
 use std::{sync::Arc, time::Duration};
 
 use longspan_proto::{ids::RoomName, time::Time, wire::room::Request};
+use longspan_proto::wire::envelope::Envelope;
 use longspan_relay::node::{Handle, RoomView};
 use longspan_roomlog::Retention;
 use parking_lot::{Mutex, MutexGuard};
@@ -136,12 +137,14 @@ impl Hub {
     pub fn join(
         self: &Arc<Self>,
         key: MemberKey,
+        name: Arc<str>,
         slot: MemberSlot,
         writer: MemberWriter,
     ) -> Membership {
         let (sender, responses) = mpsc::channel(RESPONSE_QUEUE);
         let writer = Arc::new(writer);
         let member = LocalMember {
+            name,
             responses: sender,
             writer: writer.clone(),
         };
@@ -155,6 +158,11 @@ impl Hub {
             slot,
             _in_room: self.room.member(),
         }
+    }
+
+    /// Sends a message to its recipient only. Returns the number of its connections.
+    pub fn send_direct(&self, message: Envelope) -> u32 {
+        self.lock().send_direct(message)
     }
 
     /// Calls `read` with the room's view, under the hub's lock.
@@ -181,7 +189,7 @@ impl Hub {
             Request::Publish(message) => message.session,
             Request::QueryHeld { session } | Request::Skip { session, .. } => *session,
             // Sent by the hub itself, never for a member.
-            Request::Roster(_) | Request::Heartbeat { .. } => return Ok(()),
+            Request::Roster(_) | Request::Heartbeat { .. } | Request::Events(_) => return Ok(()),
         };
         let progress = state.sessions.entry(session).or_insert(SessionProgress {
             member: key,

@@ -8,10 +8,12 @@
 //! [`batching`] (when new messages are written to the members), [`goaway`] (the notice to members
 //! of an edge that drains or stops).
 //! Around them `hub` connects a room to the leader of its log, and `socket` a member to its room.
-//! `member_writer` lets both write to the same connection.
+//! `member_writer` lets both write to the same connection. `events` reports joins, leaves and streams to
+//! that leader.
 
 pub mod batching;
 mod context;
+mod events;
 pub mod goaway;
 mod hub;
 mod leader;

@@ -581,6 +581,15 @@ impl Member {
         actions
     }
 
+    /// The application's message for this member only. It is dropped before the welcome.
+    pub fn direct(&self, event: Arc<wire::Event>) -> Vec<Action> {
+        let (events, skipped) = (vec![event], 0);
+        match self.phase {
+            Phase::Joined { .. } => vec![Action::Deliver(Batch { events, skipped })],
+            _ => Vec::new(),
+        }
+    }
+
     /// This edge drains or stops.
     pub fn goaway(&mut self, goaway: &GoAway) -> Vec<Action> {
         match goaway {

@@ -10,7 +10,7 @@ use std::{
 };
 
 use axum::{extract::ws::WebSocketUpgrade, response::Response};
-use longspan_proto::{ids::RoomName, wire::envelope::MAX_MEMBER};
+use longspan_proto::{ids::RoomName, wire::envelope::{Envelope, MAX_MEMBER}};
 use longspan_streams::{
     Permit, Protocol, Streams,
     auth::Access,
@@ -25,6 +25,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::{
     context::{Context, MemberSlot},
+    events::Events,
     goaway::GoAway,
     hub::{Hub, Membership},
     limits::Limits,
@@ -46,10 +47,12 @@ const MEMBER_CHECK: Duration = Duration::from_millis(20);
 /// zero: unlike a stopping process, a drain does not make anybody wait.
 const MIN_DRAIN_NOTICE: Duration = Duration::from_secs(5);
 
+type Hubs = Mutex<HashMap<RoomName, Arc<Hub>>>;
+
 /// The messages of all rooms at one edge.
 pub struct Messages {
     context: Arc<Context>,
-    hubs: Mutex<HashMap<RoomName, Arc<Hub>>>,
+    hubs: Arc<Hubs>,
     next_key: AtomicU64,
 }
 
@@ -94,9 +97,18 @@ impl Messages {
             Unit::Count,
             "Gaps in a room's message log reported to members"
         );
+        Events::start(&streams);
+        let hubs = Arc::<Hubs>::default();
+        let known = Arc::downgrade(&hubs);
+        let send = move |envelope| {
+            let message = Envelope::decode(envelope).ok()?;
+            let hub = known.upgrade()?.lock().get(&message.room)?.clone();
+            Some(hub.send_direct(message))
+        };
+        let _ = streams.direct.set(Box::new(move |it| send(it).unwrap_or(0)));
         Messages {
             context: Arc::new(Context::new(streams, limits)),
-            hubs: Mutex::default(),
+            hubs,
             next_key: AtomicU64::new(1),
         }
     }
@@ -122,7 +134,7 @@ impl Messages {
             .slot()
             .ok_or(JoinRefused::TooManyMembers { limit })?;
         let room = context.streams.rooms.get(&access.room)?;
-        let membership = self.join(room.clone(), slot, MemberWriter::new(socket, encoding));
+        let membership = self.join(room.clone(), name.clone(), slot, MemberWriter::new(socket, encoding));
         let tasks = context.streams.tasks.clone();
         Ok(upgrade.on_upgrade(move |socket| {
             tasks.track_future(async move {
@@ -158,6 +170,7 @@ impl Messages {
     fn join(
         self: &Arc<Self>,
         room: Arc<Room>,
+        name: Arc<str>,
         slot: MemberSlot,
         writer: MemberWriter,
     ) -> Membership {
@@ -176,7 +189,7 @@ impl Messages {
         });
         // Under the lock, because a hub without members may be removed at any time.
         let key = MemberKey(self.next_key.fetch_add(1, Ordering::Relaxed));
-        hub.join(key, slot, writer)
+        hub.join(key, name, slot, writer)
     }
 
     /// Removes a hub unless it has members; whether it was removed.

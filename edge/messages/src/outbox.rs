@@ -113,6 +113,8 @@ impl Outbox {
             | Request::Skip { session, .. }
             | Request::Roster(Roster { session, .. })
             | Request::Heartbeat { session } => (*session, 0),
+            // They have a call of their own.
+            Request::Events(_) => return Ok(()),
         };
         let encoded: Vec<Bytes> = preceding.iter().chain([request]).map(encode).collect();
         let size: usize = encoded.iter().map(Bytes::len).sum();

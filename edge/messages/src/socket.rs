@@ -101,6 +101,7 @@ impl Connection<'_> {
                 Some(response) = self.membership.responses.recv() => match response {
                     LeaderResponse::Answer(answer) => self.member.answer(answer),
                     LeaderResponse::Unavailable { n, why } => self.member.unavailable(n, why),
+                    LeaderResponse::Direct(event) => self.member.direct(event),
                 },
                 () = self.membership.writer.woken() => Vec::new(),
                 () = std::future::ready(()), if more => Vec::new(),

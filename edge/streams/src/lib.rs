@@ -43,5 +43,5 @@ pub use control::Rights;
 pub use limits::Limits;
 pub use permit::{Permit, RightsWatch};
 pub use protocol::Protocol;
-pub use streams::Streams;
+pub use streams::{SendDirect, Streams};
 pub use watch::Seat;

@@ -21,7 +21,7 @@ const RECONNECT_MS: u64 = 3_000;
 /// The same after an HLS request: players request a playlist at least once per segment.
 const HLS_MS: u64 = 15_000;
 
-/// A participant has joined or left. Times are Unix ms.
+/// A participant has joined or left, or a stream has started or ended. Times are Unix ms.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
     /// Its first session at this edge began.
@@ -40,6 +40,24 @@ pub enum Change {
         /// When.
         at_ms: u64,
         /// `disconnected`, `removed` or `room_ended`.
+        reason: &'static str,
+    },
+    /// A publisher at this edge began.
+    StreamStarted {
+        /// Its stream.
+        stream: Stream,
+        /// The subject of its token; may be empty.
+        identity: String,
+        /// When.
+        at_ms: u64,
+    },
+    /// It ended.
+    StreamEnded {
+        /// Its stream.
+        stream: Stream,
+        /// When.
+        at_ms: u64,
+        /// As for a participant, or `stream_stopped`.
         reason: &'static str,
     },
 }

@@ -2,6 +2,7 @@
 //! members here.
 
 mod attendance;
+mod on_air;
 
 use std::{
     cmp::Reverse,
@@ -23,7 +24,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::watch;
 
-pub(crate) use self::attendance::Attendance;
+pub(crate) use self::{attendance::Attendance, on_air::OnAir};
 pub use self::attendance::Observer;
 use crate::participants::{Elsewhere, Participants};
 

@@ -1,8 +1,9 @@
 //! The state that all protocols of an edge share, and its background work.
 
-use std::{sync::Arc, time::Duration};
+use std::{sync::{Arc, OnceLock}, time::Duration};
 
-use longspan_proto::control::Keyring;
+use bytes::Bytes;
+use longspan_proto::control::{Keyring, answer::Reply, query::Request};
 use longspan_relay::node::{Handle, Verb};
 use tokio::{
     sync::{Mutex, Semaphore, watch},
@@ -24,6 +25,9 @@ const KEY_FRAME_CALL: Duration = Duration::from_secs(2);
 /// How long viewers have to request again after a handover has ended their stream. They are redirected then.
 const REDIRECTS: Duration = Duration::from_secs(1);
 
+/// Sends an encoded envelope to its recipient, and returns the number of its connections.
+pub type SendDirect = Box<dyn Fn(Bytes) -> u32 + Send + Sync>;
+
 /// The streams of one edge. See the [crate](crate).
 pub struct Streams {
     /// The embedded forwarding node.
@@ -44,6 +48,8 @@ pub struct Streams {
     pub movable: TaskTracker,
     /// Cancelled when the edge stops.
     pub stop: CancellationToken,
+    /// Takes the controller's messages for single members.
+    pub direct: OnceLock<SendDirect>,
     pub(crate) clock: Clock,
     /// The controllers' keys, which [`Streams::auth`] takes before it checks a token.
     pub(crate) keyring: parking_lot::Mutex<watch::Receiver<Option<Arc<Keyring>>>>,
@@ -73,6 +79,7 @@ impl Streams {
             tasks: TaskTracker::new(),
             movable: TaskTracker::new(),
             stop: CancellationToken::new(),
+            direct: OnceLock::new(),
             clock: Clock::default(),
             publications: Arc::new(Publications::new(limits.publishers, limits.transcodes)),
             registry: Registry::new(limits.streams),
@@ -101,7 +108,10 @@ impl Streams {
         let queries = async {
             let mut queries = self.node.queries();
             while let Some(query) = queries.recv().await {
-                query.responder.reply(self.rooms.answer(query.request));
+                query.responder.reply(match (query.request, self.direct.get()) {
+                    (Request::Direct(message), Some(send)) => Reply::Connections(send(message)),
+                    (request, _) => self.rooms.answer(request),
+                });
             }
         };
         let all = async {

@@ -2,6 +2,7 @@
 //! `state` (WIRE.md, "Room calls").
 
 use bytes::{BufMut, Bytes, BytesMut};
+use prost::Message;
 
 use super::{
     codec::{Error, Reader, Writer},
@@ -9,7 +10,10 @@ use super::{
     roster::Roster,
     transfer::{TransferSource, TransferTarget},
 };
-use crate::ids::{Generation, NodeId, SessionId};
+use crate::{
+    control::EventReport,
+    ids::{Generation, NodeId, SessionId},
+};
 
 /// The type of the unidirectional stream that carries small Raft packets of placement groups, each
 /// with its length.
@@ -24,6 +28,10 @@ pub const MAX_TEXT: usize = 256;
 pub const MAX_ENVELOPE: usize = 18 << 10;
 /// A [`StatePart`] takes no further envelope once it has this many bytes.
 pub const PART: usize = 64 << 10;
+/// Largest encoded [`EventReport`], in bytes.
+pub const MAX_REPORT: usize = 32 << 10;
+/// Largest encoded event in it: identity, name and stream at their limits.
+const MAX_EVENT: usize = 1 << 10;
 
 /// Edge to leader on a `publish` call.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,6 +62,9 @@ pub enum Request {
         /// The edge's own session in the room.
         session: SessionId,
     },
+    /// Joins, leaves and streams at the edge. Answered by [`Answer::RosterHeld`] with the number of the session's
+    /// events that are held, or by [`Answer::Refused`] with that number as n.
+    Events(EventReport),
 }
 
 /// Leader to edge on a `publish` call.
@@ -210,6 +221,10 @@ impl Request {
                 out.put_u8(5);
                 out.put_slice(&session.0);
             }
+            Request::Events(report) => {
+                out.put_u8(6);
+                out.prefixed(&report.encode_to_vec());
+            }
         }
     }
 
@@ -230,9 +245,20 @@ impl Request {
             5 => Request::Heartbeat {
                 session: SessionId(r.array("session")?),
             },
+            6 => Request::Events(get_report(&mut r)?),
             value => return Err(Error::unknown("request", value)),
         })
     }
+}
+
+fn get_report(r: &mut Reader) -> Result<EventReport, Error> {
+    let report = EventReport::decode(&r.bytes("report", MAX_REPORT)?[..]).ok();
+    let report = report.filter(|it| {
+        it.session.len() == size_of::<SessionId>()
+            && NodeId::new(&it.edge).is_ok()
+            && it.events.iter().all(|it| it.encoded_len() <= MAX_EVENT)
+    });
+    report.ok_or(Error::Forged { what: "report" })
 }
 
 impl Answer {
@@ -420,6 +446,20 @@ mod tests {
         };
         let want = [&session[..], b"\x02\x01\x00\x01\x01\x00"].concat();
         golden(Request::Roster(nobody), 4, &want);
+        let report = Request::Events(EventReport {
+            session: session.to_vec().into(),
+            edge: "e".into(),
+            first: 1,
+            events: vec![crate::control::RoomEvent {
+                at_ms: 2,
+                identity: "m".into(),
+                ..Default::default()
+            }],
+        });
+        let rest = b"\x12\x01e\x18\x01\x22\x05\x18\x02\x22\x01m";
+        let want = [&b"\x1e\x0a\x10"[..], &session, rest].concat();
+        golden(report.clone(), 6, &want);
+        assert_eq!(Request::decode(bytes(|out| report.encode(out))), Ok(report));
 
         let acked = Answer::Acked {
             session: SESSION,

@@ -6,11 +6,12 @@
 use std::{collections::HashMap, time::Duration};
 
 use longspan_proto::{
+    control::{EdgeSession, journal_change::Change},
     ids::{RoomName, SessionId},
     time::Time,
 };
 
-use super::super::state_machine::{Command, StateMachine};
+use super::super::{journal::EDGE_TIMEOUT, state_machine::{Command, StateMachine}};
 
 /// An edge without a heartbeat for this long is lost. Edges send one every 2 s. With the interval of
 /// [`EdgeHeartbeats::due`] (1 s) and the commit, its members are removed within 10 s.
@@ -55,6 +56,21 @@ impl EdgeHeartbeats {
             }
             if summarize && room.is_summary_stale() {
                 due.push(Command::CountMembers { room: name.clone() });
+            }
+        }
+        for (name, journal) in state_machine.journals() {
+            for (session, held) in journal.edges() {
+                let edge = (name.clone(), session);
+                let last = self.last.get(&edge).copied().unwrap_or(now);
+                if now.saturating_since(last) >= EDGE_TIMEOUT {
+                    let lost = EdgeSession {
+                        id: session.0.to_vec().into(),
+                        held,
+                        ..EdgeSession::default()
+                    };
+                    due.push(Command::journal(name.clone(), Change::Lost(lost)));
+                }
+                known.insert(edge, last);
             }
         }
         // Removes edges without members.

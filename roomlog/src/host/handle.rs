@@ -26,7 +26,7 @@ use super::{
         disk::Disk,
         group::{MemberId, Packet, RequestError},
         room_transfer,
-        state_machine::Command,
+        state_machine::{Command, StateMachine},
     },
     Incarnation,
 };
@@ -131,6 +131,11 @@ pub(crate) enum HostRequest {
         room: RoomName,
         reply: oneshot::Sender<Result<Snapshot, RequestError>>,
     },
+    /// Read the group's state as this relay has applied it. Dropped unless it leads.
+    Inspect {
+        group: u64,
+        read: Box<dyn FnOnce(&StateMachine) + Send>,
+    },
     /// How far a transfer to this group is.
     GetTransferStatus {
         group: u64,
@@ -154,6 +159,7 @@ impl HostRequest {
             | HostRequest::Propose { group, .. }
             | HostRequest::Heartbeat { group, .. }
             | HostRequest::ReadRoom { group, .. }
+            | HostRequest::Inspect { group, .. }
             | HostRequest::GetTransferStatus { group, .. }
             | HostRequest::TransferEvent { group, .. } => *group,
         }

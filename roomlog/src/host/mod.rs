@@ -251,7 +251,7 @@ impl Host {
                 let _ = reply.send(Err(RequestError::NotLeader { leader: None }));
             }
             // The reply channel closes.
-            HostRequest::GetTransferStatus { .. } | HostRequest::TransferEvent { .. } => {}
+            HostRequest::Inspect { .. } | HostRequest::GetTransferStatus { .. } | HostRequest::TransferEvent { .. } => {}
         }
     }
 
@@ -478,7 +478,7 @@ impl Host {
     }
 }
 
-fn wall_ms() -> u64 {
+pub(crate) fn wall_ms() -> u64 {
     SystemTime::UNIX_EPOCH
         .elapsed()
         .map_or(0, |since| since.as_millis() as u64)

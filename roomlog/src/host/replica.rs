@@ -7,7 +7,7 @@ use std::{
 };
 
 use longspan_proto::{
-    control::GroupStatus,
+    control::{GroupStatus, journal_change::Change},
     ids::{Generation, RoomName, SessionId},
     time::Time,
     wire::{
@@ -24,6 +24,7 @@ use super::{
     super::{
         Refusal, Snapshot,
         group::{DiskWrite, Input, LeaderInfo, MemberId, Output, Packet, RaftMember, RequestError},
+        journal::session_id,
         policy::Policies,
         room::check_format,
         room_transfer::TransferManager,
@@ -286,6 +287,11 @@ impl Replica {
             HostRequest::OpenGroup { reply, .. } => {
                 let _ = reply.send(self.open_group());
             }
+            HostRequest::Inspect { read, .. } => {
+                if let Some(member) = self.member.as_ref().filter(|m| m.is_ready_leader()) {
+                    read(member.state_machine());
+                }
+            }
             HostRequest::GetTransferStatus {
                 room,
                 transfer_id,
@@ -369,6 +375,13 @@ impl Replica {
                 self.heartbeats.received(now, room.clone(), roster.session);
                 None
             }
+            Command::Journal { room, change } => {
+                if let Some(Change::Report(report)) = &change.change {
+                    let session = session_id(&report.session);
+                    self.heartbeats.received(now, room.clone(), session);
+                }
+                None
+            }
             _ => None,
         };
         if let Some(session) = session
@@ -424,6 +437,9 @@ impl Replica {
     fn heartbeat(&mut self, now: Time, room: RoomName, session: SessionId) -> Answer {
         let known = self.state_machine().and_then(|state| state.room(&room));
         let version = known.map_or(0, |known| known.roster_version(session));
+        // The session is that of a roster or of events.
+        let journal = self.state_machine().and_then(|state| state.journal(&room));
+        let version = version.max(journal.map_or(0, |journal| journal.held(session)));
         self.heartbeats.received(now, room, session);
         Answer::RosterHeld { session, version }
     }
@@ -532,7 +548,7 @@ impl Replica {
         })
     }
 
-    /// Removes rooms that were not used for `idle`, and tells the log the numbers of ephemeral messages.
+    /// Removes rooms that were not used for `idle` and expired journals, and tells the log the numbers of ephemeral messages.
     pub fn remove_idle_rooms(&mut self, now: Time, idle: Duration) {
         let Some(member) = self.member.as_ref().filter(|m| m.is_ready_leader()) else {
             return;
@@ -552,7 +568,11 @@ impl Replica {
                 unused_since: last_used,
             })
             .collect();
-        for command in idle_rooms {
+        let journals = member.state_machine().journals();
+        let expired = journals.filter(|(_, journal)| journal.has_expired(wall_ms()));
+        let expire = |room| Command::journal(room, Change::Expire(Default::default()));
+        let expired: Vec<Command> = expired.map(|(room, _)| expire(room.clone())).collect();
+        for command in idle_rooms.into_iter().chain(expired) {
             self.propose_internal(now, command);
         }
         for (session, range) in std::mem::take(&mut self.skipped) {

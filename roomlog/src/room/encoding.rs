@@ -25,6 +25,12 @@ impl Room {
         }
         self.sessions.encode(out);
         self.presence.encode(out);
+        out.extend_from_slice(&self.trailer);
+    }
+
+    /// Removes the bytes that followed the encoding.
+    pub(crate) fn take_trailer(&mut self) -> Bytes {
+        std::mem::take(&mut self.trailer)
     }
 
     /// Reads the encoding of a room within these limits.
@@ -45,6 +51,7 @@ impl Room {
         if r.remaining() > 0 {
             room.presence = Presence::decode(&mut r)?;
         }
+        room.trailer = r.rest();
         Ok(room)
     }
 }

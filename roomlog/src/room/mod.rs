@@ -10,6 +10,7 @@ mod sessions;
 #[cfg(test)]
 mod tests;
 
+use bytes::Bytes;
 use longspan_proto::{
     ids::{RoomName, SessionId},
     time::Time,
@@ -41,6 +42,8 @@ pub struct Room {
     sessions: Sessions,
     history: History,
     presence: Presence,
+    /// What followed its encoding: the journal of an incoming room, until the room is opened.
+    trailer: Bytes,
 }
 
 /// An accepted message.
@@ -77,6 +80,7 @@ impl Room {
             sessions: Sessions::default(),
             history: History::default(),
             presence: Presence::default(),
+            trailer: Bytes::new(),
         }
     }
 

@@ -2,14 +2,17 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use longspan_proto::{
+    control::{JournalChange, journal_change::Change},
     ids::{RoomName, SessionId},
     wire::{
         Error, Reader, Writer,
         envelope::Envelope,
+        room::MAX_REPORT,
         roster::Roster,
         transfer::{LogId, PART, TransferTarget},
     },
 };
+use prost::Message;
 
 use super::super::room::Retention;
 
@@ -137,6 +140,24 @@ pub enum Command {
         /// The transfer.
         transfer_id: u64,
     },
+    /// Change the room's journal. It is encoded behind a `Drop` of the transfer 0, which does not exist, so a member of a
+    /// release without journals skips it and does not halt.
+    Journal {
+        /// The room.
+        room: RoomName,
+        /// The change.
+        change: JournalChange,
+    },
+}
+
+impl Command {
+    /// A change of a room's journal.
+    pub fn journal(room: RoomName, change: Change) -> Command {
+        let change = JournalChange {
+            change: Some(change),
+        };
+        Command::Journal { room, change }
+    }
 }
 
 impl Entry {
@@ -222,6 +243,10 @@ impl Entry {
             }
             Command::Open { room, transfer_id } => put_transfer(&mut out, 14, room, *transfer_id),
             Command::Drop { room, transfer_id } => put_transfer(&mut out, 15, room, *transfer_id),
+            Command::Journal { room, change } => {
+                put_transfer(&mut out, 15, room, 0);
+                out.prefixed(&change.encode_to_vec());
+            }
         }
         out.freeze()
     }
@@ -281,6 +306,11 @@ impl Entry {
                         bytes: r.bytes("part", PART)?,
                     },
                     14 => Command::Open { room, transfer_id },
+                    _ if transfer_id == 0 && r.remaining() > 0 => {
+                        let change = JournalChange::decode(&r.bytes("change", 2 * MAX_REPORT)?[..]);
+                        let change = change.map_err(|_| Error::Forged { what: "change" })?;
+                        Command::Journal { room, change }
+                    }
                     _ => Command::Drop { room, transfer_id },
                 }
             }

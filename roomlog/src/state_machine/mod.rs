@@ -5,6 +5,7 @@
 //! applied the same entries have the same bytes, including those that were restored from a snapshot.
 
 mod entry;
+mod journals;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -23,7 +24,7 @@ use longspan_proto::{
     },
 };
 
-use self::transfers::{ClosedRoom, Transfers};
+use self::{journals::Journals, transfers::{ClosedRoom, Transfers}};
 pub use self::{
     entry::{Command, Entry},
     snapshot::MAX_SNAPSHOT,
@@ -41,6 +42,7 @@ pub struct StateMachine {
     seq_floor: u64,
     rooms: BTreeMap<RoomName, RoomEntry>,
     transfers: Transfers,
+    journals: Journals,
     /// Bytes of memory that all rooms take, including incoming ones.
     cost: usize,
 }
@@ -81,6 +83,7 @@ impl StateMachine {
             seq_floor: 0,
             rooms: BTreeMap::new(),
             transfers: Transfers::default(),
+            journals: Journals::default(),
             cost: 0,
         }
     }
@@ -239,6 +242,10 @@ impl StateMachine {
             Command::Open { room, transfer_id } => applied.removed = self.open(room, transfer_id),
             Command::Drop { room, transfer_id } => {
                 self.transfers.drop(&room, transfer_id, &mut self.cost);
+            }
+            Command::Journal { room, change } => {
+                let apply = |change| self.journals.apply(self.time, room, change);
+                applied.answer = change.change.and_then(apply);
             }
         }
         applied

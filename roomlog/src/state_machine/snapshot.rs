@@ -6,7 +6,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use longspan_proto::wire::{Error, Reader, Writer};
 
 use super::{
-    Limits, Room, RoomEntry, StateMachine, Transfers, cost,
+    Journals, Limits, Room, RoomEntry, StateMachine, Transfers, cost,
     entry::{get_room, put_room},
     transfers::decode_transfer,
 };
@@ -49,6 +49,8 @@ impl StateMachine {
         if version == VERSION {
             self.transfers.encode(&mut out);
         }
+        // Last, where members of an earlier version ignore them.
+        self.journals.encode(&mut out);
         out.freeze()
     }
 
@@ -97,6 +99,7 @@ impl StateMachine {
             machine.transfers = Transfers::decode(&machine.limits, &mut r)?;
             machine.cost += machine.transfers.cost();
         }
+        machine.journals = Journals::decode(&mut r)?;
         Ok(machine)
     }
 }

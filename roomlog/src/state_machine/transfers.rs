@@ -22,6 +22,7 @@ use longspan_proto::{
 
 pub(super) use self::encoding::decode_transfer;
 use super::{Refusal, Room, RoomEntry, StateMachine, cost, entry::Command};
+use crate::journal::Journal;
 
 /// Most incoming rooms, and most transfers whose end the target group has not confirmed. Further transfers do not begin.
 const MAX_TRANSFERS: usize = 64;
@@ -161,6 +162,9 @@ impl StateMachine {
             .map_or(closed.log, |source| source.log)
             .encode(&mut out);
         entry.room.encode(&mut out);
+        if let Some(journal) = self.journal(name) {
+            journal.encode(name, &mut out);
+        }
         Some(out.freeze())
     }
 
@@ -258,6 +262,7 @@ impl StateMachine {
             .closed
             .take_if(|closed| closed.to.transfer_id == transfer_id)?;
         self.remove(&name);
+        self.journals.remove(&name);
         let transferred = Transferred {
             to: closed.to,
             at: self.time,
@@ -398,6 +403,9 @@ impl StateMachine {
         };
         let replaced = self.remove(&name).then(|| name.clone());
         entry.last_used = self.time;
+        if let Ok(journal) = Journal::decode(&mut Reader::new(entry.room.take_trailer())) {
+            self.journals.insert(name.clone(), journal);
+        }
         self.transfers.transferred.remove(&name);
         self.rooms.insert(name, *entry);
         self.transfers.changed();
@@ -516,6 +524,7 @@ impl Command {
             | Command::RemoveIdle { room, .. }
             | Command::SetRoster { room, .. }
             | Command::ExpireRoster { room, .. }
+            | Command::Journal { room, .. }
             | Command::CountMembers { room } => Some(room),
             Command::Close { .. }
             | Command::Reopen { .. }

@@ -7,6 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use longspan_proto::{
+    wire::envelope::Envelope,
     ids::{NodeId, SessionId},
     time::Time,
     wire::room::{Answer, Request},
@@ -20,7 +21,11 @@ use crate::{
     presence::Reporter,
     rate::Rate,
     view::View,
+    wire::Event,
 };
+
+/// A member with this many unread responses gets no direct message, so that those cannot displace answers.
+const MAX_UNREAD: usize = 48;
 
 pub(super) struct State {
     pub view: View,
@@ -49,6 +54,7 @@ pub(super) struct SessionProgress {
 
 /// A member connected to this edge.
 pub(super) struct LocalMember {
+    pub name: Arc<str>,
     pub responses: mpsc::Sender<LeaderResponse>,
     pub writer: Arc<MemberWriter>,
 }
@@ -60,6 +66,8 @@ pub(crate) enum LeaderResponse {
     Answer(Answer),
     /// No leader answered in time; `why`, if it is known. `n` is 0 for [`Request::QueryHeld`].
     Unavailable { n: u64, why: Option<String> },
+    /// Not an outcome: the application's message for this member only.
+    Direct(Arc<Event>),
 }
 
 impl State {
@@ -153,6 +161,19 @@ impl State {
             // The queue is longer than the number of requests a member may have in flight.
             tracing::error!("dropped a response to a member: its queue is full or closed");
         }
+    }
+
+    pub fn send_direct(&self, message: Envelope) -> u32 {
+        let event = Arc::new(Event::new(message));
+        let recipient = event.message().recipient.as_deref();
+        let mut sent = 0;
+        for member in self.members.values().filter(|it| Some(&*it.name) == recipient) {
+            let queue = &member.responses;
+            if queue.max_capacity() - queue.capacity() < MAX_UNREAD {
+                sent += u32::from(queue.try_send(LeaderResponse::Direct(event.clone())).is_ok());
+            }
+        }
+        sent
     }
 
     /// Encoded requests to send to the leader now; if there are none, when to call this again.

@@ -19,6 +19,7 @@ use crate::{
     clock::{sleep_until_some, wall_micros},
     metrics::{Session, dropped},
     permit::{Permit, RightsWatch},
+    rooms::OnAir,
     stream_key,
     streams::Streams,
 };
@@ -56,6 +57,7 @@ pub struct Publisher {
     /// Lags behind `last_received`, so that a packet need not reset a timer.
     idle: Pin<Box<Sleep>>,
     session: Session,
+    _on_air: OnAir,
 }
 
 impl Streams {
@@ -69,7 +71,7 @@ impl Streams {
         self.admission.admit(protocol)?;
         let room = self.rooms.get(&permit.access.room)?;
         let identity = permit.access.identity.clone();
-        let claim = Claim::new(self.clone(), &room, stream.clone(), identity).await;
+        let claim = Claim::new(self.clone(), &room, stream.clone(), identity.clone()).await;
         let claim = claim.inspect_err(|refused| {
             tracing::info!(%refused, protocol = protocol.sessions, "publisher rejected");
         })?;
@@ -81,6 +83,7 @@ impl Streams {
             ingest.set_simulcast();
         }
         Ok(Publisher {
+            _on_air: OnAir::new(self.clone(), room.clone(), stream.clone(), identity),
             claim,
             ingest,
             rights: permit.rights(),

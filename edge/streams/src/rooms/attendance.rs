@@ -61,7 +61,7 @@ impl Rooms {
         let _ = self.observer.set(observer);
     }
 
-    fn notify(&self, room: &Arc<Room>, change: Change) {
+    pub(super) fn notify(&self, room: &Arc<Room>, change: Change) {
         if let Some(observer) = self.observer.get() {
             observer(room, change);
         }

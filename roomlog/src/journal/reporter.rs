@@ -1,0 +1,152 @@
+//! An edge's side of a room's journal: which events it still has to report. Pure.
+//!
+//! Contract: send [`Reporter::request`], and pass its answer to [`Reporter::answered`]. A request without an answer is
+//! simply made again. Events are numbered within a session, so the journal applies each once.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use longspan_proto::{
+    control::{EventReport, RoomEvent},
+    ids::{NodeId, SessionId},
+    wire::room::{Answer, MAX_REPORT, Request},
+};
+use prost::Message;
+
+use super::{Subject, subject};
+use crate::Refusal;
+
+/// Events that wait for the leader. Beyond this only who is present is kept: twice the members that an edge admits.
+const MAX_QUEUED: usize = 100_000;
+
+/// See the [module](self).
+#[derive(Debug)]
+pub struct Reporter {
+    edge: NodeId,
+    session: SessionId,
+    /// The number of events that the journal holds of the session.
+    held: u64,
+    /// The joins and starts among them that have not ended.
+    present: BTreeMap<Subject, Vec<RoomEvent>>,
+    /// The events after them.
+    queue: VecDeque<RoomEvent>,
+    /// A heartbeat's answer was unexpected. A report's goes through the log, so it is never stale.
+    is_unsure: bool,
+}
+
+impl Reporter {
+    /// `session` must be random.
+    pub fn new(edge: NodeId, session: SessionId) -> Reporter {
+        Reporter {
+            edge,
+            session,
+            held: 0,
+            present: BTreeMap::new(),
+            queue: VecDeque::new(),
+            is_unsure: false,
+        }
+    }
+
+    /// Queues an event.
+    pub fn push(&mut self, event: RoomEvent) {
+        self.queue.push_back(event);
+        if self.queue.len() > MAX_QUEUED {
+            self.forget_queued();
+        }
+    }
+
+    /// Gives up the queued events, except the joins and starts that have not ended.
+    pub fn forget_queued(&mut self) {
+        self.acknowledge(u64::MAX);
+        self.restart();
+    }
+
+    /// Queues the end of all streams and participants.
+    pub fn end_all(&mut self, at_ms: u64, reason: &str) {
+        let mut present = self.present.clone();
+        for event in &self.queue {
+            track(&mut present, event.clone());
+        }
+        let ends = present.into_values().rev().flatten().map(|it| RoomEvent {
+            ends: true,
+            at_ms,
+            reason: reason.to_owned(),
+            ..it
+        });
+        self.queue.extend(ends);
+    }
+
+    /// Whether the next request is more than a heartbeat.
+    pub fn has_report(&self) -> bool {
+        self.is_unsure || !self.queue.is_empty()
+    }
+
+    /// Whether nobody is present, and everything is reported.
+    pub fn is_finished(&self) -> bool {
+        self.present.is_empty() && self.queue.is_empty()
+    }
+
+    /// The next request to the leader.
+    pub fn request(&self) -> Request {
+        let session = self.session;
+        if !self.has_report() {
+            return Request::Heartbeat { session };
+        }
+        let mut bytes = 0;
+        let fitting = self.queue.iter().take_while(|event| {
+            bytes += event.encoded_len();
+            bytes <= MAX_REPORT / 2
+        });
+        Request::Events(EventReport {
+            session: session.0.to_vec().into(),
+            edge: self.edge.to_string(),
+            first: self.held + 1,
+            events: fitting.cloned().collect(),
+        })
+    }
+
+    /// Takes the leader's answer.
+    pub fn answered(&mut self, answer: &Answer) {
+        match answer {
+            Answer::RosterHeld { session, version } if *session == self.session => {
+                self.is_unsure = *version < self.held;
+                self.acknowledge(*version);
+            }
+            Answer::Refused {
+                session, n, slug, ..
+            } if *session == self.session && slug == Refusal::SessionExpired.slug() => {
+                self.acknowledge(*n);
+                self.restart();
+            }
+            _ => {}
+        }
+    }
+
+    fn acknowledge(&mut self, held: u64) {
+        while self.held < held
+            && let Some(event) = self.queue.pop_front()
+        {
+            self.held += 1;
+            track(&mut self.present, event);
+        }
+    }
+
+    /// Begins a new session, in which everybody who is present joins again.
+    fn restart(&mut self) {
+        let next = u128::from_be_bytes(self.session.0).wrapping_add(1);
+        (self.session, self.held, self.is_unsure) = (SessionId(next.to_be_bytes()), 0, false);
+        let present = std::mem::take(&mut self.present).into_values().flatten();
+        self.queue = present.chain(self.queue.drain(..)).collect();
+    }
+}
+
+/// A stream has two publishers while one replaces the other.
+fn track(present: &mut BTreeMap<Subject, Vec<RoomEvent>>, event: RoomEvent) {
+    let subject = subject(&event);
+    if !event.ends {
+        return present.entry(subject).or_default().push(event);
+    }
+    match present.get_mut(&subject) {
+        Some(begun) if begun.len() > 1 => drop(begun.remove(0)),
+        _ => drop(present.remove(&subject)),
+    }
+}

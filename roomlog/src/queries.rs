@@ -1,0 +1,230 @@
+//! Answers the leading controller's queries about journals and messages (`GroupQuery` in `control.proto`).
+
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use longspan_proto::{
+    control::{
+        self, GroupQuery, GroupReply, Journal, JournalPage, answer::Reply, group_query::Request,
+        query,
+    },
+    hash::{FNV_OFFSET, fnv1a},
+    ids::{NameError, RoomName, SessionId},
+    wire::{envelope::Envelope, room::Answer, roster},
+};
+use longspan_relay::node::Handle;
+use prost::Message;
+use tokio::{
+    sync::{Mutex, oneshot},
+    task::JoinSet,
+};
+
+use crate::{
+    host::{
+        handle::{HostHandle, HostRequest},
+        wall_ms,
+    },
+    state_machine::{Command, RoomLocation, StateMachine},
+};
+
+/// Most concurrent queries. Further ones wait in the node's queue.
+const MAX_QUERIES: usize = 1_024;
+/// A page takes no further item beyond this size, half of what an answer may have.
+const PAGE_BYTES: usize = 512 << 10;
+/// Rooms share this many locks for publishing.
+const LOCKS: usize = 64;
+/// The application's session changes this often, in ms: sooner than an unused one expires.
+const SESSION_MS: u64 = 300_000;
+
+const NOT_LEADER: &str = "it is not the leader of the room's placement group";
+const MOVED: &str = "the room is being moved";
+
+struct Queries {
+    host: Arc<HostHandle>,
+    /// Distinguishes this process's sessions.
+    nonce: u64,
+    publishing: [Mutex<()>; LOCKS],
+}
+
+/// Answers queries until the node stops. Once per node.
+pub(crate) async fn run(node: Handle, host: Arc<HostHandle>) {
+    let queries = Arc::new(Queries {
+        host,
+        nonce: rand::random(),
+        publishing: std::array::from_fn(|_| Mutex::new(())),
+    });
+    let (mut incoming, stopping, mut tasks) = (node.queries(), node.stopping(), JoinSet::new());
+    loop {
+        let query = tokio::select! {
+            () = stopping.cancelled() => return,
+            Some(_) = tasks.join_next() => continue,
+            Some(query) = incoming.recv(), if tasks.len() < MAX_QUERIES => query,
+        };
+        let queries = queries.clone();
+        tasks.spawn(async move {
+            let reply = match query.request {
+                query::Request::Group(request) => queries.answer(request).await,
+                _ => Err("a relay does not serve this request".into()),
+            };
+            let reply = reply.map_or_else(Reply::Error, Reply::Group);
+            query.responder.reply(reply);
+        });
+    }
+}
+
+impl Queries {
+    async fn answer(&self, query: GroupQuery) -> Result<GroupReply, String> {
+        let group = query.group;
+        let room = query.tenant.parse().and_then(|tenant| {
+            let room = query.room.parse()?;
+            Ok::<_, NameError>(RoomName { tenant, room })
+        });
+        let room = room.map_err(|why| why.to_string());
+        match query.request.ok_or("its version lacks the request")? {
+            Request::Pending(_) => self.inspect(group, |it| pending(it, room.ok())).await,
+            Request::Journal(page) => {
+                let room = room?;
+                let read = move |it: &StateMachine| journal(it, &room, &page);
+                self.inspect(group, read).await?
+            }
+            Request::Change(change) => {
+                let room = room?;
+                let changed = self.propose(group, Command::Journal { room, change });
+                changed.await.map(|_| GroupReply::default())
+            }
+            Request::Publish(envelope) => {
+                let message = Envelope::decode(envelope).map_err(|why| why.to_string())?;
+                self.publish(group, message).await
+            }
+            Request::History(page) => {
+                let room = room?;
+                let read = move |it: &StateMachine| history(it, &room, &page);
+                self.inspect(group, read).await?
+            }
+        }
+    }
+
+    async fn inspect<T: Send + 'static>(
+        &self,
+        group: u64,
+        read: impl FnOnce(&StateMachine) -> T + Send + 'static,
+    ) -> Result<T, String> {
+        let (reply, value) = oneshot::channel();
+        let read = Box::new(move |it: &StateMachine| drop(reply.send(read(it))));
+        let request = HostRequest::Inspect { group, read };
+        self.host.request(request).await;
+        value.await.map_err(|_| NOT_LEADER.into())
+    }
+
+    async fn propose(&self, group: u64, command: Command) -> Result<Option<Answer>, String> {
+        let (reply, access) = oneshot::channel();
+        let request = HostRequest::OpenGroup { group, reply };
+        self.host.request(request).await;
+        let access = access.await.ok().and_then(Result::ok).ok_or(NOT_LEADER)?;
+        let (reply, answer) = oneshot::channel();
+        let request = HostRequest::Propose {
+            group,
+            generation: access.generation,
+            command,
+            reply,
+        };
+        self.host.request(request).await;
+        let answer = answer.await.map_err(|_| NOT_LEADER)?;
+        answer.map_err(|why| why.to_string())
+    }
+
+    /// Appends a message of the application. They share a session, so that they do not use up the room's sessions.
+    async fn publish(&self, group: u64, mut message: Envelope) -> Result<GroupReply, String> {
+        let room = message.room.clone();
+        let lock = fnv1a(FNV_OFFSET, room.to_string().bytes()) as usize % LOCKS;
+        let _one_at_a_time = self.publishing[lock].lock().await;
+        let id = u128::from(self.nonce) << 64 | u128::from(wall_ms() / SESSION_MS);
+        let session = SessionId(id.to_be_bytes());
+        let held = Command::QueryHeld { room, session };
+        let mut answer = self.propose(group, held).await?;
+        if let Some(Answer::Held { n, .. }) = answer {
+            (message.session, message.n) = (session, n + 1);
+            answer = self.propose(group, Command::Publish(message)).await?;
+        }
+        let mut reply = GroupReply::default();
+        match answer {
+            Some(Answer::Acked { seq, .. }) => reply.seq = seq,
+            Some(Answer::Refused { message, .. }) => reply.refusal = message,
+            _ => return Err("the message was not acknowledged".into()),
+        }
+        Ok(reply)
+    }
+}
+
+/// The first items, and whether there are more.
+fn paged<T: Message>(items: impl Iterator<Item = T>, limit: u32) -> (Vec<T>, bool) {
+    let (mut items, mut page, mut bytes) = (items.peekable(), Vec::new(), 0);
+    while let Some(item) = items.next_if(|_| page.len() < limit as usize && bytes < PAGE_BYTES) {
+        bytes += item.encoded_len();
+        page.push(item);
+    }
+    (page, items.peek().is_some())
+}
+
+fn pending(state: &StateMachine, after: Option<RoomName>) -> GroupReply {
+    let pending = state
+        .journals()
+        .filter(|(room, journal)| Some(*room) > after.as_ref() && journal.is_pending());
+    let (pending, has_more) = paged(pending.map(|(room, it)| it.status(room)), u32::MAX);
+    GroupReply {
+        pending,
+        has_more,
+        ..GroupReply::default()
+    }
+}
+
+fn journal(state: &StateMachine, room: &RoomName, page: &JournalPage) -> Result<GroupReply, String> {
+    let Some(journal) = state.journal(room) else {
+        return match state.location(room) {
+            RoomLocation::Incoming => Err(MOVED.into()),
+            _ => Ok(GroupReply::default()),
+        };
+    };
+    let mut part = Journal {
+        status: Some(journal.status(room)),
+        ..Journal::default()
+    };
+    let has_more;
+    match &page.after_identity {
+        Some(identity) => {
+            (part.attendees, has_more) = paged(journal.attendees_after(identity).cloned(), page.limit);
+        }
+        None => (part.events, has_more) = paged(journal.events_after(page.after).cloned(), page.limit),
+    }
+    Ok(GroupReply {
+        journal: Some(part),
+        has_more,
+        ..GroupReply::default()
+    })
+}
+
+fn history(
+    state: &StateMachine,
+    room: &RoomName,
+    page: &control::HistoryPage,
+) -> Result<GroupReply, String> {
+    if let RoomLocation::Incoming | RoomLocation::Transferred(_) = state.location(room) {
+        return Err(MOVED.into());
+    }
+    let room = state.room(room);
+    let retained = room.and_then(|it| it.messages_after(it.first_retained() - 1));
+    let wanted = (retained.into_iter().flatten())
+        .filter(|message| message.seq > page.after && message.topic != roster::TOPIC);
+    let (messages, has_more) = paged(wanted.map(encode), page.limit);
+    Ok(GroupReply {
+        messages,
+        has_more,
+        ..GroupReply::default()
+    })
+}
+
+fn encode(message: &Envelope) -> Bytes {
+    let mut out = BytesMut::new();
+    message.encode(&mut out);
+    out.freeze()
+}

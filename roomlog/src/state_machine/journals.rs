@@ -1,0 +1,88 @@
+//! The journals of a group's rooms.
+//!
+//! They have no effect on the rooms: not on their lifetime, their sequence numbers or their memory limit. So a member of
+//! a release without journals, which skips them in entries, snapshots and transfers, still has the same rooms.
+
+use std::collections::BTreeMap;
+
+use bytes::BytesMut;
+use longspan_proto::{
+    control::journal_change::Change,
+    ids::RoomName,
+    wire::{Error, Reader, room::Answer},
+};
+
+use super::{
+    StateMachine,
+    entry::{get_room, put_room},
+};
+use crate::journal::Journal;
+
+/// The memory of a group's journals. Beyond it whole journals are removed, by [`Journal::rank`].
+const MAX_BYTES: usize = 64 << 20;
+
+#[derive(Debug, Default)]
+pub(super) struct Journals {
+    by_room: BTreeMap<RoomName, Journal>,
+    cost: usize,
+}
+
+impl StateMachine {
+    /// A room's journal.
+    pub fn journal(&self, room: &RoomName) -> Option<&Journal> {
+        self.journals.by_room.get(room)
+    }
+
+    /// All journals, ordered by room.
+    pub fn journals(&self) -> impl Iterator<Item = (&RoomName, &Journal)> {
+        self.journals.by_room.iter()
+    }
+}
+
+impl Journals {
+    pub fn apply(&mut self, now_ms: u64, room: RoomName, change: Change) -> Option<Answer> {
+        let mut journal = match (self.remove(&room), &change) {
+            (Some(journal), Change::Expire(_)) if journal.has_expired(now_ms) => return None,
+            (Some(journal), _) => journal,
+            (None, Change::Report(_)) => Journal::new(now_ms),
+            (None, _) => return None,
+        };
+        let answer = journal.apply(now_ms, change);
+        self.insert(room, journal);
+        answer
+    }
+
+    pub fn insert(&mut self, room: RoomName, journal: Journal) {
+        self.remove(&room);
+        self.cost += journal.cost();
+        self.by_room.insert(room, journal);
+        while self.cost > MAX_BYTES
+            && let Some((room, _)) = self.by_room.iter().min_by_key(|(_, it)| it.rank())
+        {
+            self.remove(&room.clone());
+        }
+    }
+
+    pub fn remove(&mut self, room: &RoomName) -> Option<Journal> {
+        let journal = self.by_room.remove(room)?;
+        self.cost -= journal.cost();
+        Some(journal)
+    }
+
+    /// Appends the encoding, which is empty without journals.
+    pub fn encode(&self, out: &mut BytesMut) {
+        for (room, journal) in &self.by_room {
+            put_room(out, room);
+            journal.encode(room, out);
+        }
+    }
+
+    /// Reads the encoding, up to the reader's end.
+    pub fn decode(r: &mut Reader) -> Result<Journals, Error> {
+        let mut journals = Journals::default();
+        while r.remaining() > 0 {
+            journals.insert(get_room(r)?, Journal::decode(r)?);
+        }
+        Ok(journals)
+    }
+}
