@@ -15,11 +15,15 @@ pub struct Grant<'a> {
     pub room: &'a str,
     /// Identity of the user. A publisher with the same identity takes over the stream.
     pub identity: &'a str,
+    /// Display name of the user.
+    pub name: Option<&'a str>,
     /// Allows publishing.
     pub publish: bool,
+    /// Allows moderating the room.
+    pub admin: bool,
     /// Lifetime.
     pub seconds: u64,
-    /// Tenant of the room; `None` for `default`.
+    /// Tenant of the room; `None` for that of the key, or `default`.
     pub tenant: Option<&'a str>,
 }
 
@@ -42,21 +46,34 @@ pub fn mint(keys: &Path, id: Option<&str>, grant: &Grant<'_>) -> Outcome<String>
             ))
         })?,
     };
+    sign(id, secret, grant)
+}
+
+/// Signs a token with the secret of the key `id`.
+pub fn sign(id: &str, secret: &str, grant: &Grant<'_>) -> Outcome<String> {
     let now = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();
     let mut claims = json!({
         "iss": id,
         "sub": grant.identity,
+        // With a fraction, so that a token from the same second as a removal counts as later.
+        "iat": now.as_secs_f64(),
         "nbf": now.as_secs(),
-        "exp": now.as_secs() + grant.seconds,
+        "exp": now.as_secs().saturating_add(grant.seconds),
         "video": { "roomJoin": true, "canPublish": grant.publish, "canSubscribe": true, "room": grant.room },
     });
+    if grant.admin {
+        claims["video"]["roomAdmin"] = true.into();
+    }
+    if let Some(name) = grant.name {
+        claims["name"] = name.into();
+    }
     if let Some(tenant) = grant.tenant {
         claims["tenant"] = tenant.into();
     }
     let header = Header {
-        kid: Some(id.clone()),
+        kid: Some(id.to_owned()),
         ..Header::new(Algorithm::HS256)
     };
     jsonwebtoken::encode(

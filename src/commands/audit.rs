@@ -4,7 +4,7 @@ use clap::Subcommand;
 use longspan_api::{AuditRecord, EventHeader};
 use longspan_command::{Context, Outcome, Watch, output, table};
 
-use super::event_text::describe;
+use super::{event_text::describe, printable};
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
@@ -19,9 +19,7 @@ pub enum Verb {
 }
 
 pub async fn run(Verb::Ls { limit, watch }: Verb, context: &Context) -> Outcome {
-    context
-        .show(&format!("/audit?limit={limit}"), watch, list)
-        .await
+    printable::get(context, &format!("/audit?limit={limit}"), watch, list).await
 }
 
 fn list(records: Vec<AuditRecord>) -> String {

@@ -1,63 +1,91 @@
-//! `longspan key …`: the keys with which users' tokens are signed, in a file that edges read
-//! (`auth.jwt_keys`; again at SIGHUP). `longspan key stream …` is in [`stream_keys`].
+//! `longspan key …`: the keys with which users' tokens are signed. A tenant's keys are in the controllers' store;
+//! those in a key file (`auth.jwt_keys`) sign for any tenant. See also [`access_tokens`] and [`stream_keys`].
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use clap::Subcommand;
+use clap::{ArgGroup, Args, Subcommand};
+use longspan_api::{BindRequest, NewSigningKey, RevokeRequest, SigningKey, SigningKeyRequest};
 use longspan_command::{
-    Context, Failure, Format, Outcome, block_on, jwt_keys, local::data_dir, output,
+    Context, Failure, Outcome, block_on, http::escape, jwt_keys, local::data_dir, output, table,
+    text_file,
 };
-use longspan_proto::ids::{Room, Tenant};
 use serde_json::{Value, json};
 
-use super::stream_keys;
-use crate::token;
+use super::{access_tokens, changes, overrides::Owner, printable, stream_keys};
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Create a signing key; its secret is shown only once
-    Create {
-        #[command(flatten)]
-        file: KeyFile,
-        /// The key's ID (a token's kid or iss)
-        #[arg(long)]
-        id: String,
-    },
-    /// List signing keys, without their secrets
+    Create(Create),
+    /// List the signing keys in a key file or in the store, without their secrets
     Ls {
         #[command(flatten)]
         file: KeyFile,
-    },
-    /// Sign an access token for one user of one room
-    Token {
-        #[command(flatten)]
-        file: KeyFile,
-        /// Sign with this key [default: the first in the file]
-        #[arg(long)]
-        id: Option<String>,
-        /// The room
-        #[arg(long)]
-        room: String,
-        /// The room's tenant
-        #[arg(long)]
+        /// List the keys in the store, including those imported from key files
+        #[arg(long, conflicts_with = "file")]
+        stored: bool,
+        /// List this tenant's keys in the store
+        #[arg(long, conflicts_with = "file")]
         tenant: Option<String>,
-        /// The user's identity; a new connection with the same identity takes over the stream
-        #[arg(long, default_value = "guest")]
-        identity: String,
-        /// Allow publishing
-        #[arg(long)]
-        publish: bool,
-        /// Expire after this time, such as 90s, 30m or 8h
-        #[arg(long, default_value = "8h", value_parser = output::duration)]
-        ttl: std::time::Duration,
     },
+    /// Bind a key from a controller's key file to one tenant, so that it signs for no other
+    Bind {
+        /// The ID, as listed by `longspan key ls --stored`
+        id: String,
+        /// The tenant
+        #[arg(long)]
+        tenant: String,
+        /// Bind it even if older edges are connected, which then refuse its tokens
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        owner: Owner,
+    },
+    /// Revoke a signing key; its tokens are refused, but open sessions continue, except HLS
+    Revoke {
+        /// The ID, as listed by `longspan key ls --stored`
+        id: String,
+        #[command(flatten)]
+        owner: Owner,
+    },
+    Token(access_tokens::Options),
     /// Manage stream keys, with which encoders publish
     #[command(subcommand)]
     Stream(stream_keys::Verb),
 }
 
+/// Create a signing key; its secret is shown only once
+///
+/// The controllers store the key, and it signs for one tenant. With only --id, or with --file, it is added to a key
+/// file instead and signs for any tenant.
+#[derive(Debug, Args)]
+#[command(
+    group(ArgGroup::new("stored").multiple(true).conflicts_with("file")),
+    mut_arg("file", |file| file.requires("id"))
+)]
+pub struct Create {
+    /// The tenant that the key signs for [default: that of the app token, or `default`]
+    #[arg(long, group = "stored")]
+    tenant: Option<String>,
+    /// The key's ID (a token's kid or iss); an app token cannot choose it [default: random]
+    #[arg(long)]
+    id: Option<String>,
+    /// Instead of a secret, use this RSA, P-256 or Ed25519 public key (PEM or JWK)
+    #[arg(long, value_name = "FILE", group = "stored")]
+    public_key: Option<PathBuf>,
+    /// The kid in the tokens of --public-key [default: the JWK's, or the key's ID]
+    #[arg(long, group = "stored", requires = "public_key")]
+    kid: Option<String>,
+    /// Instead of a secret, use the public keys at this URL
+    #[arg(long, value_name = "URL", group = "stored", conflicts_with_all = ["public_key", "kid"])]
+    jwks_url: Option<String>,
+    #[command(flatten)]
+    file: KeyFile,
+    #[command(flatten)]
+    owner: Owner,
+}
+
 /// The option that names the key file.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Args)]
 pub struct KeyFile {
     /// The key file [default: that of the local controller or of `longspan up`]
     #[arg(long, value_name = "FILE")]
@@ -65,7 +93,11 @@ pub struct KeyFile {
 }
 
 impl KeyFile {
-    fn path(&self, context: &Context) -> Outcome<PathBuf> {
+    pub fn is_given(&self) -> bool {
+        self.file.is_some()
+    }
+
+    pub fn path(&self, context: &Context) -> Outcome<PathBuf> {
         if let Some(file) = &self.file {
             return Ok(file.clone());
         }
@@ -75,7 +107,8 @@ impl KeyFile {
         let dir = context.data_dir()?;
         let running = data_dir::running(&dir)?.ok_or_else(|| {
             Failure::failed(format!(
-                "no key file: pass the edges' auth.jwt_keys with --file (longspan up is not running in {})",
+                "no key file: pass the edges' auth.jwt_keys with --file (longspan up is not running in {}); for \
+                 the keys of tenants, see --help",
                 dir.display()
             ))
         })?;
@@ -85,49 +118,119 @@ impl KeyFile {
 
 pub fn run(verb: Verb, context: &Context) -> Outcome {
     match verb {
-        Verb::Stream(verb) => block_on(stream_keys::run(verb, context)),
-        Verb::Create { file, id } => {
-            let file = file.path(context)?;
-            let secret = jwt_keys::create(&file, &id)?;
-            eprintln!(
-                "longspan: added key {id} to {}; edges that joined with a token load it within seconds, others on SIGHUP or restart",
-                file.display()
-            );
-            output::object(context.format, &json!({ "id": id, "secret": secret }))
-        }
-        Verb::Ls { file } => {
-            let keys = jwt_keys::read(&file.path(context)?)?;
-            let keys: Vec<Value> = keys
-                .iter()
-                .map(|(id, secret)| json!({ "id": id, "bytes": secret.len() }))
-                .collect();
-            output::list(context.format, &keys, &[("ID", "/id"), ("BYTES", "/bytes")])
-        }
-        Verb::Token {
+        Verb::Create(Create {
+            id: Some(id),
+            tenant: None,
+            public_key: None,
+            jwks_url: None,
             file,
+            ..
+        }) => create_in_file(&file.path(context)?, &id, context),
+        Verb::Create(options) => block_on(create_in_store(options, context)),
+        Verb::Ls {
+            file,
+            stored: false,
+            tenant: None,
+        } => list_file(&file.path(context)?, context),
+        Verb::Ls { tenant, .. } => block_on(async {
+            let path = changes::with_query("/keys", &[("tenant", tenant.as_deref())]);
+            let json = context.api()?.get(&path).await?;
+            printable::show(context.format, json, list_stored)
+        }),
+        Verb::Bind {
             id,
-            room,
             tenant,
-            identity,
-            publish,
-            ttl,
+            force,
+            owner,
         } => {
-            Room::new(&room).map_err(Failure::usage)?;
-            if let Some(tenant) = &tenant {
-                Tenant::new(tenant).map_err(Failure::usage)?;
-            }
-            let grant = token::Grant {
-                room: &room,
-                identity: &identity,
-                publish,
-                seconds: ttl.as_secs(),
-                tenant: tenant.as_deref(),
+            let path = format!("/keys/{}/bind", escape(&id));
+            let done = format!("{id}: bound to {tenant}");
+            let body = BindRequest {
+                tenant,
+                force,
+                owner: owner.name(),
             };
-            let token = token::mint(&file.path(context)?, id.as_deref(), &grant)?;
-            match context.format {
-                Format::Json => output::json(&json!({ "token": token })),
-                Format::Table => output::print(&format!("{token}\n")),
-            }
+            block_on(changes::apply(context, &path, &body, &done))
         }
+        Verb::Revoke { id, owner } => {
+            let path = format!("/keys/{}/revoke", escape(&id));
+            let (owner, done) = (owner.name(), format!("{id}: revoked"));
+            let body = RevokeRequest { owner };
+            block_on(changes::apply(context, &path, &body, &done))
+        }
+        Verb::Token(options) => access_tokens::run(&options, context),
+        Verb::Stream(verb) => block_on(stream_keys::run(verb, context)),
+    }
+}
+
+fn create_in_file(file: &Path, id: &str, context: &Context) -> Outcome {
+    let secret = jwt_keys::create(file, id)?;
+    eprintln!(
+        "longspan: added key {id} to {}; edges load a controller's file within seconds, and their own on SIGHUP or restart",
+        file.display()
+    );
+    eprintln!(
+        "longspan: warning: key {id} signs for any tenant; if the file is a controller's, bind it with: longspan key bind {id} --tenant TENANT"
+    );
+    output::object(context.format, &json!({ "id": id, "secret": secret }))
+}
+
+async fn create_in_store(options: Create, context: &Context) -> Outcome {
+    let body = SigningKeyRequest {
+        public_key: options.public_key.as_deref().map(public_key).transpose()?,
+        tenant: options.tenant,
+        id: options.id,
+        kid: options.kid,
+        jwks_url: options.jwks_url,
+        owner: options.owner.name(),
+    };
+    let json = context.api()?.send("/keys", &body).await?;
+    output::show(context.format, &json, |key: NewSigningKey| {
+        let secret = key.secret.map(|secret| ("secret", secret));
+        let rows = [("id", key.id), ("tenant", key.tenant)].into_iter();
+        let rows = rows.chain(secret).map(|(name, it)| vec![name.into(), it]);
+        output::table(&rows.collect::<Vec<_>>())
+    })?;
+    changes::warn_of_delay(&output::decode::<NewSigningKey>(&json)?.unreached);
+    Ok(())
+}
+
+/// Reads the file of `--public-key`. A private key must not leave this machine.
+fn public_key(file: &Path) -> Outcome<String> {
+    let name = file.display();
+    let text = text_file::read(file)
+        .map_err(|why| Failure::usage(format!("cannot read --public-key {name}: {why}")))?;
+    // The private part of a JWK is `d` (RFC 7518 §6.2.2, §6.3.2).
+    let is_private_jwk = serde_json::from_str(&text).is_ok_and(|it: Value| it.get("d").is_some());
+    if is_private_jwk || text.contains("PRIVATE KEY-----") {
+        return Err(Failure::usage(format!(
+            "{name} contains a private key; pass its public key (openssl pkey -pubout)"
+        )));
+    }
+    Ok(text)
+}
+
+fn list_file(file: &Path, context: &Context) -> Outcome {
+    let keys: Vec<Value> = jwt_keys::read(file)?
+        .iter()
+        .map(|(id, secret)| json!({ "id": id, "bytes": secret.len() }))
+        .collect();
+    output::list(context.format, &keys, &[("ID", "/id"), ("BYTES", "/bytes")])
+}
+
+fn list_stored(keys: Vec<SigningKey>) -> String {
+    for key in &keys {
+        for warning in &key.warnings {
+            eprintln!("longspan: warning: key {} {warning}", key.id);
+        }
+    }
+    table! { key in &keys;
+        "ID" => key.id,
+        "TENANT" => key.tenant,
+        "KIND" => key.kind,
+        "KIDS" => key.kids,
+        "CREATED" => output::utc_time(key.created_ms),
+        "KEY FILES" => key.files,
+        "JWKS URL" => key.jwks_url,
     }
 }

@@ -1,6 +1,9 @@
 //! The command line.
 
+mod access_tokens;
+mod api_tokens;
 mod audit;
+mod changes;
 mod configs;
 mod cost;
 mod drain;
@@ -13,12 +16,17 @@ mod lab;
 mod links;
 mod nodes;
 mod overrides;
+mod participants;
+mod printable;
+mod room_control;
 mod room_move;
 mod room_policy;
 mod rooms;
 mod routes;
 mod status;
 mod stream_keys;
+mod streams;
+mod tenants;
 mod tokens;
 mod wait;
 
@@ -67,9 +75,18 @@ enum Verb {
     /// Inspect and manage the links between nodes
     #[command(subcommand)]
     Link(links::Verb),
-    /// Inspect and manage rooms and their streams
+    /// Manage tenants, their quotas and their default room policy
+    #[command(subcommand)]
+    Tenant(tenants::Verb),
+    /// Create, inspect and end rooms
     #[command(subcommand)]
     Room(rooms::Verb),
+    /// List, remove, ban and mute a room's participants
+    #[command(subcommand)]
+    Participant(participants::Verb),
+    /// List and stop a room's streams
+    #[command(subcommand)]
+    Stream(streams::Verb),
     /// Inspect, explain and pin routes
     #[command(subcommand)]
     Route(routes::Verb),
@@ -84,6 +101,9 @@ enum Verb {
     /// Manage signing keys, access tokens and stream keys
     #[command(subcommand)]
     Key(keys::Verb),
+    /// Manage API tokens, which give a person or an application a role
+    #[command(subcommand)]
+    ApiToken(api_tokens::Verb),
     /// Inject faults into the emulated network of `up`, or run any program in one
     #[command(subcommand)]
     Lab(lab::Verb),
@@ -177,6 +197,10 @@ pub fn run(cli: Cli) -> Outcome {
         Verb::Node(verb) => block_on(nodes::run(verb, context)),
         Verb::Link(verb) => block_on(links::run(verb, context)),
         Verb::Room(verb) => block_on(rooms::run(verb, context)),
+        Verb::Tenant(verb) => block_on(tenants::run(verb, context)),
+        Verb::Participant(verb) => block_on(participants::run(verb, context)),
+        Verb::Stream(verb) => block_on(streams::run(verb, context)),
+        Verb::ApiToken(verb) => block_on(api_tokens::run(verb, context)),
         Verb::Route(verb) => block_on(routes::run(verb, context)),
         Verb::Override(verb) => block_on(overrides::run(verb, context)),
         Verb::Audit(verb) => block_on(audit::run(verb, context)),

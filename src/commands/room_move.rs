@@ -54,7 +54,7 @@ pub async fn run(options: Move, context: &Context) -> Outcome {
         path: name.path(""),
         advice: format!(
             "{name} is still moving: watch it with longspan room show {name} --tenant {} --watch",
-            name.tenant
+            started.tenant
         ),
     };
     let check = |room| progress(room, &started.transfer_id);

@@ -3,7 +3,9 @@
 use std::time::{Duration, Instant};
 
 use clap::{ArgGroup, Args};
-use longspan_api::{PolicyRequest, PolicyState, Retention, RetentionLimits, RoomPolicy};
+use longspan_api::{
+    PolicyRequest, PolicyState, RequestedPolicy, Retention, RetentionLimits, RoomPolicy,
+};
 use longspan_command::{
     Context, Failure, Outcome, Watch, failure::Kind, fields, http::escape, output, table,
 };
@@ -22,7 +24,7 @@ use super::{overrides::Owner, wait::POLL_INTERVAL};
 pub struct Policy {
     /// The room [default: list all rooms that have a policy]
     room: Option<String>,
-    /// The room's tenant [default: `default`; in the list, all tenants]
+    /// The room's tenant [default: that of the app token, or `default`; in the list, all tenants]
     #[arg(long)]
     tenant: Option<String>,
     /// Retain at most this many messages
@@ -129,7 +131,7 @@ fn show(room: RoomPolicy) -> String {
     let head = fields! {
         "Room" => room.room,
         "Status" => status(&room),
-        "Paths" => paths(&room),
+        "Paths" => paths_text(requested),
         "Set by" => requested.map(|it| &it.owner),
         "Set at" => requested.map(|it| output::utc_time(it.since_ms)),
         "Reason" => requested.map(|it| &it.reason),
@@ -160,7 +162,7 @@ fn list(rooms: Vec<RoomPolicy>) -> String {
         "MESSAGES" => retention(room).messages,
         "BYTES" => retention(room).bytes.map(output::short_size),
         "AGE" => retention(room).age_ms.map(output::short_duration),
-        "PATHS" => paths(room),
+        "PATHS" => paths_text(room.policy.as_ref()),
         "OWNER" => room.policy.as_ref().map(|it| &it.owner),
         "REASON" => room.policy.as_ref().map(|it| &it.reason),
         "STATUS" => status(room),
@@ -174,8 +176,8 @@ fn retention(room: &RoomPolicy) -> Retention {
         .unwrap_or_default()
 }
 
-fn paths(room: &RoomPolicy) -> String {
-    match room.policy.as_ref().and_then(|it| it.paths.as_ref()) {
+pub fn paths_text(policy: Option<&RequestedPolicy>) -> String {
+    match policy.and_then(|it| it.paths.as_ref()) {
         None => "any".to_owned(),
         Some(paths) if paths.residency.is_empty() => paths.mode.to_string(),
         Some(paths) => format!("{}, within {}", paths.mode, paths.residency.join(", ")),

@@ -2,7 +2,8 @@
 
 use clap::Subcommand;
 use longspan_api::{
-    EdgeTrace, Group, GroupMember, GroupState, MemberRole, MemberStatus, Room, RoomTrace, Verdict,
+    EdgeTrace, Group, GroupMember, GroupState, MemberRole, MemberStatus, Room, RoomSettings,
+    RoomTrace, Verdict,
 };
 use longspan_command::{
     Context, Outcome, Watch, fields,
@@ -12,15 +13,32 @@ use longspan_command::{
 };
 
 use super::{
+    changes::with_query,
+    printable,
+    room_control::{self, Create, End},
     room_move::{self, Move},
     room_policy::{self, Policy},
 };
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// List rooms
-    Ls(Watch),
-    /// Show a room's streams, edges and placement group
+    Create(Create),
+    End(End),
+    /// List rooms, ordered by tenant and name
+    Ls {
+        /// List only this tenant's rooms
+        #[arg(long)]
+        tenant: Option<String>,
+        /// List at most this many [default: all]
+        #[arg(long, value_name = "N")]
+        limit: Option<usize>,
+        /// List only the rooms after this one
+        #[arg(long, value_name = "TENANT/ROOM")]
+        after: Option<String>,
+        #[command(flatten)]
+        watch: Watch,
+    },
+    /// Show a room's settings, streams, edges and placement group
     Show {
         #[command(flatten)]
         name: Name,
@@ -45,9 +63,9 @@ pub enum Verb {
 pub struct Name {
     /// The room
     room: String,
-    /// The room's tenant
-    #[arg(long, default_value = "default")]
-    pub tenant: String,
+    /// The room's tenant [default: that of the app token, or `default`]
+    #[arg(long)]
+    pub tenant: Option<String>,
 }
 
 impl std::fmt::Display for Name {
@@ -59,15 +77,39 @@ impl std::fmt::Display for Name {
 impl Name {
     /// The API path of the room, with `below` appended.
     pub fn path(&self, below: &str) -> String {
-        let (room, tenant) = (escape(&self.room), escape(&self.tenant));
-        format!("/rooms/{room}{below}?tenant={tenant}")
+        self.path_with(below, &[])
+    }
+
+    /// The same with further query parameters.
+    pub fn path_with(&self, below: &str, parameters: &[(&str, Option<&str>)]) -> String {
+        let path = format!("/rooms/{}{below}", escape(&self.room));
+        let tenant = [("tenant", self.tenant.as_deref())];
+        with_query(&path, &[&tenant[..], parameters].concat())
     }
 }
 
 pub async fn run(verb: Verb, context: &Context) -> Outcome {
     match verb {
-        Verb::Ls(watch) => context.show("/rooms", watch, list).await,
-        Verb::Show { name, watch } => context.show(&name.path(""), watch, show).await,
+        Verb::Create(options) => room_control::create(options, context).await,
+        Verb::End(options) => room_control::end(options, context).await,
+        Verb::Ls {
+            tenant,
+            limit,
+            after,
+            watch,
+        } => {
+            let count = limit.map(|limit| limit.to_string());
+            let query = [
+                ("tenant", tenant.as_deref()),
+                ("limit", count.as_deref()),
+                ("after", after.as_deref()),
+            ];
+            printable::get(context, &with_query("/rooms", &query), watch, |rooms| {
+                list(rooms, limit)
+            })
+            .await
+        }
+        Verb::Show { name, watch } => printable::get(context, &name.path(""), watch, show).await,
         Verb::Groups(watch) => context.show("/groups", watch, groups).await,
         Verb::Trace { name, watch } => context.show(&name.path("/trace"), watch, trace).await,
         Verb::Move(options) => room_move::run(options, context).await,
@@ -75,14 +117,23 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
     }
 }
 
-fn list(rooms: Vec<Room>) -> String {
-    table! { room in &rooms;
+fn list(rooms: Vec<Room>, limit: Option<usize>) -> String {
+    let page = table! { room in &rooms;
         "ROOM" => room.room,
         "TENANT" => room.tenant,
         "STREAMS" => output::join(room.streams.iter().map(|it| &it.stream), ", "),
         "EDGES" => output::join(room.edges.iter().map(|it| &it.edge), ", "),
         "GROUP" => room.group,
+        "STATE" => state(&room.settings),
+    };
+    match rooms.last().filter(|_| Some(rooms.len()) == limit) {
+        Some(Room { tenant, room, .. }) => format!("{page}next page: --after {tenant}/{room}\n"),
+        None => page,
     }
+}
+
+fn state(settings: &RoomSettings) -> &'static str {
+    if settings.closed { "ended" } else { "open" }
 }
 
 fn groups(groups: Vec<Group>) -> String {
@@ -132,10 +183,16 @@ fn member_with_notes(member: &GroupMember) -> String {
 }
 
 fn show(room: Room) -> String {
-    let group = room.placement.as_ref();
+    let (group, settings) = (room.placement.as_ref(), &room.settings);
     let head = fields! {
         "Room" => room.room,
         "Tenant" => room.tenant,
+        "State" => state(settings),
+        "Last ended" => settings.ended_ms.map(output::utc_time),
+        "Closed until" => settings.closed_until_ms.map(output::utc_time),
+        "Participant limit" => settings.max_participants,
+        "Ends when empty for" => settings.end_when_empty_s.map(|s| output::short_duration((s * 1e3) as u64)),
+        "Metadata" => settings.metadata,
         "Placement group" => room.group,
         "Group state" => group.map(health),
         "Group leader" => group.and_then(|group| group.leader.as_ref()),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use longspan_api::{
     Controller, Controllers, Group, GroupState, Link, LinkState, Node, NodeState, OverrideKind,
-    Role, Room, Transport,
+    Role, Room, SigningKey, Transport,
 };
 use longspan_command::{
     Context, Format, Outcome, Watch,
@@ -18,7 +18,7 @@ use longspan_proto::ids::Net;
 use serde::Serialize;
 use serde_json::json;
 
-use super::{cost::tenths, links, nodes, overrides};
+use super::{cost::tenths, links, nodes, overrides, printable::escaped};
 
 /// The packet loss at which streams leave a link. As in the dashboard.
 const LOSS_CRITICAL: f64 = 0.1;
@@ -27,8 +27,8 @@ const MAX_PROBLEMS: usize = 15;
 
 /// Show the health of the backbone and what needs attention
 ///
-/// Summarizes controllers, nodes, links and rooms. Packet loss covers the last 60 s. Exits with 1 if no leader
-/// responds.
+/// Summarizes controllers, nodes, links and rooms, and checks versions and signing keys. Packet loss covers the last
+/// 60 s. Exits with 1 if no leader responds.
 #[derive(Debug, clap::Args)]
 pub struct Options {
     #[command(flatten)]
@@ -97,8 +97,9 @@ pub async fn run(options: Options, context: &Context) -> Outcome {
             Err(why) => return Err(why),
         }
         let result = status.add_backbone(&api).await;
-        if let Err(why) = &result {
-            status.report(Severity::Critical, "control plane", why.to_string());
+        match &result {
+            Ok(()) => status.check_keys(api.read("/keys").await),
+            Err(why) => status.report(Severity::Critical, "control plane", why.to_string()),
         }
         status.problems.sort_by_key(|problem| problem.severity);
         match context.format {
@@ -138,18 +139,23 @@ impl Status {
                 self.report(Severity::Warning, &format!("controller {id}"), message);
             }
         }
+        let lacks = all.controllers.iter().map(|it| (&*it.id, &it.lacks));
+        self.check_features("controller", lacks);
         (self.leader, self.controllers) = (all.leader, all.controllers);
     }
 
     async fn add_backbone(&mut self, api: &Api) -> Outcome {
-        let (nodes, mut links, rooms, groups): (Vec<Node>, Vec<Link>, Vec<Room>, Vec<Group>) = tokio::try_join!(
-            api.read("/nodes"),
-            api.read("/links"),
-            api.read("/rooms"),
-            api.read("/groups")
-        )?;
+        let (nodes, mut links, mut rooms, groups): (Vec<Node>, Vec<Link>, Vec<Room>, Vec<Group>) =
+            tokio::try_join!(
+                api.read("/nodes"),
+                api.read("/links"),
+                api.read("/rooms"),
+                api.read("/groups")
+            )?;
         nodes.iter().for_each(|node| self.check_node(node));
         self.check_nets(&nodes);
+        let lacks = nodes.iter().map(|it| (it.info.id.as_str(), &it.info.lacks));
+        self.check_features("node", lacks);
         let with_role = |role| nodes.iter().filter(|it| it.info.role == role).count();
         self.nodes = Some(NodeCounts {
             relays: with_role(Role::Relay),
@@ -172,6 +178,7 @@ impl Status {
         });
 
         groups.iter().for_each(|group| self.check_group(group));
+        rooms.retain(|room| !room.settings.closed);
         self.rooms = Some(RoomCounts {
             total: rooms.len(),
             streams: rooms.iter().map(|room| room.streams.len()).sum(),
@@ -217,6 +224,43 @@ impl Status {
                 &object,
                 format!("rejected its route table: {why}"),
             );
+        }
+    }
+
+    /// One problem for each feature, with the nodes or controllers whose version lacks it.
+    fn check_features<'a>(
+        &mut self,
+        kind: &str,
+        all: impl Iterator<Item = (&'a str, &'a Vec<String>)>,
+    ) {
+        let mut older: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for (id, lacks) in all {
+            for feature in lacks {
+                older.entry(feature).or_default().push(id);
+            }
+        }
+        for (feature, ids) in older {
+            let (count, ids) = (counted(ids.len(), &format!("older {kind}")), ids.join(", "));
+            let message = format!("held back by {count}; upgrade {ids}");
+            self.report(Severity::Warning, &format!("feature {feature}"), message);
+        }
+    }
+
+    fn check_keys(&mut self, keys: Outcome<Vec<SigningKey>>) {
+        let keys = match keys {
+            Ok(keys) => keys,
+            // An older controller stores no keys.
+            Err(why) if why.kind == Kind::NotFound => return,
+            Err(why) => return self.report(Severity::Warning, "signing keys", why.to_string()),
+        };
+        // A new backbone has one unbound key, and no other key's rooms that it could enter.
+        if matches!(&keys[..], [only] if only.tenant.is_none() && only.warnings.len() == 1) {
+            return;
+        }
+        for SigningKey { id, warnings, .. } in keys {
+            for warning in warnings {
+                self.report(Severity::Warning, &format!("key {id}"), warning);
+            }
         }
     }
 
@@ -303,8 +347,8 @@ impl Status {
         };
         let problems = table! { problem in self.problems.iter().take(MAX_PROBLEMS);
             "SEVERITY" => problem.severity,
-            "OBJECT" => problem.object,
-            "PROBLEM" => problem.message,
+            "OBJECT" => escaped(&problem.object),
+            "PROBLEM" => escaped(&problem.message),
         };
         match self.problems.len() {
             0 => format!("{summary}\nNothing needs attention.\n"),

@@ -9,6 +9,7 @@ use longspan_proto::ids::{Room, Stream, Tenant};
 
 use super::{
     overrides::Owner,
+    printable,
     tokens::{revoke, state, with_expiry},
 };
 
@@ -26,7 +27,7 @@ pub enum Verb {
         /// The publisher's identity; a new connection with the same identity takes over the stream
         #[arg(long)]
         identity: String,
-        /// The room's tenant
+        /// The room's tenant [default: that of the app token, or `default`]
         #[arg(long)]
         tenant: Option<Tenant>,
         /// Expire after this time, such as 8h or 180d [default: never]
@@ -76,7 +77,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
         Verb::Ls => {
             let expires = |key: &StreamKey| key.ends_ms.map_or("never".into(), output::utc_time);
             let json = with_expiry(api.read("/stream-keys").await?, expires)?;
-            output::show(context.format, &json, |keys: Vec<StreamKey>| {
+            printable::show(context.format, json, |keys: Vec<StreamKey>| {
                 table! { key in &keys;
                     "ID" => key.id,
                     "STATE" => state(&key.state),

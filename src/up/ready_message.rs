@@ -113,7 +113,9 @@ impl Ready {
             let grant = token::Grant {
                 room,
                 identity: "up",
+                name: None,
                 publish: true,
+                admin: false,
                 seconds: PAGE_TOKEN,
                 tenant: None,
             };

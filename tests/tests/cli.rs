@@ -1,6 +1,7 @@
 //! The command line as scripts see it: exit codes, one line on stderr, JSON.
 
 mod responses;
+mod tenants;
 
 use std::{
     fs,
@@ -302,6 +303,7 @@ fn keys_sign_tokens() {
         "key", "create", "--file", file, "--id", "school", "-o", "json",
     ]);
     assert_eq!(code, 0, "{errors}");
+    assert!(errors.contains("signs for any tenant"), "{errors}");
     let key: Value = serde_json::from_str(&out).expect("JSON");
     assert_eq!(key["secret"].as_str().map(str::len), Some(64));
     refused(

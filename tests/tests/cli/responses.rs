@@ -11,11 +11,11 @@ use serde_json::{Value, json};
 use super::{refused, run};
 
 /// The URL of a mock controller.
-struct Controller(String);
+pub struct Controller(String);
 
 impl Controller {
     /// Responds to each path below `/api/v1` until the test's process ends. A string is sent as it is.
-    fn start(respond: impl Fn(&str) -> (u16, Value) + Send + 'static) -> Controller {
+    pub fn start(respond: impl Fn(&str) -> (u16, Value) + Send + 'static) -> Controller {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let url = format!("http://{}", listener.local_addr().expect("an address"));
         thread::spawn(move || {
@@ -34,24 +34,24 @@ impl Controller {
         Controller(url)
     }
 
-    fn args<'a>(&'a self, line: &'a str) -> Vec<&'a str> {
+    pub fn args<'a>(&'a self, line: &'a str) -> Vec<&'a str> {
         line.split(' ').chain(["--controller", &self.0]).collect()
     }
 
-    fn output(&self, line: &str) -> String {
+    pub fn output(&self, line: &str) -> String {
         let (code, out, errors) = run(&self.args(line));
         assert_eq!(code, 0, "{line}: {errors}");
         out
     }
 
-    fn json(&self, line: &str) -> Value {
+    pub fn json(&self, line: &str) -> Value {
         serde_json::from_str(&self.output(&format!("{line} -o json"))).expect("JSON")
     }
 }
 
 /// Ignores the padding of columns.
 #[track_caller]
-fn assert_lines(out: &str, expected: &[&str]) {
+pub fn assert_lines(out: &str, expected: &[&str]) {
     let squeeze = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
     let lines: Vec<String> = out.lines().map(squeeze).collect();
     for line in expected {
@@ -62,7 +62,7 @@ fn assert_lines(out: &str, expected: &[&str]) {
     }
 }
 
-fn error(status: u16, error: &str, message: &str) -> (u16, Value) {
+pub fn error(status: u16, error: &str, message: &str) -> (u16, Value) {
     (status, json!({"error": error, "message": message}))
 }
 
@@ -72,7 +72,7 @@ fn with(mut object: Value, more: Value) -> Value {
     object
 }
 
-fn node(id: &str, more: Value) -> Value {
+pub fn node(id: &str, more: Value) -> Value {
     let node = json!({
         "id": id, "role": "relay", "boot": "01", "region": "hk", "zone": "hk", "country": "HK", "city": "",
         "lat": 22.3, "lon": 114.2, "quic": [], "http": "", "rtmp": "", "admin": "", "version": "0.1.0",
@@ -98,7 +98,7 @@ fn set(kind: &str) -> Value {
 fn errors_become_exit_codes() {
     let controller = Controller::start(|path| match path {
         "/nodes/a/cordon" => (200, json!({"target": "node a", "changed": true})),
-        "/rooms/m%C3%A4th?tenant=default" => error(404, "not_found", "room not found"),
+        "/rooms/m%C3%A4th" => error(404, "not_found", "room not found"),
         "/routes/pin" => error(409, "refused", "no link from a to b is up"),
         "/links/a/b/price" => error(400, "bad_request", "price must be between"),
         "/rooms" => error(403, "forbidden", "not with this token"),

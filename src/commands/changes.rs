@@ -1,0 +1,99 @@
+//! What the commands for tenants and their rooms share: options, and the report of edges that were not reached.
+
+use std::time::Duration;
+
+use clap::Args;
+use longspan_api::{Applied, PolicySettings, UnreachedEdge};
+use longspan_command::{Context, Outcome, http::escape, output};
+use serde::Serialize;
+
+use super::{overrides::Owner, printable::escaped};
+
+/// The options for the audit record of a change that needs no reason.
+#[derive(Debug, Args)]
+pub struct Audit {
+    /// Reason for the audit log
+    #[arg(long, value_name = "TEXT")]
+    pub reason: Option<String>,
+    #[command(flatten)]
+    pub owner: Owner,
+}
+
+/// The options of a room policy.
+#[derive(Debug, Default, PartialEq, Args)]
+#[command(next_help_heading = "Room policy")]
+pub struct PolicyOptions {
+    /// Retain at most this many messages
+    #[arg(long, value_name = "N")]
+    messages: Option<u64>,
+    /// Retain at most this many bytes of messages, such as 65536, 64k or 2M
+    #[arg(long, value_name = "SIZE", value_parser = output::size)]
+    bytes: Option<u64>,
+    /// Retain messages for at most this time, such as 90s or 8h
+    #[arg(long, value_name = "TIME", value_parser = output::duration)]
+    age: Option<Duration>,
+    /// Latency budget (150 ms, 400 ms or 2 s), within which the cheapest path is chosen
+    #[arg(long, value_parser = ["interactive", "lecture", "broadcast"])]
+    mode: Option<String>,
+    /// Route media only through these countries, such as CN,HK; `any` allows all
+    #[arg(long, value_name = "COUNTRIES", value_delimiter = ',')]
+    residency: Option<Vec<String>>,
+    /// Set the residency even if no relay is in any of its countries
+    #[arg(long, requires = "residency")]
+    force: bool,
+}
+
+impl PolicyOptions {
+    /// `None` if no option was given.
+    pub fn settings(self) -> Option<PolicySettings> {
+        let countries = |all: Vec<String>| all.into_iter().filter(|it| it != "any").collect();
+        (self != PolicyOptions::default()).then(|| PolicySettings {
+            messages: self.messages,
+            bytes: self.bytes,
+            age_s: seconds(self.age),
+            mode: self.mode.as_deref().map(Into::into),
+            residency: self.residency.map(countries),
+            force: self.force,
+        })
+    }
+}
+
+pub fn seconds(time: Option<Duration>) -> Option<f64> {
+    time.map(|time| time.as_secs_f64())
+}
+
+/// `path` with those parameters that have a value.
+pub fn with_query(path: &str, parameters: &[(&str, Option<&str>)]) -> String {
+    let given = parameters
+        .iter()
+        .filter_map(|(name, value)| Some(format!("{name}={}", escape((*value)?))));
+    match output::join(given, "&") {
+        query if query.is_empty() => path.to_owned(),
+        query => format!("{path}?{query}"),
+    }
+}
+
+/// Sends a change that edges enforce, and prints `done`.
+pub async fn apply(context: &Context, path: &str, body: &impl Serialize, done: &str) -> Outcome {
+    // `Api::send` would omit the permissions that are false.
+    let json = context.api()?.post(path, &serde_json::json!(body)).await?;
+    let Applied { unreached } = output::decode(&json)?;
+    output::show(context.format, &json, |_: Applied| escaped(done) + "\n")?;
+    warn_of_delay(&unreached);
+    Ok(())
+}
+
+/// Names the edges that do not enforce a change yet. It is stored, so the command has succeeded.
+pub fn warn_of_delay(unreached: &[UnreachedEdge]) {
+    warn(
+        unreached,
+        "it applies the change when it reconnects or is upgraded",
+    );
+}
+
+pub fn warn(unreached: &[UnreachedEdge], consequence: &str) {
+    for UnreachedEdge { edge, reason } in unreached {
+        let text = format!("edge {edge} was not reached ({reason}); {consequence}");
+        eprintln!("longspan: warning: {}", escaped(&text));
+    }
+}

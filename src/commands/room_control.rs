@@ -1,0 +1,76 @@
+//! `longspan room create` and `longspan room end`.
+
+use std::time::Duration;
+
+use clap::Args;
+use longspan_api::{CreateRoomRequest, EndRequest, Room};
+use longspan_command::{Context, Outcome, output};
+
+use super::{
+    changes::{self, Audit, PolicyOptions, seconds},
+    rooms::Name,
+};
+
+/// Create a room with settings, or reopen one that has ended
+///
+/// Rooms also open when somebody joins. For an open room, this replaces the metadata, the participant limit and
+/// --end-when-empty.
+#[derive(Debug, Args)]
+pub struct Create {
+    #[command(flatten)]
+    name: Name,
+    /// Any text that participants may read, up to 4096 bytes
+    #[arg(long, value_name = "TEXT")]
+    metadata: Option<String>,
+    /// Refuse participants beyond this number, except room administrators
+    #[arg(long, value_name = "N")]
+    max_participants: Option<u32>,
+    /// End the room when it has been empty for this time, such as 5m
+    #[arg(long, value_name = "TIME", value_parser = output::duration)]
+    end_when_empty: Option<Duration>,
+    #[command(flatten)]
+    audit: Audit,
+    #[command(flatten)]
+    policy: PolicyOptions,
+}
+
+/// End a room: disconnect everybody, and refuse clients that reconnect
+#[derive(Debug, Args)]
+pub struct End {
+    #[command(flatten)]
+    name: Name,
+    /// Refuse clients for this time, or until the room is created again [default: 1h]
+    #[arg(long, value_name = "TIME", value_parser = output::duration)]
+    closed_for: Option<Duration>,
+    #[command(flatten)]
+    audit: Audit,
+}
+
+pub async fn create(options: Create, context: &Context) -> Outcome {
+    let body = CreateRoomRequest {
+        room: options.name.to_string(),
+        tenant: options.name.tenant,
+        metadata: options.metadata,
+        max_participants: options.max_participants,
+        end_when_empty_s: seconds(options.end_when_empty),
+        policy: options.policy.settings(),
+        reason: options.audit.reason,
+        owner: options.audit.owner.name(),
+    };
+    let json = context.api()?.send("/rooms", &body).await?;
+    output::show(context.format, &json, |Room { room, .. }| {
+        format!("{room}: created\n")
+    })?;
+    changes::warn_of_delay(&output::decode::<Room>(&json)?.unreached);
+    Ok(())
+}
+
+pub async fn end(options: End, context: &Context) -> Outcome {
+    let body = EndRequest {
+        closed_for_s: seconds(options.closed_for),
+        reason: options.audit.reason,
+        owner: options.audit.owner.name(),
+    };
+    let done = format!("{}: ended", options.name);
+    changes::apply(context, &options.name.path("/end"), &body, &done).await
+}

@@ -1,0 +1,178 @@
+//! `longspan tenant …`
+
+use clap::{Args, Subcommand};
+use longspan_api::{QuotaChange, RemoveTenantRequest, Tenant, TenantRequest};
+use longspan_command::{Context, Failure, Outcome, Watch, fields, http::escape, output, table};
+
+use super::{
+    changes::{self, Audit, PolicyOptions},
+    room_policy::paths_text,
+};
+
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// Create a tenant, with quotas and a default policy for its rooms
+    Create(Settings),
+    /// List tenants and their quotas
+    Ls(Watch),
+    /// Show a tenant's usage, quotas and default room policy
+    Show {
+        /// The tenant
+        tenant: String,
+        #[command(flatten)]
+        watch: Watch,
+    },
+    /// Change a tenant's quotas or default room policy
+    ///
+    /// Settings that you omit keep their values. A quota refuses new sessions, and ends none.
+    Set {
+        /// Remove these quotas
+        #[arg(long, value_name = "QUOTAS", value_delimiter = ',', value_parser = ["rooms", "publishers", "viewers", "mbps"])]
+        unlimited: Option<Vec<String>>,
+        /// Remove the default room policy
+        #[arg(long)]
+        reset_policy: bool,
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// Remove a tenant
+    Rm {
+        /// The tenant
+        tenant: String,
+        /// Also end its rooms and revoke its keys and API tokens
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        audit: Audit,
+    },
+}
+
+/// A tenant and its settings.
+#[derive(Debug, Args)]
+pub struct Settings {
+    /// The tenant
+    tenant: String,
+    #[command(flatten)]
+    audit: Audit,
+    /// Maximum number of rooms in use
+    #[arg(long, value_name = "N", help_heading = "Quotas")]
+    rooms: Option<u32>,
+    /// Maximum number of published streams
+    #[arg(long, value_name = "N", help_heading = "Quotas")]
+    publishers: Option<u32>,
+    /// Maximum number of participants in all rooms
+    #[arg(long, value_name = "N", help_heading = "Quotas")]
+    viewers: Option<u32>,
+    /// Maximum Mbit/s to and from users
+    #[arg(long, value_name = "N", help_heading = "Quotas", value_parser = output::number)]
+    mbps: Option<f64>,
+    #[command(flatten)]
+    policy: PolicyOptions,
+}
+
+impl Settings {
+    fn request(self) -> TenantRequest {
+        let counts = [self.rooms, self.publishers, self.viewers];
+        let has_quotas = counts != [None; 3] || self.mbps.is_some();
+        TenantRequest {
+            tenant: Some(self.tenant),
+            quotas: has_quotas.then_some(QuotaChange {
+                rooms: self.rooms,
+                publishers: self.publishers,
+                viewers: self.viewers,
+                mbps: self.mbps,
+            }),
+            policy: self.policy.settings(),
+            reason: self.audit.reason,
+            owner: self.audit.owner.name(),
+            ..TenantRequest::default()
+        }
+    }
+}
+
+pub async fn run(verb: Verb, context: &Context) -> Outcome {
+    let path = |tenant: &str| format!("/tenants/{}", escape(tenant));
+    match verb {
+        Verb::Create(settings) => {
+            let json = context.api()?.send("/tenants", &settings.request()).await?;
+            output::show(context.format, &json, show)
+        }
+        Verb::Ls(watch) => context.show("/tenants", watch, list).await,
+        Verb::Show { tenant, watch } => context.show(&path(&tenant), watch, show).await,
+        Verb::Set {
+            unlimited,
+            reset_policy,
+            settings,
+        } => {
+            let path = path(&settings.tenant);
+            let body = TenantRequest {
+                unlimited,
+                reset_policy,
+                ..settings.request()
+            };
+            let sets = body.quotas.is_some() || body.policy.is_some();
+            if !sets && body.unlimited.is_none() && !reset_policy {
+                return Err(Failure::usage(
+                    "nothing to change; see longspan tenant set --help",
+                ));
+            }
+            let json = context.api()?.send(&path, &body).await?;
+            output::show(context.format, &json, show)
+        }
+        Verb::Rm {
+            tenant,
+            force,
+            audit,
+        } => {
+            let body = RemoveTenantRequest {
+                force,
+                reason: audit.reason,
+                owner: audit.owner.name(),
+            };
+            let (path, done) = (path(&tenant) + "/remove", format!("{tenant}: removed"));
+            changes::apply(context, &path, &body, &done).await
+        }
+    }
+}
+
+fn list(tenants: Vec<Tenant>) -> String {
+    table! { tenant in &tenants;
+        "TENANT" => tenant.tenant,
+        "MAX ROOMS" => tenant.quotas.rooms,
+        "MAX PUBLISHERS" => tenant.quotas.publishers,
+        "MAX VIEWERS" => tenant.quotas.viewers,
+        "MAX MBIT/S" => tenant.quotas.mbps,
+        "PATHS" => paths_text(tenant.policy.as_ref()),
+    }
+}
+
+fn show(tenant: Tenant) -> String {
+    let (policy, usage, quotas) = (tenant.policy.as_ref(), tenant.usage, tenant.quotas);
+    let retention = policy.map(|it| it.retention).unwrap_or_default();
+    let head = fields! {
+        "Tenant" => tenant.tenant,
+        "Created" => (tenant.created_ms > 0).then(|| output::utc_time(tenant.created_ms)),
+        "Paths" => paths_text(policy),
+        "Retained messages" => retention.messages,
+        "Retained bytes" => retention.bytes.map(output::short_size),
+        "Retained age" => retention.age_ms.map(output::short_duration),
+    };
+    let number = |count: Option<u32>| count.map(f64::from);
+    let count = |name, used, limit| (name, number(used), number(limit));
+    let rows = [
+        count("rooms", usage.map(|it| it.rooms), quotas.rooms),
+        count(
+            "publishers",
+            usage.map(|it| it.publishers),
+            quotas.publishers,
+        ),
+        count("viewers", usage.map(|it| it.viewers), quotas.viewers),
+        ("mbps", usage.map(|it| it.mbps), quotas.mbps),
+    ];
+    let quotas = table! { (name, used, limit) in rows;
+        "QUOTA" => name,
+        "USED" => used,
+        "LIMIT" => limit.map_or("unlimited".into(), |limit| output::text(&limit)),
+    };
+    format!("{head}\n{quotas}")
+}

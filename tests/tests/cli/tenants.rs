@@ -1,0 +1,155 @@
+//! The commands for tenants, their keys and their rooms, in cases that a healthy backbone does not show.
+
+use std::fs;
+
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use serde_json::{Value, json};
+
+use super::{
+    longspan, refused,
+    responses::{Controller, assert_lines, error, node},
+    run, told,
+};
+
+fn unreached() -> Value {
+    json!([{"edge": "sg-edge-1", "reason": "not connected"}])
+}
+
+#[test]
+fn every_change_names_the_edges_that_were_not_reached() {
+    let controller = Controller::start(|_| {
+        let response = json!({"id": "k", "room": "math", "tenant": "school", "created_ms": 0, "streams": [],
+                              "edges": [], "unreached": unreached()});
+        (200, response)
+    });
+    for line in [
+        "tenant rm school",
+        "key create --tenant school",
+        "key bind k --tenant school",
+        "key revoke k",
+        "room create math",
+        "room end math",
+        "room end math -o json",
+        "participant remove math ann",
+        "participant ban math ann --ttl 1h",
+        "participant unban math ann",
+        "participant allow math ann audio",
+        "participant forbid math ann audio,video",
+        "participant reset math ann",
+        "stream stop math ann",
+    ] {
+        let (code, _, errors) = run(&controller.args(line));
+        assert_eq!(code, 0, "{line}: {errors}");
+        let warning = "edge sg-edge-1 was not reached (not connected)";
+        assert!(errors.contains(warning), "{line}: {errors}");
+    }
+}
+
+#[test]
+fn participants_are_listed_from_all_pages() {
+    let controller = Controller::start(|path| {
+        let (identity, next) = match path {
+            "/rooms/math/participants?limit=1000" => ("a&b", Some("a&b")),
+            "/rooms/math/participants?limit=1000&after=a%26b" => ("c\x1b[2J", None),
+            _ => return error(404, "not_found", path),
+        };
+        let participant = json!({"identity": identity, "name": "", "joined_ms": 0, "edges": ["hk"], "protocols": [],
+                                 "streams": [], "permissions": {"audio": true, "messages": false}});
+        let page = json!({"participants": [participant], "next": next, "unreached": unreached()});
+        (200, page)
+    });
+    let expected = [
+        "a&b - 1970-01-01T00:00:00Z hk - - audio messages",
+        r"c\u{1b}[2J - 1970-01-01T00:00:00Z hk - - audio messages",
+    ];
+    assert_lines(&controller.output("participant ls math"), &expected);
+    let all = controller.json("participant ls math");
+    assert_eq!(all["participants"][1]["identity"], "c\x1b[2J");
+    assert_eq!(all["unreached"], unreached());
+}
+
+#[test]
+fn status_warns_of_older_versions_and_of_keys() {
+    let status = |keys: (u16, Value)| {
+        let controller = Controller::start(move |path| match path {
+            "/controllers" => {
+                let older = json!({"id": "c2", "url": "", "lacks": ["events"]});
+                (200, json!({"leader": "c1", "controllers": [older]}))
+            }
+            "/nodes" => {
+                let older = |id| node(id, json!({"lacks": ["room_control"]}));
+                (200, json!([older("a"), node("b", json!({})), older("c")]))
+            }
+            "/keys" => keys.clone(),
+            _ => (200, json!([])),
+        });
+        controller.output("status")
+    };
+    let key = |id: &str, tenant: Option<&str>, warnings: &[&str]| {
+        json!({"id": id, "tenant": tenant, "kind": "secret", "created_ms": 0, "kids": [], "files": [],
+               "warnings": warnings})
+    };
+    let unbound = key("old", None, &["signs for any tenant"]);
+    let failing = key("idp", Some("school"), &["cannot be refreshed: \x1b[2J"]);
+    let expected = [
+        "warning feature events held back by 1 older controller; upgrade c2",
+        "warning feature room_control held back by 2 older nodes; upgrade a, c",
+        "warning key old signs for any tenant",
+        r"warning key idp cannot be refreshed: \u{1b}[2J",
+    ];
+    assert_lines(&status((200, json!([unbound, failing]))), &expected);
+    let conflict = key("old", None, &["signs for any tenant", "differs"]);
+    let out = status((200, json!([conflict])));
+    assert_lines(&out, &["warning key old differs"]);
+    let out = status(error(503, "unavailable", "cannot decrypt"));
+    assert_lines(&out, &["warning signing keys cannot decrypt"]);
+    for keys in [(200, json!([unbound])), error(404, "not_found", "no route")] {
+        let out = status(keys);
+        assert!(!out.contains("key"), "{out}");
+    }
+}
+
+#[test]
+fn a_token_is_signed_with_a_secret_from_the_environment() {
+    let sign = |line: &str| {
+        let mut command = longspan(&line.split(' ').collect::<Vec<_>>());
+        command.env("LONGSPAN_KEY_SECRET", "s".repeat(64));
+        told(command.output().expect("longspan runs"))
+    };
+    let (code, token, errors) = sign("key token --room math --id k --admin --name Ann");
+    assert_eq!(code, 0, "{errors}");
+    let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1).expect("claims"));
+    let claims: Value = serde_json::from_slice(&claims.expect("base64")).expect("JSON");
+    assert!(
+        claims["iat"].is_f64() && claims["name"] == "Ann",
+        "{claims}"
+    );
+    assert_eq!(claims["video"]["roomAdmin"], true);
+    let (code, _, errors) = sign("key token --room math");
+    assert!(code == 2 && errors.contains("--id"), "{errors}");
+}
+
+#[test]
+fn wrong_usage_sends_no_request() {
+    let controller = Controller::start(|_| error(500, "unavailable", "a request was sent"));
+    let directory = tempfile::tempdir().expect("a directory");
+    let [pem, jwk] = ["key.pem", "key.json"].map(|name| directory.path().join(name));
+    let private = rcgen::KeyPair::generate().expect("a key").serialize_pem();
+    fs::write(&pem, private).expect("written");
+    fs::write(&jwk, r#"{"kty": "OKP", "x": "a", "d": "b"}"#).expect("written");
+    let [pem, jwk] = [pem, jwk].map(|file| format!("key create --public-key {}", file.display()));
+    for (line, words) in [
+        (&*pem, "private key"),
+        (&*jwk, "private key"),
+        ("key create --file keys.toml", "--id"),
+        ("key create --file keys.toml --id k --tenant t", "--tenant"),
+        ("key create --public-key f --jwks-url u", "--jwks-url"),
+        ("key token --room math --secret-file f", "--id"),
+        ("api-token create backend --role app", "--tenant"),
+        ("tenant set school", "nothing to change"),
+        ("participant ban math ann", "--ttl"),
+        ("participant forbid math ann chat", "messages"),
+    ] {
+        refused(&controller.args(line), 2, &[words]);
+    }
+}
