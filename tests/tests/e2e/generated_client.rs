@@ -3,25 +3,25 @@
 use std::{fs, process::Command, time::Duration};
 
 use longspan_tests::eventually;
+use tempfile::TempDir;
 
 use super::{backbone::Backbone, media::program};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-fn python() -> Command {
+pub fn python() -> Command {
     program("LONGSPAN_TEST_OPENAPI_CLIENT", "dev/openapi-client")
 }
 
-fn stdout_of(command: &mut Command) -> String {
+pub fn stdout_of(command: &mut Command) -> String {
     let output = command.output().expect("Python runs");
     let [out, errors] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
     assert!(output.status.success(), "{out}{errors}");
     out.into_owned()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_generated_client_lists_rooms_and_cordons_a_link() {
-    let backbone = Backbone::start(&["--regions", "hk,sg"]);
+/// A directory with the client as this Python package.
+pub async fn generate(backbone: &Backbone, package: &str) -> TempDir {
     let directory = tempfile::tempdir().expect("a directory");
     let write = |name, text: &str| fs::write(directory.path().join(name), text).expect("written");
     let document = backbone.api("/api/v1/openapi.json").await;
@@ -30,9 +30,20 @@ async fn a_generated_client_lists_rooms_and_cordons_a_link() {
     write("config.json", r#"{"post_hooks": []}"#);
     // A warning means that an operation or a schema was left out.
     let generate = "-m openapi_python_client generate --path openapi.json --config config.json \
-                    --meta none --output-path generated --fail-on-warning";
-    stdout_of(python().args(generate.split(' ')).current_dir(&directory));
+                    --meta none --fail-on-warning --output-path";
+    stdout_of(
+        python()
+            .args(generate.split(' '))
+            .arg(package)
+            .current_dir(&directory),
+    );
+    directory
+}
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_generated_client_lists_rooms_and_cordons_a_link() {
+    let backbone = Backbone::start(&["--regions", "hk,sg"]);
+    let directory = generate(&backbone, "generated").await;
     let link = ["hk-relay-1", "sg-relay-1"];
     eventually("the lesson and the link exist", PATIENCE, async || {
         let room = backbone.api("/api/v1/rooms/lesson").await;

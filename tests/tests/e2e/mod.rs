@@ -16,6 +16,7 @@ mod rtmp;
 mod slow_link;
 mod turn;
 
+mod backend;
 mod codecs;
 mod controllers;
 mod crowd;

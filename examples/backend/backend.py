@@ -1,0 +1,81 @@
+"""The backend of a small school. docs/backend.md explains how to set it up.
+
+Usage: backend.py start ROOM TEACHER STUDENT... | remove ROOM STUDENT | end ROOM
+"""
+
+import os
+import sys
+import time
+from typing import TypeVar
+
+import jwt
+from longspan_api import AuthenticatedClient, models
+from longspan_api.api.participants import remove_participant
+from longspan_api.api.rooms import create_room, end_room
+
+CLASS_SECONDS = 4 * 3600
+# Students may chat, raise their own hand and vote.
+STUDENT_MESSAGES = {
+    "publish": [
+        {"topic": "chat", "class": ["log"]},
+        {"topic": "hand", "class": ["state"], "keys": ["hand/$member"]},
+        {"topic": "vote", "class": ["state"], "keys": ["vote/$member"]},
+    ]
+}
+
+T = TypeVar("T")
+client = AuthenticatedClient(os.environ["LONGSPAN_CONTROLLER"], os.environ["LONGSPAN_APP_TOKEN"])
+
+
+def checked(response: T | models.ErrorResponse | None) -> T:
+    """Exits if the call failed, and warns of edges that have not confirmed a change."""
+    if response is None or isinstance(response, models.ErrorResponse):
+        sys.exit(f"error: {response.message if response else 'no response'}")
+    for edge in getattr(response, "unreached", None) or []:
+        print(f"warning: {edge.edge} was not reached: {edge.reason}", file=sys.stderr)
+    return response
+
+
+def link(room: str, identity: str, is_teacher: bool) -> str:
+    """A user's link to the classroom. Signing needs no call to Longspan."""
+    now = time.time()
+    claims = {
+        "sub": identity,
+        "name": identity.title(),
+        "iat": now,  # A removal refuses the tokens that were issued before it.
+        "exp": now + CLASS_SECONDS,
+        "video": {"room": room, "roomJoin": True, "canPublish": is_teacher, "roomAdmin": is_teacher},
+    }
+    if not is_teacher:
+        claims["messages"] = STUDENT_MESSAGES
+    header = {"kid": os.environ["LONGSPAN_KEY"]}
+    token = jwt.encode(claims, os.environ["LONGSPAN_KEY_SECRET"], "HS256", header)
+    return f"{os.environ['LONGSPAN_EDGE']}/classroom/{room}?token={token}"
+
+
+def start(room: str, teacher: str, students: list[str]) -> None:
+    settings = models.CreateRoomRequest(room=room, max_participants=30, end_when_empty_s=600)
+    checked(create_room.sync(client=client, body=settings))
+    for identity in [teacher, *students]:
+        print(identity, link(room, identity, identity == teacher))
+
+
+def remove(room: str, student: str) -> None:
+    why = models.ParticipantRequest(reason="disrupted the class")
+    checked(remove_participant.sync(room, student, client=client, body=why))
+
+
+def end(room: str) -> None:
+    checked(end_room.sync(room, client=client, body=models.EndRequest()))
+
+
+if __name__ == "__main__":
+    match sys.argv[1:]:
+        case ["start", room, teacher, *students]:
+            start(room, teacher, students)
+        case ["remove", room, student]:
+            remove(room, student)
+        case ["end", room]:
+            end(room)
+        case _:
+            sys.exit(__doc__)
