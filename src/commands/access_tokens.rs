@@ -7,7 +7,7 @@ use longspan_command::{Context, Failure, Format, Outcome, output, text_file};
 use longspan_proto::ids::{Room, Tenant};
 use serde_json::json;
 
-use super::keys::KeyFile;
+use super::key_file::KeyFile;
 use crate::token;
 
 /// Not an option, because other users of a machine can read command lines.

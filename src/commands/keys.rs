@@ -6,12 +6,11 @@ use std::path::{Path, PathBuf};
 use clap::{ArgGroup, Args, Subcommand};
 use longspan_api::{BindRequest, NewSigningKey, RevokeRequest, SigningKey, SigningKeyRequest};
 use longspan_command::{
-    Context, Failure, Outcome, block_on, http::escape, jwt_keys, local::data_dir, output, table,
-    text_file,
+    Context, Failure, Outcome, block_on, http::escape, jwt_keys, output, table, text_file,
 };
 use serde_json::{Value, json};
 
-use super::{access_tokens, changes, overrides::Owner, printable, stream_keys};
+use super::{access_tokens, changes, key_file::KeyFile, overrides::Owner, printable, stream_keys};
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
@@ -82,38 +81,6 @@ pub struct Create {
     file: KeyFile,
     #[command(flatten)]
     owner: Owner,
-}
-
-/// The option that names the key file.
-#[derive(Debug, Args)]
-pub struct KeyFile {
-    /// The key file [default: that of the local controller or of `longspan up`]
-    #[arg(long, value_name = "FILE")]
-    file: Option<PathBuf>,
-}
-
-impl KeyFile {
-    pub fn is_given(&self) -> bool {
-        self.file.is_some()
-    }
-
-    pub fn path(&self, context: &Context) -> Outcome<PathBuf> {
-        if let Some(file) = &self.file {
-            return Ok(file.clone());
-        }
-        if let Some(keys) = context.controller_here()?.and_then(|here| here.jwt_keys) {
-            return Ok(keys);
-        }
-        let dir = context.data_dir()?;
-        let running = data_dir::running(&dir)?.ok_or_else(|| {
-            Failure::failed(format!(
-                "no key file: pass the edges' auth.jwt_keys with --file (longspan up is not running in {}); for \
-                 the keys of tenants, see --help",
-                dir.display()
-            ))
-        })?;
-        Ok(running.jwt_keys)
-    }
 }
 
 pub fn run(verb: Verb, context: &Context) -> Outcome {

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::{
     changes::{self, Audit},
     printable,
-    rooms::Name,
+    room_name::Name,
 };
 
 /// The largest page that a controller returns.

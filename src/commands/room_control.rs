@@ -8,7 +8,7 @@ use longspan_command::{Context, Outcome, output};
 
 use super::{
     changes::{self, Audit, PolicyOptions, seconds},
-    rooms::Name,
+    room_name::Name,
 };
 
 /// Create a room with settings, or reopen one that has ended

@@ -8,7 +8,7 @@ use longspan_command::{Context, Failure, Outcome, output};
 
 use super::{
     overrides::Reason,
-    rooms::Name,
+    room_name::Name,
     wait::{Progress, Wait},
 };
 

@@ -7,7 +7,6 @@ use longspan_api::{
 };
 use longspan_command::{
     Context, Outcome, Watch, fields,
-    http::escape,
     output::{self, join_path},
     table,
 };
@@ -17,6 +16,7 @@ use super::{
     printable,
     room_control::{self, Create, End},
     room_move::{self, Move},
+    room_name::Name,
     room_policy::{self, Policy},
 };
 
@@ -56,36 +56,6 @@ pub enum Verb {
     },
     Move(Move),
     Policy(Policy),
-}
-
-/// A room and its tenant.
-#[derive(Debug, clap::Args)]
-pub struct Name {
-    /// The room
-    room: String,
-    /// The room's tenant [default: that of the app token, or `default`]
-    #[arg(long)]
-    pub tenant: Option<String>,
-}
-
-impl std::fmt::Display for Name {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.room)
-    }
-}
-
-impl Name {
-    /// The API path of the room, with `below` appended.
-    pub fn path(&self, below: &str) -> String {
-        self.path_with(below, &[])
-    }
-
-    /// The same with further query parameters.
-    pub fn path_with(&self, below: &str, parameters: &[(&str, Option<&str>)]) -> String {
-        let path = format!("/rooms/{}{below}", escape(&self.room));
-        let tenant = [("tenant", self.tenant.as_deref())];
-        with_query(&path, &[&tenant[..], parameters].concat())
-    }
 }
 
 pub async fn run(verb: Verb, context: &Context) -> Outcome {

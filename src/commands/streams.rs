@@ -9,7 +9,7 @@ use longspan_command::{Context, Outcome, Watch, http::escape, output, table};
 use super::{
     changes::{self, Audit},
     printable,
-    rooms::Name,
+    room_name::Name,
 };
 
 #[derive(Debug, Subcommand)]

@@ -9,13 +9,7 @@ use std::{
 use super::{Crate, crates, sources};
 
 /// Files that import each other, by crate. These numbers may only shrink; other crates have none.
-const IN_CIRCLES: [(&str, usize); 5] = [
-    ("bench", 3),
-    ("relay", 7),
-    ("roomlog", 5),
-    ("root", 2),
-    ("sim", 7),
-];
+const IN_CIRCLES: [(&str, usize); 4] = [("bench", 3), ("relay", 7), ("roomlog", 5), ("sim", 7)];
 
 /// For each module the modules that it imports, and the names it uses from them. Modules are written
 /// as `a::b`, the crate's root is empty.
