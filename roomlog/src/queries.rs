@@ -178,7 +178,11 @@ fn pending(state: &StateMachine, after: Option<RoomName>) -> GroupReply {
     }
 }
 
-fn journal(state: &StateMachine, room: &RoomName, page: &JournalPage) -> Result<GroupReply, String> {
+fn journal(
+    state: &StateMachine,
+    room: &RoomName,
+    page: &JournalPage,
+) -> Result<GroupReply, String> {
     let Some(journal) = state.journal(room) else {
         return match state.location(room) {
             RoomLocation::Incoming => Err(MOVED.into()),
@@ -192,9 +196,12 @@ fn journal(state: &StateMachine, room: &RoomName, page: &JournalPage) -> Result<
     let has_more;
     match &page.after_identity {
         Some(identity) => {
-            (part.attendees, has_more) = paged(journal.attendees_after(identity).cloned(), page.limit);
+            (part.attendees, has_more) =
+                paged(journal.attendees_after(identity).cloned(), page.limit);
         }
-        None => (part.events, has_more) = paged(journal.events_after(page.after).cloned(), page.limit),
+        None => {
+            (part.events, has_more) = paged(journal.events_after(page.after).cloned(), page.limit)
+        }
     }
     Ok(GroupReply {
         journal: Some(part),

@@ -92,7 +92,7 @@ pub struct RoomEventData {
     /// The edge of the participant or publisher.
     pub edge: Option<String>,
     /// Why a participant left or a stream ended: `disconnected`, `removed`, `room_ended`, `edge_stopped` or
-    /// `edge_lost`. Why a room ended: `ended` or `empty`.
+    /// `edge_lost`; for a stream also `stream_stopped`. Why a room ended: `ended` or `empty`.
     pub reason: Option<String>,
 }
 

@@ -86,6 +86,11 @@ pub fn describe() {
         Unit::Count,
         "Finished room moves between placement groups, by result."
     );
+    describe_counter!(
+        "longspan_webhook_events_total",
+        Unit::Count,
+        "Room events for webhooks, by result: delivered, retried or dropped."
+    );
     describe_gauge!(
         "longspan_route_epoch",
         "Version of the latest route tables within the current leader's term."

@@ -11,10 +11,12 @@ mod failure;
 mod forward;
 mod input;
 mod keys;
+mod messages;
 mod nodes;
 mod overrides;
 mod prometheus;
 mod room_control;
+mod room_events;
 mod rooms;
 mod routes;
 mod stream_keys;
@@ -253,6 +255,18 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             room_control::ban_participant => MODERATE,
             room_control::unban_participant => MODERATE,
             room_control::set_permissions => MODERATE,
+        ]),
+        ("messages", all![
+            messages::list_messages => MODERATE,
+            messages::send_message => MODERATE,
+            messages::set_state => MODERATE,
+        ]),
+        ("events", all![
+            room_events::list_webhooks => ADMINISTER_TENANT,
+            room_events::create_webhook => ADMINISTER_TENANT,
+            room_events::remove_webhook => ADMINISTER_TENANT,
+            room_events::list_room_events => READ_ROOM,
+            room_events::get_attendance => READ_ROOM,
         ]),
         ("credentials", all![
             tokens::list_join_tokens => READ,

@@ -5,10 +5,13 @@
 //!
 //! * [`tenants`], [`api_tokens`], [`keys`]: who may do what.
 //! * [`rooms`]: creates and ends rooms, and restricts participants; [`usage`]: counts participants.
+//! * `events`: webhooks, events and attendance; [`messages`]: the application's messages to rooms.
 //! * [`records`]: typed access to the store; [`vault`]: encrypts secrets; [`outbound`]: requests to tenants' servers.
 
 pub mod api_tokens;
+mod events;
 pub mod keys;
+pub mod messages;
 pub mod outbound;
 pub mod records;
 pub mod rooms;
@@ -125,6 +128,7 @@ impl Platform {
                         self.follow_keys(),
                         self.follow_key_sets(),
                         self.count_participants(),
+                        self.deliver_events(),
                         self.delete_expired_controls(),
                     )
                 } => {}

@@ -86,7 +86,7 @@ impl State {
                     self.notify_room(&name);
                 }
             }
-            PlatformKey::ApiToken(_) => {}
+            PlatformKey::ApiToken(_) | PlatformKey::Webhooks(_) => {}
         }
     }
 

@@ -73,6 +73,8 @@ pub enum PlatformKey {
     Control(RoomName),
     /// `tenants/{tenant}/rooms/{room}/identities/{hash}`
     Restriction(RoomName, String),
+    /// `tenants/{tenant}/webhooks`
+    Webhooks(Tenant),
     /// `api-tokens/{name}`
     ApiToken(NodeId),
 }
@@ -235,6 +237,7 @@ impl Key {
                 ["tenants", t, "rooms", r, "identities", hash] => {
                     PlatformKey::Restriction(room(t, r)?, hash.to_owned())
                 }
+                ["tenants", t, "webhooks"] => PlatformKey::Webhooks(Tenant::new(t).ok()?),
                 ["api-tokens", name] => PlatformKey::ApiToken(NodeId::new(name).ok()?),
                 _ => return None,
             }),
@@ -309,6 +312,7 @@ impl fmt::Display for PlatformKey {
             PlatformKey::Restriction(RoomName { tenant, room }, hash) => {
                 write!(f, "tenants/{tenant}/rooms/{room}/identities/{hash}")
             }
+            PlatformKey::Webhooks(tenant) => write!(f, "tenants/{tenant}/webhooks"),
             PlatformKey::ApiToken(name) => write!(f, "api-tokens/{name}"),
         }
     }
@@ -353,6 +357,7 @@ mod tests {
             "/longspan/v1/platform/tenants/school/tenant",
             "/longspan/v1/platform/tenants/school/rooms/math.7/control",
             "/longspan/v1/platform/tenants/school/rooms/math.7/identities/00ff",
+            "/longspan/v1/platform/tenants/school/webhooks",
             "/longspan/v1/platform/api-tokens/backend",
         ] {
             let key = Key::parse(text).unwrap_or_else(|| panic!("{text} is a key"));

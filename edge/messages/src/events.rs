@@ -165,7 +165,9 @@ impl RoomEvents {
                 };
                 tracing::debug!(room = %name, %lost, "reporting events to another member of the placement group");
                 match lost {
-                    LeaderError::NotLeading(leader) => discovery.redirected(node.clock().now(), leader),
+                    LeaderError::NotLeading(leader) => {
+                        discovery.redirected(node.clock().now(), leader)
+                    }
                     LeaderError::Moved(moved) => node.room_moved(name, &moved),
                     _ => {}
                 }
@@ -189,7 +191,9 @@ impl RoomEvents {
                 call.send(request).await?;
                 call.recv().await
             });
-            let body = answer.await.map_err(|_| LeaderError::Timeout(HEARTBEAT))??;
+            let body = answer
+                .await
+                .map_err(|_| LeaderError::Timeout(HEARTBEAT))??;
             let body = body.ok_or(LeaderError::NotLeading(None))?;
             match Leadership::decode(body.clone()).map_err(invalid)? {
                 Some(Leadership::NotLeading { node }) => return Err(LeaderError::NotLeading(node)),

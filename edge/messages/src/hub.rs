@@ -7,8 +7,11 @@ mod state;
 
 use std::{sync::Arc, time::Duration};
 
-use longspan_proto::{ids::RoomName, time::Time, wire::room::Request};
-use longspan_proto::wire::envelope::Envelope;
+use longspan_proto::{
+    ids::RoomName,
+    time::Time,
+    wire::{envelope::Envelope, room::Request},
+};
 use longspan_relay::node::{Handle, RoomView};
 use longspan_roomlog::Retention;
 use parking_lot::{Mutex, MutexGuard};

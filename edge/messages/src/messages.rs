@@ -10,7 +10,10 @@ use std::{
 };
 
 use axum::{extract::ws::WebSocketUpgrade, response::Response};
-use longspan_proto::{ids::RoomName, wire::envelope::{Envelope, MAX_MEMBER}};
+use longspan_proto::{
+    ids::RoomName,
+    wire::envelope::{Envelope, MAX_MEMBER},
+};
 use longspan_streams::{
     Permit, Protocol, Streams,
     auth::Access,
@@ -105,7 +108,9 @@ impl Messages {
             let hub = known.upgrade()?.lock().get(&message.room)?.clone();
             Some(hub.send_direct(message))
         };
-        let _ = streams.direct.set(Box::new(move |it| send(it).unwrap_or(0)));
+        let _ = streams
+            .direct
+            .set(Box::new(move |it| send(it).unwrap_or(0)));
         Messages {
             context: Arc::new(Context::new(streams, limits)),
             hubs,
@@ -134,7 +139,12 @@ impl Messages {
             .slot()
             .ok_or(JoinRefused::TooManyMembers { limit })?;
         let room = context.streams.rooms.get(&access.room)?;
-        let membership = self.join(room.clone(), name.clone(), slot, MemberWriter::new(socket, encoding));
+        let membership = self.join(
+            room.clone(),
+            name.clone(),
+            slot,
+            MemberWriter::new(socket, encoding),
+        );
         let tasks = context.streams.tasks.clone();
         Ok(upgrade.on_upgrade(move |socket| {
             tasks.track_future(async move {

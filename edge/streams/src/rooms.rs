@@ -24,8 +24,8 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::watch;
 
-pub(crate) use self::{attendance::Attendance, on_air::OnAir};
 pub use self::attendance::Observer;
+pub(crate) use self::{attendance::Attendance, on_air::OnAir};
 use crate::participants::{Elsewhere, Participants};
 
 /// A stream that the controllers omit stays available while its frames arrive, with pauses up to this long. Video that

@@ -1,6 +1,9 @@
 //! The state that all protocols of an edge share, and its background work.
 
-use std::{sync::{Arc, OnceLock}, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use longspan_proto::control::{Keyring, answer::Reply, query::Request};
@@ -108,10 +111,12 @@ impl Streams {
         let queries = async {
             let mut queries = self.node.queries();
             while let Some(query) = queries.recv().await {
-                query.responder.reply(match (query.request, self.direct.get()) {
-                    (Request::Direct(message), Some(send)) => Reply::Connections(send(message)),
-                    (request, _) => self.rooms.answer(request),
-                });
+                query
+                    .responder
+                    .reply(match (query.request, self.direct.get()) {
+                        (Request::Direct(message), Some(send)) => Reply::Connections(send(message)),
+                        (request, _) => self.rooms.answer(request),
+                    });
             }
         };
         let all = async {

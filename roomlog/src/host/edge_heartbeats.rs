@@ -11,7 +11,10 @@ use longspan_proto::{
     time::Time,
 };
 
-use super::super::{journal::EDGE_TIMEOUT, state_machine::{Command, StateMachine}};
+use super::super::{
+    journal::EDGE_TIMEOUT,
+    state_machine::{Command, StateMachine},
+};
 
 /// An edge without a heartbeat for this long is lost. Edges send one every 2 s. With the interval of
 /// [`EdgeHeartbeats::due`] (1 s) and the commit, its members are removed within 10 s.

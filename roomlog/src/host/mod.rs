@@ -251,7 +251,9 @@ impl Host {
                 let _ = reply.send(Err(RequestError::NotLeader { leader: None }));
             }
             // The reply channel closes.
-            HostRequest::Inspect { .. } | HostRequest::GetTransferStatus { .. } | HostRequest::TransferEvent { .. } => {}
+            HostRequest::Inspect { .. }
+            | HostRequest::GetTransferStatus { .. }
+            | HostRequest::TransferEvent { .. } => {}
         }
     }
 

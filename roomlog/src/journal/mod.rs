@@ -256,7 +256,11 @@ impl Journal {
         let mut leaving = Vec::new();
         for (subject, attendee) in self.attendees.iter().rev() {
             let sessions = attendee.sessions.iter().map(|id| session_id(id));
-            leaving.extend(sessions.filter(|id| of(*id)).map(|id| (id, subject.clone())));
+            leaving.extend(
+                sessions
+                    .filter(|id| of(*id))
+                    .map(|id| (id, subject.clone())),
+            );
         }
         for (id, subject) in leaving {
             self.leave(now_ms, id, &subject, at_ms, reason);

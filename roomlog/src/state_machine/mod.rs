@@ -24,11 +24,14 @@ use longspan_proto::{
     },
 };
 
-use self::{journals::Journals, transfers::{ClosedRoom, Transfers}};
 pub use self::{
     entry::{Command, Entry},
     snapshot::MAX_SNAPSHOT,
     transfers::{MAX_ROOM, RoomLocation},
+};
+use self::{
+    journals::Journals,
+    transfers::{ClosedRoom, Transfers},
 };
 use super::{Accepted, Limits, MESSAGES_PER_GROUP, Refusal, Retention, Room};
 

@@ -26,7 +26,7 @@ impl State {
     }
 
     /// The relay that leads a group, and its generation.
-    pub(in super::super) fn group_leader(&self, id: GroupId) -> Option<(&NodeId, Generation)> {
+    pub fn group_leader(&self, id: GroupId) -> Option<(&NodeId, Generation)> {
         let group = &self.groups.known.get(&id)?.record;
         let number = self.group_report(id)?.leader;
         let leader = group.all().find(|member| member.number == number)?;

@@ -7,10 +7,12 @@ use std::{
 
 use bytes::Bytes;
 use longspan_proto::{
-    wire::envelope::Envelope,
     ids::{NodeId, SessionId},
     time::Time,
-    wire::room::{Answer, Request},
+    wire::{
+        envelope::Envelope,
+        room::{Answer, Request},
+    },
 };
 use tokio::sync::mpsc;
 
@@ -167,10 +169,18 @@ impl State {
         let event = Arc::new(Event::new(message));
         let recipient = event.message().recipient.as_deref();
         let mut sent = 0;
-        for member in self.members.values().filter(|it| Some(&*it.name) == recipient) {
+        for member in self
+            .members
+            .values()
+            .filter(|it| Some(&*it.name) == recipient)
+        {
             let queue = &member.responses;
             if queue.max_capacity() - queue.capacity() < MAX_UNREAD {
-                sent += u32::from(queue.try_send(LeaderResponse::Direct(event.clone())).is_ok());
+                sent += u32::from(
+                    queue
+                        .try_send(LeaderResponse::Direct(event.clone()))
+                        .is_ok(),
+                );
             }
         }
         sent

@@ -1,0 +1,97 @@
+//! A room's messages and state.
+
+use axum::Json;
+use longspan_api::{
+    MessageRequest, MessageSent, RoomMessages, RoomPath, SequenceQuery, StateRequest, TenantQuery,
+};
+use longspan_proto::{
+    ids::RoomName,
+    wire::{
+        envelope::{MAX_KEY, MAX_MEMBER, MAX_TOPIC},
+        roster,
+    },
+};
+use serde_json::Value;
+
+use super::{
+    Failure, Reply,
+    auth::Call,
+    input::{Body, NamedRoom, Query, within},
+    room_events::page,
+    rooms::view_room,
+};
+use crate::platform::messages::Destination;
+
+/// Send a message to a room or to one member
+///
+/// Members receive it with an empty `from`. A request that is repeated sends it again.
+#[utoipa::path(post, path = "/rooms/{room}/messages", params(RoomPath, TenantQuery),
+    request_body = MessageRequest, responses((status = OK, body = MessageSent)))]
+pub async fn send_message(
+    app: Call,
+    NamedRoom(room): NamedRoom,
+    Body(message): Body<MessageRequest>,
+) -> Reply<MessageSent> {
+    if let Some(to) = &message.to {
+        within("the length of to", to.len(), 1..=MAX_MEMBER)?;
+    }
+    let destination = message.to.map_or(Destination::Room, Destination::Member);
+    send(&app, room, destination, message.topic, &message.body).await
+}
+
+/// Set or delete a key of a room's state
+#[utoipa::path(post, path = "/rooms/{room}/state", params(RoomPath, TenantQuery),
+    request_body = StateRequest, responses((status = OK, body = MessageSent)))]
+pub async fn set_state(
+    app: Call,
+    NamedRoom(room): NamedRoom,
+    Body(state): Body<StateRequest>,
+) -> Reply<MessageSent> {
+    within("the length of key", state.key.len(), 1..=MAX_KEY)?;
+    if state.key.split('/').next() == Some(roster::TOPIC) {
+        return Err(Failure::bad("this key is reserved for presence"));
+    }
+    send(
+        &app,
+        room,
+        Destination::Key(state.key),
+        state.topic,
+        &state.body,
+    )
+    .await
+}
+
+async fn send(
+    app: &Call,
+    room: RoomName,
+    destination: Destination,
+    topic: String,
+    body: &Value,
+) -> Reply<MessageSent> {
+    within("the length of topic", topic.len(), 1..=MAX_TOPIC)?;
+    if topic == roster::TOPIC {
+        return Err(Failure::bad("this topic is reserved for presence"));
+    }
+    view_room(app, room.clone()).await?;
+    let platform = app.leader().await?;
+    Ok(Json(
+        platform
+            .send_message(&room, destination, topic, body)
+            .await?,
+    ))
+}
+
+/// List a room's retained messages
+#[utoipa::path(get, path = "/rooms/{room}/messages", params(RoomPath, TenantQuery, SequenceQuery),
+    responses((status = OK, body = RoomMessages)))]
+pub async fn list_messages(
+    app: Call,
+    NamedRoom(room): NamedRoom,
+    Query(query): Query<SequenceQuery>,
+) -> Reply<RoomMessages> {
+    let (after, limit) = page(&query)?;
+    view_room(&app, room.clone()).await?;
+    Ok(Json(
+        app.leader().await?.messages(&room, after, limit).await?,
+    ))
+}

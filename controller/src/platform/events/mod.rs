@@ -1,0 +1,186 @@
+//! Rooms' events and attendance. They are in the rooms' journals (`roomlog::journal`), where the leader reads them.
+//!
+//! * `webhooks`: where events go, and how they are signed. `delivery`: sends them there.
+
+mod delivery;
+mod webhooks;
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use futures_util::future::join_all;
+use longspan_api::{self as api, RoomEventType};
+use longspan_proto::{
+    control::{
+        Attendee, GroupQuery, GroupReply, JournalPage, RoomEvent, answer::Reply,
+        group_query::Request, query,
+    },
+    ids::RoomName,
+};
+use tokio::sync::Semaphore;
+
+use super::{Error, Platform, hashed};
+use crate::{
+    clock::unix_ms,
+    state::{State, key::GroupId},
+};
+
+/// How long a group's leader has to answer. A message takes two commits.
+const GROUP_TIMEOUT: Duration = Duration::from_secs(3);
+/// The last instant of the year 9999, where RFC 3339 ends.
+const MAX_MS: u64 = 253_402_300_799_999;
+
+/// Bounds the concurrent queries to groups, so that they cannot fill a relay's session.
+static QUERIES: Semaphore = Semaphore::const_new(128);
+
+impl Platform {
+    /// Sends a request to the leader of a placement group.
+    pub(super) async fn query_group(
+        &self,
+        group: GroupId,
+        room: Option<&RoomName>,
+        request: Request,
+    ) -> Result<GroupReply, Error> {
+        let unavailable = |why: &str| Error::Unavailable(format!("placement group {group}: {why}"));
+        let _permit = QUERIES.acquire().await;
+        let leader = self.inspect(move |state| state.group_leader(group)).await?;
+        let leader = leader.ok_or_else(|| unavailable("it has no leader"))?;
+        let query = query::Request::Group(GroupQuery {
+            group: group.0,
+            tenant: room.map(|it| it.tenant.to_string()).unwrap_or_default(),
+            room: room.map(|it| it.room.to_string()).unwrap_or_default(),
+            request: Some(request),
+        });
+        match self.handle.query(&leader, query, GROUP_TIMEOUT).await {
+            Ok(Reply::Group(reply)) => Ok(reply),
+            Ok(_) => Err(unavailable("its leader sent an unexpected reply")),
+            Err(why) => Err(unavailable(&format!("{leader}: {why}"))),
+        }
+    }
+
+    /// Reads a page of each journal of a room, the oldest journal first. It outlasts the room's record, and a room that
+    /// is used again may be placed elsewhere, so all groups are asked.
+    async fn journals(
+        &self,
+        room: &RoomName,
+        page: JournalPage,
+    ) -> Result<Vec<(GroupId, GroupReply)>, Error> {
+        let name = room.clone();
+        let known = move |state: &State| {
+            let is_known = state.room_record(&name).is_some();
+            (
+                state.groups_with_journals(),
+                state.group_of_room(&name),
+                is_known,
+            )
+        };
+        let (groups, own, has_record) = self.inspect(known).await?;
+        let mut queries = Vec::new();
+        for group in &groups {
+            queries.push(self.query_group(*group, Some(room), Request::Journal(page.clone())));
+        }
+        let (mut found, mut failure) = (Vec::new(), None);
+        for (group, reply) in groups.into_iter().zip(join_all(queries).await) {
+            match reply {
+                Ok(reply) if reply.journal.is_some() => found.push((group, reply)),
+                Ok(_) => {}
+                Err(why) if own == Some(group) => return Err(why),
+                Err(why) => failure = Some(why),
+            }
+        }
+        if found.is_empty() && own.is_none() {
+            let unknown = (!has_record).then(|| Error::NotFound(format!("room {room}")));
+            failure.or(unknown).map_or(Ok(()), Err)?;
+        }
+        found.sort_by_key(|(_, it)| Some(it.journal.as_ref()?.status.as_ref()?.last_seq));
+        Ok(found)
+    }
+
+    /// One page of a room's events.
+    pub async fn room_events(
+        &self,
+        room: &RoomName,
+        after: u64,
+        limit: usize,
+    ) -> Result<api::RoomEvents, Error> {
+        let page = JournalPage {
+            after,
+            after_identity: None,
+            limit: limit as u32,
+        };
+        let (mut events, mut has_more) = (Vec::new(), false);
+        for (_, reply) in self.journals(room, page).await? {
+            if !has_more {
+                events.extend(reply.journal.unwrap_or_default().events);
+                has_more = reply.has_more || events.len() > limit;
+            }
+        }
+        events.truncate(limit);
+        Ok(api::RoomEvents {
+            next: events.last().map(|it| it.seq).filter(|_| has_more),
+            events: events.into_iter().map(|it| view(room, it)).collect(),
+        })
+    }
+
+    /// Everybody's time in a room, from its newest journal.
+    pub async fn attendance(&self, room: &RoomName) -> Result<api::Attendance, Error> {
+        let page = |after: &str| JournalPage {
+            after: 0,
+            after_identity: Some(after.to_owned()),
+            limit: u32::MAX,
+        };
+        let mut participants: Vec<api::Attendee> = Vec::new();
+        let mut next = self.journals(room, page("")).await?.pop();
+        while let Some((group, reply)) = next.take() {
+            let moved = || Error::Unavailable(format!("room {room} has just been moved"));
+            let attendees = reply.journal.ok_or_else(moved)?.attendees.into_iter();
+            participants.extend(attendees.map(|it| attendee(it, unix_ms())));
+            if let Some(last) = participants.last().filter(|_| reply.has_more) {
+                let request = Request::Journal(page(&last.identity));
+                next = Some((group, self.query_group(group, Some(room), request).await?));
+            }
+        }
+        Ok(api::Attendance { participants })
+    }
+}
+
+fn attendee(it: Attendee, now_ms: u64) -> api::Attendee {
+    let is_present = !it.sessions.is_empty();
+    let running_ms = u64::from(is_present) * now_ms.saturating_sub(it.joined_ms);
+    api::Attendee {
+        identity: it.identity,
+        name: it.name,
+        first_joined_ms: it.first_joined_ms,
+        last_left_ms: (!is_present).then_some(it.left_ms),
+        joins: it.joins,
+        duration_s: it.total_ms.saturating_add(running_ms) as f64 / 1e3,
+    }
+}
+
+fn view(room: &RoomName, event: RoomEvent) -> api::RoomEvent {
+    let text = |text: String| Some(text).filter(|it| !it.is_empty());
+    let (stream, identity) = (text(event.stream), text(event.identity));
+    let time = UNIX_EPOCH + Duration::from_millis(event.at_ms.min(MAX_MS));
+    api::RoomEvent {
+        id: format!("evt_{}_{}", &hashed(&room.to_string())[..16], event.seq),
+        seq: event.seq,
+        kind: match (&stream, &identity, event.ends) {
+            (Some(_), _, false) => RoomEventType::StreamStarted,
+            (Some(_), _, true) => RoomEventType::StreamEnded,
+            (None, Some(_), false) => RoomEventType::ParticipantJoined,
+            (None, Some(_), true) => RoomEventType::ParticipantLeft,
+            (None, None, false) => RoomEventType::RoomStarted,
+            (None, None, true) => RoomEventType::RoomEnded,
+        },
+        timestamp: humantime::format_rfc3339_millis(time).to_string(),
+        data: api::RoomEventData {
+            tenant: room.tenant.to_string(),
+            room: room.room.to_string(),
+            at_ms: event.at_ms,
+            identity,
+            name: text(event.name),
+            stream,
+            edge: text(event.edge),
+            reason: text(event.reason),
+        },
+    }
+}

@@ -1,0 +1,165 @@
+//! The application's messages to a room or one member, and the room's retained messages.
+
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use bytes::{Bytes, BytesMut};
+use ciborium::Value as Cbor;
+use longspan_api::{MessageSent, RoomMessage, RoomMessages};
+use longspan_proto::{
+    control::{GroupReply, HistoryPage, answer::Reply, group_query::Request, query},
+    ids::{RoomName, SessionId},
+    wire::envelope::{Class, Envelope, MAX_BODY},
+};
+use serde_json::Value;
+
+use super::{Error, Platform};
+use crate::clock::unix_ms;
+
+/// Where a message goes.
+#[derive(Debug, Clone)]
+pub enum Destination {
+    /// To the room's log.
+    Room,
+    /// To this key of its state.
+    Key(String),
+    /// To the members of this name, past the log.
+    Member(String),
+}
+
+impl Platform {
+    /// Sends a message that has no sender, which no member can do.
+    pub async fn send_message(
+        &self,
+        room: &RoomName,
+        destination: Destination,
+        topic: String,
+        body: &Value,
+    ) -> Result<MessageSent, Error> {
+        let (class, key, recipient) = match destination {
+            Destination::Room => (Class::Log, None, None),
+            Destination::Key(key) => (Class::State, Some(key), None),
+            Destination::Member(name) => (Class::Ephemeral, None, Some(name)),
+        };
+        let message = Envelope {
+            room: room.clone(),
+            session: SessionId([0; 16]),
+            n: 0,
+            class,
+            topic,
+            key,
+            expected: None,
+            revision: 0,
+            from: String::new(),
+            recipient,
+            at: unix_ms(),
+            seq: 0,
+            body: match class == Class::State && body.is_null() {
+                true => Bytes::new(),
+                false => to_cbor(body)?,
+            },
+        };
+        let mut encoded = BytesMut::new();
+        message.encode(&mut encoded);
+        if class == Class::Ephemeral {
+            return self.send_direct(room, encoded.freeze()).await;
+        }
+        let reply = self
+            .query_log(room, Request::Publish(encoded.freeze()))
+            .await?;
+        match reply.ok_or_else(|| no_log(room))? {
+            reply if reply.refusal.is_empty() => Ok(MessageSent {
+                seq: Some(reply.seq),
+                ..MessageSent::default()
+            }),
+            reply => Err(Error::Refused(reply.refusal)),
+        }
+    }
+
+    async fn send_direct(&self, room: &RoomName, envelope: Bytes) -> Result<MessageSent, Error> {
+        let name = room.clone();
+        let edges = self.inspect(move |state| state.edges_of(&name)).await?;
+        let request = query::Request::Direct(envelope);
+        let requests: Vec<_> = edges.into_iter().map(|it| (it, request.clone())).collect();
+        let (replies, applied) = self.query_edges(requests).await;
+        let connections = replies.iter().map(|(_, reply)| match reply {
+            Reply::Connections(count) => *count,
+            _ => 0,
+        });
+        Ok(MessageSent {
+            seq: None,
+            connections: Some(connections.fold(0, u32::saturating_add)),
+            unreached: applied.unreached,
+        })
+    }
+
+    /// One page of a room's retained messages.
+    pub async fn messages(
+        &self,
+        room: &RoomName,
+        after: u64,
+        limit: usize,
+    ) -> Result<RoomMessages, Error> {
+        let limit = limit as u32;
+        let reply = self.query_log(room, Request::History(HistoryPage { after, limit }));
+        let reply = reply.await?.unwrap_or_default();
+        let envelopes = reply.messages.into_iter().flat_map(Envelope::decode);
+        let messages: Vec<_> = envelopes
+            .map(|it| RoomMessage {
+                seq: it.seq,
+                at_ms: it.at,
+                from: it.from,
+                topic: it.topic,
+                key: it.key,
+                body: ciborium::from_reader(&it.body[..]).map_or(Value::Null, to_json),
+            })
+            .collect();
+        Ok(RoomMessages {
+            next: messages.last().map(|it| it.seq).filter(|_| reply.has_more),
+            messages,
+        })
+    }
+
+    /// Sends a request to the room's group. None if it is in none.
+    async fn query_log(
+        &self,
+        room: &RoomName,
+        request: Request,
+    ) -> Result<Option<GroupReply>, Error> {
+        let name = room.clone();
+        match self
+            .inspect(move |state| state.group_of_room(&name))
+            .await?
+        {
+            Some(group) => self.query_group(group, Some(room), request).await.map(Some),
+            None => Ok(None),
+        }
+    }
+}
+
+fn no_log(room: &RoomName) -> Error {
+    Error::Refused(format!(
+        "room {room} has no message log yet; it gets one when the first user connects"
+    ))
+}
+
+fn to_cbor(body: &Value) -> Result<Bytes, Error> {
+    let mut bytes = Vec::new();
+    ciborium::into_writer(body, &mut bytes).map_err(|why| Error::Invalid(why.to_string()))?;
+    match bytes.len() {
+        0..=MAX_BODY => Ok(bytes.into()),
+        len => Err(Error::Invalid(format!(
+            "body has {len} bytes in CBOR; the limit is {MAX_BODY}"
+        ))),
+    }
+}
+
+/// As edges convert a body for members that use JSON.
+fn to_json(value: Cbor) -> Value {
+    match value {
+        Cbor::Bytes(bytes) => URL_SAFE_NO_PAD.encode(bytes).into(),
+        Cbor::Array(items) => items.into_iter().map(to_json).collect(),
+        Cbor::Map(entries) => (entries.into_iter())
+            .map(|(key, value)| (key.into_text().unwrap_or_default(), to_json(value)))
+            .collect(),
+        plain => serde_json::to_value(plain).unwrap_or_default(),
+    }
+}
