@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use longspan_streams::{auth, webhook};
+use longspan_streams::{auth, steering, webhook};
 use longspan_tls::Certificate;
 
 /// The configuration of an edge.
@@ -22,6 +22,8 @@ pub struct Config {
     pub auth: auth::Config,
     /// The application's webhook, which decides after the token was checked.
     pub webhook: Option<webhook::Config>,
+    /// Where users are, and how they are steered.
+    pub steering: steering::Config,
     /// See [`Limits`].
     pub limits: Limits,
 }

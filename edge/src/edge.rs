@@ -84,6 +84,7 @@ impl Edge {
             webrtc,
             auth,
             webhook,
+            steering,
             limits,
         } = config;
         let webhook = Webhook::new(webhook)?;
@@ -101,7 +102,13 @@ impl Edge {
         let (http_url, rtmp_url) = (node.http_url.clone(), node.rtmp_url.clone());
         let region = node.region.clone();
         let node = Node::bind(node).await?;
-        let streams = Arc::new(Streams::new(node.handle(), auth, webhook, limits.streams));
+        let streams = Arc::new(Streams::new(
+            node.handle(),
+            auth,
+            webhook,
+            limits.streams,
+            steering,
+        ));
         let http = addresses.https.unwrap_or(addresses.http);
         let webrtc = bind_webrtc(&streams, webrtc, http, limits.webrtc_connecting)?;
         addresses.webrtc = webrtc.as_ref().map(|server| server.address());
@@ -177,6 +184,7 @@ impl Edge {
         }
         tokio::select! {
             () = messages.follow_admission() => {}
+            () = streams.report_load(&shared.http_url, limits.messages.members) => {}
             () = report_expiry(certificate) => {}
             () = shutdown.cancelled() => {}
         }

@@ -33,7 +33,7 @@ pub const STEERING: Feature = Feature {
 };
 
 /// The features of this release.
-pub const SUPPORTED: &[Feature] = &[ROOM_CONTROL];
+pub const SUPPORTED: &[Feature] = &[ROOM_CONTROL, STEERING];
 
 /// The bits that this release announces.
 pub fn announced() -> u64 {

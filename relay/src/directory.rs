@@ -139,7 +139,12 @@ impl NodeInfo {
 
     /// The distance to another node over the globe.
     pub fn distance_km(&self, other: &NodeInfo) -> f64 {
-        distance_km((self.lat, self.lon), (other.lat, other.lon))
+        self.distance_km_to((other.lat, other.lon))
+    }
+
+    /// The same to a latitude and longitude.
+    pub fn distance_km_to(&self, position: (f64, f64)) -> f64 {
+        distance_km((self.lat, self.lon), position)
     }
 
     pub(crate) fn to_control(&self) -> control::Node {

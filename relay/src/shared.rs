@@ -67,6 +67,8 @@ pub(crate) struct Shared {
     pub keyring: watch::Sender<Option<Arc<control::Keyring>>>,
     /// To the service that answers the controller's queries, if there is one.
     pub queries: OnceLock<mpsc::Sender<IncomingQuery>>,
+    /// An edge's load, as it was measured last.
+    pub load: Mutex<Option<control::EdgeLoad>>,
     /// Another node has this node's name: this one keeps away from others, which would take it for that one.
     pub name_in_use: watch::Sender<bool>,
     /// The room log that this node hosts, if it does.

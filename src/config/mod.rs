@@ -58,6 +58,10 @@ pub struct Edge {
     pub auth: Auth,
     #[serde(default)]
     pub messages: Messages,
+    #[serde(default)]
+    pub steering: Steering,
+    #[serde(default)]
+    pub proxy: Proxy,
     /// `[limits]`, by key.
     #[serde(default)]
     pub limits: BTreeMap<String, f64>,
@@ -335,6 +339,24 @@ pub struct Public {
     pub tls_listen: Option<SocketAddr>,
     /// URL for users. Default: the bound address.
     pub public_url: Option<String>,
+}
+
+/// `[steering]`
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub struct Steering {
+    pub rules: Vec<String>,
+    pub mmdb: Option<PathBuf>,
+    pub capacity_mbps: Option<f64>,
+    pub check_url: Option<bool>,
+}
+
+/// `[proxy]`
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub struct Proxy {
+    pub trusted: Vec<String>,
+    pub header: Option<String>,
 }
 
 /// `[webrtc]`

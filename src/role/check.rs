@@ -35,6 +35,7 @@ pub fn check_values(document: &Document) -> Outcome {
             let config: config::Edge = document.parse()?;
             edge::webhook(&config.auth)?;
             super::edge_limits::limits(&config)?;
+            super::edge_steering::parse(&config)?;
             node(config.relay, wire::Role::Edge)?;
         }
         Role::Controller => {
@@ -68,6 +69,7 @@ async fn check_role(document: &Document) -> Outcome<Vec<String>> {
             let mut warnings = check_node(&config.relay, wire::Role::Edge).await?;
             warnings.extend(edge::lacks_url(&config));
             Auth::new(&edge::auth(&config.auth)?).map_err(Failure::failed)?;
+            super::edge_steering::load(&config)?;
             PublicTls::open(&config)?;
             if let Some(file) = config.sample.and_then(|sample| sample.file) {
                 readable("sample.file", &file)?;

@@ -19,7 +19,9 @@ use parking_lot::Mutex;
 use tokio::net::lookup_host;
 use tokio_util::sync::CancellationToken;
 
-use super::{BoundRole, edge_limits::limits, node, public_tls::PublicTls, user_keys};
+use super::{
+    BoundRole, edge_limits::limits, edge_steering, node, public_tls::PublicTls, user_keys,
+};
 use crate::config;
 
 /// Where browsers publish and watch, unless the configuration says otherwise.
@@ -35,6 +37,7 @@ pub async fn bind(
 ) -> Outcome<BoundRole> {
     let public = PublicTls::open(&config)?;
     let limits = limits(&config)?;
+    let steering = edge_steering::load(&config)?;
     let warnings = lacks_url(&config);
     let webrtc = webrtc(&config).await;
     let mut node = node::prepare(config.relay, wire::Role::Edge, admin_url)?;
@@ -57,6 +60,7 @@ pub async fn bind(
         webrtc: Some(webrtc),
         auth: auth(&config.auth)?,
         webhook: webhook(&config.auth)?,
+        steering,
         limits,
     })
     .await

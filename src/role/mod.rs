@@ -5,6 +5,7 @@ mod check;
 mod controller;
 mod edge;
 mod edge_limits;
+mod edge_steering;
 pub mod etcd;
 mod node;
 mod public_tls;

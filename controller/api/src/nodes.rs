@@ -159,6 +159,27 @@ pub struct NodeStatus {
     /// Conditions that need attention, as in its `/readyz`.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// The load from its users. Null for a relay, and for an edge of an older release.
+    pub load: Option<EdgeLoad>,
+}
+
+/// The load from an edge's users, by which new users are steered.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct EdgeLoad {
+    /// Viewers, publishers and members of rooms' messages.
+    pub sessions: u32,
+    /// Viewers, except those of HLS.
+    pub viewers: u32,
+    /// Its `limits.viewers`.
+    pub max_viewers: u32,
+    /// The bitrate to and from users, in bit/s.
+    pub bps: u64,
+    /// The process's share of all cores, in percent.
+    pub cpu_percent: u32,
+    /// The highest use of CPU, bitrate, members and publishers, in percent of its limit.
+    pub busy_percent: u32,
+    /// Why its public URL does not answer. Users are steered to it only while this is null.
+    pub url_error: Option<String>,
 }
 
 /// The validity of a certificate.

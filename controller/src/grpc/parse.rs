@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use longspan_api::NodeNet;
+use longspan_api::{EdgeLoad, NodeNet};
 use longspan_proto::{
     control::{self, FromNode, from_node},
     ids::{BootId, Generation, Net, NodeId, Room, RoomName, Stream, Tenant},
@@ -222,6 +222,7 @@ pub fn message(message: FromNode, max_links: usize) -> Parsed<NodeMessage> {
                 warnings: (status.warnings.iter().take(MAX_WARNINGS))
                     .map(|warning| printable(warning, MAX_TEXT))
                     .collect(),
+                load: status.load.map(edge_load),
             };
             NodeMessage::Status(status, groups, moves, policies)
         }
@@ -235,6 +236,18 @@ pub fn message(message: FromNode, max_links: usize) -> Parsed<NodeMessage> {
             NodeMessage::Traced(traced.id, tracks.collect::<Parsed<_>>()?)
         }
     })
+}
+
+fn edge_load(load: control::EdgeLoad) -> EdgeLoad {
+    EdgeLoad {
+        sessions: load.sessions,
+        viewers: load.viewers,
+        max_viewers: load.max_viewers,
+        bps: load.bps,
+        cpu_percent: load.cpu_percent,
+        busy_percent: load.busy_percent,
+        url_error: (!load.url_error.is_empty()).then(|| printable(&load.url_error, MAX_TEXT)),
+    }
 }
 
 fn nets(nets: Vec<control::NodeNet>) -> Parsed<Vec<NodeNet>> {

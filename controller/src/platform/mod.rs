@@ -5,10 +5,12 @@
 //!
 //! * [`tenants`], [`api_tokens`], [`keys`]: who may do what.
 //! * [`rooms`]: creates and ends rooms, and restricts participants; [`usage`]: counts participants.
+//! * `loads`: sends edges each other's load, by which they steer users.
 //! * [`records`]: typed access to the store; [`vault`]: encrypts secrets; [`outbound`]: requests to tenants' servers.
 
 pub mod api_tokens;
 pub mod keys;
+mod loads;
 pub mod outbound;
 pub mod records;
 pub mod rooms;
@@ -122,6 +124,7 @@ impl Platform {
                     tokio::join!(
                         self.follow_keys(),
                         self.follow_key_sets(),
+                        self.share_loads(),
                         self.count_participants(),
                         self.delete_expired_controls(),
                     )

@@ -35,7 +35,7 @@ pub struct Vault {
 }
 
 /// A key that encrypts and decrypts.
-pub struct Cipher(LessSafeKey);
+pub struct Cipher(LessSafeKey, hmac::Key);
 
 impl Vault {
     /// `secrets`: those of the controller's configuration, of which it shares at least one with other controllers.
@@ -83,9 +83,15 @@ impl Vault {
 
 impl Cipher {
     fn new(key: &[u8]) -> Option<Cipher> {
-        Some(Cipher(LessSafeKey::new(
-            UnboundKey::new(&AES_256_GCM, key).ok()?,
-        )))
+        Some(Cipher(
+            LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key).ok()?),
+            hmac::Key::new(hmac::HMAC_SHA256, key),
+        ))
+    }
+
+    /// A key for another purpose, which is the same at all controllers and reveals nothing of this one.
+    pub fn derive(&self, purpose: &str) -> Vec<u8> {
+        hmac::sign(&self.1, purpose.as_bytes()).as_ref().to_vec()
     }
 
     /// Encrypts a secret.

@@ -2,9 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use longspan_proto::{control, ids::NodeId, wire::Role};
+use longspan_api::EdgeLoad;
+use longspan_proto::{control, features::STEERING, ids::NodeId, wire::Role};
 
-use super::{Now, Output, State, edge_drain, record};
+use super::{Conn, Now, Output, State, edge_drain, record};
 
 /// Changes of the directory are gathered for this long before it is sent to all nodes.
 const DIRECTORY_DELAY: Duration = Duration::from_millis(100);
@@ -57,6 +58,17 @@ impl State {
         let conns = self.conns.keys();
         let outputs = conns.map(|conn| Output::Directory(*conn, directory.clone()));
         self.outputs.extend(outputs);
+    }
+
+    /// The edges that have a session and report their load.
+    pub fn edge_loads(&self) -> Vec<(NodeId, Conn, EdgeLoad)> {
+        let edges = self.nodes.values();
+        let edges = edges.filter(|node| !node.is_relay() && STEERING.is_in(node.info.features));
+        let loads = edges.filter_map(|edge| {
+            let load = edge.status.as_ref()?.load.clone()?;
+            Some((edge.info.id.clone(), edge.conn?, load))
+        });
+        loads.collect()
     }
 
     /// The edges that a relay reports as lost.

@@ -205,6 +205,9 @@ impl State {
             moved: room.moved.map_or(0, |transfer| transfer.0),
             keep: self.retention_of(name),
             control: Some(self.room_control(name)),
+            residency: (self.path_policy_of(name).into_iter())
+                .flat_map(|paths| paths.class.residency)
+                .collect(),
         };
         Some(ToNode {
             message: Some(to_node::Message::Room(state)),

@@ -1,12 +1,14 @@
 //! Who sent a request.
 
-use std::{convert::Infallible, net::IpAddr};
+use std::{convert::Infallible, net::IpAddr, sync::Arc};
 
 use axum::{
     extract::{ConnectInfo, FromRequestParts},
     http::{HeaderMap, header, request::Parts},
 };
 use longspan_streams::{Credential, Protocol};
+
+use crate::shared::Shared;
 
 /// The credentials and options in a request.
 pub(crate) struct Caller {
@@ -15,15 +17,21 @@ pub(crate) struct Caller {
     address: IpAddr,
 }
 
-impl<S: Sync> FromRequestParts<S> for Caller {
+impl FromRequestParts<Arc<Shared>> for Caller {
     type Rejection = Infallible;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Caller, Infallible> {
+    async fn from_request_parts(
+        parts: &mut Parts,
+        shared: &Arc<Shared>,
+    ) -> Result<Caller, Infallible> {
         let peer = parts.extensions.get::<ConnectInfo<IpAddr>>();
+        let peer = peer.map_or(IpAddr::from([0, 0, 0, 0]), |ConnectInfo(address)| *address);
+        let proxies = &shared.streams.steering.proxies;
+        let forwarded = parts.headers.get_all(proxies.header.name()).iter();
         Ok(Caller {
             headers: parts.headers.clone(),
             query: parts.uri.query().map(str::to_owned),
-            address: peer.map_or(IpAddr::from([0, 0, 0, 0]), |ConnectInfo(address)| *address),
+            address: proxies.client(peer, forwarded.map(|value| value.as_bytes())),
         })
     }
 }
@@ -79,7 +87,13 @@ impl Caller {
         }
     }
 
-    fn pairs(&self) -> impl Iterator<Item = &str> {
+    /// Whether the request has an `Authorization` header.
+    pub(super) fn has_authorization(&self) -> bool {
+        self.headers.contains_key(header::AUTHORIZATION)
+    }
+
+    /// The parameters of the query, as `name=value`.
+    pub(super) fn pairs(&self) -> impl Iterator<Item = &str> {
         self.query.iter().flat_map(|query| query.split('&'))
     }
 }

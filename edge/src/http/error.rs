@@ -21,6 +21,18 @@ const RETRY_AFTER_S: &str = "2";
 #[derive(Debug, Clone)]
 pub(super) struct Elsewhere(pub(super) String);
 
+/// In the extensions of a response: this edge has reached a limit that another one may not have.
+#[derive(Debug, Clone)]
+pub(super) struct Full;
+
+/// The errors that are [`Full`]. Not `too_many_rooms`: the room's residency is unknown then.
+const FULL: [&str; 4] = [
+    "too_many_viewers",
+    "too_many_streams",
+    "too_many_publishers",
+    "too_many_connecting",
+];
+
 /// An error response. Counted by its slug when it is sent.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Error, description = "An error.")]
@@ -81,6 +93,9 @@ impl IntoResponse for ApiError {
         headers.insert(header::CACHE_CONTROL, no_store);
         if self.status == StatusCode::SERVICE_UNAVAILABLE {
             headers.insert(header::RETRY_AFTER, HeaderValue::from_static(RETRY_AFTER_S));
+        }
+        if FULL.contains(&self.error) {
+            response.extensions_mut().insert(Full);
         }
         if let Some(nearest) = nearest {
             response.extensions_mut().insert(Elsewhere(nearest));

@@ -5,6 +5,7 @@ mod caller;
 mod connection;
 mod cors;
 mod error;
+mod go;
 mod hls;
 mod live;
 mod messages;
@@ -14,6 +15,7 @@ mod room;
 mod room_admin;
 mod room_info;
 mod router;
+mod target;
 mod webrtc;
 mod write_timeout;
 

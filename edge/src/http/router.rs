@@ -6,7 +6,7 @@ use axum::{
     Json, Router,
     extract::{DefaultBodyLimit, Request},
     http::{Extensions, HeaderMap, Method, StatusCode, Uri, Version, header},
-    middleware::from_fn,
+    middleware::{from_fn, from_fn_with_state},
     routing::{connect, get},
 };
 use longspan_webrtc::MAX_OFFER;
@@ -17,7 +17,9 @@ use utoipa::{
 };
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-use super::{cors, error::ApiError, hls, live, messages, page, redirect, room, room_admin, webrtc};
+use super::{
+    cors, error::ApiError, go, hls, live, messages, page, redirect, room, room_admin, webrtc,
+};
 use crate::shared::Shared;
 
 #[derive(OpenApi)]
@@ -26,14 +28,16 @@ use crate::shared::Shared;
         title = "Longspan edge API",
         description = "What players, browsers and applications request from an edge. Send a token as \
             `Authorization: Bearer` or `?token=`; an open edge requires none. A draining edge redirects media \
-            requests to another edge with 307, unless the token is in a header.",
+            requests to another edge with 307, unless the token is in a header. A full edge redirects \
+            them once.",
     ),
     components(schemas(ApiError)),
     security(("bearer" = []), ("query" = []), ()),
 )]
 struct Document;
 
-fn routes() -> OpenApiRouter<Arc<Shared>> {
+/// Without `shared` they serve only to generate the document.
+fn routes(shared: Option<Arc<Shared>>) -> OpenApiRouter<Arc<Shared>> {
     let gzip = CompressionLayer::new().compress_when(is_text);
     let hls = OpenApiRouter::new()
         .routes(routes!(hls::file))
@@ -61,7 +65,16 @@ fn routes() -> OpenApiRouter<Arc<Shared>> {
             get(room_admin::forward),
         )
         .layer(DefaultBodyLimit::max(room_admin::MAX_BODY));
-    let elsewhere = || from_fn(redirect::to_other_edge);
+    let go = OpenApiRouter::new()
+        .routes(routes!(go::live))
+        .routes(routes!(go::hls))
+        .routes(routes!(go::whip, go::check_go_whip))
+        .routes(routes!(go::whep, go::check_go_whep))
+        .routes(routes!(go::classroom))
+        .routes(routes!(go::edges))
+        .routes(routes!(go::ping))
+        .layer(DefaultBodyLimit::max(2 * MAX_OFFER));
+    let elsewhere = || from_fn_with_state(shared.clone(), redirect::to_other_edge);
     OpenApiRouter::with_openapi(Document::openapi())
         .merge(hls.layer(elsewhere()))
         .routes(routes!(room::show))
@@ -71,6 +84,7 @@ fn routes() -> OpenApiRouter<Arc<Shared>> {
         .routes(routes!(document))
         .route_layer(gzip)
         .merge(webrtc.routes(routes!(live::file)).layer(elsewhere()))
+        .merge(go)
         .merge(admin)
         .routes(routes!(room::events))
         .routes(routes!(messages::open))
@@ -79,7 +93,7 @@ fn routes() -> OpenApiRouter<Arc<Shared>> {
 }
 
 pub(crate) fn router(shared: Arc<Shared>) -> Router {
-    Router::from(routes().with_state(shared))
+    Router::from(routes(Some(shared.clone())).with_state(shared))
         .fallback(unknown_path)
         .method_not_allowed_fallback(unknown_method)
         .layer(from_fn(cors::allow_any_origin))
@@ -87,7 +101,7 @@ pub(crate) fn router(shared: Arc<Shared>) -> Router {
 
 /// The OpenAPI document of an edge's HTTP routes.
 pub fn openapi() -> utoipa::openapi::OpenApi {
-    let mut document = routes().into_openapi();
+    let mut document = routes(None).into_openapi();
     let components = document.components.get_or_insert_default();
     let query = ApiKey::Query(ApiKeyValue::new("token"));
     components.add_security_scheme(

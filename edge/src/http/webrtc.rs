@@ -333,6 +333,7 @@ impl From<ChangeError> for ApiError {
 
 /// The header that names what `POST` takes (RFC 9725 §4.2), for `OPTIONS`.
 pub(super) fn accept_post(path: &str) -> Option<HeaderValue> {
+    let path = path.strip_prefix("/go").unwrap_or(path);
     let is_endpoint = path.starts_with("/whip/") || path.starts_with("/whep/");
     is_endpoint.then(|| HeaderValue::from_static(SDP))
 }

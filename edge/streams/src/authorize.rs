@@ -58,6 +58,27 @@ impl Streams {
         action: Action,
     ) -> Result<Permit, Denied> {
         let attends = !matches!(action, Action::List(_) | Action::Administer(_));
+        let mut permit = self.authenticate(credential, action).await?;
+        self.webhook
+            .check(|| auth_request(&permit, credential.address))
+            .await?;
+        if attends {
+            self.check_control(&mut permit, true)?;
+        }
+        Ok(permit)
+    }
+
+    /// Checks the token or stream key, and the room's control. The user does not become a participant.
+    pub(crate) async fn authenticate(
+        &self,
+        credential: Credential<'_>,
+        action: Action,
+    ) -> Result<Permit, Denied> {
+        let opened = self.steering.open(credential.secret, &action).await?;
+        let credential = Credential {
+            secret: opened.as_ref().map(|it| &*it.secret).or(credential.secret),
+            ..credential
+        };
         let (verb, room, stream) = match action {
             Action::Publish(Some((room, stream))) => (Verb::Publish, Some(room), Some(stream)),
             Action::Publish(None) => (Verb::Publish, None, None),
@@ -83,12 +104,6 @@ impl Streams {
             room.known(CONTROLLER_WAIT).await;
         }
         self.check_control(&mut permit, false)?;
-        self.webhook
-            .check(|| auth_request(&permit, credential.address))
-            .await?;
-        if attends {
-            self.check_control(&mut permit, true)?;
-        }
         Ok(permit)
     }
 

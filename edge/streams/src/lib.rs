@@ -32,6 +32,7 @@ mod protocol;
 pub mod publish;
 pub mod registry;
 pub mod rooms;
+pub mod steering;
 mod stream_key;
 mod streams;
 pub mod subscribe;

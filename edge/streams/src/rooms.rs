@@ -186,6 +186,14 @@ impl Rooms {
         });
     }
 
+    /// The members of all rooms, and their bit/s.
+    pub(crate) fn totals(&self) -> (u32, u64) {
+        let open = self.open.lock();
+        let rooms = || open.values().map(|entry| &entry.room);
+        let bps = rooms().map(|room| room.bps.load(Ordering::Relaxed));
+        (rooms().map(|room| room.members()).sum(), bps.sum())
+    }
+
     /// The traffic of each room in use.
     pub fn usage(&self) -> Vec<Usage> {
         self.open

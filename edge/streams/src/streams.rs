@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use longspan_proto::control::Keyring;
+use longspan_proto::control::{Keyring, answer::Reply, query::Request};
 use longspan_relay::node::{Handle, Verb};
 use tokio::{
     sync::{Mutex, Semaphore, watch},
@@ -11,8 +11,17 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    auth::Auth, clock::Clock, drain::Admission, key_frame, limits::Limits, publish::Publications,
-    registry::Registry, rooms::Rooms, subscribe::CatalogCache, webhook::Webhook,
+    auth::Auth,
+    clock::Clock,
+    drain::Admission,
+    key_frame,
+    limits::Limits,
+    publish::Publications,
+    registry::Registry,
+    rooms::Rooms,
+    steering::{self, Steering},
+    subscribe::CatalogCache,
+    webhook::Webhook,
 };
 
 /// How often unused rooms are removed.
@@ -38,6 +47,8 @@ pub struct Streams {
     pub rooms: Rooms,
     /// Whether the edge is draining or stopping.
     pub admission: Admission,
+    /// Chooses edges for users.
+    pub steering: Steering,
     /// All tasks that the edge waits for before it stops its node.
     pub tasks: TaskTracker,
     /// Clients that reconnect to another edge on request. A handover waits for their tokens to be dropped.
@@ -58,7 +69,13 @@ pub struct Streams {
 
 impl Streams {
     /// Nothing happens in the background until [`run`](Streams::run).
-    pub fn new(node: Handle, auth: Auth, webhook: Webhook, limits: Limits) -> Streams {
+    pub fn new(
+        node: Handle,
+        auth: Auth,
+        webhook: Webhook,
+        limits: Limits,
+        steering: steering::Config,
+    ) -> Streams {
         crate::metrics::describe();
         let mut keyring = node.keyring();
         keyring.mark_changed();
@@ -70,6 +87,7 @@ impl Streams {
             limits,
             rooms: Rooms::new(node.clone(), limits.rooms, limits.linger),
             admission: Admission::new(node.clone()),
+            steering: Steering::new(node.clone(), steering),
             tasks: TaskTracker::new(),
             movable: TaskTracker::new(),
             stop: CancellationToken::new(),
@@ -101,7 +119,13 @@ impl Streams {
         let queries = async {
             let mut queries = self.node.queries();
             while let Some(query) = queries.recv().await {
-                query.responder.reply(self.rooms.answer(query.request));
+                query.responder.reply(match query.request {
+                    Request::Loads(loads) => {
+                        self.steering.update(loads);
+                        Reply::Done(Default::default())
+                    }
+                    request => self.rooms.answer(request),
+                });
             }
         };
         let all = async {

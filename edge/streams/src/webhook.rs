@@ -65,7 +65,7 @@ pub(crate) struct AuthRequest {
     /// The token's subject; empty for the anonymous identity of an open edge.
     pub(crate) identity: String,
     pub(crate) protocol: &'static str,
-    /// Where the connection comes from: a proxy, if there is one.
+    /// The client's address; that of its proxy, unless the proxy is trusted.
     pub(crate) address: IpAddr,
 }
 
@@ -189,7 +189,7 @@ impl Hook {
 }
 
 /// The system's authorities are needed for `https` only.
-fn tls(is_https: bool) -> Result<ClientConfig, ConfigError> {
+pub(crate) fn tls(is_https: bool) -> Result<ClientConfig, ConfigError> {
     let mut roots = RootCertStore::empty();
     if is_https {
         let found = rustls_native_certs::load_native_certs();
@@ -230,7 +230,7 @@ fn without_query(url: &Uri) -> String {
 }
 
 /// An error and its causes: the client's own text is only "client error (Connect)".
-fn chain(error: &dyn std::error::Error) -> String {
+pub(crate) fn chain(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |cause| cause.source());
     causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }

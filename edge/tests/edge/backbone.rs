@@ -333,6 +333,7 @@ impl Backbone {
             }),
             auth: auth_config(open),
             webhook,
+            steering: Default::default(),
             limits,
         })
         .await

@@ -166,6 +166,7 @@ async fn a_port_in_use_is_named() {
             ..auth::Config::default()
         },
         webhook: None,
+        steering: Default::default(),
         limits: Limits::default(),
     };
     let address = taken.local_addr().unwrap();

@@ -238,6 +238,7 @@ impl Logs {
                 webrtc: None,
                 auth,
                 webhook: None,
+                steering: Default::default(),
                 limits,
             });
             logs.edges.push(edge.await);

@@ -29,6 +29,7 @@ pub(super) fn status(shared: &Shared) -> NodeStatus {
         certificate_ends: certificate.ends().as_secs(),
         certificate_late: certificate.late().as_secs(),
         warnings: shared.warnings(),
+        load: shared.load.lock().clone(),
     }
 }
 

@@ -9,8 +9,8 @@ use std::{
 use bytes::Bytes;
 use longspan_proto::{
     control::{
-        GroupStatus, Groups, HttpReply, HttpRequest, Keyring, MoveStatus, Moves, RoomState,
-        StreamKeyReply, UserKeys,
+        EdgeLoad, GroupStatus, Groups, HttpReply, HttpRequest, Keyring, MoveStatus, Moves,
+        RoomState, StreamKeyReply, UserKeys,
     },
     ids::{Generation, Net, NodeId, RoomName, Stream, TrackId},
     wire::{Role, Start, call::Open, call::Verb, transfer::TransferTarget},
@@ -231,6 +231,11 @@ impl Handle {
         let (sender, receiver) = mpsc::channel(control::queries::QUEUE);
         let _ = self.shared.queries.set(sender);
         receiver
+    }
+
+    /// Sets the load that an edge reports to the controller.
+    pub fn set_load(&self, load: EdgeLoad) {
+        *self.shared.load.lock() = Some(load);
     }
 
     /// The paths to a node, best first. Each has the nodes after this one.

@@ -117,6 +117,7 @@ impl Node {
             user_keys: watch::Sender::default(),
             keyring: watch::Sender::default(),
             queries: OnceLock::new(),
+            load: Mutex::default(),
             name_in_use: watch::Sender::new(false),
             room_log: OnceLock::new(),
             stop: CancellationToken::new(),

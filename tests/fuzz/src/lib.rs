@@ -4,6 +4,7 @@
 
 mod amf0;
 mod flv;
+mod forwarded;
 mod media;
 mod messages;
 mod rtmp_session;
@@ -25,6 +26,7 @@ pub type Target = fn(&[u8]);
 const TARGETS: &[(&str, Target)] = &[
     ("amf0", amf0::run),
     ("flv", flv::run),
+    ("forwarded", forwarded::run),
     ("media", media::run),
     ("messages", messages::run),
     ("rtmp_session", rtmp_session::run),

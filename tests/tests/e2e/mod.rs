@@ -45,6 +45,7 @@ mod restart;
 mod revoke;
 mod stage;
 mod status;
+mod steering;
 mod stop;
 mod store;
 mod takeover;

@@ -43,6 +43,9 @@ pub async fn served(backbone: &Backbone, listed: &Names, real: &Real) -> Names {
         let (status, slug) = ask(method.parse().expect("a method"), &url, token).await;
         // Requests that would change something are invalid, so nothing changes.
         let expected = match (listener, method) {
+            ("edge", _) if path.starts_with("/go/") => {
+                status.is_success() || status.is_redirection()
+            }
             ("edge", "POST" | "PATCH") => status == StatusCode::UNSUPPORTED_MEDIA_TYPE,
             ("edge", _) if path.ends_with("{session}") => slug == "unknown_session",
             // An unknown id and an unknown path have the same error, but only a known path rejects a method.

@@ -7,6 +7,7 @@ import { Alarm } from "./timers.js";
 import { PROTOCOL, type Entry, type Message } from "./wire.js";
 
 export type { Phase, RoomEvent } from "./core.js";
+export { findEdges, type FindEdgesOptions } from "./edge-race.js";
 export { LongspanError } from "./error.js";
 export { MAX_QUEUED, MAX_QUEUED_BYTES } from "./outbox.js";
 export type { Presence } from "./presence.js";

@@ -43,14 +43,14 @@ fn all(directory: &Directory) -> impl Iterator<Item = &NodeInfo> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use std::time::Duration;
 
     use longspan_proto::ids::{BootId, Region, Zone};
 
     use super::*;
 
-    fn edge(name: &str, region: &str, lon: f64) -> NodeInfo {
+    pub(crate) fn edge(name: &str, region: &str, lon: f64) -> NodeInfo {
         NodeInfo {
             id: NodeId::new(name).unwrap(),
             role: Role::Edge,

@@ -80,6 +80,11 @@ pub(super) struct Registration {
 }
 
 impl Publications {
+    /// The number of publishers.
+    pub(crate) fn count(&self) -> usize {
+        self.limit - self.permits.available_permits()
+    }
+
     /// For at most `limit` streams. The audio of at most `conversions` is converted at once.
     pub(crate) fn new(limit: usize, conversions: usize) -> Publications {
         Publications {

@@ -1,0 +1,154 @@
+//! Measures this edge's load, and checks that its public URL leads to it.
+
+use std::{net::IpAddr, num::NonZero, thread::available_parallelism, time::Duration};
+
+use bytes::Bytes;
+use http::Uri;
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper_rustls::HttpsConnectorBuilder;
+use hyper_util::{client::legacy::Client, rt::TokioExecutor};
+use longspan_proto::control::EdgeLoad;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::{
+    clock::wall_seconds,
+    streams::Streams,
+    webhook::{chain, tls},
+};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Between two checks of a URL that answers. One that does not is checked after [`INTERVAL`], doubled up to this.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+/// A URL that has answered is given up after this many failures in a row.
+const MAX_FAILURES: u32 = 3;
+/// The longest response to a check, in bytes.
+const MAX_RESPONSE: usize = 1_024;
+
+impl Streams {
+    /// Keeps the load that the node reports up to date. `url` is the edge's public one. Never returns.
+    pub async fn report_load(&self, url: &str, max_members: usize) {
+        let url_error = Mutex::new("it has not been checked yet".to_owned());
+        let check = async {
+            match self.steering.check_url {
+                true => follow_url(url, self.node.id(), &url_error).await,
+                false => url_error.lock().clear(),
+            }
+        };
+        let measure = async {
+            let cores = available_parallelism().map_or(1, NonZero::get) as f64;
+            let mut before = (Instant::now(), cpu_seconds());
+            loop {
+                sleep(INTERVAL).await;
+                let now = (Instant::now(), cpu_seconds());
+                let cpu = (now.1 - before.1) / (now.0 - before.0).as_secs_f64() / cores;
+                before = now;
+                self.node.set_load(EdgeLoad {
+                    url_error: url_error.lock().clone(),
+                    ..self.load(((cpu * 100.0) as u32).min(100), max_members)
+                });
+                self.steering.credentials.lock().sweep(wall_seconds());
+            }
+        };
+        tokio::join!(check, measure);
+    }
+
+    fn load(&self, cpu_percent: u32, max_members: usize) -> EdgeLoad {
+        let viewers = (self.limits.viewers - self.viewers.available_permits()) as u32;
+        let publishers = self.publications.count() as u32;
+        let (members, bps) = self.rooms.totals();
+        let shares = [
+            (u64::from(members), max_members as u64),
+            (u64::from(publishers), self.limits.publishers as u64),
+            (bps, self.steering.capacity_bps.unwrap_or(u64::MAX)),
+        ];
+        let percents = shares.map(|(used, limit)| (used * 100 / limit.max(1)).min(100) as u32);
+        EdgeLoad {
+            sessions: viewers + publishers + members,
+            viewers,
+            max_viewers: self.limits.viewers as u32,
+            bps,
+            cpu_percent,
+            busy_percent: percents.into_iter().fold(cpu_percent, u32::max),
+            url_error: String::new(),
+        }
+    }
+}
+
+/// The CPU time of this process; 0 where there is no `/proc`.
+fn cpu_seconds() -> f64 {
+    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
+    // proc_pid_stat(5): `utime` and `stime` in 1/100 s, fields 14 and 15. The second, in brackets, may hold spaces.
+    let fields = stat.rsplit(") ").next().unwrap_or_default().split(' ');
+    let ticks = fields
+        .skip(11)
+        .take(2)
+        .filter_map(|it| it.parse::<f64>().ok());
+    ticks.sum::<f64>() / 100.0
+}
+
+/// Keeps `error` empty while the URL answers.
+async fn follow_url(url: &str, edge: &str, error: &Mutex<String>) {
+    let mut failures = 0;
+    loop {
+        let checked = timeout(CHECK_TIMEOUT, check(url, edge)).await;
+        match checked.unwrap_or_else(|_| Err(format!("no response within {CHECK_TIMEOUT:?}"))) {
+            Ok(()) => {
+                if std::mem::take(&mut failures) >= MAX_FAILURES {
+                    tracing::info!(url, "the public URL answers");
+                }
+                error.lock().clear();
+            }
+            Err(why) => {
+                failures += 1;
+                if failures == MAX_FAILURES {
+                    tracing::warn!(
+                        url,
+                        why,
+                        "no users are steered to this edge: it cannot reach its public URL (see steering.check_url)"
+                    );
+                }
+                let mut error = error.lock();
+                if failures >= MAX_FAILURES || !error.is_empty() {
+                    *error = why;
+                }
+            }
+        }
+        let retry = failures
+            .checked_sub(1)
+            .map(|it| INTERVAL * 2u32.pow(it.min(4)));
+        sleep(retry.unwrap_or(CHECK_INTERVAL).min(CHECK_INTERVAL)).await;
+    }
+}
+
+/// Requests `/go/ping` as a user would: over a new connection, and with the system's CAs.
+async fn check(url: &str, edge: &str) -> Result<(), String> {
+    let uri = format!("{url}/go/ping").parse::<Uri>();
+    let uri = uri.map_err(|error| error.to_string())?;
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    if host.parse().is_ok_and(|it: IpAddr| it.is_unspecified()) {
+        return Err("http.public_url is not set".into());
+    }
+    let is_https = uri.scheme_str() == Some("https");
+    let tls = tokio::task::spawn_blocking(move || tls(is_https)).await;
+    let tls = tls.ok().and_then(Result::ok);
+    let connector = HttpsConnectorBuilder::new()
+        .with_tls_config(tls.ok_or("no CA certificates found (install ca-certificates)")?)
+        .https_or_http()
+        .enable_http1()
+        .build();
+    let client = Client::builder(TokioExecutor::new()).build::<_, Empty<Bytes>>(connector);
+    let response = client.get(uri).await.map_err(|error| chain(&error))?;
+    let status = response.status();
+    let body = Limited::new(response.into_body(), MAX_RESPONSE)
+        .collect()
+        .await;
+    let body = body.map(|it| it.to_bytes()).unwrap_or_default();
+    let json: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+    match json["edge"].as_str() {
+        Some(found) if found == edge => Ok(()),
+        Some(other) => Err(format!("it leads to the edge {other:?}")),
+        None => Err(format!("it leads to no edge (status {status})")),
+    }
+}
