@@ -3,7 +3,7 @@
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use longspan_proto::{
-    ids::{Room, Stream},
+    ids::{NodeId, Room, Stream},
     stream_key::{Error as KeyError, StreamKey},
 };
 
@@ -50,6 +50,17 @@ pub enum Action {
     Administer(Room),
 }
 
+impl Action {
+    /// What the credential of a redirect is valid for. Names have no spaces.
+    pub(crate) fn scope(&self, edge: &NodeId) -> String {
+        match self {
+            Action::Watch(room, stream) => format!("{edge} watch {room} {stream}"),
+            Action::Publish(Some((room, stream))) => format!("{edge} publish {room} {stream}"),
+            _ => format!("{edge} nothing"),
+        }
+    }
+}
+
 impl Streams {
     /// Checks whether `credential` allows `action`.
     pub async fn authorize(
@@ -74,7 +85,10 @@ impl Streams {
         credential: Credential<'_>,
         action: Action,
     ) -> Result<Permit, Denied> {
-        let opened = self.steering.open(credential.secret, &action).await?;
+        let opened = self
+            .steering
+            .open(credential.secret, |edge| action.scope(edge))
+            .await?;
         let credential = Credential {
             secret: opened.as_ref().map(|it| &*it.secret).or(credential.secret),
             ..credential

@@ -19,7 +19,7 @@ use crate::{
     publish::Publications,
     registry::Registry,
     rooms::Rooms,
-    steering::{self, Steering},
+    steering::state::{self as steering, Steering},
     subscribe::CatalogCache,
     webhook::Webhook,
 };

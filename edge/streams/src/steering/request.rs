@@ -1,0 +1,148 @@
+//! Steers one request: checks its user, chooses an edge, and creates the credential for it.
+
+use std::{
+    hash::{DefaultHasher, Hash, Hasher},
+    net::IpAddr,
+};
+
+use longspan_relay::node::NodeInfo;
+
+use super::{
+    choice::{Availability, Edges, User},
+    credential::{Content, LIFETIME_S},
+    state::Steering,
+};
+use crate::{
+    auth::Denied,
+    authorize::{Action, Credential},
+    clock::wall_seconds,
+    streams::Streams,
+};
+
+/// A user for whom an edge is chosen.
+pub struct Choice<'a> {
+    steering: &'a Steering,
+    address: IpAddr,
+    identity: String,
+    /// `None` while the room's state is unknown.
+    residency: Option<Vec<String>>,
+    action: Action,
+    /// Its token or stream key, unless it came with the credential of a redirect.
+    secret: Option<String>,
+    /// The content of that credential.
+    opened: Option<Content>,
+}
+
+/// Where a user is sent.
+pub struct Destination {
+    /// The edge's public URL.
+    pub url: String,
+    /// What to present there in place of the token, if the user has one.
+    pub credential: Option<String>,
+}
+
+impl Streams {
+    /// Checks a user like [`authorize`](Streams::authorize), but leaves the webhook and the room's limits to the edge
+    /// that will serve it.
+    pub async fn steer(
+        &self,
+        credential: Credential<'_>,
+        action: Action,
+    ) -> Result<Choice<'_>, Denied> {
+        let secret = credential.secret.filter(|it| !it.is_empty());
+        let opened = self
+            .steering
+            .open(secret, |edge| action.scope(edge))
+            .await?;
+        let permit = self.authenticate(credential, action.clone()).await?;
+        let state = permit.room.and_then(|room| room.state().borrow().clone());
+        Ok(Choice {
+            steering: &self.steering,
+            address: credential.address,
+            identity: permit.access.identity,
+            residency: state.map(|it| it.residency.clone()),
+            action,
+            secret: secret.filter(|_| opened.is_none()).map(str::to_owned),
+            opened,
+        })
+    }
+}
+
+impl Choice<'_> {
+    /// At most `count` edges, the best first. None is busier than the first: a race compares only round trips.
+    pub fn best(&self, count: usize) -> Vec<NodeInfo> {
+        let mut first = None;
+        let is_as_free =
+            |availability, _: &NodeInfo| *first.get_or_insert(availability) == availability;
+        self.rank(&self.steering.edges.lock(), count, is_as_free)
+    }
+
+    /// Whether the room's residency allows the edge that the user has asked, as far as that is known.
+    pub fn may_stay(&self) -> bool {
+        let directory = self.steering.node.directory().borrow().clone();
+        let asked = self.user().zip(directory.get(self.steering.node.id()));
+        asked.is_none_or(|(user, asked)| user.may_use(asked))
+    }
+
+    /// Sends the user to the best edge; with `leaves`, to another one that is not full.
+    pub fn send(&self, leaves: bool, is_for_hls: bool) -> Option<Destination> {
+        let steering = self.steering;
+        let mut edges = steering.edges.lock();
+        let is_wanted = |availability, edge: &NodeInfo| {
+            !leaves || (availability < Availability::Full && edge.id != *steering.node.id())
+        };
+        let edge = self.rank(&edges, 1, is_wanted).pop()?;
+        let (scope, nonce) = (self.action.scope(&edge.id), rand::random());
+        let credential = match self.content(is_for_hls) {
+            Some(content) => Some(steering.credentials.lock().seal(&content, &scope, nonce)?),
+            None => None,
+        };
+        if matches!(self.action, Action::Watch(..)) && !is_for_hls {
+            edges.count_viewer(steering.clock.now(), &edge);
+        }
+        let url = edge.http_url;
+        Some(Destination { url, credential })
+    }
+
+    /// A further redirect does not prolong a credential, unless use does.
+    fn content(&self, is_for_hls: bool) -> Option<Content> {
+        let expires = wall_seconds() + LIFETIME_S;
+        match self.opened.clone() {
+            Some(opened) if opened.is_for_hls => Some(Content { expires, ..opened }),
+            Some(opened) => Some(opened),
+            None => Some(Content {
+                secret: self.secret.clone()?,
+                expires,
+                is_for_hls,
+            }),
+        }
+    }
+
+    fn user(&self) -> Option<User<'_>> {
+        let mut key = DefaultHasher::new();
+        (self.address, &self.identity).hash(&mut key);
+        Some(User {
+            place: self.steering.locator.locate(self.address),
+            residency: self.residency.as_deref()?,
+            key: key.finish(),
+        })
+    }
+
+    fn rank(
+        &self,
+        edges: &Edges,
+        count: usize,
+        mut is_wanted: impl FnMut(Availability, &NodeInfo) -> bool,
+    ) -> Vec<NodeInfo> {
+        let Steering { node, clock, .. } = self.steering;
+        let directory = node.directory().borrow().clone();
+        let Some((user, asked)) = self.user().zip(directory.get(node.id())) else {
+            return Vec::new();
+        };
+        let ranked = edges
+            .rank(clock.now(), &directory, asked, &user)
+            .into_iter();
+        let wanted = ranked.filter(|(availability, edge)| is_wanted(*availability, edge));
+        wanted.take(count).map(|(_, edge)| edge.clone()).collect()
+    }
+}

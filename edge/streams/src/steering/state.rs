@@ -1,0 +1,90 @@
+//! What an edge knows for steering: its configuration, the other edges' load, and the key of credentials.
+
+use std::time::Duration;
+
+use longspan_proto::{control::Loads, ids::NodeId};
+use longspan_relay::node::Handle;
+use parking_lot::Mutex;
+use tokio::{sync::Notify, time::timeout};
+
+use super::{
+    choice::Edges,
+    credential::{Content, Credentials, is_redirect_credential},
+    locator::Locator,
+    proxies::Proxies,
+};
+use crate::{
+    auth::Denied,
+    clock::{Clock, wall_seconds},
+};
+
+/// How long a credential waits for the key at an edge that has just started.
+const KEY_WAIT: Duration = Duration::from_secs(2);
+
+/// How an edge steers users.
+#[derive(Default)]
+pub struct Config {
+    /// Where clients are.
+    pub locator: Locator,
+    /// Who may name a client's address.
+    pub proxies: Proxies,
+    /// The bitrate to and from users that this edge can carry.
+    pub capacity_bps: Option<u64>,
+    /// Whether users are sent here only while the edge reaches its own public URL.
+    pub check_url: bool,
+}
+
+/// What an edge knows for steering.
+pub struct Steering {
+    /// Who may name a client's address.
+    pub proxies: Proxies,
+    pub(super) locator: Locator,
+    pub(super) capacity_bps: Option<u64>,
+    pub(super) check_url: bool,
+    pub(super) node: Handle,
+    pub(super) clock: Clock,
+    pub(super) edges: Mutex<Edges>,
+    pub(super) credentials: Mutex<Credentials>,
+    updated: Notify,
+}
+
+impl Steering {
+    pub(crate) fn new(node: Handle, config: Config) -> Steering {
+        Steering {
+            proxies: config.proxies,
+            locator: config.locator,
+            capacity_bps: config.capacity_bps,
+            check_url: config.check_url,
+            node,
+            clock: Clock::default(),
+            edges: Mutex::default(),
+            credentials: Mutex::default(),
+            updated: Notify::new(),
+        }
+    }
+
+    /// Takes a controller's message.
+    pub(crate) fn update(&self, loads: Loads) {
+        self.credentials.lock().set_key(&loads.key);
+        self.edges.lock().update(loads);
+        self.updated.notify_waiters();
+    }
+
+    /// The content of `secret`, if that is the credential of a redirect. `scope` gets this edge's ID.
+    pub(crate) async fn open(
+        &self,
+        secret: Option<&str>,
+        scope: impl FnOnce(&NodeId) -> String,
+    ) -> Result<Option<Content>, Denied> {
+        let Some(sealed) = secret.filter(|it| is_redirect_credential(it)) else {
+            return Ok(None);
+        };
+        let updated = self.updated.notified();
+        if !self.credentials.lock().has_key() {
+            let _ = timeout(KEY_WAIT, updated).await;
+        }
+        let scope = scope(self.node.id());
+        let content = self.credentials.lock().open(sealed, &scope, wall_seconds());
+        content.map(Some)
+    }
+}
