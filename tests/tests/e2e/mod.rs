@@ -49,6 +49,7 @@ mod steering;
 mod stop;
 mod store;
 mod takeover;
+mod tenants;
 mod webrtc;
 mod webrtc_limits;
 mod whip_clients;
