@@ -19,7 +19,7 @@ use crate::{
     publish::Publications,
     registry::Registry,
     rooms::Rooms,
-    steering::state::{self as steering, Steering},
+    steering::{self, Steering},
     subscribe::CatalogCache,
     webhook::Webhook,
 };

@@ -9,7 +9,7 @@ mod load;
 mod locator;
 mod proxies;
 mod request;
-pub(crate) mod state;
+mod state;
 
 pub use self::{
     credential::is_redirect_credential,
