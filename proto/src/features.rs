@@ -33,7 +33,7 @@ pub const STEERING: Feature = Feature {
 };
 
 /// The features of this release.
-pub const SUPPORTED: &[Feature] = &[ROOM_CONTROL, EVENTS];
+pub const SUPPORTED: &[Feature] = &[ROOM_CONTROL, EVENTS, STEERING];
 
 /// The bits that this release announces.
 pub fn announced() -> u64 {

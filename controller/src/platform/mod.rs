@@ -6,12 +6,14 @@
 //! * [`tenants`], [`api_tokens`], [`keys`]: who may do what.
 //! * [`rooms`]: creates and ends rooms, and restricts participants; [`usage`]: counts participants.
 //! * `events`: webhooks, events and attendance; [`messages`]: the application's messages to rooms.
+//! * `loads`: sends edges each other's load, by which they steer users.
 //! * [`records`]: typed access to the store; [`vault`]: encrypts secrets; [`outbound`]: requests to tenants' servers.
 
 pub mod api_tokens;
 mod events;
 pub mod keys;
 pub mod messages;
+mod loads;
 pub mod outbound;
 pub mod records;
 pub mod rooms;
@@ -127,6 +129,7 @@ impl Platform {
                     tokio::join!(
                         self.follow_keys(),
                         self.follow_key_sets(),
+                        self.share_loads(),
                         self.count_participants(),
                         self.deliver_events(),
                         self.delete_expired_controls(),

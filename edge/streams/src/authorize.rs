@@ -3,7 +3,7 @@
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use longspan_proto::{
-    ids::{Room, Stream},
+    ids::{NodeId, Room, Stream},
     stream_key::{Error as KeyError, StreamKey},
 };
 
@@ -50,6 +50,17 @@ pub enum Action {
     Administer(Room),
 }
 
+impl Action {
+    /// What the credential of a redirect is valid for. Names have no spaces.
+    pub(crate) fn scope(&self, edge: &NodeId) -> String {
+        match self {
+            Action::Watch(room, stream) => format!("{edge} watch {room} {stream}"),
+            Action::Publish(Some((room, stream))) => format!("{edge} publish {room} {stream}"),
+            _ => format!("{edge} nothing"),
+        }
+    }
+}
+
 impl Streams {
     /// Checks whether `credential` allows `action`.
     pub async fn authorize(
@@ -58,6 +69,30 @@ impl Streams {
         action: Action,
     ) -> Result<Permit, Denied> {
         let attends = !matches!(action, Action::List(_) | Action::Administer(_));
+        let mut permit = self.authenticate(credential, action).await?;
+        self.webhook
+            .check(|| auth_request(&permit, credential.address))
+            .await?;
+        if attends {
+            self.check_control(&mut permit, true)?;
+        }
+        Ok(permit)
+    }
+
+    /// Checks the token or stream key, and the room's control. The user does not become a participant.
+    pub(crate) async fn authenticate(
+        &self,
+        credential: Credential<'_>,
+        action: Action,
+    ) -> Result<Permit, Denied> {
+        let opened = self
+            .steering
+            .open(credential.secret, |edge| action.scope(edge))
+            .await?;
+        let credential = Credential {
+            secret: opened.as_ref().map(|it| &*it.secret).or(credential.secret),
+            ..credential
+        };
         let (verb, room, stream) = match action {
             Action::Publish(Some((room, stream))) => (Verb::Publish, Some(room), Some(stream)),
             Action::Publish(None) => (Verb::Publish, None, None),
@@ -83,12 +118,6 @@ impl Streams {
             room.known(CONTROLLER_WAIT).await;
         }
         self.check_control(&mut permit, false)?;
-        self.webhook
-            .check(|| auth_request(&permit, credential.address))
-            .await?;
-        if attends {
-            self.check_control(&mut permit, true)?;
-        }
         Ok(permit)
     }
 

@@ -15,8 +15,17 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    auth::Auth, clock::Clock, drain::Admission, key_frame, limits::Limits, publish::Publications,
-    registry::Registry, rooms::Rooms, subscribe::CatalogCache, webhook::Webhook,
+    auth::Auth,
+    clock::Clock,
+    drain::Admission,
+    key_frame,
+    limits::Limits,
+    publish::Publications,
+    registry::Registry,
+    rooms::Rooms,
+    steering::{self, Steering},
+    subscribe::CatalogCache,
+    webhook::Webhook,
 };
 
 /// How often unused rooms are removed.
@@ -45,6 +54,8 @@ pub struct Streams {
     pub rooms: Rooms,
     /// Whether the edge is draining or stopping.
     pub admission: Admission,
+    /// Chooses edges for users.
+    pub steering: Steering,
     /// All tasks that the edge waits for before it stops its node.
     pub tasks: TaskTracker,
     /// Clients that reconnect to another edge on request. A handover waits for their tokens to be dropped.
@@ -67,7 +78,13 @@ pub struct Streams {
 
 impl Streams {
     /// Nothing happens in the background until [`run`](Streams::run).
-    pub fn new(node: Handle, auth: Auth, webhook: Webhook, limits: Limits) -> Streams {
+    pub fn new(
+        node: Handle,
+        auth: Auth,
+        webhook: Webhook,
+        limits: Limits,
+        steering: steering::Config,
+    ) -> Streams {
         crate::metrics::describe();
         let mut keyring = node.keyring();
         keyring.mark_changed();
@@ -79,6 +96,7 @@ impl Streams {
             limits,
             rooms: Rooms::new(node.clone(), limits.rooms, limits.linger),
             admission: Admission::new(node.clone()),
+            steering: Steering::new(node.clone(), steering),
             tasks: TaskTracker::new(),
             movable: TaskTracker::new(),
             stop: CancellationToken::new(),
@@ -115,9 +133,13 @@ impl Streams {
                     .responder
                     .reply(match (query.request, self.direct.get()) {
                         (Request::Direct(message), Some(send)) => Reply::Connections(send(message)),
-                        (request, _) => self.rooms.answer(request),
+(Request::Loads(loads), _) => {
+ self.steering.update(loads);
+ Reply::Done(Default::default())
+}
+ (request, _) => self.rooms.answer(request),
                     });
-            }
+                }
         };
         let all = async {
             tokio::join!(

@@ -4,6 +4,7 @@
 
 mod amf0;
 mod flv;
+mod forwarded;
 mod media;
 mod messages;
 mod public_keys;
@@ -26,6 +27,7 @@ pub type Target = fn(&[u8]);
 const TARGETS: &[(&str, Target)] = &[
     ("amf0", amf0::run),
     ("flv", flv::run),
+    ("forwarded", forwarded::run),
     ("media", media::run),
     ("messages", messages::run),
     ("public_keys", public_keys::run),

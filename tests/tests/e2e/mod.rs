@@ -46,6 +46,7 @@ mod restart;
 mod revoke;
 mod stage;
 mod status;
+mod steering;
 mod stop;
 mod store;
 mod takeover;

@@ -1,0 +1,20 @@
+//! Chooses the edge for a user (docs/steering.md).
+//!
+//! Pure: `choice` (the order of edges), `credential` (what a redirect carries), `proxies` (the client's address) and
+//! `locator` (its place). `load` measures what this edge reports to the controller, which sends it to all others.
+
+mod choice;
+mod credential;
+mod load;
+mod locator;
+mod proxies;
+mod request;
+mod state;
+
+pub use self::{
+    credential::is_redirect_credential,
+    locator::Locator,
+    proxies::{Proxies, ProxyHeader},
+    request::{Choice, Destination},
+    state::{Config, Steering},
+};
