@@ -17,6 +17,7 @@ mod prometheus;
 mod room_control;
 mod rooms;
 mod routes;
+pub mod secure;
 mod stream_keys;
 mod tenants;
 mod tokens;
