@@ -1,20 +1,23 @@
 //! Start-up and shutdown order of a controller.
 
 use std::{
+    io::ErrorKind,
     net::{IpAddr, SocketAddr},
     sync::Arc,
     time::Duration,
 };
 
+use longspan_api::Event;
 use longspan_task::essential;
-use longspan_tls::{Certificate, authority::Authority};
+use longspan_tls::{Acceptor, Certificate, Listener, authority::Authority};
 use rustls::{ClientConfig, ServerConfig};
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    clock::unix_ms,
     config::{Config, MIN_ADMIN_TOKEN, StoreConfig, Tls},
-    driver::{self, Candidate, Driver, Handle, Leadership, show_certificate},
+    driver::{self, Candidate, Driver, Handle, Leadership, Message, show_certificate},
     enrolment::{self, Enrolment},
     grpc,
     http::{self, App, Forwarder},
@@ -24,6 +27,9 @@ use crate::{
 
 /// How long a shutdown waits for open connections to end.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How often the leader looks for ephemeral edges that are gone.
+const EPHEMERAL_SWEEP: Duration = Duration::from_secs(10);
 
 /// Why a controller did not start.
 #[derive(Debug, thiserror::Error)]
@@ -60,6 +66,7 @@ pub struct Controller {
     grpc: TcpListener,
     secure: Option<Secure>,
     http: TcpListener,
+    https: Option<TcpListener>,
     http_url: Option<String>,
     /// Its URL for nodes; none: it only has one of all addresses of this machine.
     announced: Option<String>,
@@ -102,6 +109,16 @@ impl Controller {
         let secure = config.secure()?;
         let grpc = listen("gRPC (nodes)", config.grpc_listen).await?;
         let http = listen("HTTP (operators)", config.http_listen).await?;
+        let https = match config.https_listen {
+            None => None,
+            Some(addr) => match listen("HTTPS (operators)", addr).await {
+                // Controllers that were set up on one machine at once have the same port. Nodes do not need it.
+                Err(BindError::Listen { source, .. }) if source.kind() == ErrorKind::AddrInUse => {
+                    None
+                }
+                listener => Some(listener?),
+            },
+        };
         let store = open(&config).await.map_err(BindError::Store)?;
         let url = config.grpc_url.clone().unwrap_or_else(|| {
             let scheme = if config.tls.is_some() {
@@ -148,6 +165,7 @@ impl Controller {
             grpc,
             secure,
             http,
+            https,
             http_url,
             announced,
             grpc_url,
@@ -165,6 +183,11 @@ impl Controller {
     /// The address of the HTTP listener, for operators.
     pub fn http_addr(&self) -> SocketAddr {
         self.http.local_addr().unwrap_or(self.config.http_listen)
+    }
+
+    /// The address of the HTTPS listener; `None` if it has none, or its port is in use.
+    pub fn https_addr(&self) -> Option<SocketAddr> {
+        self.https.as_ref()?.local_addr().ok()
     }
 
     /// Its certificate, if gRPC has TLS and somebody else renews it.
@@ -227,6 +250,11 @@ impl Controller {
                 .clone()
                 .run_until_cancelled_owned(essential("platform", platform.clone().run())),
         );
+        if let Some(enrolment) = &self.enrolment {
+            let sweep = remove_ephemeral_edges(self.handle.clone(), enrolment.lifetime);
+            let sweep = essential("ephemeral edges", sweep);
+            tokio::spawn(shutdown.clone().run_until_cancelled_owned(sweep));
+        }
         if let Some(url) = self.announced {
             let (store, id) = (self.handle.store.clone(), self.config.id.clone());
             let keep = async move { driver::announce::keep(&*store, &id, &url).await };
@@ -255,6 +283,16 @@ impl Controller {
         ));
         let services = (grpc::Service::new(platform, api.clone(), limits), joining);
         let leading = self.driver.run(clear_leases, shutdown.clone());
+        let https = self
+            .https
+            .zip(self.secure.as_ref().map(|it| it.https.config()));
+        let secure_api = api.clone();
+        let remote_operators = async {
+            if let Some((listener, tls)) = https {
+                let listener = Listener::new(listener, tls);
+                http::secure::serve(secure_api, listener, shutdown.clone()).await;
+            }
+        };
         let nodes = async {
             let tls = self.secure.map(|secure| secure.server);
             let served = grpc::serve(self.grpc, tls, services, shutdown.clone()).await;
@@ -267,7 +305,7 @@ impl Controller {
                 tracing::error!(%why, "HTTP listener failed");
             }
         };
-        let all = async { tokio::join!(leading, nodes, operators) };
+        let all = async { tokio::join!(leading, nodes, operators, remote_operators) };
         let timeout = async {
             shutdown.cancelled().await;
             tokio::time::sleep(SHUTDOWN_TIMEOUT).await;
@@ -296,14 +334,20 @@ impl Config {
         if self.tls.is_none() && !self.grpc_listen.ip().is_loopback() {
             return Err(BindError::NeedsTls(self.grpc_listen));
         }
+        if self.tls.is_none() && self.https_listen.is_some() {
+            let why =
+                "controller.https_listen requires certificates: set tls.ca, tls.cert and tls.key";
+            return Err(BindError::Tls(why.to_owned()));
+        }
         self.tls.as_ref().map(Secure::new).transpose()
     }
 }
 
-/// TLS for gRPC.
+/// TLS for gRPC and for the operator API.
 struct Secure {
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
+    https: Acceptor,
     own: Arc<Certificate>,
 }
 
@@ -313,9 +357,12 @@ impl Secure {
         let own = Certificate::new(&tls.chain(), &tls.key).map_err(|e| unusable(e.to_string()))?;
         let server = grpc::server_config(tls, own.clone()).map_err(unusable)?;
         let client = grpc::client_config(tls, own.clone()).map_err(unusable)?;
+        let https =
+            Acceptor::new(own.clone(), &["http/1.1"]).map_err(|e| unusable(e.to_string()))?;
         Ok(Secure {
             server,
             client,
+            https,
             own,
         })
     }
@@ -350,6 +397,26 @@ fn enrolment(config: &Config, url: &str) -> Result<enrolment::Shared, String> {
         id: config.id.clone(),
         url: url.to_owned(),
     })))
+}
+
+/// Runs as long as the controller. What fails is left for the next sweep.
+async fn remove_ephemeral_edges(handle: Handle, certificate_lifetime: Duration) {
+    loop {
+        tokio::time::sleep(EPHEMERAL_SWEEP).await;
+        if *handle.leadership.borrow() != Leadership::Own {
+            continue;
+        }
+        let removed = enrolment::forget_gone(&*handle.store, certificate_lifetime, unix_ms());
+        for node in removed.await.unwrap_or_default() {
+            let event = Event::NodeRemoved {
+                node: node.into(),
+                reason: "the ephemeral edge is gone".to_owned(),
+                owner: "controller".to_owned(),
+            };
+            // Fails only while the controller stops.
+            let _ = handle.messages.send(Message::Report(event)).await;
+        }
+    }
 }
 
 /// A random number that Linux draws when the machine starts.

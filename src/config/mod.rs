@@ -54,6 +54,8 @@ pub struct Edge {
     pub webrtc: WebRtc,
     /// For users who come with TLS.
     pub public_tls: Option<PublicTls>,
+    /// Instead of `public_tls`.
+    pub acme: Option<Acme>,
     #[serde(default)]
     pub auth: Auth,
     #[serde(default)]
@@ -219,6 +221,8 @@ pub struct ControllerNode {
     pub http_listen: SocketAddr,
     /// URL of `http_listen` for other machines.
     pub http_url: Option<String>,
+    /// For operators, with TLS.
+    pub https_listen: Option<SocketAddr>,
     /// File with the secret from which room tickets are signed.
     pub ticket_secret: Option<PathBuf>,
     /// File with a secret that can decrypt the secrets in the store.
@@ -376,6 +380,24 @@ pub struct PublicTls {
     pub cert: PathBuf,
     /// Its private key.
     pub key: PathBuf,
+}
+
+/// `[acme]`
+#[derive(Debug, Clone, Deserialize)]
+pub struct Acme {
+    /// The DNS name in the certificate.
+    pub domain: String,
+    /// The CA's directory URL.
+    #[serde(default = "default_acme_directory")]
+    pub directory: String,
+    /// The account's contact.
+    pub email: Option<String>,
+    /// The CA certificate of the directory's server. Default: the system's CAs.
+    pub ca: Option<PathBuf>,
+}
+
+fn default_acme_directory() -> String {
+    keys::LETS_ENCRYPT.to_owned()
 }
 
 /// `[auth]`

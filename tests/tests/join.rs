@@ -21,6 +21,10 @@ use crate::{
     structure::root,
 };
 
+mod acme;
+mod ephemeral;
+mod https;
+
 const BOUND: Duration = Duration::from_secs(60);
 
 /// Three regions join, then a fourth while a lesson and a chat run; certificates are renewed meanwhile. The machines are
@@ -41,6 +45,7 @@ struct Controller {
     data: TempDir,
     grpc: SocketAddr,
     http: SocketAddr,
+    https: SocketAddr,
 }
 
 impl Controller {
@@ -52,13 +57,14 @@ impl Controller {
             .output();
         let made = made.expect("longspan runs");
         assert!(made.status.success(), "{made:?}");
-        let (grpc, http, admin) = (free(), free(), free());
+        let (grpc, http, https, admin) = (free(), free(), free(), free());
         let mut command = longspan(&["controller", "--config"]);
         command.arg(folder.join("config.toml"));
         for set in [
             format!("controller.grpc_listen={grpc}"),
             format!("controller.grpc_url=https://{grpc}"),
             format!("controller.http_listen={http}"),
+            format!("controller.https_listen={https}"),
             format!("admin.listen={admin}"),
             "log.level=error".to_owned(),
         ] {
@@ -69,6 +75,7 @@ impl Controller {
             data,
             grpc,
             http,
+            https,
         };
         let leads = async || controller.run(&["node", "ls"]).is_ok().then_some(());
         eventually("the controller leads", BOUND, leads).await;
@@ -113,6 +120,58 @@ impl Controller {
             true => Ok(told),
             false => Err(told),
         }
+    }
+}
+
+/// A relay or an edge that has joined, with listeners on free ports of loopback.
+struct Machine {
+    role: &'static str,
+    dir: TempDir,
+    env: Vec<(&'static str, String)>,
+    /// What `join` reported.
+    report: String,
+}
+
+impl Machine {
+    fn new(role: &'static str) -> Machine {
+        let mut keys = vec!["LONGSPAN_QUIC_LISTEN", "LONGSPAN_ADMIN_LISTEN"];
+        if role == "edge" {
+            keys.extend([
+                "LONGSPAN_HTTP_LISTEN",
+                "LONGSPAN_RTMP_LISTEN",
+                "LONGSPAN_WEBRTC_LISTEN",
+            ]);
+        }
+        let env = keys.into_iter().map(|key| (key, free().to_string()));
+        let mut env: Vec<_> = env.collect();
+        env.push(("LONGSPAN_QUIC_ADVERTISE", env[0].1.clone()));
+        Machine {
+            role,
+            dir: tempfile::tempdir().expect("a folder"),
+            env,
+            report: String::new(),
+        }
+    }
+
+    /// With options of `token create` and of `join`.
+    fn join(mut self, controller: &Controller, token: &[&str], join: &[&str]) -> Machine {
+        let create = ["token", "create", "--role", self.role, "--region", "sg"];
+        let made = controller.run(&[&create, token].concat()).expect("a token");
+        let url = format!("https://{}", controller.grpc);
+        let mut command = longspan(&["join", &url, "--advertise", "127.0.0.1", "--token"]);
+        command.arg(made["token"].as_str().expect("a token"));
+        command.arg("--data-dir").arg(self.dir.path()).args(join);
+        let ran = command.envs(self.env.clone()).output();
+        let ran = ran.expect("longspan runs");
+        self.report = String::from_utf8_lossy(&ran.stderr).into_owned();
+        assert!(ran.status.success(), "{}", self.report);
+        self
+    }
+
+    fn start(&self) -> Process {
+        let mut command = longspan(&[self.role, "--set", "log.level=error", "--config"]);
+        command.arg(self.dir.path().join("config.toml"));
+        Process::spawn(self.role, command.envs(self.env.clone()))
     }
 }
 

@@ -20,6 +20,7 @@ mod room_control;
 mod room_events;
 mod rooms;
 mod routes;
+pub mod secure;
 mod stream_keys;
 mod tenants;
 mod tokens;

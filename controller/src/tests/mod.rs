@@ -2,6 +2,7 @@
 
 mod changes;
 mod enrolment;
+mod ephemeral;
 mod groups;
 mod membership;
 mod node;
@@ -49,6 +50,7 @@ impl Running {
             grpc_url: None,
             http_url: None,
             http_listen: any,
+            https_listen: None,
             store,
             tls: None,
             admin_token: TOKEN.into(),
