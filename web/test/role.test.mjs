@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { load } from "./module.mjs";
 
-const { canTeach } = await load("classroom/role.ts");
+const { canTeach, isRoomAdmin } = await load("classroom/role.ts");
 const token = (claims) => `x.${Buffer.from(JSON.stringify(claims)).toString("base64url")}.y`;
 
 test("a token that may call others on stage is a teacher's", () => {
@@ -12,6 +12,12 @@ test("a token that may call others on stage is a teacher's", () => {
   assert.equal(canTeach(grants("st*")), true);
   assert.equal(canTeach(grants("chat", "hand")), false);
   assert.equal(canTeach(token({ video: { canPublishData: false } })), false);
+});
+
+test("a room's administrator teaches, unless her grants leave out the stage", () => {
+  const video = { roomAdmin: true };
+  assert.deepEqual([token({ video }), token({ video, messages: { publish: [] } })].map(canTeach), [true, false]);
+  assert.deepEqual([token({ video }), token({ video: { roomAdmin: "true" } }), token(null), ""].map(isRoomAdmin), [true, false, false, false]);
 });
 
 test("other tokens do not say", () => {

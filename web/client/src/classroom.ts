@@ -16,7 +16,7 @@ export interface Hand { name?: string; note?: string }
 export interface Stage { audio: boolean; video: boolean; name?: string; order?: number }
 /** Mutes everyone except the listed members and those on stage with audio. `room/mute` */
 export interface Mute { all: boolean; except?: string[] }
-/** Whether chat is enabled for students. `room/chat` */
+/** Whether chat is enabled for students. `room/chat`; for one member, `room/chat/MEMBER` */
 export interface ChatRule { open: boolean }
 /** A chat message; with `group`, for the members of that breakout room. */
 export interface Chat { text: string; name?: string; group?: string }
@@ -61,6 +61,7 @@ const state = <T>(topic: string, key: string, body: T | null): Typed<T> => ({ to
 export const say = (text: string, name?: string, group?: string): Typed<Chat> => (
   { topic: "chat", class: "log", body: { text, ...(name && { name }), ...(group && { group }) } });
 export const chatRule = (open: boolean) => state<ChatRule>("room", "room/chat", { open });
+export const muteChat = (member: string, isMuted: boolean) => state<ChatRule>("room", `room/chat/${member}`, isMuted ? { open: false } : null);
 export const mute = (body: Mute | null) => state("room", "room/mute", body);
 
 export const turnTo = (body: Page) => state("board", "board/page", body);
@@ -111,6 +112,7 @@ const isNumber = (value: unknown): value is number => typeof value === "number" 
 export const pageOf = (from: State) => read<Page>(from, "board/page", ({ page }) => Number.isSafeInteger(page) && page >= 1);
 export const muteOf = (from: State) => read<Mute>(from, "room/mute", ({ all, except }) => typeof all === "boolean" && (except === undefined || Array.isArray(except)));
 export const isChatOpen = (from: State) => read<ChatRule>(from, "room/chat", ({ open }) => typeof open === "boolean")?.open ?? true;
+export const isChatMuted = (from: State, member: string) => read<ChatRule>(from, `room/chat/${member}`, ({ open }) => open === false) !== null;
 /** Unless mute all exempts the member: on stage its own `audio` decides, and off stage mute all. */
 export const isMuted = (from: State, member: string) => {
   const audio = read<Stage>(from, `stage/${member}`, ({ audio }) => typeof audio === "boolean")?.audio;

@@ -9,6 +9,7 @@ import { LongspanError } from "./error.js";
 import { Outbox, type Settled } from "./outbox.js";
 import { PRESENCE, presenceOf, type Presence } from "./presence.js";
 import { ProtocolError, Reader, type ReaderEvent } from "./reader.js";
+import { fullPause, isFinal, isFull } from "./refusals.js";
 import { EdgeSelector } from "./edge-selector.js";
 import { parse, type FromEdge, type HistoryEntry, type Message, type ToEdge } from "./wire.js";
 
@@ -169,7 +170,7 @@ export class Core {
 
   /** Opens the next connection if one is needed and none is being opened. */
   private openNext(): void {
-    if (this.candidate || (this.active && this.replacing === null) || this.now < this.retryAt) return;
+    if (this.phase === "closed" || this.candidate || (this.active && this.replacing === null) || this.now < this.retryAt) return;
     let url = this.edges.current();
     if (this.active && url === this.active.url) {
       if (!this.active.isLeaving || this.edges.all.length < 2) {
@@ -311,7 +312,7 @@ export class Core {
     link.error = new LongspanError(error, message, limit);
     if (error === "session_expired") return this.renew(link, link.error);
     this.outputs.push({ do: "tell", event: { type: "error", error: link.error } });
-    if (error === "token_expired" && !this.config.canRenewToken) this.end(link.error);
+    if (isFinal(error) || (error === "token_expired" && !this.config.canRenewToken)) this.end(link.error);
   }
 
   private refused(link: Link, message: Received<"err"> & { n?: number }): void {
@@ -373,10 +374,16 @@ export class Core {
     }
   }
 
-  /** The edge refused the token. One edge may be wrong about that, but not all of them. */
+  /** The edge refused the member. One edge may be wrong about a token, but not all of them. */
   private denied(link: Link, { error, message }: { error: string; message: string }): void {
-    this.refusals += 1;
     const why = new LongspanError(error, message);
+    if (isFinal(error)) return this.end(why);
+    if (isFull(error)) {
+      this.lost(link, why);
+      this.retryAt = this.now + fullPause(this.chance.unit());
+      return;
+    }
+    this.refusals += 1;
     if (this.refusals >= this.edges.all.length && !this.active && !this.config.canRenewToken) this.end(why);
     else this.lost(link, why);
   }

@@ -3,6 +3,7 @@
 import { Core, type Phase, type RoomEvent } from "./core.js";
 import { LongspanError } from "./error.js";
 import { presenceOf, type Presence } from "./presence.js";
+import { isFinal, isFull } from "./refusals.js";
 import { Alarm } from "./timers.js";
 import { PROTOCOL, type Entry, type Message } from "./wire.js";
 
@@ -10,6 +11,8 @@ export type { Phase, RoomEvent } from "./core.js";
 export { LongspanError } from "./error.js";
 export { MAX_QUEUED, MAX_QUEUED_BYTES } from "./outbox.js";
 export type { Presence } from "./presence.js";
+export { isFinal, isFull } from "./refusals.js";
+export { RoomAdmin, type Applied, type Permissions, type RoomAdminOptions } from "./room-admin.js";
 export { CAMERA, openAvailableMedia, openMedia, type AvailableMedia } from "./media/devices.js";
 export { publish, Publisher, type PublishEvent, type PublishOptions, type PublishPhase } from "./media/publish.js";
 export { watch, Viewer, type Problem, type Transport, type WatchEvent, type WatchOptions } from "./media/watch.js";
@@ -172,7 +175,7 @@ export class Client {
       socket.onmessage = ({ data }) => this.handle({ on: "text", link, text: String(data) });
       socket.onclose = ({ code, reason }) => {
         const why = `the connection was closed: ${reason || code}`;
-        if (isOpen) closed(why);
+        if (isOpen) closed(why, isFinal(reason) ? { error: reason, message: why } : undefined);
         else void denial(endpoint).then((denied) => closed(why, denied));
       };
       socket.onerror = () => {};
@@ -220,12 +223,12 @@ function address(edge: string, room: string, token?: string): string {
 
 interface Denied { error: string; message: string }
 
-/** Why a WebSocket was refused, if it was because of the token: the WebSocket API does not say, a plain HTTP request does. */
+/** Why a WebSocket was refused, if it was because of the token or the room's control: the WebSocket API does not say, a plain HTTP request does. */
 async function denial(endpoint: string): Promise<Denied | undefined> {
   try {
     const response = await fetch(endpoint.replace(/^ws/, "http"), { signal: AbortSignal.timeout(ASK_MS) });
-    const body = response.status === 401 || response.status === 403 ? await response.json() as Partial<Denied> : {};
-    return typeof body.error === "string" ? { error: body.error, message: body.message ?? body.error } : undefined;
+    const body = [401, 403, 429].includes(response.status) ? await response.json() as Partial<Denied> : {};
+    return typeof body.error === "string" && (response.status !== 429 || isFull(body.error)) ? { error: body.error, message: body.message ?? body.error } : undefined;
   } catch {
     return undefined;
   }

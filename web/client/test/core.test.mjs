@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { ANSWER_MS, Core, OPEN_MS, PING_MS, SUSPECT_MS, WAIT_MS } from "../dist/core.js";
 import { MAX_QUEUED } from "../dist/outbox.js";
 import { Reader } from "../dist/reader.js";
+import { FULL_PAUSE_MS } from "../dist/refusals.js";
 import { MAX_PAUSE_MS, PAUSE_MS } from "../dist/edge-selector.js";
 
 const A = "http://a", B = "http://b";
@@ -258,6 +259,30 @@ test("the client closes with the reason if all edges refuse the token, not if on
   const other = new Play({ canRenewToken: true });
   for (let link = 1; link <= 8; link++) other.handle({ on: "closed", link, reason: "", denied }).until(other.core.due());
   assert.equal(other.core.phase, "connecting");
+});
+
+test("a moderator's decision closes the client at once, even if it could get a new token", () => {
+  for (const error of ["room_ended", "removed", "banned"]) {
+    const config = { canRenewToken: true };
+    const refused = new Play(config).handle({ on: "closed", link: 1, reason: "", denied: { error, message: "no" } });
+    const disconnected = joined(config).hear(1, { t: "err", error, message: "no" });
+    for (const play of [refused, disconnected]) {
+      const { event } = play.until(60_000).take("tell").at(-1);
+      assert.deepEqual([event.phase, event.error.code, play.take("open").length], ["closed", error, 1]);
+    }
+  }
+});
+
+test("a full room is tried slowly, and for as long as it takes", () => {
+  const play = new Play();
+  for (const [i, error] of ["room_full", "quota_exceeded", "room_full"].entries()) {
+    assert.equal(play.take("open").length, 1);
+    const { event } = play.handle({ on: "closed", link: i + 1, reason: "", denied: { error, message: "full" } }).take("tell").at(-1);
+    assert.deepEqual([event.phase, event.error.code], ["connecting", error]);
+    assert.deepEqual(play.until(play.now + FULL_PAUSE_MS - 1).take("open"), []);
+    play.until(play.now + 1);
+  }
+  assert.equal(play.open(4).welcome(4).core.phase, "open");
 });
 
 test("closing rejects pending messages and later ones", () => {

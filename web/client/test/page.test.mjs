@@ -2,35 +2,10 @@
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { readFile } from "node:fs/promises";
 import { test } from "node:test";
-import { Backbone, within } from "./backbone.mjs";
-import { Page } from "./chromium.mjs";
+import { Backbone } from "./backbone.mjs";
+import { browser, click, DEVICES, is, run, say } from "./classroom-page.mjs";
 import { tokenOf } from "./tokens.mjs";
-
-const DEVICES = await readFile(new URL("devices.js", import.meta.url), "utf8");
-
-/** In the expressions, `$` finds an element, and `seen` gives its text if it is rendered. */
-const run = (page, expression) => page.eval(`{
-  const $ = (it) => document.querySelector(it);
-  const seen = (it) => ($(it)?.checkVisibility() ? $(it).innerText : null);
-  ${expression} }`);
-const is = (page, what, expression) => within(what, () => run(page, `document.readyState === "complete" && !!$("#raise") && (${expression})`));
-/** Clicks as soon as there is something to click on. */
-const click = (page, where) => is(page, `${where} can be clicked`, `[$(${JSON.stringify(where)})].some((it) => it && !it.hidden && !it.disabled && !it.click())`);
-const say = (page, text) => run(page, `$("#text").value = ${JSON.stringify(text)}; $("#compose").requestSubmit()`);
-
-/** Returns a function that opens a URL in another window of one browser. */
-function browser(undo) {
-  let first;
-  return async (url, script) => {
-    const page = await (first ? first.window(url, script) : Page.open(url, undefined, script));
-    if (!first) undo.push(() => page.close());
-    first ??= page;
-    await is(page, "the page is in the room", "!$('#raise').disabled");
-    return page;
-  };
-}
 
 test("a teacher, a student and a latecomer see the same hands, stage, board and poll", async () => {
   const backbone = await Backbone.start(["cn-shanghai", "hk", "sg"]);

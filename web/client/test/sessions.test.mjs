@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CONNECT_MS, NETWORK_MS, RECOVER_MS, RESTART_MS, SETTLE_MS, STAGGER_MS, Sessions } from "../dist/media/sessions.js";
+import { FULL_PAUSE_MS } from "../dist/refusals.js";
 
 const [A, B, C] = ["https://a", "https://b", "https://c"];
 const DENIED = { status: 403, code: "forbidden", message: "no" };
@@ -219,4 +220,17 @@ test("a renewed session replaces the old one at the same edge, without a gap", (
   assert.equal(it.tell({ on: "renew" }).sessions.size, 2);
   it.run(10_000);
   assert.deepEqual([it.log, it.sessions.size, it.sessions.has(before), it.phases], [[A, A], 1, false, ["open", "open"]]);
+});
+
+test("a moderator's decision is final, even with a new token", () => {
+  for (const code of ["room_ended", "removed", "banned", "muted", "stream_stopped"]) {
+    const it = start({ canRenewToken: true }, ({ denies }) => { denies[A] = { status: 403, code, message: "no" }; }).run(60_000);
+    assert.deepEqual([it.log, it.phases], [[A], [`closed ${code}`]]);
+  }
+});
+
+test("a full room is reported at once, and tried again slowly", () => {
+  const it = start({}, ({ denies }) => { denies[A] = { status: 429, code: "room_full", message: "full" }; }).run(FULL_PAUSE_MS - 1_000);
+  assert.deepEqual([it.log, it.phases], [[A], ["connecting room_full"]]);
+  assert.equal(it.run(1_000).phases.at(-1), "open");
 });

@@ -72,10 +72,11 @@ export class Chat {
   draw(): void {
     if (!this.panel.hidden) this.unread = 0;
     badge("chat-count", this.unread);
-    const { state, group, isTeacher } = this.lesson;
+    const { state, me, group, isTeacher } = this.lesson;
     const isOpen = schema.isChatOpen(state);
-    this.text.disabled = !isOpen && !isTeacher;
-    this.text.placeholder = this.text.disabled ? t("chatClosed") : group ? t("writeGroup", group.title) : t("write");
+    const isMuted = schema.isChatMuted(state, me);
+    this.text.disabled = (!isOpen || isMuted) && !isTeacher;
+    this.text.placeholder = isMuted ? t("chatMutedYou") : this.text.disabled ? t("chatClosed") : group ? t("writeGroup", group.title) : t("write");
     this.rule.textContent = isOpen ? t("closeChat") : t("openChat");
     this.rule.classList.toggle("on", !isOpen);
     for (const { message, item } of this.lines) item.hidden = !this.isForMe(message);

@@ -1,9 +1,10 @@
 // What the tabs of a lesson share.
 
 import type { DeviceState, Status, Vote } from "../../client/src/classroom";
-import type { Client, Message, Presence } from "../../client/src/index";
+import { type Client, isFinal, isFull, type Message, type Presence } from "../../client/src/index";
 import { byId } from "../shared/dom";
 import type { Group } from "./breakout";
+import type { Moderation } from "./moderation";
 import { GUEST } from "./roster";
 import { t } from "./text";
 
@@ -19,6 +20,9 @@ export interface LessonContext {
   /** The URL of the edge in use. */
   readonly edge: string;
   readonly isTeacher: boolean;
+  readonly moderation: Moderation;
+  /** The code of the error with which the room refuses this member: for good, or while it is full. */
+  readonly refusal: string | null;
   /** The name that the user typed; "" if none, or if the token has one. */
   readonly name: string;
   readonly room: string;
@@ -59,6 +63,9 @@ export function deviceProblems({ camera, microphone }: Status): string[] {
   const describe = (device: "camera" | "mic", state?: DeviceState) => (!state || state === "on" || state === "off" ? [] : [t(`device.${state}`, t(device))]);
   return [...describe("mic", microphone), ...describe("camera", camera)];
 }
+
+/** Why the room's control refuses this user, by the error's code; null for other errors. */
+export const refusalText = (code: string | undefined) => (isFinal(code) || isFull(code) ? t(`refusal.${code}`) : null);
 
 /** Why WebRTC cannot be used, by the error's code. */
 export function fallbackReason(code: string): string {

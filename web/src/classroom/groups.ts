@@ -42,6 +42,7 @@ export class Groups {
     const members = [...roster.keys()].filter((member) => !names.includes(member));
     // Seats first: without one, a member may enter any group.
     await Promise.all(members.map((member, i) => this.lesson.publish(schema.seat(member, { room: `${room}-${i % count + 1}` }))));
+    await this.lesson.moderation.openGroups(members);
     await this.lesson.publish(schema.divide({ rooms, inside: true }));
   }
 

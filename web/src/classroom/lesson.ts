@@ -4,19 +4,20 @@
 // A hidden page gets no animation frames, so only `draw` waits for one. Every other effect of a message is in `update`.
 
 import * as schema from "../../client/src/classroom";
-import { type Client, connect, type Ev, type LongspanError, type Message, type Presence } from "../../client/src/index";
+import { type Client, connect, type Ev, isFinal, isFull, type LongspanError, type Message, type Presence, RoomAdmin } from "../../client/src/index";
 import { byId } from "../shared/dom";
 import { Tabs } from "../shared/tabs";
 import { userToken } from "./api";
 import { Board } from "./board";
 import { type Group, groupsFor } from "./breakout";
 import { Chat } from "./chat";
-import { type LessonContext, shortName } from "./context";
+import { type LessonContext, refusalText, shortName } from "./context";
 import { Groups } from "./groups";
+import { Moderation } from "./moderation";
 import { OwnStatus } from "./own-status";
 import { People } from "./people";
 import { PollTab } from "./poll";
-import { canTeach } from "./role";
+import { canTeach, isRoomAdmin } from "./role";
 import { rosterOf } from "./roster";
 import { t } from "./text";
 
@@ -32,6 +33,11 @@ export class Lesson implements LessonContext {
   present = NOBODY;
   roster = new Map<string, schema.Status>();
   streams: ReadonlyMap<string, string> = new Map();
+  refusal: string | null = null;
+  readonly moderation = new Moderation(this, (text) => {
+    byId("alert-text").textContent = text;
+    byId("alert").hidden = false;
+  });
   private client: Client | null = null;
   private own: OwnStatus | null = null;
   /** The breakout room that the user entered. It is in the URL, so that a reload returns there. */
@@ -57,6 +63,7 @@ export class Lesson implements LessonContext {
     const mayTeach = userToken === null ? null : canTeach(userToken);
     this.role.value = asked === "teacher" || (asked === null && mayTeach) ? "teacher" : "student";
     for (const it of [this.role, this.typedName]) it.addEventListener("change", () => this.update());
+    byId("dismiss").addEventListener("click", () => { byId("alert").hidden = true; });
     // A token says who it is.
     byId("who").hidden = userToken !== null && mayTeach !== null;
     byId("name-field").hidden = userToken !== null;
@@ -76,6 +83,7 @@ export class Lesson implements LessonContext {
     this.edge = edges[0];
     if (this.client && this.room === room) {
       this.client.use(edges);
+      this.moderation.admin?.use(edges);
       return;
     }
     const before = this.client;
@@ -86,17 +94,23 @@ export class Lesson implements LessonContext {
         case "history": return this.chat.restore(event.messages);
         case "gap": return this.chat.note(t("gap", event.from, event.to));
         // A room that is new takes a moment; the client waits for it.
-        case "error": return event.error.code === "unavailable" ? undefined : this.chat.note(event.error.message);
+        case "error": return event.error.code === "unavailable" || isFinal(event.error.code) ? undefined : this.chat.note(event.error.message);
         case "presence": this.present = event.presence; break;
         case "state":
           this.log = event.log;
           this.own?.loaded();
           break;
-        case "status": this.connected(event.member, event.phase === "closed" ? event.error : null);
+        case "status": {
+          const code = event.error?.code;
+          if (isFinal(code) || isFull(code)) this.refusal = code;
+          else if (event.member !== null) this.refusal = null;
+          this.connected(event.member, event.phase === "closed" ? event.error : null);
+        }
       }
       this.update();
     } });
-    Object.assign(this, { client, room, me: "", names: [], log: "", present: NOBODY, own: null });
+    Object.assign(this, { client, room, me: "", names: [], log: "", present: NOBODY, own: null, refusal: null });
+    this.moderation.admin = userToken && isRoomAdmin(userToken) ? new RoomAdmin({ urls: edges, room, token: userToken }) : null;
     before?.close();
     this.chat.open(room);
     this.update();
@@ -145,7 +159,7 @@ export class Lesson implements LessonContext {
     byId("compose").dataset.member = member ?? "";
     if (!fatal) return;
     this.log = "";
-    this.chat.note(t("roomLeft", fatal.message));
+    if (!isFinal(fatal.code)) this.chat.note(t("roomLeft", fatal.message));
   }
 
   private receive(event: Ev): void {
@@ -166,6 +180,7 @@ export class Lesson implements LessonContext {
       this.group = groupsFor(this.state, this.names, this.isTeacher).find(({ room }) => room === this.wantedGroup) ?? null;
       if (this.log && this.wantedGroup !== null && !this.group) this.enter(null);
       this.report({ name: this.name || undefined, alias: this.names[0] === this.me ? undefined : this.names[0], group: this.group?.room });
+      if (this.log && this.isTeacher) this.moderation.update();
       this.changed();
       this.draw();
     });
@@ -181,6 +196,11 @@ export class Lesson implements LessonContext {
       byId("class").classList.toggle("student", !isTeacher);
       byId("class").classList.toggle("teacher-here", isTeacher);
       for (const panel of this.panels) panel.draw();
+      const refusal = refusalText(this.refusal ?? undefined);
+      byId("refusal").textContent = refusal;
+      byId("refusal").hidden = refusal === null;
+      byId("main").hidden = refusal !== null;
+      if (refusal !== null) byId<HTMLDialogElement>("choice").close();
       const isAllMuted = schema.muteOf(state)?.all ?? false;
       this.rule.hidden = group !== null || !(schema.isMuted(state, me) || (isTeacher && isAllMuted));
       this.rule.textContent = t(!isAllMuted ? "mutedYou" : isTeacher ? "mutedTeacher" : "muted");

@@ -4,7 +4,7 @@
 
 import * as schema from "../../client/src/classroom";
 import { EdgeSelector } from "../../client/src/edge-selector";
-import type { Transport, WatchEvent } from "../../client/src/index";
+import { isFinal, type Transport, type WatchEvent } from "../../client/src/index";
 import { after, type Cancel } from "../../client/src/timers";
 import { byId, update } from "../shared/dom";
 import { chooseLanguage } from "../shared/texts";
@@ -77,6 +77,9 @@ const edgeName = (url: string) => edges.at(url)?.id ?? url;
 /** Edges and paths are no concern of students. */
 const showsNetwork = () => onController || lesson.isTeacher;
 
+/** The room has ended, or this user was removed from it. */
+const isOver = () => lesson.room === ui.room.value && isFinal(lesson.refusal ?? undefined);
+
 function receive(event: WatchEvent): void {
   if (event.type === "delay") connection.delay(event.endToEndMs, event.bufferMs);
   if (event.type === "moved" && event.from !== null && event.why) {
@@ -132,7 +135,7 @@ function follow(): void {
   const order = edges.byPreference(ui.edge.value);
   selector.setEdges(order.map(({ id }) => id));
   const edge = edgeInUse() ?? edges.get(selector.current() ?? "");
-  const key = edge && ui.room.value ? `${edge.id} ${ui.room.value}` : "";
+  const key = edge && ui.room.value && !isOver() ? `${edge.id} ${ui.room.value}` : "";
   if (key === eventsOf) return;
   events?.close();
   events = null;
@@ -169,7 +172,7 @@ async function checkEdge(): Promise<void> {
 }
 
 function show(): void {
-  const known = room?.room === ui.room.value ? room : null;
+  const known = room?.room === ui.room.value && lesson.refusal === null ? room : null;
   const onStage = schema.stageOf(lesson.state);
   const streams = leavers.without(performance.now(), known?.streams.map(({ stream }) => stream) ?? [], onStage);
   const { count, isWhole } = lesson.present;
@@ -234,12 +237,13 @@ async function loop(): Promise<void> {
   }
   if (!problem && !ui.room.value) problem = t("noRoom");
   if (!problem && edges.size === 0) problem = t("noEdge");
+  if (isOver()) problem = "";
   ui.status.textContent = problem;
   ui.status.className = problem ? "bad" : "";
   follow();
   show();
   cancelLoop?.();
-  cancelLoop = after(REFRESH_MS, loop);
+  if (onController || !isOver()) cancelLoop = after(REFRESH_MS, loop);
 }
 let cancelLoop: Cancel | undefined;
 

@@ -2,6 +2,7 @@
 
 import * as schema from "../../client/src/classroom";
 import { byId, type Child, element, h, update } from "../shared/dom";
+import { offer } from "./choice-dialog";
 import { badge, deviceProblems, fallbackReason, type LessonContext } from "./context";
 import { icon } from "./icons";
 import { mediaOf } from "./roster";
@@ -13,11 +14,12 @@ const MAX_LISTED = 100;
 /** The search is offered from this many members on. */
 const MIN_SEARCHED = 10;
 
-type Action = "invite" | "lower" | "remove" | "mute" | "unmute";
+type Action = "invite" | "lower" | "remove" | "mute" | "unmute" | "manage";
 
 export class People {
   private readonly raise = byId<HTMLButtonElement>("raise");
   private readonly muteAll = byId("mute-all");
+  private readonly end = byId("end");
   private readonly search = byId<HTMLInputElement>("search");
   private readonly panel = byId("panel-hands");
   /** The time of the newest hand that was announced. */
@@ -29,11 +31,12 @@ export class People {
       void lesson.publish(this.isRaised() ? schema.lowerHand(me) : schema.raiseHand(me, name ? { name } : {}));
     });
     this.muteAll.addEventListener("click", () => this.setAllMuted(!schema.muteOf(lesson.state)?.all));
+    this.end.addEventListener("click", () => offer(t("endTitle"), t("endHint"), [{ id: "end-class", text: t("end"), isDangerous: true, run: () => lesson.moderation.end() }]));
     this.search.addEventListener("input", () => this.draw());
     this.panel.addEventListener("click", ({ target }) => {
       const button = (target as Element).closest<HTMLElement>("[data-action]");
       const member = button?.closest("li")?.dataset.member;
-      if (button && member !== undefined) this.act(button.dataset.action as Action, member);
+      if (button && member !== undefined) void this.act(button.dataset.action as Action, member);
     });
     // For how long each hand has been raised.
     setInterval(() => { if (!this.panel.hidden) this.draw(); }, 1_000);
@@ -43,7 +46,8 @@ export class People {
     const { state, me, isTeacher, streams, group } = this.lesson;
     const [hands, stage] = [schema.handsOf(state), schema.stageOf(state)];
     badge("hands-count", hands.length);
-    this.raise.disabled = me === "";
+    this.raise.disabled = me === "" || schema.isChatMuted(state, me);
+    this.end.hidden = !this.lesson.moderation.admin;
     // Who speaks needs no hand.
     this.raise.hidden = isTeacher || streams.has(schema.streamOf(me));
     update(this.raise, [icon("hand"), element("span", this.isRaised() ? t("lower") : t("raise"))]);
@@ -92,7 +96,10 @@ export class People {
 
   private row(member: string, given: unknown, ...children: Child[]): HTMLElement {
     const [name, isMe] = [this.nameOf(member, given), member === this.lesson.me];
-    return h("li", { "data-member": member }, h("span", { class: isMe ? "name me" : "name" }, isMe ? t("you", name) : name), ...children);
+    return h("li", { "data-member": member }, h("span", { class: isMe ? "name me" : "name" }, isMe ? t("you", name) : name),
+      this.lesson.isTeacher && schema.isChatMuted(this.lesson.state, member) && h("span", { class: "dim" }, t("chatMuted")),
+      ...children,
+      !isMe && this.lesson.moderation.admin !== null && this.button("manage", "ellipsis", { "aria-label": t("manage", name), "aria-haspopup": "dialog" }));
   }
 
   private button(action: Action, text: Key, attributes = {}): Child {
@@ -102,14 +109,38 @@ export class People {
   private nameOf(member: string, given?: unknown): string { return typeof given === "string" ? given : this.lesson.nameOf(member); }
   private isRaised(): boolean { return this.lesson.state.has(`hand/${this.lesson.me}`); }
 
-  private act(action: Action, member: string): void {
+  /** A permission is granted before the student learns of it. One is withdrawn at the same time, so that neither waits for the other. */
+  private async act(action: Action, member: string): Promise<void> {
     const { lesson } = this;
+    if (action === "manage") return this.manage(member);
+    if (action === "invite") await lesson.moderation.callOnStage(member);
     const hand = schema.handsOf(lesson.state).find((it) => it.member === member)?.hand;
     const name = hand?.name ?? lesson.roster.get(member)?.name;
     if (action === "invite") void lesson.publish(schema.stage(member, { audio: true, video: true, ...(typeof name === "string" && { name }) }));
     if (hand && (action === "invite" || action === "lower")) void lesson.publish(schema.lowerHand(member));
-    if (action === "remove") void lesson.publish(schema.stage(member, null));
-    if (action === "mute" || action === "unmute") this.allowAudio(member, action === "unmute");
+    if (action === "remove") await Promise.all([lesson.publish(schema.stage(member, null)), lesson.moderation.takeOffStage(member)]);
+    if (action === "mute" || action === "unmute") await this.allowAudio(member, action === "unmute");
+  }
+
+  private manage(member: string): void {
+    const isMuted = schema.isChatMuted(this.lesson.state, member);
+    offer(this.nameOf(member), t("manageHint"), [
+      { id: "mute-chat", text: t(isMuted ? "unmuteChat" : "muteChat"), run: () => this.allowChat(member, isMuted) },
+      { id: "expel", text: t("expel"), isDangerous: true, run: () => this.expel(member) },
+    ]);
+  }
+
+  private async allowChat(member: string, isAllowed: boolean): Promise<void> {
+    const permitted = this.lesson.moderation.allowMessages(member, isAllowed);
+    if (isAllowed) await permitted;
+    await this.lesson.publish(schema.muteChat(member, !isAllowed));
+  }
+
+  private async expel(member: string): Promise<void> {
+    const { lesson } = this;
+    if (!await lesson.moderation.remove(member)) return;
+    if (lesson.state.has(`stage/${member}`)) void lesson.publish(schema.stage(member, null));
+    if (lesson.state.has(`hand/${member}`)) void lesson.publish(schema.lowerHand(member));
   }
 
   /** Those on stage are exempt from the rule until their own key says otherwise. A teacher wrote her own key, and stays exempt. */
@@ -118,11 +149,13 @@ export class People {
     void this.lesson.publish(schema.mute(isMuted ? { all: true, except: [me] } : null));
     for (const { member, stage } of schema.stageOf(state)) {
       const isTeacher = member === me || state.get(`stage/${member}`)?.from === member;
-      if (!isTeacher && stage.audio === isMuted) this.allowAudio(member, !isMuted);
+      if (!isTeacher && stage.audio === isMuted) void this.allowAudio(member, !isMuted);
     }
   }
 
-  private allowAudio(member: string, audio: boolean): void {
+  private async allowAudio(member: string, audio: boolean): Promise<void> {
+    const permitted = this.lesson.moderation.allowAudio(member, audio);
+    if (audio) await permitted;
     const message = schema.allowAudio(this.lesson.state, member, audio);
     if (message) void this.lesson.publish(message);
   }

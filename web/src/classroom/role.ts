@@ -1,18 +1,24 @@
 // What a token lets its user do, as far as the page needs to know. The edges check it. Pure.
 
-interface Claims { video?: { canPublishData?: boolean }; messages?: { publish?: { topic?: unknown }[] } }
+interface Claims { video?: { canPublishData?: boolean; roomAdmin?: boolean }; messages?: { publish?: { topic?: unknown }[] } }
 
 /** Whether a token is a teacher's: it lets its user call others on stage. Null: it does not say. */
 export function canTeach(token: string): boolean | null {
-  let claims: Claims;
+  const claims = claimsOf(token);
+  if (claims?.video?.canPublishData === false) return false;
+  const grants = claims?.messages?.publish;
+  if (!Array.isArray(grants)) return isRoomAdmin(token) || null;
+  return grants.some(({ topic }) => typeof topic === "string" && (topic === "stage" || (topic.endsWith("*") && "stage".startsWith(topic.slice(0, -1)))));
+}
+
+/** Whether the edges enforce its user's decisions. */
+export const isRoomAdmin = (token: string) => claimsOf(token)?.video?.roomAdmin === true;
+
+function claimsOf(token: string): Claims | null {
   try {
     const body = token.split(".")[1]!.replaceAll("-", "+").replaceAll("_", "/");
-    claims = JSON.parse(new TextDecoder().decode(Uint8Array.from(atob(body), (it) => it.charCodeAt(0)))) as Claims;
+    return JSON.parse(new TextDecoder().decode(Uint8Array.from(atob(body), (it) => it.charCodeAt(0)))) as Claims | null;
   } catch {
     return null;
   }
-  if (claims.video?.canPublishData === false) return false;
-  const grants = claims.messages?.publish;
-  if (!Array.isArray(grants)) return null;
-  return grants.some(({ topic }) => typeof topic === "string" && (topic === "stage" || (topic.endsWith("*") && "stage".startsWith(topic.slice(0, -1)))));
 }

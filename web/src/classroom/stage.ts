@@ -4,7 +4,7 @@ import { watch, type Problem, type Transport, type Viewer, type WatchEvent } fro
 import type { Status } from "../../client/src/classroom";
 import { byId, element, h, update } from "../shared/dom";
 import { userToken } from "./api";
-import { deviceProblems } from "./context";
+import { deviceProblems, refusalText } from "./context";
 import { loadHlsJs } from "./hls-script";
 import { icon } from "./icons";
 import { tileWidth, type Tile } from "./stage-plan";
@@ -222,4 +222,4 @@ export class Stage {
   }
 }
 
-const describe = ({ code, detail, reason }: Problem) => (reason === "too_many_transcodes" ? t("transcodeLimit") : t(code, detail));
+const describe = ({ code, detail, reason }: Problem) => (reason === "too_many_transcodes" ? t("transcodeLimit") : refusalText(reason) ?? t(code, detail));

@@ -5,7 +5,7 @@ import { type LongspanError, publish, type Publisher, type PublishEvent } from "
 import { byId } from "../shared/dom";
 import { userToken } from "./api";
 import { screenIn, streamIn } from "./breakout";
-import type { LessonContext } from "./context";
+import { type LessonContext, refusalText } from "./context";
 import { type Device, DeviceDialog, type Opened, type Problems, stop, tracksOf } from "./device-dialog";
 import { Meter } from "./meter";
 import { drawControls } from "./studio-controls";
@@ -77,7 +77,7 @@ export class Studio {
     const invitation = group > 0 ? null : schema.invitationOf(state, me);
     const before = this.last;
     // Nobody could remove a student who has lost the room's messages for good.
-    const maySpeak = me !== "" && (isTeacher || (log !== "" && (group > 0 || invitation !== null)));
+    const maySpeak = me !== "" && this.lesson.refusal === null && (isTeacher || (log !== "" && (group > 0 || invitation !== null)));
     const isRemoved = before.invitation !== null && invitation === null && log === before.log;
     if (room !== before.room || group !== before.group) this.release(t("left"));
     else if (!maySpeak || (isRemoved && this.isLive)) this.release(t(isRemoved ? "removed" : "left"));
@@ -108,6 +108,7 @@ export class Studio {
 
   /** Shows the devices, and goes on stage if the user wants to. */
   private async ask(title: Key): Promise<void> {
+    if (this.lesson.isTeacher) this.lesson.moderation.restoreSelf();
     const opened = await this.dialog.open(t(title), null);
     if (!opened?.media) return;
     this.isMicOn = true;
@@ -259,5 +260,5 @@ function describe({ code, message }: LongspanError): string {
   if (code === "blocked") return t("error.blocked");
   if (code === "unsupported_codec") return t("error.unsupported");
   if (code === "held") return t("error.conflict");
-  return t("error.other", message);
+  return refusalText(code) ?? t("error.other", message);
 }

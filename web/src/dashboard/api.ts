@@ -67,6 +67,9 @@ const escape = encodeURIComponent;
 export class Api {
   constructor(readonly token: string) {}
 
+  /** Whether it is an API token, whose name the audit log records. */
+  get isNamed(): boolean { return this.token.startsWith("lsa_"); }
+
   private get<T>(path: string): Promise<T> { return request<T>(`api/v1${path}`, this.token); }
 
   nodes = () => this.get<Node[]>("/nodes");

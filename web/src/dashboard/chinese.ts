@@ -4,8 +4,10 @@ import type { Key } from "./english";
 
 export const chinese: Record<Key, string> = {
   title: "Longspan", lesson: "打开课堂", signOut: "退出登录", language: "语言",
-  token: "管理令牌", tokenHint: "令牌位于控制器配置项 admin.token_file 指定的文件中，仅保存在当前标签页。",
-  signIn: "登录", badToken: "管理令牌无效。",
+  token: "令牌", tokenHint: "API 令牌，或控制器配置项 admin.token_file 指定的文件中的管理令牌。令牌仅保存在当前标签页。",
+  signIn: "登录", badToken: "令牌无效、已过期或已吊销。",
+  cannotView: "此令牌无法打开运维面板，请使用角色为 viewer、operator 或 admin 的令牌。",
+  cannotChange: "此令牌为只读令牌，更改需要 operator 或 admin 角色。",
   noAnswer: "控制器自 {0} 起无响应：{1}。正在进行的流不受影响。", leader: "打开主控制器的运维面板",
   loading: "正在加载…", summary: "{0} 个节点，{1} 条链路，{2} 个房间",
 
@@ -82,6 +84,7 @@ export const chinese: Record<Key, string> = {
   "event.route_switched": "新路径 {after}：{reason}", "event.route_lost": "从 {to} 到 {from} 没有路径",
   "event.routes_switched": "{count} 条路径已变更：{reason}",
   "event.tables_pushed": "已更新 {nodes} 个节点的路由表", "event.table_refused": "{node} 拒绝了路由表：{reason}",
+  "event.changed": "{kind} {name}：{action}（操作人：{owner}）",
   "event.lagged": "丢失了 {missed} 个事件",
   "kind.cordon": "隔离", "kind.drain": "排空", "kind.cost_added": "开销 + {0} 毫秒", "kind.cost_factor": "开销 × {0}", "kind.price": "价格 {0}", "kind.pin": "固定路径 {0}",
 };

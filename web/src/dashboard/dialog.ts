@@ -37,7 +37,7 @@ export class RequestDialog {
       h("label", {}, t("reason"), h("input", { name: "reason", required: true, maxlength: 170, autocomplete: "off", placeholder: t("reasonHint"), autofocus: true })),
       fields.includes("duration") && select("ttl", t("duration"), [["", t("forever")], ...times([30 * MINUTE_S, 2 * HOUR_S, 8 * HOUR_S, 24 * HOUR_S])]),
       fields.includes("deadline") && select("deadline", t("deadline"), times([5 * MINUTE_S, 10 * MINUTE_S, 30 * MINUTE_S, 2 * HOUR_S]), String(10 * MINUTE_S)),
-      h("label", {}, t("owner"), h("input", { name: "owner", maxlength: 40, autocomplete: "name", value: localStorage.getItem(OWNER) ?? "" })),
+      !api.isNamed && h("label", {}, t("owner"), h("input", { name: "owner", maxlength: 40, autocomplete: "name", value: localStorage.getItem(OWNER) ?? "" })),
       problem,
       h("div", { class: "actions" },
         h("button", { type: "button", class: "cancel" }, t("cancel")), h("button", { class: "confirm" }, verb)));
@@ -59,14 +59,17 @@ export class RequestDialog {
     const asked = ++this.asked;
     into.replaceChildren(t("looking"));
     const answers = await Promise.all(steps.map(({ path, body }) => api.post<Preview>(path, { ...body, dry_run: true })))
-      .catch((error: ApiError) => error.message);
+      .catch((error: ApiError) => error);
     if (asked !== this.asked) return;
-    update(into, typeof answers === "string" ? [t("noPreview", answers)] : moves(answers));
+    if (Array.isArray(answers)) return update(into, moves(answers));
+    if (answers.status !== 403) return update(into, [t("noPreview", answers.message)]);
+    update(into, [h("p", { class: "state bad" }, t("cannotChange"))]);
+    this.dialog.querySelector<HTMLButtonElement>(".confirm")!.disabled = true;
   }
 
   private async submit(api: Api, request: Request, form: HTMLFormElement, problem: HTMLElement): Promise<void> {
     const [reason, owner] = ["reason", "owner"].map((name) => String(new FormData(form).get(name) ?? "").trim()) as [string, string];
-    localStorage.setItem(OWNER, owner);
+    if (!api.isNamed) localStorage.setItem(OWNER, owner);
     const confirm = form.querySelector<HTMLButtonElement>(".confirm")!;
     confirm.disabled = true;
     problem.textContent = "";

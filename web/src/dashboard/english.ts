@@ -2,8 +2,10 @@
 
 export const english = {
   title: "Longspan", lesson: "Open classroom", signOut: "Sign out", language: "Language",
-  token: "Admin token", tokenHint: "Find it in the file set by the controller's admin.token_file. It is stored in this browser tab only.",
-  signIn: "Sign in", badToken: "Invalid admin token.",
+  token: "Token", tokenHint: "An API token, or the admin token from the file set by the controller's admin.token_file. It is stored in this browser tab only.",
+  signIn: "Sign in", badToken: "The token is invalid, expired or revoked.",
+  cannotView: "This token cannot open the dashboard. Use one with the role viewer, operator or admin.",
+  cannotChange: "This token is read-only. Changes require the role operator or admin.",
   noAnswer: "No response from the controller since {0}: {1}. Active streams are not affected.", leader: "Open the leader's dashboard",
   loading: "Loading…", summary: "Nodes: {0}, links: {1}, rooms: {2}",
 
@@ -80,6 +82,7 @@ export const english = {
   "event.route_switched": "New path {after}: {reason}", "event.route_lost": "No path from {to} to {from}",
   "event.routes_switched": "{count} paths changed: {reason}",
   "event.tables_pushed": "Route tables updated (nodes: {nodes})", "event.table_refused": "{node} rejected its route table: {reason}",
+  "event.changed": "{kind} {name}: {action} by {owner}",
   "event.lagged": "{missed} events were missed",
   "kind.cordon": "Cordon", "kind.drain": "Drain", "kind.cost_added": "Cost + {0} ms", "kind.cost_factor": "Cost × {0}", "kind.price": "Price {0}", "kind.pin": "Pinned path {0}",
 };

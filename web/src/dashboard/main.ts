@@ -95,6 +95,7 @@ function start(): void {
       if (asked !== api) return;
       const { status } = error as ApiError;
       if (status === 401) return signOut(t("badToken"));
+      if (status === 403) return signOut(t("cannotView"));
       trouble(error as ApiError);
     }
     draw();

@@ -61,6 +61,7 @@ export function describe(event: { t: string } & Record<string, unknown>): string
     if (after.length === 0) key = "event.route_lost";
     values.after = [...after].reverse().concat(String(event.from)).join(" → ");
   }
+  if (event.t === "changed" && event.reason) return `${fill("event.changed", values)}: ${event.reason}`;
   if (hasText(key)) return fill(key, values);
   const fields = Object.entries(event).filter(([name]) => !["t", "at_ms", "v"].includes(name));
   return `${event.t.replaceAll("_", " ")} ${fields.map(([name, value]) => `${name}: ${typeof value === "object" ? JSON.stringify(value) : value}`).join(", ")}`;

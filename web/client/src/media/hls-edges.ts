@@ -52,7 +52,7 @@ export class HlsEdges {
   /** `file`: its name and query. Rejects only if the application gives no token. */
   async get(file: string, signal: AbortSignal): Promise<Answer> {
     const answer = await this.race(await this.withToken(file), signal);
-    if (answer.status === 503) this.failed?.(await refusal(new Response(answer.body, { status: 503 })));
+    if ([403, 429, 503].includes(answer.status)) this.failed?.(await refusal(new Response(answer.body, { status: answer.status })));
     if (answer.status !== 401 || typeof this.token !== "function") return answer;
     // It has expired. Asking the application for each request would be six times a second.
     this.currentToken = null;

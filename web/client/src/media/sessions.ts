@@ -8,6 +8,7 @@
 // from Wi-Fi to mobile data goes on in the same session.
 
 import { EdgeSelector, MAX_PAUSE_MS } from "../edge-selector.js";
+import { fullPause, isFinal, isFull } from "../refusals.js";
 import type { Refusal } from "./signalling.js";
 
 /** An attempt that is not connected by then is given up. ICE tries UDP first, then TCP. */
@@ -175,8 +176,8 @@ export class Sessions {
     const { status } = failure;
     const isDenied = status === 401 || status === 403;
     // What one edge cannot take no other can. Somebody else's stream is taken over only by who had it.
-    const isFinal = (isDenied && !this.options.canRenewToken) || status === 406 || status === 415 || (status === 409 && this.phase === "connecting");
-    if (isFinal) return this.close(failure);
+    const isHopeless = (isDenied && !this.options.canRenewToken) || status === 406 || status === 415 || (status === 409 && this.phase === "connecting");
+    if (isHopeless || isFinal(failure.code)) return this.close(failure);
     if (id === this.current) {
       this.current = null;
       this.error = failure;
@@ -194,8 +195,9 @@ export class Sessions {
     this.failures += 1;
     const isRoundOver = this.failures >= this.selector.all.length;
     this.nextAttempt = now + Math.max(pause, isRoundOver ? Math.min(failure.retryMs ?? 0, MAX_PAUSE_MS) : 0);
+    if (isFull(failure.code)) this.nextAttempt = now + fullPause(this.random());
     this.error = failure;
-    if (isRoundOver && this.current === null) this.tell(this.phase);
+    if ((isRoundOver || isFull(failure.code)) && this.current === null) this.tell(this.phase);
   }
 
   private decide(now: number): void {

@@ -4,6 +4,7 @@ import type { Token } from "./edge-sessions.js";
 import { EdgeSessions } from "./edge-sessions.js";
 import { Emitter } from "./emitter.js";
 import { LongspanError } from "../error.js";
+import { fullPause, isFinal, isFull } from "../refusals.js";
 import { Alarm } from "../timers.js";
 import { HlsEdges, httpOf } from "./hls-edges.js";
 import { HlsJsPlayback } from "./hls-js.js";
@@ -69,6 +70,8 @@ export class Viewer extends Emitter<WatchEvent> {
   private readonly alarm = new Alarm(() => this.decide());
   /** Why a transport failed, until it plays again; the newest last. */
   private readonly errors = new Map<Transport, LongspanError>();
+  /** Why the room refuses this viewer, and until when no transport runs. Null once something plays. */
+  private refusal: { error: LongspanError; until: number } | null = null;
   private isMuted = true;
   /** The layers above each other: the newest one shown is on top. */
   private layers = 0;
@@ -118,10 +121,12 @@ export class Viewer extends Emitter<WatchEvent> {
   private decide(event?: () => void): void {
     if (this.listening.signal.aborted) return;
     event ? event() : this.choice.decide(performance.now());
-    const { running } = this.choice;
+    const until = this.refusal?.until ?? -Infinity;
+    const isPaused = performance.now() < until;
+    const running = isPaused ? [] : this.choice.running;
     for (const transport of [...this.runs.keys()]) if (!running.includes(transport)) this.end(transport);
     for (const transport of running) if (!this.runs.has(transport)) this.start(transport);
-    this.alarm.set(this.choice.due());
+    this.alarm.set(isPaused ? until : this.choice.due());
   }
 
   private start(transport: Transport): void {
@@ -163,6 +168,7 @@ export class Viewer extends Emitter<WatchEvent> {
     this.transport = transport;
     this.phase = "playing";
     this.errors.delete(transport);
+    this.refusal = null;
     const run = this.runs.get(transport);
     if (run) run.layer.style.zIndex = String(++this.layers);
     // Ends the one that was seen before.
@@ -191,24 +197,39 @@ export class Viewer extends Emitter<WatchEvent> {
     });
   }
 
+  /** The room's control refuses the viewer, which no other edge or transport would change. */
+  private refuse(error: LongspanError): void {
+    // The transport that is calling this ends.
+    queueMicrotask(() => {
+      if (this.listening.signal.aborted || this.refusal?.until === Infinity) return;
+      const [now, shown] = [performance.now(), this.transport];
+      this.refusal = { error, until: isFinal(error.code) ? Infinity : now + fullPause(Math.random()) };
+      [this.transport, this.phase] = [null, "connecting"];
+      this.decide(() => { if (shown) this.choice.hide(now, shown); });
+      this.status();
+      this.report(refused(error));
+    });
+  }
+
   /** Starts the next transport at once if this one needs a conversion that the edge refuses. Other errors are retried. */
   private failed(transport: Transport, { code, message }: { code: string; message: string }): void {
+    if (isFinal(code) || (isFull(code) && !this.isReplaced(transport))) return this.refuse(new LongspanError(code, message));
     if (code !== TRANSCODE_LIMIT || !this.runs.has(transport)) return;
     this.lose(transport, new LongspanError(code, message), this.isReplaced(transport) ? "later" : "hide");
   }
 
   private isReplaced(transport: Transport): boolean { return this.transport !== null && this.transport !== transport; }
 
-  /** While nothing plays, the transcoding limit is the cause of what the retries report. */
+  /** While nothing plays, a refusal or the transcoding limit is the cause of what the retries report. */
   private report(problem: Problem | null): void {
-    const limit = [...this.errors.values()].find(({ code }) => code === TRANSCODE_LIMIT);
+    const limit = this.refusal?.error ?? [...this.errors.values()].find(({ code }) => code === TRANSCODE_LIMIT);
     const isRetry = problem?.code === "waiting" || problem?.code === "restarting" || problem?.code === "stalled";
     this.emit({ type: "problem", problem: limit && isRetry && this.transport === null ? refused(limit) : problem });
   }
 
   private status(): void {
     const { phase, transport, url } = this;
-    const error = [...this.errors.values()].at(-1) ?? null;
+    const error = this.refusal?.error ?? [...this.errors.values()].at(-1) ?? null;
     this.emit({ type: "status", phase, transport, url, error });
   }
 
@@ -233,6 +254,7 @@ export class Viewer extends Emitter<WatchEvent> {
       retire: () => {},
       tell: (phase, _, error) => {
         if (!error) return;
+        if (isFinal(error.code) || (isFull(error.code) && !this.isReplaced("webrtc"))) return this.refuse(new LongspanError(error.code, error.message));
         this.lose("webrtc", new LongspanError(error.code, error.message), phase === "closed" ? "never" : this.isReplaced("webrtc") ? "later" : "hide");
       },
     });

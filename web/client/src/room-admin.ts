@@ -1,0 +1,81 @@
+// `RoomAdmin`: moderates a room through its edges, with a token that has `video.roomAdmin`.
+
+import { LongspanError } from "./error.js";
+import type { Token } from "./media/edge-sessions.js";
+import { httpOf } from "./media/hls-edges.js";
+import { refusal } from "./media/signalling.js";
+
+export interface RoomAdminOptions {
+  /** Edge URLs (`https://edge-1.example`) in order of preference. A request fails over to the next one. */
+  urls: string[];
+  room: string;
+  /** A JWT with `video.roomAdmin`, or a function that returns one, called before each request. */
+  token: Token;
+}
+
+/** What a participant may publish, regardless of its token. Omitted permissions keep their values. */
+export interface Permissions {
+  audio?: boolean;
+  video?: boolean;
+  messages?: boolean;
+  /** First return all three to what the token allows. */
+  reset?: boolean;
+}
+
+/** A change that is stored. The `unreached` edges enforce it when they reach a controller again, or are upgraded. */
+export interface Applied { unreached: { edge: string; reason: string }[] }
+
+/** Time limit for one edge's response, which waits for the confirmation of all others. */
+const ANSWER_MS = 8_000;
+/** Most edges that one request is sent to. */
+const MAX_ATTEMPTS = 3;
+
+/** All methods reject with a `LongspanError`. Its code is `unsupported` if the edges are too old for room control. */
+export class RoomAdmin {
+  private urls: string[];
+
+  constructor(private readonly options: RoomAdminOptions) { this.urls = [...options.urls]; }
+
+  /** Updates the edge URLs, in order of preference. */
+  use(urls: string[]): void { this.urls = [...urls]; }
+
+  /** Allows or forbids publishing, also in open sessions. */
+  permit(identity: string, permissions: Permissions): Promise<Applied> { return this.post(["participants", identity, "permissions"], permissions); }
+
+  /** Disconnects a participant, and refuses the tokens that were issued to it before. */
+  remove(identity: string): Promise<Applied> { return this.post(["participants", identity, "remove"], {}); }
+
+  /** Removes a participant, and for a time also refuses new tokens. */
+  ban(identity: string, seconds: number): Promise<Applied> { return this.post(["participants", identity, "ban"], { ttl_s: seconds }); }
+
+  /** Accepts all tokens of a removed or banned participant again. */
+  unban(identity: string): Promise<Applied> { return this.post(["participants", identity, "unban"], {}); }
+
+  /** Disconnects a stream's publisher, and refuses new ones for a time. Default: a minute. */
+  stopStream(stream: string, seconds?: number): Promise<Applied> { return this.post(["streams", stream, "stop"], { closed_for_s: seconds }); }
+
+  /** Disconnects everybody, and refuses clients for a time. Default: an hour. */
+  end(seconds?: number): Promise<Applied> { return this.post(["end"], { closed_for_s: seconds }); }
+
+  private async post(path: string[], body: object): Promise<Applied> {
+    const { room, token } = this.options;
+    // A URL cannot have such a segment: the request would go to another route.
+    if (path.some((it) => /^\.{0,2}$/.test(it))) throw new LongspanError("bad_request", 'a name must not be empty, "." or ".."');
+    const route = [room, ...path].map(encodeURIComponent).join("/");
+    const headers = { authorization: `Bearer ${typeof token === "function" ? await token() : token}`, "content-type": "application/json" };
+    let failure: LongspanError | undefined;
+    for (const edge of this.urls.slice(0, MAX_ATTEMPTS)) {
+      try {
+        const response = await fetch(`${httpOf(edge)}/api/v1/rooms/${route}`, { method: "POST", headers, body: JSON.stringify(body), signal: AbortSignal.timeout(ANSWER_MS) });
+        if (response.ok) return await response.json() as Applied;
+        const { status, code, message } = await refusal(response);
+        if (code === "unknown_path") continue;
+        failure = new LongspanError(code, message, undefined, status >= 500 || failure !== undefined);
+        if (status < 500) break;
+      } catch (error) {
+        failure = new LongspanError("no_answer", `no response from ${edge} (${(error as Error).message})`, undefined, true);
+      }
+    }
+    throw failure ?? new LongspanError("unsupported", "no edge supports room control");
+  }
+}

@@ -1,0 +1,99 @@
+// Has the edges enforce a teacher's decisions, if her token has `roomAdmin`. Without it, students' pages comply voluntarily.
+
+import * as schema from "../../client/src/classroom";
+import type { Applied, LongspanError, Permissions, RoomAdmin } from "../../client/src/index";
+import { after } from "../../client/src/timers";
+import type { LessonContext } from "./context";
+import { t } from "./text";
+
+/** Most changes of permissions in flight. A browser has six connections to an edge, and video needs some. */
+const LANES = 3;
+/** How long breakout rooms wait for their members' permissions before they open. */
+const GROUPS_WAIT_MS = 5_000;
+
+const SPEAKER = { audio: true, video: true };
+const LISTENER = { audio: false, video: false };
+
+export class Moderation {
+  /** Null: the token has no `roomAdmin`. */
+  admin: RoomAdmin | null = null;
+  /** A member's changes all take one lane, so they keep their order. */
+  private readonly lanes = new Map<number, Promise<unknown>>();
+  /** The members who may publish because breakout rooms are open. */
+  private readonly inGroups = new Set<string>();
+  private wereGroupsOpen = false;
+
+  /** `report` shows a failure, or the edges that were not reached. */
+  constructor(
+    private readonly lesson: Pick<LessonContext, "state" | "me" | "roster" | "nameOf">,
+    private readonly report: (text: string) => void,
+  ) {}
+
+  /** Like all methods, it resolves also after a failure: a student's own token may allow publishing. */
+  callOnStage(member: string): Promise<void> { return this.permitOnStage(member, SPEAKER); }
+  takeOffStage(member: string): Promise<void> { return this.permitOnStage(member, LISTENER); }
+  allowAudio(member: string, audio: boolean): Promise<void> { return this.permitOnStage(member, { audio }); }
+  allowMessages(member: string, messages: boolean): Promise<void> { return this.permit(member, { messages }); }
+
+  /** Undoes what another teacher has forbidden this one. */
+  restoreSelf(): void { this.admin?.permit(this.lesson.me, { reset: true }).catch(() => { /* publishing reports its own errors */ }); }
+
+  /** Returns whether the member was removed. */
+  remove(member: string): Promise<boolean> { return this.request(t("failed.remove", this.lesson.nameOf(member)), (admin) => admin.remove(member)); }
+  async end(): Promise<void> { await this.request(t("failed.end"), (admin) => admin.end()); }
+
+  /** In a breakout room everybody may speak. */
+  async openGroups(members: string[]): Promise<void> {
+    const added = members.filter((member) => this.admin && member !== this.lesson.me && !this.inGroups.has(member));
+    if (added.length === 0) return;
+    for (const member of added) this.inGroups.add(member);
+    await new Promise<unknown>((resolve) => {
+      const cancel = after(GROUPS_WAIT_MS, () => resolve(null));
+      void Promise.all(added.map((member) => this.permit(member, SPEAKER))).then(resolve).then(cancel);
+    });
+  }
+
+  /** Follows the room's state: lets latecomers speak in breakout rooms, and restores the stage's rules when those close. */
+  update(): void {
+    const { state, roster } = this.lesson;
+    const areOpen = schema.breakoutOf(state) !== null;
+    if (areOpen) {
+      const inside = [...roster].filter(([, { group }]) => group !== undefined).map(([member]) => member);
+      void this.openGroups([...new Set([...schema.seatsOf(state).map(({ member }) => member), ...inside])]);
+    } else if (this.wereGroupsOpen) {
+      for (const member of this.inGroups) {
+        void this.permit(member, state.has(`stage/${member}`) ? { ...SPEAKER, audio: !schema.isMuted(state, member) } : LISTENER);
+      }
+      this.inGroups.clear();
+    }
+    this.wereGroupsOpen = areOpen;
+  }
+
+  private async permitOnStage(member: string, permissions: Permissions): Promise<void> {
+    if (member !== this.lesson.me && !this.inGroups.has(member)) await this.permit(member, permissions);
+  }
+
+  private async permit(member: string, permissions: Permissions): Promise<void> {
+    const lane = [...member].reduce((sum, it) => sum + it.charCodeAt(0), 0) % LANES;
+    const send = () => this.request(t("failed.permit", this.lesson.nameOf(member)), (admin) => admin.permit(member, permissions), ["unsupported"]);
+    const sent = Promise.resolve(this.lanes.get(lane)).then(send);
+    this.lanes.set(lane, sent);
+    await sent;
+  }
+
+  /** Returns whether it succeeded. `ignored`: the codes of errors that are not shown. */
+  private async request(failed: string, send: (admin: RoomAdmin) => Promise<Applied>, ignored: string[] = []): Promise<boolean> {
+    if (!this.admin) return false;
+    try {
+      const { unreached } = await send(this.admin);
+      if (unreached.length > 0) this.report(t("unreached", unreached.map(({ edge }) => edge).join(", ")));
+      return true;
+    } catch (error) {
+      const { code, message } = error as LongspanError;
+      const why = code === "unsupported" ? t("failed.unsupported") : code === "unavailable" || code === "no_answer" ? t("failed.unavailable") : message;
+      // The page says itself that the class has ended.
+      if (code !== "room_ended" && !ignored.includes(code)) this.report(`${failed} ${why}`);
+      return false;
+    }
+  }
+}
