@@ -43,6 +43,7 @@ mod renditions;
 mod residency;
 mod restart;
 mod revoke;
+mod roles;
 mod stage;
 mod status;
 mod stop;
