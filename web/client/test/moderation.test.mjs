@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Backbone, within } from "./backbone.mjs";
 import { browser, click, is, run } from "./classroom-page.mjs";
+import { openMediaPage } from "./media-page.mjs";
 import { tokenOf } from "./tokens.mjs";
 
 test("a teacher calls a student on stage, mutes and removes her, and ends the class", async (t) => {
@@ -52,4 +53,10 @@ test("a teacher calls a student on stage, mutes and removes her, and ends the cl
   await click(teacher, "#end");
   await click(teacher, "#end-class");
   await is(teacher, "the class has ended", "seen('#refusal') === 'The class has ended.'");
+
+  const player = await openMediaPage(t, [http]);
+  for (const transport of ["webrtc", "mp4"]) {
+    await player.eval(`window.viewer?.close(); log.length = 0; watch({ room: "math", token: "${teacherToken}", transports: ["${transport}"] })`);
+    await within(`a viewer over ${transport} gives up`, () => player.eval("log.at(-1)?.problem?.reason === 'room_ended' && !document.querySelector('video')"));
+  }
 });

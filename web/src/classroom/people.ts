@@ -64,7 +64,7 @@ export class People {
     const isFull = stage.filter(({ member }) => this.lesson.roster.has(member)).length >= MAX_TILES;
     const invite = (kind?: string) => this.button("invite", "invite", { class: kind, disabled: isFull, title: isFull && t("stageFull", MAX_TILES) });
     list("hands", "noHand", hands.map(({ member, since, hand }) => (
-      this.row(member, hand.name, h("time", {}, minutesSince(since)), invite("main"), this.button("lower", "lowerTheirs")))));
+      this.row(member, hand.name, [invite("main"), this.button("lower", "lowerTheirs")], h("time", {}, minutesSince(since))))));
     list("stage", "nobodyOnStage", stage.map(({ member, stage: { name } }) => this.speaker(member, name)));
     const listed = new Set([...hands, ...stage].map(({ member }) => member));
     const others = [...this.lesson.roster].filter(([member]) => !listed.has(member)).map(([member, status]) => ({ member, status, name: this.nameOf(member) }));
@@ -73,7 +73,7 @@ export class People {
     const found = others.filter(({ name }) => name.toLowerCase().includes(wanted)).sort((a, b) => a.name.localeCompare(b.name));
     const more = wanted ? found.length - MAX_LISTED : this.lesson.present.isWhole ? others.length - MAX_LISTED : this.lesson.present.count - others.length;
     list("members", "nobodyElse", [
-      ...found.slice(0, MAX_LISTED).map(({ member, status }) => this.row(member, undefined, member !== me && !group && !status.group && invite())),
+      ...found.slice(0, MAX_LISTED).map(({ member, status }) => this.row(member, undefined, [member !== me && !group && !status.group && invite()])),
       ...(more > 0 ? [h("li", { class: "none" }, t("more", more))] : []),
     ]);
   }
@@ -87,19 +87,19 @@ export class People {
     const isSilent = isMuted || (media.microphone ?? "on") !== "on";
     const problems = isTeacher ? [...deviceProblems(media), ...(status.fallback ? [t("delayed", fallbackReason(status.fallback))] : [])] : [];
     const label = t(isSilent ? "isMuted" : media.speaking ? "isSpeaking" : "mic");
-    return this.row(member, name,
+    const buttons = [this.button("remove", "offStage"), isMuted ? this.button("unmute", "unmute") : member !== this.lesson.me && this.button("mute", "mute")];
+    return this.row(member, name, buttons,
       generation === undefined ? h("span", { class: "dim" }, t(roster.has(member) ? "notYet" : "absent"))
         : h("span", { class: isSilent ? "audio is-off" : media.speaking ? "audio speaking" : "audio", role: "img", "aria-label": label, title: label }, icon("mic")),
-      this.button("remove", "offStage"), isMuted ? this.button("unmute", "unmute") : member !== this.lesson.me && this.button("mute", "mute"),
       problems.length > 0 && h("p", { class: "problem" }, problems.join(" ")));
   }
 
-  private row(member: string, given: unknown, ...children: Child[]): HTMLElement {
+  private row(member: string, given: unknown, buttons: Child[], ...children: Child[]): HTMLElement {
     const [name, isMe] = [this.nameOf(member, given), member === this.lesson.me];
+    const manage = !isMe && this.lesson.moderation.admin !== null && this.button("manage", "ellipsis", { "aria-label": t("manage", name), "aria-haspopup": "dialog" });
     return h("li", { "data-member": member }, h("span", { class: isMe ? "name me" : "name" }, isMe ? t("you", name) : name),
       this.lesson.isTeacher && schema.isChatMuted(this.lesson.state, member) && h("span", { class: "dim" }, t("chatMuted")),
-      ...children,
-      !isMe && this.lesson.moderation.admin !== null && this.button("manage", "ellipsis", { "aria-label": t("manage", name), "aria-haspopup": "dialog" }));
+      ...children, this.lesson.isTeacher && h("span", { class: "actions" }, ...buttons, manage));
   }
 
   private button(action: Action, text: Key, attributes = {}): Child {
