@@ -12,8 +12,8 @@
 pub mod api_tokens;
 mod events;
 pub mod keys;
-pub mod messages;
 mod loads;
+pub mod messages;
 pub mod outbound;
 pub mod records;
 pub mod rooms;

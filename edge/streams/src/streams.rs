@@ -133,13 +133,13 @@ impl Streams {
                     .responder
                     .reply(match (query.request, self.direct.get()) {
                         (Request::Direct(message), Some(send)) => Reply::Connections(send(message)),
-(Request::Loads(loads), _) => {
- self.steering.update(loads);
- Reply::Done(Default::default())
-}
- (request, _) => self.rooms.answer(request),
+                        (Request::Loads(loads), _) => {
+                            self.steering.update(loads);
+                            Reply::Done(Default::default())
+                        }
+                        (request, _) => self.rooms.answer(request),
                     });
-                }
+            }
         };
         let all = async {
             tokio::join!(
