@@ -124,11 +124,7 @@ impl Platform {
         room: &RoomName,
         request: Request,
     ) -> Result<Option<GroupReply>, Error> {
-        let name = room.clone();
-        match self
-            .inspect(move |state| state.group_of_room(&name))
-            .await?
-        {
+        match self.group_of(room).await? {
             Some(group) => self.query_group(group, Some(room), request).await.map(Some),
             None => Ok(None),
         }

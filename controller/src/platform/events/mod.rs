@@ -16,7 +16,7 @@ use longspan_proto::{
     },
     ids::RoomName,
 };
-use tokio::sync::Semaphore;
+use tokio::{sync::Semaphore, time::sleep};
 
 use super::{Error, Platform, hashed};
 use crate::{
@@ -26,6 +26,9 @@ use crate::{
 
 /// How long a group's leader has to answer. A message takes two commits.
 const GROUP_TIMEOUT: Duration = Duration::from_secs(3);
+/// A request waits this many times this long for a group's leader: relays report a new one within seconds.
+const LEADER_CHECKS: usize = 30;
+const LEADER_CHECK: Duration = Duration::from_millis(100);
 /// The last instant of the year 9999, where RFC 3339 ends.
 const MAX_MS: u64 = 253_402_300_799_999;
 
@@ -33,6 +36,24 @@ const MAX_MS: u64 = 253_402_300_799_999;
 static QUERIES: Semaphore = Semaphore::const_new(128);
 
 impl Platform {
+    /// The placement group of a room. Waits a moment if that has no leader.
+    pub(super) async fn group_of(&self, room: &RoomName) -> Result<Option<GroupId>, Error> {
+        let mut checks = 0;
+        loop {
+            let name = room.clone();
+            let found = self.inspect(move |state| {
+                let group = state.group_of_room(&name)?;
+                Some((group, state.group_leader(group).is_some()))
+            });
+            let found = found.await?;
+            if checks == LEADER_CHECKS || !matches!(found, Some((_, false))) {
+                return Ok(found.map(|it| it.0));
+            }
+            checks += 1;
+            sleep(LEADER_CHECK).await;
+        }
+    }
+
     /// Sends a request to the leader of a placement group.
     pub(super) async fn query_group(
         &self,
@@ -69,13 +90,10 @@ impl Platform {
         let name = room.clone();
         let known = move |state: &State| {
             let is_known = state.room_record(&name).is_some();
-            (
-                state.groups_with_journals(),
-                state.group_of_room(&name),
-                is_known,
-            )
+            (state.groups_with_journals(), is_known)
         };
-        let (groups, own, has_record) = self.inspect(known).await?;
+        let own = self.group_of(room).await?;
+        let (groups, has_record) = self.inspect(known).await?;
         let mut queries = Vec::new();
         for group in &groups {
             queries.push(self.query_group(*group, Some(room), Request::Journal(page.clone())));
