@@ -106,7 +106,9 @@ async fn three_times_an_edges_limit_ask_it_at_once_and_all_are_served() {
                 url = location(&response);
                 response = send("GET", &url, &[], "").await;
             }
-            assert_eq!(response.status(), 200, "{url}");
+            if response.status() != 200 {
+                panic!("{url}: {}", json_of(response).await);
+            }
             (url, response.into_body())
         });
     }

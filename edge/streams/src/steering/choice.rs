@@ -16,8 +16,10 @@ use longspan_relay::node::{Directory, NodeInfo};
 /// From here on an edge gets new users only if all others are busy, too. The rest is for users whom other edges send
 /// before the next report.
 const BUSY_PERCENT: u64 = 90;
-/// A viewer who was sent to an edge is in its report within this time, or has not arrived.
-const REPORT_LAG: Duration = Duration::from_secs(5);
+/// A viewer who was sent to an edge and is not in a report after this time has not arrived, or has left.
+const REPORT_LAG: Duration = Duration::from_secs(30);
+/// Without a report it counts for this long: a burst that overloads an edge can also cut that off from the controller.
+const MAX_UNREPORTED: Duration = Duration::from_secs(300);
 /// Edges whose distances differ by less share the users: 2.5 ms of round trip in fibre.
 const BAND_KM: f64 = 250.0;
 /// Routes across a border are rarely direct: 10 ms of round trip.
@@ -69,7 +71,7 @@ struct Known {
 
 impl Edges {
     /// Takes a controller's message.
-    pub fn update(&mut self, loads: Loads) {
+    pub fn update(&mut self, now: Time, loads: Loads) {
         if loads.whole {
             self.0.retain(|edge, _| loads.changed.contains_key(edge));
         }
@@ -79,7 +81,10 @@ impl Edges {
         for (edge, load) in loads.changed {
             let known = self.0.entry(edge).or_default();
             let arrived = load.viewers.saturating_sub(known.load.viewers) as usize;
-            known.sent.drain(..arrived.min(known.sent.len()));
+            if load.viewers != known.load.viewers {
+                let settled = arrived.max(known.older(now, REPORT_LAG));
+                known.sent.drain(..settled.min(known.sent.len()));
+            }
             known.load = load;
         }
     }
@@ -89,7 +94,9 @@ impl Edges {
         if let Some(known) = self.0.get_mut(edge.id.as_str()) {
             known.sent.push_back(now);
             let excess = (known.sent.len()).saturating_sub(known.load.max_viewers as usize);
-            known.sent.drain(..known.expired(now).max(excess));
+            known
+                .sent
+                .drain(..known.older(now, MAX_UNREPORTED).max(excess));
         }
     }
 
@@ -139,14 +146,15 @@ impl Edges {
 }
 
 impl Known {
-    fn expired(&self, now: Time) -> usize {
-        self.sent.partition_point(|at| *at + REPORT_LAG <= now)
+    fn older(&self, now: Time, age: Duration) -> usize {
+        self.sent.partition_point(|at| *at + age <= now)
     }
 
     /// With its spare capacity in viewers, which is positive.
     fn availability(&self, now: Time, edge: &NodeInfo) -> (Availability, f64) {
         let (load, limit) = (&self.load, u64::from(self.load.max_viewers));
-        let viewers = u64::from(load.viewers) + (self.sent.len() - self.expired(now)) as u64;
+        let viewers =
+            u64::from(load.viewers) + (self.sent.len() - self.older(now, MAX_UNREPORTED)) as u64;
         let percent = (viewers * 100 / limit.max(1)).max(load.busy_percent.into());
         let availability = match () {
             () if load.viewers >= load.max_viewers => Availability::Full,

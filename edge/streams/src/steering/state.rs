@@ -66,7 +66,7 @@ impl Steering {
     /// Takes a controller's message.
     pub(crate) fn update(&self, loads: Loads) {
         self.credentials.lock().set_key(&loads.key);
-        self.edges.lock().update(loads);
+        self.edges.lock().update(self.clock.now(), loads);
         self.updated.notify_waiters();
     }
 

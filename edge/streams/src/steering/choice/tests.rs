@@ -47,10 +47,13 @@ impl World {
             busy_percent,
             ..EdgeLoad::default()
         };
-        self.edges.update(Loads {
-            changed: [(edge.to_owned(), load)].into(),
-            ..Loads::default()
-        });
+        self.edges.update(
+            self.now,
+            Loads {
+                changed: [(edge.to_owned(), load)].into(),
+                ..Loads::default()
+            },
+        );
     }
 
     fn node(&mut self, name: &str) -> &mut NodeInfo {
@@ -104,10 +107,13 @@ fn residency_comes_before_load_and_load_before_place() {
     assert_eq!(world.best(rule(), &["SG".into(), "GB".into()]), "sg");
     world.node("sg").draining = true;
     assert_eq!(world.best(rule(), &["SG".into()]), "");
-    world.edges.update(Loads {
-        gone: vec!["jp-tokyo".into()],
-        ..Loads::default()
-    });
+    world.edges.update(
+        world.now,
+        Loads {
+            gone: vec!["jp-tokyo".into()],
+            ..Loads::default()
+        },
+    );
     assert_eq!(world.best(rule(), &["JP".into()]), "");
 }
 
@@ -138,7 +144,11 @@ fn viewers_who_never_arrive_are_forgotten() {
     let hk = world.node("hk").clone();
     (0..1_000).for_each(|_| world.edges.count_viewer(Time::ZERO, &hk));
     assert_ne!(world.best(Place::Unknown, &[]), "hk");
+    world.now = Time::ZERO + MAX_UNREPORTED;
+    assert_eq!(world.best(Place::Unknown, &[]), "hk");
     world.now = Time::ZERO + REPORT_LAG;
+    assert_ne!(world.best(Place::Unknown, &[]), "hk");
+    world.report("hk", 10, 0);
     assert_eq!(world.best(Place::Unknown, &[]), "hk");
 }
 
