@@ -22,6 +22,8 @@ pub struct Config {
     /// Its URL for other machines, `http://host:port`. Controllers that do not lead name it to operators.
     /// `None`: the listener's own address.
     pub http_url: Option<String>,
+    /// The same API over TLS, with the certificate of `tls`.
+    pub https_listen: Option<SocketAddr>,
     /// The store of all records.
     pub store: StoreConfig,
     /// TLS for gRPC. `None` is accepted on loopback addresses only: without certificates, whoever reaches the
@@ -46,6 +48,9 @@ pub struct Config {
 
 /// The default port of the gRPC listener.
 pub const GRPC_PORT: u16 = 7440;
+
+/// The port of the HTTPS listener that `init` and `join` try first.
+pub const HTTPS_PORT: u16 = 7580;
 
 /// The length of the shortest admin token, in bytes: 16 hex digits are 64 bits, which cannot be guessed over
 /// a network.

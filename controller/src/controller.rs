@@ -1,13 +1,14 @@
 //! Start-up and shutdown order of a controller.
 
 use std::{
+    io::ErrorKind,
     net::{IpAddr, SocketAddr},
     sync::Arc,
     time::Duration,
 };
 
 use longspan_task::essential;
-use longspan_tls::{Certificate, authority::Authority};
+use longspan_tls::{Acceptor, Certificate, Listener, authority::Authority};
 use rustls::{ClientConfig, ServerConfig};
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
@@ -60,6 +61,7 @@ pub struct Controller {
     grpc: TcpListener,
     secure: Option<Secure>,
     http: TcpListener,
+    https: Option<TcpListener>,
     http_url: Option<String>,
     /// Its URL for nodes; none: it only has one of all addresses of this machine.
     announced: Option<String>,
@@ -102,6 +104,16 @@ impl Controller {
         let secure = config.secure()?;
         let grpc = listen("gRPC (nodes)", config.grpc_listen).await?;
         let http = listen("HTTP (operators)", config.http_listen).await?;
+        let https = match config.https_listen {
+            None => None,
+            Some(addr) => match listen("HTTPS (operators)", addr).await {
+                // Controllers that were set up on one machine at once have the same port. Nodes do not need it.
+                Err(BindError::Listen { source, .. }) if source.kind() == ErrorKind::AddrInUse => {
+                    None
+                }
+                listener => Some(listener?),
+            },
+        };
         let store = open(&config).await.map_err(BindError::Store)?;
         let url = config.grpc_url.clone().unwrap_or_else(|| {
             let scheme = if config.tls.is_some() {
@@ -148,6 +160,7 @@ impl Controller {
             grpc,
             secure,
             http,
+            https,
             http_url,
             announced,
             grpc_url,
@@ -165,6 +178,11 @@ impl Controller {
     /// The address of the HTTP listener, for operators.
     pub fn http_addr(&self) -> SocketAddr {
         self.http.local_addr().unwrap_or(self.config.http_listen)
+    }
+
+    /// The address of the HTTPS listener; `None` if it has none, or its port is in use.
+    pub fn https_addr(&self) -> Option<SocketAddr> {
+        self.https.as_ref()?.local_addr().ok()
     }
 
     /// Its certificate, if gRPC has TLS and somebody else renews it.
@@ -255,6 +273,16 @@ impl Controller {
         ));
         let services = (grpc::Service::new(platform, api.clone(), limits), joining);
         let leading = self.driver.run(clear_leases, shutdown.clone());
+        let https = self
+            .https
+            .zip(self.secure.as_ref().map(|it| it.https.config()));
+        let secure_api = api.clone();
+        let remote_operators = async {
+            if let Some((listener, tls)) = https {
+                let listener = Listener::new(listener, tls);
+                http::secure::serve(secure_api, listener, shutdown.clone()).await;
+            }
+        };
         let nodes = async {
             let tls = self.secure.map(|secure| secure.server);
             let served = grpc::serve(self.grpc, tls, services, shutdown.clone()).await;
@@ -267,7 +295,7 @@ impl Controller {
                 tracing::error!(%why, "HTTP listener failed");
             }
         };
-        let all = async { tokio::join!(leading, nodes, operators) };
+        let all = async { tokio::join!(leading, nodes, operators, remote_operators) };
         let timeout = async {
             shutdown.cancelled().await;
             tokio::time::sleep(SHUTDOWN_TIMEOUT).await;
@@ -296,14 +324,20 @@ impl Config {
         if self.tls.is_none() && !self.grpc_listen.ip().is_loopback() {
             return Err(BindError::NeedsTls(self.grpc_listen));
         }
+        if self.tls.is_none() && self.https_listen.is_some() {
+            let why =
+                "controller.https_listen requires certificates: set tls.ca, tls.cert and tls.key";
+            return Err(BindError::Tls(why.to_owned()));
+        }
         self.tls.as_ref().map(Secure::new).transpose()
     }
 }
 
-/// TLS for gRPC.
+/// TLS for gRPC and for the operator API.
 struct Secure {
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
+    https: Acceptor,
     own: Arc<Certificate>,
 }
 
@@ -313,9 +347,12 @@ impl Secure {
         let own = Certificate::new(&tls.chain(), &tls.key).map_err(|e| unusable(e.to_string()))?;
         let server = grpc::server_config(tls, own.clone()).map_err(unusable)?;
         let client = grpc::client_config(tls, own.clone()).map_err(unusable)?;
+        let https =
+            Acceptor::new(own.clone(), &["http/1.1"]).map_err(|e| unusable(e.to_string()))?;
         Ok(Secure {
             server,
             client,
+            https,
             own,
         })
     }

@@ -17,7 +17,9 @@ pub mod state;
 pub mod store;
 mod stream_keys;
 
-pub use config::{Config, EnrolmentConfig, GRPC_PORT, MIN_ADMIN_TOKEN, StoreConfig, Tls};
+pub use config::{
+    Config, EnrolmentConfig, GRPC_PORT, HTTPS_PORT, MIN_ADMIN_TOKEN, StoreConfig, Tls,
+};
 pub use controller::{BindError, Controller, Ready};
 pub use limits::Limits;
 pub use platform::{keys::public as public_keys, outbound::AllowList};

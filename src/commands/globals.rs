@@ -4,7 +4,7 @@ use clap::Command;
 
 const OUTPUT: &str = "format";
 const DATA_DIR: &str = "data_dir";
-const ALL: [&str; 4] = [OUTPUT, "controller", "token_file", DATA_DIR];
+const ALL: [&str; 5] = [OUTPUT, "controller", "ca_file", "token_file", DATA_DIR];
 
 /// The global options that a command and its subcommands use, if not all of them.
 fn used_by(command: &str) -> Option<&'static [&'static str]> {

@@ -215,6 +215,8 @@ pub struct ControllerNode {
     pub http_listen: SocketAddr,
     /// URL of `http_listen` for other machines.
     pub http_url: Option<String>,
+    /// For operators, with TLS.
+    pub https_listen: Option<SocketAddr>,
     /// File with the secret from which room tickets are signed.
     pub ticket_secret: Option<PathBuf>,
     /// File with a secret that can decrypt the secrets in the store.

@@ -268,6 +268,7 @@ pub fn controller(
     let loopback = Ipv4Addr::LOCALHOST.into();
     let grpc = SocketAddr::new(every, longspan_controller::GRPC_PORT);
     let http = free(loopback, 7480, is_free)?;
+    let https = free(every, longspan_controller::HTTPS_PORT, is_free)?;
     let admin = admin(admin_listen)?;
     let url = format!("https://{}", join_address(host, grpc.port()));
     let mut own = section([
@@ -275,6 +276,7 @@ pub fn controller(
         ("grpc_listen", grpc.to_string().into()),
         ("grpc_url", url.into()),
         ("http_listen", http.to_string().into()),
+        ("https_listen", https.to_string().into()),
     ]);
     if has_tickets {
         own.insert("ticket_secret".to_owned(), TICKET_SECRET.into());

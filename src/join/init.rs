@@ -22,7 +22,7 @@ use super::{
     files::{self, Folder},
     store::Etcd,
 };
-use crate::config::values;
+use crate::config::{self, Document, values};
 
 /// The id of the first key of users' tokens.
 const KEY_ID: &str = "app";
@@ -98,18 +98,23 @@ pub fn run(init: &Init, context: &Context) -> Outcome {
     }
     let table = files::controller(&init.name, host, store, init.admin_listen, true)?;
     let config = folder.write_config(Role::Controller, &table)?;
+    let https = Document::load(&config, Some(Role::Controller), &[])?;
+    let https = https.parse::<config::Controller>()?.controller.https_listen;
+    let https = values::join_address(host, https.map_or(0, |at| at.port()));
     output::print(&format!(
         "Created {id}; its files are in {folder}.\n\n\
          Start it:\n    {start}\n\n\
          Then, for each machine to add, run one of these here and run its output on that machine:\n    \
          longspan token create --role relay --region REGION\n    \
          longspan token create --role edge --region REGION\n\n\
+         Other machines reach the operator API at https://{https}, with --ca-file set to a copy of {ca}.\n\n\
          Nodes must be able to reach TCP port {port} of {host}. Back up {ca_key} and keep it secret: anyone who \
          has it can add nodes.\n",
         id = init.name,
         folder = folder.path().display(),
         start = installed::start_command(Role::Controller, &config),
         port = longspan_controller::GRPC_PORT,
+        ca = folder.file("ca.pem").display(),
         ca_key = folder.file("ca.key").display(),
     ))
 }

@@ -82,7 +82,7 @@ pub struct Targets {
 
 /// With the operator's token. Nothing is asked of the controllers' gRPC but a TCP connection.
 pub async fn from_api(context: &Context) -> Outcome<Targets> {
-    let api = context.api()?;
+    let api = context.api()?.choose().await?;
     let asked = unix_time();
     let answer: Addresses = api.read("/addresses").await?;
     let answered = unix_time();

@@ -91,11 +91,14 @@ async fn check_role(document: &Document) -> Outcome<Vec<String>> {
             if let Some(file) = &config.auth.jwt_keys {
                 jwt_keys::read(file)?;
             }
-            tcp(&[
+            let mut listeners = vec![
                 ("controller.grpc_listen", config.controller.grpc_listen),
                 ("controller.http_listen", config.controller.http_listen),
                 ("admin.listen", config.admin.listen),
-            ])?;
+            ];
+            let https = config.controller.https_listen;
+            listeners.extend(https.map(|at| ("controller.https_listen", at)));
+            tcp(&listeners)?;
             if let config::Store::Embedded { path, .. } = &config.store {
                 if path.exists() {
                     readable("store.path", path)?;

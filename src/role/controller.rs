@@ -21,15 +21,23 @@ use crate::config::{self, Store};
 
 pub async fn bind(config: config::Controller, shutdown: CancellationToken) -> Outcome<BoundRole> {
     let files = config.tls.clone();
-    let warnings: Vec<String> = lacks_url(&config).into_iter().collect();
-    warnings.iter().for_each(|why| tracing::warn!("{why}"));
+    let mut warnings = warnings(&config);
+    let https_listen = config.controller.https_listen;
     let config = convert(config)?;
     let id = config.id.clone();
     let controller = controller::Controller::bind(config)
         .await
         .map_err(Failure::failed)?;
     let (grpc, http) = (controller.grpc_addr(), controller.http_addr());
-    tracing::info!(%grpc, %http, "listening");
+    let https = controller.https_addr();
+    if let (Some(at), None) = (https_listen, https) {
+        warnings.push(format!(
+            "the operator API is not served over HTTPS: controller.https_listen = {at} is in use; set another port \
+             and restart"
+        ));
+    }
+    warnings.iter().for_each(|why| tracing::warn!("{why}"));
+    tracing::info!(%grpc, %http, https = https.map(tracing::field::display), "listening");
     let ready = controller.ready();
     let shown = controller.certificate().zip(files.clone());
     let certificate = controller
@@ -51,7 +59,7 @@ pub async fn bind(config: config::Controller, shutdown: CancellationToken) -> Ou
             Ok(warnings.clone())
         }),
         debug: Box::new(
-            move || json!({ "id": id, "grpc": grpc.to_string(), "http": http.to_string() }),
+            move || json!({ "id": id, "grpc": grpc.to_string(), "http": http.to_string(), "https": https }),
         ),
         reload: Box::new(|_| Ok(())),
         certificate,
@@ -77,6 +85,7 @@ pub fn convert(config: config::Controller) -> Outcome<controller::Config> {
         grpc_url: config.controller.grpc_url,
         http_listen: config.controller.http_listen,
         http_url: config.controller.http_url,
+        https_listen: config.controller.https_listen,
         store,
         enrolment: match &config.tls {
             Some(tls) => enrolment(tls, config.auth.jwt_keys.clone())?,
@@ -167,7 +176,7 @@ fn in_time(own: &Certificate, files: &config::Tls) -> Result<(), String> {
 /// Checks a configuration with the files that it names. Returns what may be wrong.
 pub fn check(config: config::Controller) -> Outcome<Vec<String>> {
     let files = config.tls.clone();
-    let mut warnings: Vec<String> = lacks_url(&config).into_iter().collect();
+    let mut warnings = warnings(&config);
     let config = convert(config)?;
     config.check().map_err(Failure::failed)?;
     let (Some(files), Some(tls)) = (files, &config.tls) else {
@@ -194,6 +203,17 @@ pub fn check(config: config::Controller) -> Outcome<Vec<String>> {
     });
     warnings.extend(wrong);
     Ok(warnings)
+}
+
+fn warnings(config: &config::Controller) -> Vec<String> {
+    let http = config.controller.http_listen;
+    let exposed = (!http.ip().to_canonical().is_loopback()).then(|| {
+        format!(
+            "controller.http_listen = {http} is not on loopback, so tokens and secrets cross the network \
+             unencrypted; use controller.https_listen"
+        )
+    });
+    lacks_url(config).into_iter().chain(exposed).collect()
 }
 
 /// What nodes cannot be told, because the controller listens on all addresses of its machine. It matters where there

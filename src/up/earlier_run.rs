@@ -9,9 +9,9 @@ use longspan_proto::ids::NodeId;
 pub async fn forget(running: &RunningUp, nodes: &[NodeId]) -> Outcome {
     let api = Api {
         base: format!("{}api/v1", running.dashboard),
-        socket: None,
         token: Some(running.admin_token.clone()),
         hint: "see its log",
+        ..Api::default()
     };
     let reason = MembershipRequest {
         reason: "longspan up restarted".into(),

@@ -21,6 +21,8 @@ use crate::{
     structure::root,
 };
 
+mod https;
+
 const BOUND: Duration = Duration::from_secs(60);
 
 /// Three regions join, then a fourth while a lesson and a chat run; certificates are renewed meanwhile. The machines are
@@ -41,6 +43,7 @@ struct Controller {
     data: TempDir,
     grpc: SocketAddr,
     http: SocketAddr,
+    https: SocketAddr,
 }
 
 impl Controller {
@@ -52,13 +55,14 @@ impl Controller {
             .output();
         let made = made.expect("longspan runs");
         assert!(made.status.success(), "{made:?}");
-        let (grpc, http, admin) = (free(), free(), free());
+        let (grpc, http, https, admin) = (free(), free(), free(), free());
         let mut command = longspan(&["controller", "--config"]);
         command.arg(folder.join("config.toml"));
         for set in [
             format!("controller.grpc_listen={grpc}"),
             format!("controller.grpc_url=https://{grpc}"),
             format!("controller.http_listen={http}"),
+            format!("controller.https_listen={https}"),
             format!("admin.listen={admin}"),
             "log.level=error".to_owned(),
         ] {
@@ -69,6 +73,7 @@ impl Controller {
             data,
             grpc,
             http,
+            https,
         };
         let leads = async || controller.run(&["node", "ls"]).is_ok().then_some(());
         eventually("the controller leads", BOUND, leads).await;

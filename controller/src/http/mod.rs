@@ -18,6 +18,7 @@ mod prometheus;
 mod room_control;
 mod rooms;
 mod routes;
+pub mod secure;
 mod stream_keys;
 mod tenants;
 mod tokens;

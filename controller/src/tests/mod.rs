@@ -49,6 +49,7 @@ impl Running {
             grpc_url: None,
             http_url: None,
             http_listen: any,
+            https_listen: None,
             store,
             tls: None,
             admin_token: TOKEN.into(),

@@ -13,11 +13,12 @@ use serde::de::DeserializeOwned;
 
 use crate::{
     failure::{Failure, Outcome},
-    http::Api,
+    http::{Api, Candidates},
     installed::Controller,
     local::data_dir,
     output::{self, Format},
     text_file,
+    transport::Transport,
 };
 
 /// The options of all commands.
@@ -32,15 +33,26 @@ pub struct Context {
         default_value_t
     )]
     pub format: Format,
-    /// URL of a controller, such as http://HOST:7480 [default: the local controller or `longspan up`]
+    /// URL of a controller, such as https://HOST:7580; several, repeated or separated by commas, are tried in order
+    /// [default: the local controller or `longspan up`]
     #[arg(
         long,
         global = true,
         value_name = "URL",
         env = "LONGSPAN_CONTROLLER",
+        value_delimiter = ',',
         help_heading = "Backbone options"
     )]
-    controller: Option<String>,
+    controller: Vec<String>,
+    /// CA certificate for HTTPS, a controller's ca.pem [default: that of the local controller, and the system's CAs]
+    #[arg(
+        long,
+        global = true,
+        value_name = "FILE",
+        env = "LONGSPAN_CA_FILE",
+        help_heading = "Backbone options"
+    )]
+    ca_file: Option<PathBuf>,
     /// File that contains the admin token [default: the token in LONGSPAN_ADMIN_TOKEN]
     #[arg(
         long,
@@ -141,16 +153,13 @@ impl Context {
 
     /// The controller's operator API.
     pub fn api(&self) -> Outcome<Api> {
-        if let Some(url) = &self.controller {
-            let base = url.trim_end_matches('/').to_owned();
-            if !base.contains("://") {
-                return Err(Failure::usage(format!(
-                    "invalid --controller {url:?}: expected a URL such as http://127.0.0.1:7480"
-                )));
-            }
+        if !self.controller.is_empty() {
+            let bases = self.controller.iter().map(|url| base(url));
+            let bases = bases.collect::<Outcome<Vec<String>>>()?;
             return Ok(Api {
-                base: format!("{base}/api/v1"),
-                socket: None,
+                base: bases[0].clone(),
+                transport: self.transport(&bases)?,
+                candidates: Candidates::new(bases),
                 token: self.token()?,
                 hint: "the controller is unreachable (live streams are not affected); try another with \
                        --controller, or check /readyz on its admin listener",
@@ -159,27 +168,40 @@ impl Context {
         if let Some(controller) = self.controller_here()? {
             return Ok(Api {
                 base: format!("{}/api/v1", controller.url),
-                socket: None,
                 token: Some(self.token()?.unwrap_or(controller.token)),
                 hint: "check that the local controller is running, and its log",
+                ..Api::default()
             });
         }
         let dir = self.data_dir()?;
         let running = data_dir::running(&dir)?.ok_or_else(|| {
             Failure::failed(format!(
-                "no controller found: set --controller http://HOST:7480 or LONGSPAN_CONTROLLER, and \
-                 --token-file or LONGSPAN_ADMIN_TOKEN; or start a trial backbone with `longspan up` \
-                 (none is running in {})",
+                "no controller found: set --controller http://HOST:7480 (or https://HOST:7580) or \
+                 LONGSPAN_CONTROLLER, and --token-file or LONGSPAN_ADMIN_TOKEN; or start a trial backbone with \
+                 `longspan up` (none is running in {})",
                 dir.display()
             ))
         })?;
         let token = self.token()?.unwrap_or(running.admin_token);
         Ok(Api {
             base: format!("{}/api/v1", running.dashboard.trim_end_matches('/')),
-            socket: None,
             token: Some(token),
             hint: "check that the controller is running with `longspan lab node ls`",
+            ..Api::default()
         })
+    }
+
+    fn transport(&self, bases: &[String]) -> Outcome<Transport> {
+        if !bases.iter().any(|base| base.starts_with("https://")) {
+            return Ok(Transport::System);
+        }
+        if let Some(file) = &self.ca_file {
+            return Transport::trusting(file, false);
+        }
+        // The URL may be that of another backbone, so a local controller's broken files are no error.
+        let local = Controller::find(self.given_data_dir()).ok().flatten();
+        let trusted = local.and_then(|it| Transport::trusting(&it.ca?, true).ok());
+        Ok(trusted.unwrap_or_default())
     }
 
     fn token(&self) -> Outcome<Option<String>> {
@@ -198,5 +220,19 @@ impl Context {
                 .map_err(|error| Failure::usage(format!("LONGSPAN_ADMIN_TOKEN: {error}"))),
             _ => Ok(None),
         }
+    }
+}
+
+/// The base of the operator API at a `--controller` URL.
+fn base(url: &str) -> Outcome<String> {
+    match url.trim().split_once("://") {
+        Some((scheme, rest)) => Ok(format!(
+            "{}://{}/api/v1",
+            scheme.to_ascii_lowercase(),
+            rest.trim_end_matches('/')
+        )),
+        None => Err(Failure::usage(format!(
+            "invalid --controller {url:?}: expected a URL such as http://127.0.0.1:7480"
+        ))),
     }
 }

@@ -1,31 +1,31 @@
-//! The HTTP client of commands: small JSON messages over plain HTTP.
+//! The HTTP client of commands: small JSON messages over HTTP or HTTPS.
 
 use std::{
-    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::{
-    Method, Request, Response, StatusCode, body::Incoming, client::conn::http1::handshake, header,
-};
-use hyper_util::{
-    client::legacy::Client,
-    rt::{TokioExecutor, TokioIo},
-};
+use hyper::{Method, Request, Response, StatusCode, body::Incoming, header};
 use longspan_api::ErrorResponse;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
-use tokio::net::UnixStream;
 
 use crate::{
     failure::{Failure, Kind, Outcome},
     output::decode,
+    transport::{Transport, UnknownCa},
 };
 
 /// Time limit of a request. A person waits for it.
 const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long one of several controllers has to show that it has a leader.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Largest accepted response, in bytes. The directory of thousands of nodes is smaller.
 const MAX_ANSWER: usize = 32 << 20;
@@ -47,7 +47,8 @@ pub async fn request(
     timeout: Duration,
 ) -> Outcome<Answer> {
     within(timeout, url, async {
-        collect(url, open(None, method, url, token, body).await?).await
+        let response = open(&Transport::System, method, url, token, body).await?;
+        collect(url, response).await
     })
     .await
 }
@@ -75,20 +76,14 @@ async fn collect(url: &str, response: Response<Incoming>) -> Outcome<Answer> {
     })
 }
 
-/// Returns after the response's header. Uses the Unix socket if there is one, and ignores the URL's host then.
+/// Returns after the response's header.
 async fn open(
-    socket: Option<&Path>,
+    transport: &Transport,
     method: Method,
     url: &str,
     token: Option<&str>,
     body: Option<&Value>,
 ) -> Outcome<Response<Incoming>> {
-    let failed = |why: &dyn std::fmt::Display| Failure::failed(format!("{url}: {why}"));
-    if url.starts_with("https://") {
-        return Err(Failure::usage(format!(
-            "{url}: HTTPS is not supported; connect to the controller over loopback or a tunnel"
-        )));
-    }
     let mut request = Request::builder()
         .method(method)
         .uri(url)
@@ -103,55 +98,102 @@ async fn open(
     let request = request
         .body(Full::new(body))
         .map_err(|error| Failure::usage(format!("{url}: {error}")))?;
-    if let Some(path) = socket {
-        let response = request_on_socket(path, request).await;
-        return response.map_err(|error| failed(&*error));
-    }
-    let client = Client::builder(TokioExecutor::new()).build_http::<Full<Bytes>>();
-    client.request(request).await.map_err(|error| {
-        // The message of hyper is only "client error (Connect)"; its source has the reason.
-        let mut reason: &dyn std::error::Error = &error;
-        while let Some(source) = reason.source() {
-            reason = source;
+    transport.send(request).await.map_err(|error| {
+        let why = longspan_tls::explain(&*error);
+        match error.downcast_ref::<std::io::Error>() {
+            Some(error) => Failure::failed(format!("{url}: {error}")),
+            None if error.is::<UnknownCa>() => Failure::refused(format!(
+                "{url}: {why}; set --ca-file or LONGSPAN_CA_FILE to a copy of the controller's ca.pem"
+            )),
+            None => Failure::failed(format!("{url}: {why}")),
         }
-        failed(reason)
     })
 }
 
-/// Sends a request on a new connection to a Unix socket.
-async fn request_on_socket(
-    socket: &Path,
-    mut request: Request<Full<Bytes>>,
-) -> Result<Response<Incoming>, Box<dyn std::error::Error + Send + Sync>> {
-    let stream = TokioIo::new(UnixStream::connect(socket).await?);
-    let (mut sender, connection) = handshake(stream).await?;
-    tokio::spawn(connection);
-    // In HTTP/1.1 the host is in a header and only the path is in the request line (RFC 9112 §3.2).
-    let path = request
-        .uri()
-        .path_and_query()
-        .map_or("/", |path| path.as_str());
-    *request.uri_mut() = path.parse()?;
-    request
-        .headers_mut()
-        .insert(header::HOST, header::HeaderValue::from_static("lab"));
-    Ok(sender.send_request(request).await?)
-}
-
 /// The address of an API with its credentials.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Api {
     /// Base URL, without a slash at the end.
     pub base: String,
-    /// Unix socket to use instead of the host in `base`.
-    pub socket: Option<PathBuf>,
+    /// Controllers to choose from instead of `base`.
+    pub candidates: Option<Arc<Candidates>>,
+    /// How it is reached.
+    pub transport: Transport,
     /// Bearer token.
     pub token: Option<String>,
     /// Added to the message if the API cannot be reached.
     pub hint: &'static str,
 }
 
+/// Several controllers of one backbone.
+#[derive(Debug)]
+pub struct Candidates {
+    bases: Vec<String>,
+    /// The index of the last one that worked, which is tried first.
+    preferred: AtomicUsize,
+}
+
+impl Candidates {
+    /// `None` if there is no choice.
+    pub fn new(bases: Vec<String>) -> Option<Arc<Candidates>> {
+        let preferred = AtomicUsize::new(0);
+        (bases.len() > 1).then(|| Arc::new(Candidates { bases, preferred }))
+    }
+}
+
 impl Api {
+    /// The first candidate that has a leader, or else the first that responds. They are probed with reads, because
+    /// an error does not always tell whether a change was made: the request itself is sent to one controller only.
+    pub async fn choose(&self) -> Outcome<Api> {
+        let Some(Candidates { bases, preferred }) = self.candidates.as_deref() else {
+            return Ok(self.clone());
+        };
+        let (mut leaderless, mut failures) = (None, Vec::new());
+        let first = preferred.load(Ordering::Relaxed);
+        for index in (first..bases.len()).chain(0..first) {
+            let api = Api {
+                base: bases[index].clone(),
+                candidates: None,
+                ..self.clone()
+            };
+            match within(PROBE_TIMEOUT, &api.base, api.has_leader()).await {
+                Ok(true) => {
+                    preferred.store(index, Ordering::Relaxed);
+                    return Ok(api);
+                }
+                Ok(false) => leaderless = leaderless.or(Some(api)),
+                Err(failure) => failures.push(failure.to_string()),
+            }
+        }
+        leaderless.ok_or_else(|| {
+            Failure::failed(format!(
+                "no controller is reachable (live streams are not affected): {}",
+                failures.join("; ")
+            ))
+        })
+    }
+
+    async fn has_leader(&self) -> Outcome<bool> {
+        // Only a leader answers these: the first in every version, the second also to an `app` token.
+        for path in ["/overrides", "/tenants"] {
+            let url = format!("{}{path}", self.base);
+            let response = open(
+                &self.transport,
+                Method::GET,
+                &url,
+                self.token.as_deref(),
+                None,
+            );
+            match response.await?.status() {
+                StatusCode::FORBIDDEN => {}
+                // No other controller would accept the token either.
+                StatusCode::UNAUTHORIZED => return Ok(true),
+                status => return Ok(status.is_success()),
+            }
+        }
+        Ok(false)
+    }
+
     /// `GET`.
     pub async fn get(&self, path: &str) -> Outcome<Value> {
         Ok(self.call(Method::GET, path, None).await?.1)
@@ -184,9 +226,9 @@ impl Api {
 
     /// `GET` of server-sent events.
     pub async fn stream(&self, path: &str) -> Outcome<EventStream> {
-        let url = format!("{}{path}", self.base);
+        let url = format!("{}{path}", self.choose().await?.base);
         let request = open(
-            self.socket.as_deref(),
+            &self.transport,
             Method::GET,
             &url,
             self.token.as_deref(),
@@ -211,14 +253,15 @@ impl Api {
         path: &str,
         body: Option<&Value>,
     ) -> Outcome<(Api, Value)> {
-        let mut api = self.clone();
+        let mut api = self.choose().await?;
         let mut answer = api.request(method.clone(), path, body).await?;
-        // A follower names the leader. We follow only once.
+        // A follower names the leader. We follow only once, and never from HTTPS to HTTP, which would expose the token.
         if answer.status == StatusCode::SERVICE_UNAVAILABLE
             && let Ok(ErrorResponse {
                 leader: Some(leader),
                 ..
             }) = serde_json::from_slice(&answer.body)
+            && (leader.starts_with("https://") || !api.base.starts_with("https://"))
         {
             api.base = format!("{}/api/v1", leader.trim_end_matches('/'));
             api.hint = "the leader is unreachable; if it has failed, another controller takes over within seconds";
@@ -236,13 +279,7 @@ impl Api {
 
     async fn request(&self, method: Method, path: &str, body: Option<&Value>) -> Outcome<Answer> {
         let url = format!("{}{path}", self.base);
-        let request = open(
-            self.socket.as_deref(),
-            method,
-            &url,
-            self.token.as_deref(),
-            body,
-        );
+        let request = open(&self.transport, method, &url, self.token.as_deref(), body);
         let answer = within(TIMEOUT, &url, async { collect(&url, request.await?).await });
         answer.await.map_err(|why| self.with_hint(why))
     }

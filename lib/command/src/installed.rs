@@ -52,6 +52,8 @@ pub struct Controller {
     pub url: String,
     /// The operator's token.
     pub token: String,
+    /// The certificate of its CA.
+    pub ca: Option<PathBuf>,
     /// The file of users' keys.
     pub jwt_keys: Option<PathBuf>,
 }
@@ -88,6 +90,7 @@ impl Controller {
         Ok(Some(Controller {
             url: format!("http://{http}"),
             token,
+            ca: value("tls", "ca").map(|file| folder.join(file)),
             jwt_keys: value("auth", "jwt_keys").map(|file| folder.join(file)),
         }))
     }

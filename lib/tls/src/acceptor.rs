@@ -38,6 +38,11 @@ impl Acceptor {
         Ok(Acceptor(TlsAcceptor::from(Arc::new(config))))
     }
 
+    /// Its configuration, for a [`Listener`](crate::Listener).
+    pub fn config(&self) -> Arc<ServerConfig> {
+        self.0.config().clone()
+    }
+
     /// Waits for the handshake, at most 10 s.
     pub async fn accept(&self, tcp: TcpStream) -> io::Result<Stream> {
         timeout(HANDSHAKE, self.0.accept(tcp)).await?

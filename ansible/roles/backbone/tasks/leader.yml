@@ -1,7 +1,11 @@
-# Sets longspan_leader to the leader, which alone serves the operator API. Empty until the backbone is initialized.
+# Sets longspan_leader to the leader. Empty until the backbone is initialized.
 
 - name: Query the controllers for the leader
-  ansible.builtin.shell: test -e /var/lib/longspan/controller/config.toml || exit 100; exec longspan -o json node ls
+  # A follower that cannot forward fails with "controller NAME leads". One that can is made to report the same.
+  ansible.builtin.shell: |
+    test -e /var/lib/longspan/controller/config.toml || exit 100
+    longspan -o json node ls || exit
+    longspan -o json status 2>/dev/null | sed -n 's/.*"leader": *"\([^"]*\)".*/controller \1 leads/p' >&2
   loop: "{{ groups['controller'] }}"
   delegate_to: "{{ item }}"
   run_once: true
@@ -9,7 +13,7 @@
   check_mode: false
   register: longspan_asked
   # An election takes a few seconds.
-  until: longspan_asked.rc in [0, 100] or 'nobody leads' not in longspan_asked.stderr
+  until: longspan_asked.rc in [0, 100] or longspan_asked.stderr is not search('nobody leads|forwarding to the leader')
   retries: 10
   delay: 2
   failed_when: false

@@ -34,7 +34,9 @@ longspan_missing: >-
       + (['etcd-server'] if 'etcd' in group_names else [])) | difference(longspan_installed) }}
 
 # Ports of this machine that only the backbone's machines may reach.
-longspan_private_ports: "{{ ([2379, 2380] if 'etcd' in group_names else []) + longspan_machine.admin.values() | list }}"
+longspan_private_ports: >-
+  {{ ([2379, 2380] if 'etcd' in group_names else []) + ([7580] if 'controller' in group_names else [])
+     + longspan_machine.admin.values() | list }}
 
 # Without monitoring nobody asks for metrics from elsewhere.
 longspan_admin_host: "{{ longspan_listen if groups['monitoring'] | default([]) else '127.0.0.1' }}"
@@ -42,9 +44,10 @@ longspan_admin_host: "{{ longspan_listen if groups['monitoring'] | default([]) e
 # After `leader`: who leads, and the relays and edges that it misses. Where another one took over between two questions,
 # each names the other, and the last answer is right.
 longspan_leader: >-
-  {%- set named = longspan_asked.results | map(attribute='stderr', default='') | join(' ')
+  {%- set answered = longspan_asked.results | selectattr('rc', 'equalto', 0) | list -%}
+  {%- set named = (longspan_asked.results + answered) | map(attribute='stderr', default='') | join(' ')
                   | regex_findall('controller (\\S+?)(?:-controller)? leads') | select('in', groups['controller']) | list -%}
-  {{ (named + longspan_asked.results | selectattr('rc', 'equalto', 0) | map(attribute='item') | list) | last | default('') }}
+  {{ (answered | map(attribute='item') | list + named) | last | default('') }}
 longspan_down: >-
   {{ longspan_asked.results | selectattr('rc', 'equalto', 0) | map(attribute='stdout') | first | default('[]') | from_json
      | rejectattr('up') | map(attribute='id') | list }}

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{Context, Failure, Outcome, http::Api, local::data_dir};
+use crate::{Context, Failure, Outcome, http::Api, local::data_dir, transport::Transport};
 
 /// Environment variable with the path of the control socket, for programs in the lab.
 pub const SOCKET: &str = "LONGSPAN_LAB_SOCKET";
@@ -30,9 +30,9 @@ pub fn control(context: &Context) -> Outcome<Api> {
     match data_dir::running(&dir)? {
         Some(running) => Ok(Api {
             base: running.control,
-            socket: None,
             token: Some(running.admin_token),
             hint: "is longspan up still running?",
+..Api::default()
         }),
         None => lab(context).map_err(|_| {
             Failure::failed(format!(
@@ -59,8 +59,8 @@ pub fn lab(context: &Context) -> Outcome<Api> {
     Ok(Api {
         // Ignored with a Unix socket.
         base: "http://lab".to_owned(),
-        socket: Some(socket),
-        token: None,
+        transport: Transport::Socket(socket.into()),
         hint: "is the lab still running?",
+        ..Api::default()
     })
 }

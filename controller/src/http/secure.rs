@@ -1,0 +1,49 @@
+//! The HTTPS listener. It may face the internet, so it bounds its connections and closes idle ones.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::Router;
+use hyper::server::conn::http1;
+use hyper_util::{
+    rt::{TokioIo, TokioTimer},
+    service::TowerToHyperService,
+};
+use longspan_tls::Listener;
+use tokio::sync::Semaphore;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+/// Connections at once; further ones are closed.
+const CONNECTIONS: usize = 2_048;
+/// How long a connection may wait for the headers of its next request.
+const IDLE: Duration = Duration::from_secs(30);
+
+/// Serves until `shutdown`, and then finishes the requests under way.
+pub async fn serve(router: Router, mut listener: Listener, shutdown: CancellationToken) {
+    let (slots, connections) = (Arc::new(Semaphore::new(CONNECTIONS)), TaskTracker::new());
+    while let Some(Some(stream)) = shutdown.run_until_cancelled(listener.next()).await {
+        let Ok(slot) = slots.clone().try_acquire_owned() else {
+            tracing::debug!("too many HTTPS connections; closing a new one");
+            continue;
+        };
+        let service = TowerToHyperService::new(router.clone());
+        let mut connection = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(IDLE)
+            .serve_connection(TokioIo::new(stream), service);
+        let shutdown = shutdown.clone();
+        connections.spawn(async move {
+            if shutdown
+                .run_until_cancelled(&mut connection)
+                .await
+                .is_none()
+            {
+                std::pin::Pin::new(&mut connection).graceful_shutdown();
+                let _ = connection.await;
+            }
+            drop(slot);
+        });
+    }
+    drop(listener);
+    connections.close();
+    connections.wait().await;
+}
