@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use longspan_api::Event;
 use longspan_task::essential;
 use longspan_tls::{Acceptor, Certificate, Listener, authority::Authority};
 use rustls::{ClientConfig, ServerConfig};
@@ -14,8 +15,9 @@ use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    clock::unix_ms,
     config::{Config, MIN_ADMIN_TOKEN, StoreConfig, Tls},
-    driver::{self, Candidate, Driver, Handle, Leadership, show_certificate},
+    driver::{self, Candidate, Driver, Handle, Leadership, Message, show_certificate},
     enrolment::{self, Enrolment},
     grpc,
     http::{self, App, Forwarder},
@@ -25,6 +27,9 @@ use crate::{
 
 /// How long a shutdown waits for open connections to end.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How often the leader looks for ephemeral edges that are gone.
+const EPHEMERAL_SWEEP: Duration = Duration::from_secs(10);
 
 /// Why a controller did not start.
 #[derive(Debug, thiserror::Error)]
@@ -245,6 +250,11 @@ impl Controller {
                 .clone()
                 .run_until_cancelled_owned(essential("platform", platform.clone().run())),
         );
+        if let Some(enrolment) = &self.enrolment {
+            let sweep = remove_ephemeral_edges(self.handle.clone(), enrolment.lifetime);
+            let sweep = essential("ephemeral edges", sweep);
+            tokio::spawn(shutdown.clone().run_until_cancelled_owned(sweep));
+        }
         if let Some(url) = self.announced {
             let (store, id) = (self.handle.store.clone(), self.config.id.clone());
             let keep = async move { driver::announce::keep(&*store, &id, &url).await };
@@ -387,6 +397,26 @@ fn enrolment(config: &Config, url: &str) -> Result<enrolment::Shared, String> {
         id: config.id.clone(),
         url: url.to_owned(),
     })))
+}
+
+/// Runs as long as the controller. What fails is left for the next sweep.
+async fn remove_ephemeral_edges(handle: Handle, certificate_lifetime: Duration) {
+    loop {
+        tokio::time::sleep(EPHEMERAL_SWEEP).await;
+        if *handle.leadership.borrow() != Leadership::Own {
+            continue;
+        }
+        let removed = enrolment::forget_gone(&*handle.store, certificate_lifetime, unix_ms());
+        for node in removed.await.unwrap_or_default() {
+            let event = Event::NodeRemoved {
+                node: node.into(),
+                reason: "the ephemeral edge is gone".to_owned(),
+                owner: "controller".to_owned(),
+            };
+            // Fails only while the controller stops.
+            let _ = handle.messages.send(Message::Report(event)).await;
+        }
+    }
 }
 
 /// A random number that Linux draws when the machine starts.

@@ -34,6 +34,12 @@ pub enum Verb {
         /// Number of machines that can use the token
         #[arg(long, default_value_t = 1)]
         uses: u32,
+        /// Remove the edges that join with it from the node list when they are gone, as for autoscaling
+        #[arg(long)]
+        ephemeral: bool,
+        /// How long an ephemeral edge is down before it is removed [default: 10m]
+        #[arg(long, value_name = "TIME", requires = "ephemeral", value_parser = output::duration)]
+        remove_after: Option<std::time::Duration>,
         #[command(flatten)]
         owner: Owner,
     },
@@ -76,6 +82,8 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             at,
             ttl,
             uses,
+            ephemeral,
+            remove_after,
             owner,
         } => {
             let role = match role {
@@ -92,6 +100,8 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 lon: at.map(|(_, lon)| lon),
                 ttl_s: Some(ttl.as_secs_f64()),
                 uses: Some(uses),
+                ephemeral: Some(ephemeral),
+                remove_after_s: remove_after.map(|after| after.as_secs_f64()),
                 owner: owner.name(),
             };
             let mut json = api.send("/join-tokens", &body).await?;

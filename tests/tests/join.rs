@@ -21,6 +21,7 @@ use crate::{
     structure::root,
 };
 
+mod ephemeral;
 mod https;
 
 const BOUND: Duration = Duration::from_secs(60);
@@ -118,6 +119,58 @@ impl Controller {
             true => Ok(told),
             false => Err(told),
         }
+    }
+}
+
+/// A relay or an edge that has joined, with listeners on free ports of loopback.
+struct Machine {
+    role: &'static str,
+    dir: TempDir,
+    env: Vec<(&'static str, String)>,
+    /// What `join` reported.
+    report: String,
+}
+
+impl Machine {
+    fn new(role: &'static str) -> Machine {
+        let mut keys = vec!["LONGSPAN_QUIC_LISTEN", "LONGSPAN_ADMIN_LISTEN"];
+        if role == "edge" {
+            keys.extend([
+                "LONGSPAN_HTTP_LISTEN",
+                "LONGSPAN_RTMP_LISTEN",
+                "LONGSPAN_WEBRTC_LISTEN",
+            ]);
+        }
+        let env = keys.into_iter().map(|key| (key, free().to_string()));
+        let mut env: Vec<_> = env.collect();
+        env.push(("LONGSPAN_QUIC_ADVERTISE", env[0].1.clone()));
+        Machine {
+            role,
+            dir: tempfile::tempdir().expect("a folder"),
+            env,
+            report: String::new(),
+        }
+    }
+
+    /// With options of `token create` and of `join`.
+    fn join(mut self, controller: &Controller, token: &[&str], join: &[&str]) -> Machine {
+        let create = ["token", "create", "--role", self.role, "--region", "sg"];
+        let made = controller.run(&[&create, token].concat()).expect("a token");
+        let url = format!("https://{}", controller.grpc);
+        let mut command = longspan(&["join", &url, "--advertise", "127.0.0.1", "--token"]);
+        command.arg(made["token"].as_str().expect("a token"));
+        command.arg("--data-dir").arg(self.dir.path()).args(join);
+        let ran = command.envs(self.env.clone()).output();
+        let ran = ran.expect("longspan runs");
+        self.report = String::from_utf8_lossy(&ran.stderr).into_owned();
+        assert!(ran.status.success(), "{}", self.report);
+        self
+    }
+
+    fn start(&self) -> Process {
+        let mut command = longspan(&[self.role, "--set", "log.level=error", "--config"]);
+        command.arg(self.dir.path().join("config.toml"));
+        Process::spawn(self.role, command.envs(self.env.clone()))
     }
 }
 

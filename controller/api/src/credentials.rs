@@ -25,6 +25,10 @@ pub struct JoinTokenRequest {
     pub ttl_s: Option<f64>,
     /// How many machines can use it, at most 1000. Default: 1.
     pub uses: Option<u32>,
+    /// The edges that join with it leave the node list by themselves when they are gone. Default: false.
+    pub ephemeral: Option<bool>,
+    /// The seconds that an ephemeral edge is down before it is removed, at most 30 days. Default: 600.
+    pub remove_after_s: Option<f64>,
     /// The operator, for the audit log.
     pub owner: Option<String>,
 }
@@ -81,6 +85,9 @@ pub struct JoinToken {
     pub ends_ms: u64,
     /// The nodes that joined with it.
     pub used_by: Vec<String>,
+    /// Set if its edges are ephemeral: the seconds that they are down before they are removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remove_after_s: Option<u64>,
 }
 
 string_enum! {

@@ -76,7 +76,7 @@ pub enum Event {
         at: String,
         refused: String,
     },
-    /// An operator removed a node from the list.
+    /// An operator removed a node from the list, or the leader removed an ephemeral edge.
     NodeRemoved {
         node: String,
         reason: String,

@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 
 use super::{
     Enrolment, Error, certified_role,
-    record::{self, Member, Place, Refused, Token},
+    record::{self, Ephemeral, Member, Place, Refused, Token},
 };
 use crate::{
     state::{
@@ -109,6 +109,10 @@ pub async fn enrol(
                     key: key.clone(),
                     joined_ms: now_ms,
                     url: url(token.role, &request.hosts),
+                    ephemeral: token.remove_after_s.map(|remove_after_s| Ephemeral {
+                        remove_after_s,
+                        removed_ms: None,
+                    }),
                 };
                 let used = token.used(&node)?;
                 let revoked = names.revoked.get(&node);
@@ -175,7 +179,10 @@ async fn read_all<T: DeserializeOwned>(
     Ok(records.collect())
 }
 
-async fn read_entries(store: &dyn Store, below: &str) -> Result<BTreeMap<NodeId, Entry>, Error> {
+pub(super) async fn read_entries(
+    store: &dyn Store,
+    below: &str,
+) -> Result<BTreeMap<NodeId, Entry>, Error> {
     let below = format!("{ROOT}{below}");
     let snapshot = store.read(&below, None).await?;
     let entries = snapshot.entries.into_iter().filter_map(|entry| {

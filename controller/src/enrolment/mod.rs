@@ -3,9 +3,11 @@
 //!
 //! * [`record`]: what is kept of tokens and members, and what they allow.
 //! * `tokens`: makes, lists and revokes tokens. [`enrol()`]: takes a machine in. `renewal`: certificates that stay
-//!   valid. All on the store itself: nothing here depends on what the leader has in memory.
+//!   valid. `ephemeral`: forgets edges that are gone. All on the store itself: nothing here depends on what the leader
+//!   has in memory.
 
 mod enrol;
+mod ephemeral;
 pub mod record;
 mod renewal;
 mod tokens;
@@ -13,6 +15,7 @@ mod tokens;
 use std::{sync::Arc, time::Duration};
 
 pub use enrol::{Enrolled, Request, enrol, known_controllers};
+pub use ephemeral::forget_gone;
 pub use renewal::{keep_own, renew, renew_own};
 pub use tokens::{NewToken, create, list, revoke};
 

@@ -33,6 +33,9 @@ pub struct Token {
     /// Who has used it.
     #[serde(default)]
     pub used_by: Vec<NodeId>,
+    /// Set if the edges that join with it are ephemeral.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remove_after_s: Option<u64>,
 }
 
 /// `members/{id}`
@@ -49,6 +52,19 @@ pub struct Member {
     /// A controller's gRPC address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
+    /// Set if it is removed when it is gone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ephemeral: Option<Ephemeral>,
+}
+
+/// When an ephemeral edge is removed.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Ephemeral {
+    /// It leaves the node list when it has been down for this many seconds.
+    pub remove_after_s: u64,
+    /// When it last left the list, Unix ms.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub removed_ms: Option<u64>,
 }
 
 /// Why a token opens nothing.
@@ -140,6 +156,7 @@ mod tests {
             ends_ms: NOW + 1_000,
             uses_left: 1,
             used_by: Vec::new(),
+            remove_after_s: None,
         };
         (token, record)
     }

@@ -29,6 +29,8 @@ pub struct NewToken {
     pub ttl: Duration,
     /// For how many machines.
     pub uses: u32,
+    /// Makes them ephemeral: they are removed when they have been down for so long.
+    pub remove_after: Option<Duration>,
 }
 
 /// Makes a token. Its secret stands nowhere but in the answer.
@@ -76,6 +78,7 @@ pub async fn create(
         ends_ms: now_ms + wanted.ttl.as_millis() as u64,
         uses_left: wanted.uses,
         used_by: Vec::new(),
+        remove_after_s: wanted.remove_after.map(|after| after.as_secs()),
     };
     let key = format!("{}{}", record::tokens(), token.id_text());
     let mut writes = vec![Write::Put {

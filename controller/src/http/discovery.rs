@@ -83,7 +83,7 @@ pub(super) async fn is_running_controller(app: &App, id: &str) -> Result<bool, F
 }
 
 /// The URLs and features of the controllers that have run recently, by name.
-async fn announced(app: &App) -> Result<BTreeMap<String, (String, u64)>, String> {
+pub(super) async fn announced(app: &App) -> Result<BTreeMap<String, (String, u64)>, String> {
     let prefix = format!("{ROOT}controllers/");
     let read = timeout(TIMEOUT, app.handle.store.read(&prefix, None)).await;
     let read = read.map_err(|_| format!("no response within {} s", TIMEOUT.as_secs()))?;

@@ -7,7 +7,7 @@ use longspan_api::{
     self as api, CredentialPath, CredentialState, ErrorCode, Event, JoinToken, JoinTokenRequest,
     NewJoinToken, Place, RevokeRequest, Revoked,
 };
-use longspan_proto::{ids::Region, join_token::Role};
+use longspan_proto::{features::ROOM_CONTROL, ids::Region, join_token::Role};
 use longspan_topology::{
     graph,
     places::{self, Found},
@@ -16,6 +16,7 @@ use longspan_topology::{
 use super::{
     Failure, Reply,
     auth::Call,
+    discovery::announced,
     input::{Body, Path, parsed, seconds, within},
 };
 use crate::{
@@ -28,6 +29,8 @@ const MIN_TTL: Duration = Duration::from_secs(1);
 const MAX_TTL: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// The most machines that can join with one token.
 const MAX_USES: u32 = 1_000;
+/// Longer than a reboot takes.
+const DEFAULT_REMOVE_AFTER: Duration = Duration::from_secs(600);
 
 /// Create a join token, with which a machine joins the backbone
 #[utoipa::path(post, path = "/join-tokens",
@@ -62,6 +65,7 @@ pub async fn create_join_token(
         place: place.clone(),
         ttl,
         uses,
+        remove_after: remove_after(&app, &body).await?,
     };
     let token = enrolment::create(enrolment, &*app.handle.store, new, unix_ms()).await;
     let token = token.map_err(failure)?;
@@ -98,6 +102,7 @@ pub async fn list_join_tokens(app: Call) -> Reply<Vec<JoinToken>> {
         role: token.role.name().into(),
         region: token.place.region,
         uses_left: token.uses_left,
+        remove_after_s: token.remove_after_s,
         ends_ms: token.ends_ms,
         used_by: token.used_by.into_iter().map(Into::into).collect(),
     });
@@ -124,6 +129,29 @@ pub async fn revoke_join_token(
     let token = id.clone();
     app.report(Event::JoinTokenRevoked { token, owner }).await;
     Ok(Json(Revoked { id, revoked: true }))
+}
+
+/// `None` unless the token is ephemeral.
+async fn remove_after(app: &Call, body: &JoinTokenRequest) -> Result<Option<Duration>, Failure> {
+    let after = match (body.ephemeral, body.remove_after_s) {
+        (Some(true), None) => DEFAULT_REMOVE_AFTER,
+        (Some(true), Some(s)) => seconds("remove_after_s", s, MIN_TTL, MAX_TTL)?,
+        (_, Some(_)) => return Err(Failure::bad("remove_after_s requires ephemeral")),
+        (_, None) => return Ok(None),
+    };
+    if body.role != api::Role::Edge {
+        return Err(Failure::bad("only edges can be ephemeral"));
+    }
+    // A controller without this feature would drop the field when it updates the token's record.
+    let controllers = announced(app).await.map_err(Failure::unavailable)?;
+    let mut controllers = controllers.into_iter();
+    match controllers.find(|(id, (_, bits))| *app.id != **id && !ROOM_CONTROL.is_in(*bits)) {
+        Some((old, _)) => Err(Failure::conflict(
+            ErrorCode::Refused,
+            format!("controller {old} does not support ephemeral edges; upgrade or remove it"),
+        )),
+        None => Ok(Some(after)),
+    }
 }
 
 /// The location in the request, or else that of a known cloud region or city.

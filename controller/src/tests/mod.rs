@@ -2,6 +2,7 @@
 
 mod changes;
 mod enrolment;
+mod ephemeral;
 mod groups;
 mod membership;
 mod node;
