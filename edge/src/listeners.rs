@@ -2,7 +2,7 @@
 
 use std::{io, net::SocketAddr};
 
-use longspan_tls::Acceptor;
+use longspan_tls::{ACME_PROTOCOL, Acceptor};
 
 use crate::{
     bind_error::BindError,
@@ -84,7 +84,7 @@ impl Listeners {
             return Ok((listeners, addresses));
         };
         if let Some(address) = tls.http {
-            let tls = Acceptor::new(tls.certificate.clone(), &["h2", "http/1.1"])?;
+            let tls = Acceptor::new(tls.certificate.clone(), &["h2", "http/1.1", ACME_PROTOCOL])?;
             let names = ("https", "http.tls_listen");
             let (listener, bound) = listen(names, address, &http_limit, Some(tls))?;
             listeners.http.push(listener);

@@ -9,6 +9,9 @@ pub const NETS: &str = "nets";
 /// How their paths start in [`KEYS`].
 const NET_PREFIX: &str = "nets.NAME.";
 
+/// The default of `acme.directory`.
+pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+
 /// The type of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
@@ -113,7 +116,8 @@ const CONTROLLER: &[Role] = &[Role::Controller];
 const ALL: &[Role] = &[Role::Relay, Role::Edge, Role::Controller];
 
 /// Optional sections. Their required keys are only required if the section exists.
-pub const OPTIONAL_SECTIONS: [(&str, Role); 7] = [
+pub const OPTIONAL_SECTIONS: [(&str, Role); 8] = [
+    ("acme", Role::Edge),
     ("public_tls", Role::Edge),
     ("auth", Role::Controller),
     ("tls", Role::Controller),
@@ -216,15 +220,19 @@ pub const KEYS: &[Key] = &[
     key("admin.token_file", Kind::Path, CONTROLLER, "File with the bearer token for the operator API").required(),
     key("data.dir", Kind::Path, NODES, "Data directory for a relay's room logs and every node's last valid route table and reset key. Without it, a relay stores no messages and a restarted node waits for a controller. Data lost on one relay is restored from the other two in its placement group; if two lose it, their rooms stop accepting messages"),
     key("http.listen", Kind::Address, EDGE, "TCP listen address for browsers and players (HTTP)").required(),
-    key("http.tls_listen", Kind::Address, EDGE, "TCP listen address for HTTPS, with the certificate in [public_tls]"),
+    key("http.tls_listen", Kind::Address, EDGE, "TCP listen address for HTTPS, with the certificate of [public_tls] or [acme]"),
     key("http.public_url", Kind::Text, EDGE, "Public HTTP URL of this edge (default: https:// with the certificate's name if tls_listen is set, otherwise the bound address)"),
     key("rtmp.listen", Kind::Address, EDGE, "TCP listen address for encoders (RTMP)").required(),
-    key("rtmp.tls_listen", Kind::Address, EDGE, "TCP listen address for RTMPS, with the certificate in [public_tls]"),
+    key("rtmp.tls_listen", Kind::Address, EDGE, "TCP listen address for RTMPS, with the certificate of [public_tls] or [acme]"),
     key("rtmp.public_url", Kind::Text, EDGE, "Public RTMP URL of this edge (default: rtmps:// with the certificate's name if tls_listen is set, otherwise the bound address)"),
     key("webrtc.listen", Kind::Address, EDGE, "UDP listen address for publishing and playing over WebRTC (default: [::]:8189, or 0.0.0.0:8189 without IPv6; WebRTC is disabled if that port is in use)"),
     key("webrtc.addresses", Kind::Texts, EDGE, "IP addresses offered to WebRTC clients; a NAT must preserve UDP ports (default: those of quic.advertise, resolved at startup, and of the network interfaces)"),
     key("public_tls.cert", Kind::Path, EDGE, "Certificate chain presented to users (PEM), leaf first; reloaded when the file changes").required(),
     key("public_tls.key", Kind::Path, EDGE, "Private key of public_tls.cert (PEM)").required(),
+    key("acme.domain", Kind::Text, EDGE, "DNS name for which the edge gets and renews its public certificate; its port 443 must lead to http.tls_listen. Setting it accepts the CA's terms of service").required(),
+    key("acme.directory", Kind::Text, EDGE, "Directory URL of the ACME CA").or(LETS_ENCRYPT),
+    key("acme.email", Kind::Text, EDGE, "Contact address of a new ACME account"),
+    key("acme.ca", Kind::Path, EDGE, "CA certificate of the server of acme.directory (PEM), for a private CA (default: the system's CAs)"),
     key("auth.open", Kind::Flag, EDGE, "Allow joining rooms without a token").or("false").reloads(),
     key("auth.jwt_keys", Kind::Path, &[Role::Edge, Role::Controller], "File with the JWT keys for user tokens, created by `longspan key create`; edges that join receive the controller's keys").reloads(),
     key("auth.streams_end", Kind::Flag, EDGE, "Stop publishing and playback when the token expires, as for room messages. If false, they continue until the connection closes").or("false").reloads(),

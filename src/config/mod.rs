@@ -54,6 +54,8 @@ pub struct Edge {
     pub webrtc: WebRtc,
     /// For users who come with TLS.
     pub public_tls: Option<PublicTls>,
+    /// Instead of `public_tls`.
+    pub acme: Option<Acme>,
     #[serde(default)]
     pub auth: Auth,
     #[serde(default)]
@@ -356,6 +358,24 @@ pub struct PublicTls {
     pub cert: PathBuf,
     /// Its private key.
     pub key: PathBuf,
+}
+
+/// `[acme]`
+#[derive(Debug, Clone, Deserialize)]
+pub struct Acme {
+    /// The DNS name in the certificate.
+    pub domain: String,
+    /// The CA's directory URL.
+    #[serde(default = "default_acme_directory")]
+    pub directory: String,
+    /// The account's contact.
+    pub email: Option<String>,
+    /// The CA certificate of the directory's server. Default: the system's CAs.
+    pub ca: Option<PathBuf>,
+}
+
+fn default_acme_directory() -> String {
+    keys::LETS_ENCRYPT.to_owned()
 }
 
 /// `[auth]`

@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use longspan_command::Role;
 use longspan_proto::ids::Net;
+use rustls::pki_types::ServerName;
 use toml::Value;
 use tracing::level_filters::LevelFilter;
 
@@ -62,6 +63,8 @@ pub fn check(role: Role, key: &str, value: &Value) -> Result<(), Fault> {
             base_url(text, HTTP).map_err(Fatal)
         }
         "rtmp.public_url" => base_url(text, RTMP).map_err(Fatal),
+        "acme.domain" => parse_domain(text).map(drop).map_err(Fatal),
+        "acme.directory" => parse_https_url(text).map(drop).map_err(Fatal),
         "auth.webhook" => url(text, HTTP).map_err(Fatal),
         "limits.rooms" => require(number != Some(0.0), "no room could be used").map_err(Tolerated),
         "messages.goaway_seconds" => within(0.0, 86_400.0).map_err(Tolerated),
@@ -73,6 +76,24 @@ pub fn check(role: Role, key: &str, value: &Value) -> Result<(), Fault> {
 /// Parses `--public-url`.
 pub fn parse_public_url(text: &str) -> Result<String, String> {
     base_url(text.trim(), HTTP).map(|()| text.trim().to_owned())
+}
+
+/// Parses `--acme-directory`.
+pub fn parse_https_url(text: &str) -> Result<String, String> {
+    require(
+        text.starts_with("https://"),
+        "expected a URL that starts with https://",
+    )?;
+    url(text, HTTP).map(|()| text.to_owned())
+}
+
+/// Parses a name that a CA can validate.
+pub fn parse_domain(text: &str) -> Result<String, String> {
+    require(
+        matches!(ServerName::try_from(text), Ok(ServerName::DnsName(_))) && !text.ends_with('.'),
+        "expected a DNS name in ASCII, such as sg.example.org",
+    )?;
+    Ok(text.to_ascii_lowercase())
 }
 
 /// Parses `--advertise`.

@@ -30,7 +30,11 @@ use longspan_proto::{
     join_token::{self, JoinToken},
 };
 
-use self::{files::Folder, nets::NetOption, user_tls::UserTls};
+use self::{
+    files::Folder,
+    nets::NetOption,
+    user_tls::{AcmeOptions, UserTls},
+};
 use crate::{config::values, role};
 
 /// Join this machine to a backbone, with a token from `longspan token create`
@@ -65,6 +69,8 @@ pub struct Join {
     /// Private key of --tls-cert (PEM)
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     tls_key: Option<PathBuf>,
+    #[command(flatten)]
+    acme: AcmeOptions,
     /// Listen address for metrics and health checks, such as 10.0.0.7:9090 (default: loopback)
     #[arg(long, value_name = "IP:PORT")]
     admin_listen: Option<SocketAddr>,

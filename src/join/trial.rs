@@ -15,6 +15,8 @@ use crate::config::{self, Document};
 
 /// How long a node may take until it works: a relay's room log joins its groups within a few seconds.
 const PATIENCE: Duration = Duration::from_secs(45);
+/// How long a node that works is given to get its public certificate; without one it still passes.
+const ACME_PATIENCE: Duration = Duration::from_secs(40);
 /// After this long the user is told what the node is waiting for.
 const SILENCE: Duration = Duration::from_secs(8);
 /// How often it is asked.
@@ -51,8 +53,15 @@ async fn works(node: &Node, child: &Child, admin: &str) -> Outcome {
         let why_not = match look(admin).await {
             Ok(state) => match missing(node.role, &state) {
                 Some(why_not) => why_not,
+                // The first answer of the CA shows whether DNS and the firewall are right.
+                None if state["state"]["acme"]["pending"] == true
+                    && began.elapsed() < ACME_PATIENCE =>
+                {
+                    "it is requesting its public certificate".to_owned()
+                }
                 None => {
                     let warnings = state["state"]["warnings"].as_array().into_iter().flatten();
+                    let warnings = warnings.chain([&state["state"]["acme"]["warning"]]);
                     for warning in warnings.filter_map(Value::as_str) {
                         eprintln!("longspan: warning: {warning}");
                     }

@@ -1,11 +1,11 @@
-//! The certificate that users of a new edge see (`--tls-cert`, `--tls-key`).
+//! The certificate that users of a new edge see (`--tls-cert` and `--tls-key`, or `--acme`).
 
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
 };
 
-use longspan_command::{Failure, Outcome, Role, local::files::section};
+use longspan_command::{Failure, Outcome, Role, local::files::section, transport::Transport};
 use longspan_relay::tls::{read_certificates, read_key};
 use longspan_tls::Certificate;
 use toml::{Table, Value};
@@ -14,21 +14,44 @@ use super::{
     Join,
     ports::{free, is_free},
 };
-use crate::config;
+use crate::config::{self, values};
 
 /// Where clients look for HTTPS. A process that may not listen there takes the other one.
 const HTTPS: [u16; 2] = [443, 8443];
 const RTMPS: u16 = 1936;
 
-/// Files that fit each other.
+/// The options of `join` for a certificate from an ACME CA.
+#[derive(Debug, Clone, clap::Args)]
+pub struct AcmeOptions {
+    /// Get and renew this edge's public certificate from Let's Encrypt, accepting its terms of service
+    ///
+    /// Enables HTTPS and RTMPS. The certificate is for the host of --public-url, or else for --advertise: a DNS name whose
+    /// port 443 leads to this machine.
+    #[arg(long, conflicts_with = "tls_cert")]
+    acme: bool,
+    /// Contact address for the ACME account
+    #[arg(long, value_name = "ADDRESS", requires = "acme")]
+    acme_email: Option<String>,
+    /// Directory URL of another ACME CA
+    #[arg(long, value_name = "URL", requires = "acme", value_parser = values::parse_https_url)]
+    acme_directory: Option<String>,
+    /// CA certificate of the server of --acme-directory (PEM), for a private CA
+    #[arg(long, value_name = "FILE", requires = "acme_directory")]
+    acme_ca: Option<PathBuf>,
+}
+
+/// The section of the configuration that provides the certificate.
 pub struct UserTls {
-    cert: PathBuf,
-    key: PathBuf,
+    name: &'static str,
+    section: Table,
 }
 
 impl UserTls {
     /// Reads them, before anything is asked of a controller.
     pub fn open(join: &Join, role: Role) -> Outcome<Option<UserTls>> {
+        if join.acme.acme {
+            return UserTls::acme(join, role).map(Some);
+        }
         let (Some(cert), Some(key)) = (&join.tls_cert, &join.tls_key) else {
             return Ok(None);
         };
@@ -45,11 +68,45 @@ impl UserTls {
                 cert.display()
             )));
         }
-        let absolute = |file: &Path| file.canonicalize().map_err(Failure::failed);
         Ok(Some(UserTls {
-            cert: absolute(cert)?,
-            key: absolute(key)?,
+            name: "public_tls",
+            section: section([("cert", absolute(cert)?), ("key", absolute(key)?)]),
         }))
+    }
+
+    fn acme(join: &Join, role: Role) -> Outcome<UserTls> {
+        if role != Role::Edge {
+            return Err(Failure::usage("--acme is only for edges"));
+        }
+        let host = match &join.public_url {
+            None => join.advertise.clone(),
+            Some(url) => {
+                let url = url.parse::<hyper::Uri>().ok();
+                let url = url.filter(|url| url.scheme_str() == Some("https"));
+                url.and_then(|url| url.host().map(str::to_owned))
+            }
+        };
+        let domain = values::parse_domain(&host.unwrap_or_default()).map_err(|_| {
+            Failure::usage(
+                "--acme requires a DNS name of this machine: set --public-url https://HOST or --advertise HOST",
+            )
+        })?;
+        let options = &join.acme;
+        let mut section = section([("domain", domain.into())]);
+        for (key, value) in [
+            ("email", &options.acme_email),
+            ("directory", &options.acme_directory),
+        ] {
+            section.extend(value.clone().map(|value| (key.to_owned(), value.into())));
+        }
+        if let Some(ca) = &options.acme_ca {
+            Transport::trusting(ca, false)?;
+            section.insert("ca".to_owned(), absolute(ca)?);
+        }
+        Ok(UserTls {
+            name: "acme",
+            section,
+        })
     }
 
     /// Adds the listeners to an edge's configuration. Users are told the certificate's name unless the operator gave
@@ -76,11 +133,20 @@ impl UserTls {
                 _ => {}
             }
         }
-        let path = |file: &Path| Value::from(file.to_string_lossy().into_owned());
-        let files = section([("cert", path(&self.cert)), ("key", path(&self.key))]);
-        table.insert("public_tls".to_owned(), files.into());
+        if self.name == "acme" && https.port() != HTTPS[0] {
+            eprintln!(
+                "longspan: warning: cannot listen on port 443, at which the CA validates this edge; forward it to port {}",
+                https.port()
+            );
+        }
+        table.insert(self.name.to_owned(), self.section.clone().into());
         Ok(())
     }
+}
+
+fn absolute(file: &Path) -> Outcome<Value> {
+    let file = file.canonicalize().map_err(Failure::failed)?;
+    Ok(file.to_string_lossy().into_owned().into())
 }
 
 #[cfg(test)]
@@ -89,8 +155,11 @@ mod tests {
 
     fn configured(public_host: Option<&str>) -> Table {
         let tls = UserTls {
-            cert: "/tls/cert.pem".into(),
-            key: "/tls/key.pem".into(),
+            name: "public_tls",
+            section: section([
+                ("cert", "/tls/cert.pem".into()),
+                ("key", "/tls/key.pem".into()),
+            ]),
         };
         let listener = |url: &str| Value::from(section([("public_url", url.into())]));
         let mut table = Table::new();

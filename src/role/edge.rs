@@ -70,12 +70,26 @@ pub async fn bind(
     if let Some(lesson) = config.sample {
         play_sample(handle, lesson, shutdown.clone()).await?;
     }
+    let acme = public.as_ref().and_then(PublicTls::acme);
+    if let Some(acme) = acme.clone() {
+        let keep = essential("ACME", acme.keep());
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(keep));
+    }
+    let (ready, acme_state) = (node::ready(ready.node().clone(), warnings), acme.clone());
     Ok(BoundRole {
         run: Box::pin(edge.run(shutdown)),
-        ready: node::ready(ready.node().clone(), warnings),
+        ready: Arc::new(move || {
+            let mut warnings = ready()?;
+            warnings.extend(acme.as_ref().and_then(|acme| acme.warning()));
+            Ok(warnings)
+        }),
         debug: Box::new(move || {
             let mut debug = state.node().debug();
             debug["usage"] = serde_json::json!(state.streams().rooms.usage());
+            if let Some(acme) = &acme_state {
+                debug["acme"] =
+                    serde_json::json!({ "pending": acme.is_pending(), "warning": acme.warning() });
+            }
             debug
         }),
         reload: Box::new(move |document| {
@@ -94,7 +108,7 @@ pub async fn bind(
                 .reload_certificate()
                 .map_err(Failure::failed)
         })),
-        public_certificate: public.map(PublicTls::watched),
+        public_certificate: public.and_then(PublicTls::watched),
         node: Some(controllers.node().clone()),
     })
 }

@@ -1,5 +1,6 @@
 //! Runs a relay, an edge or a controller from its configuration, until a signal stops it.
 
+mod acme;
 mod certificate;
 mod check;
 mod controller;

@@ -1,4 +1,4 @@
-//! The certificate that an edge shows to users (`[public_tls]`).
+//! The certificate that an edge shows to users (`[public_tls]` or `[acme]`).
 
 use std::sync::Arc;
 
@@ -6,50 +6,84 @@ use longspan_command::{Failure, Outcome};
 use longspan_relay::tls;
 use longspan_tls::Certificate;
 
-use super::certificate::Watched;
+use super::{acme::Acme, certificate::Watched};
 use crate::config;
 
-/// The certificate and its files.
+/// The certificate and where it comes from.
 pub struct PublicTls {
-    files: config::PublicTls,
+    source: Source,
     pub certificate: Arc<Certificate>,
+}
+
+enum Source {
+    Files(config::PublicTls),
+    Acme(Arc<Acme>),
 }
 
 impl PublicTls {
     /// `None`: the edge has no listener with TLS.
     pub fn open(config: &config::Edge) -> Outcome<Option<PublicTls>> {
         let listens = config.http.tls_listen.or(config.rtmp.tls_listen).is_some();
-        let files = match (&config.public_tls, listens) {
-            (Some(files), true) => files.clone(),
-            (None, false) => return Ok(None),
-            (Some(_), false) => {
+        let (certificate, source) = match (&config.public_tls, &config.acme) {
+            (None, None) if !listens => return Ok(None),
+            (None, None) => {
+                return Err(Failure::usage(
+                    "http.tls_listen and rtmp.tls_listen require a certificate: set public_tls.cert and public_tls.key, \
+                     or acme.domain",
+                ));
+            }
+            (Some(_), Some(_)) => {
+                return Err(Failure::usage(
+                    "[public_tls] and [acme] both provide the public certificate; remove one of them",
+                ));
+            }
+            (Some(_), None) if !listens => {
                 return Err(Failure::usage(
                     "[public_tls] requires http.tls_listen or rtmp.tls_listen; set one of them",
                 ));
             }
-            (None, true) => {
+            (Some(files), None) => {
+                let (chain, key) = read(files)?;
+                let own = Certificate::new(&chain, &key).map_err(|error| unusable(files, error))?;
+                (own, Source::Files(files.clone()))
+            }
+            (None, Some(_)) if config.http.tls_listen.is_none() => {
                 return Err(Failure::usage(
-                    "http.tls_listen and rtmp.tls_listen require a certificate: set public_tls.cert and public_tls.key",
+                    "[acme] requires http.tls_listen, which the CA must reach on port 443",
                 ));
             }
+            (None, Some(acme)) => {
+                let acme = Acme::open(acme, config.relay.data.dir.as_deref())?;
+                (acme.certificate.clone(), Source::Acme(Arc::new(acme)))
+            }
         };
-        let (chain, key) = read(&files)?;
-        let certificate =
-            Certificate::new(&chain, &key).map_err(|error| unusable(&files, error))?;
-        Ok(Some(PublicTls { files, certificate }))
+        Ok(Some(PublicTls {
+            source,
+            certificate,
+        }))
     }
 
-    /// Reads the files again.
-    pub fn watched(self) -> Watched {
-        let PublicTls { files, certificate } = self;
-        Watched {
+    /// What renews the certificate, if the edge does that itself.
+    pub fn acme(&self) -> Option<Arc<Acme>> {
+        match &self.source {
+            Source::Acme(acme) => Some(acme.clone()),
+            Source::Files(_) => None,
+        }
+    }
+
+    /// Reads the files again, if it has any.
+    pub fn watched(self) -> Option<Watched> {
+        let Source::Files(files) = self.source else {
+            return None;
+        };
+        Some(Watched {
             files: [files.cert.clone(), files.key.clone()],
             reread: Box::new(move || {
                 let (chain, key) = read(&files)?;
-                let replaced = certificate.replace(&chain, &key);
+                let replaced = self.certificate.replace(&chain, &key);
                 replaced.map_err(|error| unusable(&files, error))
             }),
-        }
+        })
     }
 }
 

@@ -21,6 +21,7 @@ use crate::{
     structure::root,
 };
 
+mod acme;
 mod ephemeral;
 mod https;
 

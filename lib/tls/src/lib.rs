@@ -2,6 +2,7 @@
 //! speak TLS with them.
 
 mod acceptor;
+mod acme;
 pub mod authority;
 mod explain;
 mod listener;
@@ -14,7 +15,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use rustls::{
     SignatureScheme,
     client::ResolvesClientCert,
@@ -26,6 +27,7 @@ use rustls::{
 use webpki::{EndEntityCert, KeyUsage};
 
 pub use acceptor::{Acceptor, Stream};
+pub use acme::{ACME_PROTOCOL, Challenge};
 pub use explain::explain;
 pub use listener::Listener;
 pub use peer::{PeerCertificate, Role};
@@ -43,12 +45,17 @@ impl From<rcgen::Error> for Error {
 }
 
 /// This process's own certificate. Each handshake takes the current one; connections that are open go on with theirs.
-pub struct Certificate(ArcSwap<CertifiedKey>);
+pub struct Certificate(
+    ArcSwap<CertifiedKey>,
+    /// The answer to an ACME challenge.
+    ArcSwapOption<CertifiedKey>,
+);
 
 impl Certificate {
     /// A chain, its own certificate first, and the private key, both PEM.
     pub fn new(chain: &[u8], key: &[u8]) -> Result<Arc<Certificate>, Error> {
-        Ok(Arc::new(Certificate(ArcSwap::new(read(chain, key)?))))
+        let own = ArcSwap::new(read(chain, key)?);
+        Ok(Arc::new(Certificate(own, ArcSwapOption::empty())))
     }
 
     /// Takes another one; an error keeps the old one.
@@ -91,8 +98,11 @@ impl fmt::Debug for Certificate {
 }
 
 impl ResolvesServerCert for Certificate {
-    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(self.0.load_full())
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        match acme::is_validation(&hello) {
+            true => self.1.load_full(),
+            false => Some(self.0.load_full()),
+        }
     }
 }
 

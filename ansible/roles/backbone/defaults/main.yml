@@ -7,6 +7,7 @@ longspan_at: ""
 longspan_public_url: ""
 longspan_tls_cert: ""
 longspan_tls_key: ""
+longspan_acme: false
 longspan_nets: {}
 longspan_uplink_mbps: ""
 longspan_listen: "{{ longspan_machines[inventory_hostname].private }}"

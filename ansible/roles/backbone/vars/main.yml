@@ -87,7 +87,8 @@ longspan_name: >-
      else '-' ~ longspan_role) }}
 longspan_edge_options: >-
   {{ (['--public-url', longspan_public_url] if longspan_public_url else [])
-     + (['--tls-cert', longspan_tls_cert, '--tls-key', longspan_tls_key] if longspan_tls_cert else []) }}
+     + (['--tls-cert', longspan_tls_cert, '--tls-key', longspan_tls_key] if longspan_tls_cert else [])
+     + (['--acme'] if longspan_acme | bool else []) }}
 
 # Where controllers reach etcd, if there is one, and how `longspan init` is told.
 longspan_endpoints: >-
