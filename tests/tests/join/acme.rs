@@ -63,7 +63,7 @@ impl Pebble {
             TcpStream::connect(&self.dns).ok()?;
             TcpStream::connect(self.api).ok()?;
             let url = format!("https://{}/roots/0", self.management);
-            self.curl(&["--cacert", "cert.pem", "-o", "root.pem", &url])
+            self.curl(&["-f", "--cacert", "cert.pem", "-o", "root.pem", &url])
         })
         .await;
         process
@@ -72,13 +72,13 @@ impl Pebble {
     fn curl(&self, args: &[&str]) -> Option<()> {
         let mut command = Command::new("curl");
         command
-            .args(["-sf", "--noproxy", "*", "-m", "20"])
+            .args(["-s", "--noproxy", "*", "-m", "20"])
             .args(args);
         let ran = command.current_dir(self.dir.path()).output();
         ran.expect("curl runs").status.success().then_some(())
     }
 
-    /// Waits until a client that trusts only the last CA gets the edge's page.
+    /// Waits until a client that trusts only the last CA gets a response from the edge.
     async fn until_served(&self, port: u16) {
         let address = format!("{DOMAIN}:{port}:127.0.0.1");
         let url = format!("https://{DOMAIN}:{port}/");
