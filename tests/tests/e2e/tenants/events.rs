@@ -77,7 +77,8 @@ impl Receiver {
             .events
             .entry(text(&event["data"]["room"]).into())
             .or_default();
-        if of_room.iter().all(|it| it["id"] != event["id"]) {
+        // An event that overtakes another leaves a gap.
+        if of_room.last().and_then(|it| it["seq"].as_u64()) < event["seq"].as_u64() {
             of_room.push(event);
         }
         StatusCode::NO_CONTENT
@@ -316,7 +317,9 @@ async fn every_event_arrives_in_order_although_nodes_die_and_the_receiver_is_dow
             };
             wanted.iter().all(is_there)
         };
-        eventually("all events", 3 * BOUND, async || is_complete(lines())).await;
+        let has_enough = || receiver.lock().events[room].len() >= wanted.len();
+        let has_all = async || has_enough() && is_complete(lines());
+        eventually("all events", 3 * BOUND, has_all).await;
         let events = receiver.lock().events[room].clone();
         assert_eq!(listed(&api, room, 1_000).await[..events.len()], events);
         let mut present = BTreeSet::new();
