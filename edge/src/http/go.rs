@@ -116,7 +116,7 @@ endpoint!("/go/whep/{room}/{stream}", "go_whep", whep, check_go_whep);
 /// Open the classroom page at the best edge
 ///
 /// The page needs the token itself, so the query is passed on unchanged.
-#[utoipa::path(get, path = "/go/classroom/{room}", operation_id = "go_classroom", tag = "steering",
+#[utoipa::path(get, path = "/go/classroom/{room}", operation_id = "go_classroom", tag = "steering", security(()),
     params(("room" = String, Path, description = "Room name")),
     responses(Redirect, Errors))]
 pub(super) async fn classroom(

@@ -65,7 +65,7 @@ impl Controller {
         Process::spawn(id, &mut command)
     }
 
-    /// The API's answer, if this one leads.
+    /// The API's answer, if a leader gives one.
     async fn leads(&self, path: &str) -> Option<Value> {
         let url = format!("http://{}{path}", self.http);
         let answer = http::get_as(&url, Some(TOKEN)).await.ok()?;
@@ -152,8 +152,9 @@ async fn the_leading_controller_is_killed_and_no_route_changes() {
     let killed = Instant::now();
     let next = async || {
         for controller in &controllers {
-            if let Some(topology) = controller.leads("/api/v1/topology").await {
-                return Some((controller, topology));
+            let all = controller.leads("/api/v1/controllers").await;
+            if all.is_some_and(|all| all["leader"] == *controller.id) {
+                return Some((controller, controller.leads("/api/v1/topology").await?));
             }
         }
         None

@@ -49,6 +49,9 @@ const CONTROLLER: &[(&str, &str)] = &[
     (READ_TENANT, "list_tenants get_tenant list_rooms list_policies get_policy list_keys list_stream_keys"),
     (OPERATE_TENANT, "create_room set_policy"),
     (ADMINISTER_TENANT, "create_key revoke_key create_stream_key revoke_stream_key"),
+    (ADMINISTER_TENANT, "list_webhooks create_webhook remove_webhook"),
+    (READ_ROOM, "list_room_events get_attendance"),
+    (MODERATE, "list_messages send_message set_state"),
     (READ_ROOM, "get_room list_streams list_participants list_restrictions"),
     (MODERATE, "end_room stop_stream remove_participant ban_participant unban_participant set_permissions"),
 ];
@@ -64,6 +67,8 @@ const EDGE: &[(&str, &str)] = &[
     (PUBLIC, "get_classroom list_edges get_openapi get_hls_js check_whip check_whep"),
     // A session's URL is its credential.
     (PUBLIC, "show_whip change_whip end_whip show_whep change_whep end_whep"),
+    (PUBLIC, "go_ping go_classroom check_go_whip check_go_whep"),
+    (USER, "go_live go_hls go_whip go_whep go_edges"),
     (USER, "publish_whip play_whep play_live get_hls get_hls_rendition"),
     (USER, "get_room follow_room join_messages moderate_room"),
 ];
@@ -73,6 +78,7 @@ const OBJECTS: &[(&str, &str)] = &[
     ("create_room", "list_rooms"),
     ("set_policy", "list_policies"),
     ("create_key", "list_keys"),
+    ("create_webhook", "list_webhooks"),
     ("create_stream_key", "list_stream_keys"),
 ];
 
@@ -89,6 +95,9 @@ fn value(name: &str) -> Value {
         "closed_for_s" => 0.into(),
         "ttl_s" | "age_s" => 60.into(),
         "audio" => true.into(),
+        // Nothing listens there.
+        "url" => "http://127.0.0.1:0/".into(),
+        "topic" | "key" | "body" => "text".into(),
         "id" | "node" | "from" | "to" | "region" | "name" | "reason" | "identity" | "stream"
         | "track" | "session" => "absent".into(),
         _ => panic!("{name} is required, and has no value yet"),

@@ -53,7 +53,7 @@ pub fn render(document: &Value, served_at: &str) -> String {
     blocks.join("\n\n") + "\n"
 }
 
-fn operation(request: &str, operation: &Value) -> [String; 6] {
+fn operation(request: &str, operation: &Value) -> [String; 7] {
     let parameters = items(&operation["parameters"]).map(|it| {
         let (name, place) = (text(&it["name"]), text(&it["in"]));
         [
