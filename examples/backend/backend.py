@@ -1,17 +1,20 @@
 """The backend of a small school. docs/backend.md explains how to set it up.
 
-Usage: backend.py start ROOM TEACHER STUDENT... | remove ROOM STUDENT | end ROOM
+Usage: backend.py start ROOM TEACHER STUDENT... | remove ROOM STUDENT | end ROOM | listen
 """
 
 import os
 import sys
 import time
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from typing import TypeVar
 
 import jwt
 from longspan_api import AuthenticatedClient, models
+from longspan_api.api.events import create_webhook, get_attendance, remove_webhook
 from longspan_api.api.participants import remove_participant
 from longspan_api.api.rooms import create_room, end_room
+from standardwebhooks import Webhook, WebhookVerificationError
 
 CLASS_SECONDS = 4 * 3600
 # Students may chat, raise their own hand and vote.
@@ -67,6 +70,39 @@ def remove(room: str, student: str) -> None:
 
 def end(room: str) -> None:
     checked(end_room.sync(room, client=client, body=models.EndRequest()))
+    for attendee in checked(get_attendance.sync(room, client=client)).participants:
+        print(f"{attendee.name}: {attendee.duration_s / 60:.1f} minutes")
+
+
+class Receiver(BaseHTTPRequestHandler):
+    """Prints each event whose signature is valid."""
+
+    verifier: Webhook
+
+    def do_POST(self) -> None:
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        try:
+            event = self.verifier.verify(body, dict(self.headers))
+        except WebhookVerificationError:
+            self.send_error(401)
+            return
+        # An event can arrive twice. A real backend stores its id before it responds.
+        data = event["data"]
+        print(event["type"], data["room"], data["identity"] or "-", data["reason"] or "-", flush=True)
+        self.send_response(204)
+        self.end_headers()
+
+
+def listen() -> None:
+    server = HTTPServer(("127.0.0.1", 0), Receiver)
+    request = models.WebhookRequest(url=f"http://127.0.0.1:{server.server_port}/")
+    webhook = checked(create_webhook.sync(client=client, body=request))
+    try:
+        Receiver.verifier = Webhook(str(webhook.secret))
+        print("listening at", webhook.url, flush=True)
+        server.serve_forever()
+    except KeyboardInterrupt:
+        checked(remove_webhook.sync(webhook.id, client=client))
 
 
 if __name__ == "__main__":
@@ -77,5 +113,7 @@ if __name__ == "__main__":
             remove(room, student)
         case ["end", room]:
             end(room)
+        case ["listen"]:
+            listen()
         case _:
             sys.exit(__doc__)

@@ -15,11 +15,14 @@ mod key_file;
 mod keys;
 mod lab;
 mod links;
+mod messages;
 mod nodes;
 mod overrides;
+mod pages;
 mod participants;
 mod printable;
 mod room_control;
+mod room_events;
 mod room_move;
 mod room_name;
 mod room_policy;
@@ -31,6 +34,7 @@ mod streams;
 mod tenants;
 mod tokens;
 mod wait;
+mod webhooks;
 
 use std::{env, ffi::OsString, path::PathBuf, process::exit};
 
@@ -89,6 +93,12 @@ enum Verb {
     /// List and stop a room's streams
     #[command(subcommand)]
     Stream(streams::Verb),
+    /// Send and list a room's messages, and set its state
+    #[command(subcommand)]
+    Message(messages::Verb),
+    /// Manage the webhooks that receive a tenant's events
+    #[command(subcommand)]
+    Webhook(webhooks::Verb),
     /// Inspect, explain and pin routes
     #[command(subcommand)]
     Route(routes::Verb),
@@ -202,6 +212,8 @@ pub fn run(cli: Cli) -> Outcome {
         Verb::Tenant(verb) => block_on(tenants::run(verb, context)),
         Verb::Participant(verb) => block_on(participants::run(verb, context)),
         Verb::Stream(verb) => block_on(streams::run(verb, context)),
+        Verb::Message(verb) => block_on(messages::run(verb, context)),
+        Verb::Webhook(verb) => block_on(webhooks::run(verb, context)),
         Verb::ApiToken(verb) => block_on(api_tokens::run(verb, context)),
         Verb::Route(verb) => block_on(routes::run(verb, context)),
         Verb::Override(verb) => block_on(overrides::run(verb, context)),

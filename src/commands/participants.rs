@@ -16,12 +16,9 @@ use serde_json::{Value, json};
 
 use super::{
     changes::{self, Audit},
-    printable,
+    pages, printable,
     room_name::Name,
 };
-
-/// The largest page that a controller returns.
-const PAGE: &str = "1000";
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
@@ -173,26 +170,14 @@ impl Change {
     }
 }
 
-/// All pages as one, with the fields that this version does not know.
 async fn all(api: &Api, room: &Name) -> Outcome<Value> {
-    let (mut participants, mut unreached) = (Vec::new(), Vec::new());
-    let mut after: Option<String> = None;
-    loop {
-        let query = [("limit", Some(PAGE)), ("after", after.as_deref())];
-        let mut json = api.get(&room.path_with("/participants", &query)).await?;
-        let page: Participants = output::decode(&json)?;
-        participants.extend(output::items(json["participants"].take()));
-        unreached.extend(page.unreached);
-        // Identities ascend, so the loop ends even if a proxy repeats a page.
-        if page.next <= after {
-            break;
-        }
-        after = page.next;
-    }
+    let mut json = pages::all(api, room, "/participants", None).await?;
+    let Participants { mut unreached, .. } = output::decode(&json)?;
     unreached.sort_by(|a, b| a.edge.cmp(&b.edge));
     unreached.dedup_by(|a, b| a.edge == b.edge);
     changes::warn(&unreached, "its participants are missing");
-    Ok(json!({ "participants": participants, "unreached": unreached }))
+    json["unreached"] = json!(unreached);
+    Ok(json)
 }
 
 fn list(all: Participants) -> String {

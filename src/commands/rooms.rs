@@ -15,6 +15,7 @@ use super::{
     changes::with_query,
     printable,
     room_control::{self, Create, End},
+    room_events::{self, AttendanceOptions, EventOptions},
     room_move::{self, Move},
     room_name::Name,
     room_policy::{self, Policy},
@@ -45,6 +46,8 @@ pub enum Verb {
         #[command(flatten)]
         watch: Watch,
     },
+    Events(EventOptions),
+    Attendance(AttendanceOptions),
     /// List the placement groups, which store rooms' message logs, and their health
     Groups(Watch),
     /// Compare the actual paths of a room's streams with the route tables
@@ -80,6 +83,8 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             .await
         }
         Verb::Show { name, watch } => printable::get(context, &name.path(""), watch, show).await,
+        Verb::Events(options) => room_events::events(options, context).await,
+        Verb::Attendance(options) => room_events::attendance(options, context).await,
         Verb::Groups(watch) => context.show("/groups", watch, groups).await,
         Verb::Trace { name, watch } => context.show(&name.path("/trace"), watch, trace).await,
         Verb::Move(options) => room_move::run(options, context).await,

@@ -162,6 +162,15 @@ impl Api {
         decode(&self.get(path).await?)
     }
 
+    /// `GET` of text, such as CSV.
+    pub async fn text(&self, path: &str) -> Outcome<String> {
+        let answer = self.request(Method::GET, path, None).await?;
+        if !answer.status.is_success() {
+            return Err(failure(&format!("{}{path}", self.base), &answer));
+        }
+        Ok(String::from_utf8_lossy(&answer.body).into_owned())
+    }
+
     /// `POST`.
     pub async fn post(&self, path: &str, body: &Value) -> Outcome<Value> {
         Ok(self.call(Method::POST, path, Some(body)).await?.1)

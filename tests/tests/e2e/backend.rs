@@ -15,6 +15,7 @@ use super::{
     backbone::Backbone,
     generated_client::{generate, python, stdout_of},
     http,
+    process::Process,
 };
 use crate::{cli::longspan, structure::root};
 
@@ -237,6 +238,15 @@ async fn the_example_runs_a_class() {
         command
     };
 
+    let log = school.backbone.data().join("webhooks.txt");
+    let file = fs::File::create(&log).expect("a file");
+    let _receiver = Process::spawn("backend.py listen", example("listen").stdout(file));
+    let printed = async |text: &str| {
+        let check = async || fs::read_to_string(&log).ok().filter(|it| it.contains(text));
+        eventually(text, PATIENCE, check).await
+    };
+    printed("listening").await;
+
     let links = stdout_of(&mut example("start math ms-li anna ben"));
     let (mut tokens, mut sockets) = (Vec::new(), Vec::new());
     for line in links.lines() {
@@ -249,9 +259,38 @@ async fn the_example_runs_a_class() {
     let [_, anna, ben] = tokens[..] else {
         panic!("{links}")
     };
+    for identity in ["ms-li", "anna", "ben"] {
+        printed(&format!("participant.joined math {identity}")).await;
+    }
     stdout_of(&mut example("remove math ben"));
     assert_eq!(school.refusal(ben).await, "removed");
     assert_eq!(school.refusal(anna).await, "");
-    stdout_of(&mut example("end math"));
+    printed("participant.left math ben removed").await;
+
+    let sent = school.json(r#"message send math chat {"text":"hello"}"#);
+    school.app("message set math room room/chat false");
+    let direct = school.app("message send math chat 1 --to anna");
+    assert_eq!(direct, "sent to 1 connection\n");
+    assert_has(&school.app("message ls math"), r#"chat - {"text":"hello"}"#);
+    let later = school.json(&format!("message ls math --after {}", sent["seq"]));
+    assert_eq!(later["messages"][0]["body"], false, "{later}");
+
+    let attendance = stdout_of(&mut example("end math"));
+    let names = attendance.lines().filter_map(|line| line.split(':').next());
+    assert_eq!(names.collect::<Vec<_>>(), ["Anna", "Ben", "Ms-Li"]);
     assert_eq!(school.refusal(anna).await, "room_ended");
+    printed("room.ended math").await;
+    assert_has(&school.app("room events math"), "participant.left ben");
+    assert_has(&school.app("room attendance math"), "anna Anna");
+    assert_has(&school.app("room attendance math --csv"), r#""ben","Ben","#);
+
+    let webhook = &school.json("webhook ls")[0];
+    let [id, url] = ["id", "url"].map(|field| webhook[field].as_str().expect("text"));
+    school.app(&format!("webhook rm {id}"));
+    assert_eq!(school.json("webhook ls"), json!([]));
+    assert!(
+        school
+            .app(&format!("webhook create {url}"))
+            .starts_with("whsec_")
+    );
 }

@@ -1,0 +1,69 @@
+//! `longspan room events` and `longspan room attendance`.
+
+use std::io::{IsTerminal, stdout};
+
+use clap::Args;
+use longspan_api::{Attendance, RoomEvents};
+use longspan_command::{Context, Outcome, output, table};
+
+use super::{pages, printable, room_name::Name};
+
+/// List a room's retained events: starts, ends, joins and leaves
+#[derive(Debug, Args)]
+pub struct EventOptions {
+    #[command(flatten)]
+    room: Name,
+    /// List only the events after this sequence number
+    #[arg(long, value_name = "SEQ")]
+    after: Option<u64>,
+}
+
+/// Show each participant's time in a room
+#[derive(Debug, Args)]
+pub struct AttendanceOptions {
+    #[command(flatten)]
+    room: Name,
+    /// Print CSV, for a spreadsheet
+    #[arg(long)]
+    csv: bool,
+}
+
+pub async fn events(options: EventOptions, context: &Context) -> Outcome {
+    let after = options.after.map(|seq| seq.to_string());
+    let json = pages::all(&context.api()?, &options.room, "/events", after).await?;
+    printable::show(context.format, json, |RoomEvents { events, .. }| {
+        table! { event in &events;
+            "SEQ" => event.seq,
+            "TIME" => output::utc_time(event.data.at_ms),
+            "TYPE" => event.kind,
+            "IDENTITY" => event.data.identity,
+            "STREAM" => event.data.stream,
+            "EDGE" => event.data.edge,
+            "REASON" => event.data.reason,
+        }
+    })
+}
+
+pub async fn attendance(options: AttendanceOptions, context: &Context) -> Outcome {
+    let (api, format) = (context.api()?, options.csv.then_some("csv"));
+    let path = options.room.path_with("/attendance", &[("format", format)]);
+    if !options.csv {
+        return printable::show(context.format, api.get(&path).await?, list);
+    }
+    let csv = api.text(&path).await?;
+    match stdout().is_terminal() {
+        true => output::print(&(output::join(csv.lines().map(printable::escaped), "\n") + "\n")),
+        false => output::print(&csv),
+    }
+}
+
+fn list(Attendance { participants }: Attendance) -> String {
+    table! { attendee in &participants;
+        "IDENTITY" => attendee.identity,
+        "NAME" => attendee.name,
+        "FIRST JOINED" => output::utc_time(attendee.first_joined_ms),
+        "LAST LEFT" => attendee.last_left_ms.map(output::utc_time),
+        "JOINS" => attendee.joins,
+        "MINUTES" => format!("{:.1}", attendee.duration_s / 60.0),
+    }
+}
