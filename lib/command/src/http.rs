@@ -206,9 +206,10 @@ impl Api {
 
     /// `GET` of text, such as CSV.
     pub async fn text(&self, path: &str) -> Outcome<String> {
-        let answer = self.request(Method::GET, path, None).await?;
+        let api = self.choose().await?;
+        let answer = api.request(Method::GET, path, None).await?;
         if !answer.status.is_success() {
-            return Err(failure(&format!("{}{path}", self.base), &answer));
+            return Err(failure(&format!("{}{path}", api.base), &answer));
         }
         Ok(String::from_utf8_lossy(&answer.body).into_owned())
     }
