@@ -45,7 +45,7 @@ pub(crate) enum ControlMessage {
     ToNode {
         node: usize,
         conn: u64,
-        message: ToNode,
+        message: Box<ToNode>,
     },
 }
 

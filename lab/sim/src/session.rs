@@ -190,7 +190,7 @@ impl World {
         let message = ControlMessage::ToNode {
             node,
             conn,
-            message,
+            message: Box::new(message),
         };
         self.schedule(at, Event::Control(Box::new(message)));
     }
@@ -248,7 +248,7 @@ impl World {
                         .push(Event::Control(Box::new(message)));
                     return;
                 }
-                match message {
+                match *message {
                     ToNode::Message(message) => self.node_receives(node, *message),
                     ToNode::Claimed(stream, answer) => self.claimed(stream, answer),
                     ToNode::Broken(leader) => self.session_ended(node, leader),

@@ -278,7 +278,7 @@ async fn every_event_arrives_in_order_although_nodes_die_and_the_receiver_is_dow
         connect_async(url).await.unwrap();
     };
     stream::iter(0..joins / 2)
-        .for_each_concurrent(8, |n| visit(n))
+        .for_each_concurrent(8, &visit)
         .await;
     receiver.lock().is_down = true;
     let outage = sleep(outage);
@@ -286,7 +286,7 @@ async fn every_event_arrives_in_order_although_nodes_die_and_the_receiver_is_dow
         signal(backbone.child(node), "KILL");
     }
     stream::iter(joins / 2..joins)
-        .for_each_concurrent(8, |n| visit(n))
+        .for_each_concurrent(8, visit)
         .await;
     let refused = receiver.lock().refused;
     eventually("the next leader's attempt", BOUND, async || {

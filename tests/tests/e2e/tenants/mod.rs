@@ -165,11 +165,11 @@ impl Socket {
         };
         let session = format!("{:032x}", rand::random::<u128>());
         socket.send(json!({"t": "hello", "session": session})).await;
-        assert_eq!(
-            socket.next(&["welcome", "err"]).await.unwrap()["t"],
-            "welcome"
-        );
-        Ok(socket)
+        // An edge that learns the room's control late refuses on the socket.
+        match socket.next(&["welcome", "err"]).await.unwrap() {
+            welcome if welcome["t"] == "welcome" => Ok(socket),
+            refusal => Err(refusal),
+        }
     }
 
     /// The slug with which the edge refuses this token; "ok" if it does not.
