@@ -254,6 +254,10 @@ async fn moderate(
         path.identity.len(),
         1..=MAX_IDENTITY,
     )?;
+    // A misspelt room or a forgotten tenant must not look like a success. A ban may outlast its room.
+    if !matches!(moderation, Moderation::Unban) {
+        view_room(app, room.clone()).await?;
+    }
     Ok(Json(
         app.leader()
             .await?

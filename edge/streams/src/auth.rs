@@ -388,6 +388,9 @@ impl Auth {
             .as_ref()
             .and_then(|it| it.as_str())
             .unwrap_or_default();
+        // A time in the future, such as one in ms, would be later than any removal.
+        let issued = claims.iat.and_then(|it| it.as_f64());
+        let issued = issued.filter(|it| *it <= (now + LEEWAY) as f64);
         Ok(Access {
             room: RoomName {
                 tenant,
@@ -395,10 +398,7 @@ impl Auth {
             },
             identity,
             name: name[..name.floor_char_boundary(MAX_NAME)].to_owned(),
-            issued_ms: claims
-                .iat
-                .and_then(|it| it.as_f64())
-                .map_or(0, |it| (it * 1e3) as u64),
+            issued_ms: issued.map_or(0, |it| (it * 1e3) as u64),
             can_publish: video.can_publish != Some(false),
             can_publish_data: video.can_publish_data != Some(false),
             is_admin,

@@ -43,7 +43,8 @@ impl Transport {
             ))
         };
         let mut roots = RootCertStore::empty();
-        for ca in CertificateDer::pem_file_iter(file).map_err(|why| invalid(&why))? {
+        let text = crate::text_file::read(file).map_err(|why| invalid(&why))?;
+        for ca in CertificateDer::pem_slice_iter(text.as_bytes()) {
             let ca = ca.map_err(|why| invalid(&why))?;
             roots.add(ca).map_err(|why| invalid(&why))?;
         }

@@ -185,7 +185,9 @@ impl Journal {
             }
             attendee.joins = attendee.joins.saturating_add(1);
             attendee.joined_ms = event.at_ms;
-            attendee.name.clone_from(&event.name);
+            if !event.name.is_empty() {
+                attendee.name.clone_from(&event.name);
+            }
             if self.started_ms == 0 {
                 self.started_ms = event.at_ms.max(ended_ms).max(1);
                 let started = RoomEvent {

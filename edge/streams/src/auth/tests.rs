@@ -191,3 +191,13 @@ fn the_claim_messages_narrows_what_may_be_published() {
         "the token is not valid: its claim messages: unknown field `key`, expected one of `topic`, `class`, `keys`"
     );
 }
+
+#[test]
+fn an_issue_time_in_the_future_counts_as_none() {
+    let issued_ms = |iat| admit(with("iat", iat), Verb::Watch).unwrap().issued_ms;
+    assert_eq!(issued_ms(json!(NOW as f64 - 0.5)), NOW * 1_000 - 500);
+    assert_eq!(issued_ms(json!(NOW + LEEWAY)), (NOW + LEEWAY) * 1_000);
+    for iat in [json!(NOW + LEEWAY + 1), json!(NOW * 1_000), json!("now")] {
+        assert_eq!(issued_ms(iat), 0);
+    }
+}

@@ -81,6 +81,10 @@ async fn a_student_is_silenced_and_removed_whatever_her_client_does() {
     let mut by_flv = watch(flv(&far.http, "teacher", &anna)).await;
     let mut socket = Socket::join(&far.http, "math", &anna).await.unwrap();
     assert!(socket.chats().await);
+    let misspelt = school
+        .api
+        .try_post("/rooms/mth/participants/anna/remove", json!({}));
+    assert_eq!(misspelt.await.0, 404);
     let student = Api {
         base: far.http.clone(),
         token: anna.clone(),
