@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use longspan_api::{
     Controller, Controllers, Group, GroupState, Link, LinkState, Node, NodeState, OverrideKind,
-    Role, Room, SigningKey, Transport,
+    Role, Room, SigningKey, Transport, Webhook,
 };
 use longspan_command::{
     Context, Format, Outcome, Watch,
@@ -98,7 +98,11 @@ pub async fn run(options: Options, context: &Context) -> Outcome {
         }
         let result = status.add_backbone(&api).await;
         match &result {
-            Ok(()) => status.check_keys(api.read("/keys").await),
+            Ok(()) => {
+                status.check_keys(api.read("/keys").await);
+                // Older controllers have none, and only administrators may list them.
+                status.check_webhooks(api.read("/webhooks").await.unwrap_or_default());
+            }
             Err(why) => status.report(Severity::Critical, "control plane", why.to_string()),
         }
         status.problems.sort_by_key(|problem| problem.severity);
@@ -243,6 +247,17 @@ impl Status {
             let (count, ids) = (counted(ids.len(), &format!("older {kind}")), ids.join(", "));
             let message = format!("held back by {count}; upgrade {ids}");
             self.report(Severity::Warning, &format!("feature {feature}"), message);
+        }
+    }
+
+    fn check_webhooks(&mut self, webhooks: Vec<Webhook>) {
+        for Webhook {
+            id, tenant, error, ..
+        } in webhooks
+        {
+            if let Some(why) = error {
+                self.report(Severity::Warning, &format!("webhook {id} of {tenant}"), why);
+            }
         }
     }
 

@@ -60,5 +60,6 @@ fn list(webhooks: Vec<Webhook>) -> String {
         "TENANT" => webhook.tenant,
         "CREATED" => output::utc_time(webhook.created_ms),
         "URL" => webhook.url,
+        "ERROR" => webhook.error.as_deref().unwrap_or("-"),
     }
 }

@@ -27,6 +27,8 @@ pub struct Webhook {
     pub url: String,
     /// When it was created, Unix ms.
     pub created_ms: u64,
+    /// Why the leader's last request to it failed. Null after a success.
+    pub error: Option<String>,
     /// The signing secret, `whsec_…`. Only in the response that creates it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,

@@ -153,8 +153,10 @@ impl App {
                 // The same URL as this controller's own is one that only works on the leader's machine.
                 let url = leader.http.clone().filter(|_| leader.http != self.url);
                 let advice = match url {
-                    Some(_) => "send the request there",
-                    None => "run the command on its machine, or set its controller.http_url",
+                    Some(_) => "forwarding to it failed; retry, or send the request there",
+                    None => {
+                        "forwarding to it failed; retry, run the command on its machine, or set its controller.http_url"
+                    }
                 };
                 let message = format!("not the leader: controller {} leads; {advice}", leader.id);
                 let mut failure = Failure::unavailable(message);

@@ -23,7 +23,7 @@ mod tests;
 pub mod usage;
 pub mod vault;
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use aws_lc_rs::rand;
 use futures_util::future::join_all;
@@ -107,6 +107,8 @@ pub struct Platform {
     pub key_file: Option<PathBuf>,
     /// The state of [`keys`].
     pub keys: keys::Locks,
+    /// Why the last request to a webhook failed, by its ID.
+    pub webhook_errors: parking_lot::Mutex<BTreeMap<String, String>>,
 }
 
 impl Platform {

@@ -41,6 +41,7 @@ async fn start(
         vault: Vault::new(id.clone(), [SECRET.as_bytes()]),
         outbound: Outbound::new(Default::default()),
         keys: Default::default(),
+        webhook_errors: Default::default(),
         id,
         handle,
         key_file,

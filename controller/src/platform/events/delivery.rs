@@ -61,6 +61,7 @@ impl Platform {
     /// Runs while this controller leads.
     pub(in super::super) async fn deliver_events(&self) {
         let cipher = OnceCell::new();
+        self.webhook_errors.lock().clear();
         let mut running: BTreeMap<Tenant, BTreeSet<(RoomName, String)>> = BTreeMap::new();
         let mut deliveries = FuturesUnordered::new();
         let mut poll = self.poll_journals().boxed();
@@ -225,12 +226,14 @@ impl Platform {
         loop {
             let current = self.webhooks_of(&room.tenant).await?;
             if current.iter().all(|it| it.id != webhook.id) {
+                self.webhook_errors.lock().remove(&webhook.id);
                 return Err(Error::NotFound(format!("webhook {}", webhook.id)));
             }
             let request = webhook.request(secret, event).map_err(Error::Invalid)?;
             let why = match self.outbound.send(request, REQUEST_TIMEOUT).await {
                 Ok(response) if response.status().is_success() => {
                     count("delivered", 1);
+                    self.webhook_errors.lock().remove(&webhook.id);
                     return Ok(());
                 }
                 Ok(response) => format!("status {}", response.status()),
@@ -238,6 +241,7 @@ impl Platform {
             };
             let retries = unix_ms().saturating_sub(event.data.at_ms) < RETRY_MS;
             tracing::warn!(%room, webhook.id, event.id, why, retries, "webhook request failed");
+            self.webhook_errors.lock().insert(webhook.id.clone(), why);
             count(if retries { "retried" } else { "dropped" }, 1);
             if !retries {
                 return Ok(());

@@ -39,6 +39,7 @@ impl Webhook {
             tenant: tenant.to_string(),
             url: self.url,
             created_ms: self.created_ms,
+            error: None,
             secret,
         }
     }
@@ -78,7 +79,10 @@ impl Platform {
         let mut all = Vec::new();
         for tenant in tenants {
             let webhooks = self.webhooks_of(&tenant).await?;
-            all.extend(webhooks.into_iter().map(|it| it.view(&tenant, None)));
+            all.extend(webhooks.into_iter().map(|it| api::Webhook {
+                error: self.webhook_errors.lock().get(&it.id).cloned(),
+                ..it.view(&tenant, None)
+            }));
         }
         Ok(all)
     }

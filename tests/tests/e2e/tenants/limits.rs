@@ -16,7 +16,7 @@ async fn until_refused(school: &School, edge: &str, room: &str, slug: &str) -> S
             // It has become a participant.
             school
                 .api
-                .post(
+                .try_post(
                     &format!("/rooms/{room}/participants/probe/remove"),
                     json!({}),
                 )
