@@ -293,6 +293,10 @@ async fn every_event_arrives_in_order_although_nodes_die_and_the_receiver_is_dow
         receiver.lock().refused > refused
     })
     .await;
+    eventually("the failure is shown", BOUND, async || {
+        api.get("/webhooks").await[0]["error"].as_str().map(drop)
+    })
+    .await;
     outage.await;
     receiver.lock().is_down = false;
 
