@@ -165,10 +165,14 @@ impl Socket {
         };
         let session = format!("{:032x}", rand::random::<u128>());
         socket.send(json!({"t": "hello", "session": session})).await;
-        // An edge that learns the room's control late refuses on the socket.
-        match socket.next(&["welcome", "err"]).await.unwrap() {
-            welcome if welcome["t"] == "welcome" => Ok(socket),
-            refusal => Err(refusal),
+        loop {
+            match socket.next(&["welcome", "err"]).await.unwrap() {
+                welcome if welcome["t"] == "welcome" => return Ok(socket),
+                // A new placement group is electing its leader, and the welcome follows.
+                error if error["error"] == "unavailable" => {}
+                // An edge that learns the room's control late refuses on the socket.
+                refusal => return Err(refusal),
+            }
         }
     }
 
