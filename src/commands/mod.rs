@@ -255,7 +255,8 @@ mod tests {
         for (args, output, controller) in [
             (&["node", "ls"][..], true, true),
             (&["key", "stream", "ls"], true, true),
-            (&["key", "ls"], true, false),
+            (&["key", "ls"], true, true),
+            (&["key", "token"], true, false),
             (&["config", "show"], true, false),
             (&["relay"], false, false),
         ] {
