@@ -44,7 +44,7 @@ pub async fn served(backbone: &Backbone, listed: &Names, real: &Real) -> Names {
         // Requests that would change something are invalid, so nothing changes.
         let expected = match (listener, method) {
             ("edge", _) if path.starts_with("/api/") => slug == "token_missing",
-            ("edge", "GET") if path.starts_with("/go/") => {
+            ("edge", _) if path.starts_with("/go/") => {
                 status.is_success() || status.is_redirection()
             }
             ("edge", "POST" | "PATCH") => status == StatusCode::UNSUPPORTED_MEDIA_TYPE,
