@@ -45,14 +45,14 @@ pub(crate) enum ControlMessage {
     ToNode {
         node: usize,
         conn: u64,
-        message: Box<ToNode>,
+        message: ToNode,
     },
 }
 
 pub(crate) enum FromNode {
     /// With a random lease for a new session.
     Join(Box<Join>, LeaseId),
-    Message(NodeMessage),
+    Message(Box<NodeMessage>),
     Claim(usize, state::Claim),
     Release {
         session: LeaseId,
@@ -554,7 +554,7 @@ impl World {
                 controller.conns.insert(conn, node);
                 self.control(c, Input::Joined { conn, join, fresh });
             }
-            FromNode::Message(message) => self.control(c, Input::Received(conn, message)),
+            FromNode::Message(message) => self.control(c, Input::Received(conn, *message)),
             FromNode::Claim(stream, claim) => {
                 self.control_plane.next_ticket += 1;
                 let ticket = self.control_plane.next_ticket;

@@ -177,7 +177,7 @@ impl World {
 
     fn send_update(&mut self, node: usize, message: NodeMessage) {
         if self.nodes[node].session.welcomed {
-            self.send_to_controller(node, FromNode::Message(message));
+            self.send_to_controller(node, FromNode::Message(Box::new(message)));
         }
     }
 
@@ -190,7 +190,7 @@ impl World {
         let message = ControlMessage::ToNode {
             node,
             conn,
-            message: Box::new(message),
+            message,
         };
         self.schedule(at, Event::Control(Box::new(message)));
     }
@@ -248,7 +248,7 @@ impl World {
                         .push(Event::Control(Box::new(message)));
                     return;
                 }
-                match *message {
+                match message {
                     ToNode::Message(message) => self.node_receives(node, *message),
                     ToNode::Claimed(stream, answer) => self.claimed(stream, answer),
                     ToNode::Broken(leader) => self.session_ended(node, leader),

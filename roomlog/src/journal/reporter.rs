@@ -18,7 +18,7 @@ use crate::Refusal;
 /// Events that wait for the leader. Beyond this only who is present is kept: twice the members that an edge admits.
 const MAX_QUEUED: usize = 100_000;
 
-/// See the [module](self).
+/// The events that an edge still has to report of one room.
 #[derive(Debug)]
 pub struct Reporter {
     edge: NodeId,

@@ -8,7 +8,7 @@ use maxminddb::{Reader, path};
 
 use super::{choice::Place, proxies::network};
 
-/// See the [module](self).
+/// Finds where a user is.
 #[derive(Default)]
 pub struct Locator {
     /// The longest prefix first.
