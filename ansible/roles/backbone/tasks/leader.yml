@@ -5,7 +5,9 @@
   ansible.builtin.shell: |
     test -e /var/lib/longspan/controller/config.toml || exit 100
     longspan -o json node ls || exit
-    longspan -o json status 2>/dev/null | sed -n 's/.*"leader": *"\([^"]*\)".*/controller \1 leads/p' >&2
+    sed -n 's/.*"leader": *"\([^"]*\)".*/controller \1 leads/p' >&2 <<END
+    $(longspan -o json status 2>/dev/null)
+    END
   loop: "{{ groups['controller'] }}"
   delegate_to: "{{ item }}"
   run_once: true
