@@ -68,7 +68,7 @@ impl Moderation {
                 if let Moderation::Ban(time) = self {
                     restriction.banned_until_ms = now_ms + time.as_millis() as u64;
                 }
-                // Whoever returns is no longer on stage, but still muted.
+                // A participant who rejoins is no longer on stage, but still muted.
                 let forbidden = |permission: Option<bool>| permission.filter(|it| !it);
                 restriction.permissions = Permissions {
                     audio: forbidden(before.audio),

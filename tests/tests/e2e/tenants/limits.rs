@@ -59,7 +59,7 @@ async fn limits_hold_across_edges_and_refusals_name_them() {
     let _anna = join(&near.http, "math", school.student("math", "anna")).await;
     let _ben = join(&near.http, "math", school.student("math", "ben")).await;
     until_refused(&school, &far.http, "math", "room_full").await;
-    // Whoever is in the room may use another edge, and the teacher always gets in.
+    // A participant may also use another edge, and the teacher always gets in.
     let _anna = join(&far.http, "math", school.student("math", "anna")).await;
     let teacher = school.teacher("math", "ms-li");
     let _teacher = join(&far.http, "math", teacher.clone()).await;
