@@ -224,6 +224,8 @@ impl Controller {
             outbound: Outbound::new(config.outbound.clone()),
             key_file: enrolment.and_then(|it| it.user_keys.clone()),
             keys: Default::default(),
+            jobs: Default::default(),
+            recordings: Default::default(),
             webhook_errors: Default::default(),
         }
     }

@@ -24,6 +24,8 @@ pub struct Config {
     pub webhook: Option<webhook::Config>,
     /// Where users are, and how they are steered.
     pub steering: steering::Config,
+    /// Where recordings are kept.
+    pub recording: longspan_recording::Config,
     /// See [`Limits`].
     pub limits: Limits,
 }

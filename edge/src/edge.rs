@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use longspan_messages::Messages;
+use longspan_recording::{Recorder, Replays};
 use longspan_relay::node::{self, Node};
 use longspan_streams::{
     Streams,
@@ -85,6 +86,7 @@ impl Edge {
             auth,
             webhook,
             steering,
+            recording,
             limits,
         } = config;
         let webhook = Webhook::new(webhook)?;
@@ -112,8 +114,11 @@ impl Edge {
         let http = addresses.https.unwrap_or(addresses.http);
         let webrtc = bind_webrtc(&streams, webrtc, http, limits.webrtc_connecting)?;
         addresses.webrtc = webrtc.as_ref().map(|server| server.address());
+        let messages = Arc::new(Messages::new(streams.clone(), limits.messages));
+        let recorder = Recorder::new(streams.clone(), messages.clone(), &recording);
         let shared = Arc::new(Shared {
-            messages: Arc::new(Messages::new(streams.clone(), limits.messages)),
+            replays: Replays::new(streams.node.clone(), recorder),
+            messages,
             streams,
             webrtc,
             region,
@@ -185,6 +190,7 @@ impl Edge {
         tokio::select! {
             () = messages.follow_admission() => {}
             () = streams.report_load(&shared.http_url, limits.messages.members) => {}
+            () = shared.replays.run() => {}
             () = report_expiry(certificate) => {}
             () = shutdown.cancelled() => {}
         }

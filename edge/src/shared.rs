@@ -10,6 +10,7 @@ use longspan_streams::Streams;
 pub(crate) struct Shared {
     pub(crate) streams: Arc<Streams>,
     pub(crate) messages: Arc<Messages>,
+    pub(crate) replays: longspan_recording::Replays,
     pub(crate) webrtc: Option<Arc<longspan_webrtc::Server>>,
     pub(crate) region: Region,
     pub(crate) http_url: String,

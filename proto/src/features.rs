@@ -32,8 +32,15 @@ pub const STEERING: Feature = Feature {
     concerns_relays: false,
 };
 
+/// Jobs at edges, recording and replay.
+pub const RECORDING: Feature = Feature {
+    bit: 1 << 3,
+    name: "recording",
+    concerns_relays: false,
+};
+
 /// The features of this release.
-pub const SUPPORTED: &[Feature] = &[ROOM_CONTROL, EVENTS, STEERING];
+pub const SUPPORTED: &[Feature] = &[ROOM_CONTROL, EVENTS, STEERING, RECORDING];
 
 /// The bits that this release announces.
 pub fn announced() -> u64 {

@@ -21,6 +21,7 @@ mod overrides;
 mod pages;
 mod participants;
 mod printable;
+mod recordings;
 mod room_control;
 mod room_events;
 mod room_move;
@@ -96,6 +97,9 @@ enum Verb {
     /// Send and list a room's messages, and set its state
     #[command(subcommand)]
     Message(messages::Verb),
+    /// Record rooms, and list, export and delete recordings
+    #[command(subcommand)]
+    Recording(recordings::Verb),
     /// Manage the webhooks that receive a tenant's events
     #[command(subcommand)]
     Webhook(webhooks::Verb),
@@ -213,6 +217,7 @@ pub fn run(cli: Cli) -> Outcome {
         Verb::Participant(verb) => block_on(participants::run(verb, context)),
         Verb::Stream(verb) => block_on(streams::run(verb, context)),
         Verb::Message(verb) => block_on(messages::run(verb, context)),
+        Verb::Recording(verb) => block_on(recordings::run(verb, context)),
         Verb::Webhook(verb) => block_on(webhooks::run(verb, context)),
         Verb::ApiToken(verb) => block_on(api_tokens::run(verb, context)),
         Verb::Route(verb) => block_on(routes::run(verb, context)),

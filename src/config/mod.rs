@@ -64,6 +64,8 @@ pub struct Edge {
     pub steering: Steering,
     #[serde(default)]
     pub proxy: Proxy,
+    #[serde(default)]
+    pub recording: Recording,
     /// `[limits]`, by key.
     #[serde(default)]
     pub limits: BTreeMap<String, f64>,
@@ -353,6 +355,15 @@ pub struct Steering {
     pub mmdb: Option<PathBuf>,
     pub capacity_mbps: Option<f64>,
     pub check_url: Option<bool>,
+}
+
+/// `[recording]`
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub struct Recording {
+    pub enabled: Option<bool>,
+    pub directory: Option<PathBuf>,
+    pub spool_mb: Option<f64>,
 }
 
 /// `[proxy]`

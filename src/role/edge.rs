@@ -9,7 +9,9 @@ use std::{
 
 use bytes::Bytes;
 use longspan_command::{Failure, Outcome, jwt_keys, open_files};
-use longspan_edge::{Config, Edge, Handle, Tls, WebRtc, WebRtcAddresses, auth, sample, webhook};
+use longspan_edge::{
+    Config, Edge, Handle, Tls, WebRtc, WebRtcAddresses, auth, recording, sample, webhook,
+};
 use longspan_proto::{
     ids::{RoomName, Tenant},
     wire,
@@ -38,6 +40,7 @@ pub async fn bind(
     let public = PublicTls::open(&config)?;
     let limits = limits(&config)?;
     let steering = edge_steering::load(&config)?;
+    let recording = recording(&config)?;
     let warnings = lacks_url(&config);
     let webrtc = webrtc(&config).await;
     let mut node = node::prepare(config.relay, wire::Role::Edge, admin_url)?;
@@ -61,6 +64,7 @@ pub async fn bind(
         auth: auth(&config.auth)?,
         webhook: webhook(&config.auth)?,
         steering,
+        recording,
         limits,
     })
     .await
@@ -188,6 +192,23 @@ async fn webrtc(edge: &config::Edge) -> WebRtc {
             false => WebRtcAddresses::Only(config.addresses.clone()),
         },
     }
+}
+
+/// The range of `recording.spool_mb`, and its default.
+const SPOOL_MB: RangeInclusive<f64> = 2.0..=1e9;
+const DEFAULT_SPOOL_MB: f64 = 10_000.0;
+
+/// Where the edge keeps recordings.
+pub fn recording(edge: &config::Edge) -> Outcome<recording::Config> {
+    let config = &edge.recording;
+    let spool_mb = config.spool_mb.unwrap_or(DEFAULT_SPOOL_MB);
+    node::check_range("recording.spool_mb", spool_mb, &SPOOL_MB)?;
+    let in_data = |name: &str| Some(edge.relay.data.dir.as_ref()?.join(name));
+    Ok(recording::Config {
+        directory: config.directory.clone().or_else(|| in_data("recordings")),
+        spool: in_data("spool").filter(|_| config.enabled != Some(false)),
+        spool_bytes: (spool_mb * 1e6) as u64,
+    })
 }
 
 pub fn auth(auth: &config::Auth) -> Outcome<auth::Config> {

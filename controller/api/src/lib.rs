@@ -21,6 +21,7 @@ mod nodes;
 mod overrides;
 mod params;
 mod policies;
+mod recordings;
 mod room_control;
 mod room_events;
 mod rooms;
@@ -29,5 +30,6 @@ mod tenants;
 
 pub use self::{
     credentials::*, discovery::*, error::*, events::*, groups::*, links::*, nodes::*, overrides::*,
-    params::*, policies::*, room_control::*, room_events::*, rooms::*, routes::*, tenants::*,
+    params::*, policies::*, recordings::*, room_control::*, room_events::*, rooms::*, routes::*,
+    tenants::*,
 };

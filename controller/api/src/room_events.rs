@@ -57,6 +57,12 @@ string_enum! {
         ParticipantJoined = "participant.joined",
         /// An identity's last session ended.
         ParticipantLeft = "participant.left",
+        /// A recording has begun.
+        RecordingStarted = "recording.started",
+        /// A recording is complete.
+        RecordingReady = "recording.ready",
+        /// A recording has failed. If its store recovers, `recording.ready` follows.
+        RecordingFailed = "recording.failed",
     }
 }
 
@@ -65,7 +71,7 @@ string_enum! {
 pub struct RoomEvent {
     /// Unique, and the same in each attempt to deliver it.
     pub id: String,
-    /// Increases by one with each event of the room. It does not start at 1.
+    /// Increases by one with each event of the room. It does not start at 1. 0 in the events of recordings.
     pub seq: u64,
     /// What happened.
     #[serde(rename = "type")]
@@ -94,8 +100,12 @@ pub struct RoomEventData {
     /// The edge of the participant or publisher.
     pub edge: Option<String>,
     /// Why a participant left or a stream ended: `disconnected`, `removed`, `room_ended`, `edge_stopped` or
-    /// `edge_lost`; for a stream also `stream_stopped`. Why a room ended: `ended` or `empty`.
+    /// `edge_lost`; for a stream also `stream_stopped`. Why a room ended: `ended` or `empty`. Why a recording failed,
+    /// for people.
     pub reason: Option<String>,
+    /// The recording's ID. Only in its events.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recording: Option<String>,
 }
 
 /// One page of a room's events, the oldest first.

@@ -5,14 +5,20 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 use longspan_proto::{
-    control::{ControlRequest, HttpReply, HttpRequest, Keyring, RefreshKeysRequest},
+    control::{
+        ControlRequest, FindRecordingsRequest, FoundRecordings, HttpReply, HttpRequest, Keyring,
+        RefreshKeysRequest,
+    },
     ids::NodeId,
 };
 use longspan_tls::{PeerCertificate, Role};
 use tonic::{Request, Status};
 
 use super::{Service, certificate, check_leading, parse, rejected};
-use crate::http::{self, Principal};
+use crate::{
+    http::{self, Principal},
+    platform::{Error, recordings::LinkError},
+};
 
 /// The longest response to an edge, in bytes; below gRPC's limit for a message.
 const MAX_REPLY: usize = 3 << 20;
@@ -92,6 +98,32 @@ impl Service {
             body: body.await?.into(),
             ..head
         })
+    }
+
+    pub(super) async fn found_recordings(
+        &self,
+        request: Request<FindRecordingsRequest>,
+    ) -> Result<FoundRecordings, Status> {
+        check_leading(&self.handle)?;
+        let edge = edge(&request, &request.get_ref().edge)?;
+        let (request, platform) = (request.into_inner(), &self.platform);
+        let recordings = if request.link.is_empty() {
+            let room = parse::room("recordings", &request.tenant, &request.room);
+            let room = room.map_err(|why| rejected("bad_message", &why))?;
+            let found = platform.offer_recordings(&edge, &room, &request.id).await;
+            found.map_err(LinkError::Other)
+        } else {
+            platform
+                .open_link(&edge, &request.link)
+                .await
+                .map(|it| vec![it])
+        };
+        match recordings {
+            Ok(recordings) => Ok(FoundRecordings { recordings }),
+            Err(LinkError::Expired) => Err(Status::failed_precondition("the link has expired")),
+            Err(LinkError::Other(Error::Unavailable(why))) => Err(Status::unavailable(why)),
+            Err(LinkError::Other(why)) => Err(Status::permission_denied(why.to_string())),
+        }
     }
 
     pub(super) async fn refreshed_keys(

@@ -21,9 +21,9 @@ use futures_util::{FutureExt, Stream};
 use longspan_proto::{
     LEADER_METADATA,
     control::{
-        ClaimReply, ClaimRequest, ControlRequest, FromNode, HttpReply, HttpRequest, Keyring,
-        PingReply, PingRequest, RefreshKeysRequest, ReleaseReply, ReleaseRequest, StreamKeyReply,
-        StreamKeyRequest, ToNode, from_node, nodes_server::Nodes,
+        ClaimReply, ClaimRequest, ControlRequest, FindRecordingsRequest, FoundRecordings, FromNode,
+        HttpReply, HttpRequest, Keyring, PingReply, PingRequest, RefreshKeysRequest, ReleaseReply,
+        ReleaseRequest, StreamKeyReply, StreamKeyRequest, ToNode, from_node, nodes_server::Nodes,
     },
 };
 use tokio::sync::oneshot;
@@ -202,6 +202,13 @@ impl Nodes for Service {
         request: Request<HttpRequest>,
     ) -> Result<Response<api::Replies>, Status> {
         self.serve_follower(request).await.map(Response::new)
+    }
+
+    async fn find_recordings(
+        &self,
+        request: Request<FindRecordingsRequest>,
+    ) -> Result<Response<FoundRecordings>, Status> {
+        self.found_recordings(request).await.map(Response::new)
     }
 
     async fn refresh_keys(

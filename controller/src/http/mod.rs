@@ -16,6 +16,7 @@ mod messages;
 mod nodes;
 mod overrides;
 mod prometheus;
+mod recordings;
 mod room_control;
 mod room_events;
 mod rooms;
@@ -271,6 +272,19 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             room_events::remove_webhook => ADMINISTER_TENANT,
             room_events::list_room_events => READ_ROOM,
             room_events::get_attendance => READ_ROOM,
+        ]),
+        ("recordings", all![
+            recordings::start_recording => MODERATE,
+            recordings::stop_recording => MODERATE,
+            recordings::list_recordings => READ_TENANT,
+            recordings::get_recording => READ_TENANT,
+            recordings::link_recording => OPERATE_TENANT,
+            recordings::remove_recording => OPERATE_TENANT,
+            recordings::list_recording_policies => READ_TENANT,
+            recordings::set_recording_policy => OPERATE_TENANT,
+            recordings::list_recording_stores => READ,
+            recordings::set_recording_store => ADMINISTER,
+            recordings::remove_recording_store => ADMINISTER,
         ]),
         ("credentials", all![
             tokens::list_join_tokens => READ,

@@ -7,14 +7,17 @@
 //! * [`rooms`]: creates and ends rooms, and restricts participants; [`usage`]: counts participants.
 //! * `events`: webhooks, events and attendance; [`messages`]: the application's messages to rooms.
 //! * `loads`: sends edges each other's load, by which they steer users.
+//! * [`jobs`]: assigns work to edges; [`recordings`]: such work.
 //! * [`records`]: typed access to the store; [`vault`]: encrypts secrets; [`outbound`]: requests to tenants' servers.
 
 pub mod api_tokens;
 mod events;
+pub mod jobs;
 pub mod keys;
 mod loads;
 pub mod messages;
 pub mod outbound;
+pub mod recordings;
 pub mod records;
 pub mod rooms;
 pub mod tenants;
@@ -107,6 +110,10 @@ pub struct Platform {
     pub key_file: Option<PathBuf>,
     /// The state of [`keys`].
     pub keys: keys::Locks,
+    /// The edges' jobs.
+    pub jobs: jobs::Board,
+    /// The state of [`recordings`].
+    pub recordings: recordings::Recordings,
     /// Why the last request to a webhook failed, by its ID.
     pub webhook_errors: parking_lot::Mutex<BTreeMap<String, String>>,
 }
@@ -134,6 +141,7 @@ impl Platform {
                         self.share_loads(),
                         self.count_participants(),
                         self.deliver_events(),
+                        self.manage_recordings(),
                         self.delete_expired_controls(),
                     )
                 } => {}

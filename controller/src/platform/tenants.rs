@@ -119,7 +119,7 @@ impl Platform {
         Ok(policy)
     }
 
-    /// Deletes a tenant. With `force` it revokes its credentials and ends its rooms; without, it must have none.
+    /// Deletes a tenant. With `force` it revokes its credentials, ends its rooms and deletes its recordings; without, it must have none.
     pub async fn remove_tenant(
         &self,
         tenant: &Tenant,
@@ -141,12 +141,19 @@ impl Platform {
         let unavailable = |why: stream_keys::Error| Error::Unavailable(why.to_string());
         let mut stream_keys = stream_keys::list(self.store()).await.map_err(unavailable)?;
         stream_keys.retain(|(_, key)| key.room.tenant == *tenant);
-        let counts = [rooms.len(), keys.len(), tokens.len(), stream_keys.len()];
-        if !force && counts != [0; 4] {
-            let [rooms, keys, tokens, stream_keys] = counts;
+        let recordings = self.recordings_of(tenant).await?.len();
+        let counts = [
+            rooms.len(),
+            keys.len(),
+            tokens.len(),
+            stream_keys.len(),
+            recordings,
+        ];
+        if !force && counts != [0; 5] {
+            let [rooms, keys, tokens, stream_keys, _] = counts;
             return Err(Error::Refused(format!(
                 "tenant {tenant} is in use (rooms: {rooms}, signing keys: {keys}, API tokens: {tokens}, stream keys: \
-                 {stream_keys}); use force to end and revoke them"
+                 {stream_keys}, recordings: {recordings}); use force to end, revoke and delete them"
             )));
         }
         for name in tokens.iter().filter_map(|token| token.name.parse().ok()) {
@@ -168,6 +175,7 @@ impl Platform {
         for room in &rooms {
             unreached.extend(self.end_room(room, CLOSED_FOR, author).await?.unreached);
         }
+        self.remove_recordings(tenant, author).await?;
         // The records of the ended rooms stay until they expire, for edges that were not reached.
         let ended = rooms.into_iter().map(PlatformKey::Control);
         let ended: Vec<String> = ended.map(|it| Key::Platform(it).to_string()).collect();

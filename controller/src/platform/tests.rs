@@ -41,6 +41,8 @@ async fn start(
         vault: Vault::new(id.clone(), [SECRET.as_bytes()]),
         outbound: Outbound::new(Default::default()),
         keys: Default::default(),
+        jobs: Default::default(),
+        recordings: Default::default(),
         webhook_errors: Default::default(),
         id,
         handle,

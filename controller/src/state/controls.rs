@@ -221,6 +221,7 @@ impl State {
             stopped: stopped.collect(),
             quota_viewers: quotas.viewers,
             quota_bps: quotas.mbps.map(|mbps| (mbps * 1e6) as u64),
+            recording: record.recording.clone().unwrap_or_default(),
             exceeded_quota_rooms: quotas.rooms.filter(is_beyond),
         }
     }

@@ -23,6 +23,7 @@ mod directory;
 mod edge_drain;
 mod groups;
 mod io;
+pub mod jobs;
 mod journals;
 pub mod key;
 mod membership;

@@ -81,6 +81,10 @@ pub struct Catalog {
     /// before it in the generation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hls_splits: Vec<(u64, u64)>,
+    /// The wall clock at timestamp 0, in µs since the Unix epoch, once the first group has begun. Absent in catalogs of
+    /// earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<i64>,
     /// The transcoding limit of the publisher's edge, while it keeps this stream from being transcoded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transcoding_limit: Option<usize>,
@@ -256,6 +260,7 @@ impl Default for Catalog {
             hls_breaks: Vec::new(),
             hls_target: None,
             hls_splits: Vec::new(),
+            epoch: None,
             transcoding_limit: None,
             is_screen: false,
             encoder: None,
@@ -425,7 +430,7 @@ impl Catalog {
     }
 }
 
-mod base64_bytes {
+pub(crate) mod base64_bytes {
     use super::*;
 
     pub fn serialize<S: Serializer>(bytes: &Bytes, s: S) -> Result<S::Ok, S::Error> {

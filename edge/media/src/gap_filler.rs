@@ -111,6 +111,7 @@ impl GapFiller {
         let mut catalog = Catalog {
             hls_target: None,
             hls_splits: Vec::new(),
+            epoch: None,
             transcoding_limit: None,
             ..with_both_tracks(published)
         };

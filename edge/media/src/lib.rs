@@ -25,6 +25,7 @@ mod interleaver;
 pub mod opus;
 mod packet;
 mod payload;
+pub mod recording;
 mod rendition_grouper;
 mod sample;
 mod silence;

@@ -56,6 +56,8 @@ pub(super) struct Hub {
     state: Mutex<State>,
     /// The view has something new for the members.
     view_changed: Notify,
+    /// The same for followers, which have its receivers.
+    followers: watch::Sender<()>,
     /// The leader of the room's placement group that was found last.
     leader: watch::Sender<Option<Leader>>,
     /// Something waits to be sent to the leader.
@@ -119,6 +121,7 @@ impl Hub {
             limits,
             state: Mutex::new(State::new(&limits)),
             view_changed: Notify::new(),
+            followers: watch::Sender::new(()),
             leader: watch::Sender::new(None),
             has_requests: Notify::new(),
             call_stalled: Notify::new(),
@@ -129,8 +132,14 @@ impl Hub {
         self.room.name()
     }
 
-    pub fn members(&self) -> usize {
-        self.lock().local_members()
+    /// Whether it has neither members nor followers.
+    pub fn is_unused(&self) -> bool {
+        self.lock().local_members() == 0 && self.followers.is_closed()
+    }
+
+    /// Notifies of new messages, and keeps the hub in use.
+    pub fn follow(&self) -> watch::Receiver<()> {
+        self.followers.subscribe()
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -267,6 +276,7 @@ impl Hub {
         let mut batching = Batching::default();
         loop {
             self.view_changed.notified().await;
+            self.followers.send_replace(());
             let now = context.clock.now();
             let (here, in_room) = {
                 let state = self.lock();

@@ -14,6 +14,7 @@
 pub mod batching;
 mod context;
 mod events;
+mod follower;
 pub mod goaway;
 mod hub;
 mod leader;
@@ -33,5 +34,6 @@ pub mod wire;
 #[cfg(test)]
 mod tests;
 
+pub use follower::{Followed, Follower, Snapshot};
 pub use limits::Limits;
 pub use messages::{JoinRefused, Messages, WEBSOCKET};

@@ -29,6 +29,7 @@ use tokio::time::{sleep, timeout};
 use crate::{
     context::{Context, MemberSlot},
     events::Events,
+    follower::Follower,
     goaway::GoAway,
     hub::{Hub, Membership},
     limits::Limits,
@@ -176,7 +177,7 @@ impl Messages {
         }))
     }
 
-    /// Registers a member at the room's hub, which is started if there is none.
+    /// Registers a member at the room's hub.
     fn join(
         self: &Arc<Self>,
         room: Arc<Room>,
@@ -184,11 +185,22 @@ impl Messages {
         slot: MemberSlot,
         writer: MemberWriter,
     ) -> Membership {
+        let key = MemberKey(self.next_key.fetch_add(1, Ordering::Relaxed));
+        self.with_hub(room, |hub| hub.join(key, name, slot, writer))
+    }
+
+    /// Reads a room's messages.
+    pub fn follow(self: &Arc<Self>, room: Arc<Room>) -> Follower {
+        self.with_hub(room, |hub| Follower::new(hub.clone()))
+    }
+
+    /// Calls `enter` under the lock, because an unused hub may be removed at any time. Starts the hub if there is none.
+    fn with_hub<T>(self: &Arc<Self>, room: Arc<Room>, enter: impl FnOnce(&Arc<Hub>) -> T) -> T {
         let Context {
             streams, limits, ..
         } = &*self.context;
         let mut hubs = self.hubs.lock();
-        let hub = hubs.entry(room.name().clone()).or_insert_with(|| {
+        enter(hubs.entry(room.name().clone()).or_insert_with(|| {
             let hub = Arc::new(Hub::new(streams.node.clone(), room, *limits));
             let (messages, running) = (self.clone(), hub.clone());
             streams.tasks.spawn(async move {
@@ -196,16 +208,13 @@ impl Messages {
                 essential("room hub", running.run(&messages.context, remove_if_empty)).await;
             });
             hub
-        });
-        // Under the lock, because a hub without members may be removed at any time.
-        let key = MemberKey(self.next_key.fetch_add(1, Ordering::Relaxed));
-        hub.join(key, name, slot, writer)
+        }))
     }
 
-    /// Removes a hub unless it has members; whether it was removed.
+    /// Removes a hub unless it is in use; whether it was removed.
     fn remove_if_empty(&self, hub: &Hub) -> bool {
         let mut hubs = self.hubs.lock();
-        let is_empty = hub.members() == 0;
+        let is_empty = hub.is_unused();
         if is_empty {
             hubs.remove(hub.room());
         }

@@ -296,6 +296,20 @@ impl View {
         }
     }
 
+    /// The cursor before the oldest ordered message held.
+    pub fn oldest(&self) -> Cursor {
+        Cursor {
+            seq: self.first() - 1,
+            ..self.latest()
+        }
+    }
+
+    /// The time of the newest ordered message held, Unix ms; 0 without any.
+    pub fn newest_at(&self) -> u64 {
+        let newest = self.events.back().into_iter().chain(self.keys.values());
+        newest.map(|event| event.message().at).max().unwrap_or(0)
+    }
+
     /// The cursor of a member that resumes after `seq` of this log.
     pub fn resume(&self, seq: u64) -> Cursor {
         let missed = self.seq.saturating_sub(seq);

@@ -11,6 +11,7 @@ mod live;
 mod messages;
 mod page;
 mod redirect;
+mod replay;
 mod room;
 mod room_admin;
 mod room_info;

@@ -35,6 +35,9 @@ pub(super) struct RoomInfo {
     members: u32,
     /// The metadata with which the room was created; empty without any.
     metadata: String,
+    /// The ID of the recording in progress; null while the room is not recorded.
+    #[schema(required)]
+    recording: Option<String>,
 }
 
 /// A published stream.
@@ -121,6 +124,8 @@ impl RoomInfo {
             viewers: room.viewers(),
             members: room.members(),
             metadata: room.metadata(),
+            recording: (state.control.as_ref().map(|it| it.recording.clone()))
+                .filter(|it| !it.is_empty()),
         }
     }
 }

@@ -18,7 +18,8 @@ use utoipa::{
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 use super::{
-    cors, error::ApiError, go, hls, live, messages, page, redirect, room, room_admin, webrtc,
+    cors, error::ApiError, go, hls, live, messages, page, redirect, replay, room, room_admin,
+    webrtc,
 };
 use crate::shared::Shared;
 
@@ -79,6 +80,8 @@ fn routes(shared: Option<Arc<Shared>>) -> OpenApiRouter<Arc<Shared>> {
         .merge(hls.layer(elsewhere()))
         .routes(routes!(room::show))
         .routes(routes!(room::edges))
+        .routes(routes!(replay::list))
+        .routes(routes!(replay::file))
         .routes(routes!(page::classroom))
         .routes(routes!(page::hls_js))
         .routes(routes!(document))
@@ -124,7 +127,10 @@ fn is_text(_: StatusCode, _: Version, headers: &HeaderMap, _: &Extensions) -> bo
     let content_type = headers.get(header::CONTENT_TYPE);
     let content_type = content_type.and_then(|value| value.to_str().ok());
     content_type.is_some_and(|it| {
-        it.starts_with("text/") || it.ends_with("/json") || it.ends_with("mpegurl")
+        it.starts_with("text/")
+            || it.ends_with("/json")
+            || it.ends_with("/jsonl")
+            || it.ends_with("mpegurl")
     })
 }
 

@@ -94,6 +94,8 @@ pub enum Verb {
     Join,
     /// Moderate the room.
     Administer,
+    /// Watch its recordings.
+    Replay,
 }
 
 /// A user's identity, and what it may do.
@@ -295,6 +297,7 @@ struct VideoGrants {
     room_join: bool,
     can_publish: Option<bool>,
     can_subscribe: Option<bool>,
+    can_replay: Option<bool>,
     can_publish_data: Option<bool>,
     hidden: Option<bool>,
     room_admin: serde_json::Value,
@@ -362,6 +365,9 @@ impl Auth {
         }
         if verb == Verb::Watch && video.can_subscribe == Some(false) {
             return Err(forbidden("video.canSubscribe is false"));
+        }
+        if verb == Verb::Replay && video.can_replay.or(video.can_subscribe) == Some(false) {
+            return Err(forbidden("it has no grant video.canReplay"));
         }
         let named = claims.tenant.as_deref().map(Tenant::new).transpose();
         let tenant = match (named.map_err(|e| Denied::Invalid(e.to_string()))?, bound) {

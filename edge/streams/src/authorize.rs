@@ -48,6 +48,8 @@ pub enum Action {
     Join(Room),
     /// Moderate a room.
     Administer(Room),
+    /// Watch a room's recordings, also after its end.
+    Replay(Room),
 }
 
 impl Action {
@@ -68,7 +70,10 @@ impl Streams {
         credential: Credential<'_>,
         action: Action,
     ) -> Result<Permit, Denied> {
-        let attends = !matches!(action, Action::List(_) | Action::Administer(_));
+        let attends = !matches!(
+            action,
+            Action::List(_) | Action::Administer(_) | Action::Replay(_)
+        );
         let mut permit = self.authenticate(credential, action).await?;
         self.webhook
             .check(|| auth_request(&permit, credential.address))
@@ -100,6 +105,7 @@ impl Streams {
             Action::List(room) => (Verb::Watch, Some(room), None),
             Action::Join(room) => (Verb::Join, Some(room), None),
             Action::Administer(room) => (Verb::Administer, Some(room), None),
+            Action::Replay(room) => (Verb::Replay, Some(room), None),
         };
         let key = parse_key(credential.secret.filter(|_| verb == Verb::Publish))?;
         let (access, stream) = match (&key, room) {
@@ -133,7 +139,11 @@ impl Streams {
         );
         let (control, access) = (sent.unwrap_or(&none), &permit.access);
         let published = permit.published().cloned();
-        control::check(control, access, published.as_ref(), wall_micros() / 1_000)?;
+        let now_ms = wall_micros() / 1_000;
+        match permit.verb {
+            Verb::Replay => control::check_identity(control, access, now_ms)?,
+            _ => control::check(control, access, published.as_ref(), now_ms)?,
+        }
         permit.marks = sent.map(|it| Marks::new(it, &access.identity, published.as_ref()));
         if let Some(room) = permit.room.as_ref().filter(|_| attends) {
             let session = (permit.protocol.name, published);
@@ -239,7 +249,7 @@ fn auth_request(permit: &Permit, address: IpAddr) -> AuthRequest {
     AuthRequest {
         action: match (permit.verb, &permit.stream) {
             (Verb::Publish, _) => "publish",
-            (Verb::Watch, Some(_)) => "play",
+            (Verb::Watch, Some(_)) | (Verb::Replay, _) => "play",
             (Verb::Watch, None) | (Verb::Join | Verb::Administer, _) => "join",
         },
         tenant: room.tenant.to_string(),

@@ -75,6 +75,24 @@ impl Rights {
     }
 }
 
+/// Whether the user is neither banned nor removed.
+pub(crate) fn check_identity(
+    control: &RoomControl,
+    access: &Access,
+    now_ms: u64,
+) -> Result<(), Denied> {
+    if let Some(restriction) = restriction(control, &access.identity) {
+        if now_ms < restriction.banned_until_ms {
+            let seconds = (restriction.banned_until_ms - now_ms).div_ceil(1_000);
+            return Err(Denied::Banned { seconds });
+        }
+        if access.issued_ms < restriction.removed_ms {
+            return Err(Denied::Removed);
+        }
+    }
+    Ok(())
+}
+
 /// Whether the user may have a session now, which publishes `published` if that is given.
 pub(crate) fn check(
     control: &RoomControl,
@@ -85,15 +103,7 @@ pub(crate) fn check(
     if now_ms < control.closed_until_ms {
         return Err(Denied::RoomEnded);
     }
-    if let Some(restriction) = restriction(control, &access.identity) {
-        if now_ms < restriction.banned_until_ms {
-            let seconds = (restriction.banned_until_ms - now_ms).div_ceil(1_000);
-            return Err(Denied::Banned { seconds });
-        }
-        if access.issued_ms < restriction.removed_ms {
-            return Err(Denied::Removed);
-        }
-    }
+    check_identity(control, access, now_ms)?;
     let Some(stream) = published else {
         return Ok(());
     };

@@ -22,6 +22,7 @@ pub mod drain;
 pub mod grants;
 pub mod gzip;
 pub mod hls;
+pub mod jobs;
 mod key_frame;
 mod limits;
 pub mod metrics;

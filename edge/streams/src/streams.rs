@@ -18,6 +18,7 @@ use crate::{
     auth::Auth,
     clock::Clock,
     drain::Admission,
+    jobs::Jobs,
     key_frame,
     limits::Limits,
     publish::Publications,
@@ -56,6 +57,8 @@ pub struct Streams {
     pub admission: Admission,
     /// Chooses edges for users.
     pub steering: Steering,
+    /// What the controller has assigned to this edge.
+    pub jobs: Jobs,
     /// All tasks that the edge waits for before it stops its node.
     pub tasks: TaskTracker,
     /// Clients that reconnect to another edge on request. A handover waits for their tokens to be dropped.
@@ -97,6 +100,7 @@ impl Streams {
             rooms: Rooms::new(node.clone(), limits.rooms, limits.linger),
             admission: Admission::new(node.clone()),
             steering: Steering::new(node.clone(), steering),
+            jobs: Jobs::default(),
             tasks: TaskTracker::new(),
             movable: TaskTracker::new(),
             stop: CancellationToken::new(),
@@ -136,6 +140,9 @@ impl Streams {
                         (Request::Loads(loads), _) => {
                             self.steering.update(loads);
                             Reply::Done(Default::default())
+                        }
+                        (Request::Jobs(jobs), _) => {
+                            Reply::Jobs(self.jobs.assign(jobs, &self.tasks))
                         }
                         (request, _) => self.rooms.answer(request),
                     });

@@ -11,6 +11,7 @@ use crate::{
     auth::Verb,
     metrics::{Meter, Session},
     permit::Permit,
+    protocol::Protocol,
     registry::{Feed, FeedRef, Watched},
     rooms::{CountGuard, Room},
     streams::Streams,
@@ -39,11 +40,29 @@ impl Permit {
 impl Streams {
     /// Receives a stream from the backbone. Viewers share a subscription through a [`feed`](Streams::feed).
     pub fn subscribe(&self, selection: Selection, start: StartAt) -> Result<Reader, WatchError> {
+        self.reader(selection, start, self.limits.budget)
+    }
+
+    /// Receives a stream as it is published: from the oldest cached group on, however late, and without transcoding.
+    pub fn subscribe_all(&self, room: &RoomName, stream: &Stream) -> Result<Reader, WatchError> {
+        let selection = Selection {
+            audio: None,
+            ..Selection::new(room.clone(), stream.clone())
+        };
+        self.reader(selection, StartAt::Oldest, Duration::ZERO)
+    }
+
+    fn reader(
+        &self,
+        selection: Selection,
+        start: StartAt,
+        budget: Duration,
+    ) -> Result<Reader, WatchError> {
         if self.stop.is_cancelled() {
             return Err(WatchError::Stopping);
         }
         let room = self.rooms.get(&selection.room)?;
-        let (budget, grace) = (self.limits.budget, self.limits.publisher_grace);
+        let grace = self.limits.publisher_grace;
         Ok(Reader::new(
             self.node.clone(),
             room,
@@ -100,10 +119,12 @@ impl Streams {
 
     /// Counts the bytes of a user that has no session of its own.
     pub fn meter(&self, permit: &Permit) -> Result<Meter, WatchError> {
-        Ok(Meter::new(
-            permit.protocol,
-            self.rooms.get(&permit.access.room)?,
-        ))
+        self.meter_room(permit.protocol, &permit.access.room)
+    }
+
+    /// The same for a user who is not known.
+    pub fn meter_room(&self, protocol: Protocol, room: &RoomName) -> Result<Meter, WatchError> {
+        Ok(Meter::new(protocol, self.rooms.get(room)?))
     }
 
     /// Checks that the selected stream is published, with the selected rendition. Any rendition is accepted while

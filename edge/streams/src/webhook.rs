@@ -188,8 +188,8 @@ impl Hook {
     }
 }
 
-/// The system's authorities are needed for `https` only.
-pub(crate) fn tls(is_https: bool) -> Result<ClientConfig, ConfigError> {
+/// The TLS settings of requests to other servers. The system's authorities are needed for `https` only.
+pub fn tls(is_https: bool) -> Result<ClientConfig, ConfigError> {
     let mut roots = RootCertStore::empty();
     if is_https {
         let found = rustls_native_certs::load_native_certs();

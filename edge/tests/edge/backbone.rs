@@ -268,6 +268,13 @@ impl Nodes for Controller {
         Err(Status::unimplemented("control_room"))
     }
 
+    async fn find_recordings(
+        &self,
+        _: Request<control::FindRecordingsRequest>,
+    ) -> Result<Response<control::FoundRecordings>, Status> {
+        Err(Status::unimplemented("find_recordings"))
+    }
+
     async fn refresh_keys(
         &self,
         _: Request<RefreshKeysRequest>,
@@ -334,6 +341,7 @@ impl Backbone {
             auth: auth_config(open),
             webhook,
             steering: Default::default(),
+            recording: Default::default(),
             limits,
         })
         .await

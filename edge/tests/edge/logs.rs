@@ -239,6 +239,7 @@ impl Logs {
                 auth,
                 webhook: None,
                 steering: Default::default(),
+                recording: Default::default(),
                 limits,
             });
             logs.edges.push(edge.await);

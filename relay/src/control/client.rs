@@ -4,9 +4,9 @@ use std::{collections::BTreeMap, time::Duration};
 
 use longspan_proto::{
     control::{
-        ClaimRequest, ControlRequest, HeldStream, HttpReply, HttpRequest, Keyring,
-        RefreshKeysRequest, ReleaseRequest, StreamKeyReply, StreamKeyRequest,
-        nodes_client::NodesClient,
+        ClaimRequest, ControlRequest, FindRecordingsRequest, FoundRecordings, HeldStream,
+        HttpReply, HttpRequest, Keyring, RefreshKeysRequest, ReleaseRequest, StreamKeyReply,
+        StreamKeyRequest, nodes_client::NodesClient,
     },
     ids::{Generation, NodeId, RoomName, Stream},
 };
@@ -257,6 +257,17 @@ impl Client {
     }
 
     /// Removes a claim of this generation or an older one.
+    pub async fn find_recordings(
+        &self,
+        request: &FindRecordingsRequest,
+    ) -> Result<FoundRecordings, ClaimError> {
+        let find = |mut session: Session| {
+            let request = request.clone();
+            async move { session.client.find_recordings(request).await }
+        };
+        self.request(find).await
+    }
+
     fn forget(&self, room: &RoomName, stream: &Stream, generation: Generation) {
         let key = (room.clone(), stream.clone());
         let mut claimed = self.claimed();

@@ -9,8 +9,8 @@ use std::{
 use bytes::Bytes;
 use longspan_proto::{
     control::{
-        EdgeLoad, GroupStatus, Groups, HttpReply, HttpRequest, Keyring, MoveStatus, Moves,
-        RoomState, StreamKeyReply, UserKeys,
+        EdgeLoad, FindRecordingsRequest, FoundRecordings, GroupStatus, Groups, HttpReply,
+        HttpRequest, Keyring, MoveStatus, Moves, RoomState, StreamKeyReply, UserKeys,
     },
     ids::{Generation, Net, NodeId, RoomName, Stream, TrackId},
     wire::{Role, Start, call::Open, call::Verb, transfer::TransferTarget},
@@ -219,6 +219,15 @@ impl Handle {
     ) -> Result<HttpReply, ClaimError> {
         let control = &self.shared.control;
         control.control_room(self.id(), room, actor, request).await
+    }
+
+    /// Looks up recordings at the controller.
+    pub async fn find_recordings(
+        &self,
+        mut request: FindRecordingsRequest,
+    ) -> Result<FoundRecordings, ClaimError> {
+        request.edge = self.id().to_string();
+        self.shared.control.find_recordings(&request).await
     }
 
     /// Whether the node has a session with a controller.

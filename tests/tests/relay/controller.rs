@@ -126,6 +126,13 @@ impl nodes_server::Nodes for Service {
         Err(Status::unimplemented("control_room"))
     }
 
+    async fn find_recordings(
+        &self,
+        _: Request<control::FindRecordingsRequest>,
+    ) -> Result<Response<control::FoundRecordings>, Status> {
+        Err(Status::unimplemented("find_recordings"))
+    }
+
     async fn refresh_keys(
         &self,
         _: Request<RefreshKeysRequest>,
@@ -184,6 +191,13 @@ impl nodes_server::Nodes for Follower {
         _: Request<ControlRequest>,
     ) -> Result<Response<HttpReply>, Status> {
         Err(Status::unimplemented("control_room"))
+    }
+
+    async fn find_recordings(
+        &self,
+        _: Request<control::FindRecordingsRequest>,
+    ) -> Result<Response<control::FoundRecordings>, Status> {
+        Err(Status::unimplemented("find_recordings"))
     }
 
     async fn refresh_keys(

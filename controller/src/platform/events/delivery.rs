@@ -13,8 +13,8 @@ use longspan_api as api;
 use longspan_proto::{
     backoff::Backoff,
     control::{
-        JournalChange, JournalPage, JournalStatus, RoomEnd, WebhookCursor, group_query::Request,
-        journal_change::Change,
+        JournalChange, JournalPage, JournalStatus, RoomEnd, RoomEvent, WebhookCursor,
+        group_query::Request, journal_change::Change,
     },
     ids::{RoomName, Tenant},
 };
@@ -212,6 +212,53 @@ impl Platform {
                 return Ok(());
             }
         }
+    }
+
+    /// The IDs of a tenant's webhooks.
+    pub(in super::super) async fn webhook_ids(
+        &self,
+        tenant: &Tenant,
+    ) -> Result<Vec<String>, Error> {
+        Ok(self
+            .webhooks_of(tenant)
+            .await?
+            .into_iter()
+            .map(|it| it.id)
+            .collect())
+    }
+
+    /// Sends an event of a recording, which is in no journal. Returns when it needs no further attempt.
+    pub(in super::super) async fn send_recording_event(
+        &self,
+        room: &RoomName,
+        webhook: &str,
+        kind: api::RoomEventType,
+        at_ms: u64,
+        (recording, failure): (&str, Option<String>),
+    ) -> Result<(), Error> {
+        let mut all = self.webhooks_of(&room.tenant).await?.into_iter();
+        let Some(webhook) = all.find(|it| it.id == webhook) else {
+            return Ok(());
+        };
+        let secret = self
+            .vault
+            .open(self.store())
+            .await?
+            .reveal(&webhook.secret)?;
+        let mut event = view(
+            room,
+            RoomEvent {
+                at_ms,
+                ..RoomEvent::default()
+            },
+        );
+        event.id = format!(
+            "evt_{recording}_{}",
+            kind.as_str().trim_start_matches("recording.")
+        );
+        event.data.reason = failure.filter(|_| kind == api::RoomEventType::RecordingFailed);
+        (event.kind, event.data.recording) = (kind, Some(recording.into()));
+        self.send_event(room, &webhook, &secret, &event).await
     }
 
     /// Returns when the event is delivered or too old. Fails if the webhook is removed.

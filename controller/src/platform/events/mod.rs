@@ -201,6 +201,7 @@ fn view(room: &RoomName, event: RoomEvent) -> api::RoomEvent {
             stream,
             edge: text(event.edge),
             reason: text(event.reason),
+            recording: None,
         },
     }
 }

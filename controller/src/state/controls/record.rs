@@ -45,6 +45,9 @@ pub struct Control {
     pub end_when_empty_ms: Option<u64>,
     /// Streams that were stopped.
     pub stopped: BTreeMap<Stream, Stop>,
+    /// The ID of the recording in progress, which users are told of.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recording: Option<String>,
 }
 
 /// A stopped stream.
@@ -71,7 +74,7 @@ impl Control {
     pub fn has_expired(&self, now_ms: u64) -> bool {
         let stops = self.stopped.values().map(|stop| stop.until_ms);
         let last = stops.fold(self.ended_ms.max(self.closed_until_ms), u64::max);
-        !self.is_created() && last + PERMISSIONS_MS < now_ms
+        !self.is_created() && self.recording.is_none() && last + PERMISSIONS_MS < now_ms
     }
 }
 

@@ -48,7 +48,7 @@ fn with_capacity(runs: &[TrackRun<'_>]) -> BytesMut {
 }
 
 /// `trun` flags (§8.8.8.1).
-mod trun {
+pub(super) mod trun {
     pub const DATA_OFFSET: u32 = 0x1;
     pub const DURATION: u32 = 0x100;
     pub const SIZE: u32 = 0x200;

@@ -9,6 +9,17 @@ use super::{
 };
 use crate::{AudioTrack, Catalog, TrackInfo, VideoTrack, opus};
 
+/// What a `trak` says of a track, apart from its sample tables.
+pub(super) struct TrackBox<'a> {
+    /// At least one.
+    pub descriptions: &'a [TrackInfo],
+    pub timescale: u32,
+    /// In its timescale; 0: the samples are in fragments.
+    pub duration: u64,
+    /// How much later than the movie it begins.
+    pub delay_ms: u32,
+}
+
 /// The init segment (`ftyp`, `moov`) of a stream. The same catalog gives the same bytes.
 pub fn init(catalog: &Catalog) -> Bytes {
     let mut out = BytesMut::with_capacity(2_048);
@@ -16,9 +27,21 @@ pub fn init(catalog: &Catalog) -> Bytes {
         out.put_slice(b"iso6\0\0\0\0iso6avc1mp41");
     });
     put_box(&mut out, b"moov", |out| {
-        put_movie_header(out);
+        put_movie_header(out, 0);
         for track in &catalog.tracks {
-            put_track(out, track);
+            let header = TrackBox {
+                descriptions: std::slice::from_ref(track),
+                timescale: timescale(track.kind()),
+                duration: 0,
+                delay_ms: 0,
+            };
+            // Empty: all samples are in the fragments.
+            put_track(out, &header, |out| {
+                put_full_box(out, b"stts", 0, 0, |out| out.put_u32(0));
+                put_full_box(out, b"stsc", 0, 0, |out| out.put_u32(0));
+                put_full_box(out, b"stsz", 0, 0, |out| out.put_u64(0));
+                put_full_box(out, b"stco", 0, 0, |out| out.put_u32(0));
+            });
         }
         put_box(out, b"mvex", |out| {
             for track in &catalog.tracks {
@@ -42,11 +65,11 @@ fn put_matrix(out: &mut BytesMut) {
 }
 
 /// `mvhd` (§8.2.2).
-fn put_movie_header(out: &mut BytesMut) {
+pub(super) fn put_movie_header(out: &mut BytesMut, duration_ms: u32) {
     put_full_box(out, b"mvhd", 0, 0, |out| {
         out.put_bytes(0, 8);
         out.put_u32(1_000); // its timescale, for the duration
-        out.put_u32(0); // duration: in the fragments
+        out.put_u32(duration_ms);
         out.put_u32(0x10000); // rate
         out.put_u16(0x100); // volume
         out.put_bytes(0, 10);
@@ -56,7 +79,10 @@ fn put_movie_header(out: &mut BytesMut) {
     });
 }
 
-fn put_track(out: &mut BytesMut, track: &TrackInfo) {
+/// `tables` appends the sample tables.
+pub(super) fn put_track(out: &mut BytesMut, header: &TrackBox, tables: impl FnOnce(&mut BytesMut)) {
+    let track = &header.descriptions[0];
+    let duration_ms = (u128::from(header.duration) * 1_000 / u128::from(header.timescale)) as u32;
     let id = track_id(track.kind());
     let (volume, width, height) = match track {
         TrackInfo::Video(v) => (0, v.width, v.height),
@@ -67,22 +93,44 @@ fn put_track(out: &mut BytesMut, track: &TrackInfo) {
         put_full_box(out, b"tkhd", 0, 3, |out| {
             out.put_bytes(0, 8);
             out.put_u32(id);
-            out.put_bytes(0, 4 + 4 + 8 + 2 + 2);
+            out.put_u32(0);
+            out.put_u32(duration_ms.saturating_add(header.delay_ms));
+            out.put_bytes(0, 8 + 2 + 2);
             out.put_u16(volume);
             out.put_u16(0);
             put_matrix(out);
             out.put_u32(width << 16);
             out.put_u32(height << 16);
         });
-        put_box(out, b"mdia", |out| put_media(out, track));
+        if header.delay_ms > 0 {
+            // An empty edit, then the whole track (§8.6.6).
+            put_box(out, b"edts", |out| {
+                put_full_box(out, b"elst", 0, 0, |out| {
+                    let edits = [
+                        2,
+                        header.delay_ms,
+                        u32::MAX,
+                        0x10000,
+                        duration_ms,
+                        0,
+                        0x10000,
+                    ];
+                    edits.into_iter().for_each(|it| out.put_u32(it));
+                });
+            });
+        }
+        put_box(out, b"mdia", |out| put_media(out, header, tables));
     });
 }
 
-fn put_media(out: &mut BytesMut, track: &TrackInfo) {
-    put_full_box(out, b"mdhd", 0, 0, |out| {
-        out.put_bytes(0, 8);
-        out.put_u32(timescale(track.kind()));
-        out.put_u32(0);
+fn put_media(out: &mut BytesMut, header: &TrackBox, tables: impl FnOnce(&mut BytesMut)) {
+    let track = &header.descriptions[0];
+    let is_long = header.duration > u32::MAX.into();
+    let field = if is_long { 8 } else { 4 };
+    put_full_box(out, b"mdhd", is_long.into(), 0, |out| {
+        out.put_bytes(0, 2 * field);
+        out.put_u32(header.timescale);
+        out.put_uint(header.duration, field);
         out.put_u16(0x55c4); // language "und" (§8.4.2.3)
         out.put_u16(0);
     });
@@ -109,17 +157,15 @@ fn put_media(out: &mut BytesMut, track: &TrackInfo) {
         });
         put_box(out, b"stbl", |out| {
             put_full_box(out, b"stsd", 0, 0, |out| {
-                out.put_u32(1);
-                match track {
-                    TrackInfo::Video(video) => put_visual_sample_entry(out, video),
-                    TrackInfo::Audio(audio) => put_audio_sample_entry(out, audio),
+                out.put_u32(header.descriptions.len() as u32);
+                for description in header.descriptions {
+                    match description {
+                        TrackInfo::Video(video) => put_visual_sample_entry(out, video),
+                        TrackInfo::Audio(audio) => put_audio_sample_entry(out, audio),
+                    }
                 }
             });
-            // Empty: all samples are in the fragments.
-            put_full_box(out, b"stts", 0, 0, |out| out.put_u32(0));
-            put_full_box(out, b"stsc", 0, 0, |out| out.put_u32(0));
-            put_full_box(out, b"stsz", 0, 0, |out| out.put_u64(0));
-            put_full_box(out, b"stco", 0, 0, |out| out.put_u32(0));
+            tables(out);
         });
     });
 }

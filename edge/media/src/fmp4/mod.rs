@@ -3,6 +3,7 @@
 //! * [`init`]: the init segment of a stream.
 //! * [`segment`] and [`fragment()`]: the parts of an HLS segment.
 //! * [`LiveMuxer`]: an endless file with one fragment per sample.
+//! * [`Movie`]: an ordinary MP4 file of segments, whose [`runs`] it reads.
 //!
 //! Decode times are the stream's own. Key frames carry the parameter sets, too, because players built on
 //! ffmpeg read only the first init segment.
@@ -11,11 +12,15 @@ mod boxes;
 mod fragment;
 mod init;
 mod live_muxer;
+mod movie;
+mod read;
 mod track_format;
 
 pub use fragment::{TrackRun, fragment, segment};
 pub use init::init;
 pub use live_muxer::LiveMuxer;
+pub use movie::Movie;
+pub use read::{InvalidSegment, StoredRun, StoredSample, header_len, runs};
 pub use track_format::TrackFormat;
 
 use crate::Kind;

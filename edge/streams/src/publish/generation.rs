@@ -130,6 +130,7 @@ impl PublishedGeneration {
             catalog.hls_discontinuity = before.hls_discontinuity;
             catalog.hls_breaks = std::mem::take(&mut before.hls_breaks);
             catalog.hls_target = before.hls_target;
+            catalog.epoch = before.epoch;
             catalog.hls_splits = std::mem::take(&mut before.hls_splits);
         }
         if catalog.opus.is_none() {
@@ -232,7 +233,10 @@ impl PublishedGeneration {
                         if config_changed {
                             catalog.add_break(group);
                         }
-                        splits.begin(catalog, group, timestamp) || config_changed
+                        let is_first = catalog.epoch.is_none();
+                        let epoch = origin_time.wrapping_sub(timestamp) as i64;
+                        catalog.epoch.get_or_insert(epoch);
+                        splits.begin(catalog, group, timestamp) || config_changed || is_first
                     })?;
                     self.store_next_numbers();
                     if let Some(track) = self.track(kind) {

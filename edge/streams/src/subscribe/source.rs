@@ -17,6 +17,9 @@ use super::{
 };
 use crate::rooms::Origin;
 
+/// A cache answers with the oldest group that it has.
+const OLDEST: Position = Position { group: 0, frame: 0 };
+
 /// An event of a [`Source`].
 #[derive(Debug)]
 pub(super) enum SourceEvent {
@@ -63,7 +66,7 @@ impl Source {
         budget: Duration,
     ) -> Source {
         let id = |track| track_id(&selection, &origin, track);
-        let start = (start_at == StartAt::Oldest).then_some(Position { group: 0, frame: 0 });
+        let start = (start_at == StartAt::Oldest).then_some(OLDEST);
         let media = Kind::ALL.map(|kind| {
             let id = id(match kind {
                 Kind::Video => kind.track(),
@@ -222,9 +225,10 @@ impl Source {
         }
     }
 
-    /// From its newest group on.
+    /// From its newest group on, unless no frame is too old.
     fn media_track(&self, kind: Kind, id: TrackId) -> MediaTrack {
-        MediaTrack::new(kind, &self.node, id, &self.origin, None, self.budget)
+        let start = self.budget.is_zero().then_some(OLDEST);
+        MediaTrack::new(kind, &self.node, id, &self.origin, start, self.budget)
     }
 
     /// A subscription ended: that of the catalog if `kind` is `None`.

@@ -294,6 +294,8 @@ fn node(dir: &DataDir, options: &BackboneOptions<'_>, area: &Area, role: Role) -
         ]);
         table.insert("http".to_owned(), public("http", area.edge.http).into());
         table.insert("rtmp".to_owned(), public("rtmp", area.edge.rtmp).into());
+        let recording = section([("directory", text(dir.file("recordings")))]);
+        table.insert("recording".to_owned(), recording.into());
         let webrtc = section([("listen", area.edge.webrtc.to_string().into())]);
         table.insert("webrtc".to_owned(), webrtc.into());
         table.insert("auth".to_owned(), auth.into());

@@ -1,0 +1,123 @@
+//! Chooses the edge for a job. Pure.
+
+use std::collections::BTreeMap;
+
+use longspan_proto::{
+    control::{JobStatus, JobStatuses},
+    ids::{NodeId, Region},
+};
+
+use crate::state::jobs::{JobEdge, RoomActivity};
+
+/// An edge with this many jobs gets no more: about a core of recording.
+const MAX_JOBS: usize = 200;
+/// An edge that serves the room is preferred while it has at most this many jobs more than another.
+const NEARNESS: usize = 20;
+
+/// All edges that understand jobs.
+pub type Edges = BTreeMap<NodeId, Edge>;
+
+/// What is known of an edge.
+#[derive(Debug, Clone)]
+pub struct Edge {
+    /// What the state knows.
+    pub info: JobEdge,
+    /// It has not answered for some seconds.
+    pub is_lost: bool,
+    /// The number of its jobs.
+    pub jobs: usize,
+    /// Its last answer, with the statuses ordered by ID.
+    pub report: Option<JobStatuses>,
+}
+
+/// What a job requires.
+#[derive(Debug, Clone, Copy)]
+pub struct Need<'a> {
+    /// The room whose data it handles.
+    pub room: &'a RoomActivity,
+    /// The directory that it uses, if any. Empty: whichever the edge has.
+    pub directory: Option<&'a str>,
+    /// It receives data, for which the edge needs room.
+    pub spools: bool,
+}
+
+impl Edge {
+    /// What it last said of a job.
+    pub fn status(&self, job: &str) -> Option<&JobStatus> {
+        let jobs = &self.report.as_ref()?.jobs;
+        jobs.get(jobs.binary_search_by(|it| it.id.as_str().cmp(job)).ok()?)
+    }
+
+    /// What identifies its directory; empty without one.
+    pub fn directory(&self) -> &str {
+        self.report.as_ref().map_or("", |it| &it.directory)
+    }
+
+    /// Why it cannot do a job now, if it cannot.
+    pub fn obstacle(&self, need: Need) -> Option<&str> {
+        let report = self
+            .report
+            .as_ref()
+            .filter(|_| !self.is_lost && self.info.conn.is_some());
+        let is_other =
+            |it: &str| self.directory().is_empty() || !(it.is_empty() || it == self.directory());
+        match report {
+            _ if !need.room.allows(&self.info.country) => {
+                Some("it is outside the room's residency")
+            }
+            None => Some("it does not respond"),
+            _ if need.directory.is_some_and(is_other) => {
+                Some("it cannot read the recording's directory")
+            }
+            _ if !need.spools => None,
+            _ if !self.info.is_free => Some("it is cordoned, draining or not attached to a relay"),
+            Some(report) if !report.refusal.is_empty() => Some(&report.refusal),
+            _ if self.jobs >= MAX_JOBS => Some("it has reached its limit of jobs"),
+            _ => None,
+        }
+    }
+}
+
+/// The best of the candidates: outside the regions to `avoid`, where the room's data is anyway, and with few jobs.
+pub fn choose<'a>(
+    candidates: impl IntoIterator<Item = &'a Edge>,
+    need: Need,
+    avoid: &[Region],
+) -> Option<&'a Edge> {
+    let able = candidates
+        .into_iter()
+        .filter(|it| it.obstacle(need).is_none());
+    able.min_by_key(|edge| {
+        let id = &edge.info.id;
+        let distance = [&need.room.origins, &need.room.edges]
+            .iter()
+            .filter(|it| !it.contains(id))
+            .count();
+        (
+            !edge.info.is_free,
+            avoid.contains(&edge.info.region),
+            edge.jobs + distance * NEARNESS / 2,
+        )
+    })
+}
+
+/// Why no edge can do a job: a few edges for each reason.
+pub fn explain(edges: &Edges, need: Need) -> String {
+    let mut reasons: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (id, edge) in edges {
+        if let Some(why) = edge.obstacle(need) {
+            reasons.entry(why).or_default().push(id);
+        }
+    }
+    let reason = |(why, ids): (&str, Vec<&str>)| match ids.split_at_checked(3) {
+        Some((named, more @ [_, ..])) => {
+            format!("{} and {} more: {why}", named.join(", "), more.len())
+        }
+        _ => format!("{}: {why}", ids.join(", ")),
+    };
+    let reasons: Vec<_> = reasons.into_iter().take(8).map(reason).collect();
+    match reasons.is_empty() {
+        true => "no edge of this release is connected".into(),
+        false => reasons.join("; "),
+    }
+}

@@ -1,0 +1,217 @@
+//! Signed links to recordings. Edges have no key: they ask the leader what a link is for.
+
+use aws_lc_rs::{constant_time::verify_slices_are_equal, hmac};
+use longspan_api::{RecordingLink, RecordingState};
+use longspan_proto::{
+    control::FoundRecording,
+    ids::{NodeId, RoomName, Tenant},
+    text::hex,
+};
+
+use super::recording::Recording;
+use crate::{
+    clock::unix_ms,
+    platform::{
+        Author, Error, Platform,
+        jobs::placement::{Edges, choose, explain},
+    },
+    state::jobs::RoomActivity,
+};
+
+/// Links expire on the hour, so that all users get the same one and a CDN can share the responses.
+const HOUR_MS: u64 = 3_600_000;
+/// The lifetime of a link to a recording in progress.
+const IN_PROGRESS_MS: u64 = 6 * HOUR_MS;
+/// The recordings that a user is offered.
+const LISTED: usize = 100;
+
+/// Why a link is not served.
+#[derive(Debug)]
+pub enum LinkError {
+    /// It has expired.
+    Expired,
+    /// Anything else.
+    Other(Error),
+}
+
+impl From<Error> for LinkError {
+    fn from(error: Error) -> LinkError {
+        LinkError::Other(error)
+    }
+}
+
+fn sign(key: &hmac::Key, id: &str, expires_ms: u64) -> String {
+    let signed = format!("{id}.{}", expires_ms / 1_000);
+    format!(
+        "{signed}.{}",
+        hex(&hmac::sign(key, signed.as_bytes()).as_ref()[..16])
+    )
+}
+
+/// A link lasts for a whole replay at half speed, and an hour more.
+fn expiry(recording: &Recording, now_ms: u64) -> u64 {
+    let length_ms = recording
+        .progress
+        .ended_ms
+        .checked_sub(recording.started_ms);
+    let hours = length_ms
+        .map_or(IN_PROGRESS_MS, |it| 2 * it + HOUR_MS)
+        .div_ceil(HOUR_MS);
+    now_ms.next_multiple_of(HOUR_MS) + hours * HOUR_MS
+}
+
+/// The URL of an edge that can serve a recording, with a slash; empty if `preferred` can.
+fn base_url(
+    recording: &Recording,
+    room: &RoomActivity,
+    edges: &Edges,
+    preferred: Option<&NodeId>,
+) -> Result<String, Error> {
+    let need = recording.need(room, false);
+    let preferred = preferred.and_then(|it| edges.get(it));
+    if preferred.is_some_and(|it| it.obstacle(need).is_none()) {
+        return Ok(String::new());
+    }
+    match choose(
+        edges.values().filter(|it| !it.info.http.is_empty()),
+        need,
+        &[],
+    ) {
+        Some(edge) => Ok(format!("{}/", edge.info.http.trim_end_matches('/'))),
+        None => Err(Error::Unavailable(format!(
+            "no edge can serve {} ({})",
+            recording.id,
+            explain(edges, need)
+        ))),
+    }
+}
+
+impl Platform {
+    async fn link_key(&self) -> Result<&hmac::Key, Error> {
+        let derive = || async {
+            let key = self.vault.open(self.store()).await?.derive("replay links");
+            Ok(hmac::Key::new(hmac::HMAC_SHA256, &key))
+        };
+        self.recordings.link_key.get_or_try_init(derive).await
+    }
+
+    async fn link(
+        &self,
+        recording: &Recording,
+        room: &RoomActivity,
+        edge: Option<&NodeId>,
+    ) -> Result<RecordingLink, Error> {
+        let expires_ms = expiry(recording, unix_ms());
+        let signed = sign(self.link_key().await?, &recording.id, expires_ms);
+        let base = self
+            .jobs
+            .edges(|edges| base_url(recording, room, edges, edge))?;
+        let url = format!("{base}replay/{signed}/");
+        Ok(RecordingLink { url, expires_ms })
+    }
+
+    /// A link for an operator or an application.
+    pub async fn recording_link(
+        &self,
+        id: &str,
+        tenant: Option<&Tenant>,
+        author: &Author,
+    ) -> Result<RecordingLink, Error> {
+        let recording = self.find_recording(id, tenant).await?;
+        if !is_playable(&recording) {
+            return Err(Error::Refused(format!(
+                "recording {id} cannot be played: its state is {}",
+                recording.state()
+            )));
+        }
+        let link = self
+            .link(&recording, &self.activity(&recording.name()).await?, None)
+            .await?;
+        self.audit(author, "recording", id, "opened").await;
+        Ok(link)
+    }
+
+    /// A room's recordings with links, for a user at `edge`. `id` selects one, unless it is empty.
+    pub async fn offer_recordings(
+        &self,
+        edge: &NodeId,
+        room: &RoomName,
+        id: &str,
+    ) -> Result<Vec<FoundRecording>, Error> {
+        let recordings: Vec<_> = self
+            .registry(|all| {
+                let wanted = all
+                    .of_room(room)
+                    .filter(|it| is_playable(it) && (id.is_empty() || it.id == id));
+                wanted.take(LISTED).cloned().collect()
+            })
+            .await?;
+        let (activity, mut found, mut failure) = (self.activity(room).await?, Vec::new(), None);
+        for recording in recordings {
+            match self.link(&recording, &activity, Some(edge)).await {
+                Ok(RecordingLink { url, expires_ms }) => found.push(FoundRecording {
+                    recording: Some(recording.stored(None)),
+                    state: recording.state().to_string(),
+                    url,
+                    expires_ms,
+                }),
+                Err(why) => failure = Some(why),
+            }
+        }
+        failure.filter(|_| found.is_empty()).map_or(Ok(found), Err)
+    }
+
+    /// What an edge needs to serve a link.
+    pub async fn open_link(&self, edge: &NodeId, link: &str) -> Result<FoundRecording, LinkError> {
+        let mut parts = link.split('.');
+        let (id, expires_s) = (parts.next().unwrap_or_default(), parts.next());
+        let expires_ms = expires_s
+            .and_then(|it| it.parse::<u64>().ok()?.checked_mul(1_000))
+            .unwrap_or(0);
+        let expected = sign(self.link_key().await?, id, expires_ms);
+        if verify_slices_are_equal(link.as_bytes(), expected.as_bytes()).is_err() {
+            return Err(Error::Refused("this link is invalid".into()).into());
+        } else if expires_ms <= unix_ms() {
+            return Err(LinkError::Expired);
+        }
+        let found = self.registry(|all| {
+            let recording = all.get(id).filter(|it| is_playable(it))?;
+            Some((
+                recording.clone(),
+                all.bucket(recording).map(|it| recording.stored(it)),
+            ))
+        });
+        let (recording, stored) = found
+            .await?
+            .ok_or_else(|| Error::Refused("this recording has been deleted".into()))?;
+        let room = self.activity(&recording.name()).await?;
+        self.jobs.edges(|edges| {
+            let known = edges
+                .get(edge)
+                .filter(|it| it.report.is_some() && !it.is_lost && it.info.conn.is_some());
+            let known = known.ok_or_else(|| {
+                Error::Unavailable("this edge has just connected; try again".into())
+            })?;
+            let refusal = |why| {
+                Error::Refused(format!(
+                    "this edge cannot serve the recording: {why}; request a new link"
+                ))
+            };
+            known
+                .obstacle(recording.need(&room, false))
+                .map(refusal)
+                .map_or(Ok(()), Err)
+        })?;
+        Ok(FoundRecording {
+            recording: Some(stored.map_err(Error::Unavailable)?),
+            state: recording.state().to_string(),
+            url: String::new(),
+            expires_ms,
+        })
+    }
+}
+
+fn is_playable(recording: &Recording) -> bool {
+    let is_empty = recording.state() == RecordingState::Failed && recording.progress.finished > 0;
+    recording.progress.deleted_ms == 0 && !recording.progress.recorders.is_empty() && !is_empty
+}

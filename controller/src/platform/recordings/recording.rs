@@ -1,0 +1,527 @@
+//! A recording's record, the jobs that follow from it, and its next step. Pure. Times are Unix ms; 0: not yet.
+
+use longspan_api::{RecordingState, RoomEventType};
+use longspan_proto::{
+    control::{Bucket, Job, JobStatus, StoredRecording, job::Task},
+    ids::{NodeId, Room, RoomName, Tenant},
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    platform::jobs::placement::{Edges, Need, choose},
+    state::jobs::RoomActivity,
+};
+
+/// Edges that record at once.
+const COPIES: usize = 2;
+/// The edges that one recording may use up.
+const MAX_RECORDERS: usize = 32;
+/// A recorder replaces another one after this time, by which it has caught up.
+const SETTLED_MS: u64 = 3_000;
+/// A recording ends when its room has been empty for this long, or without a stream for that long.
+const EMPTY_MS: u64 = 60_000;
+const UNPUBLISHED_MS: u64 = 30 * 60_000;
+/// The longest recording.
+const MAX_MS: u64 = 24 * 3_600_000;
+/// How long the first finish waits for the slower recorder.
+const UPLOAD_MS: u64 = 10_000;
+/// A recording that is not stored this long after its end counts as failed. Its jobs continue.
+const FAILED_MS: u64 = 3_600_000;
+/// How long an edge that is gone is waited for.
+const GONE_MS: u64 = 7 * 24 * 3_600_000;
+
+/// `recordings/all/{id}`
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Recording {
+    /// Sorts by time.
+    pub id: String,
+    /// The room's tenant.
+    pub tenant: Tenant,
+    /// The room.
+    pub room: Room,
+    /// Its beginning.
+    pub started_ms: u64,
+    /// Who started it.
+    pub started_by: String,
+    /// The name of its store; none: a directory.
+    pub store: Option<String>,
+    /// The rest.
+    #[serde(flatten)]
+    pub progress: Progress,
+}
+
+/// What changes in a [`Recording`].
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Progress {
+    /// Its end.
+    pub ended_ms: u64,
+    /// The country of its store or directory.
+    pub country: String,
+    /// What identifies its directory: that of its first recorder.
+    pub directory: String,
+    /// One entry for each edge.
+    pub recorders: Vec<Recorder>,
+    /// The room has had a stream.
+    pub has_begun: bool,
+    /// Since when it has none, and since when it is empty.
+    pub unpublished_ms: u64,
+    /// See `unpublished_ms`.
+    pub empty_ms: u64,
+    /// It was stopped on request, or could not start. No policy starts another one until the room has been empty.
+    pub blocks_policy: bool,
+    /// Something was uploaded that no finish job will see.
+    pub needs_finish: bool,
+    /// The edge that finishes or deletes it.
+    pub worker: Option<Worker>,
+    /// How often it has been finished.
+    pub finished: u32,
+    /// Its size, streams and gaps as of then.
+    pub bytes: u64,
+    /// See `bytes`.
+    pub streams: u32,
+    /// See `bytes`.
+    pub gaps: u32,
+    /// Why it has failed.
+    pub failure: Option<String>,
+    /// When its deletion was requested.
+    pub deleted_ms: u64,
+    /// Its objects are gone. The record stays until all spools are, too.
+    pub is_purged: bool,
+    /// The events that webhooks still have to get, the oldest first.
+    pub events: Vec<Event>,
+}
+
+/// An edge that records, or did.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Recorder {
+    /// The edge.
+    pub edge: NodeId,
+    /// Its country.
+    pub country: String,
+    /// When it was assigned last.
+    pub since_ms: u64,
+    /// When it was told to stop.
+    pub until_ms: u64,
+    /// Its spool is empty.
+    pub is_done: bool,
+}
+
+/// The edge of a finish or delete job.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Worker {
+    /// The edge.
+    pub edge: NodeId,
+    /// When it was assigned.
+    pub since_ms: u64,
+    /// Its manifest has been counted in `finished`.
+    pub has_published: bool,
+}
+
+/// An event for webhooks.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Event {
+    /// What happened.
+    pub kind: RoomEventType,
+    /// When.
+    pub at_ms: u64,
+    /// The IDs of the webhooks that have not got it.
+    pub waiting: Vec<String>,
+}
+
+/// What the next step depends on.
+pub struct Facts<'a> {
+    /// The time.
+    pub now_ms: u64,
+    /// The recording's room.
+    pub room: &'a RoomActivity,
+    /// All edges.
+    pub edges: &'a Edges,
+    /// The IDs of the tenant's webhooks.
+    pub webhooks: &'a [String],
+}
+
+impl Recording {
+    /// Its room.
+    pub fn name(&self) -> RoomName {
+        RoomName {
+            tenant: self.tenant.clone(),
+            room: self.room.clone(),
+        }
+    }
+
+    /// How far it is.
+    pub fn state(&self) -> RecordingState {
+        match &self.progress {
+            it if it.deleted_ms > 0 => RecordingState::Deleting,
+            it if it.failure.is_some() => RecordingState::Failed,
+            it if it.ended_ms == 0 => RecordingState::Recording,
+            it if it.finished == 0 => RecordingState::Finishing,
+            _ => RecordingState::Ready,
+        }
+    }
+
+    /// Whether any step is left.
+    pub fn has_work(&self) -> bool {
+        let it = &self.progress;
+        it.ended_ms == 0
+            || it.blocks_policy
+            || !it.events.is_empty()
+            || it.recorders.iter().any(|it| !it.is_done)
+            || if it.deleted_ms > 0 {
+                !it.is_purged
+            } else {
+                it.needs_finish || it.worker.is_some()
+            }
+    }
+
+    /// What its jobs require.
+    pub fn need<'a>(&'a self, room: &'a RoomActivity, spools: bool) -> Need<'a> {
+        let directory = self.store.is_none().then_some(&*self.progress.directory);
+        Need {
+            room,
+            directory,
+            spools,
+        }
+    }
+
+    /// What edges are told of it.
+    pub fn stored(&self, bucket: Option<&Bucket>) -> StoredRecording {
+        StoredRecording {
+            id: self.id.clone(),
+            tenant: self.tenant.to_string(),
+            room: self.room.to_string(),
+            started_ms: self.started_ms,
+            ended_ms: self.progress.ended_ms,
+            bucket: bucket.cloned(),
+            recorders: self
+                .progress
+                .recorders
+                .iter()
+                .map(|it| it.edge.to_string())
+                .collect(),
+            finished: self.progress.finished,
+        }
+    }
+
+    /// The jobs that edges should have.
+    pub fn jobs(&self, bucket: Option<&Bucket>) -> Vec<(NodeId, Job)> {
+        let (it, stored) = (&self.progress, self.stored(bucket));
+        let job = |edge: &NodeId, id, task| {
+            let task = Some(if it.deleted_ms > 0 {
+                Task::Delete(stored.clone())
+            } else {
+                task
+            });
+            (edge.clone(), Job { id, task })
+        };
+        let recorders = it
+            .recorders
+            .iter()
+            .filter(|it| !it.is_done)
+            .map(|recorder| {
+                let ends = [recorder.until_ms, it.ended_ms]
+                    .into_iter()
+                    .filter(|it| *it > 0);
+                let ended_ms = ends.min().unwrap_or(0);
+                let task = Task::Record(StoredRecording {
+                    ended_ms,
+                    ..stored.clone()
+                });
+                job(
+                    &recorder.edge,
+                    self.job_id("record", recorder.since_ms),
+                    task,
+                )
+            });
+        let finish = |it: &Worker| {
+            job(
+                &it.edge,
+                self.job_id("finish", it.since_ms),
+                Task::Finish(stored.clone()),
+            )
+        };
+        let mut jobs: Vec<_> = recorders.chain(it.worker.as_ref().map(finish)).collect();
+        jobs.sort_by(|a, b| a.0.cmp(&b.0));
+        jobs.dedup();
+        jobs
+    }
+
+    fn job_id(&self, kind: &str, since_ms: u64) -> String {
+        match self.progress.deleted_ms {
+            0 => format!("{}/{kind}/{since_ms}", self.id),
+            _ => format!("{}/delete", self.id),
+        }
+    }
+
+    /// What a recorder last said.
+    pub fn recorder_status<'a>(
+        &self,
+        recorder: &Recorder,
+        edges: &'a Edges,
+    ) -> Option<&'a JobStatus> {
+        edges
+            .get(&recorder.edge)?
+            .status(&self.job_id("record", recorder.since_ms))
+    }
+
+    /// What the worker last said.
+    pub fn worker_status<'a>(&self, edges: &'a Edges) -> Option<&'a JobStatus> {
+        let worker = self.progress.worker.as_ref()?;
+        edges
+            .get(&worker.edge)?
+            .status(&self.job_id("finish", worker.since_ms))
+    }
+
+    /// Whether a recorder can be relied on.
+    pub fn is_healthy(&self, recorder: &Recorder, edges: &Edges) -> bool {
+        let edge = edges.get(&recorder.edge);
+        let is_failing = self
+            .recorder_status(recorder, edges)
+            .is_some_and(|it| it.is_failing);
+        recorder.until_ms == 0 && edge.is_some_and(|it| !it.is_lost) && !is_failing
+    }
+
+    /// Ends it at `at_ms`, unless it has ended.
+    pub fn end(&mut self, now_ms: u64, at_ms: u64) {
+        let it = &mut self.progress;
+        if it.ended_ms == 0 {
+            (it.ended_ms, it.needs_finish) = (at_ms.max(self.started_ms), true);
+            let running = it.recorders.iter_mut().filter(|it| it.until_ms == 0);
+            running.for_each(|it| it.until_ms = now_ms);
+        }
+    }
+
+    /// Has its objects and spools deleted.
+    pub fn delete(&mut self, now_ms: u64) {
+        self.progress.blocks_policy |= self.progress.ended_ms == 0;
+        self.end(now_ms, now_ms);
+        if self.progress.deleted_ms == 0 {
+            self.progress.deleted_ms = now_ms;
+            self.progress.is_purged = self.progress.recorders.is_empty();
+        }
+    }
+
+    /// Marks it as failed, and tells the webhooks once.
+    pub fn fail(&mut self, facts: &Facts, why: String) {
+        if self.progress.failure.is_none() {
+            self.progress.failure = Some(why);
+            self.announce(facts, RoomEventType::RecordingFailed);
+        }
+    }
+
+    fn announce(&mut self, facts: &Facts, kind: RoomEventType) {
+        let (at_ms, waiting) = (facts.now_ms, facts.webhooks.to_vec());
+        if !waiting.is_empty() {
+            self.progress.events.push(Event {
+                kind,
+                at_ms,
+                waiting,
+            });
+        }
+    }
+
+    /// Takes all steps that are due.
+    pub fn advance(&mut self, facts: &Facts) {
+        self.follow_room(facts);
+        if self.progress.ended_ms == 0 {
+            self.keep_recorders(facts);
+        }
+        for at in 0..self.progress.recorders.len() {
+            let recorder = &self.progress.recorders[at];
+            let has_uploaded = self
+                .recorder_status(recorder, facts.edges)
+                .is_some_and(|it| it.is_done);
+            let is_gone = facts.now_ms > recorder.until_ms + GONE_MS;
+            if recorder.until_ms > 0 && !recorder.is_done && (has_uploaded || is_gone) {
+                self.progress.recorders[at].is_done = true;
+                self.progress.needs_finish |= has_uploaded && self.progress.ended_ms > 0;
+            }
+        }
+        match self.progress.deleted_ms {
+            0 if self.progress.ended_ms > 0 => self.finish(facts),
+            0 => {}
+            _ => self.purge(facts),
+        }
+    }
+
+    /// Ends it, or lifts its block, when the class is over.
+    fn follow_room(&mut self, &Facts { now_ms, room, .. }: &Facts) {
+        let it = &mut self.progress;
+        if it.ended_ms > 0 && !it.blocks_policy {
+            return;
+        }
+        it.has_begun |= room.published_ms.is_some();
+        let since = |before: u64, applies: bool| match (applies, before) {
+            (false, _) => 0,
+            (true, 0) if !room.is_uncertain => now_ms,
+            (true, before) => before,
+        };
+        it.empty_ms = since(it.empty_ms, !room.has_sessions);
+        it.unpublished_ms = since(it.unpublished_ms, room.published_ms.is_none());
+        let has_lasted =
+            |since: u64, time: u64| since > 0 && now_ms >= since + time && !room.is_uncertain;
+        let over_ms = if room.ended_ms > self.started_ms {
+            Some(room.ended_ms)
+        } else if (it.has_begun || it.ended_ms > 0) && has_lasted(it.empty_ms, EMPTY_MS) {
+            Some(it.empty_ms)
+        } else {
+            has_lasted(it.unpublished_ms, UNPUBLISHED_MS).then_some(now_ms)
+        };
+        it.blocks_policy &= over_ms.is_none();
+        let is_misplaced = !it.recorders.is_empty() && !room.allows(&it.country);
+        let must_end = is_misplaced || now_ms >= self.started_ms + MAX_MS;
+        if let Some(at_ms) = over_ms.or(must_end.then_some(now_ms)) {
+            self.end(now_ms, at_ms);
+        }
+    }
+
+    fn keep_recorders(&mut self, facts: &Facts) {
+        let (now_ms, edges) = (facts.now_ms, facts.edges);
+        let is_reliable = |this: &Recording, it: &Recorder| {
+            let is_free = edges.get(&it.edge).is_some_and(|it| it.info.is_free);
+            this.is_healthy(it, edges) && is_free && facts.room.allows(&it.country)
+        };
+        loop {
+            let all = &self.progress.recorders;
+            let reliable = all.iter().filter(|it| is_reliable(self, it));
+            let regions: Vec<_> = reliable
+                .map(|it| edges[&it.edge].info.region.clone())
+                .collect();
+            let unused =
+                edges
+                    .values()
+                    .filter(|edge| match all.iter().find(|it| it.edge == edge.info.id) {
+                        Some(earlier) => earlier.is_done,
+                        None => all.len() < MAX_RECORDERS,
+                    });
+            let is_needed = regions.len() < COPIES;
+            let Some(edge) = is_needed
+                .then(|| choose(unused, self.need(facts.room, true), &regions))
+                .flatten()
+            else {
+                break;
+            };
+            if all.is_empty() {
+                if self.store.is_none() {
+                    self.progress.directory = edge.directory().into();
+                    self.progress.country.clone_from(&edge.info.country);
+                }
+                self.announce(facts, RoomEventType::RecordingStarted);
+            }
+            self.progress.recorders.retain(|it| it.edge != edge.info.id);
+            self.progress.recorders.push(Recorder {
+                edge: edge.info.id.clone(),
+                country: edge.info.country.clone(),
+                since_ms: now_ms,
+                until_ms: 0,
+                is_done: false,
+            });
+        }
+        // One that fails stays until others have taken over: it may recover first.
+        let all = self.progress.recorders.iter();
+        let settled = all.filter(|it| is_reliable(self, it) && now_ms >= it.since_ms + SETTLED_MS);
+        let kept: Vec<_> = settled.take(COPIES).map(|it| it.edge.clone()).collect();
+        for it in self
+            .progress
+            .recorders
+            .iter_mut()
+            .filter(|it| it.until_ms == 0)
+        {
+            if !facts.room.allows(&it.country) || (kept.len() == COPIES && !kept.contains(&it.edge))
+            {
+                it.until_ms = now_ms;
+            }
+        }
+    }
+
+    /// Drops a worker that is lost, and chooses one if it `is_wanted`.
+    fn keep_worker(&mut self, facts: &Facts, is_wanted: bool) {
+        let is_present = |edge: &NodeId| facts.edges.get(edge).is_some_and(|it| !it.is_lost);
+        if self
+            .progress
+            .worker
+            .take_if(|it| !is_present(&it.edge))
+            .is_some()
+        {
+            self.progress.needs_finish = true;
+        }
+        if self.progress.worker.is_none() && is_wanted {
+            // Data that is stored stays where it is after a change of residency, and must still be finished or deleted.
+            let mut room = facts.room.clone();
+            if !room.allows(&self.progress.country) {
+                room.countries = self
+                    .progress
+                    .recorders
+                    .iter()
+                    .map(|it| it.country.clone())
+                    .collect();
+            }
+            room.origins = self
+                .progress
+                .recorders
+                .iter()
+                .map(|it| it.edge.clone())
+                .collect();
+            room.edges.clone_from(&room.origins);
+            let edge = choose(facts.edges.values(), self.need(&room, false), &[]);
+            self.progress.worker = edge.map(|edge| Worker {
+                edge: edge.info.id.clone(),
+                since_ms: facts.now_ms,
+                has_published: false,
+            });
+            self.progress.needs_finish &= edge.is_none();
+        }
+    }
+
+    fn finish(&mut self, facts: &Facts) {
+        let (now_ms, all) = (facts.now_ms, &self.progress.recorders);
+        let Some(stopped_ms) = all.iter().map(|it| it.until_ms).max() else {
+            self.progress.needs_finish = false;
+            return self.fail(facts, "no edge could record it".into());
+        };
+        let is_uploading =
+            |it: &Recorder| !it.is_done && facts.edges.get(&it.edge).is_some_and(|it| !it.is_lost);
+        let is_one_done = all.iter().any(|it| it.is_done && it.until_ms == stopped_ms);
+        let may_start =
+            !all.iter().any(is_uploading) || (is_one_done && now_ms >= stopped_ms + UPLOAD_MS);
+        if self.progress.finished == 0 && now_ms >= stopped_ms + FAILED_MS {
+            self.fail(
+                facts,
+                "it could not be stored within an hour of its end".into(),
+            );
+        }
+        self.keep_worker(facts, self.progress.needs_finish && may_start);
+        let Some((is_done, summary)) = self
+            .worker_status(facts.edges)
+            .and_then(|it| Some((it.is_done, it.summary?)))
+        else {
+            return;
+        };
+        let it = &mut self.progress;
+        (it.bytes, it.streams, it.gaps) = (summary.bytes, summary.streams, summary.gaps);
+        let is_new = it
+            .worker
+            .as_mut()
+            .is_some_and(|it| !std::mem::replace(&mut it.has_published, true));
+        it.worker.take_if(|_| is_done);
+        if is_new {
+            it.finished += 1;
+            if summary.is_empty {
+                self.fail(facts, "nothing was recorded".into());
+            } else if it.failure.take().is_some() || it.finished == 1 {
+                self.announce(facts, RoomEventType::RecordingReady);
+            }
+        }
+    }
+
+    fn purge(&mut self, facts: &Facts) {
+        self.keep_worker(facts, !self.progress.is_purged);
+        // No edge has its directory any more.
+        let is_abandoned =
+            self.progress.worker.is_none() && facts.now_ms > self.progress.deleted_ms + GONE_MS;
+        if is_abandoned || self.worker_status(facts.edges).is_some_and(|it| it.is_done) {
+            (self.progress.is_purged, self.progress.worker) = (true, None);
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! What `platform::jobs` and `platform::recordings` need to know of edges and rooms.
+
+use std::collections::BTreeSet;
+
+use longspan_proto::{
+    features::RECORDING,
+    ids::{NodeId, Region, RoomName},
+};
+
+use super::{Conn, State};
+
+/// An edge that understands jobs.
+#[derive(Debug, Clone, PartialEq)]
+pub struct JobEdge {
+    /// Its name.
+    pub id: NodeId,
+    /// Its region.
+    pub region: Region,
+    /// Its country; may be empty.
+    pub country: String,
+    /// Its URL for users; may be empty.
+    pub http: String,
+    /// Its session's connection, while it has one.
+    pub conn: Option<Conn>,
+    /// It is attached to a relay, and neither cordoned nor draining.
+    pub is_free: bool,
+}
+
+/// A room as of now.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct RoomActivity {
+    /// The controller knows the room, from its use or its creation.
+    pub exists: bool,
+    /// When it was last ended, Unix ms; 0: never.
+    pub ended_ms: u64,
+    /// It refuses participants.
+    pub is_closed: bool,
+    /// The controller has just been elected, and may not know of its users yet.
+    pub is_uncertain: bool,
+    /// When its oldest stream was claimed, Unix ms.
+    pub published_ms: Option<u64>,
+    /// It has streams, viewers or members.
+    pub has_sessions: bool,
+    /// The countries that its data may be in; empty: all.
+    pub countries: BTreeSet<String>,
+    /// The edges of its publishers.
+    pub origins: BTreeSet<NodeId>,
+    /// The edges that serve it.
+    pub edges: BTreeSet<NodeId>,
+    /// Those of them that cannot tell users of a recording.
+    pub older_edges: Vec<NodeId>,
+    /// The recording that users are told of.
+    pub announced: Option<String>,
+}
+
+impl RoomActivity {
+    /// Whether its data may be in a country.
+    pub fn allows(&self, country: &str) -> bool {
+        self.countries.is_empty() || self.countries.contains(country)
+    }
+}
+
+impl State {
+    /// The edges that understand jobs.
+    pub fn job_edges(&self) -> Vec<JobEdge> {
+        let edges = self.nodes.values();
+        let edges = edges.filter(|it| !it.is_relay() && RECORDING.is_in(it.info.features));
+        let edges = edges.map(|edge| JobEdge {
+            id: edge.info.id.clone(),
+            region: edge.info.region.clone(),
+            country: edge.info.country.clone(),
+            http: edge.info.http.clone(),
+            conn: edge.conn,
+            is_free: self.overrides.node(&edge.info.id).is_none()
+                && !self.attached(&edge.info.id).is_empty(),
+        });
+        edges.collect()
+    }
+
+    /// The rooms that have a stream.
+    pub fn published_rooms(&self) -> impl Iterator<Item = &RoomName> {
+        let rooms = self.rooms.iter().filter(|it| !it.1.streams.is_empty());
+        rooms.map(|(name, _)| name)
+    }
+
+    /// What goes on in a room.
+    pub fn room_activity(&self, name: &RoomName) -> RoomActivity {
+        let (room, control) = (self.rooms.get(name), self.room_record(name));
+        let streams = || room.into_iter().flat_map(|it| it.streams.values());
+        let edges = || room.into_iter().flat_map(|it| &it.edges);
+        let is_older = |id: &&NodeId| {
+            self.nodes
+                .get(*id)
+                .is_some_and(|it| !RECORDING.is_in(it.info.features))
+        };
+        let paths = self.path_policy_of(name).into_iter();
+        RoomActivity {
+            exists: room.is_some() || control.is_some_and(|it| it.is_created()),
+            ended_ms: control.map_or(0, |it| it.ended_ms),
+            is_closed: control.is_some_and(|it| it.is_closed(self.now.unix_ms)),
+            is_uncertain: self.grace.until().is_some(),
+            published_ms: streams().map(|it| it.record.claimed_ms).min(),
+            has_sessions: streams().next().is_some()
+                || edges().any(|(_, it)| it.viewers > 0 || it.members > 0),
+            countries: paths.flat_map(|it| it.class.residency).collect(),
+            origins: streams().map(|it| it.record.origin.clone()).collect(),
+            edges: edges().map(|(id, _)| id.clone()).collect(),
+            older_edges: edges()
+                .map(|(id, _)| id)
+                .filter(is_older)
+                .cloned()
+                .collect(),
+            announced: control.and_then(|it| it.recording.clone()),
+        }
+    }
+}

@@ -1,0 +1,263 @@
+//! Receives a room's streams and messages, and puts them into a spool.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use longspan_media::recording::{Cutter, Segment};
+use longspan_messages::{
+    Followed, Follower,
+    wire::{Encoding, Event as Message},
+};
+use longspan_proto::ids::{Generation, Stream};
+use longspan_streams::{
+    Streams,
+    clock::{Clock, wall_micros},
+    rooms::Room,
+    subscribe::Event,
+};
+use metrics::counter;
+use parking_lot::Mutex;
+use serde_json::json;
+use tokio::{
+    sync::watch,
+    task::JoinSet,
+    time::{Instant, interval, sleep},
+};
+
+use crate::{
+    index::{Entry, Messages, sha256},
+    manifest::PAGE_MS,
+    spool::Spool,
+};
+
+/// Decode times begin this long before the recording, in µs, so that no drift of a publisher's clock makes them
+/// negative.
+const LEAD: u64 = 3_600_000_000;
+/// Groups that arrive within this time may be from a cache, and from before the recording.
+const CACHED: Duration = Duration::from_secs(2);
+/// How often groups are checked for timeouts, and messages are written.
+const TICK: Duration = Duration::from_secs(1);
+/// Messages are written sooner when they have this many bytes.
+const MAX_BUFFERED: usize = 1 << 20;
+
+/// What the parts of one recording share.
+pub struct Capture {
+    pub streams: Arc<Streams>,
+    pub room: Arc<Room>,
+    pub spool: Arc<Spool>,
+    pub started_ms: u64,
+    /// Set when nothing more is waited for. The inner value is the recording's end, or none if the edge stops.
+    pub end: watch::Sender<Option<Option<u64>>>,
+    /// Why something was last lost, and when.
+    pub loss: Mutex<Option<(Instant, String)>>,
+}
+
+/// Messages that are not in the spool yet.
+#[derive(Default)]
+struct Buffer {
+    lines: Vec<u8>,
+    times: Option<(u64, u64)>,
+    seqs: Option<(u64, u64)>,
+}
+
+impl Buffer {
+    fn push(&mut self, message: &Message) {
+        self.lines
+            .extend_from_slice(message.encoded(Encoding::Json));
+        self.lines.push(b'\n');
+        let extended = |range: Option<(u64, u64)>, it: u64| {
+            Some(range.map_or((it, it), |(min, max)| (min.min(it), max.max(it))))
+        };
+        let message = message.message();
+        self.times = extended(self.times, message.at);
+        if message.seq > 0 {
+            self.seqs = extended(self.seqs, message.seq);
+        }
+    }
+}
+
+impl Capture {
+    /// Returns when all is in the spool, after [`Capture::end`] is set.
+    pub async fn run(self: &Arc<Self>, follower: Follower) {
+        tokio::join!(self.follow_streams(), self.record_messages(follower));
+    }
+
+    async fn ended(&self) -> Option<u64> {
+        let mut end = self.end.subscribe();
+        let end = end.wait_for(Option::is_some).await;
+        end.ok().and_then(|it| it.flatten())
+    }
+
+    async fn follow_streams(self: &Arc<Self>) {
+        let (mut state, mut tasks) = (self.room.state(), JoinSet::new());
+        let mut names = HashMap::new();
+        loop {
+            let known = state.borrow_and_update().clone();
+            let recorded: BTreeSet<Stream> = names.values().cloned().collect();
+            for (stream, _) in known.iter().flat_map(|it| self.room.streams(it)) {
+                if !recorded.contains(&stream) {
+                    let task = tasks.spawn(self.clone().record_stream(stream.clone()));
+                    names.insert(task.id(), stream);
+                }
+            }
+            tokio::select! {
+                _ = self.ended() => break,
+                Ok(()) = state.changed() => {}
+                Some(done) = tasks.join_next_with_id() => {
+                    names.remove(&done.map_or_else(|it| it.id(), |it| it.0));
+                }
+            }
+        }
+        while tasks.join_next().await.is_some() {}
+    }
+
+    /// Until the recording ends, or nobody has published the stream for a while.
+    async fn record_stream(self: Arc<Self>, stream: Stream) {
+        let mut reader = match self.streams.subscribe_all(self.room.name(), &stream) {
+            Ok(reader) => reader,
+            Err(why) => {
+                self.lose(why.to_string());
+                return sleep(TICK).await;
+            }
+        };
+        let (clock, began, mut ticks) = (Clock::default(), Instant::now(), interval(TICK));
+        let origin = (self.started_ms * 1_000).saturating_sub(LEAD);
+        let mut current: Option<(Generation, Cutter)> = None;
+        let ended = self.ended();
+        tokio::pin!(ended);
+        let until_ms = loop {
+            let event = tokio::select! {
+                until_ms = &mut ended => break until_ms,
+                _ = ticks.tick() => None,
+                event = reader.next() => match event {
+                    None => break None,
+                    event => event,
+                },
+            };
+            match (event, &mut current) {
+                (
+                    Some(Event::Begin {
+                        generation,
+                        catalog,
+                    }),
+                    _,
+                ) => {
+                    let before = current.replace((generation, Cutter::new(catalog, origin)));
+                    self.finish(&stream, before, None).await;
+                }
+                (Some(Event::Catalog(catalog)), Some((_, cutter))) => cutter.set_catalog(catalog),
+                (Some(Event::Track(kind, event)), Some((_, cutter))) => {
+                    cutter.push(clock.now(), kind, event);
+                }
+                _ => {}
+            }
+            while let Some((generation, cutter)) = &mut current
+                && let Some(segment) = cutter.poll(clock.now())
+            {
+                // Later ones are kept whatever their time, which a wrong clock may have given them.
+                let is_earlier = segment.at + segment.duration <= self.started_ms * 1_000;
+                if !is_earlier || began.elapsed() > CACHED {
+                    self.store(&stream, *generation, segment).await;
+                }
+            }
+        };
+        self.finish(&stream, current, until_ms).await;
+    }
+
+    async fn finish(
+        &self,
+        stream: &Stream,
+        cutter: Option<(Generation, Cutter)>,
+        until_ms: Option<u64>,
+    ) {
+        if let Some((generation, cutter)) = cutter {
+            for segment in cutter.finish(until_ms.map(|it| it * 1_000)) {
+                self.store(stream, generation, segment).await;
+            }
+        }
+    }
+
+    async fn store(&self, stream: &Stream, generation: Generation, segment: Segment) {
+        let entry = Entry::segment(self.streams.node.id(), stream, generation, &segment);
+        self.push(entry, segment.data).await;
+    }
+
+    async fn record_messages(&self, mut follower: Follower) {
+        let (mut buffer, mut ticks) = (Buffer::default(), interval(TICK));
+        let mut snapshot_due_ms = 0;
+        let ended = self.ended();
+        tokio::pin!(ended);
+        loop {
+            tokio::select! {
+                biased;
+                _ = &mut ended => return self.flush(&mut buffer).await,
+                _ = ticks.tick() => self.flush(&mut buffer).await,
+                followed = follower.next() => {
+                    let mut needs_snapshot = matches!(followed, Followed::Reset);
+                    if let Followed::Messages(messages) = followed {
+                        for message in messages.iter().filter(|it| it.message().at >= self.started_ms) {
+                            buffer.push(message);
+                            needs_snapshot |= message.message().at >= snapshot_due_ms;
+                        }
+                    }
+                    if needs_snapshot || buffer.lines.len() >= MAX_BUFFERED {
+                        self.flush(&mut buffer).await;
+                    }
+                    if needs_snapshot {
+                        let newest_ms = self.snapshot(&follower).await;
+                        snapshot_due_ms = newest_ms.max(self.started_ms).max(wall_micros() / 1_000) + PAGE_MS;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns the time of the newest message in it.
+    async fn snapshot(&self, follower: &Follower) -> u64 {
+        let mut room = follower.snapshot();
+        room.history.retain(|it| it.at >= self.started_ms);
+        let line = json!({"t": "state", "at": room.at, "seq": room.seq, "state": room.state, "history": room.history});
+        let buffer = Buffer {
+            lines: format!("{line}\n").into(),
+            times: Some((room.at, room.at)),
+            seqs: None,
+        };
+        self.store_messages(buffer, true).await;
+        room.at
+    }
+
+    async fn flush(&self, buffer: &mut Buffer) {
+        self.store_messages(std::mem::take(buffer), false).await;
+    }
+
+    async fn store_messages(&self, buffer: Buffer, is_state: bool) {
+        let Some((from_ms, to_ms)) = buffer.times else {
+            return;
+        };
+        let (edge, hash) = (self.streams.node.id(), sha256(&buffer.lines));
+        let entry = Entry::Messages(Messages {
+            from_ms,
+            to_ms,
+            seqs: buffer.seqs,
+            is_state,
+            path: format!("copies/{edge}/messages/{from_ms}-{}.jsonl", &hash[..8]),
+            bytes: buffer.lines.len() as u64,
+        });
+        self.push(entry, buffer.lines.into()).await;
+    }
+
+    async fn push(&self, entry: Entry, object: Bytes) {
+        if let Err(why) = self.spool.push(entry, object).await {
+            counter!("longspan_recording_errors_total", "operation" => "spool").increment(1);
+            self.lose(format!("cannot write to the spool: {why}"));
+        }
+    }
+
+    fn lose(&self, why: String) {
+        *self.loss.lock() = Some((Instant::now(), why));
+    }
+}

@@ -1,0 +1,119 @@
+//! One stream as an ordinary MP4 file, which is never stored: a header, then its segments.
+
+use std::{ops::Range, sync::Arc};
+
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use longspan_media::fmp4::Movie;
+
+use crate::{
+    archive::Archive,
+    index::{Segment, sha256},
+    replay::ReplayError,
+    storage::StoreError,
+};
+
+/// Concurrent requests for segments' headers, of a few kB each.
+const HEADERS: usize = 64;
+/// Segments that are read ahead of the user.
+const READ_AHEAD: usize = 3;
+
+/// See the [module](self).
+pub struct Download {
+    archive: Arc<Archive>,
+    header: Bytes,
+    /// With their places in the file.
+    segments: Vec<(Range<u64>, Segment)>,
+    /// Changes with the content.
+    pub etag: String,
+}
+
+impl Download {
+    /// Of the segments that begin within `time`, in Unix ms. Damaged ones are left out.
+    pub(crate) async fn new(
+        archive: Arc<Archive>,
+        name: &str,
+        time: Range<u64>,
+    ) -> Result<Download, ReplayError> {
+        let positions: Vec<_> = {
+            let index = archive.index.read();
+            let wanted = index
+                .playable(name)
+                .filter(|it| time.contains(&(it.at / 1_000)));
+            wanted.map(|it| it.position).collect()
+        };
+        let headers = stream::iter(positions).map(|it| archive.header(name, it));
+        let mut headers = headers.buffered(HEADERS);
+        let (mut movie, mut segments) = (Movie::default(), Vec::<Segment>::new());
+        while let Some(found) = headers.try_next().await? {
+            let Some((segment, header)) = found else {
+                continue;
+            };
+            let before = segments.last();
+            if before.is_some_and(|it| !it.format.continues(&segment.format)) {
+                return Err(ReplayError::SeveralCodecs);
+            }
+            let follows = before.is_some_and(|it| segment.position.follows(it.position));
+            let size = (segment.bytes, segment.duration);
+            if movie
+                .push(&header, size, &segment.format.catalog(), follows)
+                .is_ok()
+            {
+                segments.push(segment);
+            }
+        }
+        drop(headers);
+        if segments.is_empty() {
+            return Err(ReplayError::UnknownFile);
+        }
+        let header = movie.header();
+        let mut end = header.len() as u64;
+        let place = |it: Segment| {
+            end += it.bytes;
+            (end - it.bytes..end, it)
+        };
+        Ok(Download {
+            segments: segments.into_iter().map(place).collect(),
+            etag: format!("\"{}\"", &sha256(&header)[..32]),
+            archive,
+            header,
+        })
+    }
+
+    /// The file's size.
+    pub fn size(&self) -> u64 {
+        self.segments.last().map_or(0, |it| it.0.end)
+    }
+
+    /// A part of the file.
+    pub fn read(
+        self: Arc<Self>,
+        range: Range<u64>,
+    ) -> impl Stream<Item = Result<Bytes, ReplayError>> {
+        let (start, end) = (range.start, range.end);
+        let within = move |place: &Range<u64>, bytes: Bytes| {
+            let offset = |it: u64| (it.clamp(place.start, place.end) - place.start) as usize;
+            bytes.slice(offset(start)..offset(end))
+        };
+        let header = within(&(0..self.header.len() as u64), self.header.clone());
+        let first = self.segments.partition_point(|it| it.0.end <= start);
+        let last = self.segments.partition_point(|it| it.0.start < end);
+        let segment = move |at: usize| {
+            let download = self.clone();
+            async move {
+                let (place, wanted) = &download.segments[at];
+                // The copy may have been pruned in favour of an equal one.
+                match download
+                    .archive
+                    .segment(&wanted.stream, wanted.position)
+                    .await?
+                {
+                    Some((copy, bytes)) if copy.sha256 == wanted.sha256 => Ok(within(place, bytes)),
+                    _ => Err(StoreError::Missing(wanted.path.clone()).into()),
+                }
+            }
+        };
+        let segments = stream::iter(first..last).map(segment).buffered(READ_AHEAD);
+        stream::iter([Ok(header)]).chain(segments)
+    }
+}

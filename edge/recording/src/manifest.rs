@@ -1,0 +1,252 @@
+//! `manifest.json`: what a recording has, and where it is on the timeline. Times are Unix ms.
+
+use longspan_proto::{control::StoredRecording, ids::Stream};
+use serde::{Deserialize, Serialize};
+
+use crate::index::{Index, Segment, folder};
+
+/// The version of the format.
+pub const VERSION: u32 = 1;
+/// The time that one page of messages covers.
+pub const PAGE_MS: u64 = 60_000;
+/// No recording is longer: the controller stops one after a day.
+const MAX_LENGTH_MS: u64 = 25 * 3_600_000;
+/// A new span begins where media time and wall clock have drifted apart by this much, in µs.
+const MAX_DRIFT: u64 = 50_000;
+
+/// See the [module](self).
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Manifest {
+    /// [`VERSION`].
+    pub version: u32,
+    /// The recording.
+    pub id: String,
+    /// Its room's tenant.
+    pub tenant: String,
+    /// Its room.
+    pub room: String,
+    /// Its beginning.
+    pub started_ms: u64,
+    /// Its end, or how far it is stored.
+    pub ended_ms: u64,
+    /// Whether it has ended.
+    pub is_complete: bool,
+    /// How its messages are divided.
+    pub messages: Pages,
+    /// Ordered by name.
+    pub streams: Vec<RecordedStream>,
+    /// What was published and is not in it.
+    pub gaps: Vec<Gap>,
+}
+
+/// The files `messages/0.jsonl` and so on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pages {
+    /// The time that each covers.
+    pub page_ms: u64,
+    /// Their number.
+    pub pages: u64,
+}
+
+/// A stream, across all its publishers.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct RecordedStream {
+    /// Its name.
+    pub stream: Stream,
+    /// Its HLS playlist.
+    pub playlist: String,
+    /// The playlist's duration.
+    pub duration_ms: u64,
+    /// The size of its segments.
+    pub bytes: u64,
+    /// Whether any video was published.
+    pub has_video: bool,
+    /// Whether any audio was.
+    pub has_audio: bool,
+    /// When it was published.
+    pub spans: Vec<Span>,
+    /// A new part begins where a codec changes.
+    pub parts: Vec<Part>,
+}
+
+/// A stretch of a playlist without a break.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Span {
+    /// Its beginning on the timeline.
+    pub start_ms: u64,
+    /// Its end.
+    pub end_ms: u64,
+    /// Its beginning in the playlist.
+    pub position_ms: u64,
+}
+
+/// Segments that fit into one MP4 file.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Part {
+    /// Its beginning on the timeline.
+    pub start_ms: u64,
+    /// Its end.
+    pub end_ms: u64,
+    /// The codecs of its first segment (RFC 6381).
+    pub codecs: String,
+    /// A playlist of this part alone.
+    pub playlist: String,
+    /// The MP4 file, at an edge.
+    pub download: String,
+}
+
+/// Something that is missing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gap {
+    /// None: messages.
+    pub stream: Option<Stream>,
+    /// Its beginning on the timeline.
+    pub start_ms: u64,
+    /// Its end.
+    pub end_ms: u64,
+    /// `lost`: no recorder stored it. `damaged`: its object is missing or has changed.
+    pub reason: String,
+}
+
+/// A stream's playable segments, divided where a codec changes.
+pub(crate) fn parts<'a>(index: &'a Index, stream: &str) -> Vec<Vec<&'a Segment>> {
+    let segments: Vec<_> = index.playable(stream).collect();
+    let parts = segments.chunk_by(|a, b| a.format == b.format || a.format.continues(&b.format));
+    parts.map(<[_]>::to_vec).collect()
+}
+
+impl Manifest {
+    /// Describes what the index has.
+    pub fn new(recording: &StoredRecording, index: &Index) -> Manifest {
+        let names = index.streams.keys();
+        let streams: Vec<_> = names.filter_map(|it| describe(index, it)).collect();
+        let started_ms = recording.started_ms;
+        let media = streams
+            .iter()
+            .filter_map(|it| Some(it.spans.last()?.end_ms));
+        let stored = media.chain(index.messages.iter().map(|it| it.to_ms)).max();
+        let ended_ms = Some(recording.ended_ms).filter(|it| *it > 0).or(stored);
+        let ended_ms = (ended_ms.unwrap_or(0)).clamp(started_ms, started_ms + MAX_LENGTH_MS);
+        let mut gaps = message_gaps(index);
+        for stream in index.streams.keys() {
+            gaps.extend(media_gaps(index, stream));
+        }
+        gaps.sort_by_key(|it| it.start_ms);
+        Manifest {
+            version: VERSION,
+            id: recording.id.clone(),
+            tenant: recording.tenant.clone(),
+            room: recording.room.clone(),
+            started_ms,
+            ended_ms,
+            is_complete: recording.finished > 0,
+            messages: Pages {
+                page_ms: PAGE_MS,
+                pages: (ended_ms - started_ms) / PAGE_MS + 1,
+            },
+            streams,
+            gaps,
+        }
+    }
+}
+
+fn describe(index: &Index, stream: &Stream) -> Option<RecordedStream> {
+    let (mut spans, mut position) = (Vec::<Span>::new(), 0);
+    // The wall clock at position 0, if the current span had begun there.
+    let mut zero = i64::MIN;
+    for segment in index.playable(stream) {
+        let own_zero = segment.at as i64 - position as i64;
+        if own_zero.abs_diff(zero) > MAX_DRIFT {
+            zero = own_zero;
+            spans.push(Span {
+                start_ms: segment.at / 1_000,
+                end_ms: 0,
+                position_ms: position / 1_000,
+            });
+        }
+        position += segment.duration;
+        spans.last_mut()?.end_ms = position.saturating_add_signed(zero) / 1_000;
+    }
+    spans.first()?;
+    let (base, parts) = (format!("streams/{}", folder(stream)), parts(index, stream));
+    let part = |(number, segments): (usize, &Vec<&Segment>)| {
+        let (first, last) = (segments[0], segments[segments.len() - 1]);
+        let (from, to) = (first.at / 1_000, last.at / 1_000 + 1);
+        let (playlist, query) = match parts.len() {
+            1 => ("index".to_owned(), String::new()),
+            _ => (format!("part-{number}"), format!("?from={from}&to={to}")),
+        };
+        Part {
+            start_ms: from,
+            end_ms: (last.at + last.duration) / 1_000,
+            codecs: first.format.catalog().codecs(),
+            playlist: format!("{base}/{playlist}.m3u8"),
+            download: format!("{base}/download.mp4{query}"),
+        }
+    };
+    let has = |kind: usize| index.playable(stream).any(|it| it.frames[kind] > 0);
+    Some(RecordedStream {
+        stream: stream.clone(),
+        playlist: format!("{base}/index.m3u8"),
+        duration_ms: position / 1_000,
+        bytes: index.playable(stream).map(|it| it.bytes).sum(),
+        has_video: has(0),
+        has_audio: has(1),
+        spans,
+        parts: parts.iter().enumerate().map(part).collect(),
+    })
+}
+
+fn media_gaps(index: &Index, stream: &Stream) -> Vec<Gap> {
+    let mut gaps: Vec<Gap> = Vec::new();
+    let mut segments = index.best(stream).peekable();
+    while let Some(segment) = segments.next() {
+        let end = segment.at + segment.duration;
+        let next = segments.peek().map(|it| (it.position, it.at));
+        let skips =
+            next.filter(|it| it.0.0 == segment.position.0 && !it.0.follows(segment.position));
+        let until = next.map_or(end, |it| it.1);
+        let (start, end, reason) = match segment.lost_after {
+            _ if segment.damaged => (segment.at, skips.map_or(end, |it| it.1), "damaged"),
+            // If its publisher's edge has failed, nobody knows how much more was published.
+            Some(after) => (segment.at + after, until, "lost"),
+            None if skips.is_some() => (end, until, "lost"),
+            None => continue,
+        };
+        let (start_ms, end_ms) = (start / 1_000, end.max(start) / 1_000);
+        match gaps.last_mut() {
+            Some(last) if last.reason == reason && start_ms <= last.end_ms + MAX_DRIFT / 1_000 => {
+                last.end_ms = end_ms;
+            }
+            _ => gaps.push(Gap {
+                stream: Some(stream.clone()),
+                start_ms,
+                end_ms,
+                reason: reason.into(),
+            }),
+        }
+    }
+    gaps
+}
+
+/// Sequence numbers that no recorder has.
+fn message_gaps(index: &Index) -> Vec<Gap> {
+    let objects = index.messages.iter();
+    let mut ranges: Vec<_> = objects.filter_map(|it| Some((it.seqs?, it))).collect();
+    ranges.sort_by_key(|it| it.0);
+    let (mut gaps, mut covered) = (Vec::new(), None::<(u64, u64)>);
+    for ((first, last), object) in ranges {
+        if let Some((_, start_ms)) = covered.filter(|it| it.0.saturating_add(1) < first)
+            && start_ms <= object.to_ms
+        {
+            gaps.push(Gap {
+                stream: None,
+                start_ms,
+                end_ms: object.from_ms.max(start_ms),
+                reason: "lost".into(),
+            });
+        }
+        covered = covered.max(Some((last, object.to_ms)));
+    }
+    gaps
+}

@@ -1,0 +1,161 @@
+//! A recording's messages as JSON Lines: merges the recorders' objects into pages that begin with the room's state.
+
+use std::{
+    collections::BTreeMap,
+    fmt::Write,
+    ops::Range,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::index::{Index, Messages};
+
+/// The `log` messages that a snapshot has.
+const HISTORY: usize = 100;
+/// The snapshots that are read for a page, in case one is damaged.
+const SNAPSHOTS: usize = 2;
+
+/// A message, or a snapshot.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Line {
+    t: String,
+    at: u64,
+    seq: Option<u64>,
+    from: String,
+    class: String,
+    topic: String,
+    key: Option<String>,
+    body: Value,
+    state: BTreeMap<String, Value>,
+    history: Vec<Value>,
+}
+
+#[derive(Debug, Default, Serialize)]
+#[serde(tag = "t", rename = "state")]
+struct State {
+    at: u64,
+    seq: u64,
+    state: BTreeMap<String, Value>,
+    history: Vec<Value>,
+}
+
+/// The objects that the page of this time is made of.
+pub fn sources(index: &Index, time: &Range<u64>) -> Vec<Messages> {
+    let earlier = || index.messages.iter().take_while(|it| it.from_ms < time.end);
+    let before: Vec<_> = (earlier().filter(|it| it.is_state && it.from_ms < time.start)).collect();
+    let first = before.len().checked_sub(SNAPSHOTS);
+    let since = first.map_or(0, |first| before[first].from_ms);
+    earlier().filter(|it| it.to_ms >= since).cloned().collect()
+}
+
+/// The page of this time, in Unix ms. Lines that are invalid are left out, and those in several objects appear once.
+pub fn page(objects: &[impl AsRef<[u8]>], time: &Range<u64>) -> Vec<u8> {
+    let texts = objects
+        .iter()
+        .flat_map(|it| it.as_ref().split(|byte| *byte == b'\n'));
+    let mut lines = BTreeMap::new();
+    for text in texts {
+        if let Ok(line) = serde_json::from_slice::<Line>(text) {
+            // Within a millisecond: ephemeral messages, then by number, and a snapshot after its last message.
+            lines.insert((line.at, line.seq, line.t == "state", text), line);
+        }
+    }
+    let (mut state, mut out) = (State::default(), Vec::new());
+    let mut lines = lines
+        .into_iter()
+        .take_while(|it| it.1.at < time.end)
+        .peekable();
+    while let Some((_, line)) = lines.next_if(|it| it.1.at < time.start) {
+        state.apply(line);
+    }
+    state.write(time.start, &mut out);
+    for ((at, _, is_snapshot, text), line) in lines {
+        if !is_snapshot {
+            out.extend_from_slice(text);
+            out.push(b'\n');
+        }
+        if state.apply(line) && is_snapshot {
+            state.write(at, &mut out);
+        }
+    }
+    out
+}
+
+impl State {
+    /// Returns whether a snapshot differs from what the messages have led to.
+    fn apply(&mut self, line: Line) -> bool {
+        self.seq = line.seq.unwrap_or(self.seq);
+        let Line {
+            at,
+            seq,
+            from,
+            topic,
+            body,
+            ..
+        } = line;
+        match (line.t.as_str(), line.class.as_str(), line.key) {
+            ("state", ..) => {
+                self.remember(line.history);
+                return std::mem::replace(&mut self.state, line.state) != self.state;
+            }
+            (_, "state", Some(key)) if body.is_null() => drop(self.state.remove(&key)),
+            (_, "state", Some(key)) => {
+                let entry =
+                    json!({"revision": seq, "from": from, "at": at, "topic": topic, "body": body});
+                self.state.insert(key, entry);
+            }
+            (_, "log", _) => {
+                self.remember([
+                    json!({"seq": seq, "from": from, "at": at, "topic": topic, "body": body}),
+                ]);
+            }
+            _ => {}
+        }
+        false
+    }
+
+    fn remember(&mut self, messages: impl IntoIterator<Item = Value>) {
+        let order = |it: &Value| (it["at"].as_u64(), it["seq"].as_u64());
+        for message in messages {
+            if let Err(at) = self.history.binary_search_by_key(&order(&message), order) {
+                self.history.insert(at, message);
+            }
+        }
+        self.history
+            .drain(..self.history.len().saturating_sub(HISTORY));
+    }
+
+    fn write(&mut self, at: u64, out: &mut Vec<u8>) {
+        self.at = at;
+        serde_json::to_writer(&mut *out, self).expect("all keys are text");
+        out.push(b'\n');
+    }
+}
+
+/// The chat of a page, a line for each message: the classroom's topic `chat`, without that of breakout rooms.
+pub fn chat(page: &[u8]) -> String {
+    /// The last ms that RFC 3339 can write.
+    const MAX_MS: u64 = 253_402_300_799_999;
+    let lines = page.split(|byte| *byte == b'\n');
+    let mut out = String::new();
+    for line in lines.filter_map(|it| serde_json::from_slice::<Line>(it).ok()) {
+        let text = line.body["text"].as_str().or(line.body.as_str());
+        let is_chat = line.class == "log" && line.topic == "chat" && line.body["group"].is_null();
+        let Some(text) = text.filter(|_| is_chat) else {
+            continue;
+        };
+        let time = UNIX_EPOCH + Duration::from_millis(line.at.min(MAX_MS));
+        let time = humantime::format_rfc3339_seconds(time);
+        // Anybody can claim a name, but not an identity.
+        let sender = match line.body["name"].as_str().filter(|it| *it != line.from) {
+            Some(name) => format!("{} ({name})", line.from),
+            None => line.from.clone(),
+        };
+        let text = format!("{sender}: {text}").replace(char::is_control, " ");
+        let _ = writeln!(out, "{time} {text}");
+    }
+    out
+}

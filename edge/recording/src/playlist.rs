@@ -1,0 +1,46 @@
+//! The HLS playlists of a recording (RFC 8216).
+
+use std::fmt::Write;
+
+use longspan_media::recording::Format;
+
+use crate::index::{Segment, sha256};
+
+/// The name of a format's init segment.
+pub fn init_name(format: &Format) -> String {
+    let json = serde_json::to_vec(format).expect("all keys are text");
+    format!("init-{}.mp4", &sha256(&json)[..16])
+}
+
+/// A media playlist of these segments, at the URIs that `uri` gives.
+pub fn write(segments: &[&Segment], has_ended: bool, uri: impl Fn(&Segment) -> String) -> String {
+    let longest = segments.iter().map(|it| it.duration).max().unwrap_or(0);
+    let target = ((longest + 500_000) / 1_000_000).max(1);
+    let kind = if has_ended { "VOD" } else { "EVENT" };
+    let mut out = format!(
+        "#EXTM3U\n#EXT-X-VERSION:7\n#EXT-X-TARGETDURATION:{target}\n#EXT-X-PLAYLIST-TYPE:{kind}\n"
+    );
+    let mut before: Option<&Segment> = None;
+    for segment in segments {
+        let is_new_format = before.is_none_or(|it| it.format != segment.format);
+        let follows = before.is_some_and(|it| segment.position.follows(it.position));
+        if before.is_some() && (is_new_format || !follows) {
+            out.push_str("#EXT-X-DISCONTINUITY\n");
+        }
+        if is_new_format {
+            let _ = writeln!(out, "#EXT-X-MAP:URI=\"{}\"", init_name(&segment.format));
+        }
+        if is_new_format || !follows {
+            let time = std::time::UNIX_EPOCH + std::time::Duration::from_micros(segment.at);
+            let time = humantime::format_rfc3339_millis(time);
+            let _ = writeln!(out, "#EXT-X-PROGRAM-DATE-TIME:{time}");
+        }
+        let (seconds, micros) = (segment.duration / 1_000_000, segment.duration % 1_000_000);
+        let _ = writeln!(out, "#EXTINF:{seconds}.{micros:06},\n{}", uri(segment));
+        before = Some(segment);
+    }
+    if has_ended {
+        out.push_str("#EXT-X-ENDLIST\n");
+    }
+    out
+}

@@ -1,0 +1,198 @@
+//! Objects on the edge's disk that wait for upload: a folder for each recording, and in it a numbered file for each
+//! object, which has the object's index entry as its first line.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    io::{self, Write},
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+use longspan_streams::clock::wall_micros;
+use parking_lot::Mutex;
+use tokio::task::spawn_blocking;
+
+use crate::index::Entry;
+
+/// What is left to the disk's other users, in bytes.
+const RESERVE: u64 = 64 << 20;
+/// A spool that no job has used for this long is deleted. The controller waits a day less for a lost recorder.
+const ABANDONED: Duration = Duration::from_secs(8 * 24 * 3_600);
+
+/// The spools of all recordings. Its methods block.
+pub struct Spools {
+    root: PathBuf,
+    limit: u64,
+    used: AtomicU64,
+}
+
+/// The spool of one recording.
+pub struct Spool {
+    all: Arc<Spools>,
+    folder: PathBuf,
+    /// The sizes of the files, by number.
+    files: Mutex<BTreeMap<u64, u64>>,
+    /// Numbers begin at the time in µs, so they rise across restarts.
+    next: AtomicU64,
+}
+
+/// Runs file operations where they delay no user.
+pub async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    spawn_blocking(work).await?
+}
+
+fn files(folder: &Path) -> BTreeMap<u64, u64> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let file = |it: fs::DirEntry| {
+        Some((
+            it.file_name().to_str()?.parse().ok()?,
+            it.metadata().ok()?.len(),
+        ))
+    };
+    entries.filter_map(file).collect()
+}
+
+impl Spools {
+    /// `limit` is in bytes.
+    pub fn open(root: PathBuf, limit: u64) -> io::Result<Arc<Spools>> {
+        fs::create_dir_all(&root)?;
+        let folders = fs::read_dir(&root)?.flatten();
+        let used = folders.flat_map(|it| files(&it.path()).into_values());
+        let used = AtomicU64::new(used.sum());
+        Ok(Arc::new(Spools { root, limit, used }))
+    }
+
+    pub fn used(&self) -> u64 {
+        self.used.load(Relaxed)
+    }
+
+    /// What fits within the limit and on the disk.
+    pub fn free(&self) -> u64 {
+        let disk =
+            rustix::fs::statvfs(&self.root).map(|it| it.f_bavail.saturating_mul(it.f_frsize));
+        let disk = disk.unwrap_or(u64::MAX).saturating_sub(RESERVE);
+        disk.min(self.limit.saturating_sub(self.used()))
+    }
+
+    pub fn spool(self: &Arc<Self>, id: &str) -> Arc<Spool> {
+        let folder = self.root.join(id);
+        let files = files(&folder);
+        let last = files.keys().next_back().copied().unwrap_or(0);
+        Arc::new(Spool {
+            all: self.clone(),
+            next: AtomicU64::new(wall_micros().max(last + 1)),
+            files: Mutex::new(files),
+            folder,
+        })
+    }
+
+    pub fn delete(&self, id: &str) -> io::Result<()> {
+        let folder = self.root.join(id);
+        let bytes = files(&folder).into_values().sum();
+        match fs::remove_dir_all(folder) {
+            Err(why) if why.kind() != io::ErrorKind::NotFound => return Err(why),
+            _ => self.release(bytes),
+        }
+        Ok(())
+    }
+
+    /// Deletes old spools for which `is_wanted` is false.
+    pub fn delete_abandoned(&self, is_wanted: impl Fn(&str) -> bool) -> io::Result<()> {
+        for folder in fs::read_dir(&self.root)?.flatten() {
+            let id = folder.file_name().to_string_lossy().into_owned();
+            let age = folder.metadata()?.modified()?.elapsed().unwrap_or_default();
+            if age >= ABANDONED && !is_wanted(&id) {
+                tracing::warn!(recording = id, "deleting an abandoned spool");
+                self.delete(&id)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn release(&self, bytes: u64) {
+        let less = |used: u64| Some(used.saturating_sub(bytes));
+        let _ = self.used.fetch_update(Relaxed, Relaxed, less);
+    }
+}
+
+impl Spool {
+    pub fn bytes(&self) -> u64 {
+        self.files.lock().values().sum()
+    }
+
+    /// The numbers of the oldest files: at most `count`, and about `bytes`.
+    pub fn oldest(&self, count: usize, bytes: u64) -> Vec<u64> {
+        let (files, mut sum) = (self.files.lock(), 0);
+        let fits = |(_, size): &(&u64, &u64)| {
+            sum += **size;
+            sum - **size < bytes
+        };
+        files
+            .iter()
+            .take(count)
+            .take_while(fits)
+            .map(|it| *it.0)
+            .collect()
+    }
+
+    pub async fn push(self: &Arc<Self>, entry: Entry, object: Bytes) -> io::Result<()> {
+        let spool = self.clone();
+        blocking(move || {
+            let line = entry.line();
+            let size = (line.len() + object.len()) as u64;
+            if spool.all.free() < size {
+                let why = "its disk is full, or it has reached recording.spool_mb";
+                return Err(io::Error::new(io::ErrorKind::StorageFull, why));
+            }
+            let number = spool.next.fetch_add(1, Relaxed);
+            let path = spool.folder.join(number.to_string());
+            fs::create_dir_all(&spool.folder)?;
+            let mut file = fs::File::create(&path)?;
+            let written = file.write_all(&line).and_then(|()| file.write_all(&object));
+            written.inspect_err(|_| drop(fs::remove_file(&path)))?;
+            spool.all.used.fetch_add(size, Relaxed);
+            spool.files.lock().insert(number, size);
+            Ok(())
+        })
+        .await
+    }
+
+    /// None if the file is gone or truncated, as after a crash.
+    pub async fn read(&self, number: u64) -> io::Result<Option<(Entry, Bytes)>> {
+        let path = self.folder.join(number.to_string());
+        let mut bytes = match blocking(move || fs::read(path)).await {
+            Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok(None),
+            bytes => Bytes::from(bytes?),
+        };
+        let end = bytes.iter().position(|byte| *byte == b'\n');
+        let line = bytes.split_to(end.map_or(0, |it| it + 1));
+        let entry = serde_json::from_slice::<Entry>(&line).ok();
+        Ok(entry
+            .filter(|it| it.has_size(bytes.len()))
+            .map(|it| (it, bytes)))
+    }
+
+    pub async fn remove(self: &Arc<Self>, numbers: Vec<u64>) -> io::Result<()> {
+        let spool = self.clone();
+        blocking(move || {
+            for number in numbers {
+                match fs::remove_file(spool.folder.join(number.to_string())) {
+                    Err(why) if why.kind() != io::ErrorKind::NotFound => return Err(why),
+                    _ => spool
+                        .all
+                        .release(spool.files.lock().remove(&number).unwrap_or(0)),
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+}

@@ -1,0 +1,243 @@
+//! `/recordings/ROOM` exchanges a token for links, and `/replay/LINK/…` serves their files.
+
+#![expect(
+    unused_qualifications,
+    reason = "utoipa qualifies the types in `params`"
+)]
+
+use std::{ops::Range, sync::Arc};
+
+use axum::{
+    Json,
+    body::Body,
+    extract::{
+        Path, Query, State,
+        rejection::{PathRejection, QueryRejection},
+    },
+    http::{HeaderMap, StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use futures_util::TryStreamExt;
+use longspan_proto::{control::FindRecordingsRequest, ids::Room};
+use longspan_recording::{Content, ReplayError};
+use longspan_streams::{Action, Protocol};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::{
+    caller::Caller,
+    error::{ApiError, Errors},
+};
+use crate::shared::Shared;
+
+const REPLAY: Protocol = Protocol::http("replay");
+
+/// A room's newest 100 recordings.
+#[derive(Serialize, ToSchema)]
+pub(super) struct Recordings {
+    /// The newest first.
+    recordings: Vec<Recording>,
+}
+
+/// A recording, and a link to it.
+#[derive(Serialize, ToSchema)]
+struct Recording {
+    /// Its ID.
+    id: String,
+    /// `recording`, `finishing`, `ready` or `failed`.
+    state: String,
+    /// Its beginning, Unix ms.
+    started_ms: u64,
+    /// Its end; null while it is in progress.
+    #[schema(required)]
+    ended_ms: Option<u64>,
+    /// The folder with its `manifest.json`: absolute, or relative to this edge's URL. It needs no token.
+    url: String,
+    /// When the URL expires, Unix ms.
+    expires_ms: u64,
+}
+
+/// Selects the segments of `download.mp4`.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct Clip {
+    /// For `download.mp4`: only segments that begin at this time or later, Unix ms
+    from: Option<u64>,
+    /// And before this time
+    to: Option<u64>,
+}
+
+/// List a room's recordings
+#[utoipa::path(get, path = "/recordings/{room}", operation_id = "list_recordings", tag = "recordings",
+    params(
+        ("room" = String, Path, description = "Room name"),
+        ("id" = Option<String>, Query, description = "List only this recording"),
+    ),
+    responses((status = OK, description = "The recordings", body = Recordings), Errors))]
+pub(super) async fn list(
+    State(shared): State<Arc<Shared>>,
+    path: Result<Path<String>, PathRejection>,
+    caller: Caller,
+) -> Result<impl IntoResponse, ApiError> {
+    let (streams, action) = (&shared.streams, Action::Replay(Room::new(&path?.0)?));
+    let permit = streams.authorize(caller.credential(REPLAY), action).await?;
+    let request = FindRecordingsRequest {
+        tenant: permit.access.room.tenant.to_string(),
+        room: permit.access.room.room.to_string(),
+        id: caller.parameter("id").unwrap_or_default().into(),
+        ..FindRecordingsRequest::default()
+    };
+    let found = streams.node.find_recordings(request).await;
+    let found = found.map_err(ReplayError::from)?.recordings.into_iter();
+    let recordings = found.map(|it| {
+        let stored = it.recording.unwrap_or_default();
+        Recording {
+            id: stored.id,
+            state: it.state,
+            started_ms: stored.started_ms,
+            ended_ms: Some(stored.ended_ms).filter(|ms| *ms > 0),
+            url: it.url,
+            expires_ms: it.expires_ms,
+        }
+    });
+    let recordings = recordings.collect();
+    let caching = [(header::CACHE_CONTROL, "private, no-store")];
+    Ok((caching, Json(Recordings { recordings })))
+}
+
+/// Get a file of a recording
+///
+/// `manifest.json`, `streams/STREAM/index.m3u8` and its segments, `streams/STREAM/download.mp4` (with `Range`),
+/// `messages/N.jsonl` or `chat.txt`. All users get the same link, so shared caches may keep the responses.
+#[utoipa::path(get, path = "/replay/{link}/{*file}", operation_id = "get_replay", tag = "recordings", security(()),
+    params(
+        ("link" = String, Path, description = "The signed part of a recording's `url`"),
+        ("*file" = String, Path, description = "The file's path"),
+        Clip,
+    ),
+    responses(
+        (status = OK, description = "The file", body = Vec<u8>, content_type = "application/octet-stream"),
+        (status = PARTIAL_CONTENT, description = "A range of `download.mp4`", body = Vec<u8>, content_type = "video/mp4"),
+        Errors,
+    ))]
+pub(super) async fn file(
+    State(shared): State<Arc<Shared>>,
+    path: Result<Path<(String, String)>, PathRejection>,
+    clip: Result<Query<Clip>, QueryRejection>,
+    request: HeaderMap,
+) -> Result<Response, ApiError> {
+    let Path((link, file)) = path?;
+    let clip = clip.map_err(|why| ApiError::new(why.status(), "bad_request", why.body_text()))?;
+    let time = clip.from.unwrap_or(0)..clip.to.unwrap_or(u64::MAX);
+    shared.streams.admission.admit(REPLAY)?;
+    let replay = shared.replays.get(&link, &file, time).await?;
+    let meter = shared.streams.meter_room(REPLAY, &replay.room)?;
+    let count = move |bytes: &bytes::Bytes| meter.sent(bytes.len());
+    let headers = [
+        (header::CONTENT_TYPE, replay.content_type.to_owned()),
+        (
+            header::CACHE_CONTROL,
+            format!("public, max-age={}", replay.lifetime_s),
+        ),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff".into()),
+    ];
+    // Names have only characters that need no escaping.
+    let name = file.split('/').nth(1).unwrap_or("chat");
+    let saved_as = |extension: &str| {
+        let value = format!(
+            "attachment; filename=\"{}-{name}.{extension}\"",
+            replay.room.room
+        );
+        [(header::CONTENT_DISPOSITION, value)]
+    };
+    let download = match replay.content {
+        Content::Whole(bytes) => {
+            count(&bytes);
+            return Ok((headers, bytes).into_response());
+        }
+        Content::Text(text) => {
+            let body = Body::from_stream(text.inspect_ok(count));
+            return Ok((headers, saved_as("txt"), body).into_response());
+        }
+        Content::Download(download) => download,
+    };
+    let (size, etag) = (download.size(), download.etag.clone());
+    let is_same = request.get(header::IF_RANGE).is_none_or(|it| *it == *etag);
+    let range = request.get(header::RANGE).filter(|_| is_same);
+    let range = range.and_then(|it| byte_range(it.to_str().ok()?, size));
+    let (status, content_range) = match &range {
+        None => (StatusCode::OK, None),
+        Some(range) if range.is_empty() => {
+            let (status, message) = (
+                StatusCode::RANGE_NOT_SATISFIABLE,
+                format!("the file has {size} bytes"),
+            );
+            let content_range = [(header::CONTENT_RANGE, format!("bytes */{size}"))];
+            return Ok((content_range, ApiError::new(status, "bad_range", message)).into_response());
+        }
+        Some(Range { start, end }) => {
+            let value = format!("bytes {start}-{}/{size}", end - 1);
+            (
+                StatusCode::PARTIAL_CONTENT,
+                Some([(header::CONTENT_RANGE, value)]),
+            )
+        }
+    };
+    let range = range.unwrap_or(0..size);
+    let more = [
+        (
+            header::CONTENT_LENGTH,
+            (range.end - range.start).to_string(),
+        ),
+        (header::ACCEPT_RANGES, "bytes".into()),
+        (header::ETAG, etag),
+    ];
+    let body = Body::from_stream(download.read(range).inspect_ok(count));
+    Ok((status, headers, more, content_range, saved_as("mp4"), body).into_response())
+}
+
+/// The bytes that a `Range` header selects (RFC 9110 §14.1.2). None for several ranges or an invalid header, which
+/// are answered with the whole file.
+fn byte_range(header: &str, size: u64) -> Option<Range<u64>> {
+    let (first, last) = header.strip_prefix("bytes=")?.trim().split_once('-')?;
+    Some(match (first, last) {
+        ("", suffix) => size.saturating_sub(suffix.parse().ok()?)..size,
+        (first, "") => first.parse().ok()?..size,
+        (first, last) => first.parse().ok()?..size.min(last.parse::<u64>().ok()?.saturating_add(1)),
+    })
+}
+
+impl From<ReplayError> for ApiError {
+    fn from(error: ReplayError) -> ApiError {
+        let (status, slug) = match error {
+            ReplayError::Refused(_) => (StatusCode::FORBIDDEN, "link_invalid"),
+            ReplayError::Expired => (StatusCode::FORBIDDEN, "link_expired"),
+            ReplayError::Unavailable(_) => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
+            ReplayError::UnknownFile => (StatusCode::NOT_FOUND, "unknown_file"),
+            ReplayError::Damaged => (StatusCode::NOT_FOUND, "segment_damaged"),
+            ReplayError::SeveralCodecs => (StatusCode::CONFLICT, "several_codecs"),
+        };
+        ApiError::new(status, slug, error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_are_clamped_to_the_file() {
+        for (header, range) in [
+            ("bytes=0-0", Some(0..1)),
+            ("bytes=90-", Some(90..100)),
+            ("bytes=90-18446744073709551615", Some(90..100)),
+            ("bytes=-10", Some(90..100)),
+            ("bytes=-200", Some(0..100)),
+            ("bytes=100-", Some(100..100)),
+            ("bytes=0-1,5-6", None),
+            ("lines=1-2", None),
+        ] {
+            assert_eq!(byte_range(header, 100), range, "{header}");
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! The jobs that the controller assigns to this edge. It sends all of them each time, so a lost message or a new
+//! leader needs no special case. Without a controller they continue.
+
+use std::{
+    collections::HashMap,
+    panic::AssertUnwindSafe,
+    sync::{Arc, OnceLock},
+};
+
+use futures_util::{FutureExt, future::BoxFuture};
+use longspan_proto::control::{self, JobStatus, JobStatuses, job::Task};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio_util::{
+    sync::{CancellationToken, DropGuard},
+    task::TaskTracker,
+};
+
+type Start = Box<dyn Fn(Job) -> Option<BoxFuture<'static, ()>> + Send + Sync>;
+
+/// See the [module](self).
+#[derive(Default)]
+pub struct Jobs {
+    start: OnceLock<Start>,
+    running: Mutex<HashMap<String, Running>>,
+    /// Without jobs.
+    abilities: Mutex<JobStatuses>,
+}
+
+struct Running {
+    task: watch::Sender<Option<Task>>,
+    status: Arc<Mutex<JobStatus>>,
+    _stop: DropGuard,
+}
+
+/// One job, for the code that does it. Its future is dropped when the controller withdraws it.
+#[derive(Clone)]
+pub struct Job {
+    task: watch::Receiver<Option<Task>>,
+    status: Arc<Mutex<JobStatus>>,
+}
+
+impl Jobs {
+    /// Sets what makes the future of each new job. That must end soon after the edge stops.
+    pub fn serve(
+        &self,
+        start: impl Fn(Job) -> Option<BoxFuture<'static, ()>> + Send + Sync + 'static,
+    ) {
+        let _ = self.start.set(Box::new(start));
+    }
+
+    /// Sets why the edge takes no further jobs, and what identifies its directory.
+    pub fn set_abilities(&self, refusal: Option<String>, directory: &str) {
+        let mut abilities = self.abilities.lock();
+        abilities.refusal = refusal.unwrap_or_default();
+        directory.clone_into(&mut abilities.directory);
+    }
+
+    /// Whether the ID of any job matches.
+    pub fn any(&self, matches: impl Fn(&str) -> bool) -> bool {
+        self.running.lock().keys().any(|id| matches(id))
+    }
+
+    /// Makes these the edge's jobs, and returns their statuses.
+    pub(crate) fn assign(&self, jobs: control::Jobs, tasks: &TaskTracker) -> JobStatuses {
+        let mut running = self.running.lock();
+        let mut before = std::mem::take(&mut *running);
+        for control::Job { id, task } in jobs.jobs {
+            let job = match before.remove(&id) {
+                Some(job) => {
+                    job.task.send_replace(task);
+                    job
+                }
+                None => self.spawn(&id, task, tasks),
+            };
+            running.insert(id, job);
+        }
+        JobStatuses {
+            jobs: running
+                .values()
+                .map(|it| it.status.lock().clone())
+                .collect(),
+            ..self.abilities.lock().clone()
+        }
+    }
+
+    fn spawn(&self, id: &str, task: Option<Task>, tasks: &TaskTracker) -> Running {
+        tracing::info!(job = id, "starting a job");
+        let status = Arc::new(Mutex::new(JobStatus {
+            id: id.into(),
+            ..JobStatus::default()
+        }));
+        let (sender, task) = watch::channel(task);
+        let (stop, job) = (
+            CancellationToken::new(),
+            Job {
+                task,
+                status: status.clone(),
+            },
+        );
+        if let Some(work) = self.start.get().and_then(|start| start(job.clone())) {
+            tasks.spawn(stop.clone().run_until_cancelled_owned(async move {
+                if AssertUnwindSafe(work).catch_unwind().await.is_err() {
+                    job.set_error("the job has crashed; see the edge's log".into());
+                    job.update(|it| it.is_failing = true);
+                }
+            }));
+        }
+        Running {
+            task: sender,
+            status,
+            _stop: stop.drop_guard(),
+        }
+    }
+}
+
+impl Job {
+    /// What to do, as of now. None: this release does not know it.
+    pub fn task(&self) -> Option<Task> {
+        self.task.borrow().clone()
+    }
+
+    /// Waits until the task matches.
+    pub async fn wait_for(&self, matches: impl Fn(&Task) -> bool) {
+        let mut task = self.task.clone();
+        if task
+            .wait_for(|it| it.as_ref().is_some_and(&matches))
+            .await
+            .is_err()
+        {
+            std::future::pending().await
+        }
+    }
+
+    /// Changes what the controller is told.
+    pub fn update(&self, change: impl FnOnce(&mut JobStatus)) {
+        change(&mut self.status.lock());
+    }
+
+    /// Sets what goes wrong now; empty: nothing. Logs when trouble begins and ends.
+    pub fn set_error(&self, error: String) {
+        let mut status = self.status.lock();
+        match (status.error.is_empty(), error.is_empty()) {
+            (true, false) => tracing::warn!(job = status.id, error, "a job has a problem"),
+            (false, true) => tracing::info!(job = status.id, "a job has recovered"),
+            _ => {}
+        }
+        status.error = error;
+    }
+}

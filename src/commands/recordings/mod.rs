@@ -1,0 +1,219 @@
+//! `longspan recording …`
+
+mod export;
+mod settings;
+
+use std::fmt::Write;
+
+use clap::Subcommand;
+use longspan_api::{Recording, RecordingLink, RecordingRequest, Recordings};
+use longspan_command::{Context, Outcome, Watch, http::escape, output, table};
+
+use super::{
+    changes::{Audit, with_query},
+    printable,
+    room_name::Name,
+};
+
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// Start recording a room
+    Start {
+        #[command(flatten)]
+        room: Name,
+        #[command(flatten)]
+        audit: Audit,
+    },
+    /// Stop recording a room
+    Stop {
+        #[command(flatten)]
+        room: Name,
+        #[command(flatten)]
+        audit: Audit,
+    },
+    /// List recordings, the newest first
+    Ls {
+        /// List only this room's recordings
+        room: Option<String>,
+        /// List only this tenant's recordings; with a room, its tenant
+        #[arg(long)]
+        tenant: Option<String>,
+        /// List at most this many, up to 1000
+        #[arg(long, value_name = "N", default_value_t = 100)]
+        limit: usize,
+        /// List only those that are older than this recording
+        #[arg(long, value_name = "ID")]
+        after: Option<String>,
+        #[command(flatten)]
+        watch: Watch,
+    },
+    /// Show a recording with its recorders and problems
+    Show {
+        /// The ID, as listed by `longspan recording ls`
+        id: String,
+        #[command(flatten)]
+        watch: Watch,
+    },
+    /// Print a URL below which a recording plays without a token, for some hours
+    Link {
+        /// The ID, as listed by `longspan recording ls`
+        id: String,
+        #[command(flatten)]
+        audit: Audit,
+    },
+    /// Delete a recording's objects and spools
+    Rm {
+        /// The ID, as listed by `longspan recording ls`
+        id: String,
+        #[command(flatten)]
+        audit: Audit,
+    },
+    Export(export::Options),
+    Policy(settings::Policy),
+    /// Manage the S3-compatible stores for recordings
+    #[command(subcommand)]
+    Store(settings::StoreVerb),
+}
+
+fn request(audit: Audit) -> RecordingRequest {
+    RecordingRequest {
+        reason: audit.reason,
+        owner: audit.owner.name(),
+    }
+}
+
+fn path(id: &str, below: &str) -> String {
+    format!("/recordings/{}{below}", escape(id))
+}
+
+pub async fn run(verb: Verb, context: &Context) -> Outcome {
+    let change = async |path: String, audit: Audit| {
+        let json = context.api()?.send(&path, &request(audit)).await?;
+        printable::show(context.format, json, |it: Recording| {
+            (it.problems.iter()).for_each(|why| eprintln!("longspan: warning: {why}"));
+            format!("{}: {}\n", it.id, it.state)
+        })
+    };
+    match verb {
+        Verb::Start { room, audit } => change(room.path("/recordings/start"), audit).await,
+        Verb::Stop { room, audit } => change(room.path("/recordings/stop"), audit).await,
+        Verb::Rm { id, audit } => change(path(&id, "/remove"), audit).await,
+        Verb::Ls {
+            room,
+            tenant,
+            limit,
+            after,
+            watch,
+        } => {
+            let limit = limit.to_string();
+            let query = [
+                ("room", room.as_deref()),
+                ("tenant", tenant.as_deref()),
+                ("limit", Some(&*limit)),
+                ("after", after.as_deref()),
+            ];
+            printable::get(context, &with_query("/recordings", &query), watch, list).await
+        }
+        Verb::Show { id, watch } => printable::get(context, &path(&id, ""), watch, show).await,
+        Verb::Link { id, audit } => {
+            let json = context
+                .api()?
+                .send(&path(&id, "/link"), &request(audit))
+                .await?;
+            printable::show(context.format, json, |it: RecordingLink| it.url + "\n")
+        }
+        Verb::Export(options) => export::run(options, context).await,
+        Verb::Policy(options) => settings::policy(options, context).await,
+        Verb::Store(verb) => settings::store(verb, context).await,
+    }
+}
+
+/// As hours, minutes and seconds.
+fn clock(ms: u64) -> String {
+    let seconds = ms / 1_000;
+    format!(
+        "{}:{:02}:{:02}",
+        seconds / 3_600,
+        seconds / 60 % 60,
+        seconds % 60
+    )
+}
+
+fn length(recording: &Recording) -> String {
+    let length = |ended: u64| clock(ended.saturating_sub(recording.started_ms));
+    recording.ended_ms.map_or("-".into(), length)
+}
+
+fn megabytes(bytes: u64) -> String {
+    format!("{:.1} MB", bytes as f64 / 1e6)
+}
+
+fn list(page: Recordings) -> String {
+    if let Some(next) = &page.next {
+        eprintln!("longspan: there are older recordings; list them with --after {next}");
+    }
+    table! { it in &page.recordings;
+        "ID" => it.id,
+        "TENANT" => it.tenant,
+        "ROOM" => it.room,
+        "STATE" => it.state,
+        "STARTED" => output::utc_time(it.started_ms),
+        "LENGTH" => length(it),
+        "SIZE" => Some(it.bytes).filter(|it| *it > 0).map_or("-".into(), megabytes),
+        "GAPS" => it.gaps,
+        "PROBLEMS" => it.problems.len(),
+    }
+}
+
+fn show(it: Recording) -> String {
+    let time = |ms: Option<u64>, none: &str| ms.map_or(none.into(), output::utc_time);
+    let store = it.store.as_deref().unwrap_or("the recorders' directory");
+    let content = [
+        output::counted(it.streams, "stream"),
+        output::counted(it.gaps, "gap"),
+        megabytes(it.bytes),
+    ];
+    let fields = [
+        ("recording", it.id.clone()),
+        ("room", format!("{}/{}", it.tenant, it.room)),
+        ("state", it.state.to_string()),
+        (
+            "started",
+            format!("{} by {}", output::utc_time(it.started_ms), it.started_by),
+        ),
+        ("ended", time(it.ended_ms, "-")),
+        ("length", length(&it)),
+        (
+            "content",
+            if it.bytes > 0 {
+                content.join(", ")
+            } else {
+                "-".into()
+            },
+        ),
+        (
+            "store",
+            format!(
+                "{store} ({})",
+                if it.country.is_empty() {
+                    "no country"
+                } else {
+                    &it.country
+                }
+            ),
+        ),
+        ("expires", time(it.expires_ms, "-")),
+    ];
+    let mut text = output::table(&fields.map(|(name, value)| vec![name.into(), value])) + "\n";
+    text += &table! { recorder in &it.recorders;
+        "RECORDER" => recorder.edge,
+        "COUNTRY" => recorder.country,
+        "SINCE" => output::utc_time(recorder.since_ms),
+        "UNTIL" => time(recorder.until_ms, "-"),
+        "SPOOL" => if recorder.is_done { "uploaded".into() } else { megabytes(recorder.spool_bytes) },
+    };
+    for problem in &it.problems {
+        let _ = writeln!(text, "problem: {problem}");
+    }
+    text
+}
