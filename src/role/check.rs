@@ -36,7 +36,7 @@ pub fn check_values(document: &Document) -> Outcome {
             edge::webhook(&config.auth)?;
             super::edge_limits::limits(&config)?;
             super::edge_steering::parse(&config)?;
-            super::edge::recording(&config)?;
+            edge::recording(&config)?;
             node(config.relay, wire::Role::Edge)?;
         }
         Role::Controller => {

@@ -43,6 +43,17 @@ fn number(report: &Value, pointer: &str) -> f64 {
 }
 
 #[test]
+fn record() {
+    let report = bench("record --streams 2 --kbps 500 --seconds 1");
+    assert_eq!(
+        (&report["copies"], &report["gaps"]),
+        (&4.into(), &0.into()),
+        "{report}"
+    );
+    assert!(number(&report, "/streams_per_core") > 0.0, "{report}");
+}
+
+#[test]
 fn floor() {
     for kind in ["floor", "floor --tcp"] {
         let report = bench(&format!("{kind} --subscribers 3 --seconds 1"));

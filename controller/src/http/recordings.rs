@@ -43,7 +43,7 @@ pub async fn start_recording(
 
 /// Stop recording a room
 ///
-/// The room's policy starts no other recording until the room has been empty for a minute, or is ended.
+/// Returns the room's newest recording, which may have ended before. Its policy starts no other recording until the room has been empty for a minute, or is ended.
 #[utoipa::path(post, path = "/rooms/{room}/recordings/stop", params(RoomPath, TenantQuery),
     request_body = Option<RecordingRequest>, responses((status = OK, body = Recording)))]
 pub async fn stop_recording(

@@ -5,7 +5,8 @@
 //!
 //! * `testbed`: a whole backbone in an emulated network.
 //! * `relay_chain`, `node_spec`, `node_process`: relays in a row without a controller.
-//! * `load`: publishes frames and measures what arrives; `webrtc` does both for browsers' protocol.
+//! * `load`: publishes frames and measures what arrives; `webrtc` does both for browsers' protocol, and
+//!   `rtmp_publisher` publishes as an encoder does.
 //! * `broadcast`: the server of `floor --quic`, and its load.
 //! * `report`, `usage`, `disk`: figures, CPU time and memory, disk writes.
 //! * `assertion`: the option `--assert`.
@@ -27,10 +28,12 @@ mod load;
 mod node_process;
 mod node_spec;
 mod overlay;
+mod record;
 mod relay_chain;
 mod report;
 mod room_log;
 mod routes;
+mod rtmp_publisher;
 mod testbed;
 mod transcode;
 mod usage;
@@ -80,6 +83,8 @@ enum Verb {
     Log(room_log::Args),
     /// Measure full route computation and incremental updates after a link change
     Routes(routes::Args),
+    /// Measure the CPU time and memory of an edge that records many streams
+    Record(record::Args),
     /// Measure audio transcoding between AAC and Opus
     Transcode(transcode::Args),
     /// Compare latency between regions: direct, over the overlay, and optimal
@@ -121,6 +126,7 @@ pub fn run(bench: &Bench, context: &Context) -> Outcome {
         Verb::Border(args) => block_on(border::run(args))?,
         Verb::Log(args) => block_on(room_log::run(args))?,
         Verb::Routes(args) => routes::run(args),
+        Verb::Record(args) => block_on(record::run(args))?,
         Verb::Transcode(args) => transcode::run(args)?,
         Verb::Overlay(args) => overlay::run(args)?,
         Verb::Broadcast { spec } => return broadcast::serve(spec),

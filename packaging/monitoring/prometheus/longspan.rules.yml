@@ -162,3 +162,29 @@ groups:
           summary: Node {{ or $labels.node $labels.instance }} is dropping frames ({{ $labels.reason }})
           description: For `cache_full`, raise the node's `cache.size_mb`. Otherwise check the links on the path.
           runbook: docs/operating.md#a-viewer-sees-nothing
+
+      - alert: LongspanRecordingImpaired
+        expr: longspan_recordings{state="impaired"} > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: Recordings have a problem ({{ $value }})
+          description: Run `longspan recording ls`, then `longspan recording show`. Uploads wait in the spool meanwhile.
+          runbook: docs/operating.md#a-recording-has-a-problem
+
+      - alert: LongspanSpoolFillingUp
+        expr: longspan_recording_spool_bytes > 0 and predict_linear(longspan_recording_spool_free_bytes[5m], 3600) < 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: The spool of edge {{ or $labels.node $labels.instance }} is full within an hour
+          description: Then its recordings get gaps. Repair the store, or free disk space and raise `recording.spool_mb`.
+          runbook: docs/operating.md#a-recording-has-a-problem
+
+      - alert: LongspanRecordingFailed
+        expr: increase(longspan_recordings_failed_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: A recording has failed
+          description: Run `longspan recording ls`, then `longspan recording show` for the reason.
+          runbook: docs/operating.md#a-recording-has-a-problem

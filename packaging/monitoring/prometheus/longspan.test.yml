@@ -123,6 +123,24 @@ tests:
           - { labels: '{alertname="LongspanStoreDown"}', value: 1 }
           - { labels: '{alertname="LongspanTracksShed"}', value: 1 }
 
+  - name: a store that is down is reported before the spool is full
+    interval: 15s
+    input_series:
+      - { series: 'longspan_leader{instance="c"}', values: '1x80' }
+      - { series: 'longspan_recordings{instance="c",state="impaired"}', values: '1x80' }
+      - { series: 'longspan_recordings_failed_total{instance="c"}', values: '0x20 1x60' }
+      - { series: 'longspan_recording_spool_bytes{instance="filling"}', values: '0+50000000x80' }
+      - { series: 'longspan_recording_spool_free_bytes{instance="filling"}', values: '10000000000-50000000x80' }
+      - { series: 'longspan_recording_spool_bytes{instance="slow"}', values: '0+5000000x80' }
+      - { series: 'longspan_recording_spool_free_bytes{instance="slow"}', values: '10000000000-5000000x80' }
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="LongspanRecordingFailed",instance="c"}', value: 1 }
+          - { labels: '{alertname="LongspanRecordingImpaired",instance="c"}', value: 1 }
+          - { labels: '{alertname="LongspanSpoolFillingUp",instance="filling"}', value: 1 }
+
   - name: a backbone with two relays never had three replicas
     interval: 15s
     input_series:

@@ -38,6 +38,7 @@ mod pause;
 mod players;
 mod policy;
 mod publishers;
+mod recording;
 mod refusals;
 mod refused_messages;
 mod renditions;

@@ -50,6 +50,11 @@ const CONTROLLER: &[(&str, &str)] = &[
     (OPERATE_TENANT, "create_room set_policy"),
     (ADMINISTER_TENANT, "create_key revoke_key create_stream_key revoke_stream_key"),
     (ADMINISTER_TENANT, "list_webhooks create_webhook remove_webhook"),
+    (MODERATE, "start_recording stop_recording"),
+    (READ_TENANT, "list_recordings get_recording list_recording_policies"),
+    (OPERATE_TENANT, "link_recording remove_recording set_recording_policy"),
+    (READ, "list_recording_stores"),
+    (ADMINISTER, "set_recording_store remove_recording_store"),
     (READ_ROOM, "list_room_events get_attendance"),
     (MODERATE, "list_messages send_message set_state"),
     (READ_ROOM, "get_room list_streams list_participants list_restrictions"),
@@ -58,6 +63,8 @@ const CONTROLLER: &[(&str, &str)] = &[
 
 /// It needs no token.
 const PUBLIC: &str = "public";
+/// It needs no token, but a signed link.
+const LINK: &str = "link";
 /// It needs a user's token for the room.
 const USER: &str = "user";
 
@@ -68,6 +75,9 @@ const EDGE: &[(&str, &str)] = &[
     // A session's URL is its credential.
     (PUBLIC, "show_whip change_whip end_whip show_whep change_whep end_whep"),
     (PUBLIC, "go_ping go_classroom check_go_whip check_go_whep"),
+    // So is a recording's link.
+    (LINK, "get_replay"),
+    (USER, "list_recordings"),
     (USER, "go_live go_hls go_whip go_whep go_edges"),
     (USER, "publish_whip play_whep play_live get_hls get_hls_rendition"),
     (USER, "get_room follow_room join_messages moderate_room"),
@@ -80,10 +90,12 @@ const OBJECTS: &[(&str, &str)] = &[
     ("create_key", "list_keys"),
     ("create_webhook", "list_webhooks"),
     ("create_stream_key", "list_stream_keys"),
+    ("start_recording", "list_recordings"),
+    ("set_recording_policy", "list_recording_policies"),
 ];
 
 /// Optional fields that requests have, where the operation knows them.
-const OPTIONAL: [&str; 4] = ["tenant", "closed_for_s", "age_s", "audio"];
+const OPTIONAL: [&str; 5] = ["tenant", "closed_for_s", "age_s", "audio", "keep_s"];
 
 /// The value of a parameter or field. Nodes do not exist, so that allowed requests leave the backbone intact.
 fn value(name: &str) -> Value {
@@ -92,12 +104,13 @@ fn value(name: &str) -> Value {
         "room" => ROOM.into(),
         "role" => "viewer".into(),
         "*operation" => "participants/absent/unban".into(),
-        "closed_for_s" => 0.into(),
+        "closed_for_s" | "keep_s" => 0.into(),
         "ttl_s" | "age_s" => 60.into(),
         "audio" => true.into(),
         // Nothing listens there.
         "url" => "http://127.0.0.1:0/".into(),
-        "topic" | "key" | "body" => "text".into(),
+        "topic" | "key" | "body" | "link" | "*file" => "text".into(),
+        "endpoint" | "bucket" | "country" | "access_key" | "secret_key" => "text".into(),
         "id" | "node" | "from" | "to" | "region" | "name" | "reason" | "identity" | "stream"
         | "track" | "session" => "absent".into(),
         _ => panic!("{name} is required, and has no value yet"),
@@ -162,7 +175,10 @@ async fn check_tenants(world: &World, operation: &Operation, is_for_apps: bool) 
         return;
     };
     let mut all = world.operations.values();
-    let creation = all.find(|it| it.path == collection && it.method == "POST");
+    let creation = all.find(|it| match collection {
+        "/api/v1/recordings" => it.id == "start_recording",
+        _ => it.path == collection && it.method == "POST",
+    });
     let object = world.create(&creation.expect("a creation").id).await;
     let object = object["id"].as_str().expect("an ID");
     let call = Call {
@@ -221,12 +237,24 @@ async fn check_edge(world: &World) {
     for (id, operation) in &operations {
         let is_public = expected[id.as_str()] == PUBLIC;
         let is_documented = operation.document["security"] == json!([{}]);
-        assert_eq!(is_public, is_documented, "the documented security of {id}");
+        let needs_link = expected[id.as_str()] == LINK;
+        assert_eq!(
+            is_public || needs_link,
+            is_documented,
+            "the documented security of {id}"
+        );
         for call in operation.calls_by_format() {
             let send = async |token: Option<&str>| call.send(&world.edge, token).await;
             let reply = send(None).await;
             if is_public {
                 assert!(reply.is_admitted(), "{call:?}: {reply:?}");
+                continue;
+            }
+            if needs_link {
+                assert!(
+                    reply.status == 403 && reply.body.contains("link_invalid"),
+                    "{reply:?}"
+                );
                 continue;
             }
             assert_eq!(reply.status, 401, "{call:?} without a token: {reply:?}");

@@ -275,16 +275,21 @@ impl Platform {
         Ok(id)
     }
 
-    /// Ends a room's recording. Its policy starts no other one until the room has been empty or ended.
+    /// Ends a room's newest recording, unless it has ended. Its policy starts no other one until the room has been empty or ended.
     pub async fn stop_recording(
         &self,
         room: &RoomName,
         author: &Author,
     ) -> Result<api::Recording, Error> {
-        let running = self.registry(|it| it.in_progress(room)).await?;
-        let id = &running
-            .ok_or_else(|| Error::Refused(format!("room {room} is not being recorded")))?
-            .id;
+        let newest =
+            self.registry(|it| it.of_room(room).find(|it| !it.progress.is_purged).cloned());
+        let newest = newest
+            .await?
+            .ok_or_else(|| Error::Refused(format!("room {room} is not being recorded")))?;
+        let id = &newest.id;
+        if newest.progress.ended_ms > 0 {
+            return self.recording(id, None).await;
+        }
         self.change_recording(id, None, |it| {
             it.progress.blocks_policy = true;
             it.end(unix_ms(), unix_ms());

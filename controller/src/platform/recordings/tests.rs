@@ -1,1 +1,257 @@
+//! A recording's steps against edges that fail, from seeds.
 
+use std::collections::BTreeSet;
+
+use longspan_api::{RecordingState, RoomEventType};
+use longspan_proto::control::{JobStatus, JobStatuses, RecordingSummary, job::Task};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
+
+use super::{recording::*, stores::StoreRecord};
+use crate::{
+    platform::jobs::placement::{Edge, Edges},
+    state::{
+        jobs::{JobEdge, RoomActivity},
+        record::read,
+    },
+};
+
+const STEP_MS: u64 = 500;
+const COUNTRIES: [&str; 3] = ["CN", "SG", "DE"];
+
+struct World {
+    now_ms: u64,
+    room: RoomActivity,
+    edges: Edges,
+    recording: Recording,
+}
+
+impl World {
+    /// Three edges in each country, and a store in the first.
+    fn new() -> World {
+        let edge = |n: usize| Edge {
+            info: JobEdge {
+                id: format!("e{n}").parse().unwrap(),
+                region: format!("r{}", n % 6).parse().unwrap(),
+                country: COUNTRIES[n % 3].into(),
+                http: String::new(),
+                conn: Some(1),
+                is_free: true,
+            },
+            is_lost: false,
+            jobs: 0,
+            report: Some(JobStatuses::default()),
+        };
+        let stored = r#"{"v":1,"id":"rec-1","tenant":"t","room":"r","started_ms":1000,"started_by":"policy","store":"s","country":"CN"}"#;
+        World {
+            now_ms: 1_000,
+            room: RoomActivity {
+                published_ms: Some(1_000),
+                has_sessions: true,
+                ..RoomActivity::default()
+            },
+            edges: (0..9)
+                .map(edge)
+                .map(|it| (it.info.id.clone(), it))
+                .collect(),
+            recording: read(stored).unwrap(),
+        }
+    }
+
+    /// The edges that respond do their jobs at once.
+    fn run(&mut self, ms: u64) {
+        for _ in 0..ms / STEP_MS {
+            self.now_ms += STEP_MS;
+            self.recording.advance(&Facts {
+                now_ms: self.now_ms,
+                room: &self.room,
+                edges: &self.edges,
+                webhooks: &["wh".into()],
+            });
+            let jobs = self.recording.jobs(None);
+            for (id, edge) in self.edges.iter_mut().filter(|it| !it.1.is_lost) {
+                let own = jobs
+                    .iter()
+                    .filter(|it| it.0 == *id)
+                    .map(|(_, job)| JobStatus {
+                        id: job.id.clone(),
+                        is_done: !matches!(&job.task, Some(Task::Record(it)) if it.ended_ms == 0),
+                        summary: Some(RecordingSummary::default()),
+                        ..JobStatus::default()
+                    });
+                let report = edge.report.insert(JobStatuses::default());
+                report.jobs.extend(own);
+                report.jobs.sort_by(|a, b| a.id.cmp(&b.id));
+            }
+        }
+    }
+
+    fn recording_edges(&self) -> Vec<&Edge> {
+        let jobs = self.recording.jobs(None).into_iter();
+        let running =
+            jobs.filter(|it| matches!(&it.1.task, Some(Task::Record(it)) if it.ended_ms == 0));
+        running.map(|it| &self.edges[&it.0]).collect()
+    }
+
+    fn events(&self) -> Vec<RoomEventType> {
+        self.recording
+            .progress
+            .events
+            .iter()
+            .map(|it| it.kind.clone())
+            .collect()
+    }
+}
+
+#[test]
+fn recorders_stay_within_the_residency_and_lost_ones_are_replaced_in_1000_seeds() {
+    for seed in 0..1_000 {
+        let (mut world, mut random) = (World::new(), StdRng::seed_from_u64(seed));
+        for _ in 0..20 {
+            let edge = world.edges.values_mut().choose(&mut random).unwrap();
+            match random.random_range(0..6) {
+                0 => edge.info.is_free ^= true,
+                1 => {
+                    let others = COUNTRIES[1..].iter().filter(|_| random.random());
+                    world.room.countries = others
+                        .chain(&COUNTRIES[..1])
+                        .map(|it| it.to_string())
+                        .collect();
+                }
+                _ => edge.is_lost ^= true,
+            }
+            world.run(STEP_MS * random.random_range(1..4));
+            let is_allowed = |it: &Edge| world.room.allows(&it.info.country);
+            assert!(
+                world.recording_edges().into_iter().all(is_allowed),
+                "seed {seed}"
+            );
+            world.run(4_000);
+            let is_usable =
+                |it: &&Edge| !it.is_lost && it.info.is_free && world.room.allows(&it.info.country);
+            let (usable, running) = (
+                world.edges.values().filter(is_usable).count(),
+                world.recording_edges(),
+            );
+            assert_eq!(
+                running.into_iter().filter(is_usable).count(),
+                usable.min(2),
+                "seed {seed}"
+            );
+        }
+        world.edges.values_mut().for_each(|it| it.is_lost = false);
+        world.room.ended_ms = world.now_ms;
+        world.run(3_000);
+        assert_eq!(
+            world.recording.state(),
+            RecordingState::Ready,
+            "seed {seed}"
+        );
+        assert_eq!(
+            world.events(),
+            [
+                RoomEventType::RecordingStarted,
+                RoomEventType::RecordingReady
+            ]
+        );
+        assert_eq!(world.recording.jobs(None), [], "seed {seed}");
+    }
+}
+
+#[test]
+fn it_ends_when_its_store_is_no_longer_within_the_residency() {
+    let mut world = World::new();
+    world.run(1_000);
+    let regions: BTreeSet<_> = world
+        .recording_edges()
+        .iter()
+        .map(|it| &it.info.region)
+        .collect();
+    assert_eq!(regions.len(), 2);
+    world.room.countries = ["DE".into()].into();
+    world.run(3_000);
+    assert_eq!(world.recording.state(), RecordingState::Ready);
+}
+
+#[test]
+fn it_outlasts_a_short_break_and_a_failover_and_ends_where_the_room_became_empty() {
+    let mut world = World::new();
+    world.run(1_000);
+    (world.room.has_sessions, world.room.published_ms) = (false, None);
+    world.room.is_uncertain = true;
+    world.run(90_000);
+    world.room.is_uncertain = false;
+    let empty_ms = world.now_ms + STEP_MS;
+    world.run(60_000);
+    assert_eq!(world.recording.state(), RecordingState::Recording);
+    world.run(3_000);
+    assert_eq!(
+        (world.recording.state(), world.recording.progress.ended_ms),
+        (RecordingState::Ready, empty_ms)
+    );
+}
+
+#[test]
+fn a_recorder_that_returns_late_causes_another_finish_and_a_deletion_waits_for_its_spool() {
+    for deletes in [false, true] {
+        let mut world = World::new();
+        world.run(1_000);
+        let lost = world.recording_edges()[0].info.id.clone();
+        world.edges.get_mut(&lost).unwrap().is_lost = true;
+        world.recording.end(world.now_ms, world.now_ms);
+        world.run(3_000);
+        assert_eq!(world.recording.progress.finished, 1);
+        world.recording.progress.events.clear();
+        if deletes {
+            world.recording.delete(world.now_ms);
+            world.run(3_000);
+            assert!(world.recording.progress.is_purged);
+        }
+        assert!(world.recording.has_work());
+        world.edges.get_mut(&lost).unwrap().is_lost = false;
+        world.run(3_000);
+        assert_eq!(
+            world.recording.progress.finished,
+            if deletes { 1 } else { 2 }
+        );
+        assert!(!world.recording.has_work());
+    }
+}
+
+#[test]
+fn only_edges_that_share_its_directory_record_it() {
+    let mut world = World::new();
+    world.recording.store = None;
+    for (id, edge) in &mut world.edges {
+        let directory = if ["e0", "e7"].contains(&id.as_str()) {
+            "shared"
+        } else {
+            id
+        };
+        edge.report.get_or_insert_default().directory = directory.into();
+    }
+    world.run(STEP_MS);
+    let ids = world
+        .recording_edges()
+        .into_iter()
+        .map(|it| it.info.id.as_str());
+    assert_eq!(Vec::from_iter(ids), ["e0", "e7"]);
+}
+
+#[test]
+fn the_first_format_of_the_records_is_read() {
+    let [recording, store, policy] = Vec::from_iter(include_str!("fixture-v1.jsonl").lines())[..]
+    else {
+        panic!("three records");
+    };
+    let recording: Recording = read(recording).unwrap();
+    assert_eq!(
+        (recording.state(), recording.progress.recorders.len()),
+        (RecordingState::Ready, 2)
+    );
+    let bucket = read::<StoreRecord>(store).unwrap().bucket(String::new());
+    assert_eq!(bucket.url, "https://lessons.oss-cn-shanghai.aliyuncs.com");
+    assert_eq!(
+        read::<super::Policy>(policy).unwrap().keep_ms,
+        Some(7_776_000_000)
+    );
+}

@@ -33,12 +33,18 @@ const REGION: &str = "cn-beijing";
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 /// Time limit for a request to an admin listener.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for the operator API.
+const API_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The running processes. Dropping it ends them.
 pub struct LocalBackbone {
     nodes: Nodes,
     /// HTTP address of each edge.
     pub edges: Vec<String>,
+    /// RTMP address of each edge.
+    pub rtmp: Vec<String>,
+    /// The operator API's URL and token.
+    api: (String, String),
     /// Keeps the ports reserved.
     _ports: Ports,
     _dir: DataDir,
@@ -56,7 +62,7 @@ impl LocalBackbone {
         let matrix = Matrix::bundled();
         let mut ports = Ports::auto()?;
         let plan = plan(edges, &matrix, &mut ports)?;
-        files::write(
+        let credentials = files::write(
             &dir,
             &BackboneOptions {
                 plan: &plan,
@@ -90,7 +96,15 @@ impl LocalBackbone {
         let http = plan.regions.iter().take(edges);
         Ok(LocalBackbone {
             nodes,
-            edges: http.map(|area| area.edge.http.to_string()).collect(),
+            edges: http
+                .clone()
+                .map(|area| area.edge.http.to_string())
+                .collect(),
+            rtmp: http.map(|area| area.edge.rtmp.to_string()).collect(),
+            api: (
+                format!("http://{}/api/v1", plan.controller.http),
+                credentials.token,
+            ),
             _ports: ports,
             _dir: dir,
             _folder: folder,
@@ -113,6 +127,36 @@ impl LocalBackbone {
             found = found.max(led.map(|generation| (generation, spec.id.to_string())));
         }
         found.map(|(_, id)| id)
+    }
+
+    /// Calls the operator API: POST with a body, else GET.
+    pub async fn call(&self, path: &str, body: Option<Value>) -> Outcome<Value> {
+        let (url, token) = (format!("{}{path}", self.api.0), Some(&*self.api.1));
+        let method = if body.is_some() {
+            Method::POST
+        } else {
+            Method::GET
+        };
+        let answer = http::request(method, &url, token, body.as_ref(), API_TIMEOUT).await?;
+        let json = serde_json::from_slice(&answer.body).unwrap_or(Value::Null);
+        match answer.status.is_success() {
+            true => Ok(json),
+            false => Err(Failure::failed(format!("{path}: {json}"))),
+        }
+    }
+
+    /// CPU time and memory of the edge with this index.
+    pub fn edge_usage(&self, at: usize) -> Outcome<Usage> {
+        let mut edges = self
+            .nodes
+            .list()
+            .into_iter()
+            .filter(|it| it.0.role == Role::Edge);
+        let usage = match edges.nth(at) {
+            Some((_, _, State::Running { pid })) => Usage::of(pid),
+            _ => None,
+        };
+        usage.ok_or_else(|| Failure::failed("an edge exited during the run"))
     }
 
     /// Kills a node.

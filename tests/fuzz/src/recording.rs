@@ -1,0 +1,25 @@
+//! The files of a recording, as a damaged store returns them: an index, messages, and a segment's header.
+
+use longspan_media::{Catalog, fmp4::Movie, with_both_tracks};
+use longspan_proto::control::StoredRecording;
+use longspan_recording::{index::Index, manifest::Manifest, pages};
+
+pub fn run(data: &[u8]) {
+    let mut index = Index::default();
+    index.read(data);
+    Manifest::new(&StoredRecording::default(), &index);
+    let mut again = Index::default();
+    assert!(again.read(&index.write()));
+    assert_eq!(again.streams, index.streams);
+
+    let time = 0..u64::MAX;
+    let page = pages::page(&[data], &time);
+    assert_eq!(page, pages::page(&[data, data], &time));
+    pages::chat(&page);
+
+    let (mut movie, catalog) = (Movie::default(), with_both_tracks(&Catalog::default()));
+    for follows in [false, true] {
+        let _ = movie.push(data, (data.len() as u64, 1), &catalog, follows);
+    }
+    movie.header();
+}

@@ -1,0 +1,291 @@
+//! Recorders, links, stores and disks that fail during a class.
+
+use std::{fs, time::Duration};
+
+use longspan_tests::eventually;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::time::{Instant, interval};
+
+use super::{
+    super::{chromium::Browser, flv::Viewer, messages::Member, turn, webrtc},
+    s3::{S3, SECRET},
+    *,
+};
+
+const REGIONS: [&str; 4] = ["cn-shanghai", "cn-beijing", "hk", "sg"];
+
+/// The edges that record now.
+fn running(recording: &Value) -> Vec<String> {
+    let all = items(&recording["recorders"]).iter();
+    all.filter(|it| it["until_ms"].is_null())
+        .map(|it| text(&it["edge"]).into())
+        .collect()
+}
+
+/// Publishes chat, strokes and pen positions until `is_over`. Returns the bodies of the ordered ones.
+async fn write(mut member: Member, is_over: impl Fn() -> bool) -> Vec<Value> {
+    let (mut acknowledged, mut pace) = (Vec::new(), interval(Duration::from_millis(100)));
+    for n in (1..).take_while(|_| !is_over()) {
+        pace.tick().await;
+        let (class, topic, key) = match n % 3 {
+            0 => ("log", "chat", None),
+            1 => ("ephemeral", "board", Some("board/pen/li".to_owned())),
+            _ => (
+                "state",
+                "board",
+                Some(format!("board/stroke/1/{}", n % 100)),
+            ),
+        };
+        let body = json!({"text": format!("message {n}")});
+        let mut message = json!({"t": "pub", "n": n, "class": class, "topic": topic, "body": body});
+        key.into_iter().for_each(|key| message["key"] = key.into());
+        member.send(message.clone()).await;
+        loop {
+            match member.next().await.expect("its edge stays") {
+                ack if ack["t"] == "ack" && ack["n"] == n => break,
+                error if error["t"] == "err" => member.send(message.clone()).await,
+                _ => {}
+            }
+        }
+        acknowledged.extend((class != "ephemeral").then_some(body));
+    }
+    acknowledged
+}
+
+/// `LONGSPAN_TEST_CLASS_S` sets the length of the class. The store is down for three tenths of it.
+#[tokio::test(flavor = "multi_thread")]
+async fn every_frame_and_message_is_recorded_once_although_recorders_and_the_store_fail() {
+    let seconds: u32 = std::env::var("LONGSPAN_TEST_CLASS_S").map_or(45, |it| it.parse().unwrap());
+    let _turn = turn::take().await;
+    let (folder, mut s3) = (TempDir::new().unwrap(), S3::new().await);
+    let backbone = Backbone::start(&["--no-sample", "--regions", &REGIONS.join(",")]);
+    // The publishers' edge must not be one of those that fail.
+    configure(&backbone, "cn-shanghai-edge-1", "enabled = false").await;
+    s3.configure(&backbone, SECRET);
+    run(&backbone, "recording policy --auto on");
+    let home = backbone.region(REGIONS[0]);
+    let file = lesson(folder.path().join("lesson.flv"), seconds, "320x180", 1);
+    let member = eventually("the room is open", BOUND, async || {
+        Member::join(&home.http, "math", &"a".repeat(32)).await
+    })
+    .await;
+    let browser = Browser::start().await;
+    let mut pages = [
+        webrtc::page(&browser, &home.http).await,
+        webrtc::page(&browser, &home.http).await,
+    ];
+
+    let (began, mut teacher) = (
+        Instant::now(),
+        publish(&file, &format!("{}/live/math/teacher", home.rtmp), 1),
+    );
+    let first = running(
+        &newest(&backbone, "math", "two recorders", |it| {
+            running(it).len() == 2
+        })
+        .await,
+    );
+    let mut witnesses = Vec::new();
+    for (page, name) in pages.iter_mut().zip(["anna", "ben"]) {
+        let answer = webrtc::publish(page, &format!("{}/whip/math/{name}", home.http)).await;
+        assert_eq!(answer["status"], 201, "{answer}");
+        // What a browser has published is known only from a viewer at its edge.
+        let listing = folder.path().join(name);
+        let mut viewer = hashing(format!("{}/live/math/{name}.mp4?audio=opus", home.http));
+        witnesses.push((
+            name,
+            Process::spawn("ffmpeg (viewer)", viewer.arg(&listing)),
+            listing,
+        ));
+    }
+    let at = |tenths: u32| {
+        tokio::time::sleep_until(began + Duration::from_secs(seconds.into()) * tenths / 10)
+    };
+    let replaced = async |lost: &str| {
+        let is_replaced =
+            |it: &Value| running(it).len() == 2 && !running(it).contains(&lost.to_owned());
+        newest(
+            &backbone,
+            "math",
+            &format!("{lost} is replaced"),
+            is_replaced,
+        )
+        .await
+    };
+    let links = |verb: &str| {
+        for region in REGIONS {
+            run(
+                &backbone,
+                &format!("lab link {verb} {} {region}-relay-1", first[1]),
+            );
+        }
+    };
+    let is_over = std::cell::Cell::new(false);
+    let faults = async {
+        at(2).await;
+        run(&backbone, &format!("lab node kill {}", first[0]));
+        replaced(&first[0]).await;
+        run(&backbone, &format!("lab node restart {}", first[0]));
+        at(4).await;
+        s3.kill();
+        newest(&backbone, "math", "the store's failure", |it| {
+            has_problem(it, "the store failed to write")
+        })
+        .await;
+        at(5).await;
+        links("cut");
+        replaced(&first[1]).await;
+        at(7).await;
+        s3.start().await;
+        links("restore");
+        at(10).await;
+        eventually("the lesson is over", BOUND, async || !teacher.is_running()).await;
+        is_over.set(true);
+    };
+    let (acknowledged, ()) = tokio::join!(write(member, || is_over.get()), faults);
+    let secret = r#"message send math --topic hint --to li "confidential""#;
+    backbone.run(&Vec::from_iter(secret.split(' ')));
+    for (_, viewer, _) in &mut witnesses {
+        viewer.signal("INT");
+        viewer.wait(BOUND);
+    }
+
+    run(&backbone, "room end math");
+    let ended = Instant::now();
+    let link = link(&backbone.region("sg").http, "math").await;
+    let playlist = get(format!("{link}streams/teacher/index.m3u8")).await;
+    get(format!(
+        "{link}streams/teacher/{}",
+        playlist.lines().find(|it| it.ends_with(".m4s")).unwrap()
+    ))
+    .await;
+    let replayed = ended.elapsed();
+    let is_whole = |it: &Value| {
+        it["state"] == "ready"
+            && items(&it["recorders"])
+                .iter()
+                .all(|it| it["is_done"] == true)
+    };
+    newest(&backbone, "math", "it is ready", is_whole).await;
+    eprintln!(
+        "after the end: first segment in {replayed:?}, ready in {:?}",
+        ended.elapsed()
+    );
+    let manifest = eventually("a complete manifest", BOUND, async || {
+        Some(manifest(&link).await)
+            .filter(|it| it["is_complete"] == true && it["gaps"] == json!([]))
+    })
+    .await;
+
+    let published = hashes(&file);
+    for path in ["index.m3u8", "download.mp4"] {
+        assert_same(
+            path,
+            &hashes(format!("{link}streams/teacher/{path}")),
+            &published,
+        );
+    }
+    for (name, _, listing) in &witnesses {
+        let seen = parse_hashes(&fs::read_to_string(listing).unwrap());
+        let mut recorded = hashes(format!("{link}streams/{name}/download.mp4"));
+        // The viewer came later and left sooner. A fake microphone repeats itself.
+        for (recorded, seen) in recorded.iter_mut().zip(&seen) {
+            let start = recorded
+                .windows(seen.len())
+                .position(|it| it == seen)
+                .unwrap_or(0);
+            *recorded = recorded.drain(start..).take(seen.len()).collect();
+        }
+        assert_same(name, &recorded, &seen);
+    }
+    let mut messages = Vec::<Value>::new();
+    for page in 0..manifest["messages"]["pages"].as_u64().unwrap() {
+        let lines = get(format!("{link}messages/{page}.jsonl")).await;
+        assert!(!lines.contains("confidential"));
+        messages.extend(
+            lines
+                .lines()
+                .map(|it| serde_json::from_str::<Value>(it).unwrap()),
+        );
+    }
+    messages.retain(|it| it["t"] == "ev" && it["topic"] != "presence");
+    let (pen, ordered): (Vec<_>, Vec<_>) =
+        messages.iter().partition(|it| it["class"] == "ephemeral");
+    assert_eq!(
+        Vec::from_iter(ordered.iter().map(|it| it["body"].clone())),
+        acknowledged
+    );
+    assert!(
+        pen.len() > acknowledged.len() / 4,
+        "{} pen positions",
+        pen.len()
+    );
+    eprintln!(
+        "{:?} frames of the teacher, {} messages",
+        published.each_ref().map(Vec::len),
+        acknowledged.len()
+    );
+
+    let id = text(&manifest["id"]);
+    let objects = s3.bucket().join("a/b/default/math").join(id);
+    assert!(objects.exists());
+    run(&backbone, &format!("recording rm {id}"));
+    eventually("its objects are gone", BOUND, async || !objects.exists()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wrong_credentials_and_a_full_spool_are_reported_and_disturb_no_viewer() {
+    let (folder, s3) = (TempDir::new().unwrap(), S3::new().await);
+    let backbone = Backbone::start(&["--no-sample", "--regions", "sg"]);
+    configure(&backbone, "sg-edge-1", "spool_mb = 2").await;
+    s3.configure(&backbone, "not-the-secret");
+    let edge = backbone.region("sg");
+    let file = lesson(folder.path().join("lesson.flv"), 4, "640x360", 1);
+    let mut command = media::ffmpeg();
+    command
+        .args("-readrate 3 -stream_loop -1 -i".split(' '))
+        .arg(&file);
+    command.args([
+        "-c",
+        "copy",
+        "-f",
+        "flv",
+        &format!("{}/live/math/teacher", edge.rtmp),
+    ]);
+    let _teacher = Process::spawn("ffmpeg (publisher)", &mut command);
+    let url = format!("{}/live/math/teacher.flv", edge.http);
+    let viewer = eventually("it is published", BOUND, async || {
+        Viewer::open(&url).await.ok()
+    })
+    .await
+    .record();
+
+    let started = run(&backbone, "recording start math");
+    assert_eq!(running(&started), ["sg-edge-1"]);
+    for problem in ["SignatureDoesNotMatch", "recording.spool_mb"] {
+        newest(&backbone, "math", problem, |it| has_problem(it, problem)).await;
+    }
+    s3.configure(&backbone, SECRET);
+    let link = link(&edge.http, "math").await;
+    eventually("the recording continues after a gap", BOUND, async || {
+        let answer = http::get(&format!("{link}manifest.json")).await.unwrap();
+        answer.json()["gaps"][0]["reason"] == "lost"
+    })
+    .await;
+    run(&backbone, "recording stop math");
+    let ready = newest(&backbone, "math", "it is ready", |it| {
+        it["state"] == "ready"
+    })
+    .await;
+    assert!(ready["gaps"].as_u64() > Some(0), "{ready}");
+    assert!(hashes(format!("{link}streams/teacher/index.m3u8"))[0].len() > 20);
+    let times = Vec::from_iter(viewer.pictures().iter().map(|it| it.timestamp));
+    assert!(
+        !viewer.is_over() && times.windows(2).all(|it| it[1] - it[0] < 500),
+        "{times:?}"
+    );
+
+    let (code, _, errors) = backbone.run(&["recording", "store", "rm", "main"]);
+    assert!(code != 0 && errors.contains("has recordings"), "{errors}");
+}

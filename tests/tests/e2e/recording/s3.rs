@@ -1,0 +1,84 @@
+//! MinIO on loopback.
+
+use std::{
+    fs,
+    net::SocketAddr,
+    path::PathBuf,
+    process::{Command, Stdio},
+};
+
+use longspan_tests::{eventually, free_address};
+use tempfile::TempDir;
+
+use super::{BOUND, Backbone, Process, http, media, run};
+
+pub const SECRET: &str = "the-secret-of-the-bucket";
+
+pub struct S3 {
+    process: Option<Process>,
+    address: SocketAddr,
+    folder: TempDir,
+}
+
+impl S3 {
+    /// With the bucket `lessons`.
+    pub async fn new() -> S3 {
+        let mut s3 = S3 {
+            process: None,
+            address: free_address(),
+            folder: TempDir::new().unwrap(),
+        };
+        s3.start().await;
+        fs::create_dir(s3.bucket()).unwrap();
+        s3
+    }
+
+    pub async fn start(&mut self) {
+        let mut command: Command = media::program("LONGSPAN_TEST_MINIO", "dev/minio");
+        command.args(["server", "--quiet", "--address", &self.address.to_string()]);
+        command
+            .arg(self.folder.path().join("data"))
+            .stdout(Stdio::null());
+        command.envs([
+            ("MINIO_ROOT_USER", "longspan"),
+            ("MINIO_ROOT_PASSWORD", SECRET),
+        ]);
+        // It must not look for updates, or write to the user's home.
+        command.envs([
+            ("MINIO_UPDATE", "off"),
+            ("MINIO_BROWSER", "off"),
+            ("MINIO_CALLHOME_ENABLE", "off"),
+        ]);
+        self.process = Some(Process::spawn(
+            "MinIO",
+            command.env("HOME", self.folder.path()),
+        ));
+        let url = format!("http://{}/minio/health/cluster", self.address);
+        eventually("MinIO is ready", BOUND, async || {
+            http::get(&url).await.is_ok_and(|it| it.status == 200)
+        })
+        .await;
+    }
+
+    pub fn kill(&mut self) {
+        self.process = None;
+    }
+
+    /// It has a folder for each object.
+    pub fn bucket(&self) -> PathBuf {
+        self.folder.path().join("data/lessons")
+    }
+
+    /// Makes it the store of all tenants.
+    pub fn configure(&self, backbone: &Backbone, secret: &str) {
+        let file = self.folder.path().join("secret");
+        fs::write(&file, format!("\u{feff}{secret}\r\n")).unwrap();
+        let place = format!(
+            "--endpoint http://{} --bucket lessons --prefix a/b --country sg",
+            self.address
+        );
+        let key = format!("--access-key longspan --secret-key-file {}", file.display());
+        let stored = run(backbone, &format!("recording store set main {place} {key}"));
+        assert!(!stored.to_string().contains(secret), "{stored}");
+    }
+}
