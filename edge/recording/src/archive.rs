@@ -156,18 +156,23 @@ impl Archive {
         });
     }
 
+    /// The time that a page of messages covers.
+    fn page_time(&self, number: u64) -> Range<u64> {
+        let start = self.recording.started_ms + number * PAGE_MS;
+        match self.recording.ended_ms {
+            0 => start..start + PAGE_MS,
+            ended_ms => start..(start + PAGE_MS).min(ended_ms + 1),
+        }
+    }
+
+    /// The objects that a page of messages is made of.
+    pub fn sources(&self, number: u64) -> Vec<String> {
+        pages::sources(&self.index.read(), &self.page_time(number))
+    }
+
     /// Makes a page of messages of the recorders' objects.
     pub async fn merge_page(&self, number: u64) -> Result<Bytes, StoreError> {
-        let StoredRecording {
-            started_ms,
-            ended_ms,
-            ..
-        } = self.recording;
-        let start = started_ms + number * PAGE_MS;
-        let last = if ended_ms > 0 { ended_ms + 1 } else { u64::MAX };
-        let time: Range<u64> = start..last.min(start + PAGE_MS);
-        let sources = pages::sources(&self.index.read(), &time);
-        let paths: Vec<String> = sources.into_iter().map(|it| it.path).collect();
+        let (time, paths) = (self.page_time(number), self.sources(number));
         let get = |path: String| async move { found(self.storage.get(&path).await) };
         let objects = stream::iter(paths).map(get).buffer_unordered(CONCURRENCY);
         let objects: Vec<_> = objects

@@ -18,6 +18,7 @@ pub mod index;
 pub mod manifest;
 pub mod pages;
 mod playlist;
+mod recent;
 mod recorder;
 mod replay;
 mod s3;

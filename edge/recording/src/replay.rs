@@ -1,12 +1,7 @@
 //! Serves the files below a recording's link. Playlists are made from the index, so a recording plays while it is in
 //! progress, and a segment's URI does not depend on the copy.
 
-use std::{
-    collections::{HashMap, VecDeque},
-    ops::Range,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashMap, ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream, stream::BoxStream};
@@ -29,6 +24,7 @@ use crate::{
     index::{Position, Segment},
     manifest::parts,
     pages, playlist,
+    recent::Recent,
     recorder::Recorder,
     storage::{StoreError, content_type},
 };
@@ -43,6 +39,10 @@ const MAX_OPEN: usize = 256;
 const IDLE: Duration = Duration::from_secs(300);
 /// Downloads whose headers are kept. That of eight hours has 20 MB.
 const MAX_DOWNLOADS: usize = 16;
+/// Those that are made at once.
+const HEADERS: usize = 4;
+/// Pages of messages that are kept. One of a recording in progress is made of up to a few hundred objects.
+const MAX_PAGES: usize = 64;
 /// Concurrent lookups of unknown links, which anybody can send.
 const LOOKUPS: usize = 16;
 /// For how many seconds caches may keep a file that may change, or that is final.
@@ -117,11 +117,18 @@ pub struct Replay {
 pub struct Replays {
     node: Handle,
     recorder: Arc<Recorder>,
-    links: Mutex<Recent<String, Link>>,
+    links: Recent<String, Link>,
     lookups: Semaphore,
-    open: Mutex<Recent<String, Arc<Open>>>,
-    downloads: Mutex<Recent<(String, String, Range<u64>, usize), Arc<OnceCell<Arc<Download>>>>>,
+    open: Recent<String, Arc<Open>>,
+    /// By recording, number, and the number of its sources.
+    pages: Recent<(String, u64, usize), Shared<Bytes>>,
+    /// By recording, stream, time, and the number of the stream's segments.
+    downloads: Recent<(String, String, Range<u64>, usize), Shared<Arc<Download>>>,
+    headers: Semaphore,
 }
+
+/// Made once for all who request it meanwhile.
+type Shared<T> = Arc<OnceCell<T>>;
 
 #[derive(Clone)]
 struct Link {
@@ -138,39 +145,18 @@ struct Open {
     rendered: Mutex<HashMap<String, Bytes>>,
 }
 
-/// A small cache: the entries in the order of their last use.
-struct Recent<K, V>(VecDeque<(K, V, Instant)>);
-
-impl<K: PartialEq, V: Clone> Recent<K, V> {
-    fn get(&mut self, key: &K) -> Option<V> {
-        let at = self.0.iter().position(|it| it.0 == *key)?;
-        let (key, value, _) = self.0.remove(at)?;
-        self.0.push_front((key, value.clone(), Instant::now()));
-        Some(value)
-    }
-
-    fn put(&mut self, key: K, value: V, limit: usize) -> V {
-        self.0.retain(|it| it.0 != key);
-        self.0.truncate(limit - 1);
-        self.0.push_front((key, value.clone(), Instant::now()));
-        value
-    }
-
-    fn sweep(&mut self) {
-        self.0.retain(|it| it.2.elapsed() < IDLE);
-    }
-}
-
 impl Replays {
     /// Reads the stores of `recorder`.
     pub fn new(node: Handle, recorder: Arc<Recorder>) -> Replays {
         Replays {
             node,
             recorder,
-            links: Mutex::new(Recent(VecDeque::new())),
+            links: Recent::new(MAX_LINKS),
             lookups: Semaphore::new(LOOKUPS),
-            open: Mutex::new(Recent(VecDeque::new())),
-            downloads: Mutex::new(Recent(VecDeque::new())),
+            open: Recent::new(MAX_OPEN),
+            pages: Recent::new(MAX_PAGES),
+            downloads: Recent::new(MAX_DOWNLOADS),
+            headers: Semaphore::new(HEADERS),
         }
     }
 
@@ -179,8 +165,9 @@ impl Replays {
         let sweep = async {
             loop {
                 tokio::time::sleep(IDLE / 10).await;
-                self.open.lock().sweep();
-                self.downloads.lock().sweep();
+                self.open.sweep(IDLE);
+                self.pages.sweep(IDLE);
+                self.downloads.sweep(IDLE);
             }
         };
         tokio::join!(self.recorder.run(), sweep);
@@ -207,6 +194,7 @@ impl Replays {
                 self.download(&open, name.trim_start_matches('='), time)
                     .await?,
             ),
+            ["messages", name] => Content::Whole(self.page(&open.archive, name).await?),
             _ => open.get(path).await?,
         };
         // A listing changes when a segment turns out to be damaged, or a recorder returns late.
@@ -221,72 +209,73 @@ impl Replays {
 
     /// What a link is for. While no controller responds, a link that was valid stays so until it expires.
     async fn check(&self, link: &str) -> Result<StoredRecording, ReplayError> {
-        let key = link.to_owned();
-        let known = self.links.lock().get(&key);
-        if let Some(known) = &known {
+        let mut is_due = true;
+        let known = self.links.update(link.into(), |known| {
+            let mut known = known?;
             let is_finished = known.recording.finished > 0;
-            let recheck = if is_finished {
-                RECHECK_FINISHED
-            } else {
-                RECHECK
-            };
-            if known.expires_ms <= wall_micros() / 1_000 {
+            is_due = known.checked.elapsed()
+                >= if is_finished {
+                    RECHECK_FINISHED
+                } else {
+                    RECHECK
+                };
+            if is_due {
+                // Other requests need not wait for this one.
+                known.checked = Instant::now();
+            }
+            Some(known)
+        });
+        let _turn = match &known {
+            Some(known) if known.expires_ms <= wall_micros() / 1_000 => {
                 return Err(ReplayError::Expired);
-            } else if known.checked.elapsed() < recheck || !self.node.has_controller() {
+            }
+            Some(known) if !is_due || !self.node.has_controller() => {
                 return Ok(known.recording.clone());
             }
-            // Other requests need not wait for this one.
-            let checked = Instant::now();
-            (self.links.lock()).put(
-                key.clone(),
-                Link {
-                    checked,
-                    ..known.clone()
-                },
-                MAX_LINKS,
-            );
-        }
-        let _turn = match known {
-            None => self.lookups.acquire().await.ok(),
             Some(_) => None,
+            None => self.lookups.acquire().await.ok(),
         };
         let request = FindRecordingsRequest {
-            link: key.clone(),
+            link: link.into(),
             ..FindRecordingsRequest::default()
         };
         let found = match (self.node.find_recordings(request).await, known) {
-            (Ok(mut found), _) => found.recordings.pop().unwrap_or_default(),
             (Err(ClaimError::Unavailable(_)), Some(known)) => return Ok(known.recording),
-            (Err(why), _) => {
-                self.links.lock().0.retain(|it| it.0 != key);
-                return Err(why.into());
-            }
+            (found, _) => found.map(|mut it| it.recordings.pop().unwrap_or_default()),
         };
-        let link = Link {
+        let checked = found.map(|found| Link {
             recording: found.recording.unwrap_or_default(),
             expires_ms: found.expires_ms,
             checked: Instant::now(),
-        };
-        Ok(self.links.lock().put(key, link, MAX_LINKS).recording)
+        });
+        self.links
+            .update(link.into(), |_| checked.as_ref().ok().cloned());
+        Ok(checked?.recording)
     }
 
     async fn open(&self, recording: StoredRecording) -> Result<Arc<Open>, ReplayError> {
-        let open = {
-            let mut all = self.open.lock();
-            match all
-                .get(&recording.id)
-                .filter(|it| it.archive.recording == recording)
-            {
-                Some(open) => open,
-                None => {
-                    let (id, storage) =
-                        (recording.id.clone(), self.recorder.stores.open(&recording)?);
-                    all.put(id, Open::new(Archive::new(recording, storage)), MAX_OPEN)
-                }
-            }
-        };
+        let storage = self.recorder.stores.open(&recording)?;
+        let open = self.open.update(recording.id.clone(), |known| {
+            let known = known.filter(|it| it.archive.recording == recording);
+            known.or_else(|| Some(Open::new(Archive::new(recording, storage))))
+        });
+        let open = open.ok_or(ReplayError::UnknownFile)?;
         open.load().await?;
         Ok(open)
+    }
+
+    async fn page(&self, archive: &Archive, name: &str) -> Result<Bytes, ReplayError> {
+        let number = name
+            .strip_suffix(".jsonl")
+            .and_then(|it| it.parse::<u16>().ok());
+        let number = number.ok_or(ReplayError::UnknownFile)?.into();
+        let key = (
+            archive.recording.id.clone(),
+            number,
+            archive.sources(number).len(),
+        );
+        let page = self.pages.get_or_default(key);
+        Ok(page.get_or_try_init(|| archive.page(number)).await?.clone())
     }
 
     async fn download(
@@ -303,16 +292,17 @@ impl Replays {
             time.clone(),
             segments,
         );
-        let cell = {
-            let mut all = self.downloads.lock();
-            (all.get(&key)).unwrap_or_else(|| all.put(key, Arc::default(), MAX_DOWNLOADS))
-        };
         let new = || async {
+            let _turn = self.headers.acquire().await;
             Download::new(archive.clone(), name, time)
                 .await
                 .map(Arc::new)
         };
-        cell.get_or_try_init(new).await.cloned()
+        self.downloads
+            .get_or_default(key)
+            .get_or_try_init(new)
+            .await
+            .cloned()
     }
 }
 
@@ -353,12 +343,6 @@ impl Open {
                     .buffered(4)
                     .map_ok(|it| pages::chat(&it).into());
                 return Ok(Content::Text(text.err_into().boxed()));
-            }
-            ["messages", name] => {
-                let number = name
-                    .strip_suffix(".jsonl")
-                    .and_then(|it| it.parse::<u16>().ok());
-                archive.page(number.ok_or(unknown)?.into()).await?
             }
             ["streams", stream, name] if name.ends_with(".m4s") => {
                 let stream = stream.trim_start_matches('=');

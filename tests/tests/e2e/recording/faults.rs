@@ -70,6 +70,7 @@ async fn every_frame_and_message_is_recorded_once_although_recorders_and_the_sto
         Member::join(&home.http, "math", &"a".repeat(32)).await
     })
     .await;
+    let welcome = member.welcome.clone();
     let browser = Browser::start().await;
     let mut pages = [
         webrtc::page(&browser, &home.http).await,
@@ -139,13 +140,17 @@ async fn every_frame_and_message_is_recorded_once_although_recorders_and_the_sto
         at(7).await;
         s3.start().await;
         links("restore");
+        let member = text(&welcome["member"]);
+        let sent = run(
+            &backbone,
+            &format!(r#"message send math hint "confidential" --to {member}"#),
+        );
+        assert_eq!(sent["connections"], 1);
         at(10).await;
         eventually("the lesson is over", BOUND, async || !teacher.is_running()).await;
         is_over.set(true);
     };
     let (acknowledged, ()) = tokio::join!(write(member, || is_over.get()), faults);
-    let secret = r#"message send math --topic hint --to li "confidential""#;
-    backbone.run(&Vec::from_iter(secret.split(' ')));
     for (_, viewer, _) in &mut witnesses {
         viewer.signal("INT");
         viewer.wait(BOUND);

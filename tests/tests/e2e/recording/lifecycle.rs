@@ -190,13 +190,7 @@ async fn a_directory_that_is_not_shared_is_reported_and_a_stop_overrides_the_pol
     })
     .await;
     // The next leader knows of the stop, too.
-    run(
-        &backbone,
-        &format!(
-            "lab node restart {}",
-            text(&backbone.info["controller"]["id"])
-        ),
-    );
+    run(&backbone, "lab node restart controller-1");
     let started = eventually("another recording starts", BOUND, async || {
         let (code, output, _) = backbone.run(&["recording", "start", "math", "-o", "json"]);
         (code == 0).then(|| serde_json::from_str::<Value>(&output).unwrap())
