@@ -3,6 +3,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     tonic_prost_build::configure()
         .bytes(".")
         .compile_protos(&["proto/control.proto"], &["proto"])?;
-    println!("cargo:rerun-if-changed=proto/control.proto");
+    println!("cargo:rerun-if-changed=proto");
     Ok(())
 }

@@ -32,8 +32,15 @@ pub const STEERING: Feature = Feature {
     concerns_relays: false,
 };
 
+/// Records of sessions, rooms and links.
+pub const RECORDS: Feature = Feature {
+    bit: 1 << 4,
+    name: "records",
+    concerns_relays: true,
+};
+
 /// The features of this release.
-pub const SUPPORTED: &[Feature] = &[ROOM_CONTROL, EVENTS, STEERING];
+pub const SUPPORTED: &[Feature] = &[ROOM_CONTROL, EVENTS, STEERING, RECORDS];
 
 /// The bits that this release announces.
 pub fn announced() -> u64 {

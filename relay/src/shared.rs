@@ -20,7 +20,10 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     calls::served::Served,
     config::Config,
-    control::{client::Client, queries::IncomingQuery},
+    control::{
+        client::Client,
+        queries::{IncomingQuery, Wanted},
+    },
     directory::Directory,
     engine::Engine,
     forward::Input,
@@ -67,6 +70,8 @@ pub(crate) struct Shared {
     pub keyring: watch::Sender<Option<Arc<control::Keyring>>>,
     /// To the service that answers the controller's queries, if there is one.
     pub queries: OnceLock<mpsc::Sender<IncomingQuery>>,
+    /// To services that answer some queries in its place.
+    pub special_queries: Mutex<Vec<(Wanted, mpsc::Sender<IncomingQuery>)>>,
     /// An edge's load, as it was measured last.
     pub load: Mutex<Option<control::EdgeLoad>>,
     /// Another node has this node's name: this one keeps away from others, which would take it for that one.

@@ -37,6 +37,8 @@ pub struct Relay {
     #[serde(default)]
     pub data: Data,
     #[serde(default)]
+    pub records: Records,
+    #[serde(default)]
     pub log: Log,
     /// The emulated network, if there is one.
     pub lab: Option<Lab>,
@@ -295,6 +297,34 @@ pub struct Admin {
 pub struct Data {
     /// Folder for everything that must survive a restart.
     pub dir: Option<PathBuf>,
+}
+
+/// `[records]`
+#[derive(Debug, Clone, Deserialize)]
+#[serde(default)]
+pub struct Records {
+    /// 0: no files are written.
+    pub retention_days: f64,
+    /// Limit for all files together, in MB.
+    pub size_mb: f64,
+    /// Record clients' addresses instead of their networks.
+    pub full_addresses: bool,
+    /// Where records are posted as OTLP logs.
+    pub otlp_url: Option<String>,
+    /// The `Authorization` header of those requests.
+    pub otlp_authorization: Option<String>,
+}
+
+impl Default for Records {
+    fn default() -> Records {
+        Records {
+            retention_days: 7.0,
+            size_mb: 2_000.0,
+            full_addresses: false,
+            otlp_url: None,
+            otlp_authorization: None,
+        }
+    }
 }
 
 /// `[log]`

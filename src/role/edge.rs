@@ -20,7 +20,8 @@ use tokio::net::lookup_host;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    BoundRole, edge_limits::limits, edge_steering, node, public_tls::PublicTls, user_keys,
+    BoundRole, edge_limits::limits, edge_steering, node, public_tls::PublicTls, records::Records,
+    user_keys,
 };
 use crate::config;
 
@@ -40,7 +41,9 @@ pub async fn bind(
     let steering = edge_steering::load(&config)?;
     let warnings = lacks_url(&config);
     let webrtc = webrtc(&config).await;
+    let records = config.relay.records.clone();
     let mut node = node::prepare(config.relay, wire::Role::Edge, admin_url)?;
+    let mut records = Records::new(&records, &node)?;
     let base = |url: Option<String>| url.unwrap_or_default().trim_end_matches('/').to_owned();
     node.http_url = base(config.http.public_url);
     node.rtmp_url = base(config.rtmp.public_url);
@@ -66,6 +69,9 @@ pub async fn bind(
     .await
     .map_err(Failure::failed)?;
     let handle = edge.handle();
+    let recorded = handle.clone();
+    let take = move |at_ms, span_ms| recorded.streams().rooms.take_records(at_ms, span_ms);
+    records.sources.push(Box::new(take));
     let current = Arc::new(Mutex::new(config.auth.clone()));
     keep_user_keys(&handle, &config.auth, &current, &shutdown);
     let (ready, state, reloaded) = (handle.clone(), handle.clone(), handle.clone());
@@ -81,7 +87,7 @@ pub async fn bind(
     }
     let (ready, acme_state) = (node::ready(ready.node().clone(), warnings), acme.clone());
     Ok(BoundRole {
-        run: Box::pin(edge.run(shutdown)),
+        run: Box::pin(records.during(state.node().clone(), edge.run(shutdown))?),
         ready: Arc::new(move || {
             let mut warnings = ready()?;
             warnings.extend(acme.as_ref().and_then(|acme| acme.warning()));

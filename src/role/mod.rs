@@ -10,6 +10,7 @@ mod edge_steering;
 pub mod etcd;
 mod node;
 mod public_tls;
+mod records;
 mod relay;
 mod service_manager;
 mod user_keys;

@@ -7,7 +7,7 @@ use longspan_proto::wire;
 use longspan_relay::node::Node;
 use tokio_util::sync::CancellationToken;
 
-use super::{BoundRole, node};
+use super::{BoundRole, node, records::Records};
 use crate::config;
 
 pub async fn bind(
@@ -15,7 +15,9 @@ pub async fn bind(
     admin_url: String,
     shutdown: CancellationToken,
 ) -> Outcome<BoundRole> {
+    let records = config.records.clone();
     let config = node::prepare(config, wire::Role::Relay, admin_url)?;
+    let records = Records::new(&records, &config)?;
     let warnings: Vec<String> = lacks_disk(config.data_dir.as_deref()).into_iter().collect();
     warnings
         .iter()
@@ -26,7 +28,7 @@ pub async fn bind(
     let controllers = node.handle();
     tracing::info!(quic = %state.address(), "listening");
     Ok(BoundRole {
-        run: Box::pin(node.run(shutdown)),
+        run: Box::pin(records.during(node.handle(), node.run(shutdown))?),
         ready: node::ready(ready, warnings),
         debug: Box::new(move || state.debug()),
         reload: Box::new(|_| Ok(())),

@@ -67,13 +67,17 @@ fn crates_point_only_where_the_architecture_says() {
         ("proto", vec![]),
         ("topology", vec!["proto"]),
         ("files", vec![]),
+        ("records", vec!["proto"]),
         ("tls", vec!["task"]),
         ("task", vec![]),
         ("relay", vec!["proto", "files", "task", "tls", "topology"]),
         ("roomlog", vec!["proto", "task", "relay"]),
         ("media", vec!["proto"]),
         ("transcode", vec!["media"]),
-        ("streams", vec!["proto", "relay", "media", "transcode"]),
+        (
+            "streams",
+            vec!["proto", "records", "relay", "media", "transcode"],
+        ),
         ("rtmp", vec!["proto", "media", "streams"]),
         ("webrtc", vec!["proto", "task", "media", "streams"]),
         (
@@ -90,7 +94,9 @@ fn crates_point_only_where_the_architecture_says() {
         ("routing", vec!["proto", "api", "topology"]),
         (
             "controller",
-            vec!["proto", "api", "topology", "routing", "task", "tls"],
+            vec![
+                "proto", "api", "topology", "routing", "records", "task", "tls",
+            ],
         ),
         ("lab", vec!["proto", "files"]),
         (
@@ -121,6 +127,7 @@ fn crates_point_only_where_the_architecture_says() {
             vec![
                 "proto",
                 "files",
+                "records",
                 "task",
                 "tls",
                 "topology",

@@ -6,6 +6,7 @@
 //! * [`tenants`], [`api_tokens`], [`keys`]: who may do what.
 //! * [`rooms`]: creates and ends rooms, and restricts participants; [`usage`]: counts participants.
 //! * `events`: webhooks, events and attendance; [`messages`]: the application's messages to rooms.
+//! * [`node_records`]: reads the records on nodes' disks.
 //! * `loads`: sends edges each other's load, by which they steer users.
 //! * [`records`]: typed access to the store; [`vault`]: encrypts secrets; [`outbound`]: requests to tenants' servers.
 
@@ -14,6 +15,7 @@ mod events;
 pub mod keys;
 mod loads;
 pub mod messages;
+pub mod node_records;
 pub mod outbound;
 pub mod records;
 pub mod rooms;

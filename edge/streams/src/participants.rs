@@ -133,6 +133,12 @@ impl Participants {
         self.by_identity.len() as u32
     }
 
+    /// The number of those that have a session here, or play HLS.
+    pub fn connected(&self, now_ms: u64) -> u64 {
+        let is_connected = |it: &&Participant| !it.sessions.is_empty() || now_ms < it.hls_until_ms;
+        self.by_identity.values().filter(is_connected).count() as u64
+    }
+
     /// Their number at all edges.
     pub fn total(&self) -> u32 {
         self.count()

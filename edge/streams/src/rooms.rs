@@ -3,6 +3,7 @@
 
 mod attendance;
 mod on_air;
+mod records;
 
 use std::{
     cmp::Reverse,
@@ -19,14 +20,19 @@ use longspan_proto::{
     control::RoomState,
     ids::{Generation, NodeId, RoomName, Stream},
 };
+use longspan_records::{INTERVAL, Record};
 use longspan_relay::node::{Handle, RoomWatch};
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::watch;
 
 pub use self::attendance::Observer;
+use self::records::Unrecorded;
 pub(crate) use self::{attendance::Attendance, on_air::OnAir};
-use crate::participants::{Elsewhere, Participants};
+use crate::{
+    clock::wall_micros,
+    participants::{Elsewhere, Participants},
+};
 
 /// A stream that the controllers omit stays available while its frames arrive, with pauses up to this long. Video that
 /// stands still is repeated more often.
@@ -49,6 +55,8 @@ pub struct Rooms {
     /// By tenant. Locked before anything else.
     tenants_elsewhere: Mutex<HashMap<String, Elsewhere>>,
     observer: OnceLock<Observer>,
+    /// Records of what has ended since the last batch. Nothing else is locked under it.
+    pending: Mutex<Vec<Record>>,
 }
 
 struct Entry {
@@ -57,6 +65,7 @@ struct Entry {
     idle: Option<Instant>,
     /// Its bytes at the last sweep.
     swept: (Instant, u64),
+    unrecorded: Unrecorded,
 }
 
 /// One room, while it is in use and a little longer.
@@ -128,6 +137,7 @@ impl Rooms {
             open: Mutex::default(),
             tenants_elsewhere: Mutex::default(),
             observer: OnceLock::new(),
+            pending: Mutex::default(),
         }
     }
 
@@ -157,6 +167,7 @@ impl Rooms {
             room: room.clone(),
             idle: None,
             swept: (now(), 0),
+            unrecorded: Unrecorded::default(),
         };
         open.insert(name.clone(), entry);
         Ok(room)
@@ -170,6 +181,7 @@ impl Rooms {
             let room = &entry.room;
             let bytes = room.sent.load(Ordering::Relaxed) + room.received.load(Ordering::Relaxed);
             let (since, before) = std::mem::replace(&mut entry.swept, (now, bytes));
+            entry.unrecorded.add_time(room, now.duration_since(since));
             let seconds = now.duration_since(since).as_secs_f64().max(1.0);
             room.bps.store(
                 ((bytes - before) as f64 * 8.0 / seconds) as u64,
@@ -182,6 +194,10 @@ impl Rooms {
             let is_kept = now.duration_since(*entry.idle.get_or_insert(now)) < self.linger;
             if !is_kept {
                 entry.room.log_usage();
+                let (at_ms, span_ms) = (wall_micros() / 1_000, INTERVAL.as_millis() as u64);
+                if let Some(last) = entry.unrecorded.take(room, at_ms, span_ms) {
+                    self.add_record(last);
+                }
             }
             is_kept
         });

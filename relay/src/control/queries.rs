@@ -8,6 +8,9 @@ use crate::rooms::Rooms;
 /// Queries that wait for the node's service. Further ones are answered with an error.
 pub(crate) const QUEUE: usize = 1_024;
 
+/// Whether a service answers a request.
+pub(crate) type Wanted = fn(&Request) -> bool;
+
 /// A request that waits for its reply. The controller gives up after a few seconds.
 #[derive(Debug)]
 pub struct IncomingQuery {

@@ -302,7 +302,12 @@ impl Session<'_> {
             }
             Some(to_node::Message::Query(query)) => {
                 let Shared { rooms, queries, .. } = &**self.shared;
-                queries::receive(query, rooms, queries.get(), &self.sender);
+                let special = self.shared.special_queries.lock();
+                let special = special
+                    .iter()
+                    .find(|(wants, _)| query.request.as_ref().is_some_and(wants));
+                let service = special.map(|(_, service)| service).or(queries.get());
+                queries::receive(query, rooms, service, &self.sender);
             }
             Some(to_node::Message::Trace(asked)) => {
                 let traced = Traced {

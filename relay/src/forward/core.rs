@@ -32,6 +32,7 @@ use super::{
     peer::Peer,
     receiver::{self, Receiver},
     slab::Slab,
+    tally::Tally,
     track::{self, Finishing, Track},
     upstreams::{FailoverState, Purpose},
 };
@@ -42,6 +43,7 @@ pub struct Forwarder {
     pub(super) config: Config,
     /// Counters only; `stats` adds the gauges.
     pub(super) stats: Stats,
+    pub(super) tally: Tally,
     pub(super) peers: Numbered<PeerKey, Peer>,
     /// Connections by node, the newest last: one for each net and transport, and for a while those that were replaced.
     pub(super) by_node: HashMap<NodeId, Vec<PeerKey>>,
@@ -82,6 +84,7 @@ impl Forwarder {
         Forwarder {
             config,
             stats: Stats::default(),
+            tally: Tally::default(),
             peers: Numbered::default(),
             by_node: HashMap::new(),
             tracks: Slab::new(),

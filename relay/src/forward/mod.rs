@@ -46,6 +46,7 @@ mod slab;
 mod stalled;
 mod stats;
 mod subscriptions;
+mod tally;
 #[cfg(test)]
 mod tests;
 mod track;
@@ -56,6 +57,7 @@ pub use config::{CacheConfig, Config, Limits};
 pub use core::Forwarder;
 pub use failover::Failover;
 pub use stats::{GroupView, Rejected, Stats, TrackView};
+pub use tally::Sent;
 pub(crate) use transmit::urgency;
 
 /// A map by numbers that this process assigns: peers cannot choose them to cause collisions, so a fast hash will do.

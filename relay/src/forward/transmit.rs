@@ -92,6 +92,8 @@ impl Forwarder {
                     index,
                 }) => {
                     self.stats.frames_forwarded += 1;
+                    self.tally
+                        .add((key, entry.track), peer, &track.id, frame.payload.len());
                     return Some(Transmit::Frame {
                         stream,
                         frame,

@@ -233,6 +233,13 @@ impl Handle {
         receiver
     }
 
+    /// The controller's queries for which `wants` is true. [`Handle::queries`] does not receive them.
+    pub fn queries_for(&self, wants: control::queries::Wanted) -> mpsc::Receiver<IncomingQuery> {
+        let (sender, receiver) = mpsc::channel(control::queries::QUEUE);
+        self.shared.special_queries.lock().push((wants, sender));
+        receiver
+    }
+
     /// Sets the load that an edge reports to the controller.
     pub fn set_load(&self, load: EdgeLoad) {
         *self.shared.load.lock() = Some(load);

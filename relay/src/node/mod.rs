@@ -15,6 +15,7 @@ mod debug;
 mod handle;
 mod media;
 mod metrics;
+mod sampler;
 
 use std::{
     collections::BTreeSet,
@@ -48,6 +49,7 @@ pub use crate::{
 pub use handle::Handle;
 pub use longspan_proto::wire::call::{Open as CallOpen, Status as CallStatus, Verb};
 pub use media::{Publisher, Subscription};
+pub use sampler::{Sampler, Wire};
 
 use crate::{
     calls::served::Served,
@@ -117,6 +119,7 @@ impl Node {
             user_keys: watch::Sender::default(),
             keyring: watch::Sender::default(),
             queries: OnceLock::new(),
+            special_queries: Mutex::default(),
             load: Mutex::default(),
             name_in_use: watch::Sender::new(false),
             room_log: OnceLock::new(),

@@ -193,5 +193,8 @@ fn send_if_room(shared: &Shared, next: &Peer, copy: RecordCopy) {
     let len = bytes.len();
     if next.conn.datagram_send_buffer_space() >= len && next.conn.send_datagram(bytes).is_ok() {
         shared.link_bytes(next, "copy").increment(len as u64);
+        next.repair
+            .copied_bytes
+            .fetch_add(len as u64, Ordering::Relaxed);
     }
 }

@@ -1,6 +1,6 @@
 //! The [`Repair`] of one connection, shared between its tasks and those that pass fragments to it.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use longspan_proto::time::Time;
 use parking_lot::{Mutex, MutexGuard};
@@ -23,6 +23,8 @@ pub(crate) struct Repairing {
     pub incoming: Notify,
     /// What came in records of calls and of the room log's packets.
     pub pieces: Pieces,
+    /// Bytes of duplicates that were sent over this connection.
+    pub copied_bytes: AtomicU64,
 }
 
 impl Repairing {
@@ -38,6 +40,7 @@ impl Repairing {
             outgoing: Notify::new(),
             incoming: Notify::new(),
             pieces: Pieces::default(),
+            copied_bytes: AtomicU64::new(0),
         }
     }
 

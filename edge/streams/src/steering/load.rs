@@ -8,6 +8,7 @@ use http_body_util::{BodyExt, Empty, Limited};
 use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use longspan_proto::control::EdgeLoad;
+use longspan_records::cpu_seconds;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -74,18 +75,6 @@ impl Streams {
             url_error: String::new(),
         }
     }
-}
-
-/// The CPU time of this process; 0 where there is no `/proc`.
-fn cpu_seconds() -> f64 {
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // proc_pid_stat(5): `utime` and `stime` in 1/100 s, fields 14 and 15. The second, in brackets, may hold spaces.
-    let fields = stat.rsplit(") ").next().unwrap_or_default().split(' ');
-    let ticks = fields
-        .skip(11)
-        .take(2)
-        .filter_map(|it| it.parse::<f64>().ok());
-    ticks.sum::<f64>() / 100.0
 }
 
 /// Keeps `error` empty while the URL answers.

@@ -1,0 +1,111 @@
+//! Reads the records of sessions, rooms and links that nodes keep on their disks (`lib/records`).
+
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use longspan_api as api;
+use longspan_proto::{
+    control::{answer::Reply, query::Request},
+    ids::NodeId,
+};
+use longspan_records::{Filter, Record};
+use parking_lot::Mutex;
+use prost::Message;
+use tokio::time::Instant;
+
+use super::{Error, Platform};
+
+/// How long a node has for one page.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(3);
+/// No further page is requested after this time, so that the operator gets an answer.
+const TIMEOUT: Duration = Duration::from_secs(6);
+/// Nodes that are read at once. Each holds a page of up to 1 MB.
+const CONCURRENT: usize = 64;
+
+/// How complete the records of one node are. Earlier losses are records of the kind `Lost`.
+#[derive(Debug, Clone)]
+pub struct Coverage {
+    /// The node.
+    pub node: api::NodeInfo,
+    /// Why some or all of its records were not read.
+    pub error: Option<String>,
+    /// When its oldest file began, in Unix ms.
+    pub oldest_ms: Option<u64>,
+    /// Since when it cannot write records, in Unix ms.
+    pub losing_since_ms: Option<u64>,
+    /// Blocks of records that could not be decoded.
+    pub damaged: u32,
+}
+
+impl Platform {
+    /// Passes the matching records of all known nodes to `take`, each node's in the order of writing. Nodes that are down
+    /// or do not answer have an error.
+    pub async fn gather_records(
+        &self,
+        filter: &Filter,
+        take: impl FnMut(&NodeId, Record) + Send,
+    ) -> Result<Vec<Coverage>, Error> {
+        let nodes = self.inspect(|state| state.view_nodes()).await?;
+        let nodes = nodes.into_iter().map(|it| it.info).collect();
+        Ok(self.gather_records_of(nodes, filter, take).await)
+    }
+
+    /// The same for some nodes.
+    pub async fn gather_records_of(
+        &self,
+        nodes: Vec<api::NodeInfo>,
+        filter: &Filter,
+        take: impl FnMut(&NodeId, Record) + Send,
+    ) -> Vec<Coverage> {
+        let (take, deadline) = (Mutex::new(take), Instant::now() + TIMEOUT);
+        let reads: Vec<_> = (nodes.into_iter())
+            .map(|node| self.read_records(node, filter, &take, deadline))
+            .collect();
+        let mut all: Vec<Coverage> = stream::iter(reads)
+            .buffer_unordered(CONCURRENT)
+            .collect()
+            .await;
+        all.sort_by(|a, b| a.node.id.cmp(&b.node.id));
+        all
+    }
+
+    async fn read_records(
+        &self,
+        node: api::NodeInfo,
+        filter: &Filter,
+        take: &Mutex<impl FnMut(&NodeId, Record)>,
+        deadline: Instant,
+    ) -> Coverage {
+        let mut coverage = Coverage {
+            node,
+            error: None,
+            oldest_ms: None,
+            losing_since_ms: None,
+            damaged: 0,
+        };
+        let (id, mut query) = (coverage.node.id.clone(), filter.query());
+        coverage.error = loop {
+            if Instant::now() >= deadline {
+                break Some("it has too many records; request a shorter time".into());
+            }
+            let request = Request::Records(query.clone());
+            let page = match self.handle.query(&id, request, PAGE_TIMEOUT).await {
+                Ok(Reply::Records(page)) => page,
+                Ok(_) => break Some("its reply is unknown".into()),
+                Err(why) => break Some(why),
+            };
+            coverage.oldest_ms = Some(page.oldest_ms).filter(|it| *it > 0);
+            coverage.losing_since_ms = Some(page.losing_since_ms).filter(|it| *it > 0);
+            coverage.damaged = coverage.damaged.saturating_add(page.damaged);
+            let mut take = take.lock();
+            for record in page.records.into_iter().flat_map(Record::decode) {
+                take(&id, record);
+            }
+            query.after = page.next;
+            if query.after.is_none() {
+                break None;
+            }
+        };
+        coverage
+    }
+}

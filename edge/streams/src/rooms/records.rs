@@ -1,0 +1,63 @@
+//! The records of rooms: the time of their participants, and the bytes of their users.
+
+use std::{sync::atomic::Ordering, time::Duration};
+
+use longspan_records::{Body, Record};
+
+use super::{Room, Rooms};
+use crate::clock::wall_micros;
+
+/// Records that wait for [`Rooms::take_records`]. Further ones are lost.
+const MAX_PENDING: usize = 100_000;
+
+/// What has been counted of a room since its last record.
+#[derive(Default)]
+pub(super) struct Unrecorded {
+    participant_ms: u64,
+    /// The room's counters at its last record.
+    sent: u64,
+    received: u64,
+}
+
+impl Unrecorded {
+    pub fn add_time(&mut self, room: &Room, elapsed: Duration) {
+        let connected = room.participants.lock().connected(wall_micros() / 1_000);
+        self.participant_ms += connected * elapsed.as_millis() as u64;
+    }
+
+    /// `None` if the room had no users.
+    pub fn take(&mut self, room: &Room, at_ms: u64, span_ms: u64) -> Option<Record> {
+        let next = Unrecorded {
+            participant_ms: 0,
+            sent: room.sent.load(Ordering::Relaxed),
+            received: room.received.load(Ordering::Relaxed),
+        };
+        let before = std::mem::replace(self, next);
+        let sums = longspan_records::Room {
+            participant_ms: before.participant_ms,
+            sent_bytes: self.sent - before.sent,
+            received_bytes: self.received - before.received,
+        };
+        let is_used = sums != longspan_records::Room::default();
+        is_used.then(|| Record::new(at_ms, span_ms, Some(&room.name), Body::Room(sums)))
+    }
+}
+
+impl Rooms {
+    /// Keeps a record for the next batch.
+    pub(crate) fn add_record(&self, record: Record) {
+        let mut pending = self.pending.lock();
+        if pending.len() < MAX_PENDING {
+            pending.push(record);
+        }
+    }
+
+    /// The records of the `span_ms` before `at_ms`, which is the time since the last call.
+    pub fn take_records(&self, at_ms: u64, span_ms: u64) -> Vec<Record> {
+        let mut records = std::mem::take(&mut *self.pending.lock());
+        for entry in self.open.lock().values_mut() {
+            records.extend(entry.unrecorded.take(&entry.room, at_ms, span_ms));
+        }
+        records
+    }
+}

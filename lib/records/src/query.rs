@@ -1,0 +1,173 @@
+//! Reads the records that a controller requests (`RecordsQuery` in `records.proto`).
+
+use std::{
+    fs::File,
+    io::{self, BufReader, Read, Seek, SeekFrom},
+    path::Path,
+};
+
+use longspan_proto::control::{RecordsCursor, RecordsPage, RecordsQuery};
+use prost::Message;
+
+use crate::{
+    Body, Kind, Record,
+    block::{HEADER, Header, MAGIC, hash},
+    files::{self, Entry},
+};
+
+/// A page takes no further block beyond this size. With that block it stays below the 1 MB of an answer.
+const PAGE_BYTES: usize = 512 << 10;
+/// A page ends after this many bytes of headers and payloads were read, so that it is answered within a second.
+const READ_BYTES: usize = 8 << 20;
+
+/// Which records are wanted. An empty text matches everything, and each text only restricts records that have such a
+/// field: a filter for a room passes [`Kind::Node`], if that is among its kinds.
+#[derive(Debug, Clone, Default)]
+pub struct Filter {
+    /// The lowest `at_ms`.
+    pub from_ms: u64,
+    /// `at_ms` is below this.
+    pub to_ms: u64,
+    /// The kinds.
+    pub kinds: Vec<Kind>,
+    /// The tenant.
+    pub tenant: String,
+    /// The room.
+    pub room: String,
+    /// The member of [`Kind::Session`] and [`Kind::Player`]. Publishers are not restricted.
+    pub member: String,
+    /// The neighbour of [`Kind::Link`] and [`Kind::Traffic`].
+    pub peer: String,
+}
+
+impl Filter {
+    /// The query for its first page.
+    pub fn query(&self) -> RecordsQuery {
+        RecordsQuery {
+            from_ms: self.from_ms,
+            to_ms: self.to_ms,
+            kinds: self.kinds.iter().fold(0, |all, it| all | 1 << *it as u8),
+            tenant: self.tenant.clone(),
+            room: self.room.clone(),
+            member: self.member.clone(),
+            peer: self.peer.clone(),
+            after: None,
+        }
+    }
+}
+
+fn may_match(query: &RecordsQuery, header: &Header) -> bool {
+    let passes =
+        |wanted: &str, found| wanted.is_empty() || [hash(wanted), hash("")].contains(&found);
+    query
+        .kinds
+        .checked_shr(header.kind.into())
+        .is_some_and(|it| it & 1 == 1)
+        && header.last_ms >= query.from_ms
+        && header.first_ms < query.to_ms
+        && passes(&query.tenant, header.tenant)
+        && passes(&query.room, header.room)
+}
+
+fn matches(query: &RecordsQuery, record: &Record) -> bool {
+    let passes = |wanted: &str, found: &str| wanted.is_empty() || wanted == found;
+    let is_in_room = passes(&query.tenant, &record.tenant) && passes(&query.room, &record.room);
+    (query.from_ms..query.to_ms).contains(&record.at_ms)
+        && (record.room.is_empty() || is_in_room)
+        && match &record.body {
+            Some(Body::Session(it)) => passes(&query.member, &it.member),
+            Some(Body::Player(it)) => passes(&query.member, &it.member),
+            Some(Body::Link(it)) => passes(&query.peer, &it.from),
+            Some(Body::Traffic(it)) => passes(&query.peer, &it.to),
+            _ => true,
+        }
+}
+
+/// One page of the matching records in `dir`, in the order of writing. It blocks. A page may be empty and have a next one.
+pub fn read_page(dir: &Path, query: &RecordsQuery) -> io::Result<RecordsPage> {
+    let files = files::list(dir)?;
+    let mut reader = PageReader {
+        query,
+        page: RecordsPage {
+            oldest_ms: files.first().map_or(0, |it| it.began_ms),
+            ..RecordsPage::default()
+        },
+        page_bytes: 0,
+        read_bytes: 0,
+    };
+    let after = query.after.unwrap_or_default();
+    for file in files {
+        if file.began_ms < after.file || !files::may_have(file, query.from_ms, query.to_ms) {
+            continue;
+        }
+        let offset = (file.began_ms == after.file).then_some(after.offset);
+        match reader.read(dir, file, offset) {
+            // It was deleted meanwhile, or its last block is incomplete.
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof
+                ) => {}
+            result => result?,
+        }
+        if reader.page.next.is_some() {
+            break;
+        }
+    }
+    Ok(reader.page)
+}
+
+struct PageReader<'a> {
+    query: &'a RecordsQuery,
+    page: RecordsPage,
+    page_bytes: usize,
+    read_bytes: usize,
+}
+
+impl PageReader<'_> {
+    fn read(&mut self, dir: &Path, entry: Entry, offset: Option<u64>) -> io::Result<()> {
+        let mut file = BufReader::new(File::open(files::path(dir, entry.began_ms))?);
+        let (mut magic, mut header) = ([0; MAGIC.len()], [0; HEADER]);
+        file.read_exact(&mut magic)?;
+        if magic != MAGIC {
+            self.page.damaged += 1;
+            return Ok(());
+        }
+        let mut offset = file.seek(SeekFrom::Start(offset.unwrap_or(MAGIC.len() as u64)))?;
+        while offset < entry.len {
+            if self.page_bytes >= PAGE_BYTES || self.read_bytes >= READ_BYTES {
+                let file = entry.began_ms;
+                self.page.next = Some(RecordsCursor { file, offset });
+                break;
+            }
+            file.read_exact(&mut header)?;
+            let Ok(header) = Header::decode(&header) else {
+                self.page.damaged += 1;
+                break;
+            };
+            offset += (HEADER + header.len) as u64;
+            self.read_bytes += HEADER;
+            if may_match(self.query, &header) {
+                let mut payload = vec![0; header.len];
+                file.read_exact(&mut payload)?;
+                self.add(&header, &payload);
+            } else {
+                file.seek_relative(header.len as i64)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, header: &Header, payload: &[u8]) {
+        self.read_bytes += payload.len();
+        let Ok(records) = header.records(payload) else {
+            self.page.damaged += 1;
+            return;
+        };
+        for record in records.iter().filter(|it| matches(self.query, it)) {
+            let bytes = record.encode_to_vec();
+            self.page_bytes += bytes.len();
+            self.page.records.push(bytes.into());
+        }
+    }
+}

@@ -1,0 +1,351 @@
+//! The records, as protobuf messages. Fields and kinds may be added; their numbers are never reused.
+
+use longspan_proto::ids::RoomName;
+use prost::{Message, Oneof};
+use serde::Serialize;
+
+/// What a node observed in a span of time. Counts are those of the span, so records can be added up.
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub struct Record {
+    /// The end of the span, in Unix ms of the node's clock.
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    /// The length of the span.
+    #[prost(uint64, tag = "2")]
+    pub span_ms: u64,
+    /// Empty if the record concerns no room.
+    #[prost(string, tag = "3")]
+    pub tenant: String,
+    /// Empty if the record concerns no room.
+    #[prost(string, tag = "4")]
+    pub room: String,
+    /// `None`: a kind of a later release.
+    #[prost(oneof = "Body", tags = "5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15")]
+    #[serde(flatten)]
+    pub body: Option<Body>,
+}
+
+/// The part of a record that depends on its kind.
+#[derive(Clone, PartialEq, Oneof, Serialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum Body {
+    /// A viewer, or a member of the room's messages.
+    #[prost(message, tag = "5")]
+    Session(Session),
+    /// A publisher.
+    #[prost(message, tag = "6")]
+    Publisher(Session),
+    /// A report of the client library.
+    #[prost(message, tag = "7")]
+    Player(Player),
+    /// A stream's arrival at an edge.
+    #[prost(message, tag = "8")]
+    Feed(Feed),
+    /// A room's users at an edge.
+    #[prost(message, tag = "9")]
+    Room(Room),
+    /// Bytes on the backbone.
+    #[prost(message, tag = "10")]
+    Traffic(Traffic),
+    /// A link's figures.
+    #[prost(message, tag = "11")]
+    Link(Link),
+    /// A change of upstream.
+    #[prost(message, tag = "12")]
+    Failover(Failover),
+    /// The node's load.
+    #[prost(message, tag = "13")]
+    Node(Node),
+    /// Data on the node's disk.
+    #[prost(message, tag = "14")]
+    Stored(Stored),
+    /// Missing records.
+    #[prost(message, tag = "15")]
+    Lost(Lost),
+}
+
+/// A variant of [`Body`]. Its number is stored in files and sent in queries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[allow(missing_docs, reason = "as in Body")]
+pub enum Kind {
+    Session = 0,
+    Publisher = 1,
+    Player = 2,
+    Feed = 3,
+    Room = 4,
+    Traffic = 5,
+    Link = 6,
+    Failover = 7,
+    Node = 8,
+    Stored = 9,
+    Lost = 10,
+}
+
+impl Record {
+    /// A record of the `span_ms` before `at_ms`.
+    pub fn new(at_ms: u64, span_ms: u64, room: Option<&RoomName>, body: Body) -> Record {
+        Record {
+            at_ms,
+            span_ms,
+            tenant: room.map(|it| it.tenant.to_string()).unwrap_or_default(),
+            room: room.map(|it| it.room.to_string()).unwrap_or_default(),
+            body: Some(body),
+        }
+    }
+
+    /// The start of its span.
+    pub fn start_ms(&self) -> u64 {
+        self.at_ms.saturating_sub(self.span_ms)
+    }
+
+    /// `None`: a kind of a later release.
+    pub fn kind(&self) -> Option<Kind> {
+        Some(match self.body.as_ref()? {
+            Body::Session(_) => Kind::Session,
+            Body::Publisher(_) => Kind::Publisher,
+            Body::Player(_) => Kind::Player,
+            Body::Feed(_) => Kind::Feed,
+            Body::Room(_) => Kind::Room,
+            Body::Traffic(_) => Kind::Traffic,
+            Body::Link(_) => Kind::Link,
+            Body::Failover(_) => Kind::Failover,
+            Body::Node(_) => Kind::Node,
+            Body::Stored(_) => Kind::Stored,
+            Body::Lost(_) => Kind::Lost,
+        })
+    }
+}
+
+/// One connection of a user to an edge. For HLS, all requests of one viewer for one stream.
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub struct Session {
+    /// Unique among the sessions of the node's process.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The subject of its token; empty for an anonymous user.
+    #[prost(string, tag = "2")]
+    pub member: String,
+    /// `rtmp`, `flv`, `mp4`, `hls`, `whep`, `whip` or `ws`.
+    #[prost(string, tag = "3")]
+    pub protocol: String,
+    /// Empty for messages.
+    #[prost(string, tag = "4")]
+    pub stream: String,
+    /// The client's network, or its address if the operator configured that.
+    #[prost(string, tag = "5")]
+    pub address: String,
+    /// To the user.
+    #[prost(uint64, tag = "6")]
+    pub sent_bytes: u64,
+    /// From the user.
+    #[prost(uint64, tag = "7")]
+    pub received_bytes: u64,
+    /// A publisher's video frames.
+    #[prost(uint32, tag = "8")]
+    pub frames: u32,
+    /// Frames that a viewer was too slow for.
+    #[prost(uint32, tag = "9")]
+    pub dropped_frames: u32,
+    /// How often a publisher sent nothing, or a viewer's connection accepted nothing, for too long.
+    #[prost(uint32, tag = "10")]
+    pub stalls: u32,
+    /// The length of those stalls within this record's span.
+    #[prost(uint32, tag = "11")]
+    pub stalled_ms: u32,
+    /// The highest age of the stream's frames on arrival at this edge.
+    #[prost(uint32, tag = "12")]
+    pub age_ms: u32,
+    /// Packet loss between user and edge, from 0 to 1, where the protocol reports it.
+    #[prost(float, optional, tag = "13")]
+    pub loss: Option<f32>,
+    /// The round trip between user and edge, where the protocol reports it.
+    #[prost(uint32, optional, tag = "14")]
+    pub rtt_ms: Option<u32>,
+    /// Empty for the main video.
+    #[prost(string, tag = "15")]
+    pub rendition: String,
+    /// The nodes that the stream crosses, the publisher's edge first.
+    #[prost(string, repeated, tag = "16")]
+    pub path: Vec<String>,
+    /// Why it ended; empty while it continues.
+    #[prost(string, tag = "17")]
+    pub end: String,
+}
+
+/// What the client library reports about playback. The user controls these values.
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub struct Player {
+    /// The subject of its token.
+    #[prost(string, tag = "1")]
+    pub member: String,
+    /// The stream that it plays.
+    #[prost(string, tag = "2")]
+    pub stream: String,
+    /// How it receives the stream.
+    #[prost(string, tag = "3")]
+    pub transport: String,
+    /// How often the video froze.
+    #[prost(uint32, tag = "4")]
+    pub stalls: u32,
+    /// The length of those freezes.
+    #[prost(uint32, tag = "5")]
+    pub stalled_ms: u32,
+    /// Decoded frames.
+    #[prost(uint32, tag = "6")]
+    pub frames: u32,
+    /// Frames that the device did not show in time.
+    #[prost(uint32, tag = "7")]
+    pub dropped_frames: u32,
+}
+
+/// How a stream arrived at a viewers' edge from the backbone.
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub struct Feed {
+    /// The stream.
+    #[prost(string, tag = "1")]
+    pub stream: String,
+    /// The nodes that it crosses, the publisher's edge first.
+    #[prost(string, repeated, tag = "2")]
+    pub path: Vec<String>,
+    /// Audio and video frames that arrived.
+    #[prost(uint32, tag = "3")]
+    pub frames: u32,
+    /// Groups of pictures that arrived incomplete.
+    #[prost(uint32, tag = "4")]
+    pub dropped_groups: u32,
+    /// How often nothing arrived for too long.
+    #[prost(uint32, tag = "5")]
+    pub stalls: u32,
+    /// The length of those stalls within this record's span.
+    #[prost(uint32, tag = "6")]
+    pub stalled_ms: u32,
+    /// The highest age of a live frame: the time since it entered the backbone.
+    #[prost(uint32, tag = "7")]
+    pub age_ms: u32,
+}
+
+/// The users of a room at an edge, summed.
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub struct Room {
+    /// The time that its participants were connected. Several sessions of one identity count once.
+    #[prost(uint64, tag = "1")]
+    pub participant_ms: u64,
+    /// To users.
+    #[prost(uint64, tag = "2")]
+    pub sent_bytes: u64,
+    /// From users.
+    #[prost(uint64, tag = "3")]
+    pub received_bytes: u64,
+}
+
+/// What this node sent to a neighbour on one net. With a room: that room's frames. Without: everything else (headers,
+/// control, calls, retransmissions, padding), so that all add up to the UDP payload of the link's connections.
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub struct Traffic {
+    /// The neighbour.
+    #[prost(string, tag = "1")]
+    pub to: String,
+    /// The net.
+    #[prost(string, tag = "2")]
+    pub net: String,
+    /// Without FEC.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// Parity and duplicates. A link's are divided among its rooms by their bytes.
+    #[prost(uint64, tag = "4")]
+    pub fec_bytes: u64,
+    /// The part of `bytes` that was the room's message log.
+    #[prost(uint64, tag = "5")]
+    pub message_bytes: u64,
+    /// Without a room: all UDP datagrams of the link's connections.
+    #[prost(uint64, tag = "6")]
+    pub packets: u64,
+}
+
+/// The link from a neighbour to this node on one net.
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub struct Link {
+    /// The neighbour.
+    #[prost(string, tag = "1")]
+    pub from: String,
+    /// The net.
+    #[prost(string, tag = "2")]
+    pub net: String,
+    /// How long it was down.
+    #[prost(uint32, tag = "3")]
+    pub down_ms: u32,
+    /// The highest smoothed round trip.
+    #[prost(float, tag = "4")]
+    pub rtt_ms: f32,
+    /// The highest jitter.
+    #[prost(float, tag = "5")]
+    pub jitter_ms: f32,
+    /// Packet loss in the last 60 s, from 0 to 1.
+    #[prost(float, tag = "6")]
+    pub loss: f32,
+    /// The mean bitrate.
+    #[prost(uint64, tag = "7")]
+    pub bps: u64,
+    /// The sender's estimate; 0: it found no bottleneck.
+    #[prost(uint64, tag = "8")]
+    pub capacity_bps: u64,
+    /// `ok`, or the last other state: `lossy`, `congested` or `policed`.
+    #[prost(string, tag = "9")]
+    pub state: String,
+    /// `udp` or `tcp`.
+    #[prost(string, tag = "10")]
+    pub transport: String,
+}
+
+/// A stream's track changed its upstream at this node.
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub struct Failover {
+    /// The stream.
+    #[prost(string, tag = "1")]
+    pub stream: String,
+    /// As in `longspan_failovers_total`; empty: the route table had a better path.
+    #[prost(string, tag = "2")]
+    pub cause: String,
+    /// The new upstream.
+    #[prost(string, tag = "3")]
+    pub to: String,
+    /// From the first suspicion until the track arrived again.
+    #[prost(uint32, tag = "4")]
+    pub took_ms: u32,
+}
+
+/// The node itself. It has one for each interval in which it ran, so a missing one means missing records.
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub struct Node {
+    /// Differs for each process.
+    #[prost(fixed64, tag = "1")]
+    pub boot: u64,
+    /// ISO 3166-1 alpha-2, or empty.
+    #[prost(string, tag = "2")]
+    pub country: String,
+    /// The process's share of all cores.
+    #[prost(uint32, tag = "3")]
+    pub cpu_percent: u32,
+    /// The longest time that a task had to wait for a thread.
+    #[prost(uint32, tag = "4")]
+    pub lag_ms: u32,
+}
+
+/// The node keeps data of the room on its disk.
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub struct Stored {
+    /// `messages` or `recording`.
+    #[prost(string, tag = "1")]
+    pub what: String,
+    /// The size, where it is known.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+}
+
+/// Records within this one's span could not be written.
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub struct Lost {
+    /// How many.
+    #[prost(uint64, tag = "1")]
+    pub records: u64,
+}

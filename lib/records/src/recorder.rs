@@ -1,0 +1,143 @@
+//! Passes records to observers, and through a bounded queue to the thread that writes them. Nobody waits for the disk.
+
+use std::{
+    io,
+    path::PathBuf,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        mpsc::{self, Receiver, SyncSender},
+    },
+    thread,
+    time::Duration,
+};
+
+use longspan_proto::control::{RecordsPage, RecordsQuery};
+use metrics::{Unit, counter, describe_counter};
+
+use crate::{
+    Body, Lost, Record, block,
+    files::{Config, Writer},
+    read_page,
+};
+
+/// Batches that wait for the disk, about five minutes. Further ones are lost.
+const QUEUE: usize = 32;
+
+/// Sees every batch as it is produced, whether or not it can be written. It must not block.
+pub type Observer = Box<dyn Fn(&[Record]) + Send + Sync>;
+
+/// The records of one node.
+pub struct Recorder {
+    observers: Vec<Observer>,
+    files: Option<(PathBuf, SyncSender<Job>)>,
+    losses: Arc<Losses>,
+}
+
+enum Job {
+    Write(u64, Vec<Record>),
+    Flush(SyncSender<()>),
+}
+
+/// The start of the first lost record and the number of all, until that has been written as a record.
+#[derive(Default)]
+struct Losses(Mutex<Option<(u64, u64)>>);
+
+impl Losses {
+    fn lock(&self) -> MutexGuard<'_, Option<(u64, u64)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn add(&self, records: &[Record], why: &dyn std::fmt::Display) {
+        counter!("longspan_records_lost_total", "to" => "disk").increment(records.len() as u64);
+        let start_ms = records.iter().map(Record::start_ms).min().unwrap_or(0);
+        let mut losses = self.lock();
+        if losses.is_none() {
+            tracing::warn!(%why, "cannot write records; they are lost until it works again");
+        }
+        losses.get_or_insert((start_ms, 0)).1 += records.len() as u64;
+    }
+}
+
+impl Recorder {
+    /// Without `files` only the observers get the records.
+    pub fn start(files: Option<Config>, observers: Vec<Observer>) -> io::Result<Recorder> {
+        describe_counter!(
+            "longspan_records_lost_total",
+            Unit::Count,
+            "Session, room and link records that were lost, by destination: disk (it is full or too slow) or otlp."
+        );
+        counter!("longspan_records_lost_total", "to" => "disk").increment(0);
+        let losses = Arc::new(Losses::default());
+        let files = files.map(|config| {
+            let (dir, losses) = (config.dir.clone(), losses.clone());
+            let (queue, jobs) = mpsc::sync_channel(QUEUE);
+            let thread = thread::Builder::new().name("records".into());
+            thread.spawn(move || write(Writer::new(config), &jobs, &losses))?;
+            io::Result::Ok((dir, queue))
+        });
+        Ok(Recorder {
+            observers,
+            files: files.transpose()?,
+            losses,
+        })
+    }
+
+    /// Takes a batch at the Unix time `now_ms`. Never blocks.
+    pub fn record(&self, now_ms: u64, records: Vec<Record>) {
+        self.observers.iter().for_each(|observe| observe(&records));
+        if let Some((_, queue)) = &self.files
+            && let Err(mpsc::TrySendError::Full(job) | mpsc::TrySendError::Disconnected(job)) =
+                queue.try_send(Job::Write(now_ms, records))
+            && let Job::Write(_, records) = job
+        {
+            self.losses.add(&records, &"the disk is too slow");
+        }
+    }
+
+    /// Blocks until all earlier batches are written or lost, but no longer than `limit`.
+    pub fn flush(&self, limit: Duration) {
+        let (done, wait) = mpsc::sync_channel(1);
+        if let Some((_, queue)) = &self.files
+            && queue.try_send(Job::Flush(done)).is_ok()
+        {
+            let _ = wait.recv_timeout(limit);
+        }
+    }
+
+    /// Answers a controller's query. It blocks.
+    pub fn read(&self, query: &RecordsQuery) -> Result<RecordsPage, String> {
+        let (dir, _) = (self.files.as_ref())
+            .ok_or("it keeps no records (see data.dir and records.retention_days)")?;
+        let page =
+            read_page(dir, query).map_err(|why| format!("cannot read its records: {why}"))?;
+        Ok(RecordsPage {
+            losing_since_ms: self.losses.lock().map_or(0, |(since_ms, _)| since_ms),
+            ..page
+        })
+    }
+}
+
+fn write(mut writer: Writer, jobs: &Receiver<Job>, losses: &Losses) {
+    for job in jobs {
+        let (now_ms, records) = match job {
+            Job::Write(now_ms, records) => (now_ms, records),
+            Job::Flush(done) => {
+                let _ = done.send(());
+                continue;
+            }
+        };
+        if let Err(why) = writer.append(now_ms, &block::encode(&records)) {
+            losses.add(&records, &why);
+            continue;
+        }
+        let Some((since_ms, records)) = *losses.lock() else {
+            continue;
+        };
+        let body = Body::Lost(Lost { records });
+        let lost = Record::new(now_ms, now_ms.saturating_sub(since_ms), None, body);
+        if writer.append(now_ms, &block::encode(&[lost])).is_ok() {
+            tracing::info!(lost = records, "records are written again");
+            losses.lock().take_if(|it| it.1 == records);
+        }
+    }
+}

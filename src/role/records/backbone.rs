@@ -1,0 +1,140 @@
+//! The records of a forwarding node: its load, its links, its failovers and its traffic.
+
+use std::{collections::BTreeMap, num::NonZero, thread::available_parallelism, time::Duration};
+
+use longspan_proto::ids::{Net, NodeId, RoomName, Stream, Track};
+use longspan_records::{Body, Failover, Link, Node, Record, Traffic, cpu_seconds};
+use longspan_relay::{
+    forward::{FailoverCause, Sent},
+    node::{Handle, Sampler, Wire},
+};
+
+pub struct Backbone {
+    sampler: Sampler,
+    node: Node,
+    cpu_time: Duration,
+    sampled_ms: Option<u64>,
+    /// By sender and net. `bps` holds bits until the record is taken.
+    links: BTreeMap<(String, String), Link>,
+    /// The slowest track of each stream.
+    failovers: BTreeMap<(RoomName, Stream), Record>,
+    /// Bytes that were counted for rooms before they reached the wire.
+    ahead: BTreeMap<(NodeId, Net), u64>,
+}
+
+fn cpu_time() -> Duration {
+    Duration::from_secs_f64(cpu_seconds())
+}
+
+impl Backbone {
+    pub fn new(handle: Handle, node: Node) -> Backbone {
+        Backbone {
+            sampler: Sampler::new(handle),
+            node,
+            cpu_time: cpu_time(),
+            sampled_ms: None,
+            links: BTreeMap::new(),
+            failovers: BTreeMap::new(),
+            ahead: BTreeMap::new(),
+        }
+    }
+
+    /// `lag`: how late this call is.
+    pub fn sample(&mut self, at_ms: u64, lag: Duration) {
+        self.node.lag_ms = self.node.lag_ms.max(lag.as_millis() as u32);
+        let span_ms = at_ms.saturating_sub(self.sampled_ms.replace(at_ms).unwrap_or(at_ms));
+        for report in self.sampler.links().iter() {
+            let key = (report.from.clone(), report.net.clone());
+            self.links.entry(key).or_default().sample(report, span_ms);
+        }
+        for it in self.sampler.failovers() {
+            let took_ms = it.taken_at.saturating_since(it.since).as_millis() as u64;
+            let failover = Failover {
+                stream: it.track.stream.to_string(),
+                cause: it
+                    .failover_cause
+                    .map_or("", FailoverCause::as_str)
+                    .to_owned(),
+                to: it.to.to_string(),
+                took_ms: took_ms as u32,
+            };
+            let record = Record::new(
+                at_ms,
+                took_ms,
+                Some(&it.track.room),
+                Body::Failover(failover),
+            );
+            let key = (it.track.room, it.track.stream);
+            if self
+                .failovers
+                .get(&key)
+                .is_none_or(|it| it.span_ms < took_ms)
+            {
+                self.failovers.insert(key, record);
+            }
+        }
+    }
+
+    pub fn take(&mut self, at_ms: u64, span_ms: u64) -> Vec<Record> {
+        let before = std::mem::replace(&mut self.cpu_time, cpu_time());
+        let cores = available_parallelism().map_or(1, NonZero::get) as u64;
+        let cpu_ms = self.cpu_time.saturating_sub(before).as_millis() as u64;
+        let node = Node {
+            cpu_percent: (cpu_ms * 100 / (span_ms * cores).max(1)) as u32,
+            lag_ms: std::mem::take(&mut self.node.lag_ms),
+            ..self.node.clone()
+        };
+        let links = std::mem::take(&mut self.links).into_values();
+        let links = links.map(|it| Body::Link(it.finish(span_ms)));
+        let own = links.chain([Body::Node(node)]).map(|body| (None, body));
+        let (frames, wire) = self.sampler.sent();
+        let traffic = traffic(frames, wire, &mut self.ahead).into_iter();
+        own.chain(traffic.map(|(room, it)| (room, Body::Traffic(it))))
+            .map(|(room, body)| Record::new(at_ms, span_ms, room.as_ref(), body))
+            .chain(std::mem::take(&mut self.failovers).into_values())
+            .collect()
+    }
+}
+
+/// Divides what each link sent among its rooms. The rest has no room.
+fn traffic(
+    frames: Vec<Sent>,
+    wire: Vec<Wire>,
+    ahead: &mut BTreeMap<(NodeId, Net), u64>,
+) -> Vec<(Option<RoomName>, Traffic)> {
+    let mut links: BTreeMap<_, (Traffic, BTreeMap<RoomName, Traffic>)> = BTreeMap::new();
+    for it in wire {
+        let (rest, _) = links.entry((it.to, it.net)).or_default();
+        rest.bytes += it.bytes;
+        rest.fec_bytes += it.fec_bytes;
+        rest.packets += it.packets;
+    }
+    for it in frames {
+        let is_log = it.track.track == Track::log();
+        let (_, rooms) = links.entry((it.to, it.net)).or_default();
+        let room = rooms.entry(it.track.room).or_default();
+        room.bytes += it.bytes;
+        room.message_bytes += if is_log { it.bytes } else { 0 };
+    }
+    let (before, mut all) = (std::mem::take(ahead), Vec::new());
+    for (link, (mut rest, mut rooms)) in links {
+        let (payload, fec) = (
+            rooms.values().map(|it| it.bytes).sum::<u64>(),
+            rest.fec_bytes,
+        );
+        for room in rooms.values_mut() {
+            let share = u128::from(fec) * u128::from(room.bytes) / u128::from(payload.max(1));
+            room.fec_bytes = share as u64;
+            rest.fec_bytes -= room.fec_bytes;
+        }
+        let counted = payload + fec + before.get(&link).unwrap_or(&0);
+        ahead.insert(link.clone(), counted.saturating_sub(rest.bytes));
+        rest.bytes = rest.bytes.saturating_sub(counted);
+        let rooms = rooms.into_iter().map(|(room, it)| (Some(room), it));
+        for (room, it) in rooms.chain((rest.packets > 0).then_some((None, rest))) {
+            let (to, net) = (link.0.to_string(), link.1.to_string());
+            all.push((room, Traffic { to, net, ..it }));
+        }
+    }
+    all
+}

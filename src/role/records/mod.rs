@@ -1,0 +1,148 @@
+//! Produces a node's records, and answers the controller's queries for them.
+
+mod backbone;
+
+use std::{
+    ops::RangeInclusive,
+    path::Path,
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use longspan_command::{Failure, Outcome};
+use longspan_proto::control::{answer::Reply, query::Request};
+use longspan_records::{Config, INTERVAL, Observer, Record, Recorder};
+use longspan_relay::node::{self, Handle};
+use longspan_task::essential;
+use tokio::{
+    task::{JoinSet, spawn_blocking},
+    time::{Instant, sleep_until},
+};
+use tokio_util::sync::CancellationToken;
+
+use self::backbone::Backbone;
+use super::node::check_range;
+use crate::config;
+
+/// How often links and the delay of tasks are sampled.
+const SAMPLE: Duration = Duration::from_millis(250);
+/// How long a node that stops waits for its last records to be written.
+const FLUSH: Duration = Duration::from_secs(1);
+/// Queries that read the disk at once. Further ones wait in the node's queue.
+const MAX_READS: usize = 2;
+
+const RETENTION_DAYS: RangeInclusive<f64> = 0.0..=3_650.0;
+const SIZE_MB: RangeInclusive<f64> = 1.0..=16_000_000.0;
+
+/// Returns the records of the `span_ms` before `at_ms`, given in that order: `(at_ms, span_ms)`.
+pub type Source = Box<dyn FnMut(u64, u64) -> Vec<Record> + Send>;
+
+/// The records of a node that does not run yet.
+pub struct Records {
+    /// They see every record as it is produced, even if it cannot be written.
+    pub observers: Vec<Observer>,
+    /// What the role records beside the forwarding node.
+    pub sources: Vec<Source>,
+    files: Option<Config>,
+    identity: longspan_records::Node,
+}
+
+/// Converts `[records]`. `None`: the node keeps no files.
+pub fn files(config: &config::Records, data_dir: Option<&Path>) -> Outcome<Option<Config>> {
+    check_range(
+        "records.retention_days",
+        config.retention_days,
+        &RETENTION_DAYS,
+    )?;
+    check_range("records.size_mb", config.size_mb, &SIZE_MB)?;
+    let data_dir = data_dir.filter(|_| config.retention_days > 0.0);
+    Ok(data_dir.map(|dir| Config {
+        dir: dir.join("records"),
+        retention: Duration::from_secs_f64(config.retention_days * 86_400.0),
+        max_bytes: (config.size_mb * 1e6) as u64,
+    }))
+}
+
+impl Records {
+    pub fn new(config: &config::Records, node: &node::Config) -> Outcome<Records> {
+        Ok(Records {
+            observers: Vec::new(),
+            sources: Vec::new(),
+            files: files(config, node.data_dir.as_deref())?,
+            identity: longspan_records::Node {
+                boot: node.boot.0,
+                country: node.country.clone(),
+                ..Default::default()
+            },
+        })
+    }
+
+    /// Records while `role` runs, and once more when it has stopped.
+    pub fn during<F: Future<Output = ()>>(
+        self,
+        node: Handle,
+        role: F,
+    ) -> Outcome<impl Future<Output = ()> + use<F>> {
+        let recorder = Recorder::start(self.files, self.observers).map_err(Failure::failed)?;
+        let (recorder, stop) = (Arc::new(recorder), CancellationToken::new());
+        let answer = essential("record queries", answer(node.clone(), recorder.clone()));
+        let backbone = Backbone::new(node, self.identity);
+        let produce = produce(backbone, self.sources, recorder, stop.clone());
+        Ok(async move {
+            tokio::spawn(stop.clone().run_until_cancelled_owned(answer));
+            let producing = tokio::spawn(essential("records", produce));
+            role.await;
+            stop.cancel();
+            let _ = producing.await;
+        })
+    }
+}
+
+fn unix_ms() -> u64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    now.map_or(0, |it| it.as_millis() as u64)
+}
+
+async fn produce(
+    mut backbone: Backbone,
+    mut sources: Vec<Source>,
+    recorder: Arc<Recorder>,
+    stop: CancellationToken,
+) {
+    let interval_ms = INTERVAL.as_millis() as u64;
+    let (mut began, mut began_ms, mut is_last) = (Instant::now(), unix_ms(), false);
+    while !is_last {
+        let due = Instant::now() + SAMPLE;
+        is_last = stop.run_until_cancelled(sleep_until(due)).await.is_none();
+        let at_ms = unix_ms();
+        backbone.sample(at_ms, due.elapsed());
+        // By the wall clock, so that the spans of all nodes line up.
+        if is_last || at_ms / interval_ms != began_ms / interval_ms {
+            let span_ms = began.elapsed().as_millis() as u64;
+            (began, began_ms) = (Instant::now(), at_ms);
+            let mut records = backbone.take(at_ms, span_ms);
+            records.extend(sources.iter_mut().flat_map(|take| take(at_ms, span_ms)));
+            recorder.record(at_ms, records);
+        }
+    }
+    let _ = spawn_blocking(move || recorder.flush(FLUSH)).await;
+}
+
+async fn answer(node: Handle, recorder: Arc<Recorder>) {
+    let mut queries = node.queries_for(|it| matches!(it, Request::Records(_)));
+    let mut reads = JoinSet::new();
+    while let Some(query) = queries.recv().await {
+        if reads.len() >= MAX_READS {
+            reads.join_next().await;
+        }
+        let recorder = recorder.clone();
+        reads.spawn_blocking(move || {
+            if let Request::Records(request) = &query.request {
+                let page = recorder.read(request);
+                query
+                    .responder
+                    .reply(page.map_or_else(Reply::Error, Reply::Records));
+            }
+        });
+    }
+}
