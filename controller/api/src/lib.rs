@@ -12,6 +12,7 @@
 mod string_enum;
 
 mod credentials;
+mod diagnosis;
 mod discovery;
 mod error;
 mod events;
@@ -28,6 +29,7 @@ mod routes;
 mod tenants;
 
 pub use self::{
-    credentials::*, discovery::*, error::*, events::*, groups::*, links::*, nodes::*, overrides::*,
-    params::*, policies::*, room_control::*, room_events::*, rooms::*, routes::*, tenants::*,
+    credentials::*, diagnosis::*, discovery::*, error::*, events::*, groups::*, links::*, nodes::*,
+    overrides::*, params::*, policies::*, room_control::*, room_events::*, rooms::*, routes::*,
+    tenants::*,
 };
