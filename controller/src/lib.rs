@@ -6,6 +6,7 @@
 mod clock;
 mod config;
 mod controller;
+pub mod diagnosis;
 mod driver;
 pub mod enrolment;
 mod grpc;

@@ -1,7 +1,7 @@
 //! Events in words.
 
 use longspan_api::Event;
-use longspan_command::output::{counted, frame_path};
+use longspan_command::output::{counted, frame_path, with_net};
 
 use super::overrides::summary;
 
@@ -12,7 +12,7 @@ pub fn describe(event: Event) -> (String, String) {
     let about = |kind: &str, name: &str, message: &str| (format!("{kind} {name}"), message.to_owned());
     let revoked = |owner: &str| if owner.is_empty() { "revoked".into() } else { format!("revoked by {owner}") };
     match event {
-        Leading { .. } => ("leader".into(), "elected; earlier events are not available".into()),
+        Leading { .. } => ("leader".into(), "elected; of earlier events only those of nodes and links are kept".into()),
         StoreLost => ("store".into(), "unreachable".into()),
         EraRaised { era } => ("store".into(), format!("lost records; era raised to {era}")),
         Lagged { missed } => ("event stream".into(), format!("{} skipped", counted(missed, "event"))),
@@ -32,6 +32,9 @@ pub fn describe(event: Event) -> (String, String) {
         DiskRefused { node, disk, of } => about("node", &node, &format!("disk ID {disk} is already used by {of}")),
         TableRefused { node, version, reason } =>
             about("node", &node, &format!("rejected route table {version}: {reason}")),
+
+        LinkDown { from, to, net } => (format!("link from {from} to {}", with_net(&to, &net)), "down".into()),
+        LinkUp { from, to, net } => (format!("link from {from} to {}", with_net(&to, &net)), "up again".into()),
 
         JoinTokenMade { token, role, region, uses, owner } => {
             let machines = counted(uses, role.as_str());

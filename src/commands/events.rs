@@ -25,10 +25,10 @@ const QUIET: Duration = Duration::from_secs(2);
 /// How often the leader is looked up. A former leader keeps its stream open, but has no more events.
 const CHECK_LEADER_EVERY: Duration = Duration::from_secs(2);
 
-/// Show recent events: nodes, streams, route changes and operators' actions
+/// Show recent events: nodes, links, streams, route changes and operators' actions
 ///
-/// The leader keeps its last 500 events in memory, and a new leader starts with none. For a durable record of
-/// changes, use `longspan audit ls`.
+/// The leader keeps its last 500 events. A new leader starts with those of nodes and links going down and up. For a
+/// durable record of changes, use `longspan audit ls`.
 /// With `-o json`, each line is one JSON object.
 #[derive(Debug, clap::Args)]
 pub struct Events {

@@ -26,6 +26,7 @@ mod room_events;
 mod room_move;
 mod room_name;
 mod room_policy;
+mod room_why;
 mod rooms;
 mod routes;
 mod status;

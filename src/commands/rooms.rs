@@ -19,6 +19,7 @@ use super::{
     room_move::{self, Move},
     room_name::Name,
     room_policy::{self, Policy},
+    room_why::{self, Why},
 };
 
 #[derive(Debug, Subcommand)]
@@ -48,6 +49,7 @@ pub enum Verb {
     },
     Events(EventOptions),
     Attendance(AttendanceOptions),
+    Why(Why),
     /// List the placement groups, which store rooms' message logs, and their health
     Groups(Watch),
     /// Compare the actual paths of a room's streams with the route tables
@@ -85,6 +87,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
         Verb::Show { name, watch } => printable::get(context, &name.path(""), watch, show).await,
         Verb::Events(options) => room_events::events(options, context).await,
         Verb::Attendance(options) => room_events::attendance(options, context).await,
+        Verb::Why(options) => room_why::run(options, context).await,
         Verb::Groups(watch) => context.show("/groups", watch, groups).await,
         Verb::Trace { name, watch } => context.show(&name.path("/trace"), watch, trace).await,
         Verb::Move(options) => room_move::run(options, context).await,

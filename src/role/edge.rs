@@ -42,6 +42,7 @@ pub async fn bind(
     let warnings = lacks_url(&config);
     let webrtc = webrtc(&config).await;
     let records = config.relay.records.clone();
+    let full_addresses = records.full_addresses;
     let mut node = node::prepare(config.relay, wire::Role::Edge, admin_url)?;
     let mut records = Records::new(&records, &node)?;
     let base = |url: Option<String>| url.unwrap_or_default().trim_end_matches('/').to_owned();
@@ -70,8 +71,12 @@ pub async fn bind(
     .map_err(Failure::failed)?;
     let handle = edge.handle();
     let recorded = handle.clone();
-    let take = move |at_ms, span_ms| recorded.streams().rooms.take_records(at_ms, span_ms);
-    records.sources.push(Box::new(take));
+    records.sources.push(Box::new(move |at_ms, span_ms| {
+        let streams = recorded.streams();
+        let mut all = streams.quality.take_records(at_ms, span_ms, full_addresses);
+        all.extend(streams.rooms.take_records(at_ms, span_ms));
+        all
+    }));
     let current = Arc::new(Mutex::new(config.auth.clone()));
     keep_user_keys(&handle, &config.auth, &current, &shutdown);
     let (ready, state, reloaded) = (handle.clone(), handle.clone(), handle.clone());

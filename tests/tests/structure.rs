@@ -101,7 +101,16 @@ fn crates_point_only_where_the_architecture_says() {
         ("lab", vec!["proto", "files"]),
         (
             "sim",
-            vec!["proto", "topology", "relay", "routing", "controller", "lab"],
+            vec![
+                "proto",
+                "api",
+                "records",
+                "topology",
+                "relay",
+                "routing",
+                "controller",
+                "lab",
+            ],
         ),
         (
             "command",
@@ -147,6 +156,7 @@ fn crates_point_only_where_the_architecture_says() {
             vec![
                 "controller",
                 "proto",
+                "records",
                 "relay",
                 "roomlog",
                 "media",
@@ -199,6 +209,9 @@ fn a_build_without_features_links_no_bench() {
 const PURE: &[&str] = &[
     "proto/src",
     "topology/src",
+    "controller/src/diagnosis",
+    "lib/records/src/block.rs",
+    "lib/records/src/stalls.rs",
     "relay/src/congestion",
     "relay/src/control/rotation.rs",
     "relay/src/forward",

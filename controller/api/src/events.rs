@@ -52,6 +52,18 @@ pub enum Event {
     NodeLeft { node: String },
     /// A node's lease expired, or the node restarted.
     NodeGone { node: String },
+    /// A link that was up is down, as its receiver `to` reports.
+    LinkDown {
+        from: String,
+        to: String,
+        net: String,
+    },
+    /// It is up again.
+    LinkUp {
+        from: String,
+        to: String,
+        net: String,
+    },
     /// An operator revoked a node's certificates.
     NodeRevoked {
         node: String,

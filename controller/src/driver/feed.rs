@@ -49,6 +49,16 @@ impl Feed {
         let _ = self.sender.send(json);
     }
 
+    /// Puts events of earlier leaders among the kept ones.
+    pub fn restore(&self, mut events: Vec<Arc<Value>>) {
+        let mut recent = self.lock();
+        events.drain(..events.len().saturating_sub(KEPT));
+        events.retain(|it| !recent.contains(it));
+        events.extend(recent.drain(..));
+        events.sort_by_key(|it| it["at_ms"].as_u64());
+        recent.extend(events.drain(events.len().saturating_sub(KEPT)..));
+    }
+
     /// The latest `recent` events, the oldest first, and all that follow.
     pub fn subscribe(
         &self,

@@ -34,7 +34,7 @@ pub async fn list_audit_records(
 }
 
 /// The values that an event set, as an operator would write them.
-fn change(at_ms: u64, what: &Value) -> Option<String> {
+pub fn change(at_ms: u64, what: &Value) -> Option<String> {
     Some(match Event::deserialize(what).ok()? {
         Event::OverrideSet { kind, until_ms, .. } => {
             let ttl = until_ms.map(|until| format!(", for {}", span(until.saturating_sub(at_ms))));

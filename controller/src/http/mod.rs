@@ -6,6 +6,7 @@
 mod audit;
 mod auth;
 mod author;
+mod diagnosis;
 mod discovery;
 mod events;
 mod failure;
@@ -219,6 +220,7 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
         ]),
         ("links", all![
             routes::list_links => READ,
+            diagnosis::get_link_history => READ,
             overrides::cordon_link => OPERATE,
             overrides::uncordon_link => OPERATE,
             overrides::set_link_cost => OPERATE,
@@ -246,6 +248,7 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             room_control::list_streams => READ_ROOM,
             room_control::stop_stream => MODERATE,
             rooms::trace_room => READ,
+            diagnosis::diagnose_room => READ_TENANT,
             rooms::move_room => OPERATE,
             rooms::list_groups => READ,
             rooms::list_policies => READ_TENANT,

@@ -6,12 +6,13 @@
 //! * [`tenants`], [`api_tokens`], [`keys`]: who may do what.
 //! * [`rooms`]: creates and ends rooms, and restricts participants; [`usage`]: counts participants.
 //! * `events`: webhooks, events and attendance; [`messages`]: the application's messages to rooms.
-//! * [`node_records`]: reads the records on nodes' disks.
+//! * [`node_records`]: reads the records on nodes' disks; `history`: stores the events of nodes and links.
 //! * `loads`: sends edges each other's load, by which they steer users.
 //! * [`records`]: typed access to the store; [`vault`]: encrypts secrets; [`outbound`]: requests to tenants' servers.
 
 pub mod api_tokens;
 mod events;
+mod history;
 pub mod keys;
 mod loads;
 pub mod messages;
@@ -134,6 +135,7 @@ impl Platform {
                         self.follow_keys(),
                         self.follow_key_sets(),
                         self.share_loads(),
+                        self.keep_history(),
                         self.count_participants(),
                         self.deliver_events(),
                         self.delete_expired_controls(),

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use longspan_proto::{
     control::{self, ToNode, to_node},
     features::ROOM_CONTROL,
-    ids::{NodeId, Region, RoomName},
+    ids::{Net, NodeId, Region, RoomName},
     time::Time,
     wire::Role,
 };
+use longspan_routing::Report;
 
 use super::{
     CallId, Caller, CloseReason, Conn, Event, GroupStatus, Join, NodeMessage, NodeStatus, Now,
@@ -33,6 +34,8 @@ pub(super) struct Node {
     pub status: Option<NodeStatus>,
     /// The senders of the links that it reported as up last, including nodes whose lease has expired.
     pub hears: BTreeSet<NodeId>,
+    /// Whether each link in its last report is up, by sender and net; without those that never were.
+    links_up: BTreeMap<(NodeId, Net), bool>,
     /// The other end of the session's connection.
     pub caller: Caller,
 
@@ -70,6 +73,26 @@ pub(super) struct Node {
 }
 
 impl Node {
+    /// Notes which of the links to this node, `id`, went down or came back.
+    fn link_events(&mut self, id: &NodeId, reports: &[Report]) -> Vec<Event> {
+        let (before, mut events) = (std::mem::take(&mut self.links_up), Vec::new());
+        for Report { from, link, .. } in reports {
+            let key = (from.clone(), link.net.clone());
+            let was_up = before.get(&key).copied();
+            if was_up == Some(!link.up) {
+                let (from, to, net) = (from.to_string(), id.to_string(), link.net.to_string());
+                events.push(match link.up {
+                    true => Event::LinkUp { from, to, net },
+                    false => Event::LinkDown { from, to, net },
+                });
+            }
+            if link.up || was_up.is_some() {
+                self.links_up.insert(key, link.up);
+            }
+        }
+        events
+    }
+
     pub(super) fn new(info: record::Node, lease: LeaseId, now: Time) -> Node {
         Node {
             info,
@@ -78,6 +101,7 @@ impl Node {
             last_seen: now,
             status: None,
             hears: BTreeSet::new(),
+            links_up: BTreeMap::new(),
             caller: Caller::default(),
             has_lease: false,
             renew_lease: false,
@@ -292,6 +316,9 @@ impl State {
             NodeMessage::Links(mut links) => {
                 let up = links.iter().filter(|report| report.link.up);
                 node.hears = up.map(|report| report.from.clone()).collect();
+                for event in node.link_events(&id, &links) {
+                    self.event(event);
+                }
                 // Ignores unknown nodes. One that joins is reported again within a second.
                 links.retain(|link| self.nodes.contains_key(&link.from));
                 let lost = self.lost_edges(&id);

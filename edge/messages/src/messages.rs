@@ -163,7 +163,7 @@ impl Messages {
                 );
                 let connection = Connection {
                     context: &context,
-                    session: Session::new(WEBSOCKET, room),
+                    session: Session::new(&context.streams, &permit, room),
                     socket,
                     encoding,
                     member: member.skipping(skips).with_history(history),

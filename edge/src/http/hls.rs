@@ -133,6 +133,7 @@ async fn answer(
             format!("{file:?} is neither index.m3u8, master.m3u8 nor a segment's name"),
         )
     })?;
+    let rendition = track.clone();
     let ((encoding, content), caching) = match name {
         Name::Playlist | Name::Multivariant => {
             let (text, caching) = playlist(streams, &permit, &stream, track, name, caller).await?;
@@ -174,7 +175,11 @@ async fn answer(
     if *method == Method::HEAD {
         return Ok((headers, encoding, Body::empty()).into_response());
     }
-    streams.meter(&permit)?.sent(content.len());
+    let meter = streams.meter(&permit)?;
+    meter.sent(content.len());
+    meter
+        .log()
+        .set_rendition(rendition.as_ref().map_or("", |it| it.as_str()));
     Ok((headers, encoding, Body::from(content)).into_response())
 }
 

@@ -10,6 +10,7 @@ mod hls;
 mod live;
 mod messages;
 mod page;
+mod playback;
 mod redirect;
 mod room;
 mod room_admin;

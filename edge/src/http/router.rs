@@ -18,7 +18,8 @@ use utoipa::{
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 use super::{
-    cors, error::ApiError, go, hls, live, messages, page, redirect, room, room_admin, webrtc,
+    cors, error::ApiError, go, hls, live, messages, page, playback, redirect, room, room_admin,
+    webrtc,
 };
 use crate::shared::Shared;
 
@@ -74,6 +75,9 @@ fn routes(shared: Option<Arc<Shared>>) -> OpenApiRouter<Arc<Shared>> {
         .routes(routes!(go::edges))
         .routes(routes!(go::ping))
         .layer(DefaultBodyLimit::max(2 * MAX_OFFER));
+    let playback = OpenApiRouter::new()
+        .routes(routes!(playback::report))
+        .layer(DefaultBodyLimit::max(playback::MAX_BODY));
     let elsewhere = || from_fn_with_state(shared.clone(), redirect::to_other_edge);
     OpenApiRouter::with_openapi(Document::openapi())
         .merge(hls.layer(elsewhere()))
@@ -86,6 +90,7 @@ fn routes(shared: Option<Arc<Shared>>) -> OpenApiRouter<Arc<Shared>> {
         .merge(webrtc.routes(routes!(live::file)).layer(elsewhere()))
         .merge(go)
         .merge(admin)
+        .merge(playback)
         .routes(routes!(room::events))
         .routes(routes!(messages::open))
         // Over HTTP/2 a WebSocket begins with CONNECT (RFC 8441).

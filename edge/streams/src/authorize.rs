@@ -112,6 +112,7 @@ impl Streams {
         };
         let mut permit = Permit::new(access, credential.protocol, verb, stream);
         permit.key = key;
+        permit.address = Some(credential.address);
         // Beyond the limit on rooms the session itself is refused.
         permit.room = self.rooms.get(&permit.access.room).ok();
         if let Some(room) = permit.room.as_ref().filter(|_| self.node.has_controller()) {

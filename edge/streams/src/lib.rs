@@ -12,7 +12,7 @@
 //! * [`Streams::feed`] shares one subscription, converted once, between all viewers of a format. [`muxed`] (FLV, MP4,
 //!   RTMP) and [`hls`] are such feeds; WebRTC brings its own.
 //!
-//! Bytes are counted by protocol, tenant and room in [`metrics::Meter`].
+//! Bytes are counted by protocol, tenant and room in [`metrics::Meter`]; [`quality`] records each session.
 
 pub mod auth;
 mod authorize;
@@ -30,6 +30,7 @@ pub mod participants;
 mod permit;
 mod protocol;
 pub mod publish;
+pub mod quality;
 pub mod registry;
 pub mod rooms;
 pub mod steering;

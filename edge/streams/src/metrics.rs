@@ -11,7 +11,12 @@ use metrics::{
     Counter, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
 };
 
-use crate::{protocol::Protocol, rooms::Room};
+use crate::{
+    permit::Permit,
+    quality::{Open, SessionLog},
+    rooms::Room,
+    streams::Streams,
+};
 
 /// Registers the descriptions of the edge's metrics. Called once, at start.
 pub(crate) fn describe() {
@@ -65,26 +70,36 @@ pub fn dropped_by_feed(frames: DroppedFrames) {
     dropped("undecodable", frames.undecodable);
 }
 
-/// Counts one user's bytes: by protocol in the metrics, and by tenant and room in [`Usage`](crate::rooms::Usage).
+/// Counts one user's bytes: by protocol in the metrics, by tenant and room in [`Usage`](crate::rooms::Usage), and in
+/// its session's records.
 pub struct Meter {
     bytes: Counter,
     room: Arc<Room>,
+    log: Open,
 }
 
 impl Meter {
-    pub(crate) fn new(protocol: Protocol, room: Arc<Room>) -> Meter {
-        let bytes = counter!("longspan_edge_bytes_total", "protocol" => protocol.bytes);
-        Meter { bytes, room }
+    pub(crate) fn new(streams: &Streams, permit: &Permit, room: Arc<Room>) -> Meter {
+        let bytes = counter!("longspan_edge_bytes_total", "protocol" => permit.protocol.bytes);
+        let log = streams.quality.open(permit);
+        Meter { bytes, room, log }
+    }
+
+    /// Counts for the records of its session.
+    pub fn log(&self) -> &SessionLog {
+        &self.log
     }
 
     /// Counts bytes to the user.
     pub fn sent(&self, bytes: usize) {
         self.bytes.increment(bytes as u64);
+        self.log.add_bytes(bytes, 0);
         self.room.sent.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
     /// Counts bytes from the user.
     pub fn received(&self, bytes: usize) {
+        self.log.add_bytes(0, bytes);
         self.room
             .received
             .fetch_add(bytes as u64, Ordering::Relaxed);
@@ -99,16 +114,20 @@ pub struct Session {
 
 impl Session {
     /// Starts counting a session in `room`.
-    pub fn new(protocol: Protocol, room: Arc<Room>) -> Session {
+    pub fn new(streams: &Streams, permit: &Permit, room: Arc<Room>) -> Session {
+        let protocol = permit.protocol;
         gauge!("longspan_sessions", "protocol" => protocol.sessions).increment(1);
         Session {
             protocol: protocol.sessions,
-            meter: Meter::new(protocol, room),
+            meter: Meter::new(streams, permit, room),
         }
     }
 
     pub(crate) fn skipped(&self, frames: u64) {
         dropped("viewer_lag", frames);
+        if frames > 0 {
+            self.log.dropped(frames);
+        }
     }
 
     pub(crate) fn first_frame(&self, after: Duration) {

@@ -19,7 +19,7 @@ use crate::{
 /// A participant stays for this long after its last session, in ms, so that a reconnect is no leave and join.
 const RECONNECT_MS: u64 = 3_000;
 /// The same after an HLS request: players request a playlist at least once per segment.
-const HLS_MS: u64 = 15_000;
+pub(crate) const HLS_MS: u64 = 15_000;
 
 /// A participant has joined or left, or a stream has started or ended. Times are Unix ms.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,6 +1,10 @@
 //! The result of authorization, which publishing and watching require.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    net::IpAddr,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use longspan_proto::{
     ids::{RoomName, Stream},
@@ -14,6 +18,7 @@ use crate::{
     clock::wall_micros,
     control::{self, Marks, Rights},
     protocol::Protocol,
+    quality::SessionLog,
     rooms::{Attendance, Room},
 };
 
@@ -32,6 +37,10 @@ pub struct Permit {
     /// None: the room's control was not known yet.
     pub(crate) marks: Option<Marks>,
     pub(crate) attendance: Option<Arc<Attendance>>,
+    /// None: the user is part of the edge.
+    pub(crate) address: Option<IpAddr>,
+    /// Set when its session begins.
+    pub(crate) log: Arc<OnceLock<Arc<SessionLog>>>,
 }
 
 /// Follows what a user may publish.
@@ -87,6 +96,8 @@ impl Permit {
             room: None,
             marks: None,
             attendance: None,
+            address: None,
+            log: Arc::default(),
         }
     }
 
@@ -112,6 +123,11 @@ impl Permit {
         }
     }
 
+    /// Sets why its session ends, for its last record.
+    pub fn set_end(&self, reason: &'static str) {
+        self.log.get().inspect(|log| log.set_end(reason));
+    }
+
     /// Completes when the session must end: its token has expired, or the room's control ends it.
     pub fn ended(&self) -> impl Future<Output = Denied> + Send + use<> {
         let left = self.access.time_left(Duration::from_micros(wall_micros()));
@@ -121,11 +137,13 @@ impl Permit {
         };
         let permit = self.clone();
         async move {
-            tokio::select! {
+            let denied = tokio::select! {
                 Some(denied) = expired => denied,
                 Some(denied) = permit.withdrawn() => denied,
                 else => std::future::pending().await,
-            }
+            };
+            permit.set_end(denied.slug());
+            denied
         }
     }
 

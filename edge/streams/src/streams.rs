@@ -21,6 +21,7 @@ use crate::{
     key_frame,
     limits::Limits,
     publish::Publications,
+    quality::Quality,
     registry::Registry,
     rooms::Rooms,
     steering::{self, Steering},
@@ -52,6 +53,8 @@ pub struct Streams {
     pub limits: Limits,
     /// The rooms in use.
     pub rooms: Rooms,
+    /// The records of sessions.
+    pub quality: Quality,
     /// Whether the edge is draining or stopping.
     pub admission: Admission,
     /// Chooses edges for users.
@@ -95,6 +98,7 @@ impl Streams {
             webhook,
             limits,
             rooms: Rooms::new(node.clone(), limits.rooms, limits.linger),
+            quality: Quality::default(),
             admission: Admission::new(node.clone()),
             steering: Steering::new(node.clone(), steering),
             tasks: TaskTracker::new(),

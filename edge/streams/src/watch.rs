@@ -44,6 +44,7 @@ impl Streams {
         }
         let room = self.rooms.get(&selection.room)?;
         let (budget, grace) = (self.limits.budget, self.limits.publisher_grace);
+        let log = self.quality.feed(&selection.room, &selection.stream);
         Ok(Reader::new(
             self.node.clone(),
             room,
@@ -51,6 +52,7 @@ impl Streams {
             start,
             budget,
             grace,
+            log,
         ))
     }
 
@@ -93,7 +95,7 @@ impl Streams {
         let room = self.rooms.get(&permit.access.room)?;
         Ok(Seat {
             _in_room: room.viewer(),
-            session: Session::new(permit.protocol, room),
+            session: Session::new(self, permit, room),
             _slot: slot,
         })
     }
@@ -101,7 +103,8 @@ impl Streams {
     /// Counts the bytes of a user that has no session of its own.
     pub fn meter(&self, permit: &Permit) -> Result<Meter, WatchError> {
         Ok(Meter::new(
-            permit.protocol,
+            self,
+            permit,
             self.rooms.get(&permit.access.room)?,
         ))
     }

@@ -16,6 +16,7 @@ use longspan_streams::{
     Seat,
     clock::{Clock, sleep_until_some},
     metrics::{dropped, rejected},
+    quality::SessionLog,
     registry::{Feed, FeedRef},
     subscribe::{Event, Layers, Reader},
 };
@@ -284,7 +285,7 @@ pub struct RtcViewer {
     layer: usize,
     /// The layer that it is sent, until the wanted one has a key frame.
     shown: usize,
-    _seat: Seat,
+    seat: Seat,
 }
 
 impl RtcViewer {
@@ -293,7 +294,7 @@ impl RtcViewer {
             feed,
             layer: 0,
             shown: 0,
-            _seat: seat,
+            seat,
         }
     }
 
@@ -310,8 +311,17 @@ impl RtcViewer {
 
     /// It is sent this layer now.
     pub fn set_shown(&mut self, layer: usize) {
+        if layer != self.shown {
+            let rendition = (layer > 0).then(|| format!("layer {layer}"));
+            self.log().set_rendition(&rendition.unwrap_or_default());
+        }
         self.feed.change_layer(self.shown, layer);
         self.shown = layer;
+    }
+
+    /// Counts for the records of its session.
+    fn log(&self) -> &SessionLog {
+        self.seat.session.log()
     }
 
     /// The stream's frames.
@@ -323,6 +333,6 @@ impl RtcViewer {
 impl Drop for RtcViewer {
     fn drop(&mut self) {
         self.set_layer(0);
-        self.set_shown(0);
+        self.feed.change_layer(self.shown, 0);
     }
 }

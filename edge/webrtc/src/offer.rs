@@ -14,6 +14,9 @@ use str0m::{
 /// The longest offer, in bytes. Chrome's have 6 KB.
 pub const MAX_OFFER: usize = 64 * 1024;
 
+/// How often packet loss and round trip are measured for the session's records.
+const STATS_INTERVAL: Duration = Duration::from_secs(2);
+
 /// What a link carries at least, until it was measured: enough for a lesson of 720p.
 const FIRST_ESTIMATE: u64 = 2_500_000;
 
@@ -168,6 +171,7 @@ fn with_one_stream(answer: &str) -> String {
 fn config(direction: Direction, credentials: IceCreds) -> RtcConfig {
     let mut config = Rtc::builder()
         .set_ice_lite(true)
+        .set_stats_interval(Some(STATS_INTERVAL))
         .set_local_ice_credentials(credentials)
         .clear_codecs()
         .enable_h264(true)

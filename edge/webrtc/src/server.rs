@@ -288,7 +288,7 @@ impl Server {
         let entry = Entry {
             session: Session::new(negotiated.rtc, side, self.candidates.clone(), now),
             connecting: Some(connecting),
-            meter: Box::new(move |bytes| meter.sent(bytes)),
+            meter: Some(meter),
             guard: Box::new(guard),
         };
         self.routes.add_name(stun_name.clone(), id);

@@ -58,6 +58,10 @@ pub(super) struct Session {
     client_address: Option<SocketAddr>,
     /// Bytes that have not been counted yet.
     sent: usize,
+    /// For a viewer that reports on packets: the bytes of media to it, and all bytes from it, at the last measurement.
+    with_feedback: Option<(u64, u64)>,
+    /// Packet loss and round trip that have not been recorded yet.
+    measured: Option<(Option<f32>, Option<Duration>)>,
 }
 
 impl Session {
@@ -76,6 +80,8 @@ impl Session {
             needs_key_frame: false,
             client_address: None,
             sent: 0,
+            measured: None,
+            with_feedback: None,
         }
     }
 
@@ -117,6 +123,16 @@ impl Session {
         std::mem::take(&mut self.sent)
     }
 
+    /// The connection's packet loss and round trip, if they were measured since the last call.
+    pub(super) fn take_measured(&mut self) -> Option<(Option<f32>, Option<Duration>)> {
+        self.measured.take()
+    }
+
+    /// Whether it is over because the client was not heard from.
+    pub(super) fn has_timed_out(&self, now: Instant) -> bool {
+        self.absent_until.is_some_and(|until| until <= now)
+    }
+
     /// An address at which the client has just proven to be: only its messages are answered.
     pub(super) fn take_client_address(&mut self) -> Option<SocketAddr> {
         self.client_address.take()
@@ -150,7 +166,7 @@ impl Session {
     }
 
     pub(super) fn handle_timeout(&mut self, now: Instant, outbox: &mut Outbox) {
-        if self.absent_until.is_some_and(|until| until <= now) {
+        if self.has_timed_out(now) {
             self.is_over = true;
         } else {
             // A static screen sends no frame that would trigger the request.
@@ -317,6 +333,23 @@ impl Session {
                 Side::Viewer(player),
             ) => {
                 player.set_estimate(estimate.as_u64());
+            }
+            (Event::PeerStats(stats), side) => {
+                let loss = match side {
+                    Side::Publisher(_) => stats.ingress_loss_fraction,
+                    Side::Viewer(_) => {
+                        let counts = (stats.bytes_tx, stats.peer_bytes_rx);
+                        // A client that reports on packets, and now answers none, receives none.
+                        let is_silent = self.with_feedback.is_some_and(|(sent, received)| {
+                            counts.0 > sent && counts.1 == received
+                        });
+                        if stats.egress_loss_fraction.is_some() || self.with_feedback.is_some() {
+                            self.with_feedback = Some(counts);
+                        }
+                        is_silent.then_some(1.0).or(stats.egress_loss_fraction)
+                    }
+                };
+                self.measured = Some((loss, stats.rtt));
             }
             (Event::Closed, _) => self.is_over = true,
             _ => {}

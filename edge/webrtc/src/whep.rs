@@ -48,7 +48,7 @@ impl Server {
         streams.tasks.spawn(async move {
             tokio::select! {
                 denied = permit.ended() => rejected(denied.slug()),
-                () = feed_closed => {}
+                () = feed_closed => permit.set_end("stream_ended"),
                 () = session.ended() => return,
             }
             session.close().await;

@@ -7,7 +7,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use longspan_streams::{clock::sleep_until_some, metrics::rejected};
+use longspan_streams::{
+    clock::sleep_until_some,
+    metrics::{Meter, rejected},
+};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -67,8 +70,8 @@ pub(super) struct Entry {
     pub(super) session: Session,
     /// Until the client has connected.
     pub(super) connecting: Option<OwnedSemaphorePermit>,
-    /// Counts the bytes sent.
-    pub(super) meter: Box<dyn Fn(usize) + Send>,
+    /// Counts for the metrics and the records.
+    pub(super) meter: Option<Meter>,
     /// Dropped with the session.
     pub(super) guard: Box<dyn Send>,
 }
@@ -89,7 +92,7 @@ struct Running {
     /// Its entry in `timeouts`.
     timeout: Instant,
     connecting: Option<OwnedSemaphorePermit>,
-    meter: Box<dyn Fn(usize) + Send>,
+    meter: Option<Meter>,
     _guard: Box<dyn Send>,
 }
 
@@ -271,8 +274,16 @@ impl Worker {
             self.remove(id);
             return None;
         };
-        if let sent @ 1.. = running.session.take_sent() {
-            (running.meter)(sent);
+        if let Some(meter) = &running.meter {
+            if let sent @ 1.. = running.session.take_sent() {
+                meter.sent(sent);
+            }
+            if let Some((loss, rtt)) = running.session.take_measured() {
+                meter.log().measured(loss, rtt);
+            }
+            if running.session.is_over() && running.session.has_timed_out(Instant::now()) {
+                meter.log().set_end("timeout");
+            }
         }
         if running.session.take_key_frame_request()
             && let Side::Viewer(player) = running.session.side()
@@ -364,7 +375,7 @@ mod tests {
             let entry = Entry {
                 session: Session::new(Rtc::new(now), side, Vec::new(), now),
                 connecting: None,
-                meter: Box::new(|_| {}),
+                meter: None,
                 guard: Box::new((id == failing).then(|| ended.clone().drop_guard())),
             };
             worker.open(id, entry, now);

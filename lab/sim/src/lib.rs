@@ -7,7 +7,8 @@
 //! * [`Layout`]: nodes, their places, and the links there can be; [`World`]: all of it, running.
 //! * [`Plan`]: a sequence of [`Op`]s from a seed; [`run`]: plays it and checks the [`invariants`]; [`shrink`]: shortens a
 //!   plan that fails.
-//! * [`failover`]: measures single faults; [`stability`]: counts changes of paths while nothing fails.
+//! * [`failover`]: measures single faults; [`stability`]: counts changes of paths while nothing fails;
+//!   [`diagnosis`]: checks that `room why` names a fault.
 //!
 //! Not run but modelled: QUIC (`pipe`: streams over packets; `connection`: the handshake), the drivers' loops (`session`,
 //! `probing`, `datagrams`, `node`) and the election (`control_plane`). Each module names the code it replaces.
@@ -19,6 +20,7 @@ mod consumer;
 mod control_plane;
 mod data;
 mod datagrams;
+pub mod diagnosis;
 pub mod failover;
 pub mod invariants;
 mod layout;

@@ -463,11 +463,14 @@ impl World {
         }
     }
 
-    /// Reports all links that end here. Neighbours that are not connected are down.
     fn send_link_reports(&mut self, node: usize) {
-        if !self.nodes[node].session.welcomed {
-            return;
+        if self.nodes[node].session.welcomed {
+            self.send_update(node, NodeMessage::Links(self.link_reports(node)));
         }
+    }
+
+    /// All links that end here. Neighbours that are not connected are down.
+    pub(crate) fn link_reports(&self, node: usize) -> Vec<Report> {
         let net = Net::internet();
         let mut reports: BTreeMap<NodeId, Report> = BTreeMap::new();
         let state = &self.nodes[node];
@@ -523,8 +526,7 @@ impl World {
             };
             reports.insert(from, report);
         }
-        let reports = reports.into_values().collect();
-        self.send_update(node, NodeMessage::Links(reports));
+        reports.into_values().collect()
     }
 
     // Streams.

@@ -27,6 +27,8 @@ pub enum Transport {
     /// By the URL. HTTPS trusts the system's CAs.
     #[default]
     System,
+    /// The same for a server that is no controller.
+    Public,
     /// By the URL. HTTPS uses this configuration.
     Tls(Arc<ClientConfig>),
     /// A Unix socket; the URL's host is ignored.
@@ -70,7 +72,9 @@ impl Transport {
                 return exchange(UnixStream::connect(path).await?, request).await;
             }
             (_, Some("http")) => None,
-            (Transport::System, Some("https")) => Some(client_config(system_roots())?),
+            (Transport::System | Transport::Public, Some("https")) => {
+                Some(client_config(system_roots())?)
+            }
             (Transport::Tls(config), Some("https")) => Some(config.clone()),
             _ => return Err("the URL must start with https:// or http://".into()),
         };
@@ -83,6 +87,9 @@ impl Transport {
         };
         let connecting = TlsConnector::from(tls).connect(host.to_owned().try_into()?, tcp);
         let stream = connecting.await.map_err(handshake_error)?;
+        if matches!(self, Transport::Public) {
+            return exchange(stream, request).await;
+        }
         // The backbone's CA also signs relays' certificates, and a relay must not get the caller's token.
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
         PeerCertificate::read(chain.first().ok_or("no certificate")?)?

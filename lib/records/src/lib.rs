@@ -3,13 +3,18 @@
 //! * [`Record`]: the types. A node produces them every [`INTERVAL`].
 //! * [`Recorder`]: queues them for its thread, which writes them to bounded files.
 //! * [`block`]: the file format; [`read_page`]: answers a query from the files.
+//! * [`otlp`]: encodes them for a collector; [`Stalls`]: measures interruptions for them.
 
 pub mod block;
 mod files;
 mod link;
+pub mod otlp;
 mod query;
 mod record;
 mod recorder;
+mod stalls;
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 
@@ -19,6 +24,7 @@ pub use record::{
     Body, Failover, Feed, Kind, Link, Lost, Node, Player, Record, Room, Session, Stored, Traffic,
 };
 pub use recorder::{Observer, Recorder};
+pub use stalls::{STALL_MS, Stalls};
 
 /// How often a node records.
 pub const INTERVAL: Duration = Duration::from_secs(10);

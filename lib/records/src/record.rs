@@ -172,6 +172,15 @@ pub struct Session {
     pub end: String,
 }
 
+impl Session {
+    /// Whether its connection did not keep up with the stream.
+    pub fn is_slow(&self) -> bool {
+        /// WebRTC repairs less packet loss by retransmission.
+        const HEAVY_LOSS: f32 = 0.2;
+        self.stalled_ms > 0 || self.dropped_frames > 0 || self.loss >= Some(HEAVY_LOSS)
+    }
+}
+
 /// What the client library reports about playback. The user controls these values.
 #[derive(Clone, PartialEq, Message, Serialize)]
 pub struct Player {
@@ -190,12 +199,18 @@ pub struct Player {
     /// The length of those freezes.
     #[prost(uint32, tag = "5")]
     pub stalled_ms: u32,
-    /// Decoded frames.
+    /// Frames that were shown.
     #[prost(uint32, tag = "6")]
     pub frames: u32,
     /// Frames that the device did not show in time.
     #[prost(uint32, tag = "7")]
     pub dropped_frames: u32,
+    /// How often it moved to another edge.
+    #[prost(uint32, tag = "8")]
+    pub moves: u32,
+    /// How long its last report took.
+    #[prost(uint32, optional, tag = "9")]
+    pub rtt_ms: Option<u32>,
 }
 
 /// How a stream arrived at a viewers' edge from the backbone.
@@ -222,6 +237,12 @@ pub struct Feed {
     /// The highest age of a live frame: the time since it entered the backbone.
     #[prost(uint32, tag = "7")]
     pub age_ms: u32,
+    /// Its sessions at this edge.
+    #[prost(uint32, tag = "8")]
+    pub viewers: u32,
+    /// Those of them that were [slow](Session::is_slow).
+    #[prost(uint32, tag = "9")]
+    pub slow_viewers: u32,
 }
 
 /// The users of a room at an edge, summed.

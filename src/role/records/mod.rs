@@ -1,6 +1,7 @@
 //! Produces a node's records, and answers the controller's queries for them.
 
 mod backbone;
+mod export;
 
 use std::{
     ops::RangeInclusive,
@@ -16,17 +17,17 @@ use longspan_relay::node::{self, Handle};
 use longspan_task::essential;
 use tokio::{
     task::{JoinSet, spawn_blocking},
-    time::{Instant, sleep_until},
+    time::{Instant, sleep_until, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
-use self::backbone::Backbone;
+use self::{backbone::Backbone, export::Collector};
 use super::node::check_range;
 use crate::config;
 
 /// How often links and the delay of tasks are sampled.
 const SAMPLE: Duration = Duration::from_millis(250);
-/// How long a node that stops waits for its last records to be written.
+/// How long a node that stops waits for its last records to be written, and again to be exported.
 const FLUSH: Duration = Duration::from_secs(1);
 /// Queries that read the disk at once. Further ones wait in the node's queue.
 const MAX_READS: usize = 2;
@@ -44,11 +45,18 @@ pub struct Records {
     /// What the role records beside the forwarding node.
     pub sources: Vec<Source>,
     files: Option<Config>,
+    collector: Option<Collector>,
     identity: longspan_records::Node,
 }
 
+/// Checks the values of `[records]`.
+pub fn check(config: &config::Records) -> Outcome {
+    files(config, None)?;
+    Collector::new(config).map(drop)
+}
+
 /// Converts `[records]`. `None`: the node keeps no files.
-pub fn files(config: &config::Records, data_dir: Option<&Path>) -> Outcome<Option<Config>> {
+fn files(config: &config::Records, data_dir: Option<&Path>) -> Outcome<Option<Config>> {
     check_range(
         "records.retention_days",
         config.retention_days,
@@ -68,6 +76,7 @@ impl Records {
         Ok(Records {
             observers: Vec::new(),
             sources: Vec::new(),
+            collector: Collector::new(config)?,
             files: files(config, node.data_dir.as_deref())?,
             identity: longspan_records::Node {
                 boot: node.boot.0,
@@ -79,10 +88,15 @@ impl Records {
 
     /// Records while `role` runs, and once more when it has stopped.
     pub fn during<F: Future<Output = ()>>(
-        self,
+        mut self,
         node: Handle,
         role: F,
     ) -> Outcome<impl Future<Output = ()> + use<F>> {
+        let export = self.collector.map(|collector| {
+            let (observer, export) = collector.start(node.id().to_string());
+            self.observers.push(observer);
+            essential("record export", export)
+        });
         let recorder = Recorder::start(self.files, self.observers).map_err(Failure::failed)?;
         let (recorder, stop) = (Arc::new(recorder), CancellationToken::new());
         let answer = essential("record queries", answer(node.clone(), recorder.clone()));
@@ -90,10 +104,14 @@ impl Records {
         let produce = produce(backbone, self.sources, recorder, stop.clone());
         Ok(async move {
             tokio::spawn(stop.clone().run_until_cancelled_owned(answer));
+            let export = export.map(tokio::spawn);
             let producing = tokio::spawn(essential("records", produce));
             role.await;
             stop.cancel();
             let _ = producing.await;
+            if let Some(export) = export {
+                let _ = timeout(FLUSH, export).await;
+            }
         })
     }
 }

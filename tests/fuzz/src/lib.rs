@@ -8,6 +8,7 @@ mod forwarded;
 mod media;
 mod messages;
 mod public_keys;
+mod records;
 mod rtmp_session;
 mod transcode;
 mod webrtc;
@@ -31,6 +32,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("media", media::run),
     ("messages", messages::run),
     ("public_keys", public_keys::run),
+    ("records", records::run),
     ("rtmp_session", rtmp_session::run),
     ("transcode", transcode::run),
     ("webrtc", webrtc::run),

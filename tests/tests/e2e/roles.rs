@@ -51,6 +51,8 @@ const CONTROLLER: &[(&str, &str)] = &[
     (ADMINISTER_TENANT, "create_key revoke_key create_stream_key revoke_stream_key"),
     (ADMINISTER_TENANT, "list_webhooks create_webhook remove_webhook"),
     (READ_ROOM, "list_room_events get_attendance"),
+    (READ_TENANT, "diagnose_room"),
+    (READ, "get_link_history"),
     (MODERATE, "list_messages send_message set_state"),
     (READ_ROOM, "get_room list_streams list_participants list_restrictions"),
     (MODERATE, "end_room stop_stream remove_participant ban_participant unban_participant set_permissions"),
@@ -69,7 +71,7 @@ const EDGE: &[(&str, &str)] = &[
     (PUBLIC, "show_whip change_whip end_whip show_whep change_whep end_whep"),
     (PUBLIC, "go_ping go_classroom check_go_whip check_go_whep"),
     (USER, "go_live go_hls go_whip go_whep go_edges"),
-    (USER, "publish_whip play_whep play_live get_hls get_hls_rendition"),
+    (USER, "publish_whip play_whep play_live get_hls get_hls_rendition report_playback"),
     (USER, "get_room follow_room join_messages moderate_room"),
 ];
 

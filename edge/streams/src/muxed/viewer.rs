@@ -52,7 +52,10 @@ impl Streams {
             selection.audio = None;
         }
         let seat = self.admit_viewer(permit)?;
-        self.check_published(&selection).await?;
+        let rendition = selection.rendition.as_ref().map_or("", |it| it.as_str());
+        seat.session.log().set_rendition(rendition);
+        let published = self.check_published(&selection).await;
+        published.inspect_err(|error| permit.set_end(error.slug()))?;
         let (feed, ring) = loop {
             let feed = self.feed(&selection, self.limits.linger, || MuxedFeed::new(self))?;
             // A feed that has just closed is no longer in the registry.
@@ -126,11 +129,13 @@ impl Viewer {
         if let Some(joined) = self.joined.take() {
             self.seat.session.first_frame(joined.elapsed());
         }
+        self.seat.session.log().set_sending(true);
         Some(frame)
     }
 
     /// Waits for a frame. Returns `false` if the stream has ended.
     async fn wait(&mut self) -> bool {
+        self.seat.session.log().set_sending(false);
         loop {
             let closed = self.tail.borrow_and_update().closed;
             self.read();
@@ -138,6 +143,7 @@ impl Viewer {
                 return true;
             }
             if closed || self.tail.changed().await.is_err() {
+                self.seat.session.log().set_end("stream_ended");
                 return false;
             }
         }

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 use futures_util::{FutureExt, future::BoxFuture};
 use longspan_media::{Content, Ingest, Ingested, Kind, Packet, VideoSource};
 use longspan_proto::ids::Generation;
+use longspan_records::STALL_MS;
 use tokio::{
     sync::Notify,
     time::{Instant, Sleep, sleep},
@@ -19,6 +20,7 @@ use crate::{
     clock::{sleep_until_some, wall_micros},
     metrics::{Session, dropped},
     permit::{Permit, RightsWatch},
+    quality::STILL_STALL_MS,
     rooms::OnAir,
     stream_key,
     streams::Streams,
@@ -45,6 +47,7 @@ pub struct Publisher {
     ingest: Ingest,
     rights: RightsWatch,
     source: VideoSource,
+    has_audio: bool,
     /// Video tracks that were forbidden and have had no key frame since.
     blanked: BTreeSet<u8>,
     overlap: Duration,
@@ -88,14 +91,15 @@ impl Streams {
             ingest,
             rights: permit.rights(),
             source: options.source,
+            has_audio: false,
             blanked: BTreeSet::new(),
             overlap: options.overlap,
             leaving: None,
+            session: Session::new(self, &permit, room),
             withdrawn: withdrawn(self.clone(), permit).boxed(),
             idle_limit: self.limits.publisher_idle,
             last_received: Instant::now(),
             idle: Box::pin(sleep(self.limits.publisher_idle)),
-            session: Session::new(protocol, room),
         })
     }
 }
@@ -136,6 +140,23 @@ impl Publisher {
 
     /// Publishes a packet. After an error the client must be disconnected.
     pub fn write(&mut self, packet: Packet) -> Result<(), MediaError> {
+        if matches!(packet.content, Content::Media { .. }) {
+            let is_video = packet.codec.kind() == Kind::Video;
+            self.has_audio |= !is_video;
+            let limit_ms = if self.has_audio {
+                STALL_MS
+            } else {
+                STILL_STALL_MS
+            };
+            self.session
+                .log()
+                .published(is_video && packet.track == 0, limit_ms);
+        }
+        let written = self.write_allowed(packet);
+        written.inspect_err(|_| self.session.log().set_end("media"))
+    }
+
+    fn write_allowed(&mut self, packet: Packet) -> Result<(), MediaError> {
         if !self.is_allowed(&packet) {
             dropped("muted", 1);
             return Ok(());
@@ -186,6 +207,12 @@ impl Publisher {
     /// Waits until the client must be disconnected. Meanwhile keeps the claim, and replaces video that has
     /// stopped. Cancel-safe; must not be called again after it has returned.
     pub async fn ended(&mut self) -> End {
+        let end = self.wait_for_end().await;
+        self.session.log().set_end(end.slug());
+        end
+    }
+
+    async fn wait_for_end(&mut self) -> End {
         loop {
             let repeat_in = self
                 .ingest

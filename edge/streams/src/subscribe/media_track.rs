@@ -33,6 +33,8 @@ pub(super) struct MediaTrack {
     pub(super) is_refused: bool,
     /// The least time that a frame took on the current path.
     pub(super) transit: Option<Duration>,
+    /// The age of the last live frame, until it is taken.
+    pub(super) age_us: u64,
     kind: Kind,
     /// Groups that have begun and not ended.
     open: BTreeSet<u64>,
@@ -54,6 +56,7 @@ impl MediaTrack {
             lateness: Lateness::default(),
             is_refused: false,
             transit: None,
+            age_us: 0,
             kind,
             open: BTreeSet::new(),
             reassembler: Reassembler::new(kind),
@@ -89,6 +92,7 @@ impl MediaTrack {
             }
             LocalEvent::Frame { frame, age_us, .. } if !frame.flags.replay => {
                 self.lateness.frame(*age_us);
+                self.age_us = *age_us;
                 let age = Duration::from_micros(*age_us);
                 self.transit = Some(self.transit.map_or(age, |it| it.min(age)));
             }

@@ -8,6 +8,7 @@ use longspan_proto::{
     ids::{Generation, NodeId, Track},
     wire::ticket::Terms,
 };
+use longspan_records::STALL_MS;
 use longspan_relay::{node::Handle, repair};
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
@@ -20,6 +21,7 @@ use super::{
 use crate::{
     clock::sleep_until_some,
     key_frame,
+    quality::{FeedLog, STILL_STALL_MS},
     rooms::{Arrivals, Origin, Room, origin},
 };
 
@@ -73,6 +75,7 @@ pub struct Reader {
     state: watch::Receiver<Option<Arc<RoomState>>>,
     selection: Selection,
     status: Arc<Mutex<Status>>,
+    log: Arc<FeedLog>,
     start_at: StartAt,
     budget: Duration,
     /// How long to wait for another publisher.
@@ -109,6 +112,7 @@ impl Reader {
         start_at: StartAt,
         budget: Duration,
         grace: Duration,
+        log: Arc<FeedLog>,
     ) -> Reader {
         let mut state = room.state();
         state.mark_changed();
@@ -118,6 +122,7 @@ impl Reader {
             state,
             selection,
             status: Arc::default(),
+            log,
             next_path: None,
             start_at,
             budget,
@@ -297,6 +302,7 @@ impl Reader {
                 None
             }
             SourceEvent::Finished => {
+                self.log.finished();
                 (self.current, self.arrivals) = (None, None);
                 self.waiting = Some(Instant::now());
                 self.room.changed();
@@ -307,19 +313,33 @@ impl Reader {
                 Some(Event::Catalog(catalog))
             }
             SourceEvent::Path(path) => {
+                self.log.set_path(&path);
                 self.status.lock().path = Some(path);
                 self.room.changed();
                 None
             }
             SourceEvent::Layer(track, event) => {
-                self.arrivals.iter().for_each(|it| it.record());
+                self.arrived(&event);
                 Some(Event::Layer(track, event))
             }
             SourceEvent::Track(kind, event) => {
                 self.waiting = None;
-                self.arrivals.iter().for_each(|it| it.record());
+                self.arrived(&event);
                 Some(Event::Track(kind, event))
             }
+        }
+    }
+
+    fn arrived(&mut self, event: &TrackEvent) {
+        self.arrivals.iter().for_each(|it| it.record());
+        match (event, &mut self.current) {
+            (TrackEvent::Sample { .. }, Some(source)) => {
+                let has_audio = source.catalog().is_some_and(|it| it.has(Kind::Audio));
+                let limit_ms = if has_audio { STALL_MS } else { STILL_STALL_MS };
+                self.log.frame(source.take_age_us(), limit_ms);
+            }
+            (TrackEvent::Dropped { .. }, _) => self.log.dropped(),
+            _ => {}
         }
     }
 
@@ -369,6 +389,8 @@ impl Reader {
             return;
         };
         let generation = next.origin().generation;
+        self.log
+            .set_path(self.next_path.as_deref().unwrap_or_default());
         *self.status.lock() = Status {
             path: self.next_path.take(),
             catalog: Some(catalog.clone()),

@@ -113,6 +113,12 @@ impl Source {
             .unwrap_or_default()
     }
 
+    /// The age of the live frame that came last; 0 if there was none since the last call.
+    pub(super) fn take_age_us(&mut self) -> u64 {
+        let tracks = self.media.iter_mut().flatten().chain(&mut self.layers);
+        tracks.fold(0, |age_us, it| age_us.max(std::mem::take(&mut it.age_us)))
+    }
+
     /// Receives these simulcast layers, and no others.
     pub(super) fn set_layers(&mut self, layers: &Layers) {
         let mut known = std::mem::take(&mut self.layers);

@@ -26,6 +26,8 @@ export interface ScreenEvents {
   problem(problem: Problem | null): void;
   /** The browser muted playback. */
   silenced(): void;
+  /** A frame is shown, and `dropped` were not. Null: none is expected. */
+  frame(dropped: number | null): void;
 }
 
 /** Prepares playback in an element; `failed` restarts it. */
@@ -46,6 +48,8 @@ export class Screen {
   private lastReport = 0;
   /** Checks in a row without a new picture. */
   private still = 0;
+  /** The frames that the element in front has dropped. */
+  private dropped = 0;
 
   /** Fills `layer` with its elements. */
   constructor(private readonly layer: HTMLElement, private readonly events: ScreenEvents) {
@@ -131,8 +135,10 @@ export class Screen {
 
   private checkStill(): void {
     // Hidden pages show nothing.
-    if (document.hidden || !this.current?.hasPictures || !("requestVideoFrameCallback" in this.front)) this.still = 0;
-    else if (++this.still === MAX_STILL) this.events.problem({ code: "stalled", detail: "" });
+    if (document.hidden || !this.current?.hasPictures || !("requestVideoFrameCallback" in this.front)) {
+      this.still = 0;
+      this.events.frame(null);
+    } else if (++this.still === MAX_STILL) this.events.problem({ code: "stalled", detail: "" });
   }
 
   private check(): void {
@@ -160,6 +166,9 @@ export class Screen {
         if (this.still >= MAX_STILL) this.events.problem(null);
         this.still = 0;
         this.report(video, frame);
+        const before = this.dropped;
+        this.dropped = video.getVideoPlaybackQuality?.().droppedVideoFrames ?? 0;
+        this.events.frame(Math.max(0, this.dropped - before));
       }
       if (!this.listening.signal.aborted) video.requestVideoFrameCallback(onFrame);
     };

@@ -5,10 +5,11 @@ import { EdgeSessions } from "./edge-sessions.js";
 import { Emitter } from "./emitter.js";
 import { LongspanError } from "../error.js";
 import { fullPause, isFinal, isFull } from "../refusals.js";
-import { Alarm } from "../timers.js";
+import { Alarm, every } from "../timers.js";
 import { HlsEdges, httpOf } from "./hls-edges.js";
 import { HlsJsPlayback } from "./hls-js.js";
 import { HlsPlayback, playsHls, StreamPlayback } from "./playback.js";
+import { PlaybackCounts } from "./playback-report.js";
 import { Player } from "./player.js";
 import { Screen, type Problem } from "./screen.js";
 import { refusal } from "./signalling.js";
@@ -53,6 +54,9 @@ export function watch(options: WatchOptions): Viewer { return new Viewer(options
 /** The error of an edge that would have to convert the stream's audio for a transport, and is at its limit. */
 const TRANSCODE_LIMIT = "too_many_transcodes";
 
+/** How often playback is reported while something is wrong. */
+const REPORT_MS = 10_000;
+
 /** What brings the stream here. */
 interface Source { use(urls: readonly string[]): void; close(): void }
 interface Run { source: Source; screen: Screen; layer: HTMLElement }
@@ -75,6 +79,11 @@ export class Viewer extends Emitter<WatchEvent> {
   private isMuted = true;
   /** The layers above each other: the newest one shown is on top. */
   private layers = 0;
+  private readonly counts = new PlaybackCounts(performance.now());
+  private readonly stopReports = every(REPORT_MS, () => void this.sendReport());
+  /** Edges of an older release, which accept no reports. */
+  private readonly withoutReports = new Set<string>();
+  private reportRtt: number | undefined;
 
   /** Use `watch`. */
   constructor(private readonly options: WatchOptions) {
@@ -82,6 +91,7 @@ export class Viewer extends Emitter<WatchEvent> {
     this.urls = [...options.urls];
     if (getComputedStyle(options.into).position === "static") options.into.style.position = "relative";
     addEventListener("online", () => this.decide(() => this.choice.forgive(performance.now())), { signal: this.listening.signal });
+    document.addEventListener("visibilitychange", () => this.counts.pause(performance.now()), { signal: this.listening.signal });
     // The caller gets the viewer before the first event.
     queueMicrotask(() => this.prefer(options.transports ?? ["webrtc", "mp4", "hls"]));
   }
@@ -107,6 +117,8 @@ export class Viewer extends Emitter<WatchEvent> {
   }
 
   close(): void {
+    if (!this.listening.signal.aborted) void this.sendReport();
+    this.stopReports();
     this.listening.abort();
     this.alarm.set(Infinity);
     for (const transport of [...this.runs.keys()]) this.end(transport);
@@ -143,6 +155,9 @@ export class Viewer extends Emitter<WatchEvent> {
         if (isSeen() || (this.transport === null && transport === this.choice.running[0])) this.report(problem);
         // What the publisher sends next may be playable.
         if (problem?.code === "unsupported") this.lose(transport, new LongspanError("unsupported", `this browser cannot play ${problem.detail}`), "hide");
+      },
+      frame: (dropped) => {
+        if (isSeen()) dropped === null ? this.counts.pause(performance.now()) : this.counts.frame(performance.now(), dropped);
       },
       silenced: () => {
         this.isMuted = true;
@@ -227,6 +242,25 @@ export class Viewer extends Emitter<WatchEvent> {
     this.emit({ type: "problem", problem: limit && isRetry && this.transport === null ? refused(limit) : problem });
   }
 
+  private async sendReport(): Promise<void> {
+    const [now, edge] = [performance.now(), this.url];
+    const report = this.counts.due(now);
+    if (!report || edge === null || this.withoutReports.has(edge) || this.refusal) return;
+    const { room, stream } = this.options;
+    // As plain text it needs no preflight request.
+    const body = JSON.stringify({ ...report, transport: this.transport ?? "", rtt_ms: this.reportRtt });
+    try {
+      const url = await this.address(edge, `playback/${encodeURIComponent(room)}/${encodeURIComponent(stream)}`);
+      const began = performance.now();
+      const { status } = await fetch(url, { method: "POST", body, keepalive: true, signal: AbortSignal.timeout(REPORT_MS / 2) });
+      this.reportRtt = Math.round(performance.now() - began);
+      if (status === 404) this.withoutReports.add(edge);
+      this.counts.sent(now, report);
+    } catch {
+      // The next report has these counts too.
+    }
+  }
+
   private status(): void {
     const { phase, transport, url } = this;
     const error = this.refusal?.error ?? [...this.errors.values()].at(-1) ?? null;
@@ -238,6 +272,7 @@ export class Viewer extends Emitter<WatchEvent> {
     if (this.transport !== null && this.transport !== transport) return;
     const from = this.url;
     this.url = url;
+    if (from !== null && from !== url && why !== "") this.counts.moved();
     if (from !== url) this.emit({ type: "moved", url, from, why });
   }
 

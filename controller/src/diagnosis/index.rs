@@ -1,0 +1,119 @@
+//! The records, by what they describe.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::{Deref, Range},
+};
+
+use longspan_proto::ids::NodeId;
+use longspan_records::{Body, Failover, Feed, Link, Node, Player, Record, Session};
+
+/// A record's body, with its node and its span.
+#[derive(Debug)]
+pub(super) struct Seen<'a, T> {
+    pub node: &'a str,
+    pub span: Range<u64>,
+    body: &'a T,
+}
+
+impl<'a, T> Seen<'a, T> {
+    pub fn body(&self) -> &'a T {
+        self.body
+    }
+}
+
+impl<T> Deref for Seen<'_, T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        self.body
+    }
+}
+
+/// Two names: an edge and a stream, or the sender and the receiver of a link.
+pub(super) type Pair<'a> = (&'a str, &'a str);
+
+/// Records by key, oldest first.
+pub(super) type Table<'a, K, T> = BTreeMap<K, Vec<Seen<'a, T>>>;
+
+#[derive(Default)]
+pub(super) struct Index<'a> {
+    /// By member.
+    pub sessions: Table<'a, &'a str, Session>,
+    pub players: Table<'a, &'a str, Player>,
+    /// By stream.
+    pub publishers: Table<'a, &'a str, Session>,
+    pub failovers: Table<'a, &'a str, Failover>,
+    pub feeds: Table<'a, Pair<'a>, Feed>,
+    /// Only of nets that carried the room, where that is known.
+    pub links: Table<'a, Pair<'a>, Link>,
+    pub nodes: Table<'a, &'a str, Node>,
+}
+
+/// The records of a key.
+pub(super) fn rows<'t, 'a, K: Ord, T>(table: &'t Table<'a, K, T>, key: K) -> &'t [Seen<'a, T>] {
+    table.get(&key).map_or(&[], Vec::as_slice)
+}
+
+/// Whether two spans overlap, or have less than `slack_ms` between them. With a negative one they must overlap by more.
+pub(super) fn is_near(a: &Range<u64>, b: &Range<u64>, slack_ms: i64) -> bool {
+    a.start < b.end.saturating_add_signed(slack_ms)
+        && b.start < a.end.saturating_add_signed(slack_ms)
+}
+
+impl<'a> Index<'a> {
+    pub fn new(records: &'a [(NodeId, Record)]) -> Index<'a> {
+        fn add<'a, K: Ord, T>(
+            table: &mut Table<'a, K, T>,
+            key: K,
+            (node, record): &'a (NodeId, Record),
+            body: &'a T,
+        ) {
+            let (node, span) = (node.as_str(), record.start_ms()..record.at_ms);
+            table
+                .entry(key)
+                .or_default()
+                .push(Seen { node, span, body });
+        }
+        let mut sorted: Vec<_> = records.iter().collect();
+        sorted.sort_by_key(|(_, record)| record.at_ms);
+        let (mut index, mut nets) = (Index::default(), BTreeMap::<Pair, BTreeSet<&str>>::new());
+        for row in sorted {
+            let (node, record) = (row.0.as_str(), &row.1);
+            match &record.body {
+                Some(Body::Session(it)) if !it.stream.is_empty() => {
+                    add(&mut index.sessions, &*it.member, row, it)
+                }
+                Some(Body::Player(it)) => add(&mut index.players, &*it.member, row, it),
+                Some(Body::Publisher(it)) => add(&mut index.publishers, &*it.stream, row, it),
+                Some(Body::Failover(it)) => add(&mut index.failovers, &*it.stream, row, it),
+                Some(Body::Feed(it)) => add(&mut index.feeds, (node, &*it.stream), row, it),
+                Some(Body::Link(it)) => add(&mut index.links, (&*it.from, node), row, it),
+                Some(Body::Node(it)) => add(&mut index.nodes, node, row, it),
+                Some(Body::Traffic(it)) if !record.room.is_empty() => {
+                    nets.entry((node, &it.to)).or_default().insert(&it.net);
+                }
+                _ => {}
+            }
+        }
+        for (ends, used) in nets {
+            index
+                .links
+                .entry(ends)
+                .or_default()
+                .retain(|it| used.contains(&*it.net));
+        }
+        index
+    }
+
+    /// The identities that watched.
+    pub fn members(&self) -> impl Iterator<Item = &'a str> + use<'a> {
+        let names = self.sessions.keys().chain(self.players.keys());
+        names.copied().collect::<BTreeSet<_>>().into_iter()
+    }
+}
+
+/// The links of a path.
+pub(super) fn hops(path: &[String]) -> impl Iterator<Item = Pair<'_>> {
+    path.windows(2).map(|it| (&*it[0], &*it[1]))
+}

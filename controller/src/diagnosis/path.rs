@@ -1,0 +1,314 @@
+//! What interrupted a stream between its publisher and an edge.
+//!
+//! One fault leaves traces in many records: a frozen edge sees its links go down, and a silent publisher stalls every
+//! path. So each of the stream's records gets one explanation, the first of: an edge at either end, the publisher, a
+//! failover, a relay, a link.
+
+use std::{collections::BTreeSet, ops::Range};
+
+use longspan_api::{Cause, Evidence, Level};
+use longspan_records::{Failover, Feed, Link, Node, STALL_MS};
+
+use super::{
+    Finding,
+    describe::{Describe, is_full, link_state, name, seconds},
+    index::{Index, Pair, Seen, hops, is_near, rows},
+};
+
+/// How long a stream may take to recover from a fault, and how much nodes' clocks may differ, in ms.
+const AFTERMATH_MS: i64 = 5_000;
+/// Spans of different nodes that overlap by less than this are consecutive ones, in ms.
+const SKEW_MS: i64 = 1_000;
+/// Frames are late if they are this much older than usual, in ms.
+const LATE_MS: u32 = 400;
+/// A link is degraded if its round trip is this much longer than usual, in ms.
+const SLOWER_MS: f32 = 50.0;
+
+/// The findings for one stream at one edge.
+pub(super) fn findings<'a>(index: &Index<'a>, key: Pair<'a>) -> Vec<Finding> {
+    let feeds = rows(&index.feeds, key);
+    let ages = feeds.iter().filter(|it| it.age_ms > 0).map(|it| it.age_ms);
+    let usual_age_ms = ages.min().unwrap_or(0);
+    let mut all = publisher_ends(index, key.1);
+    for (at, feed) in feeds.iter().enumerate() {
+        let late_ms = Some(feed.age_ms.saturating_sub(usual_age_ms)).filter(|it| *it > LATE_MS);
+        let dropped_ms = if feed.dropped_groups > 0 { STALL_MS } else { 0 };
+        let paths = feeds[at.saturating_sub(1)..=at]
+            .iter()
+            .map(|it| &it.body().path[..]);
+        let span = Span {
+            index,
+            feed,
+            paths: paths.collect(),
+            lost_ms: u64::from(feed.stalled_ms.max(late_ms.unwrap_or(0))).max(dropped_ms),
+        };
+        all.extend(span.explain());
+    }
+    all
+}
+
+/// A publisher that left interrupted the stream until the next one came.
+fn publisher_ends<'a>(index: &Index<'a>, stream: &'a str) -> Vec<Finding> {
+    let all = rows(&index.publishers, stream);
+    let ended = all.iter().filter(|it| !it.end.is_empty()).map(|last| {
+        let later = all.iter().filter(|it| it.span.end > last.span.end);
+        let back_ms = later
+            .map(|it| it.span.start)
+            .min()
+            .unwrap_or(0)
+            .max(last.span.end);
+        Finding {
+            cause: Cause::Publisher,
+            culprit: Some(last.member.clone()),
+            span: last.span.end..back_ms,
+            lost_ms: back_ms - last.span.end,
+            phrase: format!(
+                "the publisher, {}, was disconnected ({})",
+                name(&last.member),
+                last.end
+            ),
+            evidence: vec![last.evidence()],
+        }
+    });
+    ended.collect()
+}
+
+/// One record of the stream's arrival.
+struct Span<'i, 'a> {
+    index: &'i Index<'a>,
+    feed: &'i Seen<'a, Feed>,
+    /// At its start and at its end.
+    paths: Vec<&'a [String]>,
+    /// How long the stream was interrupted or late.
+    lost_ms: u64,
+}
+
+impl<'i, 'a> Span<'i, 'a> {
+    fn explain(&self) -> Vec<Finding> {
+        let origins = self
+            .paths
+            .iter()
+            .filter_map(|it| it.first())
+            .map(String::as_str);
+        let edges = origins.chain([self.feed.node]);
+        let cause = (self.overload(edges))
+            .or_else(|| self.publisher())
+            .or_else(|| self.failover())
+            .or_else(|| self.overload(self.nodes()).filter(|_| self.lost_ms > 0))
+            .or_else(|| self.bad_link())
+            .or_else(|| self.unknown());
+        cause.into_iter().chain(self.suspects()).collect()
+    }
+
+    fn is_near(&self, span: &Range<u64>) -> bool {
+        let slack_ms = if self.lost_ms > 0 {
+            AFTERMATH_MS
+        } else {
+            -SKEW_MS
+        };
+        is_near(span, &self.feed.span, slack_ms)
+    }
+
+    fn nodes(&self) -> impl Iterator<Item = &'a str> + use<'a> {
+        let nodes = self.paths.iter().copied().flatten().map(String::as_str);
+        nodes.collect::<BTreeSet<_>>().into_iter()
+    }
+
+    fn finding(
+        &self,
+        cause: Cause,
+        culprit: &str,
+        lost_ms: u64,
+        phrase: String,
+        seen: Evidence,
+    ) -> Finding {
+        let own = (self.lost_ms > 0).then(|| self.feed.evidence());
+        Finding {
+            cause,
+            culprit: Some(culprit.to_owned()),
+            span: self.feed.span.clone(),
+            lost_ms,
+            phrase,
+            evidence: [seen].into_iter().chain(own).collect(),
+        }
+    }
+
+    /// The interruption by a fault of `fault_ms` in a record of `span`. In the fault's aftermath only the stream's counts.
+    fn lost_by(&self, span: &Range<u64>, fault_ms: u32) -> u64 {
+        match is_near(span, &self.feed.span, -SKEW_MS) {
+            true => self
+                .lost_ms
+                .max(u64::from(fault_ms).min(self.feed.span.end - self.feed.span.start)),
+            false => self.lost_ms,
+        }
+    }
+
+    fn loads(
+        &self,
+        nodes: impl Iterator<Item = &'a str>,
+        level: Level,
+    ) -> Option<&'i Seen<'a, Node>> {
+        let loads = nodes.flat_map(|it| rows(&self.index.nodes, it));
+        let loads = loads.filter(|it| self.is_near(&it.span) && it.level() == level);
+        loads.max_by_key(|it| it.lag_ms)
+    }
+
+    fn overloaded(&self, load: &Seen<Node>, lost_ms: u64) -> Finding {
+        let phrase = format!("{} was overloaded ({})", load.node, load.text());
+        self.finding(Cause::Overload, load.node, lost_ms, phrase, load.evidence())
+    }
+
+    fn overload(&self, nodes: impl Iterator<Item = &'a str>) -> Option<Finding> {
+        let load = self.loads(nodes, Level::Failed)?;
+        // A short delay does not explain a long interruption.
+        let explains = u64::from(load.lag_ms) * 3 >= self.lost_ms;
+        // Another node's delay shows in the stream if it matters.
+        let lost_ms = match load.node == self.feed.node {
+            true => self.lost_by(&load.span, load.lag_ms),
+            false => self.lost_ms,
+        };
+        (explains && lost_ms > 0).then(|| self.overloaded(load, lost_ms))
+    }
+
+    fn publisher(&self) -> Option<Finding> {
+        let all = rows(&self.index.publishers, &*self.feed.body().stream).iter();
+        let near: Vec<_> = all
+            .filter(|it| self.is_near(&it.span) && it.stalled_ms > 0)
+            .collect();
+        let worst = near.iter().max_by_key(|it| it.stalled_ms)?;
+        let stalled_ms: u64 = near.iter().map(|it| u64::from(it.stalled_ms)).sum();
+        (stalled_ms * 3 >= self.lost_ms).then(|| {
+            let (who, edge) = (name(&worst.member), worst.node);
+            let phrase =
+                format!("nothing arrived at {edge} from the publisher, {who} (uplink or encoder)");
+            let lost_ms = near
+                .iter()
+                .map(|it| self.lost_by(&it.span, it.stalled_ms))
+                .max();
+            self.finding(
+                Cause::Publisher,
+                &worst.member,
+                lost_ms.unwrap_or(0),
+                phrase,
+                worst.evidence(),
+            )
+        })
+    }
+
+    /// The slowest move away from a link of the path, with that link's sender.
+    fn reroute(&self) -> Option<(&'i Seen<'a, Failover>, &'a str)> {
+        let all = rows(&self.index.failovers, &*self.feed.body().stream).iter();
+        let near = all.filter(|it| match self.lost_ms {
+            0 => self.feed.span.contains(&it.span.end.saturating_sub(1)),
+            _ => self.is_near(&it.span),
+        });
+        let moves = near.filter(|it| !it.cause.is_empty()).filter_map(|it| {
+            let mut hops = self.paths.iter().flat_map(|path| hops(path));
+            let (from, _) = hops.find(|(from, to)| *to == it.node && *from != it.to)?;
+            Some((it, from))
+        });
+        moves.max_by_key(|(it, _)| it.took_ms)
+    }
+
+    fn failover(&self) -> Option<Finding> {
+        let (moved, from) = self.reroute()?;
+        let link = self.worst_link_near(|span| is_near(span, &moved.span, AFTERMATH_MS));
+        let lost_ms = self.lost_ms.max(moved.took_ms.into()).max(1);
+        let mut finding = match link {
+            Some(link) if link.down_ms == 0 => self.link(link, lost_ms),
+            // A link that was only suspected, or another path that is a little better.
+            None if self.lost_ms == 0 && !matches!(&*moved.cause, "closed" | "leaving") => {
+                return None;
+            }
+            _ => {
+                let (from, to) = link.map_or((from, moved.node), |it| (&*it.body().from, it.node));
+                let culprit = format!("{from} → {to}");
+                let phrase = format!(
+                    "the stream failed over from {culprit} to a path through {}",
+                    moved.to
+                );
+                let seen = link.map_or_else(|| moved.evidence(), Seen::evidence);
+                self.finding(Cause::Failover, &culprit, lost_ms, phrase, seen)
+            }
+        };
+        finding.evidence.push(moved.evidence());
+        Some(finding)
+    }
+
+    /// A lossy link that the stream crossed in time is not to blame. A full one may have let only the audio through.
+    fn bad_link(&self) -> Option<Finding> {
+        let link = self.worst_link_near(|span| self.is_near(span))?;
+        (self.lost_ms > 0 || is_full(link)).then(|| self.link(link, self.lost_ms))
+    }
+
+    /// By how much worse than usual they are: a link that always loses packets has FEC for that.
+    fn worst_link_near(&self, is_near: impl Fn(&Range<u64>) -> bool) -> Option<&'i Seen<'a, Link>> {
+        let mut worst = None;
+        for ends in self.paths.iter().flat_map(|path| hops(path)) {
+            let all = rows(&self.index.links, ends);
+            for link in all.iter().filter(|it| is_near(&it.span)) {
+                let usual = all
+                    .iter()
+                    .filter(|it| it.net == link.net && it.rtt_ms > 0.0);
+                let least = |(rtt, loss): (f32, f32), it: &Seen<Link>| {
+                    (rtt.min(it.rtt_ms), loss.min(it.loss))
+                };
+                let (rtt_ms, loss) = usual.fold((link.rtt_ms, link.loss), least);
+                let slower_ms = link.rtt_ms - rtt_ms;
+                let score = (
+                    link.down_ms,
+                    (slower_ms + (2.0 * link.loss - loss) * 1e3) as u32,
+                );
+                let is_bad = link.level() != Level::Ok || slower_ms >= SLOWER_MS;
+                if is_bad && worst.is_none_or(|(highest, _)| score > highest) {
+                    worst = Some((score, link));
+                }
+            }
+        }
+        worst.map(|(_, link)| link)
+    }
+
+    fn link(&self, link: &Seen<Link>, lost_ms: u64) -> Finding {
+        let culprit = format!("{} → {}", link.from, link.node);
+        let state = if link.down_ms > 0 {
+            "down".into()
+        } else {
+            format!("degraded ({})", link_state(link))
+        };
+        let phrase = format!("the link {culprit} on {} was {state}", link.net);
+        self.finding(Cause::Link, &culprit, lost_ms, phrase, link.evidence())
+    }
+
+    fn unknown(&self) -> Option<Finding> {
+        let stalled = seconds(self.feed.stalled_ms);
+        (self.feed.stalled_ms > 0).then(|| Finding {
+            cause: Cause::Unknown,
+            culprit: None,
+            span: self.feed.span.clone(),
+            lost_ms: self.lost_ms,
+            phrase: format!(
+                "nothing arrived at {} for {stalled}, and no record shows why",
+                self.feed.node
+            ),
+            evidence: vec![self.feed.evidence()],
+        })
+    }
+
+    /// What is only to blame if a player froze.
+    fn suspects(&self) -> impl Iterator<Item = Finding> + use<> {
+        let busy = self.loads([self.feed.node].into_iter(), Level::Degraded);
+        let mut publishers = rows(&self.index.publishers, &*self.feed.body().stream).iter();
+        let lossy = publishers
+            .find(|it| self.is_near(&it.span) && it.stalled_ms == 0 && it.level() != Level::Ok);
+        let lossy = lossy.map(|it| {
+            let phrase = format!(
+                "the uplink of the publisher, {}, was degraded",
+                name(&it.member)
+            );
+            self.finding(Cause::Publisher, &it.member, 0, phrase, it.evidence())
+        });
+        busy.map(|it| self.overloaded(it, 0))
+            .into_iter()
+            .chain(lossy)
+    }
+}

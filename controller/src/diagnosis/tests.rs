@@ -1,0 +1,176 @@
+//! What the simulation (`lab/sim/src/diagnosis.rs`) does not inject.
+
+use longspan_api::{Cause, Diagnosis, LaneKind, Level};
+use longspan_records::{Body, Feed, Link, Node, Player, Record, Session, Traffic};
+
+use super::{diagnose, link_history::Points};
+
+/// 30 s of a stream over `origin → relay → edge` to anna and ben. `change` edits the records of the middle 10 s.
+fn lesson(member: Option<&str>, change: impl Fn(&str, &mut Body)) -> Diagnosis {
+    let session = |member: &str| Session {
+        member: member.into(),
+        stream: "camera".into(),
+        ..Session::default()
+    };
+    let link = |net: &str| {
+        Body::Link(Link {
+            from: "relay".into(),
+            net: net.into(),
+            rtt_ms: 20.0,
+            ..Link::default()
+        })
+    };
+    let path = ["origin", "relay", "edge"].map(String::from).into();
+    let bodies = [
+        ("origin", Body::Publisher(session("teacher"))),
+        (
+            "relay",
+            Body::Traffic(Traffic {
+                to: "edge".into(),
+                net: "internet".into(),
+                ..Traffic::default()
+            }),
+        ),
+        ("edge", link("internet")),
+        ("edge", link("line")),
+        ("edge", Body::Node(Node::default())),
+        (
+            "edge",
+            Body::Feed(Feed {
+                stream: "camera".into(),
+                path,
+                frames: 250,
+                age_ms: 80,
+                ..Feed::default()
+            }),
+        ),
+        ("edge", Body::Session(session("anna"))),
+        ("edge", Body::Session(session("ben"))),
+        (
+            "edge",
+            Body::Player(Player {
+                member: "anna".into(),
+                stream: "camera".into(),
+                ..Player::default()
+            }),
+        ),
+    ];
+    let mut records = Vec::new();
+    for at_ms in [10_000, 20_000, 30_000] {
+        for (node, mut body) in bodies.clone() {
+            if at_ms == 20_000 {
+                change(node, &mut body);
+            }
+            let record = Record {
+                room: "math".into(),
+                ..Record::new(at_ms, 10_000, None, body)
+            };
+            records.push((node.parse().unwrap(), record));
+        }
+    }
+    diagnose(&records, 0..30_000, member)
+}
+
+#[test]
+fn a_lossy_link_is_not_blamed_while_the_stream_is_in_time() {
+    let why = lesson(Some("anna"), |_, body| {
+        if let Body::Link(it) = body {
+            it.loss = 0.15;
+        }
+    });
+    assert_eq!(
+        why.summary,
+        "Nothing wrong was seen for anna between 00:00:00 and 00:00:30 UTC."
+    );
+    let lane = why
+        .timeline
+        .iter()
+        .find(|it| it.kind == LaneKind::Link && it.name == "relay → edge");
+    let levels: Vec<_> = lane
+        .unwrap()
+        .spans
+        .iter()
+        .map(|it| it.level.clone())
+        .collect();
+    assert_eq!(levels, [Level::Ok, Level::Degraded, Level::Ok]);
+}
+
+#[test]
+fn only_the_net_that_carried_the_room_is_blamed() {
+    for (net, cause) in [("internet", Cause::Link), ("line", Cause::Unknown)] {
+        let why = lesson(Some("anna"), |_, body| match body {
+            Body::Link(it) if it.net == net => it.down_ms = 4_000,
+            Body::Feed(it) => it.stalled_ms = 4_000,
+            _ => {}
+        });
+        assert_eq!(why.cause, cause, "{}", why.summary);
+    }
+}
+
+#[test]
+fn a_slow_viewer_is_at_fault_unless_most_are_slow() {
+    for (slow_viewers, cause) in [(4, Cause::Viewer), (5, Cause::Overload)] {
+        let why = lesson(None, |_, body| match body {
+            Body::Session(it) if it.member == "ben" => it.stalled_ms = 9_000,
+            Body::Feed(it) => (it.viewers, it.slow_viewers) = (10, slow_viewers),
+            _ => {}
+        });
+        let members: Vec<_> = why
+            .members
+            .iter()
+            .map(|it| (&*it.member, it.interrupted_ms, &it.cause))
+            .collect();
+        assert_eq!(members, [("ben", 9_000, &cause), ("anna", 0, &Cause::None)]);
+    }
+}
+
+#[test]
+fn a_freeze_is_attributed_to_a_busy_edge_or_a_move_before_the_viewer() {
+    for (cpu_percent, moves, cause) in [
+        (89, 0, Cause::Viewer),
+        (90, 0, Cause::Overload),
+        (0, 1, Cause::Failover),
+    ] {
+        let why = lesson(Some("anna"), |_, body| match body {
+            Body::Player(it) => (it.stalled_ms, it.moves) = (3_000, moves),
+            Body::Node(it) => it.cpu_percent = cpu_percent,
+            _ => {}
+        });
+        assert_eq!((why.cause, why.members[0].interrupted_ms), (cause, 3_000));
+    }
+}
+
+#[test]
+fn somebody_who_did_not_watch_has_no_records() {
+    assert_eq!(lesson(Some("chen"), |_, _| {}).cause, Cause::NoRecords);
+}
+
+#[test]
+fn a_links_point_has_the_worst_figures_and_the_mean_bitrate() {
+    let mut points = Points::new(86_400_000);
+    for (at_ms, rtt_ms, bps, down_ms) in [
+        (10_000, 30.1, 1_000_000, 0),
+        (20_000, 20.0, 3_000_000, 500),
+        (310_000, 0.0, 0, 10_000),
+    ] {
+        points.add(
+            at_ms,
+            10_000,
+            &Link {
+                rtt_ms,
+                bps,
+                down_ms,
+                ..Link::default()
+            },
+        );
+    }
+    let points: Vec<_> = points
+        .finish()
+        .iter()
+        .map(|it| (it.at_ms, it.rtt_ms, it.mbps, it.down_ms))
+        .collect();
+    assert_eq!(
+        points,
+        [(0, Some(30.1), 2.0, 500), (300_000, None, 0.0, 10_000)]
+    );
+}

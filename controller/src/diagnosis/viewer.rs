@@ -1,0 +1,181 @@
+//! What interrupted one viewer: the paths of its streams while it watched, its connection, and its player.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
+
+use longspan_api::{Cause, Evidence, Level, MemberQuality};
+use longspan_records::{Player, STALL_MS, Session};
+
+use super::{
+    Finding,
+    describe::{Describe, name},
+    index::{Index, Pair, Seen, is_near, rows},
+    main_finding,
+};
+
+/// A player freezes at most this long after the cause, in ms: HLS has the longest buffer.
+const BUFFER_MS: u64 = 15_000;
+/// If half of a stream's viewers at an edge are slow together, and at least so many, it is not their own fault.
+const CROWD: u32 = 3;
+
+pub(super) struct Viewer<'a> {
+    pub quality: MemberQuality,
+    pub findings: Vec<Finding>,
+    /// The edges and streams that it watched.
+    pub feeds: BTreeSet<Pair<'a>>,
+}
+
+impl<'a> Viewer<'a> {
+    /// `paths`: the findings of each edge and stream.
+    pub fn new(
+        index: &Index<'a>,
+        paths: &BTreeMap<Pair<'a>, Vec<Finding>>,
+        member: &'a str,
+    ) -> Viewer<'a> {
+        let (sessions, players) = (rows(&index.sessions, member), rows(&index.players, member));
+        let key = |it: &Seen<'a, Session>| (it.node, &*it.body().stream);
+        let feeds: BTreeSet<Pair> = sessions.iter().map(key).collect();
+        let streams = feeds
+            .iter()
+            .map(|it| it.1)
+            .chain(players.iter().map(|it| &*it.body().stream));
+        let (mut findings, mut interrupted_ms) = (Vec::new(), 0);
+        for stream in streams.collect::<BTreeSet<_>>() {
+            let sessions: Vec<_> = sessions.iter().filter(|it| it.stream == stream).collect();
+            let mut own = Vec::new();
+            for feed in feeds.iter().filter(|it| it.1 == stream) {
+                let was_there = |finding: &&Finding| {
+                    let mut there = sessions.iter().filter(|it| it.node == feed.0);
+                    there.any(|it| is_near(&it.span, &finding.span, 1))
+                };
+                own.extend(
+                    paths
+                        .get(feed)
+                        .into_iter()
+                        .flatten()
+                        .filter(was_there)
+                        .cloned(),
+                );
+            }
+            let connections: Vec<_> = sessions
+                .iter()
+                .filter_map(|it| connection(index, it, &own))
+                .collect();
+            own.extend(connections);
+            let frozen = players
+                .iter()
+                .filter(|it| it.stream == stream && it.stalled_ms > 0);
+            let frozen_ms = frozen.clone().map(|it| u64::from(it.stalled_ms)).sum();
+            frozen.for_each(|it| add_freeze(index, it, &mut own));
+            interrupted_ms += own.iter().map(|it| it.lost_ms).sum::<u64>().max(frozen_ms);
+            findings.extend(own);
+        }
+        let main = main_finding(&findings);
+        let distinct = |all: BTreeSet<&str>| all.into_iter().map(str::to_owned).collect();
+        let quality = MemberQuality {
+            member: member.to_owned(),
+            edges: distinct(feeds.iter().map(|it| it.0).collect()),
+            protocols: distinct(sessions.iter().map(|it| &*it.protocol).collect()),
+            watched_ms: sessions.iter().map(|it| it.span.end - it.span.start).sum(),
+            interrupted_ms,
+            ended: sessions
+                .last()
+                .map(|it| it.end.clone())
+                .filter(|it| !it.is_empty()),
+            cause: main.as_ref().map_or(Cause::None, |it| it.cause.clone()),
+            culprit: main.and_then(|it| it.culprit),
+        };
+        Viewer {
+            quality,
+            findings,
+            feeds,
+        }
+    }
+}
+
+/// `None` if the connection worked, or only seemed slow because its edge did not run.
+fn connection<'a>(
+    index: &Index<'a>,
+    session: &Seen<'a, Session>,
+    path: &[Finding],
+) -> Option<Finding> {
+    let is_now = |span: &Range<u64>| span.contains(&session.span.end.saturating_sub(1));
+    let is_overload =
+        |it: &Finding| it.cause == Cause::Overload && it.lost_ms > 0 && is_now(&it.span);
+    let lost_ms = match session.level() {
+        Level::Failed if !path.iter().any(is_overload) => {
+            u64::from(session.stalled_ms).max(STALL_MS)
+        }
+        Level::Degraded => 0,
+        _ => return None,
+    };
+    let (who, edge) = (name(&session.member), session.node);
+    let mut finding = Finding {
+        cause: Cause::Viewer,
+        culprit: Some(session.member.clone()),
+        span: session.span.clone(),
+        lost_ms,
+        phrase: format!("the connection between {who} and {edge} did not keep up"),
+        evidence: vec![session.evidence()],
+    };
+    let mut feeds = rows(&index.feeds, (edge, &*session.body().stream)).iter();
+    if let Some(feed) = feeds.find(|it| is_now(&it.span)) {
+        finding.evidence.push(feed.evidence());
+        let (slow, all) = (feed.slow_viewers, feed.viewers);
+        if slow >= CROWD && slow >= all.div_ceil(2) {
+            (finding.cause, finding.culprit) = (Cause::Overload, Some(edge.to_owned()));
+            finding.phrase = format!(
+                "{edge} could not send fast enough to {slow} of {all} viewers (its uplink, or a network that they share)"
+            );
+        }
+    }
+    Some(finding)
+}
+
+/// Attributes a freeze to what was found shortly before it; otherwise to the viewer, if the stream reached the edge.
+fn add_freeze<'a>(index: &Index<'a>, player: &Seen<'a, Player>, findings: &mut Vec<Finding>) {
+    let before = player.span.start.saturating_sub(BUFFER_MS)..player.span.end;
+    let (seen, lost_ms): (Evidence, u64) = (player.evidence(), player.stalled_ms.into());
+    let near = findings
+        .iter_mut()
+        .filter(|it| is_near(&it.span, &before, 1));
+    let likeliest = near.max_by_key(|it| (it.lost_ms, is_near(&it.span, &player.span, 1)));
+    let mut feeds = rows(&index.feeds, (player.node, &*player.body().stream)).iter();
+    let feed = feeds.rfind(|it| is_near(&it.span, &player.span, 0) && it.frames > 0);
+    let (who, edge) = (name(&player.member), player.node);
+    let (cause, culprit, phrase) = match likeliest {
+        Some(it) if it.lost_ms > 0 || player.moves == 0 => {
+            // Only the player knows for how long.
+            if it.lost_ms <= STALL_MS {
+                it.lost_ms = lost_ms.max(it.lost_ms);
+            }
+            return it.evidence.push(seen);
+        }
+        _ if player.moves > 0 => (
+            Cause::Failover,
+            None,
+            format!("{who}'s player lost its edge and moved to {edge}"),
+        ),
+        _ if feed.is_some() => {
+            let phrase = format!(
+                "the stream reached {edge} in time, so it was {who}'s own connection or device"
+            );
+            (Cause::Viewer, Some(player.member.clone()), phrase)
+        }
+        _ => (
+            Cause::Unknown,
+            None,
+            format!("{who}'s player froze, and no record shows why"),
+        ),
+    };
+    findings.push(Finding {
+        cause,
+        culprit,
+        span: player.span.clone(),
+        lost_ms,
+        phrase,
+        evidence: [seen].into_iter().chain(feed.map(Seen::evidence)).collect(),
+    });
+}

@@ -1,0 +1,238 @@
+//! What the nodes' records say about a room and about a link.
+
+use std::{collections::BTreeSet, ops::RangeInclusive};
+
+use axum::Json;
+use longspan_api::{
+    Diagnosis, Event, LinkHistory, LinkHistoryQuery, LinkPath, MissingRecords, RoomPath,
+    TenantQuery, WhyQuery,
+};
+use longspan_proto::{
+    ids::{Net, NodeId},
+    time::Utc,
+};
+use longspan_records::{Body, Filter, Kind, Record};
+use serde::Deserialize;
+
+use super::{
+    Failure, Reply, audit,
+    auth::Call,
+    input::{NamedRoom, Path, Query, parsed, within},
+};
+use crate::{
+    clock::unix_ms,
+    diagnosis::{
+        diagnose,
+        link_history::{Ends, Points},
+    },
+    driver::audit_records,
+    platform::node_records::Coverage,
+};
+
+const MINUTE_MS: u64 = 60_000;
+const WHY_WINDOW_MS: RangeInclusive<u64> = 10_000..=180 * MINUTE_MS;
+const LINK_WINDOW_MS: RangeInclusive<u64> = MINUTE_MS..=7 * 1_440 * MINUTE_MS;
+/// The records of one diagnosis, about 100 MB: half an hour of a thousand viewers.
+const MAX_RECORDS: usize = 200_000;
+/// The newest marks of a link.
+const MAX_MARKS: usize = 500;
+
+/// Explain why playback was interrupted
+///
+/// Gathers the room's records from all nodes. With `member` it explains one viewer's playback; without, it is the
+/// room's quality report. The last 10 s are not recorded yet.
+#[utoipa::path(get, path = "/rooms/{room}/why", params(RoomPath, TenantQuery, WhyQuery),
+    responses((status = OK, body = Diagnosis)))]
+pub async fn diagnose_room(
+    app: Call,
+    NamedRoom(room): NamedRoom,
+    Query(query): Query<WhyQuery>,
+) -> Reply<Diagnosis> {
+    let default_ms = if query.at_ms.is_some() { 2 } else { 10 } * MINUTE_MS;
+    let window_ms = within(
+        "window_ms",
+        query.window_ms.unwrap_or(default_ms),
+        WHY_WINDOW_MS,
+    )?;
+    let to_ms = query
+        .at_ms
+        .map_or_else(unix_ms, |it| it.saturating_add(window_ms / 2));
+    let mut filter = Filter {
+        from_ms: to_ms.saturating_sub(window_ms),
+        to_ms,
+        kinds: vec![
+            Kind::Session,
+            Kind::Publisher,
+            Kind::Player,
+            Kind::Feed,
+            Kind::Failover,
+            Kind::Traffic,
+            Kind::Lost,
+        ],
+        tenant: room.tenant.to_string(),
+        room: room.room.to_string(),
+        member: query.member.clone().unwrap_or_default(),
+        ..Filter::default()
+    };
+    let (platform, mut records) = (app.leader().await?, Vec::new());
+    let mut coverage = platform
+        .gather_records(&filter, collect(&mut records))
+        .await?;
+    // Only nodes that had the room are on its paths.
+    let involved = records.iter().filter(|(_, it)| !it.room.is_empty());
+    let involved: BTreeSet<NodeId> = involved.map(|(node, _)| node.clone()).collect();
+    let nodes = coverage
+        .iter()
+        .filter(|it| it.error.is_none() && involved.contains(&it.node.id));
+    let nodes = nodes.map(|it| it.node.clone()).collect();
+    filter.kinds = vec![Kind::Link, Kind::Node];
+    coverage.extend(
+        platform
+            .gather_records_of(nodes, &filter, collect(&mut records))
+            .await,
+    );
+    if records.len() >= MAX_RECORDS {
+        return Err(Failure::bad(
+            "the room has too many records in that time; name a member or a shorter window",
+        ));
+    }
+    let missing = missing(&coverage, &records, &filter);
+    let diagnose = move || diagnose(&records, filter.from_ms..to_ms, query.member.as_deref());
+    let diagnosis = tokio::task::spawn_blocking(diagnose)
+        .await
+        .map_err(Failure::unavailable)?;
+    Ok(Json(Diagnosis {
+        missing,
+        ..diagnosis
+    }))
+}
+
+fn collect(records: &mut Vec<(NodeId, Record)>) -> impl FnMut(&NodeId, Record) + Send {
+    |node, record| {
+        let is_overhead = record.kind() == Some(Kind::Traffic) && record.room.is_empty();
+        if !is_overhead && records.len() < MAX_RECORDS {
+            records.push((node.clone(), record));
+        }
+    }
+}
+
+/// One entry for each node whose records of the filter's time are incomplete.
+fn missing(
+    coverage: &[Coverage],
+    records: &[(NodeId, Record)],
+    filter: &Filter,
+) -> Vec<MissingRecords> {
+    let lost = records
+        .iter()
+        .filter(|(_, it)| it.kind() == Some(Kind::Lost));
+    let lost: Vec<_> = lost.collect();
+    let reason = |it: &Coverage| {
+        let losing = it
+            .losing_since_ms
+            .filter(|since_ms| *since_ms < filter.to_ms);
+        let lost = lost.iter().find(|(node, _)| *node == it.node.id);
+        let oldest = it.oldest_ms.filter(|oldest_ms| *oldest_ms > filter.to_ms);
+        (it.error.clone())
+            .or(losing.map(|ms| format!("it cannot write records since {}", Utc(ms))))
+            .or(lost.map(|(_, it)| {
+                format!(
+                    "it lost its records from {} to {}",
+                    Utc(it.start_ms()),
+                    Utc(it.at_ms)
+                )
+            }))
+            .or(oldest.map(|ms| format!("its oldest record is from {}", Utc(ms))))
+            .or((it.damaged > 0).then(|| "some of its records are damaged".into()))
+    };
+    let mut named = BTreeSet::new();
+    let reasons = coverage
+        .iter()
+        .filter_map(|it| Some((it.node.id.to_string(), reason(it)?)));
+    let reasons = reasons.filter(|(node, _)| named.insert(node.clone()));
+    reasons
+        .map(|(node, reason)| MissingRecords { node, reason })
+        .collect()
+}
+
+/// Get a link's history
+///
+/// Its figures as its receiver recorded them, with the times at which it went down or up, routes moved, or an operator
+/// changed it. Both ends must be nodes.
+#[utoipa::path(get, path = "/links/{from}/{to}/history", params(LinkPath, LinkHistoryQuery),
+    responses((status = OK, body = LinkHistory)))]
+pub async fn get_link_history(
+    app: Call,
+    path: Path<LinkPath>,
+    Query(query): Query<LinkHistoryQuery>,
+) -> Reply<LinkHistory> {
+    let window_ms = within(
+        "window_ms",
+        query.window_ms.unwrap_or(1_440 * MINUTE_MS),
+        LINK_WINDOW_MS,
+    )?;
+    let net = query.net.as_deref().map_or(Ok(Net::internet()), parsed)?;
+    let names = [path.from.clone(), path.to.clone()];
+    let ends = app.inspect(move |state| {
+        let nodes = state.view_nodes();
+        names.map(|name| {
+            let node = nodes.iter().find(|it| *it.info.id == *name);
+            node.map(|it| it.info.clone())
+                .ok_or_else(|| state.no_node(&name))
+        })
+    });
+    let [from, to] = ends.await?;
+    let (from, to, to_ms) = (from?, to?, unix_ms());
+    let filter = Filter {
+        from_ms: to_ms.saturating_sub(window_ms),
+        to_ms,
+        kinds: vec![Kind::Link, Kind::Lost],
+        peer: from.id.to_string(),
+        ..Filter::default()
+    };
+    let (platform, mut points, mut lost) =
+        (app.leader().await?, Points::new(window_ms), Vec::new());
+    let take = |node: &NodeId, record: Record| match &record.body {
+        Some(Body::Link(link)) if link.net == *net => {
+            points.add(record.at_ms, record.span_ms, link)
+        }
+        Some(Body::Lost(_)) => lost = vec![(node.clone(), record)],
+        _ => {}
+    };
+    let coverage = platform
+        .gather_records_of(vec![to.clone()], &filter, take)
+        .await;
+    let changes = audit_records(platform.store(), usize::MAX)
+        .await
+        .map_err(Failure::unavailable)?;
+    let history = platform.history().await?;
+    let events = history
+        .iter()
+        .map(|it| (it["at_ms"].as_u64().unwrap_or(0), &**it));
+    let events = events.chain(changes.iter().map(|it| (it.at_ms, &it.what)));
+    let ends = Ends {
+        from: &from,
+        to: &to,
+        net: &net,
+    };
+    let marks = events
+        .filter(|(at_ms, _)| *at_ms >= filter.from_ms)
+        .filter_map(|(at_ms, event)| {
+            ends.mark(
+                at_ms,
+                &Event::deserialize(event).ok()?,
+                audit::change(at_ms, event).as_deref(),
+            )
+        });
+    let mut marks: Vec<_> = marks.collect();
+    marks.sort_by_key(|it| it.at_ms);
+    // One computation moves many routes.
+    marks.dedup_by(|a, b| (a.at_ms, &a.kind) == (b.at_ms, &b.kind));
+    Ok(Json(LinkHistory {
+        from_ms: filter.from_ms,
+        to_ms,
+        step_ms: points.step_ms,
+        points: points.finish(),
+        marks: marks.split_off(marks.len().saturating_sub(MAX_MARKS)),
+        missing: missing(&coverage, &lost, &filter),
+    }))
+}

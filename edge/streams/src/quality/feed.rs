@@ -1,0 +1,68 @@
+//! How a stream arrives at one reader.
+
+use longspan_proto::ids::{NodeId, RoomName, Stream};
+use longspan_records::{Feed, Stalls};
+use parking_lot::Mutex;
+
+use super::now_ms;
+
+pub(crate) struct FeedLog {
+    pub(super) room: RoomName,
+    pub(super) stream: Stream,
+    state: Mutex<(Feed, Stalls)>,
+}
+
+impl FeedLog {
+    pub(super) fn new(room: RoomName, stream: Stream) -> FeedLog {
+        let state = Mutex::default();
+        FeedLog {
+            room,
+            stream,
+            state,
+        }
+    }
+
+    /// A frame has arrived. The next one is due within `limit_ms`.
+    pub fn frame(&self, age_us: u64, limit_ms: u64) {
+        let (feed, stalls) = &mut *self.state.lock();
+        feed.frames = feed.frames.saturating_add(1);
+        feed.age_ms = feed.age_ms.max((age_us / 1_000) as u32);
+        stalls.wait(now_ms(), limit_ms);
+    }
+
+    /// The rest of a group will not arrive.
+    pub fn dropped(&self) {
+        self.state.lock().0.dropped_groups += 1;
+    }
+
+    pub fn set_path(&self, path: &[NodeId]) {
+        self.state.lock().0.path = path.iter().map(NodeId::to_string).collect();
+    }
+
+    /// No further frame is due.
+    pub fn finished(&self) {
+        self.state.lock().1.stop(now_ms());
+    }
+
+    /// Takes its counts. A stream has a reader for each format, and its record has their highest counts.
+    pub(super) fn add_to(&self, all: &mut Feed) {
+        let (feed, stalls) = &mut *self.state.lock();
+        let (count, stalled_ms) = stalls.take(now_ms());
+        all.stream = self.stream.to_string();
+        if !feed.path.is_empty() {
+            all.path.clone_from(&feed.path);
+        }
+        for (all, own) in [
+            (&mut all.frames, std::mem::take(&mut feed.frames)),
+            (
+                &mut all.dropped_groups,
+                std::mem::take(&mut feed.dropped_groups),
+            ),
+            (&mut all.age_ms, std::mem::take(&mut feed.age_ms)),
+            (&mut all.stalls, count),
+            (&mut all.stalled_ms, stalled_ms),
+        ] {
+            *all = own.max(*all);
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The records of this edge's sessions, of the streams that arrive for them, and of their players.
+//!
+//! A session or a reader only counts, in a log of its own. [`Quality::take_records`] collects the logs.
+
+mod feed;
+mod player;
+mod session;
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    net::IpAddr,
+    sync::{
+        Arc, LazyLock,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use longspan_proto::ids::{RoomName, Stream};
+use longspan_records::{Body, Feed, Record};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+pub(crate) use self::{feed::FeedLog, session::Open};
+pub use self::{player::PlayerReport, session::SessionLog};
+use crate::permit::Permit;
+
+/// The most logs of sessions, and of readers. Further ones are not recorded.
+const MAX_LOGS: usize = 200_000;
+
+/// Without audio, a longer gap is a stall, in ms: an unchanged screen is sent about once a second.
+pub(crate) const STILL_STALL_MS: u64 = 2_500;
+
+/// The logs of one edge.
+#[derive(Default)]
+pub struct Quality {
+    last_id: AtomicU64,
+    sessions: Mutex<HashMap<Key, Arc<SessionLog>>>,
+    feeds: Mutex<Vec<Arc<FeedLog>>>,
+    players: Mutex<player::Reports>,
+}
+
+#[derive(PartialEq, Eq, Hash)]
+enum Key {
+    Connection(u64),
+    /// HLS has no connection: a viewer's requests for a stream are one session.
+    Requests(RoomName, Option<Stream>, String, Option<IpAddr>),
+}
+
+/// A monotonic clock, in ms.
+fn now_ms() -> u64 {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    START.elapsed().as_millis() as u64
+}
+
+impl Quality {
+    /// Opens the log of a permit's session. The session ends when all its [`Open`]s are dropped.
+    pub(crate) fn open(&self, permit: &Permit) -> Open {
+        if let Some(log) = permit.log.get() {
+            return Open::new(log.clone());
+        }
+        let (id, access) = (
+            self.last_id.fetch_add(1, Ordering::Relaxed) + 1,
+            &permit.access,
+        );
+        let key = match permit.protocol.name {
+            "hls" => Key::Requests(
+                access.room.clone(),
+                permit.stream.clone(),
+                access.identity.clone(),
+                permit.address,
+            ),
+            _ => Key::Connection(id),
+        };
+        let mut sessions = self.sessions.lock();
+        let log = sessions.get(&key).cloned().unwrap_or_else(|| {
+            let log = Arc::new(SessionLog::new(id, permit));
+            if sessions.len() < MAX_LOGS {
+                sessions.insert(key, log.clone());
+            }
+            log
+        });
+        Open::new(permit.log.get_or_init(|| log).clone())
+    }
+
+    /// A log for a reader, until it is dropped.
+    pub(crate) fn feed(&self, room: &RoomName, stream: &Stream) -> Arc<FeedLog> {
+        let log = Arc::new(FeedLog::new(room.clone(), stream.clone()));
+        let mut feeds = self.feeds.lock();
+        if feeds.len() < MAX_LOGS {
+            feeds.push(log.clone());
+        }
+        log
+    }
+
+    /// The records of the `span_ms` before the Unix time `at_ms`, which is the time since the last call.
+    pub fn take_records(&self, at_ms: u64, span_ms: u64, full_addresses: bool) -> Vec<Record> {
+        let mut feeds: BTreeMap<(RoomName, Stream), Feed> = BTreeMap::new();
+        self.feeds.lock().retain(|log| {
+            let is_read = Arc::strong_count(log) > 1;
+            log.add_to(
+                feeds
+                    .entry((log.room.clone(), log.stream.clone()))
+                    .or_default(),
+            );
+            is_read
+        });
+        // Not under the lock, which each HLS request needs.
+        let logs: Vec<_> = self.sessions.lock().values().cloned().collect();
+        let mut records = Vec::with_capacity(logs.len() + feeds.len());
+        for log in logs {
+            let feed = log.watched().and_then(|it| feeds.get_mut(&it));
+            records.extend(log.take(at_ms, feed, full_addresses));
+        }
+        self.sessions.lock().retain(|_, log| !log.is_recorded());
+        let feeds = feeds
+            .into_iter()
+            .map(|((room, _), it)| (room, Body::Feed(it)));
+        records.extend(feeds.map(|(room, body)| Record::new(at_ms, span_ms, Some(&room), body)));
+        records.extend(self.players.lock().take());
+        records
+    }
+}

@@ -1,0 +1,78 @@
+//! What players report about themselves. Users control it, so it is bounded and only describes its sender.
+
+use std::collections::HashMap;
+
+use longspan_proto::ids::{Room, RoomName, Stream};
+use longspan_records::{Body, Player, Record};
+use serde::Deserialize;
+
+use crate::{Action, Credential, Streams, auth::Denied, clock::wall_micros};
+
+/// Identities whose reports wait for the next batch of records, and the reports of each. Further ones are ignored.
+const MAX_MEMBERS: usize = 50_000;
+const MAX_REPORTS: usize = 64;
+/// The longest span of a report, in ms.
+const MAX_SPAN_MS: u32 = 600_000;
+
+/// Playback since the player's last report. Unknown fields are ignored.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct PlayerReport {
+    span_ms: u32,
+    transport: String,
+    stalls: u32,
+    stalled_ms: u32,
+    frames: u32,
+    dropped_frames: u32,
+    moves: u32,
+    rtt_ms: Option<u32>,
+}
+
+#[derive(Default)]
+pub(super) struct Reports(HashMap<(RoomName, String), Vec<Record>>);
+
+impl Reports {
+    pub fn take(&mut self) -> impl Iterator<Item = Record> + use<> {
+        std::mem::take(&mut self.0).into_values().flatten()
+    }
+}
+
+impl Streams {
+    /// Records a report, if `credential` allows to watch the stream. The application's webhook is not called.
+    pub async fn report_playback(
+        &self,
+        credential: Credential<'_>,
+        (room, stream): (Room, Stream),
+        report: PlayerReport,
+    ) -> Result<(), Denied> {
+        let action = Action::Watch(room, stream.clone());
+        let access = self.authenticate(credential, action).await?.access;
+        let span_ms = report.span_ms.min(MAX_SPAN_MS);
+        let transport = ["webrtc", "mp4", "hls"]
+            .into_iter()
+            .find(|it| *it == report.transport);
+        let player = Body::Player(Player {
+            member: access.identity.clone(),
+            stream: stream.to_string(),
+            transport: transport.unwrap_or_default().to_owned(),
+            stalls: report.stalls,
+            stalled_ms: report.stalled_ms.min(span_ms),
+            frames: report.frames,
+            dropped_frames: report.dropped_frames,
+            moves: report.moves,
+            rtt_ms: report.rtt_ms,
+        });
+        let record = Record::new(
+            wall_micros() / 1_000,
+            span_ms.into(),
+            Some(&access.room),
+            player,
+        );
+        let members = &mut self.quality.players.lock().0;
+        if members.len() < MAX_MEMBERS {
+            let reports = members.entry((access.room, access.identity)).or_default();
+            reports.extend((reports.len() < MAX_REPORTS).then_some(record));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,224 @@
+//! What one session counts between two records.
+
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    ops::Deref,
+    sync::Arc,
+    time::Duration,
+};
+
+use longspan_proto::ids::{RoomName, Stream};
+use longspan_records::{Body, Feed, Record, STALL_MS, Session, Stalls};
+use parking_lot::Mutex;
+
+use super::now_ms;
+use crate::{auth::Verb, participants::HLS_MS, permit::Permit};
+
+/// The counts of one session.
+pub struct SessionLog {
+    id: u64,
+    room: RoomName,
+    stream: Option<Stream>,
+    member: String,
+    protocol: &'static str,
+    is_publisher: bool,
+    address: Option<IpAddr>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    counts: Session,
+    stalls: Stalls,
+    rendition: String,
+    end: Option<&'static str>,
+    /// The number of its [`Open`]s, and when one was last dropped.
+    open: u32,
+    closed_ms: u64,
+    /// The end of its last record.
+    recorded_ms: u64,
+    has_last_record: bool,
+}
+
+/// Keeps a session from ending.
+pub(crate) struct Open(Arc<SessionLog>);
+
+impl Open {
+    pub(super) fn new(log: Arc<SessionLog>) -> Open {
+        let mut state = log.state.lock();
+        (state.open, state.has_last_record) = (state.open + 1, false);
+        drop(state);
+        Open(log)
+    }
+}
+
+impl Deref for Open {
+    type Target = SessionLog;
+
+    fn deref(&self) -> &SessionLog {
+        &self.0
+    }
+}
+
+impl Drop for Open {
+    fn drop(&mut self) {
+        let (mut state, now_ms) = (self.state.lock(), now_ms());
+        (state.open, state.closed_ms) = (state.open - 1, now_ms);
+        state.stalls.stop(now_ms);
+    }
+}
+
+impl SessionLog {
+    pub(super) fn new(id: u64, permit: &Permit) -> SessionLog {
+        SessionLog {
+            id,
+            room: permit.access.room.clone(),
+            stream: permit.stream.clone(),
+            member: permit.access.identity.clone(),
+            protocol: permit.protocol.name,
+            is_publisher: permit.verb == Verb::Publish,
+            address: permit.address,
+            state: Mutex::new(State {
+                recorded_ms: now_ms(),
+                ..State::default()
+            }),
+        }
+    }
+
+    pub(crate) fn add_bytes(&self, sent: usize, received: usize) {
+        let counts = &mut self.state.lock().counts;
+        counts.sent_bytes += sent as u64;
+        counts.received_bytes += received as u64;
+    }
+
+    /// A publisher has sent a frame. The next one is due within `limit_ms`.
+    pub(crate) fn published(&self, is_video: bool, limit_ms: u64) {
+        let mut state = self.state.lock();
+        state.counts.frames = state.counts.frames.saturating_add(is_video.into());
+        state.stalls.wait(now_ms(), limit_ms);
+    }
+
+    /// A viewer's connection has got something to send, or has accepted all of it.
+    pub(crate) fn set_sending(&self, is_sending: bool) {
+        let stalls = &mut self.state.lock().stalls;
+        match is_sending {
+            true => stalls.wait(now_ms(), STALL_MS),
+            false => stalls.stop(now_ms()),
+        }
+    }
+
+    /// Counts frames that a viewer does not get.
+    pub fn dropped(&self, frames: u64) {
+        let counts = &mut self.state.lock().counts;
+        counts.dropped_frames = counts.dropped_frames.saturating_add(frames as u32);
+    }
+
+    /// Takes a measurement of the user's connection. A record has the worst ones of its span.
+    pub fn measured(&self, loss: Option<f32>, rtt: Option<Duration>) {
+        let counts = &mut self.state.lock().counts;
+        counts.loss = counts.loss.into_iter().chain(loss).reduce(f32::max);
+        counts.rtt_ms = counts.rtt_ms.max(rtt.map(|it| it.as_millis() as u32));
+    }
+
+    /// Sets the rendition that a viewer gets; empty for the main video.
+    pub fn set_rendition(&self, rendition: &str) {
+        rendition.clone_into(&mut self.state.lock().rendition);
+    }
+
+    /// Sets why the session ends. The first reason stays; without one it is `closed`.
+    pub fn set_end(&self, reason: &'static str) {
+        self.state.lock().end.get_or_insert(reason);
+    }
+
+    pub(super) fn watched(&self) -> Option<(RoomName, Stream)> {
+        let stream = self.stream.clone().filter(|_| !self.is_publisher)?;
+        Some((self.room.clone(), stream))
+    }
+
+    pub(super) fn is_recorded(&self) -> bool {
+        self.state.lock().has_last_record
+    }
+
+    /// Its record up to the Unix time `at_ms`, which is now, or up to its end. It is counted in its stream's `feed`.
+    pub(super) fn take(
+        &self,
+        at_ms: u64,
+        feed: Option<&mut Feed>,
+        full_address: bool,
+    ) -> Option<Record> {
+        let (mut state, now_ms) = (self.state.lock(), now_ms());
+        let pause_ms = if self.protocol == "hls" { HLS_MS } else { 0 };
+        let has_ended = state.open == 0 && state.closed_ms + pause_ms <= now_ms;
+        if std::mem::replace(&mut state.has_last_record, has_ended) {
+            return None;
+        }
+        let until_ms = if has_ended {
+            state.closed_ms.max(state.recorded_ms)
+        } else {
+            now_ms
+        };
+        let span_ms = until_ms - std::mem::replace(&mut state.recorded_ms, until_ms);
+        let (stalls, stalled_ms) = state.stalls.take(now_ms);
+        let mut session = Session {
+            id: self.id,
+            member: self.member.clone(),
+            protocol: self.protocol.to_owned(),
+            stream: self
+                .stream
+                .as_ref()
+                .map(Stream::to_string)
+                .unwrap_or_default(),
+            address: self
+                .address
+                .map(|it| shown(it, full_address))
+                .unwrap_or_default(),
+            stalls,
+            stalled_ms,
+            rendition: state.rendition.clone(),
+            end: if has_ended {
+                state.end.unwrap_or("closed")
+            } else {
+                ""
+            }
+            .to_owned(),
+            ..std::mem::take(&mut state.counts)
+        };
+        if let Some(feed) = feed {
+            (session.path, session.age_ms) = (feed.path.clone(), feed.age_ms);
+            feed.viewers += 1;
+            feed.slow_viewers += u32::from(session.is_slow());
+        }
+        let body = match self.is_publisher {
+            true => Body::Publisher(session),
+            false => Body::Session(session),
+        };
+        let at_ms = at_ms.saturating_sub(now_ms - until_ms);
+        Some(Record::new(at_ms, span_ms, Some(&self.room), body))
+    }
+}
+
+/// An address, or only its network.
+fn shown(address: IpAddr, is_full: bool) -> String {
+    match address.to_canonical() {
+        address if is_full => address.to_string(),
+        IpAddr::V4(it) => format!("{}/24", Ipv4Addr::from_bits(it.to_bits() & !0 << 8)),
+        IpAddr::V6(it) => format!("{}/48", Ipv6Addr::from_bits(it.to_bits() & !0 << 80)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_are_truncated_unless_configured() {
+        for (address, truncated) in [
+            ("192.0.2.77", "192.0.2.0/24"),
+            ("::ffff:192.0.2.77", "192.0.2.0/24"),
+            ("2001:db8:1:2::7", "2001:db8:1::/48"),
+        ] {
+            assert_eq!(shown(address.parse().unwrap(), false), truncated);
+        }
+        assert_eq!(shown([192, 0, 2, 77].into(), true), "192.0.2.77");
+    }
+}

@@ -1,0 +1,69 @@
+//! Measures interruptions. Pure: the time is an argument, in ms of a monotonic clock.
+
+/// A longer wait is a stall: players' buffers hide shorter ones.
+pub const STALL_MS: u64 = 500;
+
+/// Counts waits that take too long. One that spans several records is counted in the first, and its length is divided
+/// among them.
+#[derive(Debug, Default)]
+pub struct Stalls {
+    /// When the current wait becomes a stall, and up to when it has been counted.
+    waiting: Option<(Option<u64>, u64)>,
+    count: u32,
+    total_ms: u64,
+}
+
+impl Stalls {
+    /// Ends the current wait, if there is one, and begins one that is a stall after `limit_ms`.
+    pub fn wait(&mut self, now_ms: u64, limit_ms: u64) {
+        self.count_until(now_ms);
+        self.waiting = Some((Some(now_ms + limit_ms), now_ms));
+    }
+
+    /// Ends the current wait.
+    pub fn stop(&mut self, now_ms: u64) {
+        self.count_until(now_ms);
+        self.waiting = None;
+    }
+
+    /// The number of stalls and their length in ms, since the last call.
+    pub fn take(&mut self, now_ms: u64) -> (u32, u32) {
+        self.count_until(now_ms);
+        let total_ms = std::mem::take(&mut self.total_ms) as u32;
+        (std::mem::take(&mut self.count), total_ms)
+    }
+
+    fn count_until(&mut self, now_ms: u64) {
+        if let Some((due_ms, counted_ms)) = &mut self.waiting
+            && due_ms.is_none_or(|due_ms| now_ms > due_ms)
+        {
+            self.count += u32::from(due_ms.take().is_some());
+            self.total_ms += now_ms.saturating_sub(std::mem::replace(counted_ms, now_ms));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_wait_beyond_the_limit_is_a_stall() {
+        let mut stalls = Stalls::default();
+        for now_ms in [0, 500, 1_001] {
+            stalls.wait(now_ms, 500);
+        }
+        stalls.stop(1_100);
+        assert_eq!(stalls.take(9_000), (1, 501));
+    }
+
+    #[test]
+    fn a_long_stall_is_divided_among_records() {
+        let mut stalls = Stalls::default();
+        stalls.wait(7_000, 500);
+        assert_eq!(stalls.take(10_000), (1, 3_000));
+        assert_eq!(stalls.take(20_000), (0, 10_000));
+        stalls.wait(20_100, 500);
+        assert_eq!(stalls.take(20_200), (0, 100));
+    }
+}

@@ -1,0 +1,298 @@
+use std::{fs, path::Path, time::Duration};
+
+use longspan_proto::{control::RecordsPage, ids::RoomName};
+use prost::Message;
+
+use crate::{files::Writer, *};
+
+const HOUR_MS: u64 = 3_600_000;
+
+fn config(dir: &Path, max_bytes: u64) -> Config {
+    let (dir, retention) = (dir.to_owned(), Duration::from_secs(3 * 3_600));
+    Config {
+        dir,
+        retention,
+        max_bytes,
+    }
+}
+
+fn room(tenant: &str) -> RoomName {
+    RoomName {
+        tenant: tenant.parse().unwrap(),
+        room: "math".parse().unwrap(),
+    }
+}
+
+fn sessions(at_ms: u64, tenant: &str, count: u64) -> Vec<Record> {
+    let session = |id| {
+        Body::Session(Session {
+            id,
+            member: format!("student-{id}"),
+            sent_bytes: id.wrapping_mul(0x9e37_79b9_7f4a_7c15),
+            ..Session::default()
+        })
+    };
+    (0..count)
+        .map(|id| Record::new(at_ms, 10_000, Some(&room(tenant)), session(id)))
+        .collect()
+}
+
+fn all_of(kinds: &[Kind]) -> Filter {
+    Filter {
+        to_ms: u64::MAX,
+        kinds: kinds.into(),
+        ..Filter::default()
+    }
+}
+
+/// The records, and the pages without them.
+fn read(dir: &Path, filter: &Filter) -> (Vec<Record>, Vec<RecordsPage>) {
+    let (mut query, mut records, mut pages) = (filter.query(), Vec::new(), Vec::new());
+    loop {
+        let mut page = read_page(dir, &query).unwrap();
+        assert!(page.encoded_len() < 1_000_000);
+        records.extend(page.records.drain(..).map(|it| Record::decode(it).unwrap()));
+        query.after = page.next;
+        pages.push(page);
+        if query.after.is_none() {
+            return (records, pages);
+        }
+    }
+}
+
+/// Each kind with all its fields, and enough sessions for a compressed block.
+fn samples() -> Vec<Record> {
+    let text = String::from;
+    let path = vec![text("edge-1"), text("relay"), text("edge-2")];
+    let session = Session {
+        id: 1,
+        member: text("安娜"),
+        protocol: text("whep"),
+        stream: text("camera"),
+        address: text("192.0.2.0/24"),
+        sent_bytes: 2,
+        received_bytes: 3,
+        frames: 4,
+        dropped_frames: 5,
+        stalls: 6,
+        stalled_ms: 7,
+        age_ms: 8,
+        loss: Some(0.25),
+        rtt_ms: Some(9),
+        rendition: text("low"),
+        path: path.clone(),
+        end: text("closed"),
+    };
+    let bodies = [
+        Body::Publisher(session),
+        Body::Player(Player {
+            member: text("anna"),
+            stream: text("camera"),
+            transport: text("mp4"),
+            stalls: 1,
+            stalled_ms: 2,
+            frames: 3,
+            dropped_frames: 4,
+            moves: 5,
+            rtt_ms: Some(6),
+        }),
+        Body::Feed(Feed {
+            stream: text("camera"),
+            path,
+            frames: 1,
+            dropped_groups: 2,
+            stalls: 3,
+            stalled_ms: 4,
+            age_ms: 5,
+            viewers: 6,
+            slow_viewers: 7,
+        }),
+        Body::Room(Room {
+            participant_ms: 1,
+            sent_bytes: 2,
+            received_bytes: 3,
+        }),
+        Body::Traffic(Traffic {
+            to: text("relay"),
+            net: text("line"),
+            bytes: 1,
+            fec_bytes: 2,
+            message_bytes: 3,
+            packets: 4,
+        }),
+        Body::Link(Link {
+            from: text("relay"),
+            net: text("line"),
+            down_ms: 1,
+            rtt_ms: 2.0,
+            jitter_ms: 3.0,
+            loss: 0.5,
+            bps: 4,
+            capacity_bps: 5,
+            state: text("lossy"),
+            transport: text("udp"),
+        }),
+        Body::Failover(Failover {
+            stream: text("camera"),
+            cause: text("silence"),
+            to: text("relay"),
+            took_ms: 1,
+        }),
+        Body::Node(Node {
+            boot: 1,
+            country: text("SG"),
+            cpu_percent: 2,
+            lag_ms: 3,
+        }),
+        Body::Stored(Stored {
+            what: text("messages"),
+            bytes: 1,
+        }),
+        Body::Lost(Lost { records: 1 }),
+    ];
+    let at_ms = 1_800_000_000_000;
+    let others = bodies.map(|body| Record::new(at_ms, 10_000, Some(&room("school")), body));
+    [sessions(at_ms, "school", 12), others.into()].concat()
+}
+
+#[test]
+fn a_file_of_version_1_stays_readable() {
+    let (fixtures, expected) = (
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures"),
+        samples(),
+    );
+    if let Ok(dir) = std::env::var("GENERATE") {
+        Writer::new(config(Path::new(&dir), 1 << 30))
+            .append(1_800_000_000_000, &block::encode(&expected))
+            .unwrap();
+        fs::write(
+            Path::new(&dir).join("otlp.bin"),
+            otlp::encode("edge-2", &expected[11..]),
+        )
+        .unwrap();
+    }
+    let kinds: Vec<_> = expected.iter().filter_map(Record::kind).collect();
+    assert_eq!(read(&fixtures, &all_of(&kinds)).0, expected);
+}
+
+/// `dev/check-otlp` decodes the fixture with OpenTelemetry's own types.
+#[test]
+fn the_otlp_request_is_the_one_that_was_checked() {
+    let fixture = fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/otlp.bin")).unwrap();
+    assert_eq!(otlp::encode("edge-2", &samples()[11..]), fixture);
+}
+
+#[test]
+fn a_query_is_filtered_and_paged() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut writer = Writer::new(config(dir.path(), 1 << 30));
+    for at_ms in [HOUR_MS, 2 * HOUR_MS, 3 * HOUR_MS] {
+        let node = Record::new(at_ms, 10_000, None, Body::Node(Node::default()));
+        let records = [
+            sessions(at_ms, "a", 8_000),
+            sessions(at_ms, "b", 5),
+            vec![node],
+        ]
+        .concat();
+        writer.append(at_ms, &block::encode(&records)).unwrap();
+    }
+    let of_a = Filter {
+        tenant: "a".into(),
+        room: "math".into(),
+        ..all_of(&[Kind::Session])
+    };
+    let (records, pages) = read(dir.path(), &of_a);
+    assert_eq!(
+        records,
+        [1, 2, 3]
+            .map(|n| sessions(n * HOUR_MS, "a", 8_000))
+            .concat()
+    );
+    assert!(pages.len() > 1 && pages[0].oldest_ms == HOUR_MS);
+    let narrow = Filter {
+        from_ms: 2 * HOUR_MS,
+        to_ms: 3 * HOUR_MS,
+        member: "student-3".into(),
+        kinds: vec![Kind::Session, Kind::Node],
+        ..of_a
+    };
+    let kinds: Vec<_> = read(dir.path(), &narrow)
+        .0
+        .iter()
+        .filter_map(Record::kind)
+        .collect();
+    assert_eq!(kinds, [Kind::Session, Kind::Node]);
+}
+
+#[test]
+fn old_files_are_deleted_by_age_and_by_size() {
+    let (aged, full) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut writer = Writer::new(config(aged.path(), 1 << 30));
+    for at_ms in (1..=10).map(|n| n * HOUR_MS) {
+        writer
+            .append(at_ms, &block::encode(&sessions(at_ms, "a", 1)))
+            .unwrap();
+    }
+    let hours: Vec<_> = read(aged.path(), &all_of(&[Kind::Session]))
+        .0
+        .iter()
+        .map(|it| it.at_ms / HOUR_MS)
+        .collect();
+    assert_eq!(hours, [7, 8, 9, 10]);
+    let mut writer = Writer::new(config(full.path(), 64_000));
+    for at_ms in 1..=200 {
+        writer
+            .append(at_ms, &block::encode(&sessions(at_ms, "a", 50)))
+            .unwrap();
+        assert!(
+            files::list(full.path())
+                .unwrap()
+                .iter()
+                .map(|it| it.len)
+                .sum::<u64>()
+                <= 64_000
+        );
+    }
+    let (records, _) = read(full.path(), &all_of(&[Kind::Session]));
+    assert!(records[0].at_ms > 100 && records.last().unwrap().at_ms == 200);
+}
+
+#[test]
+fn a_damaged_block_is_counted_and_an_incomplete_one_is_ignored() {
+    let dir = tempfile::tempdir().unwrap();
+    let blocks = [1, 2, 3].map(|at_ms| block::encode(&sessions(at_ms, "a", 1)));
+    let mut bytes = [&block::MAGIC[..], &blocks.concat()].concat();
+    bytes[block::MAGIC.len() + block::HEADER] ^= 1;
+    fs::write(files::path(dir.path(), 1), &bytes[..bytes.len() - 1]).unwrap();
+    let (records, pages) = read(dir.path(), &all_of(&[Kind::Session]));
+    assert_eq!((records, pages[0].damaged), (sessions(2, "a", 1), 1));
+}
+
+#[test]
+fn records_that_cannot_be_written_are_observed_and_their_loss_is_recorded() {
+    let parent = tempfile::tempdir().unwrap();
+    let (dir, (seen, observed)) = (parent.path().join("records"), std::sync::mpsc::channel());
+    fs::write(&dir, "not a directory").unwrap();
+    let observer: Observer = Box::new(move |records| seen.send(records.len()).unwrap());
+    let recorder = Recorder::start(Some(config(&dir, 1 << 30)), vec![observer]).unwrap();
+    let record = |at_ms| {
+        recorder.record(at_ms, sessions(at_ms, "a", 3));
+        recorder.flush(Duration::from_secs(60));
+    };
+    record(20_000);
+    fs::remove_file(&dir).unwrap();
+    let losing_since_ms = || {
+        recorder
+            .read(&Filter::default().query())
+            .unwrap()
+            .losing_since_ms
+    };
+    assert_eq!(losing_since_ms(), 10_000);
+    record(30_000);
+    let lost = Record::new(30_000, 20_000, None, Body::Lost(Lost { records: 3 }));
+    assert_eq!(
+        (read(&dir, &all_of(&[Kind::Lost])).0, losing_since_ms()),
+        (vec![lost], 0)
+    );
+    assert_eq!(observed.try_iter().collect::<Vec<_>>(), [3, 3]);
+}

@@ -1,0 +1,129 @@
+//! Posts records to the operator's collector (OTLP/HTTP).
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::{Request, StatusCode, Uri, header, header::HeaderValue};
+use longspan_command::{Failure, Outcome, transport::Transport};
+use longspan_records::{Observer, Record, otlp};
+use metrics::counter;
+use tokio::{
+    sync::mpsc,
+    task::spawn_blocking,
+    time::{sleep, timeout},
+};
+
+use crate::config;
+
+/// Requests that wait for the collector: five minutes of a node with a thousand users. Further ones are lost.
+const QUEUE: usize = 32;
+/// Records in one request, which stays below the 4 MB that collectors accept.
+const MAX_RECORDS: usize = 4_000;
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The pauses before a request is sent again. After the last attempt its records are lost.
+const PAUSES: [Duration; 3] = [
+    Duration::from_secs(1),
+    Duration::from_secs(10),
+    Duration::from_secs(60),
+];
+
+/// Where records are posted.
+pub struct Collector {
+    url: Uri,
+    authorization: Option<HeaderValue>,
+}
+
+fn lose(records: usize) {
+    counter!("longspan_records_lost_total", "to" => "otlp").increment(records as u64);
+}
+
+impl Collector {
+    /// `None` if there is none in the configuration.
+    pub fn new(config: &config::Records) -> Outcome<Option<Collector>> {
+        let Some(url) = &config.otlp_url else {
+            return Ok(None);
+        };
+        let is_http = |it: &Uri| matches!(it.scheme_str(), Some("http" | "https"));
+        let url = url.parse().ok().filter(is_http).ok_or_else(|| {
+            Failure::usage(format!(
+                "records.otlp_url = {url:?}: it must be an http:// or https:// URL"
+            ))
+        })?;
+        let authorization = config
+            .otlp_authorization
+            .as_deref()
+            .map(str::parse)
+            .transpose();
+        let authorization = authorization.map_err(|_| {
+            Failure::usage("records.otlp_authorization is not a valid header value")
+        })?;
+        Ok(Some(Collector { url, authorization }))
+    }
+
+    /// The observer that queues records, and the task that posts them until the observer is dropped.
+    pub fn start(self, node: String) -> (Observer, impl Future<Output = ()>) {
+        lose(0);
+        let (queue, mut batches) = mpsc::channel::<Vec<Record>>(QUEUE);
+        let observer = move |records: &[Record]| {
+            for batch in records.chunks(MAX_RECORDS) {
+                match queue.try_reserve() {
+                    Ok(slot) => slot.send(batch.to_vec()),
+                    Err(_) => lose(batch.len()),
+                }
+            }
+        };
+        let post = async move {
+            let mut is_failing = false;
+            while let Some(batch) = batches.recv().await {
+                let (node, count) = (node.clone(), batch.len());
+                let body = spawn_blocking(move || otlp::encode(&node, &batch)).await;
+                let posted = self.post(body.unwrap_or_default().into()).await;
+                match &posted {
+                    Ok(()) if is_failing => {
+                        tracing::info!("records.otlp_url accepts records again")
+                    }
+                    Err(why) if !is_failing => tracing::warn!(
+                        why,
+                        "cannot post records to records.otlp_url; they are not exported until it works again"
+                    ),
+                    _ => {}
+                }
+                is_failing = posted.is_err();
+                lose(if is_failing { count } else { 0 });
+            }
+        };
+        (Box::new(observer), post)
+    }
+
+    async fn post(&self, body: Bytes) -> Result<(), String> {
+        let mut pauses = PAUSES.into_iter();
+        loop {
+            let why = match self.attempt(body.clone()).await {
+                Ok(status) if status.is_success() => return Ok(()),
+                // OTLP/HTTP, "Retryable Response Codes"
+                Ok(status) if matches!(status.as_u16(), 429 | 502..=504) => status.to_string(),
+                Ok(status) => return Err(status.to_string()),
+                Err(why) => why,
+            };
+            sleep(pauses.next().ok_or(why)?).await;
+        }
+    }
+
+    async fn attempt(&self, body: Bytes) -> Result<StatusCode, String> {
+        let mut request =
+            Request::post(&self.url).header(header::CONTENT_TYPE, "application/x-protobuf");
+        if let Some(value) = &self.authorization {
+            request = request.header(header::AUTHORIZATION, value);
+        }
+        let request = request
+            .body(Full::new(body))
+            .map_err(|why| why.to_string())?;
+        match timeout(TIMEOUT, Transport::Public.send(request)).await {
+            Ok(response) => response
+                .map(|it| it.status())
+                .map_err(|why| why.to_string()),
+            Err(_) => Err(format!("no response within {TIMEOUT:?}")),
+        }
+    }
+}
