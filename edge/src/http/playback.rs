@@ -41,14 +41,15 @@ pub(super) async fn report(
     body: Result<Bytes, BytesRejection>,
 ) -> Result<StatusCode, ApiError> {
     let Path((room, stream)) = path?;
-    let names = (Room::new(&room)?, Stream::new(&stream)?);
+    let (room, stream) = (Room::new(&room)?, Stream::new(&stream)?);
+    let credential = caller.credential(Protocol::http("http"));
+    let permit = shared
+        .streams
+        .authorize_report(credential, room, stream)
+        .await?;
     let body = body.map_err(|why| ApiError::new(why.status(), "bad_request", why.body_text()))?;
     let report = serde_json::from_slice(&body)
         .map_err(|why| ApiError::new(StatusCode::BAD_REQUEST, "bad_request", why.to_string()))?;
-    let credential = caller.credential(Protocol::http("http"));
-    shared
-        .streams
-        .report_playback(credential, names, report)
-        .await?;
+    shared.streams.report_playback(permit, report);
     Ok(StatusCode::NO_CONTENT)
 }

@@ -6,7 +6,7 @@ use longspan_proto::ids::{Room, RoomName, Stream};
 use longspan_records::{Body, Player, Record};
 use serde::Deserialize;
 
-use crate::{Action, Credential, Streams, auth::Denied, clock::wall_micros};
+use crate::{Action, Credential, Permit, Streams, auth::Denied, clock::wall_micros};
 
 /// Identities whose reports wait for the next batch of records, and the reports of each. Further ones are ignored.
 const MAX_MEMBERS: usize = 50_000;
@@ -38,22 +38,27 @@ impl Reports {
 }
 
 impl Streams {
-    /// Records a report, if `credential` allows to watch the stream. The application's webhook is not called.
-    pub async fn report_playback(
+    /// Checks that `credential` allows to watch a stream, for a report. The application's webhook is not called.
+    pub async fn authorize_report(
         &self,
         credential: Credential<'_>,
-        (room, stream): (Room, Stream),
-        report: PlayerReport,
-    ) -> Result<(), Denied> {
-        let action = Action::Watch(room, stream.clone());
-        let access = self.authenticate(credential, action).await?.access;
+        room: Room,
+        stream: Stream,
+    ) -> Result<Permit, Denied> {
+        self.authenticate(credential, Action::Watch(room, stream))
+            .await
+    }
+
+    /// Records the report of a viewer.
+    pub fn report_playback(&self, permit: Permit, report: PlayerReport) {
+        let Permit { access, stream, .. } = permit;
         let span_ms = report.span_ms.min(MAX_SPAN_MS);
         let transport = ["webrtc", "mp4", "hls"]
             .into_iter()
             .find(|it| *it == report.transport);
         let player = Body::Player(Player {
             member: access.identity.clone(),
-            stream: stream.to_string(),
+            stream: stream.map(|it| it.to_string()).unwrap_or_default(),
             transport: transport.unwrap_or_default().to_owned(),
             stalls: report.stalls,
             stalled_ms: report.stalled_ms.min(span_ms),
@@ -73,6 +78,5 @@ impl Streams {
             let reports = members.entry((access.room, access.identity)).or_default();
             reports.extend((reports.len() < MAX_REPORTS).then_some(record));
         }
-        Ok(())
     }
 }

@@ -64,7 +64,7 @@ impl Lesson {
         );
         let (http, token) = (backbone.region("sg").http, school.student("math", "anna"));
         let url = format!("{http}/live/math/camera.flv?token={token}");
-        let anna = eventually("the stream", BOUND, async || Viewer::open(&url).await)
+        let anna = eventually("the stream", BOUND, async || Viewer::open(&url).await.ok())
             .await
             .record();
         let lesson = Lesson {
@@ -97,11 +97,8 @@ impl Lesson {
         );
         eventually("the diagnosis", BOUND, async || {
             let why = self.school.api.get(&path).await;
-            if accepts(&why) {
-                Ok(why)
-            } else {
-                Err(why.to_string())
-            }
+            println!("{}", why["summary"]);
+            accepts(&why).then_some(why)
         })
         .await
     }
@@ -143,7 +140,6 @@ impl Lesson {
             last > Some(repaired_ms) && why["cause"] == cause
         };
         let why = self.why(from_ms, is_complete).await;
-        println!("{}", why["summary"]);
         assert!(why["culprit"].as_str().unwrap().contains(culprit), "{why}");
     }
 }
@@ -213,11 +209,7 @@ async fn a_fault_is_named_to_its_tenant_and_its_records_are_exported() {
         let has_marks = ["change", "down"]
             .iter()
             .all(|kind| marks.iter().any(|it| it["kind"] == *kind));
-        if has_marks && history["points"][0]["rtt_ms"].is_number() {
-            Ok(())
-        } else {
-            Err(history.to_string())
-        }
+        has_marks && history["points"][0]["rtt_ms"].is_number()
     })
     .await;
     let report = lesson.run("room why math --tenant north --member anna");
