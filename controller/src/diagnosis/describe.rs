@@ -1,7 +1,7 @@
 //! What one record shows, as a level and in words.
 
 use longspan_api::{Evidence, Level};
-use longspan_records::{Failover, Feed, Link, Node, Player, STALL_MS, Session};
+use longspan_records::{Failover, Feed, Link, Node, Player, Session};
 
 use super::index::Seen;
 
@@ -31,7 +31,10 @@ impl<T: Describe> Seen<'_, T> {
 }
 
 pub(super) fn seconds(ms: impl Into<u64>) -> String {
-    format!("{:.1} s", ms.into() as f64 / 1e3)
+    match ms.into() {
+        ms @ ..1_000 => format!("{ms} ms"),
+        ms => format!("{:.1} s", ms as f64 / 1e3),
+    }
 }
 
 pub(super) fn name(member: &str) -> &str {
@@ -179,10 +182,7 @@ impl Describe for Link {
 
 impl Describe for Node {
     fn level(&self) -> Level {
-        level(
-            u64::from(self.lag_ms) > STALL_MS,
-            self.cpu_percent >= BUSY_PERCENT,
-        )
+        level(self.stalled_ms > 0, self.cpu_percent >= BUSY_PERCENT)
     }
 
     fn text(&self) -> String {

@@ -160,14 +160,20 @@ impl<'i, 'a> Span<'i, 'a> {
 
     fn overload(&self, nodes: impl Iterator<Item = &'a str>) -> Option<Finding> {
         let load = self.loads(nodes, Level::Failed)?;
-        // A short delay does not explain a long interruption.
-        let explains = u64::from(load.lag_ms) * 3 >= self.lost_ms;
+        let all = rows(&self.index.nodes, load.node).iter();
+        let near = all.filter(|it| self.is_near(&it.span));
+        let stalled_ms: u64 = near.map(|it| u64::from(it.stalled_ms)).sum();
         // Another node's delay shows in the stream if it matters.
         let lost_ms = match load.node == self.feed.node {
-            true => self.lost_by(&load.span, load.lag_ms),
+            true => self.lost_by(&load.span, load.stalled_ms),
             false => self.lost_ms,
         };
-        (explains && lost_ms > 0).then(|| self.overloaded(load, lost_ms))
+        (self.is_explained_by(stalled_ms) && lost_ms > 0).then(|| self.overloaded(load, lost_ms))
+    }
+
+    /// A short fault does not explain a long interruption.
+    fn is_explained_by(&self, fault_ms: u64) -> bool {
+        fault_ms * 3 >= self.lost_ms
     }
 
     fn publisher(&self) -> Option<Finding> {
@@ -177,7 +183,7 @@ impl<'i, 'a> Span<'i, 'a> {
             .collect();
         let worst = near.iter().max_by_key(|it| it.stalled_ms)?;
         let stalled_ms: u64 = near.iter().map(|it| u64::from(it.stalled_ms)).sum();
-        (stalled_ms * 3 >= self.lost_ms).then(|| {
+        self.is_explained_by(stalled_ms).then(|| {
             let (who, edge) = (name(&worst.member), worst.node);
             let phrase =
                 format!("nothing arrived at {edge} from the publisher, {who} (uplink or encoder)");
@@ -196,12 +202,12 @@ impl<'i, 'a> Span<'i, 'a> {
     }
 
     /// The slowest move away from a link of the path, with that link's sender.
-    fn reroute(&self) -> Option<(&'i Seen<'a, Failover>, &'a str)> {
+    fn reroute(
+        &self,
+        is_near: impl Fn(&Range<u64>) -> bool,
+    ) -> Option<(&'i Seen<'a, Failover>, &'a str)> {
         let all = rows(&self.index.failovers, &*self.feed.body().stream).iter();
-        let near = all.filter(|it| match self.lost_ms {
-            0 => self.feed.span.contains(&it.span.end.saturating_sub(1)),
-            _ => self.is_near(&it.span),
-        });
+        let near = all.filter(|it| is_near(&it.span));
         let moves = near.filter(|it| !it.cause.is_empty()).filter_map(|it| {
             let mut hops = self.paths.iter().flat_map(|path| hops(path));
             let (from, _) = hops.find(|(from, to)| *to == it.node && *from != it.to)?;
@@ -211,7 +217,16 @@ impl<'i, 'a> Span<'i, 'a> {
     }
 
     fn failover(&self) -> Option<Finding> {
-        let (moved, from) = self.reroute()?;
+        let now = self.reroute(|span| match self.lost_ms {
+            0 => self.feed.span.contains(&span.end.saturating_sub(1)),
+            _ => self.is_near(span),
+        });
+        // The return to a link that was down belongs to the failover from it.
+        let (moved, from) = now.or_else(|| {
+            let link = self.worst_link_near(|span| self.is_near(span));
+            let link = link.filter(|it| it.down_ms > 0 && self.lost_ms > 0)?;
+            self.reroute(|span| is_near(span, &link.span, AFTERMATH_MS))
+        })?;
         let link = self.worst_link_near(|span| is_near(span, &moved.span, AFTERMATH_MS));
         let lost_ms = self.lost_ms.max(moved.took_ms.into()).max(1);
         let mut finding = match link {
@@ -224,8 +239,7 @@ impl<'i, 'a> Span<'i, 'a> {
                 let (from, to) = link.map_or((from, moved.node), |it| (&*it.body().from, it.node));
                 let culprit = format!("{from} → {to}");
                 let phrase = format!(
-                    "the stream failed over from {culprit} to a path through {}",
-                    moved.to
+                    "the link {culprit} failed, and the stream failed over to another path"
                 );
                 let seen = link.map_or_else(|| moved.evidence(), Seen::evidence);
                 self.finding(Cause::Failover, &culprit, lost_ms, phrase, seen)

@@ -141,6 +141,8 @@ fn add_freeze<'a>(index: &Index<'a>, player: &Seen<'a, Player>, findings: &mut V
     let near = findings
         .iter_mut()
         .filter(|it| is_near(&it.span, &before, 1));
+    // A short stall without a cause does not explain a long freeze.
+    let near = near.filter(|it| it.cause != Cause::Unknown || it.lost_ms * 3 >= lost_ms);
     let likeliest = near.max_by_key(|it| (it.lost_ms, is_near(&it.span, &player.span, 1)));
     let mut feeds = rows(&index.feeds, (player.node, &*player.body().stream)).iter();
     let feed = feeds.rfind(|it| is_near(&it.span, &player.span, 0) && it.frames > 0);

@@ -1,7 +1,8 @@
 //! Injects one fault into a lesson, and asks the controller's diagnosis (`longspan room why`) for its cause.
 //!
-//! Forwarding, FEC, probing, failovers and routing are the product's, and so are [`Stalls`], [`Link::sample`] and the
-//! diagnosis. Modelled are the loop that samples a node (`src/role/records`), the edge's logs (`edge/streams/quality`),
+//! Forwarding, FEC, probing, failovers and routing are the product's, and so are [`Stalls`], [`Link::sample`],
+//! [`Node::sample`] and the diagnosis.
+//! Modelled are the loop that samples a node (`src/role/records`), the edge's logs (`edge/streams/quality`),
 //! the player, and everything outside the backbone: a publisher's uplink only pauses its frames, an overloaded edge is a
 //! stopped process, and a viewer's connection only blocks.
 
@@ -43,7 +44,7 @@ pub struct Trial {
 struct Sampled {
     sampled_ms: u64,
     recorded_ms: u64,
-    lag_ms: u64,
+    load: Node,
     failovers_until: Time,
     links: BTreeMap<NodeId, Link>,
 }
@@ -242,7 +243,7 @@ impl Lesson {
         let (now_ms, state) = (self.now_ms(), &mut self.nodes[node]);
         let name = self.world.layout.name(node).clone();
         let span_ms = now_ms - std::mem::replace(&mut state.sampled_ms, now_ms);
-        state.lag_ms = state.lag_ms.max(span_ms - SAMPLE_MS);
+        state.load.sample(span_ms - SAMPLE_MS);
         for it in self.world.link_reports(node) {
             let report = LinkReport {
                 from: it.from.to_string(),
@@ -278,11 +279,7 @@ impl Lesson {
         let interval_ms = INTERVAL.as_millis() as u64;
         if now_ms / interval_ms != state.recorded_ms / interval_ms {
             let span_ms = now_ms - std::mem::replace(&mut state.recorded_ms, now_ms);
-            let lag_ms = take(&mut state.lag_ms) as u32;
-            let mut bodies = vec![Body::Node(Node {
-                lag_ms,
-                ..Node::default()
-            })];
+            let mut bodies = vec![Body::Node(take(&mut state.load))];
             bodies.extend(
                 take(&mut state.links)
                     .into_values()

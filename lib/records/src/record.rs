@@ -4,6 +4,8 @@ use longspan_proto::ids::RoomName;
 use prost::{Message, Oneof};
 use serde::Serialize;
 
+use crate::STALL_MS;
+
 /// What a node observed in a span of time. Counts are those of the span, so records can be added up.
 #[derive(Clone, PartialEq, Message, Serialize)]
 pub struct Record {
@@ -350,6 +352,19 @@ pub struct Node {
     /// The longest time that a task had to wait for a thread.
     #[prost(uint32, tag = "4")]
     pub lag_ms: u32,
+    /// The sum of such waits that were stalls.
+    #[prost(uint32, tag = "5")]
+    pub stalled_ms: u32,
+}
+
+impl Node {
+    /// Adds a task's wait for a thread.
+    pub fn sample(&mut self, lag_ms: u64) {
+        self.lag_ms = self.lag_ms.max(lag_ms as u32);
+        if lag_ms > STALL_MS {
+            self.stalled_ms = self.stalled_ms.saturating_add(lag_ms as u32);
+        }
+    }
 }
 
 /// The node keeps data of the room on its disk.

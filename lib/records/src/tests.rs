@@ -143,6 +143,7 @@ fn samples() -> Vec<Record> {
             country: text("SG"),
             cpu_percent: 2,
             lag_ms: 3,
+            stalled_ms: 4,
         }),
         Body::Stored(Stored {
             what: text("messages"),

@@ -41,7 +41,7 @@ impl Backbone {
 
     /// `lag`: how late this call is.
     pub fn sample(&mut self, at_ms: u64, lag: Duration) {
-        self.node.lag_ms = self.node.lag_ms.max(lag.as_millis() as u32);
+        self.node.sample(lag.as_millis() as u64);
         let span_ms = at_ms.saturating_sub(self.sampled_ms.replace(at_ms).unwrap_or(at_ms));
         for report in self.sampler.links().iter() {
             let key = (report.from.clone(), report.net.clone());
@@ -82,6 +82,7 @@ impl Backbone {
         let node = Node {
             cpu_percent: (cpu_ms * 100 / (span_ms * cores).max(1)) as u32,
             lag_ms: std::mem::take(&mut self.node.lag_ms),
+            stalled_ms: std::mem::take(&mut self.node.stalled_ms),
             ..self.node.clone()
         };
         let links = std::mem::take(&mut self.links).into_values();
