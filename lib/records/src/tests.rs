@@ -162,16 +162,6 @@ fn a_file_of_version_1_stays_readable() {
         Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures"),
         samples(),
     );
-    if let Ok(dir) = std::env::var("GENERATE") {
-        Writer::new(config(Path::new(&dir), 1 << 30))
-            .append(1_800_000_000_000, &block::encode(&expected))
-            .unwrap();
-        fs::write(
-            Path::new(&dir).join("otlp.bin"),
-            otlp::encode("edge-2", &expected[11..]),
-        )
-        .unwrap();
-    }
     let kinds: Vec<_> = expected.iter().filter_map(Record::kind).collect();
     assert_eq!(read(&fixtures, &all_of(&kinds)).0, expected);
 }
