@@ -17,6 +17,8 @@ use super::{
 
 /// A player freezes at most this long after the cause, in ms: HLS has the longest buffer.
 const BUFFER_MS: u64 = 15_000;
+/// Reports that overlap by more than this, in ms, have the same counts.
+const REPEATED_MS: i64 = 2_000;
 /// If half of a stream's viewers at an edge are slow together, and at least so many, it is not their own fault.
 const CROWD: u32 = 3;
 
@@ -64,11 +66,13 @@ impl<'a> Viewer<'a> {
                 .filter_map(|it| connection(index, it, &own))
                 .collect();
             own.extend(connections);
-            let frozen = players
+            let frozen = freezes(players, stream);
+            let frozen_ms = frozen.iter().map(|it| u64::from(it.stalled_ms)).sum();
+            let unexplained: Vec<_> = frozen
                 .iter()
-                .filter(|it| it.stream == stream && it.stalled_ms > 0);
-            let frozen_ms = frozen.clone().map(|it| u64::from(it.stalled_ms)).sum();
-            frozen.for_each(|it| add_freeze(index, it, &mut own));
+                .filter_map(|it| freeze(index, it, &mut own))
+                .collect();
+            own.extend(unexplained);
             interrupted_ms += own.iter().map(|it| it.lost_ms).sum::<u64>().max(frozen_ms);
             findings.extend(own);
         }
@@ -134,8 +138,27 @@ fn connection<'a>(
     Some(finding)
 }
 
-/// Attributes a freeze to what was found shortly before it; otherwise to the viewer, if the stream reached the edge.
-fn add_freeze<'a>(index: &Index<'a>, player: &Seen<'a, Player>, findings: &mut Vec<Finding>) {
+/// The reports of freezes. A player that got no response repeats a report's counts in its next one, which replaces it.
+fn freezes<'t, 'a>(reports: &'t [Seen<'a, Player>], stream: &str) -> Vec<&'t Seen<'a, Player>> {
+    let mut frozen: Vec<&Seen<Player>> = Vec::new();
+    for it in reports
+        .iter()
+        .filter(|it| it.stream == stream && it.stalled_ms > 0)
+    {
+        frozen.pop_if(|last| {
+            last.stalled_ms <= it.stalled_ms && is_near(&last.span, &it.span, -REPEATED_MS)
+        });
+        frozen.push(it);
+    }
+    frozen
+}
+
+/// Adds a freeze to what was found shortly before it. Otherwise it is the viewer's, if the stream reached the edge.
+fn freeze<'a>(
+    index: &Index<'a>,
+    player: &Seen<'a, Player>,
+    findings: &mut [Finding],
+) -> Option<Finding> {
     let before = player.span.start.saturating_sub(BUFFER_MS)..player.span.end;
     let (seen, lost_ms): (Evidence, u64) = (player.evidence(), player.stalled_ms.into());
     let near = findings
@@ -153,7 +176,8 @@ fn add_freeze<'a>(index: &Index<'a>, player: &Seen<'a, Player>, findings: &mut V
             if it.lost_ms <= STALL_MS {
                 it.lost_ms = lost_ms.max(it.lost_ms);
             }
-            return it.evidence.push(seen);
+            it.evidence.push(seen);
+            return None;
         }
         _ if player.moves > 0 => (
             Cause::Failover,
@@ -172,12 +196,12 @@ fn add_freeze<'a>(index: &Index<'a>, player: &Seen<'a, Player>, findings: &mut V
             format!("{who}'s player froze, and no record shows why"),
         ),
     };
-    findings.push(Finding {
+    Some(Finding {
         cause,
         culprit,
         span: player.span.clone(),
         lost_ms,
         phrase,
         evidence: [seen].into_iter().chain(feed.map(Seen::evidence)).collect(),
-    });
+    })
 }

@@ -8,9 +8,8 @@ use longspan_proto::{
     control::{answer::Reply, query::Request},
     ids::NodeId,
 };
-use longspan_records::{Filter, Record};
+use longspan_records::{Filter, Record, block};
 use parking_lot::Mutex;
-use prost::Message;
 use tokio::time::Instant;
 
 use super::{Error, Platform};
@@ -98,7 +97,7 @@ impl Platform {
             coverage.losing_since_ms = Some(page.losing_since_ms).filter(|it| *it > 0);
             coverage.damaged = coverage.damaged.saturating_add(page.damaged);
             let mut take = take.lock();
-            for record in page.records.into_iter().flat_map(Record::decode) {
+            for record in page.records.iter().flat_map(|it| block::decode(it)) {
                 take(&id, record);
             }
             query.after = page.next;

@@ -101,6 +101,19 @@ pub fn encode(records: &[Record]) -> Vec<u8> {
     out
 }
 
+/// The records of consecutive blocks, without those that are damaged.
+pub fn decode(mut blocks: &[u8]) -> Vec<Record> {
+    let mut records = Vec::new();
+    while let Some((header, rest)) = blocks.split_first_chunk()
+        && let Ok(header) = Header::decode(header)
+        && let Some((payload, rest)) = rest.split_at_checked(header.len)
+    {
+        records.extend(header.records(payload).unwrap_or_default());
+        blocks = rest;
+    }
+    records
+}
+
 fn compress(payload: &[u8]) -> Option<Vec<u8>> {
     if payload.len() < MIN_COMPRESSED {
         return None;

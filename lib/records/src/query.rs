@@ -11,12 +11,13 @@ use prost::Message;
 
 use crate::{
     Body, Kind, Record,
-    block::{HEADER, Header, MAGIC, hash},
+    block::{self, HEADER, Header, MAGIC, hash},
     files::{self, Entry},
 };
 
-/// A page takes no further block beyond this size. With that block it stays below the 1 MB of an answer.
-const PAGE_BYTES: usize = 512 << 10;
+/// A page takes no further block beyond this size before compression. So it stays below the 1 MB of an answer, and
+/// hardly delays the node's heartbeats.
+const PAGE_BYTES: usize = 256 << 10;
 /// A page ends after this many bytes of headers and payloads were read, so that it is answered within a second.
 const READ_BYTES: usize = 8 << 20;
 
@@ -160,14 +161,14 @@ impl PageReader<'_> {
 
     fn add(&mut self, header: &Header, payload: &[u8]) {
         self.read_bytes += payload.len();
-        let Ok(records) = header.records(payload) else {
+        let Ok(mut records) = header.records(payload) else {
             self.page.damaged += 1;
             return;
         };
-        for record in records.iter().filter(|it| matches(self.query, it)) {
-            let bytes = record.encode_to_vec();
-            self.page_bytes += bytes.len();
-            self.page.records.push(bytes.into());
+        records.retain(|it| matches(self.query, it));
+        if !records.is_empty() {
+            self.page_bytes += HEADER + records.iter().map(Record::encoded_len).sum::<usize>();
+            self.page.records.push(block::encode(&records).into());
         }
     }
 }

@@ -51,7 +51,7 @@ fn read(dir: &Path, filter: &Filter) -> (Vec<Record>, Vec<RecordsPage>) {
     loop {
         let mut page = read_page(dir, &query).unwrap();
         assert!(page.encoded_len() < 1_000_000);
-        records.extend(page.records.drain(..).map(|it| Record::decode(it).unwrap()));
+        records.extend(page.records.drain(..).flat_map(|it| block::decode(&it)));
         query.after = page.next;
         pages.push(page);
         if query.after.is_none() {

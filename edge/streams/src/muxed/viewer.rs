@@ -16,8 +16,8 @@ use super::{
     shared_ring::{SharedRing, Tail},
 };
 use crate::{
-    clock::Clock, permit::Permit, registry::FeedRef, streams::Streams, subscribe::WatchError,
-    watch::Seat,
+    clock::Clock, permit::Permit, quality, registry::FeedRef, streams::Streams,
+    subscribe::WatchError, watch::Seat,
 };
 
 /// How many bytes a viewer takes from the ring at a time. They stay in memory while the viewer stalls.
@@ -26,6 +26,8 @@ const BATCH: usize = 128 * 1024;
 /// One viewer, counted until dropped.
 pub struct Viewer {
     clock: Clock,
+    /// From `clock` to that of the records, which saves reading both.
+    log_offset_ms: u64,
     ring: Arc<SharedRing>,
     cursor: Cursor,
     tail: watch::Receiver<Tail>,
@@ -65,6 +67,7 @@ impl Streams {
         };
         let mut viewer = Viewer {
             clock: self.clock,
+            log_offset_ms: quality::now_ms().wrapping_sub(self.clock.now().as_micros() / 1_000),
             cursor: ring.newcomer(),
             tail: ring.tail(),
             ring,
@@ -129,13 +132,11 @@ impl Viewer {
         if let Some(joined) = self.joined.take() {
             self.seat.session.first_frame(joined.elapsed());
         }
-        self.seat.session.log().set_sending(true);
         Some(frame)
     }
 
     /// Waits for a frame. Returns `false` if the stream has ended.
     async fn wait(&mut self) -> bool {
-        self.seat.session.log().set_sending(false);
         loop {
             let closed = self.tail.borrow_and_update().closed;
             self.read();
@@ -156,6 +157,11 @@ impl Viewer {
                 .ring
                 .read(&mut self.cursor, now, BATCH, &mut self.frames);
             self.seat.session.skipped(skipped);
+            let now_ms = (now.as_micros() / 1_000).wrapping_add(self.log_offset_ms);
+            self.seat
+                .session
+                .log()
+                .progress(now_ms, !self.frames.is_empty());
         }
     }
 }

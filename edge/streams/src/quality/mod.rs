@@ -47,7 +47,7 @@ enum Key {
 }
 
 /// A monotonic clock, in ms.
-fn now_ms() -> u64 {
+pub(crate) fn now_ms() -> u64 {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     START.elapsed().as_millis() as u64
 }

@@ -3,7 +3,10 @@
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
     ops::Deref,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -14,6 +17,9 @@ use parking_lot::Mutex;
 use super::now_ms;
 use crate::{auth::Verb, participants::HLS_MS, permit::Permit};
 
+/// In place of a time: a viewer has nothing to send.
+const IDLE: u64 = u64::MAX;
+
 /// The counts of one session.
 pub struct SessionLog {
     id: u64,
@@ -23,6 +29,8 @@ pub struct SessionLog {
     protocol: &'static str,
     is_publisher: bool,
     address: Option<IpAddr>,
+    /// When a viewer got the frames that it is sending.
+    sending_since_ms: AtomicU64,
     state: Mutex<State>,
 }
 
@@ -30,6 +38,8 @@ pub struct SessionLog {
 struct State {
     counts: Session,
     stalls: Stalls,
+    /// When a viewer's last stall began.
+    stalled_since_ms: Option<u64>,
     rendition: String,
     end: Option<&'static str>,
     /// The number of its [`Open`]s, and when one was last dropped.
@@ -38,6 +48,15 @@ struct State {
     /// The end of its last record.
     recorded_ms: u64,
     has_last_record: bool,
+}
+
+impl State {
+    /// Notes a viewer's stall, unless it is known.
+    fn stall(&mut self, since_ms: u64) {
+        if self.stalled_since_ms.replace(since_ms) != Some(since_ms) {
+            self.stalls.wait(since_ms, STALL_MS);
+        }
+    }
 }
 
 /// Keeps a session from ending.
@@ -62,6 +81,7 @@ impl Deref for Open {
 
 impl Drop for Open {
     fn drop(&mut self) {
+        self.progress(now_ms(), false);
         let (mut state, now_ms) = (self.state.lock(), now_ms());
         (state.open, state.closed_ms) = (state.open - 1, now_ms);
         state.stalls.stop(now_ms);
@@ -78,6 +98,7 @@ impl SessionLog {
             protocol: permit.protocol.name,
             is_publisher: permit.verb == Verb::Publish,
             address: permit.address,
+            sending_since_ms: AtomicU64::new(IDLE),
             state: Mutex::new(State {
                 recorded_ms: now_ms(),
                 ..State::default()
@@ -98,12 +119,14 @@ impl SessionLog {
         state.stalls.wait(now_ms(), limit_ms);
     }
 
-    /// A viewer's connection has got something to send, or has accepted all of it.
-    pub(crate) fn set_sending(&self, is_sending: bool) {
-        let stalls = &mut self.state.lock().stalls;
-        match is_sending {
-            true => stalls.wait(now_ms(), STALL_MS),
-            false => stalls.stop(now_ms()),
+    /// A viewer's connection has accepted all frames, and got further ones if `is_sending`. Only a stall takes the lock.
+    pub(crate) fn progress(&self, now_ms: u64, is_sending: bool) {
+        let next = if is_sending { now_ms } else { IDLE };
+        let since_ms = self.sending_since_ms.swap(next, Ordering::Relaxed);
+        if now_ms.saturating_sub(since_ms) > STALL_MS {
+            let mut state = self.state.lock();
+            state.stall(since_ms);
+            state.stalls.stop(now_ms);
         }
     }
 
@@ -158,6 +181,11 @@ impl SessionLog {
             now_ms
         };
         let span_ms = until_ms - std::mem::replace(&mut state.recorded_ms, until_ms);
+        let since_ms = self.sending_since_ms.load(Ordering::Relaxed);
+        // With a margin, so that the viewer also takes it for a stall, and ends it.
+        if now_ms.saturating_sub(since_ms) > 2 * STALL_MS {
+            state.stall(since_ms);
+        }
         let (stalls, stalled_ms) = state.stalls.take(now_ms);
         let mut session = Session {
             id: self.id,

@@ -60,7 +60,7 @@ impl Lesson {
         ]);
         let teacher = Process::spawn(
             "ffmpeg",
-            command.arg(format!("{rtmp}/math/camera?token={token}")),
+            command.arg(format!("{rtmp}/live/math/camera?token={token}")),
         );
         let (http, token) = (backbone.region("sg").http, school.student("math", "anna"));
         let url = format!("{http}/live/math/camera.flv?token={token}");
