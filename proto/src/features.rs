@@ -39,8 +39,15 @@ pub const RECORDING: Feature = Feature {
     concerns_relays: false,
 };
 
+/// Records of sessions, rooms and links.
+pub const RECORDS: Feature = Feature {
+    bit: 1 << 4,
+    name: "records",
+    concerns_relays: true,
+};
+
 /// The features of this release.
-pub const SUPPORTED: &[Feature] = &[ROOM_CONTROL, EVENTS, STEERING, RECORDING];
+pub const SUPPORTED: &[Feature] = &[ROOM_CONTROL, EVENTS, STEERING, RECORDING, RECORDS];
 
 /// The bits that this release announces.
 pub fn announced() -> u64 {

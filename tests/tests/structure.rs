@@ -67,13 +67,17 @@ fn crates_point_only_where_the_architecture_says() {
         ("proto", vec![]),
         ("topology", vec!["proto"]),
         ("files", vec![]),
+        ("records", vec!["proto"]),
         ("tls", vec!["task"]),
         ("task", vec![]),
         ("relay", vec!["proto", "files", "task", "tls", "topology"]),
         ("roomlog", vec!["proto", "task", "relay"]),
         ("media", vec!["proto"]),
         ("transcode", vec!["media"]),
-        ("streams", vec!["proto", "relay", "media", "transcode"]),
+        (
+            "streams",
+            vec!["proto", "records", "relay", "media", "transcode"],
+        ),
         ("rtmp", vec!["proto", "media", "streams"]),
         ("webrtc", vec!["proto", "task", "media", "streams"]),
         (
@@ -103,12 +107,23 @@ fn crates_point_only_where_the_architecture_says() {
         ("routing", vec!["proto", "api", "topology"]),
         (
             "controller",
-            vec!["proto", "api", "topology", "routing", "task", "tls"],
+            vec![
+                "proto", "api", "topology", "routing", "records", "task", "tls",
+            ],
         ),
         ("lab", vec!["proto", "files"]),
         (
             "sim",
-            vec!["proto", "topology", "relay", "routing", "controller", "lab"],
+            vec![
+                "proto",
+                "api",
+                "records",
+                "topology",
+                "relay",
+                "routing",
+                "controller",
+                "lab",
+            ],
         ),
         (
             "command",
@@ -134,6 +149,7 @@ fn crates_point_only_where_the_architecture_says() {
             vec![
                 "proto",
                 "files",
+                "records",
                 "task",
                 "tls",
                 "topology",
@@ -153,6 +169,7 @@ fn crates_point_only_where_the_architecture_says() {
             vec![
                 "controller",
                 "proto",
+                "records",
                 "relay",
                 "roomlog",
                 "media",
@@ -206,6 +223,9 @@ fn a_build_without_features_links_no_bench() {
 const PURE: &[&str] = &[
     "proto/src",
     "topology/src",
+    "controller/src/diagnosis",
+    "lib/records/src/block.rs",
+    "lib/records/src/stalls.rs",
     "relay/src/congestion",
     "relay/src/control/rotation.rs",
     "relay/src/forward",

@@ -6,16 +6,19 @@
 //! * [`tenants`], [`api_tokens`], [`keys`]: who may do what.
 //! * [`rooms`]: creates and ends rooms, and restricts participants; [`usage`]: counts participants.
 //! * `events`: webhooks, events and attendance; [`messages`]: the application's messages to rooms.
+//! * [`node_records`]: reads the records on nodes' disks; `history`: stores the events of nodes and links.
 //! * `loads`: sends edges each other's load, by which they steer users.
 //! * [`jobs`]: assigns work to edges; [`recordings`]: such work.
 //! * [`records`]: typed access to the store; [`vault`]: encrypts secrets; [`outbound`]: requests to tenants' servers.
 
 pub mod api_tokens;
 mod events;
+mod history;
 pub mod jobs;
 pub mod keys;
 mod loads;
 pub mod messages;
+pub mod node_records;
 pub mod outbound;
 pub mod recordings;
 pub mod records;
@@ -139,6 +142,7 @@ impl Platform {
                         self.follow_keys(),
                         self.follow_key_sets(),
                         self.share_loads(),
+                        self.keep_history(),
                         self.count_participants(),
                         self.deliver_events(),
                         self.manage_recordings(),

@@ -131,8 +131,8 @@ pub(super) async fn file(
     let time = clip.from.unwrap_or(0)..clip.to.unwrap_or(u64::MAX);
     shared.streams.admission.admit(REPLAY)?;
     let replay = shared.replays.get(&link, &file, time).await?;
-    let meter = shared.streams.meter_room(REPLAY, &replay.room)?;
-    let count = move |bytes: &bytes::Bytes| meter.sent(bytes.len());
+    let room = replay.room.clone();
+    let count = move |bytes: &bytes::Bytes| shared.streams.rooms.count_replayed(&room, bytes.len());
     let headers = [
         (header::CONTENT_TYPE, replay.content_type.to_owned()),
         (

@@ -19,7 +19,7 @@ use crate::{
 /// A participant stays for this long after its last session, in ms, so that a reconnect is no leave and join.
 const RECONNECT_MS: u64 = 3_000;
 /// The same after an HLS request: players request a playlist at least once per segment.
-const HLS_MS: u64 = 15_000;
+pub(crate) const HLS_MS: u64 = 15_000;
 
 /// A participant has joined or left, or a stream has started or ended. Times are Unix ms.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -131,6 +131,12 @@ impl Participants {
     /// Their number here.
     pub fn count(&self) -> u32 {
         self.by_identity.len() as u32
+    }
+
+    /// The number of those that have a session here, or play HLS.
+    pub fn connected(&self, now_ms: u64) -> u64 {
+        let is_connected = |it: &&Participant| !it.sessions.is_empty() || now_ms < it.hls_until_ms;
+        self.by_identity.values().filter(is_connected).count() as u64
     }
 
     /// Their number at all edges.

@@ -22,6 +22,7 @@ use crate::{
     key_frame,
     limits::Limits,
     publish::Publications,
+    quality::Quality,
     registry::Registry,
     rooms::Rooms,
     steering::{self, Steering},
@@ -53,6 +54,8 @@ pub struct Streams {
     pub limits: Limits,
     /// The rooms in use.
     pub rooms: Rooms,
+    /// The records of sessions.
+    pub quality: Quality,
     /// Whether the edge is draining or stopping.
     pub admission: Admission,
     /// Chooses edges for users.
@@ -98,6 +101,7 @@ impl Streams {
             webhook,
             limits,
             rooms: Rooms::new(node.clone(), limits.rooms, limits.linger),
+            quality: Quality::default(),
             admission: Admission::new(node.clone()),
             steering: Steering::new(node.clone(), steering),
             jobs: Jobs::default(),

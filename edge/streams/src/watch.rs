@@ -11,7 +11,6 @@ use crate::{
     auth::Verb,
     metrics::{Meter, Session},
     permit::Permit,
-    protocol::Protocol,
     registry::{Feed, FeedRef, Watched},
     rooms::{CountGuard, Room},
     streams::Streams,
@@ -63,6 +62,7 @@ impl Streams {
         }
         let room = self.rooms.get(&selection.room)?;
         let grace = self.limits.publisher_grace;
+        let log = self.quality.feed(&selection.room, &selection.stream);
         Ok(Reader::new(
             self.node.clone(),
             room,
@@ -70,6 +70,7 @@ impl Streams {
             start,
             budget,
             grace,
+            log,
         ))
     }
 
@@ -112,19 +113,18 @@ impl Streams {
         let room = self.rooms.get(&permit.access.room)?;
         Ok(Seat {
             _in_room: room.viewer(),
-            session: Session::new(permit.protocol, room),
+            session: Session::new(self, permit, room),
             _slot: slot,
         })
     }
 
     /// Counts the bytes of a user that has no session of its own.
     pub fn meter(&self, permit: &Permit) -> Result<Meter, WatchError> {
-        self.meter_room(permit.protocol, &permit.access.room)
-    }
-
-    /// The same for a user who is not known.
-    pub fn meter_room(&self, protocol: Protocol, room: &RoomName) -> Result<Meter, WatchError> {
-        Ok(Meter::new(protocol, self.rooms.get(room)?))
+        Ok(Meter::new(
+            self,
+            permit,
+            self.rooms.get(&permit.access.room)?,
+        ))
     }
 
     /// Checks that the selected stream is published, with the selected rendition. Any rendition is accepted while

@@ -9,6 +9,7 @@ mod media;
 mod messages;
 mod public_keys;
 mod recording;
+mod records;
 mod rtmp_session;
 mod transcode;
 mod webrtc;
@@ -33,6 +34,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("messages", messages::run),
     ("public_keys", public_keys::run),
     ("recording", recording::run),
+    ("records", records::run),
     ("rtmp_session", rtmp_session::run),
     ("transcode", transcode::run),
     ("webrtc", webrtc::run),

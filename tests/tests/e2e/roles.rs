@@ -56,6 +56,8 @@ const CONTROLLER: &[(&str, &str)] = &[
     (READ, "list_recording_stores"),
     (ADMINISTER, "set_recording_store remove_recording_store"),
     (READ_ROOM, "list_room_events get_attendance"),
+    (READ_TENANT, "diagnose_room"),
+    (READ, "get_link_history"),
     (MODERATE, "list_messages send_message set_state"),
     (READ_ROOM, "get_room list_streams list_participants list_restrictions"),
     (MODERATE, "end_room stop_stream remove_participant ban_participant unban_participant set_permissions"),
@@ -79,7 +81,7 @@ const EDGE: &[(&str, &str)] = &[
     (LINK, "get_replay"),
     (USER, "list_recordings"),
     (USER, "go_live go_hls go_whip go_whep go_edges"),
-    (USER, "publish_whip play_whep play_live get_hls get_hls_rendition"),
+    (USER, "publish_whip play_whep play_live get_hls get_hls_rendition report_playback"),
     (USER, "get_room follow_room join_messages moderate_room"),
 ];
 

@@ -16,8 +16,8 @@ use super::{
     shared_ring::{SharedRing, Tail},
 };
 use crate::{
-    clock::Clock, permit::Permit, registry::FeedRef, streams::Streams, subscribe::WatchError,
-    watch::Seat,
+    clock::Clock, permit::Permit, quality, registry::FeedRef, streams::Streams,
+    subscribe::WatchError, watch::Seat,
 };
 
 /// How many bytes a viewer takes from the ring at a time. They stay in memory while the viewer stalls.
@@ -26,6 +26,8 @@ const BATCH: usize = 128 * 1024;
 /// One viewer, counted until dropped.
 pub struct Viewer {
     clock: Clock,
+    /// From `clock` to that of the records, which saves reading both.
+    log_offset_ms: u64,
     ring: Arc<SharedRing>,
     cursor: Cursor,
     tail: watch::Receiver<Tail>,
@@ -52,7 +54,10 @@ impl Streams {
             selection.audio = None;
         }
         let seat = self.admit_viewer(permit)?;
-        self.check_published(&selection).await?;
+        let rendition = selection.rendition.as_ref().map_or("", |it| it.as_str());
+        seat.session.log().set_rendition(rendition);
+        let published = self.check_published(&selection).await;
+        published.inspect_err(|error| permit.set_end(error.slug()))?;
         let (feed, ring) = loop {
             let feed = self.feed(&selection, self.limits.linger, || MuxedFeed::new(self))?;
             // A feed that has just closed is no longer in the registry.
@@ -62,6 +67,7 @@ impl Streams {
         };
         let mut viewer = Viewer {
             clock: self.clock,
+            log_offset_ms: quality::now_ms().wrapping_sub(self.clock.now().as_micros() / 1_000),
             cursor: ring.newcomer(),
             tail: ring.tail(),
             ring,
@@ -138,6 +144,7 @@ impl Viewer {
                 return true;
             }
             if closed || self.tail.changed().await.is_err() {
+                self.seat.session.log().set_end("stream_ended");
                 return false;
             }
         }
@@ -150,6 +157,11 @@ impl Viewer {
                 .ring
                 .read(&mut self.cursor, now, BATCH, &mut self.frames);
             self.seat.session.skipped(skipped);
+            let now_ms = (now.as_micros() / 1_000).wrapping_add(self.log_offset_ms);
+            self.seat
+                .session
+                .log()
+                .progress(now_ms, !self.frames.is_empty());
         }
     }
 }
