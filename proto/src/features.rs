@@ -39,8 +39,15 @@ pub const RECORDS: Feature = Feature {
     concerns_relays: true,
 };
 
+/// Usage that the leader collects.
+pub const USAGE: Feature = Feature {
+    bit: 1 << 5,
+    name: "usage",
+    concerns_relays: true,
+};
+
 /// The features of this release.
-pub const SUPPORTED: &[Feature] = &[ROOM_CONTROL, EVENTS, STEERING, RECORDS];
+pub const SUPPORTED: &[Feature] = &[ROOM_CONTROL, EVENTS, STEERING, RECORDS, USAGE];
 
 /// The bits that this release announces.
 pub fn announced() -> u64 {

@@ -63,6 +63,8 @@ pub(crate) struct Peer {
     pub uses_ecn: Arc<AtomicBool>,
     /// Bytes of padding that were received and sent.
     pub padding: [AtomicU64; 2],
+    /// Bytes of probes that were sent, which QUIC does not count.
+    pub probe_bytes: AtomicU64,
     /// What arrived over it lately, in bit/s.
     pub received_bps: AtomicU64,
     /// It was refused for want of a ticket, which is logged once a connection.

@@ -33,6 +33,7 @@ mod stream_keys;
 mod streams;
 mod tenants;
 mod tokens;
+mod usage;
 mod wait;
 mod webhooks;
 
@@ -75,6 +76,7 @@ enum Verb {
     Edge(role::Options),
     Status(status::Options),
     Events(events::Events),
+    Usage(usage::Options),
     /// Inspect and manage relays and edges
     #[command(subcommand)]
     Node(nodes::Verb),
@@ -206,6 +208,7 @@ pub fn run(cli: Cli) -> Outcome {
         Verb::Edge(options) => role::run(Role::Edge, &options),
         Verb::Status(options) => block_on(status::run(options, context)),
         Verb::Events(options) => block_on(events::run(options, context)),
+        Verb::Usage(options) => block_on(usage::run(options, context)),
         Verb::Node(verb) => block_on(nodes::run(verb, context)),
         Verb::Link(verb) => block_on(links::run(verb, context)),
         Verb::Room(verb) => block_on(rooms::run(verb, context)),

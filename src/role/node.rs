@@ -169,6 +169,11 @@ pub fn check_range(key: &str, value: f64, range: &RangeInclusive<f64>) -> Outcom
 }
 
 fn hooks(shim: Shim) -> Hooks {
+    metrics::describe_counter!(
+        "longspan_lab_sent_bytes_total",
+        metrics::Unit::Bytes,
+        "UDP payload that the node sent into an emulated network, including what was lost there."
+    );
     let streams = shim.clone();
     Hooks {
         socket: Some(Arc::new(move |socket| shim.socket(socket))),

@@ -199,6 +199,8 @@ fn a_build_without_features_links_no_bench() {
 const PURE: &[&str] = &[
     "proto/src",
     "topology/src",
+    "lib/records/src/usage.rs",
+    "controller/src/platform/metering/totals.rs",
     "relay/src/congestion",
     "relay/src/control/rotation.rs",
     "relay/src/forward",

@@ -27,9 +27,10 @@ mod room_events;
 mod rooms;
 mod routes;
 mod tenants;
+mod usage;
 
 pub use self::{
     credentials::*, diagnosis::*, discovery::*, error::*, events::*, groups::*, links::*, nodes::*,
     overrides::*, params::*, policies::*, room_control::*, room_events::*, rooms::*, routes::*,
-    tenants::*,
+    tenants::*, usage::*,
 };

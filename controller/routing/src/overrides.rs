@@ -51,6 +51,11 @@ impl LinkOverride {
 }
 
 impl Overrides {
+    /// Price of a GB over one link, in millionths of the operator's currency.
+    pub fn price(&self, from: &NodeId, to: &NodeId, net: &Net) -> u32 {
+        self.link(from, to, net).price.unwrap_or(0)
+    }
+
     /// The settings of one link.
     pub(super) fn link(&self, from: &NodeId, to: &NodeId, net: &Net) -> LinkOverride {
         if self.links.is_empty() {

@@ -24,6 +24,7 @@ pub mod secure;
 mod stream_keys;
 mod tenants;
 mod tokens;
+mod usage;
 
 use std::sync::Arc;
 
@@ -237,6 +238,7 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             tenants::get_tenant => READ_TENANT,
             tenants::set_tenant => ADMINISTER,
             tenants::remove_tenant => ADMINISTER,
+            usage::get_usage => READ_TENANT,
         ]),
         ("rooms", all![
             rooms::list_rooms => READ_TENANT,

@@ -124,7 +124,7 @@ fn csv(attendance: &Attendance) -> String {
 
 /// Unless a text begins with a letter, a spreadsheet may take it for a formula or a number. An apostrophe prevents that.
 /// One also follows each character at which a spreadsheet with other settings would begin a new cell.
-fn text_cell(text: &str) -> String {
+pub fn text_cell(text: &str) -> String {
     let (mut cell, mut may_begin_cell) = (String::from('"'), true);
     for c in text.chars() {
         if may_begin_cell && !c.is_alphabetic() {

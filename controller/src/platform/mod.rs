@@ -7,6 +7,7 @@
 //! * [`rooms`]: creates and ends rooms, and restricts participants; [`usage`]: counts participants.
 //! * `events`: webhooks, events and attendance; [`messages`]: the application's messages to rooms.
 //! * [`node_records`]: reads the records on nodes' disks.
+//! * `metering`: totals of usage, and their reports.
 //! * `loads`: sends edges each other's load, by which they steer users.
 //! * [`records`]: typed access to the store; [`vault`]: encrypts secrets; [`outbound`]: requests to tenants' servers.
 
@@ -15,6 +16,7 @@ mod events;
 pub mod keys;
 mod loads;
 pub mod messages;
+mod metering;
 pub mod node_records;
 pub mod outbound;
 pub mod records;
@@ -121,6 +123,7 @@ impl Platform {
 
     async fn lead(&self) {
         let mut leadership = self.handle.leadership.clone();
+        let mut tenant_metrics = metering::TenantMetrics::new();
         while leadership
             .wait_for(|it| *it == Leadership::Own)
             .await
@@ -135,6 +138,7 @@ impl Platform {
                         self.follow_key_sets(),
                         self.share_loads(),
                         self.count_participants(),
+                        self.meter_usage(&mut tenant_metrics),
                         self.deliver_events(),
                         self.delete_expired_controls(),
                     )

@@ -190,6 +190,11 @@ impl State {
         self.overrides.iter()
     }
 
+    /// The same for single nodes and links.
+    pub fn router_overrides(&self) -> RouterOverrides {
+        self.overrides.for_router()
+    }
+
     /// Takes all overrides from the store's snapshot.
     pub(super) fn read_overrides(&mut self, now: Now) {
         let stored = self.mirror.iter().filter_map(|(key, stored)| match key {

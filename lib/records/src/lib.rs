@@ -3,6 +3,7 @@
 //! * [`Record`]: the types. A node produces them every [`INTERVAL`].
 //! * [`Recorder`]: queues them for its thread, which writes them to bounded files.
 //! * [`block`]: the file format; [`read_page`]: answers a query from the files.
+//! * [`usage`]: their sums, until the controller has counted them.
 
 pub mod block;
 mod files;
@@ -10,6 +11,7 @@ mod link;
 mod query;
 mod record;
 mod recorder;
+pub mod usage;
 
 use std::time::Duration;
 

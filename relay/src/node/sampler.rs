@@ -81,7 +81,8 @@ impl Sampler {
             .with_core(|core, _| core.take_sent());
         let mut wire = Vec::new();
         self.connections.retain(|_, (peer, counted)| {
-            let udp = peer.conn.stats().udp_tx;
+            let mut udp = peer.conn.stats().udp_tx;
+            udp.bytes += peer.probe_bytes.load(Ordering::Relaxed);
             let parity = peer.repair.lock().stats().repair_bytes;
             let fec = parity + peer.repair.copied_bytes.load(Ordering::Relaxed);
             let before = std::mem::replace(counted, [udp.bytes, fec, udp.datagrams]);

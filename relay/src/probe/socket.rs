@@ -75,7 +75,12 @@ impl Socket {
 
     /// Sends a probe. Returns false if the socket is full: a late probe would be useless.
     pub fn send(&self, peer: &Peer, datagram: &[u8]) -> bool {
-        self.send_to(peer, datagram, None).is_ok()
+        let is_sent = self.send_to(peer, datagram, None).is_ok();
+        if is_sent {
+            let len = datagram.len() as u64;
+            peer.probe_bytes.fetch_add(len, Ordering::Relaxed);
+        }
+        is_sent
     }
 
     /// Sends a packet from a connection's pacer. Returns false if the socket is full.

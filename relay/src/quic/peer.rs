@@ -115,6 +115,7 @@ pub(super) fn begin(
         padding: Default::default(),
         received_bps: AtomicU64::new(0),
         is_refused: AtomicBool::new(false),
+        probe_bytes: Default::default(),
         half_frames: AtomicUsize::new(0),
         packets: PacketQueue::default(),
     });

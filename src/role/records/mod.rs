@@ -1,6 +1,7 @@
 //! Produces a node's records, and answers the controller's queries for them.
 
 mod backbone;
+mod usage;
 
 use std::{
     ops::RangeInclusive,
@@ -20,7 +21,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::backbone::Backbone;
+use self::{backbone::Backbone, usage::Usage};
 use super::node::check_range;
 use crate::config;
 
@@ -44,6 +45,7 @@ pub struct Records {
     /// What the role records beside the forwarding node.
     pub sources: Vec<Source>,
     files: Option<Config>,
+    usage: Arc<Usage>,
     identity: longspan_records::Node,
 }
 
@@ -65,8 +67,10 @@ pub fn files(config: &config::Records, data_dir: Option<&Path>) -> Outcome<Optio
 
 impl Records {
     pub fn new(config: &config::Records, node: &node::Config) -> Outcome<Records> {
+        let usage = Usage::open(node);
         Ok(Records {
-            observers: Vec::new(),
+            observers: vec![usage.clone().observer()],
+            usage,
             sources: Vec::new(),
             files: files(config, node.data_dir.as_deref())?,
             identity: longspan_records::Node {
@@ -86,14 +90,19 @@ impl Records {
         let recorder = Recorder::start(self.files, self.observers).map_err(Failure::failed)?;
         let (recorder, stop) = (Arc::new(recorder), CancellationToken::new());
         let answer = essential("record queries", answer(node.clone(), recorder.clone()));
+        let produced = CancellationToken::new();
+        let usage = essential("usage", self.usage.run(node.clone(), produced.clone()));
         let backbone = Backbone::new(node, self.identity);
         let produce = produce(backbone, self.sources, recorder, stop.clone());
         Ok(async move {
             tokio::spawn(stop.clone().run_until_cancelled_owned(answer));
             let producing = tokio::spawn(essential("records", produce));
+            let usage = tokio::spawn(usage);
             role.await;
             stop.cancel();
             let _ = producing.await;
+            produced.cancel();
+            let _ = usage.await;
         })
     }
 }

@@ -4,7 +4,6 @@ use std::{
     net::{SocketAddr, TcpListener},
     path::Path,
     process::{Command, Stdio},
-    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -20,18 +19,18 @@ use super::{
     store::Etcd,
 };
 
-const TOKEN: &str = "0123456789abcdef";
+pub const TOKEN: &str = "0123456789abcdef";
 
 /// A controller beside the one of `up`.
-struct Controller {
+pub struct Controller {
     id: String,
     grpc: SocketAddr,
-    http: SocketAddr,
-    admin: SocketAddr,
+    pub http: SocketAddr,
+    pub admin: SocketAddr,
 }
 
 impl Controller {
-    fn plan(id: &str) -> Controller {
+    pub fn plan(id: &str) -> Controller {
         let free = || {
             let listener = TcpListener::bind("127.0.0.1:0");
             listener.and_then(|l| l.local_addr()).expect("a free port")
@@ -66,11 +65,43 @@ impl Controller {
     }
 
     /// The API's answer, if a leader gives one.
-    async fn leads(&self, path: &str) -> Option<Value> {
+    pub async fn leads(&self, path: &str) -> Option<Value> {
         let url = format!("http://{}{path}", self.http);
         let answer = http::get_as(&url, Some(TOKEN)).await.ok()?;
         (answer.status == 200).then(|| answer.json())
     }
+}
+
+/// Starts `up`, whose controller leads, and the others. Nodes know only the others, which redirect them to the leader.
+pub fn start(
+    etcd: &Etcd,
+    folder: &Path,
+    others: &[Controller],
+    regions: &str,
+) -> (Backbone, Vec<Process>) {
+    let urls: Vec<_> = others
+        .iter()
+        .map(|it| format!("http://{}", it.grpc))
+        .collect();
+    std::thread::scope(|scope| {
+        let begun = scope.spawn(|| {
+            let deadline = Instant::now() + Duration::from_secs(60);
+            while !etcd.keys().iter().any(|key| key.ends_with("/election")) {
+                assert!(Instant::now() < deadline, "nobody leads within a minute");
+                std::thread::park_timeout(Duration::from_millis(50));
+            }
+            others
+                .iter()
+                .map(|it| it.start(folder, &etcd.client))
+                .collect()
+        });
+        let args = ["--no-sample", "--profile", "clean", "--regions", regions];
+        let backbone = Backbone::start_with(
+            &[&args[..], &["--etcd", &etcd.client]].concat(),
+            &[("LONGSPAN_CONTROLLER_URLS", &urls.join(","))],
+        );
+        (backbone, begun.join().expect("controllers start"))
+    })
 }
 
 /// Takes pictures for a while; none may be missing.
@@ -93,46 +124,10 @@ pub async fn runs_on(viewer: &mut Viewer, ms: u32) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leading_controller_is_killed_and_no_route_changes() {
-    let etcd = Arc::new(Etcd::start());
+    let etcd = Etcd::start();
     let folder: TempDir = tempfile::tempdir().expect("a folder");
-    let others = [
-        Controller::plan("controller-8"),
-        Controller::plan("controller-9"),
-    ];
-    let urls: Vec<String> = others
-        .iter()
-        .map(|c| format!("http://{}", c.grpc))
-        .collect();
-    // The others begin when `up`'s own leads; nodes know only the others, and are told by them who
-    // leads.
-    let (etcd_url, path) = (etcd.client.clone(), folder.path().to_owned());
-    let waiting = etcd.clone();
-    let (plans, processes) = std::thread::scope(|scope| {
-        let begun = scope.spawn(|| {
-            let deadline = Instant::now() + Duration::from_secs(60);
-            while !waiting.keys().iter().any(|key| key.ends_with("/election")) {
-                assert!(Instant::now() < deadline, "nobody leads within a minute");
-                std::thread::park_timeout(Duration::from_millis(50));
-            }
-            let started = others.each_ref().map(|c| c.start(&path, &etcd_url));
-            (others, started)
-        });
-        let args = [
-            "--no-sample",
-            "--profile",
-            "clean",
-            "--regions",
-            "cn-shanghai,hk,sg",
-        ];
-        let etcd_args = ["--etcd", &etcd_url];
-        let backbone = Backbone::start_with(
-            &[&args[..], &etcd_args[..]].concat(),
-            &[("LONGSPAN_CONTROLLER_URLS", &urls.join(","))],
-        );
-        let (plans, started) = begun.join().expect("controllers start");
-        ((plans, backbone), started)
-    });
-    let ((controllers, backbone), _processes) = (plans, processes);
+    let controllers = ["controller-8", "controller-9"].map(Controller::plan);
+    let (backbone, _processes) = start(&etcd, folder.path(), &controllers, "cn-shanghai,hk,sg");
 
     let from = backbone.region("cn-shanghai");
     let to = backbone.region("sg");

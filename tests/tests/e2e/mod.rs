@@ -52,6 +52,7 @@ mod stop;
 mod store;
 mod takeover;
 mod tenants;
+mod usage;
 mod webrtc;
 mod webrtc_limits;
 mod whip_clients;

@@ -47,6 +47,7 @@ const CONTROLLER: &[(&str, &str)] = &[
     (ADMINISTER, "unrevoke_node create_tenant set_tenant remove_tenant bind_key"),
     (ADMINISTER, "create_join_token revoke_join_token list_api_tokens create_api_token revoke_api_token"),
     (READ_TENANT, "list_tenants get_tenant list_rooms list_policies get_policy list_keys list_stream_keys"),
+    (READ_TENANT, "get_usage"),
     (OPERATE_TENANT, "create_room set_policy"),
     (ADMINISTER_TENANT, "create_key revoke_key create_stream_key revoke_stream_key"),
     (ADMINISTER_TENANT, "list_webhooks create_webhook remove_webhook"),

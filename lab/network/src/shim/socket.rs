@@ -36,6 +36,7 @@ pub(super) struct Socket {
     inner: Arc<dyn AsyncUdpSocket>,
     links: Mutex<HashMap<SocketAddr, LiveLink>>,
     queue: Arc<Queue<Datagram>>,
+    bytes: metrics::Counter,
 }
 
 impl fmt::Debug for Socket {
@@ -77,6 +78,7 @@ impl Socket {
             inner,
             links: Mutex::default(),
             queue,
+            bytes: metrics::counter!("longspan_lab_sent_bytes_total"),
         }
     }
 
@@ -96,6 +98,7 @@ impl Socket {
             self.node.live.link(self.node.endpoint.clone(), to, net)
         });
         let verdict = link.send(self.node.began.time(), contents.len());
+        self.bytes.increment(contents.len() as u64);
         let counts = &self.node.counts;
         let at = match verdict {
             Verdict::Deliver(at) => at,

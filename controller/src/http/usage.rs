@@ -1,0 +1,83 @@
+//! Usage reports: `/api/v1/usage`.
+
+use axum::{
+    Json,
+    http::header,
+    response::{IntoResponse, Response},
+};
+use longspan_api::{UsageGrouping, UsageReport, UsageReportQuery};
+use longspan_proto::time::Utc;
+
+use super::{
+    Failure,
+    auth::{Call, forbidden},
+    input::Query,
+    room_events::text_cell,
+};
+
+/// Get the usage of tenants, rooms, links or networks
+///
+/// Totals are kept for 13 months, and the usage of rooms for as long as the nodes' records. CSV cannot name nodes whose
+/// usage is missing; its column `complete` is false if there are any.
+#[utoipa::path(get, path = "/usage", params(UsageReportQuery),
+    responses((status = OK, content((UsageReport = "application/json"), (String = "text/csv")))))]
+pub async fn get_usage(
+    app: Call,
+    Query(query): Query<UsageReportQuery>,
+) -> Result<Response, Failure> {
+    let tenant = app.tenant_filter(query.tenant.as_deref())?;
+    let is_csv = match query.format.as_deref() {
+        None | Some("json") => false,
+        Some("csv") => true,
+        Some(_) => return Err(Failure::bad("format must be json or csv")),
+    };
+    let by = match query.by.as_deref().unwrap_or("tenant").into() {
+        UsageGrouping::Other(_) => {
+            return Err(Failure::bad("by must be tenant, room, link or net"));
+        }
+        UsageGrouping::Link if app.own_tenant().is_some() => {
+            return Err(forbidden("a tenant's token cannot read the usage of links"));
+        }
+        UsageGrouping::Link if tenant.is_some() => {
+            return Err(Failure::bad(
+                "links are not counted per tenant; report by net instead",
+            ));
+        }
+        by => by,
+    };
+    let (platform, period) = (app.leader().await?, (query.from_ms, query.to_ms));
+    let report = platform.usage_report(period, by, tenant.as_ref()).await?;
+    let csv_type = [(header::CONTENT_TYPE, "text/csv; charset=utf-8")];
+    Ok(match is_csv {
+        true => (csv_type, csv(&report)).into_response(),
+        false => Json(report).into_response(),
+    })
+}
+
+/// RFC 4180, with the same columns for all groupings.
+fn csv(report: &UsageReport) -> String {
+    fn number(value: Option<impl ToString>) -> String {
+        value.map(|it| it.to_string()).unwrap_or_default()
+    }
+    let mut csv = "period_start,period_end,tenant,room,from,to,net,participant_minutes,user_bytes,backbone_bytes,\
+        fec_bytes,cost,recording_gb_hours,recording_bytes,p95_mbps,complete\r\n"
+        .to_owned();
+    for it in &report.rows {
+        let period = [report.from_ms, report.to_ms].map(|ms| Utc(ms).to_string());
+        let names = [&it.tenant, &it.room, &it.from, &it.to, &it.net];
+        let names = names.map(|name| name.as_deref().map(text_cell).unwrap_or_default());
+        let numbers = [
+            number(it.participant_minutes),
+            number(it.user_bytes),
+            it.backbone_bytes.to_string(),
+            it.fec_bytes.to_string(),
+            it.cost.to_string(),
+            number(it.recording_gb_hours),
+            number(it.recording_bytes),
+            number(it.p95_mbps),
+            report.incomplete.is_empty().to_string(),
+        ];
+        csv.extend([&[&period[..], &names, &numbers].concat().join(","), "\r\n"]);
+    }
+    csv
+}

@@ -1,0 +1,183 @@
+//! Usage reports: of tenants, links and nets from the store, and of rooms from the nodes' records.
+
+use std::{collections::BTreeMap, ops::Range};
+
+use longspan_api::{IncompleteNode, UsageGrouping, UsageReport, UsageRow};
+use longspan_proto::ids::Tenant;
+use longspan_records::{Filter, INTERVAL, Kind, usage};
+use tokio::sync::Semaphore;
+
+use super::{
+    ledger,
+    totals::{Amounts, Totals},
+    why_uncollected,
+};
+use crate::{
+    clock::unix_ms,
+    platform::{Error, Platform},
+    state::State,
+};
+
+/// Reports that are computed at once; further ones wait. Each may hold a month's totals in memory.
+static REPORTS: Semaphore = Semaphore::const_new(2);
+
+impl Platform {
+    /// The usage of one tenant or of all. By default the period is from the start of the month until now.
+    pub async fn usage_report(
+        &self,
+        (from_ms, to_ms): (Option<u64>, Option<u64>),
+        by: UsageGrouping,
+        tenant: Option<&Tenant>,
+    ) -> Result<UsageReport, Error> {
+        let _turn = REPORTS.acquire().await;
+        let now_ms = unix_ms();
+        let to_ms = to_ms.unwrap_or(now_ms + 1);
+        let month_ms = ledger::month_start(to_ms.saturating_sub(1).min(now_ms), 0);
+        let wanted = from_ms.unwrap_or(month_ms)..to_ms;
+        if wanted.is_empty() {
+            return Err(Error::Invalid(
+                "the period must start before it ends".into(),
+            ));
+        }
+        if by == UsageGrouping::Room {
+            return self.room_report(wanted, tenant).await;
+        }
+        let period = ledger::stored_period(wanted, now_ms);
+        let totals = ledger::totals(self.store(), period.clone()).await?;
+        let elapsed_ms = period.end.min(now_ms).saturating_sub(period.start);
+        let mut nodes = self.inspect(|state| state.view_nodes()).await?;
+        nodes.retain(|_| period.end + usage::MAX_AGE_MS > now_ms);
+        let incomplete = nodes.iter().filter_map(|node| {
+            Some(IncompleteNode {
+                node: node.info.id.to_string(),
+                reason: why_uncollected(node)?.to_owned(),
+            })
+        });
+        Ok(UsageReport {
+            from_ms: period.start,
+            to_ms: period.end,
+            rows: rows(totals, &by, tenant, elapsed_ms),
+            by,
+            incomplete: incomplete.collect(),
+        })
+    }
+
+    async fn room_report(
+        &self,
+        period: Range<u64>,
+        tenant: Option<&Tenant>,
+    ) -> Result<UsageReport, Error> {
+        // As in the totals, a record counts by the middle of its span.
+        let half_ms = INTERVAL.as_millis() as u64 / 2;
+        let filter = Filter {
+            from_ms: period.start.saturating_add(half_ms),
+            to_ms: period.end.saturating_add(half_ms),
+            kinds: vec![Kind::Room, Kind::Traffic, Kind::Lost],
+            tenant: tenant.map(Tenant::to_string).unwrap_or_default(),
+            ..Filter::default()
+        };
+        let prices = self.inspect(State::router_overrides).await?;
+        let (mut rooms, mut incomplete) = (BTreeMap::<_, Amounts>::new(), BTreeMap::new());
+        let lost = || "it has lost records".to_owned();
+        let gathered = self.gather_records(&filter, |node, record| match usage::row(&record) {
+            Some(_) if record.room.is_empty() => {}
+            Some(row) => {
+                let sum = rooms.entry((record.tenant, record.room)).or_default();
+                sum.add(Amounts::priced(node, &row, &prices));
+            }
+            None => drop(incomplete.insert(node.to_string(), lost())),
+        });
+        let coverage = gathered.await?;
+        let oldest_ms = coverage.iter().filter_map(|it| it.oldest_ms).min();
+        for it in coverage {
+            let is_losing = it.losing_since_ms.is_some_and(|since| since < period.end);
+            let reason = it.error.or((is_losing || it.damaged > 0).then(lost));
+            incomplete.extend(reason.map(|reason| (it.node.id.to_string(), reason)));
+        }
+        let mut sizes = BTreeMap::new();
+        for (name, bytes) in self.recording_sizes().await? {
+            if tenant.is_none_or(|it| *it == name.tenant) {
+                let key = (name.tenant.to_string(), name.room.to_string());
+                rooms.entry(key.clone()).or_default();
+                sizes.insert(key, bytes);
+            }
+        }
+        let rows = rooms.into_iter().map(|(key, amounts)| UsageRow {
+            recording_bytes: Some(sizes.get(&key).copied().unwrap_or(0)),
+            tenant: Some(key.0),
+            room: Some(key.1),
+            ..with_users(amounts)
+        });
+        let incomplete = incomplete.into_iter();
+        let incomplete = incomplete.map(|(node, reason)| IncompleteNode { node, reason });
+        Ok(UsageReport {
+            from_ms: oldest_ms.unwrap_or(0).clamp(period.start, period.end),
+            to_ms: period.end,
+            by: UsageGrouping::Room,
+            rows: rows.collect(),
+            incomplete: incomplete.collect(),
+        })
+    }
+}
+
+/// The rows of tenants, links or nets, for totals over `period_ms`.
+pub(super) fn rows(
+    mut totals: Totals,
+    by: &UsageGrouping,
+    tenant: Option<&Tenant>,
+    period_ms: u64,
+) -> Vec<UsageRow> {
+    if let Some(tenant) = tenant {
+        totals.tenants.retain(|key, _| key.0 == tenant.as_str());
+        totals.links.clear();
+    }
+    match by {
+        UsageGrouping::Link => {
+            let row = |((from, to, net), amounts)| UsageRow {
+                from: Some(from),
+                to: Some(to),
+                net: Some(net),
+                ..traffic(amounts)
+            };
+            totals.links.into_iter().map(row).collect()
+        }
+        UsageGrouping::Net => {
+            let mut nets = BTreeMap::<&String, Amounts>::new();
+            for ((_, net), amounts) in totals.tenants.iter().filter(|(key, _)| !key.1.is_empty()) {
+                nets.entry(net).or_default().add(*amounts);
+            }
+            let row = |(net, amounts): (&String, _)| UsageRow {
+                net: Some(net.clone()),
+                p95_mbps: (tenant.is_none()).then(|| totals.p95_bps(net, period_ms).round() / 1e6),
+                ..traffic(amounts)
+            };
+            nets.into_iter().map(row).collect()
+        }
+        _ => {
+            let row = |(tenant, amounts): (String, Amounts)| UsageRow {
+                recording_gb_hours: Some(amounts.byte_hours as f64 / 1e9),
+                recording_bytes: Some(totals.stored.get(&tenant).copied().unwrap_or(0)),
+                tenant: Some(tenant),
+                ..with_users(amounts)
+            };
+            totals.by_tenant().into_iter().map(row).collect()
+        }
+    }
+}
+
+fn traffic(amounts: Amounts) -> UsageRow {
+    UsageRow {
+        backbone_bytes: amounts.backbone_bytes,
+        fec_bytes: amounts.fec_bytes,
+        cost: amounts.cost as f64 / 1e9,
+        ..UsageRow::default()
+    }
+}
+
+fn with_users(amounts: Amounts) -> UsageRow {
+    UsageRow {
+        participant_minutes: Some((amounts.participant_ms / 60) as f64 / 1e3),
+        user_bytes: Some(amounts.user_bytes),
+        ..traffic(amounts)
+    }
+}

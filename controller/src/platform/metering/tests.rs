@@ -1,0 +1,325 @@
+//! Nodes' backlogs and the ledger over a real store, with the time as an argument.
+
+use std::sync::Arc;
+
+use longspan_api::UsageGrouping;
+use longspan_proto::control::{BatchId, UsageBacklog, UsageBatch, UsageRow};
+use longspan_records::{
+    Body, Record, Room,
+    usage::{Backlog, SLOT_MS},
+};
+use longspan_routing::{LinkOverride, Overrides};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
+use tempfile::TempDir;
+
+use super::{
+    ledger::{DAY_MS, MAX_LINKS},
+    totals::{Amounts, OTHER, Totals},
+    *,
+};
+use crate::{
+    platform::records,
+    store::{Store, Txn, embedded::Embedded},
+};
+
+/// 2026-12-26T15:00:00Z
+const NOW_MS: u64 = 1_798_297_200_000;
+
+async fn open() -> (Arc<dyn Store>, TempDir) {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Embedded::open(&dir.path().join("store")).await.unwrap();
+    (Arc::new(store), dir)
+}
+
+fn node(name: &str) -> NodeId {
+    name.parse().unwrap()
+}
+
+fn sent(tenant: &str, to: &str, bytes: u64) -> UsageRow {
+    UsageRow {
+        tenant: tenant.into(),
+        to: to.into(),
+        net: "line".into(),
+        backbone_bytes: bytes,
+        fec_bytes: bytes / 4,
+        ..UsageRow::default()
+    }
+}
+
+fn batch(start_ms: u64, rows: Vec<UsageRow>) -> Vec<UsageBatch> {
+    vec![UsageBatch {
+        boot: u64::MAX,
+        number: start_ms / SLOT_MS,
+        start_ms,
+        rows,
+    }]
+}
+
+fn page(name: &str, after: Vec<BatchId>, batches: Vec<UsageBatch>) -> Page {
+    let (node, has_more) = (node(name), false);
+    let backlog = UsageBacklog { batches, has_more };
+    Page {
+        node,
+        after,
+        backlog,
+    }
+}
+
+async fn counted(store: &dyn Store) -> Vec<BatchId> {
+    Counted::read(store).await.unwrap().0.of(&node("a"))
+}
+
+/// Counts new batches of the node `a`.
+async fn add(store: &dyn Store, batches: Vec<UsageBatch>, now_ms: u64) -> Result<Totals, Error> {
+    add_page(store, page("a", counted(store).await, batches), now_ms).await
+}
+
+/// The link from `a` to `b` costs 0.96 per GB.
+async fn add_page(store: &dyn Store, page: Page, now_ms: u64) -> Result<Totals, Error> {
+    let mut prices = Overrides::default();
+    let priced = LinkOverride {
+        price: Some(960_000),
+        ..LinkOverride::default()
+    };
+    prices.links.insert((node("a"), node("b"), None), priced);
+    let hour_ms = ledger::hour_of(&page.backlog.batches, now_ms);
+    ledger::add(store, hour_ms, &[page], &prices, now_ms).await
+}
+
+async fn all(store: &dyn Store, now_ms: u64) -> Totals {
+    let period = ledger::stored_period(0..u64::MAX, now_ms);
+    ledger::totals(store, period).await.unwrap()
+}
+
+async fn stored_bytes(store: &dyn Store, below: &str) -> usize {
+    let snapshot = store
+        .read(&format!("/longspan/v1/usage/{below}"), None)
+        .await;
+    snapshot
+        .unwrap()
+        .entries
+        .iter()
+        .map(|it| it.value.len())
+        .sum()
+}
+
+#[tokio::test]
+async fn usage_counts_once_whatever_is_repeated_lost_or_restarted() {
+    for seed in 0..4 {
+        let ((store, _dir), mut random) = (open().await, StdRng::seed_from_u64(seed));
+        let (store, mut now_ms, mut used) = (&*store, NOW_MS, 0);
+        let (mut backlog, mut file, mut late) = (Backlog::new(0), Vec::new(), None);
+        let next_page = async |backlog: &mut Backlog| {
+            let after = counted(store).await;
+            let batches = backlog.next_page(&after).batches;
+            page("a", after, batches)
+        };
+        for step in 1..300 {
+            now_ms += random.random_range(0..HOUR_MS);
+            match random.random_range(0..10).min(step - 1) {
+                0..4 => {
+                    let room = Room {
+                        sent_bytes: random.random_range(1..1_000_000),
+                        ..Room::default()
+                    };
+                    used += room.sent_bytes;
+                    let mut record = Record::new(now_ms, 0, None, Body::Room(room));
+                    record.tenant = "north".into();
+                    backlog.add(&[record]);
+                    file = backlog.encode();
+                }
+                // The file still has batches that were counted since it was written.
+                4 => backlog = Backlog::decode(step, &file).unwrap(),
+                // The leader dies before it stores the page, or is very slow.
+                5 => late = Some(next_page(&mut backlog).await),
+                // Two controllers store the same page at once.
+                6 => {
+                    let page = next_page(&mut backlog).await;
+                    let _ = tokio::join!(
+                        add_page(store, page.clone(), now_ms),
+                        add_page(store, page, now_ms)
+                    );
+                }
+                7 => ledger::compact(store, now_ms).await.unwrap(),
+                _ => {
+                    for page in [next_page(&mut backlog).await]
+                        .into_iter()
+                        .chain(late.take())
+                    {
+                        add_page(store, page, now_ms).await.unwrap();
+                    }
+                }
+            }
+        }
+        while let page = next_page(&mut backlog).await
+            && !page.backlog.batches.is_empty()
+        {
+            add_page(store, page, now_ms).await.unwrap();
+        }
+        let counted = all(store, now_ms).await.by_tenant()["north"].user_bytes;
+        assert_eq!(counted, used, "seed {seed}");
+        assert!(stored_bytes(store, "days/").await > 0, "seed {seed}");
+    }
+}
+
+#[tokio::test]
+async fn hours_become_days_and_days_expire_after_13_months() {
+    let (store, _dir) = open().await;
+    let store = &*store;
+    for hour in 0..12 {
+        let at_ms = NOW_MS + hour * HOUR_MS;
+        let rows = vec![sent("north", "b", 800_000_000), sent("", "c", 4)];
+        add(store, batch(at_ms, rows), at_ms).await.unwrap();
+        // A new leader samples the same hour again.
+        for bytes in [hour + 1, 99] {
+            let sizes = BTreeMap::from([("north".to_owned(), bytes)]);
+            ledger::add_sample(store, sizes, at_ms).await.unwrap();
+        }
+    }
+    let before = all(store, NOW_MS + DAY_MS).await;
+    let north = before.by_tenant()["north"];
+    assert_eq!((north.cost, north.byte_hours), (12 * 960_000_000, 78));
+    assert_eq!(before.stored["north"], 12);
+    let second_hour = async |now_ms| {
+        let period = ledger::stored_period(NOW_MS + HOUR_MS + 1..NOW_MS + 2 * HOUR_MS, now_ms);
+        let totals = ledger::totals(store, period.clone()).await.unwrap();
+        let hours = totals.by_tenant()["north"].cost / 960_000_000;
+        ((period.end - period.start) / HOUR_MS, hours)
+    };
+    assert_eq!(second_hour(NOW_MS + 3 * DAY_MS).await, (1, 1));
+
+    // 2028-01-31, and the day after.
+    let last_ms = NOW_MS + 401 * DAY_MS;
+    ledger::compact(store, last_ms).await.unwrap();
+    assert_eq!(stored_bytes(store, "hours/").await, 0);
+    assert_eq!(all(store, last_ms).await, before);
+    assert_eq!(second_hour(last_ms).await, (24, 9));
+    ledger::compact(store, last_ms + DAY_MS).await.unwrap();
+    assert_eq!(stored_bytes(store, "days/").await, 0);
+}
+
+#[tokio::test]
+async fn a_node_with_a_wrong_clock_counts_in_the_present_hour() {
+    let (store, _dir) = open().await;
+    for start_ms in [SLOT_MS, u64::MAX] {
+        let page = batch(start_ms, vec![sent("north", "b", 100)]);
+        add(&*store, page, NOW_MS).await.unwrap();
+    }
+    let hour = ledger::totals(&*store, NOW_MS..NOW_MS + HOUR_MS).await;
+    assert_eq!(hour.unwrap().by_tenant()["north"].backbone_bytes, 200);
+}
+
+#[test]
+fn the_95th_percentile_ignores_the_busiest_twentieth() {
+    let mut totals = Totals::default();
+    for mbps in 1..=100 {
+        // With FEC, 37.5 MB in five minutes are 1 Mbit/s.
+        let page = batch(0, vec![sent("north", "b", mbps * 30_000_000)]);
+        totals.add_batch(&node("a"), &page[0], mbps * SLOT_MS, &Overrides::default());
+    }
+    for (slots, mbps) in [(100, 95.0), (200, 90.0), (1_999, 1.0), (2_000, 0.0)] {
+        assert_eq!(totals.p95_bps("line", slots * SLOT_MS), mbps * 1e6);
+    }
+}
+
+/// The sizes in docs/usage.md.
+#[tokio::test]
+async fn a_large_backbone_fits_one_transaction_and_keeps_its_sums() {
+    for (tenants, most_bytes) in [(1_000, 360_000), (10_000, 920_000)] {
+        let (store, _dir) = open().await;
+        let of_edge = |n: usize| {
+            let mut rows = Vec::new();
+            for k in 0..5 {
+                let tenant = format!("school-number-{}", (n * 5 + k) % tenants);
+                rows.push(sent(
+                    &tenant,
+                    &format!("cn-shanghai-relay-{k}"),
+                    4_000_000_000,
+                ));
+                rows.push(UsageRow {
+                    tenant,
+                    participant_ms: 900_000_000,
+                    user_bytes: 90_000_000_000,
+                    ..UsageRow::default()
+                });
+            }
+            page(
+                &format!("cn-shanghai-edge-{n}"),
+                Vec::new(),
+                batch(NOW_MS, rows),
+            )
+        };
+        let pages: Vec<_> = (0..2_200).map(of_edge).collect();
+        let free = Overrides::default();
+        let added = ledger::add(&*store, NOW_MS, &pages, &free, NOW_MS)
+            .await
+            .unwrap();
+        let sizes = (
+            stored_bytes(&*store, "hours/").await,
+            stored_bytes(&*store, "counted/").await,
+        );
+        println!("{tenants} tenants: bytes of an hour and of counted/: {sizes:?}");
+        assert!(sizes.0 < most_bytes && sizes.1 < 150_000, "{sizes:?}");
+
+        let stored = all(&*store, NOW_MS).await;
+        let sums = |totals: &Totals| {
+            let mut sums = [Amounts::default(); 2];
+            totals.tenants.values().for_each(|it| sums[0].add(*it));
+            totals.links.values().for_each(|it| sums[1].add(*it));
+            sums
+        };
+        assert_eq!(sums(&stored), sums(&added));
+        assert_eq!(stored.links.len(), MAX_LINKS + 1);
+        assert_eq!(stored.by_tenant().contains_key(OTHER), tenants == 10_000);
+    }
+}
+
+#[tokio::test]
+async fn totals_of_version_1_open_and_later_ones_are_left_alone() {
+    let (store, _dir) = open().await;
+    let store = &*store;
+    let put = async |key: &str, value: String| {
+        let (compares, writes) = (Vec::new(), vec![records::put(key, value)]);
+        store.commit(Txn { compares, writes }).await.unwrap();
+    };
+    let fixture: BTreeMap<String, serde_json::Value> =
+        serde_json::from_str(include_str!("fixture-v1.json")).unwrap();
+    for (key, value) in fixture {
+        put(&key, value.to_string()).await;
+    }
+    let (boot, number) = (u64::MAX, 7);
+    let counted = Counted::read(store).await.unwrap().0;
+    assert_eq!(counted.of(&node("hk-relay-1")), [BatchId { boot, number }]);
+    let (totals, north) = (all(store, NOW_MS).await, "north".parse().unwrap());
+    let rows = |by, tenant| report::rows(totals.clone(), &by, tenant, SLOT_MS);
+    let expected = api::UsageRow {
+        tenant: Some("north".into()),
+        participant_minutes: Some(100.0),
+        user_bytes: Some(1_000_000_000),
+        backbone_bytes: 300_000_000,
+        fec_bytes: 75_000_000,
+        cost: 0.36,
+        recording_gb_hours: Some(51.0),
+        recording_bytes: Some(3_000_000_000),
+        ..api::UsageRow::default()
+    };
+    assert_eq!(rows(UsageGrouping::Tenant, Some(&north)), [expected]);
+    assert_eq!(
+        rows(UsageGrouping::Link, None)[0].backbone_bytes,
+        301_000_000
+    );
+    let [all, own] = [None, Some(&north)].map(|it| rows(UsageGrouping::Net, it).remove(0));
+    assert_eq!(
+        (all.backbone_bytes, all.p95_mbps),
+        (301_000_000, Some(10.026_667))
+    );
+    assert_eq!((own.backbone_bytes, own.p95_mbps), (300_000_000, None));
+
+    put(
+        "/longspan/v1/usage/hours/2026-12-26T15/00",
+        r#"{"v":2}"#.into(),
+    )
+    .await;
+    let refused = add(store, batch(NOW_MS, vec![sent("north", "b", 1)]), NOW_MS).await;
+    assert!(matches!(refused, Err(Error::Refused(_))), "{refused:?}");
+}
