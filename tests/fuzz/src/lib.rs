@@ -10,6 +10,7 @@ mod messages;
 mod public_keys;
 mod rtmp_session;
 mod transcode;
+mod usage;
 mod webrtc;
 mod wire_call;
 mod wire_control;
@@ -33,6 +34,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("public_keys", public_keys::run),
     ("rtmp_session", rtmp_session::run),
     ("transcode", transcode::run),
+    ("usage", usage::run),
     ("webrtc", webrtc::run),
     ("wire_call", wire_call::run),
     ("wire_control", wire_control::run),

@@ -33,7 +33,8 @@ const PRICE: f64 = 1_000.0;
 async fn teach(backbone: &Backbone, room: &str, received: &Arc<AtomicU64>) -> Process {
     let [from, to] = ["hk", "sg"].map(|it| backbone.region(it));
     let publisher = media::publish(&format!("{}/live/{room}/teacher", from.rtmp), None);
-    let url = format!("{}/live/{room}/teacher.flv", to.http);
+    let (_, token, _) = backbone.run(&["key", "token", "--room", room, "--identity", "anna"]);
+    let url = format!("{}/live/{room}/teacher.flv?token={}", to.http, token.trim());
     let open = async || {
         http::open(&url, None)
             .await

@@ -58,8 +58,13 @@ impl Platform {
                 Ok::<_, Error>(())
             };
             let error = round.await.err();
-            if let Some(why) = error.as_ref().filter(|_| !is_failing) {
-                tracing::warn!(%why, "cannot store usage; nodes keep it meanwhile");
+            match error.as_ref().filter(|_| !is_failing) {
+                // The controller logs the reason for a lost store itself, once.
+                Some(Error::Unavailable(_)) => {
+                    tracing::warn!("cannot store usage now; nodes keep it meanwhile")
+                }
+                Some(why) => tracing::warn!(%why, "cannot store usage; nodes keep it meanwhile"),
+                None => {}
             }
             is_failing = error.is_some();
         }
