@@ -101,7 +101,16 @@ fn crates_point_only_where_the_architecture_says() {
         ("lab", vec!["proto", "files"]),
         (
             "sim",
-            vec!["proto", "topology", "relay", "routing", "controller", "lab"],
+            vec![
+                "proto",
+                "api",
+                "records",
+                "topology",
+                "relay",
+                "routing",
+                "controller",
+                "lab",
+            ],
         ),
         (
             "command",
@@ -147,6 +156,7 @@ fn crates_point_only_where_the_architecture_says() {
             vec![
                 "controller",
                 "proto",
+                "records",
                 "relay",
                 "roomlog",
                 "media",
@@ -201,6 +211,9 @@ const PURE: &[&str] = &[
     "topology/src",
     "lib/records/src/usage.rs",
     "controller/src/platform/metering/totals.rs",
+    "controller/src/diagnosis",
+    "lib/records/src/block.rs",
+    "lib/records/src/stalls.rs",
     "relay/src/congestion",
     "relay/src/control/rotation.rs",
     "relay/src/forward",

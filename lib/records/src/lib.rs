@@ -4,13 +4,18 @@
 //! * [`Recorder`]: queues them for its thread, which writes them to bounded files.
 //! * [`block`]: the file format; [`read_page`]: answers a query from the files.
 //! * [`usage`]: their sums, until the controller has counted them.
+//! * [`otlp`]: encodes them for a collector; [`Stalls`]: measures interruptions for them.
 
 pub mod block;
 mod files;
 mod link;
+pub mod otlp;
 mod query;
 mod record;
 mod recorder;
+mod stalls;
+#[cfg(test)]
+mod tests;
 pub mod usage;
 
 use std::time::Duration;
@@ -21,6 +26,7 @@ pub use record::{
     Body, Failover, Feed, Kind, Link, Lost, Node, Player, Record, Room, Session, Stored, Traffic,
 };
 pub use recorder::{Observer, Recorder};
+pub use stalls::{STALL_MS, Stalls};
 
 /// How often a node records.
 pub const INTERVAL: Duration = Duration::from_secs(10);

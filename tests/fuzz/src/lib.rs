@@ -8,6 +8,7 @@ mod forwarded;
 mod media;
 mod messages;
 mod public_keys;
+mod records;
 mod rtmp_session;
 mod transcode;
 mod usage;
@@ -32,6 +33,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("media", media::run),
     ("messages", messages::run),
     ("public_keys", public_keys::run),
+    ("records", records::run),
     ("rtmp_session", rtmp_session::run),
     ("transcode", transcode::run),
     ("usage", usage::run),
