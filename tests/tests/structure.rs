@@ -223,6 +223,8 @@ fn a_build_without_features_links_no_bench() {
 const PURE: &[&str] = &[
     "proto/src",
     "topology/src",
+    "lib/records/src/usage.rs",
+    "controller/src/platform/metering/totals.rs",
     "controller/src/diagnosis",
     "lib/records/src/block.rs",
     "lib/records/src/stalls.rs",

@@ -6,6 +6,7 @@
 //! * [`tenants`], [`api_tokens`], [`keys`]: who may do what.
 //! * [`rooms`]: creates and ends rooms, and restricts participants; [`usage`]: counts participants.
 //! * `events`: webhooks, events and attendance; [`messages`]: the application's messages to rooms.
+//! * `metering`: totals of usage, and their reports.
 //! * [`node_records`]: reads the records on nodes' disks; `history`: stores the events of nodes and links.
 //! * `loads`: sends edges each other's load, by which they steer users.
 //! * [`jobs`]: assigns work to edges; [`recordings`]: such work.
@@ -18,6 +19,7 @@ pub mod jobs;
 pub mod keys;
 mod loads;
 pub mod messages;
+mod metering;
 pub mod node_records;
 pub mod outbound;
 pub mod recordings;
@@ -129,6 +131,7 @@ impl Platform {
 
     async fn lead(&self) {
         let mut leadership = self.handle.leadership.clone();
+        let mut tenant_metrics = metering::TenantMetrics::new();
         while leadership
             .wait_for(|it| *it == Leadership::Own)
             .await
@@ -144,6 +147,7 @@ impl Platform {
                         self.share_loads(),
                         self.keep_history(),
                         self.count_participants(),
+                        self.meter_usage(&mut tenant_metrics),
                         self.deliver_events(),
                         self.manage_recordings(),
                         self.delete_expired_controls(),

@@ -3,6 +3,7 @@
 //! * [`Record`]: the types. A node produces them every [`INTERVAL`].
 //! * [`Recorder`]: queues them for its thread, which writes them to bounded files.
 //! * [`block`]: the file format; [`read_page`]: answers a query from the files.
+//! * [`usage`]: their sums, until the controller has counted them.
 //! * [`otlp`]: encodes them for a collector; [`Stalls`]: measures interruptions for them.
 
 pub mod block;
@@ -15,6 +16,7 @@ mod recorder;
 mod stalls;
 #[cfg(test)]
 mod tests;
+pub mod usage;
 
 use std::time::Duration;
 

@@ -2,6 +2,7 @@
 
 mod backbone;
 mod export;
+mod usage;
 
 use std::{
     ops::RangeInclusive,
@@ -21,7 +22,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::{backbone::Backbone, export::Collector};
+use self::{backbone::Backbone, export::Collector, usage::Usage};
 use super::node::check_range;
 use crate::config;
 
@@ -45,6 +46,7 @@ pub struct Records {
     /// What the role records beside the forwarding node.
     pub sources: Vec<Source>,
     files: Option<Config>,
+    usage: Arc<Usage>,
     collector: Option<Collector>,
     identity: longspan_records::Node,
 }
@@ -73,8 +75,10 @@ fn files(config: &config::Records, data_dir: Option<&Path>) -> Outcome<Option<Co
 
 impl Records {
     pub fn new(config: &config::Records, node: &node::Config) -> Outcome<Records> {
+        let usage = Usage::open(node);
         Ok(Records {
-            observers: Vec::new(),
+            observers: vec![usage.clone().observer()],
+            usage,
             sources: Vec::new(),
             collector: Collector::new(config)?,
             files: files(config, node.data_dir.as_deref())?,
@@ -100,15 +104,20 @@ impl Records {
         let recorder = Recorder::start(self.files, self.observers).map_err(Failure::failed)?;
         let (recorder, stop) = (Arc::new(recorder), CancellationToken::new());
         let answer = essential("record queries", answer(node.clone(), recorder.clone()));
+        let produced = CancellationToken::new();
+        let usage = essential("usage", self.usage.run(node.clone(), produced.clone()));
         let backbone = Backbone::new(node, self.identity);
         let produce = produce(backbone, self.sources, recorder, stop.clone());
         Ok(async move {
             tokio::spawn(stop.clone().run_until_cancelled_owned(answer));
             let export = export.map(tokio::spawn);
             let producing = tokio::spawn(essential("records", produce));
+            let usage = tokio::spawn(usage);
             role.await;
             stop.cancel();
             let _ = producing.await;
+            produced.cancel();
+            let _ = usage.await;
             if let Some(export) = export {
                 let _ = timeout(FLUSH, export).await;
             }

@@ -12,6 +12,7 @@ mod recording;
 mod records;
 mod rtmp_session;
 mod transcode;
+mod usage;
 mod webrtc;
 mod wire_call;
 mod wire_control;
@@ -37,6 +38,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("records", records::run),
     ("rtmp_session", rtmp_session::run),
     ("transcode", transcode::run),
+    ("usage", usage::run),
     ("webrtc", webrtc::run),
     ("wire_call", wire_call::run),
     ("wire_control", wire_control::run),
