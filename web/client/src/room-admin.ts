@@ -57,6 +57,11 @@ export class RoomAdmin {
   /** Disconnects everybody, and refuses clients for a time. Default: an hour. */
   end(seconds?: number): Promise<Applied> { return this.post(["end"], { closed_for_s: seconds }); }
 
+  /** Starts recording the room, unless it is being recorded. */
+  async startRecording(): Promise<void> { await this.post(["recordings", "start"], {}); }
+
+  async stopRecording(): Promise<void> { await this.post(["recordings", "stop"], {}); }
+
   private async post(path: string[], body: object): Promise<Applied> {
     const { room, token } = this.options;
     // A URL cannot have such a segment: the request would go to another route.
@@ -67,7 +72,7 @@ export class RoomAdmin {
     for (const edge of this.urls.slice(0, MAX_ATTEMPTS)) {
       try {
         const response = await fetch(`${httpOf(edge)}/api/v1/rooms/${route}`, { method: "POST", headers, body: JSON.stringify(body), signal: AbortSignal.timeout(ANSWER_MS) });
-        if (response.ok) return await response.json() as Applied;
+        if (response.ok) return response.status === 204 ? { unreached: [] } : await response.json() as Applied;
         const { status, code, message } = await refusal(response);
         if (code === "unknown_path") continue;
         failure = new LongspanError(code, message, undefined, status >= 500 || failure !== undefined);

@@ -14,7 +14,11 @@ export interface StreamInfo {
   stream: string; origin: string; generation: string;
   tracks: TrackInfo[]; viewers: number; path: Hop[] | null;
 }
-export interface RoomInfo { room: string; edge: string; region: string; streams: StreamInfo[]; members: number }
+export interface RoomInfo {
+  room: string; edge: string; region: string; streams: StreamInfo[]; members: number;
+  /** The ID of the recording in progress. Older edges do not say. */
+  recording?: string | null;
+}
 export interface NodeInfo { id: string; role: string; region: string; lat: number; lon: number; up: boolean }
 export interface LinkInfo { from: string; to: string; up: boolean; rtt_ms: number | null }
 export interface Topology { nodes: NodeInfo[]; links: LinkInfo[] }

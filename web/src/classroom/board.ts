@@ -90,17 +90,23 @@ export class Board {
   }
 
   /** A message about the board. */
-  receive({ from, key = "", body }: Ev): void {
-    if (this.lesson.names.includes(from)) return;
-    const now = Date.now();
+  receive({ from, at, key = "", body }: Ev): void {
+    if (!this.lesson.replay && this.lesson.names.includes(from)) return;
+    const now = this.lesson.replay ? at : Date.now();
     const isNews = key === "board/page" || now - this.lastSeen > PAUSE_MS;
     if (body !== null && (!isNews || this.lesson.bringForward("board"))) this.lastSeen = now;
     // A finished stroke may be undone before its preview has expired.
     if (key.startsWith("board/stroke/")) this.pens.delete(from);
     if (!key.startsWith("board/pen/") || !schema.isStroke(body)) return;
     this.pens.set(from, { ...body, page: Number((body as { page?: unknown }).page), at: now });
-    setTimeout(() => this.draw(), PEN_MS + 10);
+    setTimeout(() => this.draw(), PEN_MS / (this.lesson.replay?.rate ?? 1) + 50);
     this.draw();
+  }
+
+  /** Another moment is shown. */
+  reset(): void {
+    this.pens.clear();
+    this.lastSeen = -Infinity;
   }
 
   private pointOf({ clientX, clientY }: PointerEvent): Point {
@@ -190,7 +196,7 @@ export class Board {
     const on = this.canvas.getContext("2d")!;
     on.clearRect(0, 0, w, h);
     const scale = w / UNITS;
-    const now = Date.now();
+    const { now } = this.lesson;
     for (const [who, pen] of this.pens) if (now - pen.at > PEN_MS) this.pens.delete(who);
     // A finished stroke replaces the one that was being drawn.
     const ends = new Set(strokes.map(({ stroke }) => stroke.points.slice(0, 4).join()));

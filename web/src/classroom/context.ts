@@ -1,7 +1,7 @@
 // What the tabs of a lesson share.
 
 import type { DeviceState, Status, Vote } from "../../client/src/classroom";
-import { type Client, isFinal, isFull, type Message, type Presence } from "../../client/src/index";
+import { type Client, isFinal, isFull, type Message, type Presence, type Replay } from "../../client/src/index";
 import { byId } from "../shared/dom";
 import type { Group } from "./breakout";
 import type { Moderation } from "./moderation";
@@ -10,6 +10,10 @@ import { t } from "./text";
 
 /** What the tabs need of the lesson. */
 export interface LessonContext {
+  /** The recording that is shown instead of the live room. Then `state`, `present`, `roster` and `streams` are the recorded ones. */
+  readonly replay: Replay | null;
+  /** The moment that is shown, in Unix ms. */
+  readonly now: number;
   readonly state: Client["state"];
   /** The message log that `state` is from; "" before the first state, and once the connection is closed for good. */
   readonly log: string;
@@ -19,6 +23,7 @@ export interface LessonContext {
   readonly names: readonly string[];
   /** The URL of the edge in use. */
   readonly edge: string;
+  /** False during a replay, which is read-only. */
   readonly isTeacher: boolean;
   readonly moderation: Moderation;
   /** The code of the error with which the room refuses this member: for good, or while it is full. */

@@ -11,6 +11,11 @@ const PATHS = {
   settings: "M4 7h9M17 7h3M4 17h3M11 17h9M15 5a2 2 0 1 0 0 4a2 2 0 0 0 0-4zM9 15a2 2 0 1 0 0 4a2 2 0 0 0 0-4z",
   enlarge: "M4 9V4h5M20 9V4h-5M4 15v5h5M20 15v5h-5",
   leave: "M14 4h5v16h-5M4 12h11M11 8l4 4-4 4",
+  play: "M8 5v14l11-7z",
+  pause: "M8 5v14M16 5v14",
+  rewind: "M4 4v5h5M4.500 9a8 8 0 1 1-.5 4",
+  download: "M12 4v11M7 10l5 5 5-5M5 20h14",
+  recordings: "M4 6h16M4 12h7M4 18h7M15 11v8l6-4z",
 };
 export type Icon = keyof typeof PATHS;
 

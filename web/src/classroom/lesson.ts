@@ -4,7 +4,7 @@
 // A hidden page gets no animation frames, so only `draw` waits for one. Every other effect of a message is in `update`.
 
 import * as schema from "../../client/src/classroom";
-import { type Client, connect, type Ev, isFinal, isFull, type LongspanError, type Message, type Presence, RoomAdmin } from "../../client/src/index";
+import { type Client, connect, type Ev, isFinal, isFull, type LongspanError, type Message, type Presence, type Replay, type ReplayEvent, RoomAdmin } from "../../client/src/index";
 import { byId } from "../shared/dom";
 import { Tabs } from "../shared/tabs";
 import { userToken } from "./api";
@@ -30,15 +30,16 @@ export class Lesson implements LessonContext {
   room = "";
   log = "";
   group: Group | null = null;
+  replay: Replay | null = null;
   present = NOBODY;
   roster = new Map<string, schema.Status>();
   streams: ReadonlyMap<string, string> = new Map();
   refusal: string | null = null;
-  readonly moderation = new Moderation(this, (text) => {
-    byId("alert-text").textContent = text;
-    byId("alert").hidden = false;
-  });
+  /** Why the recording that the page was opened for cannot be played. */
+  failure: string | null = null;
+  readonly moderation = new Moderation(this, (text) => this.alert(text));
   private client: Client | null = null;
+  private livePresent = NOBODY;
   private own: OwnStatus | null = null;
   /** The breakout room that the user entered. It is in the URL, so that a reload returns there. */
   private wantedGroup = new URLSearchParams(location.search).get("group");
@@ -70,8 +71,10 @@ export class Lesson implements LessonContext {
     this.update();
   }
 
-  get state(): Client["state"] { return this.client?.state ?? new Map(); }
-  get isTeacher(): boolean { return this.role.value === "teacher"; }
+  get state(): Client["state"] { return this.replay?.state ?? this.liveState; }
+  get liveState(): Client["state"] { return this.client?.state ?? new Map(); }
+  get now(): number { return this.replay?.time ?? Date.now(); }
+  get isTeacher(): boolean { return this.role.value === "teacher" && !this.replay; }
   get name(): string { return this.typedName.value.trim(); }
 
   /** With tokens, a member cannot choose its name. */
@@ -90,12 +93,12 @@ export class Lesson implements LessonContext {
     const client = connect({ urls: edges, room, history: true, ...(userToken && { token: userToken }), onEvent: (event) => {
       if (client !== this.client) return;
       switch (event.type) {
-        case "ev": return this.receive(event);
-        case "history": return this.chat.restore(event.messages);
-        case "gap": return this.chat.note(t("gap", event.from, event.to));
+        case "ev": return this.receive(event, null);
+        case "history": return this.chat.live.restore(event.messages);
+        case "gap": return this.chat.live.note(t("gap", event.from, event.to));
         // A room that is new takes a moment; the client waits for it.
-        case "error": return event.error.code === "unavailable" || isFinal(event.error.code) ? undefined : this.chat.note(event.error.message);
-        case "presence": this.present = event.presence; break;
+        case "error": return event.error.code === "unavailable" || isFinal(event.error.code) ? undefined : this.chat.live.note(event.error.message);
+        case "presence": this.livePresent = event.presence; break;
         case "state":
           this.log = event.log;
           this.own?.loaded();
@@ -109,19 +112,39 @@ export class Lesson implements LessonContext {
       }
       this.update();
     } });
-    Object.assign(this, { client, room, me: "", names: [], log: "", present: NOBODY, own: null, refusal: null });
+    Object.assign(this, { client, room, me: "", names: [], log: "", livePresent: NOBODY, own: null, refusal: null });
     this.moderation.admin = userToken && isRoomAdmin(userToken) ? new RoomAdmin({ urls: edges, room, token: userToken }) : null;
     before?.close();
     this.chat.open(room);
     this.update();
   }
 
+  /** Shows a recording instead of the live room, in which the member stays; null: the live room again. */
+  showReplay(replay: Replay | null): void {
+    this.replay = replay;
+    this.chat.recorded.open(null);
+    this.board.reset();
+    if (!replay) this.poll.receive();
+    this.update();
+  }
+
+  /** An event of the recording that is shown. */
+  replayed(event: ReplayEvent): void {
+    if (event.type === "ev") this.receive(event, this.replay);
+    if (event.type === "state") {
+      if (event.isSeek) this.showReplay(this.replay);
+      this.chat.recorded.restore(event.history);
+    }
+    if (event.type === "state" || event.type === "streams") this.update();
+  }
+
   async publish(message: Message): Promise<boolean> {
+    if (this.replay) return false;
     try {
       await this.client?.publish(message);
       return this.client !== null;
     } catch (error) {
-      if (message.class !== "ephemeral") this.chat.note(t("notDone", (error as LongspanError).message));
+      if (message.class !== "ephemeral") this.chat.live.note(t("notDone", (error as LongspanError).message));
       return false;
     }
   }
@@ -147,6 +170,12 @@ export class Lesson implements LessonContext {
     return isShown;
   }
 
+  /** Shows a banner until the user dismisses it. */
+  alert(text: string): void {
+    byId("alert-text").textContent = text;
+    byId("alert").hidden = false;
+  }
+
   announce(text: string): void { byId("announcement").textContent = text; }
 
   private connected(member: string | null, fatal: LongspanError | null): void {
@@ -159,13 +188,13 @@ export class Lesson implements LessonContext {
     byId("compose").dataset.member = member ?? "";
     if (!fatal) return;
     this.log = "";
-    if (!isFinal(fatal.code)) this.chat.note(t("roomLeft", fatal.message));
+    if (!isFinal(fatal.code)) this.chat.live.note(t("roomLeft", fatal.message));
   }
 
-  private receive(event: Ev): void {
-    if (event.topic === "chat" && event.class === "log") this.chat.receive(event);
-    if (event.topic === "board") this.board.receive(event);
-    if (event.topic === "poll") this.poll.receive();
+  private receive(event: Ev, from: Replay | null): void {
+    if (event.topic === "chat" && event.class === "log") (from ? this.chat.recorded : this.chat.live).receive(event);
+    if (event.topic === "board" && from === this.replay) this.board.receive(event);
+    if (event.topic === "poll" && from === this.replay) this.poll.receive();
     if (event.class === "state") this.update();
     else if (event.class === "log") this.draw();
   }
@@ -176,8 +205,9 @@ export class Lesson implements LessonContext {
     this.canUpdate = false;
     queueMicrotask(() => {
       this.canUpdate = true;
+      this.present = this.replay?.presence ?? this.livePresent;
       this.roster = rosterOf(this.state, this.present.members);
-      this.group = groupsFor(this.state, this.names, this.isTeacher).find(({ room }) => room === this.wantedGroup) ?? null;
+      this.group = groupsFor(this.liveState, this.names, this.isTeacher).find(({ room }) => room === this.wantedGroup) ?? null;
       if (this.log && this.wantedGroup !== null && !this.group) this.enter(null);
       this.report({ name: this.name || undefined, alias: this.names[0] === this.me ? undefined : this.names[0], group: this.group?.room });
       if (this.log && this.isTeacher) this.moderation.update();
@@ -193,10 +223,11 @@ export class Lesson implements LessonContext {
     requestAnimationFrame(() => {
       this.canDraw = true;
       const { state, me, isTeacher, group, present } = this;
+      document.body.classList.toggle("replaying", this.replay !== null);
       byId("class").classList.toggle("student", !isTeacher);
       byId("class").classList.toggle("teacher-here", isTeacher);
       for (const panel of this.panels) panel.draw();
-      const refusal = refusalText(this.refusal ?? undefined);
+      const refusal = this.replay ? this.failure : refusalText(this.refusal ?? undefined);
       byId("refusal").textContent = refusal;
       byId("refusal").hidden = refusal === null;
       byId("main").hidden = refusal !== null;

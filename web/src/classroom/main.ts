@@ -18,7 +18,9 @@ import { Connection } from "./connection";
 import { fallbackReason } from "./context";
 import { Edges } from "./edges";
 import { Lesson } from "./lesson";
-import { mediaOf } from "./roster";
+import { Recordings } from "./recordings";
+import { Replays } from "./replays";
+import { mediaOf, recordedStreams } from "./roster";
 import { Stage, type StageTile } from "./stage";
 import { Leavers, programmesOf, type Tile, tilesOf } from "./stage-plan";
 import { Studio } from "./studio";
@@ -42,7 +44,7 @@ byId<HTMLDetailsElement>("connection").open = onController;
 
 const edges = new Edges();
 const connection = new Connection(edges);
-const leavers = new Leavers();
+let leavers = new Leavers();
 let room: api.RoomInfo | null = null;
 let audience: Transport = "mp4";
 
@@ -54,13 +56,21 @@ const stage = new Stage({
   }),
 });
 const lesson = new Lesson(() => {
-  studio.update();
+  replays.update(liveRoom()?.recording ?? null, studio.isLive);
+  // It acts on the live state. An invitation to the stage ends a replay.
+  if (!lesson.replay) studio.update();
   show();
 });
 const studio = new Studio(lesson, {
   urls,
   changed: () => show(),
   live: () => { stage.muted = false; },
+});
+const source = () => ({ urls: edges.size > 0 || !address ? urls() : [address.edge], room: address?.room ?? ui.room.value, ...(api.userToken && { token: api.userToken }) });
+const recordings = new Recordings(lesson, source);
+const replays = new Replays(lesson, source, {
+  jumped: () => { leavers = new Leavers(); },
+  silenced: () => { stage.muted = true; },
 });
 
 chooseLanguage(byId<HTMLSelectElement>("language"), (language) => {
@@ -77,8 +87,10 @@ const edgeName = (url: string) => edges.at(url)?.id ?? url;
 /** Edges and paths are no concern of students. */
 const showsNetwork = () => onController || lesson.isTeacher;
 
-/** The room has ended, or this user was removed from it. */
-const isOver = () => lesson.room === ui.room.value && isFinal(lesson.refusal ?? undefined);
+/** The room has ended, or this user was removed from it, or the page only replays it. */
+const isOver = () => replays.isOnly || (lesson.room === ui.room.value && isFinal(lesson.refusal ?? undefined));
+
+const liveRoom = () => (room?.room === ui.room.value && lesson.refusal === null ? room : null);
 
 function receive(event: WatchEvent): void {
   if (event.type === "delay") connection.delay(event.endToEndMs, event.bufferMs);
@@ -143,6 +155,7 @@ function follow(): void {
   if (!edge || !key) return;
   const mine = events = api.roomEvents(edge.http, ui.room.value, (update) => {
     selector.succeeded();
+    if (room?.recording !== update.recording) lesson.update();
     room = update;
     show();
   }, tryNextEdge = () => {
@@ -172,16 +185,19 @@ async function checkEdge(): Promise<void> {
 }
 
 function show(): void {
-  const known = room?.room === ui.room.value && lesson.refusal === null ? room : null;
+  const { replay } = lesson;
+  const known = replay ? null : liveRoom();
   const onStage = schema.stageOf(lesson.state);
-  const streams = leavers.without(performance.now(), known?.streams.map(({ stream }) => stream) ?? [], onStage);
+  const published = replay ? recordedStreams(replay.streams, lesson.roster) : known?.streams ?? [];
+  const streams = leavers.without(replay?.time ?? performance.now(), published.map(({ stream }) => stream), onStage);
+  if (!onController) recordings.draw(liveRoom()?.recording, replays.isOnly);
   const { count, isWhole } = lesson.present;
   const { roster, me } = lesson;
   const group = lesson.group?.number ?? 0;
   const isHere = (member: string) => !isWhole || (roster.has(member) && roster.get(member)?.group === lesson.group?.room);
   const speaksInGroup = (member: string) => streams.includes(streamIn(member, group)) || (member === me && studio.isLive);
   const speakers = group === 0 ? onStage : [...roster.keys()].filter(speaksInGroup).map((member) => ({ member, stage: { audio: true, video: true } }));
-  lesson.published(new Map(known?.streams.filter(({ stream }) => streams.includes(stream)).map(({ stream, generation }) => [stream, generation])));
+  lesson.published(new Map(published.filter(({ stream }) => streams.includes(stream)).map(({ stream, generation }) => [stream, generation])));
   const programmes = group === 0 ? programmesOf(streams, onStage) : [];
   fill(ui.stream, programmes.map((stream) => ({ value: stream, text: stream })), ui.stream.value || fragment.get("stream"));
   byId("connection").hidden = !showsNetwork();
@@ -190,15 +206,15 @@ function show(): void {
   const needsMp4 = ({ kind, codec, b_frames }: api.TrackInfo) => kind === "video" && (b_frames || !codec.startsWith("avc1"));
   const notForWebrtc = known?.streams.filter(({ tracks }) => tracks.some(needsMp4)).map(({ stream }) => stream) ?? [];
   const tiles = tilesOf({
-    streams, notForWebrtc, group, stage: speakers, programme: ui.stream.value || null, isHere, me: lesson.names, nameOf: (member) => lesson.nameOf(member),
+    streams, notForWebrtc, group, stage: speakers, programme: ui.stream.value || null, isHere, me: replay ? [] : lesson.names, nameOf: (member) => lesson.nameOf(member),
     isPublishing: studio.isLive, audience, isMultiplexed: order.every((url) => url.startsWith("https:")),
   });
   document.title = ui.room.value ? `${ui.room.value} · Longspan` : "Longspan";
-  if (order.length === 0) return;
-  studio.use(order);
-  stage.emptyText = group === 0 ? "nothing" : "quietGroup";
-  stage.show(ui.room.value, known ? tiles.map(withMedia) : [], order, studio.streams);
-  showFallback(speakers.map(({ member }) => member));
+  if (order.length > 0) studio.use(order);
+  else if (!replay) return;
+  stage.emptyText = replay?.phase === "loading" ? "loading" : group === 0 ? "nothing" : "quietGroup";
+  stage.show(ui.room.value, known || replay ? tiles.map(withMedia) : [], order, studio.streams, replay);
+  showFallback(replay ? [] : speakers.map(({ member }) => member));
   if (stage.url !== null) ui.from.textContent = edgeName(stage.url);
   ui.transport.textContent = stage.transport === null ? "–" : { webrtc: "WebRTC", mp4: "MP4", hls: "HLS" }[stage.transport];
   const stream = known?.streams.find(({ stream }) => stream === stage.stream);
@@ -238,6 +254,7 @@ async function loop(): Promise<void> {
   if (!problem && !ui.room.value) problem = t("noRoom");
   if (!problem && edges.size === 0) problem = t("noEdge");
   if (isOver()) problem = "";
+  if (edges.size > 0 && replays.isOnly) lesson.replay?.use(urls());
   ui.status.textContent = problem;
   ui.status.className = problem ? "bad" : "";
   follow();
@@ -255,6 +272,7 @@ async function followSwitches(token: string): Promise<void> {
 }
 
 keepAwake();
+if (address) replays.openFromUrl();
 for (const select of [ui.room, ui.stream, ui.edge]) select.addEventListener("change", () => void loop());
 if (adminToken) void followSwitches(adminToken);
 void loop();

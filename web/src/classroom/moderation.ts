@@ -41,6 +41,12 @@ export class Moderation {
   /** Returns whether the member was removed. */
   remove(member: string): Promise<boolean> { return this.request(t("failed.remove", this.lesson.nameOf(member)), (admin) => admin.remove(member)); }
   async end(): Promise<void> { await this.request(t("failed.end"), (admin) => admin.end()); }
+  async record(isOn: boolean): Promise<void> {
+    await this.request(t(isOn ? "failed.record" : "failed.stopRecording"), async (admin) => {
+      await (isOn ? admin.startRecording() : admin.stopRecording());
+      return { unreached: [] };
+    });
+  }
 
   /** In a breakout room everybody may speak. */
   async openGroups(members: string[]): Promise<void> {

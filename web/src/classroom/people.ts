@@ -3,6 +3,7 @@
 import * as schema from "../../client/src/classroom";
 import { byId, type Child, element, h, update } from "../shared/dom";
 import { offer } from "./choice-dialog";
+import { clock } from "./clock";
 import { badge, deviceProblems, fallbackReason, type LessonContext } from "./context";
 import { icon } from "./icons";
 import { mediaOf } from "./roster";
@@ -64,7 +65,7 @@ export class People {
     const isFull = stage.filter(({ member }) => this.lesson.roster.has(member)).length >= MAX_TILES;
     const invite = (kind?: string) => this.button("invite", "invite", { class: kind, disabled: isFull, title: isFull && t("stageFull", MAX_TILES) });
     list("hands", "noHand", hands.map(({ member, since, hand }) => (
-      this.row(member, hand.name, [invite("main"), this.button("lower", "lowerTheirs")], h("time", {}, minutesSince(since))))));
+      this.row(member, hand.name, [invite("main"), this.button("lower", "lowerTheirs")], h("time", {}, clock(this.lesson.now - since))))));
     list("stage", "nobodyOnStage", stage.map(({ member, stage: { name } }) => this.speaker(member, name)));
     const listed = new Set([...hands, ...stage].map(({ member }) => member));
     const others = [...this.lesson.roster].filter(([member]) => !listed.has(member)).map(([member, status]) => ({ member, status, name: this.nameOf(member) }));
@@ -162,8 +163,3 @@ export class People {
 }
 
 function list(id: string, empty: Key, rows: HTMLElement[]): void { update(byId(id), rows.length > 0 ? rows : [h("li", { class: "none" }, t(empty))]); }
-
-function minutesSince(time: number): string {
-  const seconds = Math.max(0, Math.round((Date.now() - time) / 1_000));
-  return `${Math.floor(seconds / 60)}:${String(seconds % 60).padStart(2, "0")}`;
-}

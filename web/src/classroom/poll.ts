@@ -33,14 +33,15 @@ export class PollTab {
   }
 
   draw(): void {
-    const { state, me, isTeacher } = this.lesson;
+    const { state, me, isTeacher, replay } = this.lesson;
     const poll = schema.pollOf(state);
     const vote = schema.voteOf(state, me);
     const mine = vote?.poll === poll?.id ? vote?.option : undefined;
-    const counts = poll && (isTeacher || !poll.open || mine !== undefined) ? schema.countOf(state, poll) : null;
+    // A member who has rewound could still vote.
+    const counts = poll && (isTeacher || (replay && me === "") || !poll.open || mine !== undefined) ? schema.countOf(state, poll) : null;
     const all = counts?.reduce((sum, count) => sum + count, 0) ?? 0;
     badge("poll-count", poll?.open ? all || t("newPoll") : "");
-    const drawn = JSON.stringify([poll, counts, mine, isTeacher, document.documentElement.lang]);
+    const drawn = JSON.stringify([poll, counts, mine, isTeacher, !replay, document.documentElement.lang]);
     if (drawn === this.drawn) return;
     this.drawn = drawn;
     if (!poll) return this.poll.replaceChildren(element("p", t("notAsked"), "dim"));
@@ -49,12 +50,12 @@ export class PollTab {
       const count = counts?.[option];
       it.append(element("span", text), element("span", String(count ?? "")));
       it.style.setProperty("--share", `${count ? 100 * count / all : 0}%`);
-      it.disabled = !poll.open;
+      it.disabled = !poll.open || replay !== null;
       it.ariaPressed = String(mine === option);
       return it;
     });
     const row = element("div", "", "row");
-    const total = !counts ? t("voteFirst") : all === 1 ? t("oneAnswer") : t("manyAnswers", all);
+    const total = !counts ? t(replay ? "voteLive" : "voteFirst") : all === 1 ? t("oneAnswer") : t("manyAnswers", all);
     row.append(element("span", `${total}${poll.open ? "" : ` · ${t("closed")}`}`, "dim"));
     if (isTeacher) {
       row.append(

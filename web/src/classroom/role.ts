@@ -1,6 +1,6 @@
 // What a token lets its user do, as far as the page needs to know. The edges check it. Pure.
 
-interface Claims { video?: { canPublishData?: boolean; roomAdmin?: boolean }; messages?: { publish?: { topic?: unknown }[] } }
+interface Claims { video?: { canPublishData?: boolean; roomAdmin?: boolean; canReplay?: boolean }; messages?: { publish?: { topic?: unknown }[] } }
 
 /** Whether a token is a teacher's: it lets its user call others on stage. Null: it does not say. */
 export function canTeach(token: string): boolean | null {
@@ -13,6 +13,8 @@ export function canTeach(token: string): boolean | null {
 
 /** Whether the edges enforce its user's decisions. */
 export const isRoomAdmin = (token: string) => claimsOf(token)?.video?.roomAdmin === true;
+
+export const canReplay = (token: string) => claimsOf(token)?.video?.canReplay !== false;
 
 function claimsOf(token: string): Claims | null {
   try {

@@ -1,6 +1,6 @@
 // The stage: a tile for each stream, watched with `longspan-client`.
 
-import { watch, type Problem, type Transport, type Viewer, type WatchEvent } from "../../client/src/index";
+import { watch, type Problem, type Replay, type ReplayViewer, type Transport, type Viewer, type WatchEvent } from "../../client/src/index";
 import type { Status } from "../../client/src/classroom";
 import { byId, element, h, update } from "../shared/dom";
 import { userToken } from "./api";
@@ -33,6 +33,8 @@ interface Shown {
   warning: HTMLElement;
   enlarge: HTMLElement;
   viewer: Viewer | null;
+  /** Instead of `viewer`, during a replay. */
+  recorded: ReplayViewer | null;
   problem: Problem | null;
   /** The code of the viewer's newest error. */
   error: string | null;
@@ -50,8 +52,9 @@ export class Stage {
   /** The stream that the user enlarged; "": none, though there is a screen. */
   private enlarged: string | null = null;
   private first: Shown | null = null;
+  private replay: Replay | null = null;
   /** What is shown while there are no tiles. */
-  emptyText: "nothing" | "quietGroup" = "nothing";
+  emptyText: "nothing" | "quietGroup" | "loading" = "nothing";
 
   constructor(private readonly events: StageEvents) {
     this.audioButton.addEventListener("click", () => {
@@ -78,16 +81,17 @@ export class Stage {
   get muted(): boolean { return this.isMuted; }
   set muted(muted: boolean) {
     this.isMuted = muted;
-    for (const { viewer } of this.shown.values()) if (viewer) viewer.muted = muted;
+    for (const player of [...this.shown.values()].map(playerOf)) if (player) player.muted = muted;
     this.drawSound();
   }
 
   /** Shows these tiles, from the first of these edges that works. `mine` has what this page sends, by stream. */
-  show(room: string, tiles: readonly StageTile[], urls: string[], mine: ReadonlyMap<string, MediaStream>): void {
+  show(room: string, tiles: readonly StageTile[], urls: string[], mine: ReadonlyMap<string, MediaStream>, replay: Replay | null): void {
     const names = new Set(tiles.map(({ stream }) => stream));
-    for (const [stream, shown] of this.shown) if (room !== this.room || !names.has(stream)) this.remove(stream, shown);
+    for (const [stream, shown] of this.shown) if (room !== this.room || replay !== this.replay || !names.has(stream)) this.remove(stream, shown);
     this.room = room;
     this.urls = urls;
+    this.replay = replay;
     tiles.forEach((tile, i) => {
       const shown = this.shown.get(tile.stream) ?? this.add(tile);
       shown.tile = tile;
@@ -119,9 +123,10 @@ export class Stage {
       enlarge.ariaPressed = String(shown === big);
       const isComing = !tile.isLive && !tile.isMine;
       const problems = deviceProblems(tile.media).join(" ");
-      const text = isComing ? `${t("coming", tile.name)} ${problems}`.trim() : problem && problem !== general ? describe(problem) : "";
+      const lack = shown.recorded?.problem;
+      const text = isComing ? `${t("coming", tile.name)} ${problems}`.trim() : lack ? t(lack.code, lack.detail) : problem && problem !== general ? describe(problem) : "";
       if (note.textContent !== text) note.textContent = text;
-      placeholder.hidden = isComing || (camera === "on" && (shown.viewer !== null || shown.picture.childElementCount > 0));
+      placeholder.hidden = isComing || (!lack && camera === "on" && (shown.viewer !== null || shown.picture.childElementCount > 0));
       update(placeholder, text || placeholder.hidden ? [] : [h("b", {}, tile.name)]);
       shown.warning.textContent = isComing ? "" : problems;
     }
@@ -155,7 +160,7 @@ export class Stage {
     });
     enlarge.append(icon("enlarge"));
     const figure = h("figure", { class: "tile", "data-stream": tile.stream }, picture, placeholder, note, warning, caption, enlarge);
-    const shown = { tile, figure, picture, placeholder, caption, note, warning, enlarge, viewer: null, problem: null, error: null };
+    const shown = { tile, figure, picture, placeholder, caption, note, warning, enlarge, viewer: null, recorded: null, problem: null, error: null };
     this.shown.set(tile.stream, shown);
     this.tiles.append(figure);
     return shown;
@@ -166,8 +171,8 @@ export class Stage {
     const { tile, picture } = shown;
     shown.figure.classList.toggle("mine", mine !== null && !tile.isScreen);
     if (mine !== null || tile.isMine || !tile.isLive) {
-      shown.viewer?.close();
-      shown.viewer = null;
+      playerOf(shown)?.close();
+      shown.viewer = shown.recorded = null;
       shown.problem = shown.error = null;
       let video = picture.querySelector("video");
       if (mine === null || mine.getVideoTracks().length === 0) return picture.replaceChildren();
@@ -177,6 +182,10 @@ export class Stage {
         picture.replaceChildren(video);
       }
       if (video.srcObject !== mine) video.srcObject = mine;
+      return;
+    }
+    if (this.replay) {
+      shown.recorded ??= Object.assign(this.replay.watch(tile.stream, picture), { muted: this.isMuted });
       return;
     }
     if (shown.viewer) {
@@ -204,9 +213,9 @@ export class Stage {
     if (shown === this.first) this.events.first(event);
   }
 
-  private remove(stream: string, { viewer, figure }: Shown): void {
-    viewer?.close();
-    figure.remove();
+  private remove(stream: string, shown: Shown): void {
+    playerOf(shown)?.close();
+    shown.figure.remove();
     this.shown.delete(stream);
     if (this.enlarged === stream) this.enlarged = null;
   }
@@ -216,10 +225,12 @@ export class Stage {
     const isAsking = this.isMuted && !this.wasTouched;
     const text = isAsking ? t("tapSound") : t("speaker");
     this.audioButton.ariaPressed = String(!this.isMuted);
-    this.audioButton.hidden = ![...this.shown.values()].some(({ viewer }) => viewer !== null);
+    this.audioButton.hidden = ![...this.shown.values()].some(playerOf);
     this.audioButton.className = `${isAsking ? "asking" : ""} ${this.isMuted ? "is-off" : ""}`;
     if (this.audioButton.textContent !== text) this.audioButton.replaceChildren(icon("sound"), element("span", text));
   }
 }
+
+const playerOf = ({ viewer, recorded }: Shown) => viewer ?? recorded;
 
 const describe = ({ code, detail, reason }: Problem) => (reason === "too_many_transcodes" ? t("transcodeLimit") : refusalText(reason) ?? t(code, detail));

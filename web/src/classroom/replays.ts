@@ -1,0 +1,92 @@
+// When the page shows a recording: because its URL names one, or because a member of the live room has rewound.
+
+import { breakoutOf } from "../../client/src/classroom";
+import { type LongspanError, type RecordingsOptions, replay, type ReplayEvent } from "../../client/src/index";
+import { byId, element, update } from "../shared/dom";
+import { dateOf, replayProblem } from "./files-dialog";
+import { icon } from "./icons";
+import type { Lesson } from "./lesson";
+import { mayReplay } from "./recordings";
+import { ReplayBar } from "./replay-bar";
+import { t } from "./text";
+
+/** How far before the end of what is stored a rewind starts. */
+const REWIND_MS = 15_000;
+
+export interface ReplayEvents {
+  /** The moment that is shown has changed abruptly. */
+  jumped(): void;
+  /** The browser's autoplay policy has muted the replay. */
+  silenced(): void;
+}
+
+export class Replays {
+  private readonly wanted = new URLSearchParams(location.search).get("replay");
+  /** Whether the page only replays, and does not join the room. */
+  isOnly = false;
+  private readonly bar: ReplayBar;
+  /** The recording in progress. */
+  private current: string | null = null;
+  private failure: LongspanError | null = null;
+
+  constructor(private readonly lesson: Lesson, private readonly source: () => RecordingsOptions, private readonly events: ReplayEvents) {
+    this.bar = new ReplayBar(lesson);
+    byId("rewind").addEventListener("click", () => {
+      if (this.current !== null && !lesson.replay) this.open(this.current, -REWIND_MS);
+    });
+    byId("go-live").addEventListener("click", () => this.goLive());
+  }
+
+  openFromUrl(): void {
+    this.isOnly = Boolean(this.wanted);
+    if (this.wanted) this.open(this.wanted === "latest" ? undefined : this.wanted, 0);
+  }
+
+  /** Follows the live room. A member who is needed there, on stage or in a breakout room, returns to it. */
+  update(recording: string | null, isPublishing: boolean): void {
+    const { lesson } = this;
+    const { liveState, refusal, me } = lesson;
+    this.current = recording;
+    const isNeeded = refusal === null && (isPublishing || liveState.has(`stage/${me}`) || breakoutOf(liveState) !== null);
+    if (!this.isOnly && (isNeeded || refusal === "removed" || refusal === "banned")) this.goLive();
+    byId("rewind").hidden = recording === null || me === "" || !mayReplay || isNeeded || lesson.replay !== null;
+    update(byId("rewind"), [icon("rewind"), element("span", t("rewind"))]);
+    byId("go-live").hidden = this.isOnly || !lesson.replay || refusal !== null;
+    const start = this.isOnly ? lesson.replay?.start : undefined;
+    byId("replayed").hidden = !start;
+    if (start) byId("replayed").textContent = t("replayOf", dateOf(start));
+    lesson.failure = this.failure && replayProblem(this.failure);
+    this.bar.draw();
+  }
+
+  private open(id: string | undefined, offset: number): void {
+    const it = replay({ ...this.source(), id, offset, onEvent: (event) => { if (it === this.lesson.replay) this.receive(event); } });
+    this.lesson.showReplay(it);
+    this.events.jumped();
+    if (!this.isOnly) requestAnimationFrame(() => byId("play").focus());
+  }
+
+  private goLive(): void {
+    const { replay } = this.lesson;
+    if (!replay) return;
+    this.lesson.showReplay(null);
+    this.events.jumped();
+    replay.close();
+  }
+
+  private receive(event: ReplayEvent): void {
+    this.lesson.replayed(event);
+    this.bar.receive(event);
+    if (event.type === "state" && event.isSeek) this.events.jumped();
+    if (event.type === "silenced") this.events.silenced();
+    if (event.type !== "status") return;
+    const { phase, error } = event;
+    if (phase === "closed" && this.isOnly) this.failure = error;
+    else if (phase === "closed" && error) this.lesson.alert(replayProblem(error));
+    // The member has caught up, unless the recording has only just begun.
+    const { start = 0, end = 0, isComplete = false } = this.lesson.replay ?? {};
+    const hasCaughtUp = phase === "ended" && this.lesson.refusal === null && (isComplete || end > start);
+    if (!this.isOnly && (phase === "closed" || hasCaughtUp)) this.goLive();
+    this.lesson.update();
+  }
+}
