@@ -62,6 +62,20 @@ export interface Preview {
   takers?: string[]; members?: number; viewers?: number; publishers?: number; refused?: string | null;
 }
 
+export interface MissingRecords { node: string; reason: string }
+export type Cause = "none" | "publisher" | "link" | "failover" | "overload" | "viewer" | "unknown" | "no_records";
+export interface LaneSpan { from_ms: number; to_ms: number; level: "ok" | "degraded" | "failed"; text: string }
+export interface Lane { kind: string; name: string; spans: LaneSpan[] }
+export interface Diagnosis {
+  from_ms: number; to_ms: number; member: string | null; cause: Cause; culprit: string | null; summary: string;
+  evidence: { from_ms: number; node: string; text: string }[]; timeline: Lane[]; viewers: number; missing: MissingRecords[];
+  members: { member: string; edges: string[]; protocols: string[]; watched_ms: number; interrupted_ms: number; cause: Cause; culprit: string | null }[];
+}
+
+export interface LinkPoint { at_ms: number; rtt_ms: number | null; loss: number; mbps: number; down_ms: number }
+export interface LinkMark { at_ms: number; kind: "down" | "up" | "reroute" | "change"; text: string }
+export interface LinkHistory { from_ms: number; to_ms: number; step_ms: number; points: LinkPoint[]; marks: LinkMark[]; missing: MissingRecords[] }
+
 const escape = encodeURIComponent;
 
 export class Api {
@@ -76,6 +90,8 @@ export class Api {
   links = () => this.get<Link[]>("/links");
   rooms = () => this.get<Room[]>("/rooms");
   trace = (tenant: string, room: string) => this.get<Trace>(`/rooms/${escape(room)}/trace?tenant=${escape(tenant)}`);
+  why = (room: string, query: Record<string, string>) => this.get<Diagnosis>(`/rooms/${escape(room)}/why?${new URLSearchParams(query)}`);
+  linkHistory = ({ from, to, net }: Link) => this.get<LinkHistory>(`/links/${escape(from)}/${escape(to)}/history?net=${escape(net)}`);
   groups = () => this.get<Group[]>("/groups");
   overrides = () => this.get<ListedOverride[]>("/overrides");
   audit = () => this.get<AuditRecord[]>("/audit?limit=200");

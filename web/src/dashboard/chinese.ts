@@ -67,6 +67,16 @@ export const chinese: Record<Key, string> = {
   "moves.viewers": "可保留至排空期限的观众：{0}", "moves.publishers": "保留至推流结束的发布者：{0}",
   "moves.refused": "该请求将被拒绝：{0}", "moves.list": "显示明细", "moves.back": "流量可能会重新经过此处。",
 
+  diagnosis: "故障诊断", diagnose: "诊断", whyRoom: "房间，或 租户/房间", whyMember: "成员（可选）", whyAt: "时间（默认：现在）",
+  whyHint: "根据各节点的记录说明播放中断的原因，也适用于已结束的房间。",
+  "cause.none": "未发现异常", "cause.publisher": "发布者上行", "cause.link": "链路", "cause.failover": "故障切换", "cause.overload": "节点过载",
+  "cause.viewer": "观众网络", "cause.unknown": "原因不明", "cause.no_records": "没有记录",
+  "lane.publisher": "发布者", "lane.node": "节点", "lane.link": "链路", "lane.stream": "到达边缘节点的流", "lane.viewer": "观众网络", "lane.player": "播放器",
+  "level.ok": "正常", "level.degraded": "质量下降", "level.failed": "中断", "level.none": "无记录",
+  evidence: "依据", member: "成员", anonymous: "匿名", watched: "观看时长", interrupted: "中断时长", cause: "原因", seconds: "{0} 秒",
+  missingRecords: "缺少 {0} 的记录：{1}", lastDay: "{0}：最近 24 小时", noHistory: "无法获取历史记录：{0}", packetLoss: "丢包率",
+  "mark.down": "中断", "mark.up": "恢复", "mark.reroute": "路径切换", "mark.change": "运维变更",
+
   what: "描述", who: "操作人", why: "原因", when: "时间", allEvents: "包含常规事件",
   "event.leading": "本控制器成为主控制器", "event.store_lost": "存储不可用：无法保存更改",
   "event.era_raised": "检测到存储数据丢失；进入纪元 {era}",

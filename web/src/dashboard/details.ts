@@ -104,6 +104,7 @@ function ofRoom(tenant: string, name: string, view: View): Details | null {
       room.streams.length === 0 && h("p", { class: "dim" }, t("noStream")),
       // The lesson's page takes the token from this tab.
       watch && h("p", {}, h("a", { href: `lesson#room=${encodeURIComponent(name)}` }, t("watch"))),
+      h("div", { class: "actions" }, h("button", { type: "button", "data-why": tenant === "default" ? name : `${tenant}/${name}` }, t("diagnose"))),
       ...(view.trace?.streams ?? []).map(ofStream),
     ],
   };

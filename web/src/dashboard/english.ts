@@ -65,6 +65,16 @@ export const english = {
   "moves.viewers": "Viewers that can stay until the deadline: {0}", "moves.publishers": "Publishers that stay until their streams end: {0}",
   "moves.refused": "This request will be rejected: {0}", "moves.list": "Show details", "moves.back": "Traffic may be routed through it again.",
 
+  diagnosis: "Diagnosis", diagnose: "Diagnose", whyRoom: "Room, or tenant/room", whyMember: "Member (optional)", whyAt: "Around (default: now)",
+  whyHint: "Shows why playback was interrupted, from the nodes' records. It also works for rooms that have ended.",
+  "cause.none": "Nothing wrong seen", "cause.publisher": "Publisher's uplink", "cause.link": "Link", "cause.failover": "Failover", "cause.overload": "Overloaded node",
+  "cause.viewer": "Viewer's connection", "cause.unknown": "Cause unknown", "cause.no_records": "No records",
+  "lane.publisher": "Publisher", "lane.node": "Node", "lane.link": "Link", "lane.stream": "Stream at the edge", "lane.viewer": "Viewer's connection", "lane.player": "Player",
+  "level.ok": "healthy", "level.degraded": "degraded", "level.failed": "interrupted", "level.none": "no record",
+  evidence: "Evidence", member: "Member", anonymous: "anonymous", watched: "Watched", interrupted: "Interrupted", cause: "Cause", seconds: "{0} s",
+  missingRecords: "Records of {0} are missing: {1}", lastDay: "{0}: last 24 hours", noHistory: "History unavailable: {0}", packetLoss: "Packet loss",
+  "mark.down": "down", "mark.up": "up", "mark.reroute": "reroute", "mark.change": "operator change",
+
   what: "Description", who: "User", why: "Reason", when: "Time", allEvents: "Include routine events",
   "event.leading": "This controller became the leader", "event.store_lost": "The store is unavailable: changes cannot be saved",
   "event.era_raised": "Data loss detected in the store; starting era {era}",

@@ -6,8 +6,10 @@ import { Tabs } from "../shared/tabs";
 import * as tokens from "../shared/token";
 import { Api } from "./api";
 import { details } from "./details";
+import { DiagnosisPanel } from "./diagnosis";
 import { RequestDialog } from "./dialog";
 import { knownNodes, pairs } from "./health";
+import { LinkChart } from "./link-chart";
 import { list, type ListName } from "./lists";
 import { WorldMap } from "./map";
 import { problems } from "./problems";
@@ -34,7 +36,7 @@ function start(): void {
   let api: Api | null = null;
   /** Before the first answer nothing is known, and nothing is shown as well. */
   let lastAnswer: number | null = null;
-  let tab: ListName = "nodes";
+  let tab: ListName | "why" = "nodes";
   let timer = 0;
   let tracedAt = 0;
   const view: View = {
@@ -46,6 +48,8 @@ function start(): void {
     el("done").hidden = false;
     void refresh();
   });
+  const chart = new LinkChart(el("history"));
+  const diagnosis = new DiagnosisPanel(() => api);
   const language = el<HTMLSelectElement>("language");
 
   function draw(): void {
@@ -69,13 +73,17 @@ function start(): void {
     el("details-title").textContent = chosen?.title ?? t("details");
     update(el("details-body"), chosen?.children ?? [h("p", { class: "dim" }, t("pick"))]);
     el("all-label").hidden = tab !== "events";
-    update(el(`panel-${tab}`), list(tab, view, el<HTMLInputElement>("filter").value, el<HTMLInputElement>("all").checked));
+    el("filter-label").hidden = tab === "why";
+    if (!document.hidden) chart.show(api, view.pairs.find(({ a, b }) => view.selection === `link/${a}/${b}`));
+    if (tab !== "why") update(el(`panel-${tab}`), list(tab, view, el<HTMLInputElement>("filter").value, el<HTMLInputElement>("all").checked));
   }
 
   function translate(): void {
     document.documentElement.lang = language.value;
     setLanguage(language.value as Language);
     for (const it of document.querySelectorAll<HTMLElement>("[data-text]")) it.textContent = t(it.dataset.text as Key);
+    chart.draw();
+    diagnosis.draw();
     draw();
   }
 
@@ -154,6 +162,7 @@ function start(): void {
   function signOut(problem = ""): void {
     tokens.forget();
     api = null;
+    diagnosis.clear();
     showParts(false);
     trouble(null);
     el("token-problem").textContent = problem;
@@ -191,7 +200,11 @@ function start(): void {
 
   document.addEventListener("click", ({ target }) => {
     const of = (name: string) => (target as Element).closest(`[${name}]`)?.getAttribute(name);
-    const [selection, action, back] = [of("data-select"), of("data-do"), of("data-back")];
+    const [selection, action, back, why] = [of("data-select"), of("data-do"), of("data-back"), of("data-why")];
+    if (why) {
+      tabs.show("tab-why");
+      diagnosis.open(why);
+    }
     if (selection) {
       location.hash = selection;
       navigate();
@@ -214,8 +227,8 @@ function start(): void {
     localStorage.setItem(LANGUAGE, language.value);
     translate();
   });
-  new Tabs(document.querySelector("[role=tablist]")!, () => {
-    tab = document.querySelector("[role=tab][aria-selected=true]")!.id.slice("tab-".length) as ListName;
+  const tabs = new Tabs(document.querySelector("[role=tablist]")!, () => {
+    tab = document.querySelector("[role=tab][aria-selected=true]")!.id.slice("tab-".length) as typeof tab;
     draw();
     if (tab === "audit") void refresh();
   });
