@@ -4,7 +4,7 @@
 //   2 s    anna is on stage, until 6 s
 //   15 s   teacher again, until the end; the frames show the time within each second only
 //
-// A chat message at each half second says its time. The teacher draws from 1 s to 2 s, and opens a poll at 7 s.
+// Every other segment has no key frame. A chat message at each half second says its time. The teacher draws from 1 s to 2 s, and opens a poll at 7 s.
 
 import { execFileSync } from "node:child_process";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
@@ -41,7 +41,7 @@ export class RecordedEdge {
     const it = new RecordedEdge();
     it.data = await mkdtemp(join(tmpdir(), "longspan-replay-"));
     for (const [name, from, to, size, audio] of [["aac", 0, 4, "192x108", "aac"], ["opus", 4, 8, "384x216", "libopus"], ["loop", 0, 1, "192x108", "aac"], ["anna", 2, 6, "192x108", "libopus"]]) {
-      execFileSync("ffmpeg", [...INPUT, "-s", size, "-c:a", audio, "-f", "hls", "-hls_time", "1", "-hls_list_size", "0", "-hls_segment_type", "fmp4", "-hls_fmp4_init_filename", `${name}.mp4`, `${name}.m3u8`],
+      execFileSync("ffmpeg", [...INPUT, "-s", size, "-c:a", audio, "-g", String(2 * FPS), "-f", "hls", "-hls_flags", "split_by_time", "-hls_time", "1", "-hls_list_size", "0", "-hls_segment_type", "fmp4", "-hls_fmp4_init_filename", `${name}.mp4`, `${name}.m3u8`],
         { cwd: it.data, input: Buffer.concat(range(from * 1_000, to * 1_000, 1_000 / FPS).map(frameOf)) });
     }
     it.server = createServer(({ url }, answer) => void it.#answer(new URL(url, "http://edge"), answer));

@@ -162,6 +162,20 @@ export function decodeTime(moof: Uint8Array): { track: number; media: number } |
   return null;
 }
 
+/** Whether a `moof`'s first track begins with a sync sample (§8.8.3.1, §8.8.7, §8.8.8); true if the `moof` does not say. */
+export function startsWithKeyFrame(moof: Uint8Array): boolean {
+  const traf = child(moof, "traf");
+  const [tfhd, trun] = [view(child(traf, "tfhd")), view(child(traf, "trun"))];
+  /** The optional 32-bit field with the flag `wanted`, which follows those of `before` that are present. */
+  const field = (box: DataView, wanted: number, before: number[]) => {
+    const flags = box.getUint32(8);
+    return flags & wanted ? box.getUint32(16 + 4 * before.filter((it) => flags & it).length) : undefined;
+  };
+  // The base data offset of a `tfhd` has 64 bits.
+  const sampleFlags = field(trun, 0x4, [0x1]) ?? field(trun, 0x400, [0x1, 0x100, 0x200]) ?? field(tfhd, 0x20, [0x1, 0x1, 0x2, 0x8, 0x10]) ?? 0;
+  return (sampleFlags & 0x1_0000) === 0;
+}
+
 /** Seconds between 1900 (NTP) and 1970 (Unix): RFC 868. */
 const NTP_TO_UNIX = 2_208_988_800;
 

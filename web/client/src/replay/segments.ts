@@ -3,7 +3,7 @@
 // Each segment is placed where the playlist says, whatever its own timestamps. The element's time therefore equals the
 // manifest's position, also after hours and many discontinuities.
 
-import { children, codecs, decodeTime, timescales } from "../media/mp4.js";
+import { children, codecs, decodeTime, startsWithKeyFrame, timescales } from "../media/mp4.js";
 import { LiveSource } from "../media/timeline.js";
 import { Damaged, type Files } from "./files.js";
 import { lastAt, type RecordedStream } from "./manifest.js";
@@ -18,6 +18,8 @@ const MARGIN = 0.1;
 const MAX_SKIP = 0.25;
 /** Smaller differences between the playlist and the timestamps are rounding, in seconds. */
 const TOLERANCE = 0.03;
+/** A very long group of frames has several segments. After a seek, at most this many are searched for its key frame. */
+const MAX_SEARCHED = 4;
 const RETRY_MS = 1_000;
 
 export interface SegmentEvents {
@@ -42,6 +44,10 @@ export class Segments {
   /** The segments from `first` to before `next` are appended, or skipped. */
   private first = 0;
   private next = 0;
+  /** The segment that was sought. `first` is before it if it has no key frame. */
+  private sought = 0;
+  /** The appended segments after `first` that begin with a key frame. */
+  private keyFrames: number[] = [];
   /** The segment whose request failed. It is requested again when playback reaches it. */
   private suspect = -1;
   private work: AbortController | null = null;
@@ -58,7 +64,7 @@ export class Segments {
   at(stream: RecordedStream, position: number): number | "loading" | "absent" | "damaged" {
     const { playlist } = this;
     const index = this.indexAt(position);
-    if (index < this.first || index > this.next) this.work?.abort();
+    if (this.isElsewhere(index)) this.work?.abort();
     if (!this.work && performance.now() >= this.retryAt) this.start(stream, position, index);
     if (!playlist || index < this.first) return "loading";
     const segment = playlist.segments[index];
@@ -80,6 +86,8 @@ export class Segments {
 
   private indexAt(position: number): number { return Math.max(0, lastAt(this.playlist?.segments ?? [], position, ({ start }) => start)); }
 
+  private isElsewhere(index: number): boolean { return index < this.first || index > Math.max(this.next, this.sought); }
+
   private start(stream: RecordedStream, position: number, index: number): void {
     const step = this.nextStep(stream, position, index);
     if (!step) return;
@@ -96,12 +104,12 @@ export class Segments {
   private nextStep(stream: RecordedStream, position: number, index: number): ((signal: AbortSignal) => Promise<void>) | null {
     const { playlist } = this;
     if (!playlist) return (signal) => this.loadPlaylist(stream, signal);
-    if (index < this.first || index > this.next) {
-      [this.first, this.next, this.suspect] = [index, index, -1];
+    if (this.isElsewhere(index)) {
+      [this.first, this.next, this.sought, this.suspect, this.keyFrames] = [index, index, index, -1, []];
       return () => this.remove(Infinity);
     }
-    if (this.first < this.indexAt(position - 2 * BEHIND)) {
-      this.first = this.indexAt(position - BEHIND);
+    if ((this.keyFrames[0] ?? Infinity) <= this.indexAt(position - BEHIND)) {
+      this.first = this.keyFrames.shift()!;
       // Removal extends to the next key frame, which must not be the one after it.
       return () => this.remove(playlist.segments[this.first]!.start - MARGIN);
     }
@@ -129,7 +137,10 @@ export class Segments {
       await this.events.refresh();
     }
     try {
-      if (!this.broken.has(segment.uri) && !this.unplayable.has(segment.init)) await this.append(stream, segment, signal);
+      if (!this.broken.has(segment.uri) && !this.unplayable.has(segment.init) && !await this.append(stream, segment, signal)) {
+        this.next = --this.first;
+        return;
+      }
     } catch (error) {
       if (!(error instanceof Damaged)) throw error;
       if (!isSuspect && this.video.error === null) return void (this.suspect = this.next);
@@ -140,24 +151,24 @@ export class Segments {
     if (this.next === this.playlist?.segments.length && this.buffer && this.source.readyState === "open") this.source.endOfStream();
   }
 
-  private async append({ playlist }: RecordedStream, segment: Segment, signal: AbortSignal): Promise<void> {
+  /** False: the segment before it has to be appended first. */
+  private async append({ playlist }: RecordedStream, segment: Segment, signal: AbortSignal): Promise<boolean> {
     const get = (uri: string) => this.files.get(/^(\/|\w+:)/.test(uri) ? uri : playlist.replace(/[^/]*$/, "") + uri, signal);
     const [header, media] = await Promise.all([segment.init === this.init?.uri ? null : get(segment.init), get(segment.uri), this.isOpen]);
     if (header) {
       const init = describe(header);
-      if (!LiveSource!.isTypeSupported(init.type)) return void this.unplayable.set(segment.init, init.codecs);
+      if (!LiveSource!.isTypeSupported(init.type)) {
+        this.unplayable.set(segment.init, init.codecs);
+        return true;
+      }
       if (this.buffer && init.type !== this.init?.type) this.buffer.changeType(init.type);
       this.buffer ??= this.source.addSourceBuffer(init.type);
       this.init = { ...init, uri: segment.init };
       await this.change((buffer) => buffer.appendBuffer(header));
     }
-    const { track, scale } = this.init!;
-    const boxes = [...children(media, 0)];
-    const times = boxes.filter(({ type }) => type === "moof").map(({ data }) => decodeTime(data));
-    const start = times.find((it) => it?.track === track);
-    // A truncated segment would leave the browser's parser waiting for the rest.
-    if (!start || boxes.reduce((sum, { data }) => sum + data.length, 0) !== media.length) throw new Damaged("invalid_media", "invalid media segment");
-    const offset = segment.start - start.media / scale;
+    const { time, isKeyFrame } = beginningOf(media, this.init!.track);
+    if (!isKeyFrame && this.next === this.first && this.first > Math.max(0, this.sought - MAX_SEARCHED) && !this.broken.has(this.playlist!.segments[this.first - 1]!.uri)) return false;
+    const offset = segment.start - time / this.init!.scale;
     await this.change((buffer) => {
       if (header || Math.abs(offset - buffer.timestampOffset) > TOLERANCE) buffer.timestampOffset = offset;
       buffer.appendBuffer(media);
@@ -165,6 +176,8 @@ export class Segments {
       if (error instanceof Damaged) this.broken.add(segment.uri);
       throw error;
     });
+    if (isKeyFrame && this.next > this.first) this.keyFrames.push(this.next);
+    return true;
   }
 
   private async remove(end: number): Promise<void> { if (this.buffer?.buffered.length && end > 0) await this.change((buffer) => buffer.remove(0, end)); }
@@ -181,6 +194,19 @@ export class Segments {
 
 /** Whether the edge has segments that the playlist does not list yet. */
 const isBehind = ({ duration, isComplete }: Playlist, { duration_ms }: RecordedStream) => !isComplete && duration < duration_ms / 1_000 - MAX_SKIP;
+
+/** A media segment's first sample of a track, with its decode time in the track's units. */
+function beginningOf(media: Uint8Array, track: number): { time: number; isKeyFrame: boolean } {
+  try {
+    const boxes = [...children(media, 0)];
+    // The browser's parser would wait for the rest.
+    if (boxes.reduce((sum, { data }) => sum + data.length, 0) !== media.length) throw new Error("it is truncated");
+    const moof = boxes.find(({ type, data }) => type === "moof" && decodeTime(data)?.track === track)!.data;
+    return { time: decodeTime(moof)!.media, isKeyFrame: startsWithKeyFrame(moof) };
+  } catch {
+    throw new Damaged("invalid_media", "invalid media segment");
+  }
+}
 
 /** An init segment's MIME type, and the track whose timestamps the playlist follows: the video. */
 function describe(init: Uint8Array): { type: string; codecs: string; track: number; scale: number } {
