@@ -250,7 +250,7 @@ export class Replay extends Emitter<ReplayEvent> {
       else if (!track.video.paused) track.video.pause();
     }
     this.running = phase === "playing" ? { at: performance.now(), lead } : null;
-    this.alarm.set(performance.now() + (phase === "playing" ? TICK_MS : IDLE_TICK_MS));
+    this.alarm.set(performance.now() + (phase === "playing" ? TICK_MS / Math.max(1, this.rate) : IDLE_TICK_MS));
     if (phase !== this.phase) this.emit({ type: "status", phase: this.phase = phase, error: null });
   }
 

@@ -29,17 +29,21 @@ test("a class is recorded, rewound and replayed", async (t) => {
   const [teacherToken, annaToken] = [await tokenOf(backbone, "ms-li"), await tokenOf(backbone, "anna")];
   const [teacher, anna] = [await window(`${http}/classroom/math?token=${teacherToken}`), await window(`${http}/classroom/math?token=${annaToken}`, READER)];
   const epoch = Date.now();
-  undo.push(encode(`${rtmp}/math/teacher?token=${teacherToken}`, epoch));
+  undo.push(encode(`${rtmp}/live/math/teacher?token=${teacherToken}`, epoch));
   await is(anna, "she sees the teacher, unrecorded", "shown('teacher') > 0 && seen('#recorded') === null && seen('#rewind') === null");
 
+  await click(teacher, "#record");
+  await is(teacher, "it is recorded", "seen('#record') === 'Stop'");
+  await click(teacher, "#record");
+  await click(teacher, "#stop-recording");
+  for (const page of [teacher, anna]) await is(page, "it is no longer recorded", "seen('#recorded') === null");
   await click(teacher, "#record");
   await is(anna, "she sees that it is recorded", "seen('#recorded') === 'Recording' && seen('#record') === null");
   const sent = [];
   while (sent.length < 6) {
     const due = Date.now() - epoch + 700;
     await is(anna, "the class goes on", `shown("teacher") > ${due}`);
-    sent.push(Date.now() - epoch);
-    await say(teacher, String(sent.at(-1)));
+    sent.push(await run(teacher, `const now = Date.now() - ${epoch}; $("#text").value = now; $("#compose").requestSubmit(); now`));
   }
 
   await click(anna, "#rewind");
@@ -69,4 +73,16 @@ test("a class is recorded, rewound and replayed", async (t) => {
     assert.deepEqual(texts.slice(0, sent.length), sent.map(String));
   }
   assert.equal(await run(anna, "$('#speed').value"), "2");
+
+  // While it is paused, no timer of the page is involved. A busy machine delays some frames on their way to the edge.
+  const [{ started_ms }] = (await (await fetch(`${http}/recordings/math?token=${annaToken}`)).json()).recordings;
+  await run(anna, "press('Home'); press('k')");
+  await is(anna, "it is paused", "$('#replay').dataset.phase === 'paused' && !$('video')?.seeking");
+  const offsets = [];
+  for (const time of [...sent].reverse()) {
+    await run(anna, `window.isThere = false; document.addEventListener("seeked", () => { isThere = true; }, true); seekTo(${epoch + time - started_ms})`);
+    offsets.push(await is(anna, "the frame is shown", "isThere && shown('teacher')") - time);
+  }
+  t.diagnostic(`frame minus message while paused, in ms: ${offsets}`);
+  assert.ok(offsets.some((it) => Math.abs(it) <= 100), String(offsets));
 });

@@ -16,15 +16,15 @@ export const frameOf = (ms) => Buffer.from(Array.from({ length: BITS }, (_, bit)
 /** Runs before a page's own script. `shown(stream)` is the time in a tile's frame; `arrivals` has it for each replayed chat message. */
 export const READER = `
   window.shown = (stream) => {
-    const video = document.querySelector("[data-stream=" + stream + "] video");
-    if (!video || video.seeking || video.readyState < 2) return null;
+    const video = [...document.querySelectorAll("[data-stream=" + stream + "] video")].find((it) => !it.seeking && it.readyState >= 2);
+    if (!video) return null;
     const on = new OffscreenCanvas(${BITS}, 1).getContext("2d");
     on.imageSmoothingEnabled = false;
     on.drawImage(video, 0, 0, ${BITS}, 1);
     return on.getImageData(0, 0, ${BITS}, 1).data.reduce((sum, value, i) => sum + (i % 4 === 0 && value > 128 ? 2 ** (i / 4) : 0), 0);
   };
   window.seekTo = (ms) => Object.assign(document.querySelector("#seek"), { value: ms }).dispatchEvent(new Event("change"));
-  window.press = (key) => document.body.dispatchEvent(new KeyboardEvent("keydown", { key, bubbles: true }));
+  window.press = (key) => void document.body.dispatchEvent(new KeyboardEvent("keydown", { key, bubbles: true }));
   window.arrivals = [];
   addEventListener("DOMContentLoaded", () => new MutationObserver((changes) => {
     const items = changes.flatMap(({ addedNodes }) => [...addedNodes]);

@@ -69,7 +69,7 @@ export const chinese: Record<Key, string> = {
   stopRecordingTitle: "停止录制？", stopRecordingHint: "已录制的内容会保留。再次录制前，所有人都无法回看。", stopRecordingNow: "停止录制",
   "failed.record": "无法开始录制。", "failed.stopRecording": "无法停止录制。",
   recordings: "课堂回放", noRecordings: "此房间暂无回放。", inProgress: "录制中", incomplete: "不完整", close: "关闭",
-  replay: "回放", replayOf: "{0} 的回放", play: "播放", pause: "暂停", seek: "播放进度", speed: "倍速", rewind: "回看", goLive: "返回直播",
+  replay: "回放", replayOf: "回放：{0}", play: "播放", pause: "暂停", seek: "播放进度", speed: "倍速", rewind: "回看", goLive: "返回直播",
   download: "下载", chatText: "聊天记录（文本）", videoOf: "{0}（MP4）", loading: "正在加载…", voteLive: "返回直播后可投票。",
   missing: "这段视频缺失。", skipped: "部分录制内容缺失，将继续播放。",
   "replay.unknown": "此回放不存在或已被删除。", "replay.denied": "你的链接无权观看回放或已过期，请索取新的链接。",

@@ -190,7 +190,7 @@ function show(): void {
   const onStage = schema.stageOf(lesson.state);
   const published = replay ? recordedStreams(replay.streams, lesson.roster) : known?.streams ?? [];
   const streams = leavers.without(replay?.time ?? performance.now(), published.map(({ stream }) => stream), onStage);
-  if (!onController) recordings.draw(liveRoom()?.recording, replays.isOnly);
+  if (!onController) recordings.draw(liveRoom()?.recording);
   const { count, isWhole } = lesson.present;
   const { roster, me } = lesson;
   const group = lesson.group?.number ?? 0;

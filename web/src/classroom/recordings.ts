@@ -32,8 +32,8 @@ export class Recordings {
     byId("list").addEventListener("click", () => void showFiles(t("recordings"), listRecordings(source()).then((all) => all.map((it) => this.linkTo(it)))));
   }
 
-  /** `recording`: the ID of the one in progress; undefined if the edge does not say. `isReplay`: the page has not joined the room. */
-  draw(recording: string | null | undefined, isReplay: boolean): void {
+  /** `recording`: the ID of the one in progress; undefined if the edge does not say. */
+  draw(recording: string | null | undefined): void {
     const { lesson, button } = this;
     if (recording && !this.isRecording) lesson.announce(t("recordedNews"));
     this.isRecording = Boolean(recording);
@@ -42,7 +42,7 @@ export class Recordings {
     button.classList.toggle("stop", this.isRecording);
     button.ariaLabel = t(recording ? "stopRecordingNow" : "record");
     update(button, [t(recording ? "stopRecording" : "record")]);
-    byId("list").hidden = !mayReplay || (recording === undefined && !isReplay);
+    byId("list").hidden = !mayReplay || (recording === undefined && !lesson.replay);
     update(byId("list"), [icon("recordings"), " ", element("span", t("recordings"))]);
 
     const hasEnded = lesson.refusal === "room_ended" && mayReplay;
@@ -62,7 +62,7 @@ export class Recordings {
     this.final = [];
     try {
       this.final = await listRecordings(this.source());
-      this.draw(undefined, false);
+      this.draw(undefined);
     } catch (error) {
       const isPassing = ["no_answer", "unavailable"].includes((error as { code: string }).code);
       if (isPassing && retries > 0) after(RETRY_MS * (1 + Math.random()), () => void this.loadFinal(retries - 1));

@@ -83,9 +83,9 @@ export class Replays {
     const { phase, error } = event;
     if (phase === "closed" && this.isOnly) this.failure = error;
     else if (phase === "closed" && error) this.lesson.alert(replayProblem(error));
-    // The member has caught up, unless the recording has only just begun.
+    // A recording that has only just begun, or whose class has just ended, still grows.
     const { start = 0, end = 0, isComplete = false } = this.lesson.replay ?? {};
-    const hasCaughtUp = phase === "ended" && this.lesson.refusal === null && (isComplete || end > start);
+    const hasCaughtUp = phase === "ended" && (isComplete || (this.lesson.refusal === null && end > start));
     if (!this.isOnly && (phase === "closed" || hasCaughtUp)) this.goLive();
     this.lesson.update();
   }

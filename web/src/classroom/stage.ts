@@ -224,6 +224,7 @@ export class Stage {
   private drawSound(): void {
     const isAsking = this.isMuted && !this.wasTouched;
     const text = isAsking ? t("tapSound") : t("speaker");
+    this.audioButton.ariaLabel = text;
     this.audioButton.ariaPressed = String(!this.isMuted);
     this.audioButton.hidden = ![...this.shown.values()].some(playerOf);
     this.audioButton.className = `${isAsking ? "asking" : ""} ${this.isMuted ? "is-off" : ""}`;

@@ -81,6 +81,7 @@ export const chinese: Record<Key, string> = {
   "event.leading": "本控制器成为主控制器", "event.store_lost": "存储不可用：无法保存更改",
   "event.era_raised": "检测到存储数据丢失；进入纪元 {era}",
   "event.node_joined": "{node} 已连接", "event.node_left": "{node} 已断开", "event.node_gone": "{node} 离线",
+  "event.link_down": "链路 {from} → {to} 已中断", "event.link_up": "链路 {from} → {to} 已恢复",
   "event.join_token_made": "{owner} 创建了加入令牌（{role}，{region}）", "event.join_token_revoked": "加入令牌 {token} 已吊销",
   "event.node_enrolled": "{node} 从 {address} 加入",
   "event.stream_claimed": "{room} 的流 {stream} 已在 {origin} 开始", "event.stream_ended": "{room} 的流 {stream} 已结束",

@@ -79,6 +79,7 @@ export const english = {
   "event.leading": "This controller became the leader", "event.store_lost": "The store is unavailable: changes cannot be saved",
   "event.era_raised": "Data loss detected in the store; starting era {era}",
   "event.node_joined": "{node} connected", "event.node_left": "{node} disconnected", "event.node_gone": "{node} is offline",
+  "event.link_down": "Link {from} → {to} is down", "event.link_up": "Link {from} → {to} is up again",
   "event.join_token_made": "{owner} created a join token ({role}, {region})", "event.join_token_revoked": "Join token {token} was revoked",
   "event.node_enrolled": "{node} joined the backbone from {address}",
   "event.stream_claimed": "Stream {stream} started in {room} at {origin}", "event.stream_ended": "Stream {stream} ended in {room}",

@@ -40,7 +40,7 @@ export function takeBack(target: string, kind: Override["kind"]): { path: string
   return pin && { path: ["routes", "unpin"], body: { from: pin[1], to: pin[2] } };
 }
 
-const BAD = ["store_lost", "node_gone"];
+const BAD = ["store_lost", "node_gone", "link_down"];
 const WARN = ["node_left", "table_refused", "room_move_failed", "groups_refused", "disk_refused", "lagged", "era_raised"];
 /** They follow from others, or are what a school does all day. */
 const ROUTINE = ["tables_pushed", "stream_claimed", "stream_ended"];
@@ -55,6 +55,7 @@ export function describe(event: { t: string } & Record<string, unknown>): string
   const values: Record<string, unknown> = { ...event };
   let key = `event.${event.t}`;
   if (event.t === "override_set") values.kind = effect(event.what as Partial<Override>);
+  if (event.t === "link_down" || event.t === "link_up") values.to = withNet(String(event.to), event.net as string);
   if (event.t === "route_switched") {
     // Routes lead from the receiver to the origin, frames the other way.
     const after = event.after as string[];

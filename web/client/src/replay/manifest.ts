@@ -26,7 +26,7 @@ export interface Manifest {
 }
 
 /** Spans this close are one run of media, which was split because the publisher's clock drifted. */
-const SEAM_MS = 250;
+const SEAM_MS = 500;
 /** A stream that pauses for less than this is still listed, so that its tile stays. */
 const PAUSE_MS = 5_000;
 

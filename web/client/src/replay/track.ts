@@ -6,11 +6,13 @@ import type { Files } from "./files.js";
 import { continues, type RecordedStream } from "./manifest.js";
 import { type SegmentEvents, Segments } from "./segments.js";
 
-/** An element that is further from its position than this seeks, in seconds. */
-const MAX_DRIFT = 0.3;
+/** An element that is further from its position than this seeks, in seconds. A seam between spans is shorter. */
+const MAX_DRIFT = 0.6;
 /** From this drift on it plays faster or slower by `NUDGE`, until it has caught up. */
 const MIN_DRIFT = 0.04;
 const NUDGE = 0.1;
+/** Native HLS is stopped this long before its end, in seconds. */
+const END = 0.2;
 /** An element that has its media and does not play for this long skips `SKIP` seconds. So does one that fails twice in a place. */
 const STALL_MS = 8_000;
 const SKIP = 2;
@@ -61,7 +63,7 @@ export class Track {
     if (!this.isOpen) this.open();
     const target = this.segments?.at(this.recorded, position) ?? position;
     if (typeof target !== "number") return this.without(target);
-    if (!this.segments && position > this.recorded.duration_ms / 1_000 - MAX_DRIFT) return this.without("absent");
+    if (!this.segments && position > this.recorded.duration_ms / 1_000 - END) return this.without("absent");
     const isInHole = target > position && video.currentTime < target - 0.001;
     if (video.readyState > video.HAVE_NOTHING && (this.mustSeek || isInHole || video.ended || Math.abs(video.currentTime - target) > MAX_DRIFT)) {
       video.currentTime = target;
