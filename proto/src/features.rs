@@ -32,8 +32,15 @@ pub const STEERING: Feature = Feature {
     concerns_relays: false,
 };
 
+/// The residency scope `all`, and policies that apply to running tracks.
+pub const RESIDENCY: Feature = Feature {
+    bit: 1 << 6,
+    name: "residency",
+    concerns_relays: true,
+};
+
 /// The features of this release.
-pub const SUPPORTED: &[Feature] = &[ROOM_CONTROL, EVENTS, STEERING];
+pub const SUPPORTED: &[Feature] = &[ROOM_CONTROL, EVENTS, STEERING, RESIDENCY];
 
 /// The bits that this release announces.
 pub fn announced() -> u64 {

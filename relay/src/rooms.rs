@@ -10,10 +10,12 @@ use bytes::Bytes;
 use longspan_proto::{
     control,
     ids::{Generation, Room, RoomName, Tenant},
-    wire::transfer::TransferTarget,
+    wire::{ticket::Terms, transfer::TransferTarget},
 };
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
+
+use crate::forward::RoomTickets;
 
 /// The state of a room; `None` until a controller has sent it.
 pub type RoomView = watch::Receiver<Option<Arc<control::RoomState>>>;
@@ -30,6 +32,8 @@ struct Entry {
 #[derive(Default)]
 struct State {
     rooms: HashMap<RoomName, Entry>,
+    /// At a relay: the tickets for the messages of rooms in its placement groups.
+    hosted: HashMap<RoomName, Bytes>,
     next_watch: u64,
     /// Rooms with changes that the controller does not know: watched, left, or with other counts.
     dirty: BTreeSet<RoomName>,
@@ -170,7 +174,13 @@ impl Rooms {
             return;
         };
         if let Some(entry) = self.lock().rooms.get_mut(&RoomName { tenant, room }) {
-            entry.tickets.retain(|(terms, _)| *terms != given.terms);
+            // Each version of a policy has its own tickets. The last one's are used until the room's state arrives.
+            let version = |ticket: &Bytes| Terms::read(ticket).map_or(0, |terms| terms.version);
+            let held = entry.state.borrow().clone();
+            let oldest = held.map_or(0, |held| version(&held.messages_ticket));
+            entry.tickets.retain(|(terms, _)| {
+                *terms != given.terms && !(1..oldest).contains(&version(terms))
+            });
             entry.tickets.push((given.terms, given.ticket));
         }
     }
@@ -184,6 +194,35 @@ impl Rooms {
             .map_or(&[][..], |entry| &entry.tickets);
         let signed = given.iter().find(|(terms, _)| *terms == unsigned);
         signed.map_or(unsigned, |(_, signed)| signed.clone())
+    }
+
+    /// The tickets of a room's current policy; none: this node knows of no policy that applies to running tracks.
+    pub fn policy(&self, room: &RoomName) -> Option<RoomTickets> {
+        let state = self.lock();
+        let watched = state.rooms.get(room);
+        let watched = watched.and_then(|entry| entry.state.borrow().clone());
+        let (media, messages) = match watched {
+            Some(it) => (it.media_ticket.clone(), it.messages_ticket.clone()),
+            None => (Bytes::new(), state.hosted.get(room)?.clone()),
+        };
+        drop(state);
+        (!messages.is_empty()).then(|| RoomTickets {
+            media: self.ticket(room, media),
+            messages: self.ticket(room, messages),
+        })
+    }
+
+    /// Takes the policies of the rooms in this relay's placement groups. Returns the rooms with a new ticket.
+    pub fn set_hosted(&self, policies: &control::Policies) -> Vec<RoomName> {
+        let with_ticket = policies.policies.iter().filter(|it| !it.ticket.is_empty());
+        let hosted: HashMap<RoomName, Bytes> = with_ticket
+            .filter_map(|it| Some((name(&it.tenant, &it.room)?, it.ticket.clone())))
+            .collect();
+        let mut state = self.lock();
+        let before = std::mem::replace(&mut state.hosted, hosted);
+        let hosted = state.hosted.iter();
+        let changed = hosted.filter(|(room, ticket)| before.get(*room) != Some(*ticket));
+        changed.map(|(room, _)| room.clone()).collect()
     }
 
     /// The highest generation and the highest revision of all rooms.
@@ -201,6 +240,14 @@ impl Rooms {
     pub fn len(&self) -> usize {
         self.lock().rooms.len()
     }
+}
+
+/// A room's name in a controller's message.
+pub(crate) fn name(tenant: &str, room: &str) -> Option<RoomName> {
+    Some(RoomName {
+        tenant: Tenant::new(tenant).ok()?,
+        room: Room::new(room).ok()?,
+    })
 }
 
 impl State {

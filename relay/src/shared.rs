@@ -2,7 +2,10 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, OnceLock, atomic::Ordering},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -30,7 +33,7 @@ use crate::{
     quic::endpoint::Endpoint,
     revocation::Revocations,
     room_log::RoomLog,
-    rooms::Rooms,
+    rooms::{self, Rooms},
     tables::DerivedRoutes,
     tickets::{Request, Tickets},
 };
@@ -73,6 +76,8 @@ pub(crate) struct Shared {
     pub name_in_use: watch::Sender<bool>,
     /// The room log that this node hosts, if it does.
     pub room_log: OnceLock<Arc<dyn RoomLog>>,
+    /// One of its placement groups is confined to some countries, or that is not known yet.
+    pub has_confined_group: AtomicBool,
     /// Cancelled when the node begins to close.
     pub stop: CancellationToken,
 }
@@ -92,6 +97,34 @@ impl Shared {
         if let Some(routes) = deriving.update(&table, &directory, me, connected) {
             self.engine.handle(Input::Routes(routes.clone()));
             self.derived_routes.send_replace(routes);
+        }
+    }
+
+    /// Takes a room's state, and applies its policy to the room's tracks if that has changed.
+    pub fn set_room(&self, state: control::RoomState) {
+        let name = rooms::name(&state.tenant, &state.room);
+        let policy = || self.rooms.policy(name.as_ref()?);
+        let before = policy();
+        self.rooms.update(state);
+        if let Some(name) = name.as_ref().filter(|_| policy() != before) {
+            self.apply_policy(name);
+        }
+    }
+
+    /// Applies a room's policy to the tracks of it that this node has.
+    pub fn apply_policy(&self, room: &RoomName) {
+        if let Some(tickets) = self.rooms.policy(room) {
+            let room = room.clone();
+            self.engine.handle(Input::Policy { room, tickets });
+        }
+    }
+
+    /// Takes this relay's placement groups. Without a disk it is a member of none.
+    pub fn set_groups(&self, groups: control::Groups) {
+        let confined = &self.has_confined_group;
+        confined.store(groups.has_residency, Ordering::Relaxed);
+        if let Some(log) = self.room_log.get() {
+            log.set_groups(groups);
         }
     }
 

@@ -22,6 +22,7 @@ pub struct Audit {
 /// The options of a room policy.
 #[derive(Debug, Default, PartialEq, Args)]
 #[command(next_help_heading = "Room policy")]
+#[command(group(clap::ArgGroup::new("confinement").multiple(true).args(["residency", "residency_scope"])))]
 pub struct PolicyOptions {
     /// Retain at most this many messages
     #[arg(long, value_name = "N")]
@@ -38,8 +39,12 @@ pub struct PolicyOptions {
     /// Route media only through these countries, such as CN,HK; `any` allows all
     #[arg(long, value_name = "COUNTRIES", value_delimiter = ',')]
     residency: Option<Vec<String>>,
-    /// Set the residency even if no relay is in any of its countries
-    #[arg(long, requires = "residency")]
+    /// What the residency binds: the relays that carry media, or all nodes that carry or store the room's data
+    /// [default: media]
+    #[arg(long, value_name = "SCOPE", value_parser = ["media", "all"])]
+    residency_scope: Option<String>,
+    /// Set the residency even if no relay is in any of its countries; with the scope `all`, fewer than three or no edge
+    #[arg(long, requires = "confinement")]
     force: bool,
 }
 
@@ -53,6 +58,7 @@ impl PolicyOptions {
             age_s: seconds(self.age),
             mode: self.mode.as_deref().map(Into::into),
             residency: self.residency.map(countries),
+            residency_scope: self.residency_scope.as_deref().map(Into::into),
             force: self.force,
         })
     }

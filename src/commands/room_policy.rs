@@ -17,10 +17,10 @@ use super::{overrides::Owner, wait::POLL_INTERVAL};
 /// Settings that you omit keep their values. Retention is capped at the limits of the room's placement group.
 /// The room does not have to exist yet: the policy takes effect with its first message.
 ///
-/// Mode and residency apply to streams published from now on. To apply them to a live stream, reconnect its
-/// publisher.
+/// Mode and residency also apply to live streams, once all nodes run this release.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("setting").multiple(true)))]
+#[command(group(ArgGroup::new("confinement").multiple(true).args(["residency", "residency_scope"])))]
 pub struct Policy {
     /// The room [default: list all rooms that have a policy]
     room: Option<String>,
@@ -48,12 +48,16 @@ pub struct Policy {
         value_delimiter = ','
     )]
     residency: Option<Vec<String>>,
-    /// Set the residency even if no relay is in any of its countries
-    #[arg(long, requires = "residency")]
+    /// What the residency binds: the relays that carry media, or all nodes that carry or store the room's data
+    /// [default: media]
+    #[arg(long, value_name = "SCOPE", group = "setting", requires = "reason", value_parser = ["media", "all"])]
+    residency_scope: Option<String>,
+    /// Set the residency even if no relay is in any of its countries; with the scope `all`, fewer than three or no edge
+    #[arg(long, requires = "confinement")]
     force: bool,
     /// Remove the policy: default retention, and any path
     #[arg(long, group = "setting", requires = "reason",
-        conflicts_with_all = ["messages", "bytes", "age", "mode", "residency"])]
+        conflicts_with_all = ["messages", "bytes", "age", "mode", "residency", "residency_scope"])]
     reset: bool,
     /// Reason for the audit log
     #[arg(long, value_name = "TEXT", requires = "setting")]
@@ -121,6 +125,7 @@ fn request(policy: &Policy) -> Option<PolicyRequest> {
         age_s: policy.age.map(|age| age.as_secs_f64()),
         mode: policy.mode.as_deref().map(Into::into),
         residency: policy.residency.as_ref().map(countries),
+        residency_scope: policy.residency_scope.as_deref().map(Into::into),
         reset: policy.reset,
         force: policy.force,
     })
@@ -180,7 +185,15 @@ pub fn paths_text(policy: Option<&RequestedPolicy>) -> String {
     match policy.and_then(|it| it.paths.as_ref()) {
         None => "any".to_owned(),
         Some(paths) if paths.residency.is_empty() => paths.mode.to_string(),
-        Some(paths) => format!("{}, within {}", paths.mode, paths.residency.join(", ")),
+        Some(paths) => {
+            let scope = paths.residency_scope.as_ref();
+            let scope = scope.map_or_else(String::new, |scope| format!(" (scope {scope})"));
+            format!(
+                "{}, within {}{scope}",
+                paths.mode,
+                paths.residency.join(", ")
+            )
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::graph::{Country, Node};
 
-/// Most policy classes of a backbone. Each has its own paths in every route table.
+/// Most policy classes of a backbone at one time. Each has its own paths in every route table.
 pub const MAX_CLASSES: usize = 64;
 
 /// The kind of room, which sets its latency budget.
@@ -85,26 +85,24 @@ pub struct TooManyClasses {
 
 /// The classes in use, by number. Number 0 is always the default class.
 #[derive(Debug, Clone)]
-pub struct Classes(Vec<Class>);
+pub struct Classes(Vec<Option<Class>>);
 
 impl Default for Classes {
     fn default() -> Classes {
-        Classes(vec![Class::default()])
+        Classes(vec![Some(Class::default())])
     }
 }
 
 impl Classes {
-    /// The number of a class. A new class gets the next one.
+    /// The number of a class. A new class gets the lowest free one.
     pub fn number(&mut self, class: &Class) -> Result<u8, TooManyClasses> {
-        if let Some(number) = self.0.iter().position(|known| known == class) {
-            return Ok(number as u8);
+        if let Some((number, _)) = self.iter().find(|(_, known)| *known == class) {
+            return Ok(number);
         }
-        if self.0.len() >= MAX_CLASSES {
-            let (class, limit) = (class.clone(), MAX_CLASSES);
-            return Err(TooManyClasses { class, limit });
-        }
-        self.0.push(class.clone());
-        Ok((self.0.len() - 1) as u8)
+        let free = self.0.iter().position(Option::is_none);
+        let number = free.unwrap_or(self.0.len()) as u8;
+        self.set(number, class)?;
+        Ok(number)
     }
 
     /// Sets the class of a number that another controller assigned. Returns whether anything
@@ -115,20 +113,25 @@ impl Classes {
             let (class, limit) = (class.clone(), MAX_CLASSES);
             return Err(TooManyClasses { class, limit });
         }
-        // Numbers in between are the default class until they are set.
-        self.0.resize(self.0.len().max(at + 1), Class::default());
-        let before = std::mem::replace(&mut self.0[at], class.clone());
-        Ok(before != *class)
+        self.0.resize(self.0.len().max(at + 1), None);
+        Ok(self.0[at].replace(class.clone()).as_ref() != Some(class))
+    }
+
+    /// Frees a number, unless it is that of the default class. Returns whether it was in use.
+    pub fn remove(&mut self, number: u8) -> bool {
+        let class = self.0.get_mut(usize::from(number)).filter(|_| number > 0);
+        class.and_then(Option::take).is_some()
     }
 
     /// The class with this number.
     pub fn get(&self, number: u8) -> Option<&Class> {
-        self.0.get(usize::from(number))
+        self.0.get(usize::from(number))?.as_ref()
     }
 
     /// All classes and their numbers, in order.
     pub fn iter(&self) -> impl Iterator<Item = (u8, &Class)> {
-        self.0.iter().enumerate().map(|(n, class)| (n as u8, class))
+        let numbered = self.0.iter().enumerate();
+        numbered.filter_map(|(n, class)| Some((n as u8, class.as_ref()?)))
     }
 }
 
@@ -156,6 +159,8 @@ mod tests {
             "the policy class \"lecture within AZ\" would exceed the limit of 64"
         );
         assert_eq!(classes.iter().count(), MAX_CLASSES);
+        assert!(classes.remove(7) && !classes.remove(7) && !classes.remove(0));
+        assert_eq!(classes.number(&within(b'Z')), Ok(7));
     }
 
     #[test]
@@ -168,7 +173,7 @@ mod tests {
         assert_eq!(classes.set(3, &lecture), Ok(true));
         assert_eq!(classes.set(3, &lecture), Ok(false));
         assert_eq!(classes.get(3), Some(&lecture));
-        assert_eq!(classes.get(2), Some(&Class::default()));
+        assert_eq!(classes.get(2), None);
         assert!(classes.set(64, &lecture).is_err());
     }
 

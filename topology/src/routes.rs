@@ -6,7 +6,12 @@ use std::{
     sync::Arc,
 };
 
-use longspan_proto::ids::{Net, NodeId};
+use longspan_proto::{
+    ids::{Net, NodeId},
+    wire::ticket::Terms,
+};
+
+use crate::graph::Country;
 
 /// Version of a route table, compared field by field in this order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -60,6 +65,8 @@ pub struct Routes {
     pub cordoned: BTreeSet<(NodeId, Net)>,
     /// The relays that each edge is attached to, best first.
     pub attached: HashMap<NodeId, Vec<NodeId>>,
+    /// The country of each node that has one. Like `attached`, it comes from the directory.
+    pub countries: HashMap<NodeId, Country>,
 }
 
 impl Routes {
@@ -75,6 +82,25 @@ impl Routes {
     pub fn paths_of_class(&self, class: u8, me: &NodeId, origin: &NodeId) -> Vec<Vec<NodeId>> {
         let paths = self.paths_with_costs(class, me, origin).into_iter();
         paths.map(|(_, path)| path).collect()
+    }
+
+    /// The paths for a call with these terms, best first. A node of unknown country is outside of
+    /// every residency.
+    pub fn paths_within(&self, terms: &Terms, me: &NodeId, to: &NodeId) -> Vec<Vec<NodeId>> {
+        let mut paths = self.paths_of_class(terms.policy, me, to);
+        // Only the default class has the paths of last resort.
+        if terms.policy != 0 {
+            let mut others = self.paths_to(me, to);
+            others.retain(|path| !paths.contains(path));
+            paths.extend(others);
+        }
+        paths.retain(|path| path.iter().all(|node| terms.allow(self.country(node))));
+        paths
+    }
+
+    /// A node's country.
+    pub fn country(&self, node: &NodeId) -> Option<Country> {
+        self.countries.get(node).copied()
     }
 
     /// [`paths_of_class`](Routes::paths_of_class), each with its cost in µs. For an edge that is

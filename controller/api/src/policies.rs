@@ -98,6 +98,19 @@ pub struct RoutingPolicy {
     /// The countries that tracks may cross (ISO 3166-1 alpha-2). Omitted if all are allowed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub residency: Vec<String>,
+    /// What the residency applies to. Omitted if it is `media`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub residency_scope: Option<ResidencyScope>,
+}
+
+string_enum! {
+    /// What a residency applies to.
+    ResidencyScope {
+        /// The relays that carry the room's streams.
+        Media = "media",
+        /// All relays and edges that carry or store its streams, messages and events.
+        All = "all",
+    }
 }
 
 string_enum! {
@@ -130,10 +143,13 @@ pub struct PolicyRequest {
     pub mode: Option<Mode>,
     /// The only countries whose relays may carry the room's tracks (ISO 3166-1 alpha-2). Empty allows all.
     pub residency: Option<Vec<String>>,
+    /// What the residency applies to. Default: `media`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub residency_scope: Option<ResidencyScope>,
     /// Remove the whole policy.
     #[serde(default)]
     pub reset: bool,
-    /// Accept a residency that no current relay satisfies.
+    /// Accept a residency that no current relay satisfies; with the scope `all`, fewer than three relays or no edge.
     #[serde(default)]
     pub force: bool,
 }

@@ -105,7 +105,10 @@ pub struct PolicySettings {
     pub mode: Option<Mode>,
     /// The only countries whose relays may carry the tracks (ISO 3166-1 alpha-2). Empty allows all.
     pub residency: Option<Vec<String>>,
-    /// Accept a residency that no current relay satisfies.
+    /// What the residency applies to. Default: `media`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub residency_scope: Option<crate::ResidencyScope>,
+    /// Accept a residency that no current relay satisfies; with the scope `all`, fewer than three relays or no edge.
     #[serde(default)]
     pub force: bool,
 }

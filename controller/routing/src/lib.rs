@@ -81,6 +81,8 @@ pub struct Routed {
 pub struct Router {
     network: Network,
     classes: Classes,
+    /// Since the last computation.
+    classes_changed: bool,
     /// By class number.
     selections: Vec<Selection>,
     tables: BTreeMap<NodeId, Table>,
@@ -108,6 +110,7 @@ impl Router {
             selections: selections.collect(),
             network,
             classes,
+            classes_changed: false,
             tables: BTreeMap::new(),
             unsent: BTreeSet::new(),
             adopted: BTreeSet::new(),
@@ -165,18 +168,40 @@ impl Router {
         number: u8,
         class: &Class,
     ) -> Result<(), TooManyClasses> {
-        let is_changed = self.classes.set(number, class)?;
-        let known = self.selections.len();
-        if !is_changed && usize::from(number) < known {
-            return Ok(());
+        if self.classes.set(number, class)? {
+            self.class_changed(now, number);
         }
-        // This class, and unset ones before it.
-        self.selections.truncate(known.min(number.into()));
-        let missing = self.classes.iter().skip(self.selections.len());
-        let missing = missing.map(|(_, class)| Selection::new(&self.network.graph, class));
-        self.selections.extend(missing);
-        self.changed(now);
         Ok(())
+    }
+
+    /// Frees the number of a policy class. Its paths leave the tables at the next computation.
+    pub fn remove_class(&mut self, now: Time, number: u8) {
+        if self.classes.remove(number) {
+            self.class_changed(now, number);
+        }
+    }
+
+    fn class_changed(&mut self, now: Time, number: u8) {
+        // A free number below one that is in use has no paths, as no relay is in this country.
+        let free = Class {
+            residency: [*b"--"].into(),
+            ..Class::default()
+        };
+        let (graph, classes) = (&self.network.graph, &self.classes);
+        let selection = |at: usize| Selection::new(graph, classes.get(at as u8).unwrap_or(&free));
+        let count = classes
+            .iter()
+            .last()
+            .map_or(0, |(last, _)| usize::from(last))
+            + 1;
+        self.selections.truncate(count);
+        if let Some(known) = self.selections.get_mut(usize::from(number)) {
+            *known = selection(number.into());
+        }
+        let missing = self.selections.len()..count;
+        self.selections.extend(missing.map(selection));
+        self.classes_changed = true;
+        self.changed(now);
     }
 
     /// All policy classes.
@@ -312,7 +337,7 @@ impl Router {
         }
         let graph = &self.network.graph;
         self.adopted.retain(|node| graph.number(node).is_none());
-        let rebuild_all = changes.affects_all_tables;
+        let rebuild_all = std::mem::take(&mut self.classes_changed) || changes.affects_all_tables;
         for from in 0..self.network.graph.names().len() {
             self.update_table(from, rebuild_all, &mut routed);
         }

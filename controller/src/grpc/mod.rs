@@ -329,7 +329,7 @@ fn status(error: ClaimError) -> Status {
     let why = error.to_string();
     match error {
         ClaimError::Held { .. } => Status::failed_precondition(why),
-        ClaimError::Reserved(_) => Status::invalid_argument(why),
+        ClaimError::Reserved(_) | ClaimError::Residency { .. } => Status::invalid_argument(why),
         ClaimError::Limit { .. } => Status::resource_exhausted(why),
         ClaimError::NoSession { .. } | ClaimError::Unavailable(_) => Status::unavailable(why),
     }

@@ -81,6 +81,8 @@ fn policy(retention: Retention, paths: Option<RoutingPolicy>) -> String {
         if !paths.residency.is_empty() {
             set.push(format!("residency {}", paths.residency.join(",")));
         }
+        let scope = paths.residency_scope.as_ref();
+        set.extend(scope.map(|scope| format!("residency scope {scope}")));
     }
     match set.is_empty() {
         true => "any path, default retention".to_owned(),

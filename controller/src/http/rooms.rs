@@ -20,7 +20,10 @@ use super::{
 };
 use crate::{
     driver::Message,
-    state::{MoveRequest, MoveTarget, PathPolicyChange, PolicyRequest, key::parse_generation},
+    state::{
+        MoveRequest, MoveTarget, PathPolicyChange, PolicyRequest, key::parse_generation,
+        record::Scope,
+    },
 };
 
 /// The highest retention that can be requested: any number that is exact in JSON, and ten years. The limits of
@@ -127,7 +130,7 @@ pub async fn get_policy(app: Call, NamedRoom(name): NamedRoom) -> Reply<RoomPoli
 /// Set a room's message retention and routing policy
 ///
 /// The room does not have to exist yet. Retention is capped at the limits of its placement group. `mode` and
-/// `residency` apply to streams published from now on.
+/// `residency` also apply to running streams, once all nodes support that.
 #[utoipa::path(post, path = "/rooms/{room}/policy", params(RoomPath, TenantQuery),
     request_body = api::PolicyRequest, responses((status = OK, body = RoomPolicy)))]
 pub async fn set_policy(
@@ -141,13 +144,16 @@ pub async fn set_policy(
         age_s: body.age_s,
         mode: body.mode,
         residency: body.residency,
+        residency_scope: body.residency_scope,
         force: body.force,
     })?;
     let is_empty = retention == Retention::default() && paths == PathPolicyChange::default();
     if body.reset != is_empty {
         return Err(Failure::bad(match body.reset {
             true => "reset cannot be combined with other settings",
-            false => "nothing to change: set messages, bytes, age_s, mode, residency or reset",
+            false => {
+                "nothing to change: set messages, bytes, age_s, mode, residency, residency_scope or reset"
+            }
         }));
     }
     let (reason, owner) = app.reason_and_owner(&body.reason, body.owner.as_deref())?;
@@ -178,6 +184,7 @@ pub(super) fn policy_change(
     let paths = PathPolicyChange {
         mode: body.mode.map(mode).transpose()?,
         residency: body.residency.as_deref().map(residency).transpose()?,
+        scope: body.residency_scope.map(scope).transpose()?,
     };
     Ok((retention, paths))
 }
@@ -189,6 +196,16 @@ fn mode(mode: api::Mode) -> Result<Mode, Failure> {
         api::Mode::Broadcast => Ok(Mode::Broadcast),
         api::Mode::Other(other) => Err(Failure::bad(format!(
             "invalid mode {other:?}: expected interactive, lecture or broadcast"
+        ))),
+    }
+}
+
+fn scope(scope: api::ResidencyScope) -> Result<Scope, Failure> {
+    match scope {
+        api::ResidencyScope::Media => Ok(Scope::Media),
+        api::ResidencyScope::All => Ok(Scope::All),
+        api::ResidencyScope::Other(other) => Err(Failure::bad(format!(
+            "invalid residency_scope {other:?}: expected media or all"
         ))),
     }
 }

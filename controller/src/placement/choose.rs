@@ -18,7 +18,7 @@ pub struct Requirements<'a> {
 
 impl Requirements<'_> {
     /// Where countries are restricted, a relay of unknown country is excluded.
-    fn allow(&self, site: &Site) -> bool {
+    pub(super) fn allow(&self, site: &Site) -> bool {
         let is_allowed = |country| self.residency.contains(&country);
         site.usable_disk.is_some()
             && (self.residency.is_empty() || site.country.is_some_and(is_allowed))

@@ -295,7 +295,8 @@ impl GroupFacts<'_> {
         requirements: Requirements<'_>,
     ) -> Option<(NodeId, u64)> {
         let is_known = |disk| self.group.all().any(|m| m.node == *node && m.disk == disk);
-        let own_disk = self.backbone.site(node).and_then(|site| site.usable_disk);
+        let site = self.backbone.site(node).filter(|it| requirements.allow(it));
+        let own_disk = site.and_then(|site| site.usable_disk);
         if let Some(disk) = own_disk.filter(|disk| !is_known(*disk)) {
             return Some((node.clone(), disk));
         }

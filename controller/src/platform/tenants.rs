@@ -12,7 +12,7 @@ use crate::{
         key::{Key, PlatformKey, ROOT},
         record::write,
     },
-    store::{Compare, Txn},
+    store::Txn,
     stream_keys,
 };
 
@@ -101,18 +101,18 @@ impl Platform {
         self.tenant(tenant).await
     }
 
-    /// The policy that a request results in. Stores its class if that is new.
+    /// The policy that a request results in. Stores its class if that is new or unused.
     async fn default_policy(
         &self,
         request: DefaultPolicyRequest,
     ) -> Result<crate::state::record::Policy, Error> {
         let planned = self.inspect(move |state| state.plan_default_policy(&request));
-        let (policy, is_new_class) = planned.await??;
-        if let Some(paths) = policy.paths.as_ref().filter(|_| is_new_class) {
+        let (policy, condition) = planned.await??;
+        if let Some((paths, condition)) = policy.paths.as_ref().zip(condition) {
             let key = Key::Class(paths.number).to_string();
             let txn = Txn {
                 writes: vec![records::put(&key, write(&paths.class))],
-                compares: vec![Compare::Absent(key)],
+                compares: vec![condition],
             };
             self.mirrored(self.store().commit(txn).await?).await?;
         }

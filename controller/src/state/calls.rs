@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use longspan_proto::ids::{Generation, NodeId, Region, RoomName, Stream};
+use longspan_proto::ids::{Generation, NodeId, RoomName, Stream};
 
 use super::{
     CallId, Event, MoveStarted, Now, Output, RequestId, State, StoreCall, StoreReply,
+    groups::Pool,
     key::{GroupId, Key, Target},
 };
 use crate::store::{Compare, Error, LeaseId, Txn, Write};
@@ -50,7 +51,9 @@ pub(super) enum Initiator {
     DownNodes,
     /// An operator; none: a policy that was reset is deleted.
     Policy(RoomName, Option<RequestId>),
-    /// An operator who starts a move; none: a move has ended.
+    /// A policy class that nothing uses is deleted.
+    UnusedClass,
+    /// An operator who starts a move; none: a move has ended, or a residency starts one.
     Move(RoomName, Option<(RequestId, MoveStarted)>),
     /// A room is placed in a group, for the `attempt`th time.
     Placement { room: RoomName, attempt: u32 },
@@ -63,8 +66,8 @@ pub(super) enum Initiator {
 /// Why records of placement groups are written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum GroupsChange {
-    /// The groups are new, for rooms of this region.
-    Created(Region),
+    /// The groups are new, for rooms of this pool.
+    Created(Pool),
     /// The members of a group change.
     Members,
     /// Relays' disks had newer records than the store.

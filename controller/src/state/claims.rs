@@ -189,6 +189,7 @@ impl State {
                 _ => {}
             },
         }
+        self.check_publishing_edge(&claim.room, &claim.edge)?;
         self.check_publishers(&claim.room, &claim.stream)?;
         match self.store_refuses("no stream can be claimed now") {
             Some(why) => Err(ClaimError::Unavailable(why)),

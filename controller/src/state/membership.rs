@@ -65,14 +65,20 @@ impl Membership {
         self.controllers.clear();
     }
 
-    /// The controllers' URLs, without those that were not seen for long.
-    pub fn controllers(&self, unix_ms: u64) -> Vec<String> {
+    /// The controllers, without those that were not seen for long.
+    pub fn recent_controllers(
+        &self,
+        unix_ms: u64,
+    ) -> impl Iterator<Item = (&NodeId, &record::Controller)> {
         let since_ms = unix_ms.saturating_sub(CONTROLLER_KEPT.as_millis() as u64);
-        let controllers = self.controllers.values();
-        let controllers = controllers.filter(|controller| controller.seen_ms >= since_ms);
-        controllers
-            .map(|controller| controller.url.clone())
-            .collect()
+        let controllers = self.controllers.iter();
+        controllers.filter(move |(_, controller)| controller.seen_ms >= since_ms)
+    }
+
+    /// Their URLs.
+    pub fn controllers(&self, unix_ms: u64) -> Vec<String> {
+        let controllers = self.recent_controllers(unix_ms);
+        controllers.map(|(_, it)| it.url.clone()).collect()
     }
 
     pub fn controller_stored(&mut self, id: NodeId, record: Option<record::Controller>) {

@@ -315,11 +315,11 @@ impl State {
             Key::Policy(name) => self.policy_stored(now, name, None),
             Key::Platform(key) => self.platform_stored(now, key, None),
             Key::Group(id) => self.group_record_deleted(now, id),
+            Key::Class(number) => self.class_deleted(now, number),
             Key::Member(_)
             | Key::Room(_)
             | Key::Generation(..)
             | Key::LastGroup
-            | Key::Class(_)
             | Key::Election => {}
         }
     }

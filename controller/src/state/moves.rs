@@ -19,7 +19,7 @@ use longspan_proto::{
 
 use self::target::NoTarget;
 use super::{
-    Event, MoveProgress, MoveReport, MoveRequest, MoveStage, MoveStarted, Now, Output,
+    Event, MoveProgress, MoveReport, MoveRequest, MoveStage, MoveStarted, MoveTarget, Now, Output,
     RequestError, RequestId, State,
     calls::Initiator,
     commit::{Change, refusal},
@@ -79,7 +79,7 @@ impl State {
     ) {
         let deadline = deadline.unwrap_or(now.time + TARGET_TIMEOUT);
         let why = match self.move_target(now, &request) {
-            Ok((from, to)) => return self.start_move(now, id, request, from, to),
+            Ok((from, to)) => return self.start_move(now, Some(id), request, from, to),
             Err(NoTarget::NotYet(_))
                 if now.time < deadline && self.moves.waiting.len() < MAX_WAITING =>
             {
@@ -93,10 +93,29 @@ impl State {
         self.outputs.push_back(Output::AnswerMove(id, Err(why)));
     }
 
+    /// Starts to move a room's log to a group within its residency, if that is possible now.
+    pub(super) fn move_within_residency(&mut self, now: Now, room: RoomName) {
+        let Some(to) = self.group_for(now, &room) else {
+            return;
+        };
+        let request = MoveRequest {
+            room,
+            to: MoveTarget::Group(to),
+            reason: "residency".into(),
+            owner: "controller".into(),
+        };
+        if let Ok((from, to)) = self.move_target(now, &request) {
+            // It counts towards the limit before it is committed.
+            self.moves.under_way.insert(request.room.clone());
+            self.start_move(now, None, request, from, to);
+        }
+    }
+
+    /// `id`: the operator's request; none: a residency requires the move.
     fn start_move(
         &mut self,
         now: Now,
-        id: RequestId,
+        id: Option<RequestId>,
         request: MoveRequest,
         from: GroupId,
         to: GroupId,
@@ -130,7 +149,7 @@ impl State {
             to: to.to_string(),
             transfer_id: transfer_id.to_string(),
         };
-        let actor = format!("operator {owner}");
+        let actor = id.map_or_else(|| owner.clone(), |_| format!("operator {owner}"));
         let event = Event::RoomMoveAsked {
             room: name.to_string(),
             from: from.to_string(),
@@ -139,7 +158,13 @@ impl State {
             reason,
             owner,
         };
-        self.commit_move(name, &record, event, Some((id, started)), Some(actor));
+        self.commit_move(
+            name,
+            &record,
+            event,
+            id.map(|id| (id, started)),
+            Some(actor),
+        );
     }
 
     fn commit_move(
@@ -162,7 +187,7 @@ impl State {
         });
     }
 
-    /// `started`: the operator who waits for the start of the move; none: the move has ended.
+    /// `started`: the operator who waits for the start of the move; none: nobody does.
     pub(super) fn move_committed(
         &mut self,
         now: Now,
@@ -172,6 +197,9 @@ impl State {
     ) {
         if let Some(room) = self.rooms.get_mut(name) {
             room.commit_pending = false;
+            if room.moving.is_none() {
+                self.moves.under_way.remove(name);
+            }
         }
         if result.is_ok() {
             if started.is_none() {

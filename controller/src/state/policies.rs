@@ -5,12 +5,14 @@
 //! yet. Retention is sent to the members of the room's placement group, whose leader applies it within the
 //! group's limits and reports what is in effect; edges receive it with the room.
 //!
-//! Paths are restricted by a policy class. Route tables and tickets contain its number, which never changes its
-//! meaning. A class applies to streams that are claimed from then on, so all subscribers of one generation name
-//! the same class.
+//! Paths are restricted by a policy class (`classes`), which nodes get in tickets (`terms`). A residency with the
+//! scope `all` (`scope`) also decides where the room's log is kept.
 
+mod classes;
 mod defaults;
 mod residency;
+mod scope;
+mod terms;
 mod view;
 
 use std::{
@@ -31,9 +33,9 @@ use super::{
     calls::Initiator,
     commit::{Change, refusal},
     key::Key,
-    record::{self, PathPolicy, Retention},
+    record::{self, PathPolicy, Retention, Scope},
 };
-use crate::store::{Compare, Error};
+use crate::store::Error;
 
 /// Changes are gathered for this long before relays are sent them: those of a group's members concern
 /// thousands of rooms at once.
@@ -44,6 +46,8 @@ const MAX_DELETED: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct Policies {
     by_room: BTreeMap<RoomName, record::Policy>,
+    /// Since when policy classes have been unused.
+    unused_classes: BTreeMap<u8, Time>,
     due: Option<Time>,
 }
 
@@ -99,7 +103,8 @@ impl State {
                 let paths = match request.paths == PathPolicyChange::default() {
                     true => before.and_then(|before| before.paths.clone()),
                     false => {
-                        self.new_path_policy(&request.paths, self.path_policy_of(&request.room))?
+                        let before = self.path_policy_of(&request.room);
+                        self.new_path_policy(&request.paths, before, request.force)?
                     }
                 };
                 (defaults::merge(new, old), paths)
@@ -135,34 +140,38 @@ impl State {
         &self,
         change: &PathPolicyChange,
         before: Option<PathPolicy>,
+        force: bool,
     ) -> Result<Option<PathPolicy>, RequestError> {
         if *change == PathPolicyChange::default() {
             return Ok(before);
         }
+        let was = before.as_ref().map(|it| it.scope).unwrap_or_default();
         let mut class = before.map(|before| before.class).unwrap_or_default();
         class.mode = change.mode.unwrap_or(class.mode);
         if let Some(countries) = &change.residency {
             let text = |country: &Country| String::from_utf8_lossy(country).into_owned();
             class.residency = countries.iter().map(text).collect();
         }
-        // The router learns a new class from the store.
-        let mut classes = self.router.classes().clone();
-        let number = classes.number(&class.policy()).map_err(|why| {
-            RequestError::Refused(format!("{why}; reuse a class that a room has already used"))
-        })?;
-        Ok((number > 0).then_some(PathPolicy { number, class }))
+        // Without countries there is nothing that a scope could bind.
+        let kept = Some(was).filter(|_| !class.residency.is_empty());
+        let scope = change.scope.or(kept).unwrap_or_default();
+        if scope == Scope::All && (change.scope.is_some() || change.residency.is_some()) {
+            self.check_scope_all(&class.residency, force)?;
+        }
+        let number = self.class_number(&class)?;
+        Ok((number > 0).then_some(PathPolicy {
+            number,
+            class,
+            scope,
+        }))
     }
 
     fn commit_policy(&mut self, id: RequestId, room: RoomName, policy: record::Policy) {
         let mut records = vec![(Key::Policy(room.clone()), Some(record::write(&policy)))];
-        let mut condition = None;
-        if let Some(PathPolicy { number, class }) = &policy.paths
-            && self.router.classes().get(*number).is_none()
-        {
-            let key = Key::Class(*number);
-            // Even a record that this program cannot read keeps its number.
-            condition = Some(Compare::Absent(key.to_string()));
-            records.push((key, Some(record::write(class))));
+        let paths = policy.paths.as_ref();
+        let condition = paths.and_then(|paths| self.class_write_condition(paths.number));
+        if let Some(paths) = paths.filter(|_| condition.is_some()) {
+            records.push((Key::Class(paths.number), Some(record::write(&paths.class))));
         }
         let actor = format!("operator {}", policy.owner);
         let event = match policy.is_reset() {
@@ -210,14 +219,7 @@ impl State {
         }
     }
 
-    /// A policy class was written.
-    pub(super) fn class_stored(&mut self, now: Now, number: u8, class: &record::PolicyClass) {
-        if let Err(why) = self.router.set_class(now.time, number, &class.policy()) {
-            tracing::warn!(%why, "invalid policy class in the store");
-        }
-    }
-
-    /// The path policy of a stream that is claimed now.
+    /// A room's path policy.
     pub(super) fn path_policy_of(&self, room: &RoomName) -> Option<PathPolicy> {
         self.policy_of(room)?.paths
     }
@@ -268,7 +270,9 @@ impl State {
     pub(super) fn reconcile_policies(&mut self, now: Now) {
         if self.policies.due.is_some_and(|due| due <= now.time) {
             self.policies.due = None;
+            // First, so that a log that moves is confined on its way.
             self.push_policies();
+            self.confine_logs(now);
         }
     }
 
@@ -294,7 +298,9 @@ impl State {
             .iter()
             .filter(|(_, it)| it.policy.is_some());
         let others = tenants.flat_map(|(tenant, _)| self.rooms_of(tenant));
-        let others = others.filter(|(name, room)| room.is_used() && !own.contains_key(*name));
+        let others = others.filter(|(name, room)| {
+            !own.contains_key(*name) && (room.is_used() || self.allowed_countries(name).is_some())
+        });
         for name in own.keys().chain(others.map(|(name, _)| name)) {
             let group = self.rooms.get(name).and_then(|room| room.group);
             let Some((policy, group)) = self.policy_of(name).zip(group) else {
@@ -306,6 +312,7 @@ impl State {
                 word: self.wire_version(&policy).0,
                 group: group.0,
                 keep: Some(to_control(policy.retention)),
+                ticket: self.room_terms(name).messages.ticket(),
             };
             let record = self.group_record(group);
             let members = record.iter().flat_map(|group| group.all());

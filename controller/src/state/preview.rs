@@ -56,7 +56,8 @@ impl State {
         let mut changes = StreamChanges::default();
         for (name, room) in &self.rooms {
             for (stream, published) in &room.streams {
-                let (class, origin) = (published.record.class(), &published.record.origin);
+                let class = self.stream_class(name, &published.record);
+                let origin = &published.record.origin;
                 for edge in room.edges.keys().filter(|edge| *edge != origin) {
                     let before = self.path(class, edge, origin);
                     let after = self.path_by(router, class, edge, origin);

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
 pub use longspan_api::{NodeNet, Retention, Revocation};
 use longspan_proto::{
     ids::{BootId, Generation, NodeId, Region, Zone},
@@ -241,15 +240,30 @@ pub struct PathPolicy {
     /// The class.
     #[serde(flatten)]
     pub class: PolicyClass,
+    /// What the class's countries apply to.
+    #[serde(default, skip_serializing_if = "Scope::is_media")]
+    pub scope: Scope,
+}
+
+/// What a residency applies to.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Scope {
+    /// The relays that carry the room's streams.
+    #[default]
+    Media,
+    /// All nodes that carry or store its streams, messages and events.
+    All,
+}
+
+impl Scope {
+    fn is_media(&self) -> bool {
+        *self == Scope::Media
+    }
 }
 
 impl PathPolicy {
-    /// The ticket that subscriptions to such a track carry.
-    pub fn ticket(&self) -> Bytes {
-        self.terms().ticket()
-    }
-
-    /// The same for a signed ticket.
+    /// The terms of the ticket that subscriptions to such a track carry.
     pub fn terms(&self) -> Terms {
         let mode = self.class.mode;
         Terms {
@@ -260,6 +274,7 @@ impl PathPolicy {
                 true => 0,
                 false => mode.budget().as_millis() as u32,
             },
+            ..Terms::default()
         }
     }
 }
@@ -295,6 +310,9 @@ impl PolicyClass {
 pub struct Group {
     /// The region whose rooms are placed in it.
     pub region: Region,
+    /// The countries to which its members are confined for good; empty: none.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub residency: BTreeSet<String>,
     /// Raised when the group is formed anew because most members are lost for good.
     pub era: u16,
     /// Rises with each change of this record within an era.
@@ -314,6 +332,17 @@ impl Group {
     /// Orders the records of one group by age.
     pub fn age(&self) -> (u16, u64) {
         (self.era, self.revision)
+    }
+
+    /// The countries of its residency.
+    pub fn countries(&self) -> BTreeSet<Country> {
+        let texts = self.residency.iter();
+        texts.filter_map(|text| graph::country(text)).collect()
+    }
+
+    /// Whether its members can only be in these countries.
+    pub fn is_within(&self, countries: &BTreeSet<String>) -> bool {
+        !self.residency.is_empty() && self.residency.is_subset(countries)
     }
 
     /// All members, including those that leave.
@@ -356,16 +385,10 @@ pub struct Stream {
     pub identity: String,
     /// When it was claimed, Unix ms.
     pub claimed_ms: u64,
-    /// Which paths its tracks may take, by the room's policy when it was claimed; none: any.
+    /// The room's path policy when it was claimed, which applies while some node cannot change that of a running
+    /// track; none: any path.
     #[serde(rename = "ways", default, skip_serializing_if = "Option::is_none")]
     pub paths: Option<PathPolicy>,
-}
-
-impl Stream {
-    /// The number of the policy class whose paths its tracks take.
-    pub fn class(&self) -> u8 {
-        self.paths.as_ref().map_or(0, |paths| paths.number)
-    }
 }
 
 /// `…/edges/{edge}`: an edge serves the room.
@@ -583,9 +606,20 @@ mod tests {
     }
 
     #[test]
+    fn a_path_policy_without_a_scope_binds_media() {
+        let before = r#"{"v":1,"class":1,"mode":"lecture","residency":["CN"]}"#;
+        let mut paths: PathPolicy = read(before).unwrap();
+        assert_eq!((paths.scope, &*write(&paths)), (Scope::Media, before));
+        paths.scope = Scope::All;
+        assert_eq!(write(&paths), before.replace('}', r#","scope":"all"}"#));
+        assert_eq!(read(&write(&paths)), Some(paths));
+    }
+
+    #[test]
     fn group_and_room_records_have_golden_bytes() {
         let group = Group {
             region: "hk".parse().unwrap(),
+            residency: BTreeSet::new(),
             era: 1,
             revision: 2,
             members: vec![Member {

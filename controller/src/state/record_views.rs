@@ -107,6 +107,8 @@ impl From<record::PathPolicy> for api::RoutingPolicy {
                 Mode::Broadcast => api::Mode::Broadcast,
             },
             residency: paths.class.residency.into_iter().collect(),
+            residency_scope: (paths.scope == record::Scope::All)
+                .then_some(api::ResidencyScope::All),
         }
     }
 }

@@ -181,16 +181,16 @@ impl State {
     /// The room as nodes are sent it.
     pub(super) fn room_message(&self, name: &RoomName) -> Option<ToNode> {
         let room = self.rooms.get(name)?;
+        let terms = self.room_terms(name);
         let streams = room.streams.iter().map(|(stream, published)| {
             let record = &published.record;
-            let paths = record.paths.as_ref();
             control::StreamState {
                 stream: stream.to_string(),
                 origin: record.origin.to_string(),
                 generation: record.generation.0,
                 hls_base: record.hls_base,
                 claimed_ms: record.claimed_ms,
-                ticket: paths.map(record::PathPolicy::ticket).unwrap_or_default(),
+                ticket: terms.of(record).ticket(),
             }
         });
         let state = control::RoomState {
@@ -209,6 +209,8 @@ impl State {
             residency: (self.path_policy_of(name).into_iter())
                 .flat_map(|paths| paths.class.residency)
                 .collect(),
+            media_ticket: terms.media.ticket(),
+            messages_ticket: terms.messages.ticket(),
         };
         Some(ToNode {
             message: Some(to_node::Message::Room(state)),
@@ -221,8 +223,8 @@ impl State {
         u64::from(self.era) << 48 | self.revision & ((1 << 48) - 1)
     }
 
-    /// Removes expired nodes, places rooms that are not placed yet, and deletes idle rooms and reset
-    /// policies.
+    /// Removes expired nodes, places rooms that are not placed yet, and deletes idle rooms, reset
+    /// policies and unused policy classes.
     pub(super) fn sweep(&mut self, now: Now) {
         self.sweep_due = now.time + SWEEP_INTERVAL;
         if !self.store_up {
@@ -233,6 +235,7 @@ impl State {
         self.place_rooms(now);
         self.renew_tickets(now);
         self.delete_reset_policies();
+        self.reclaim_classes(now);
         // Rooms that were read from the store and never used here become idle now.
         for room in self.rooms.values_mut() {
             room.update_idle(now.time);

@@ -12,7 +12,7 @@ use longspan_proto::{
     },
 };
 
-use super::{Conn, Now, State, record::PathPolicy};
+use super::{Conn, Now, State};
 
 /// A ticket opens a room for so long. It is replaced at half of it, so that an edge without a controller still has six
 /// hours.
@@ -56,14 +56,21 @@ impl State {
             return;
         };
         let id = id.clone();
-        let streams = room.streams.values();
-        let policies = streams.filter_map(|stream| stream.record.paths.as_ref());
-        // The room's messages take any path.
-        let mut wanted = vec![Terms::default()];
-        for terms in policies.map(PathPolicy::terms) {
-            if !wanted.contains(&terms) {
-                wanted.push(terms);
-            }
+        let current = self.room_terms(name);
+        let streams = room.streams.values().map(|it| current.of(&it.record));
+        let mut wanted: Vec<Terms> = streams.collect();
+        // Edges of older releases call with the default terms.
+        if !current.media.binds_all {
+            wanted.insert(0, Terms::default());
+        }
+        wanted.extend([current.media, current.messages]);
+        // Tickets of an earlier version of the policy are not renewed.
+        let given = self
+            .nodes
+            .get_mut(&id)
+            .and_then(|it| it.tickets.0.get_mut(name));
+        if let Some(given) = given {
+            given.retain(|it| it.terms.version == 0 || wanted.contains(&it.terms));
         }
         for terms in wanted {
             self.give_ticket(conn, &id, name, terms);

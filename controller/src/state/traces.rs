@@ -119,7 +119,7 @@ impl State {
         let room = self.rooms.get(name)?;
         let published = room.streams.iter().map(|(stream, published)| {
             let record = &published.record;
-            let class = record.class();
+            let class = self.stream_class(name, record);
             (stream.clone(), &record.origin, record.generation, class)
         });
         let leader = room.group.and_then(|group| self.group_leader(group));

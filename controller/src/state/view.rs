@@ -300,7 +300,11 @@ impl State {
         let edges = room.edges.iter().map(|(edge, serving)| {
             let path = |(stream, published): (&Stream, &PublishedStream)| StreamPath {
                 stream: stream.clone(),
-                path: self.path(published.record.class(), edge, &published.record.origin),
+                path: self.path(
+                    self.stream_class(name, &published.record),
+                    edge,
+                    &published.record.origin,
+                ),
             };
             api::RoomEdge {
                 edge: edge.clone(),
@@ -371,7 +375,7 @@ impl State {
         let room = self.rooms.get(name)?;
         let explained = room.streams.iter().map(|(stream, published)| {
             let origin = &published.record.origin;
-            let class = published.record.class();
+            let class = self.stream_class(name, &published.record);
             let attached = self.attached(origin);
             let why = self.router.explain_in(class, from, origin, &attached);
             (stream.clone(), why)

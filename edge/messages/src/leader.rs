@@ -8,6 +8,7 @@ use longspan_proto::{
         Start,
         call::{Open, Status, Verb},
         room::{Leadership, StatePart},
+        ticket::Terms,
         transfer::{TransferSource, TransferTarget},
     },
 };
@@ -77,14 +78,19 @@ pub(super) async fn group(view: &mut RoomView) -> u64 {
     }
 }
 
-/// Returns once the room is in another group than `known`.
-pub(super) async fn group_changed(known: u64, view: &mut RoomView) {
-    loop {
-        if group_of(view).is_some_and(|group| group != known) {
-            return;
-        }
-        if view.changed().await.is_err() {
-            std::future::pending::<()>().await;
+/// Returns once the room is in another group than `known`, or its messages are confined to other
+/// countries than now. A call keeps its path, so it must be opened again then.
+pub(super) fn group_changed(known: u64, view: &mut RoomView) -> impl Future<Output = ()> {
+    let countries = |view: &RoomView| {
+        let terms = Terms::read(&view.borrow().as_ref()?.messages_ticket).ok()?;
+        terms.binds_all.then_some(terms.residency)
+    };
+    let before = countries(view);
+    async move {
+        while group_of(view).is_none_or(|group| group == known) && countries(view) == before {
+            if view.changed().await.is_err() {
+                std::future::pending::<()>().await;
+            }
         }
     }
 }

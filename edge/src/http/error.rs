@@ -21,12 +21,14 @@ const RETRY_AFTER_S: &str = "2";
 #[derive(Debug, Clone)]
 pub(super) struct Elsewhere(pub(super) String);
 
-/// In the extensions of a response: this edge has reached a limit that another one may not have.
+/// In the extensions of a response: this edge has reached a limit that another one may not have, or is outside the
+/// room's residency.
 #[derive(Debug, Clone)]
 pub(super) struct Full;
 
 /// The errors that are [`Full`]. Not `too_many_rooms`: the room's residency is unknown then.
-const FULL: [&str; 4] = [
+const FULL: [&str; 5] = [
+    "outside_residency",
     "too_many_viewers",
     "too_many_streams",
     "too_many_publishers",
@@ -133,6 +135,7 @@ impl From<Denied> for ApiError {
             | Denied::Banned { .. }
             | Denied::Muted
             | Denied::StreamStopped
+            | Denied::Residency { .. }
             | Denied::Forbidden(_)
             | Denied::Refused(_)
             | Denied::KeyMismatch { .. } => StatusCode::FORBIDDEN,

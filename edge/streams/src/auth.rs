@@ -180,6 +180,12 @@ pub enum Denied {
     /// The stream was stopped.
     #[error("a moderator has stopped this stream")]
     StreamStopped,
+    /// The room's residency excludes this edge.
+    #[error("only edges in {countries} may serve this room (residency); connect to one of them")]
+    Residency {
+        /// The allowed countries.
+        countries: String,
+    },
     /// The room has as many participants as it may.
     #[error("the room has reached its limit of {limit} participants (max_participants)")]
     RoomFull {
@@ -232,6 +238,7 @@ impl Denied {
             Denied::Banned { .. } => "banned",
             Denied::Muted => "muted",
             Denied::StreamStopped => "stream_stopped",
+            Denied::Residency { .. } => "outside_residency",
             Denied::RoomFull { .. } => "room_full",
             Denied::Quota { .. } => "quota_exceeded",
             Denied::Forbidden(_) | Denied::KeyMismatch { .. } => "forbidden",

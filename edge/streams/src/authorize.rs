@@ -70,6 +70,9 @@ impl Streams {
     ) -> Result<Permit, Denied> {
         let attends = !matches!(action, Action::List(_) | Action::Administer(_));
         let mut permit = self.authenticate(credential, action).await?;
+        if let Some(room) = &permit.room {
+            room.check_residency()?;
+        }
         self.webhook
             .check(|| auth_request(&permit, credential.address))
             .await?;

@@ -112,7 +112,7 @@ impl Permit {
         }
     }
 
-    /// Completes when the session must end: its token has expired, or the room's control ends it.
+    /// Completes when the session must end: its token has expired, or the room's control or residency ends it.
     pub fn ended(&self) -> impl Future<Output = Denied> + Send + use<> {
         let left = self.access.time_left(Duration::from_micros(wall_micros()));
         let expired = async move {
@@ -130,9 +130,13 @@ impl Permit {
     }
 
     async fn withdrawn(&self) -> Option<Denied> {
-        let (mut state, mut began) = (self.room.as_ref()?.state(), self.marks);
+        let room = self.room.as_ref()?;
+        let (mut state, mut began) = (room.state(), self.marks);
         loop {
             let current = state.borrow_and_update().clone();
+            if let Err(denied) = room.check_residency() {
+                return Some(denied);
+            }
             if let Some(control) = current.as_ref().and_then(|it| it.control.as_ref()) {
                 let marks = Marks::new(control, &self.access.identity, self.published());
                 let checked = control::check(

@@ -26,7 +26,10 @@ use tokio::sync::watch;
 
 pub use self::attendance::Observer;
 pub(crate) use self::{attendance::Attendance, on_air::OnAir};
-use crate::participants::{Elsewhere, Participants};
+use crate::{
+    auth::Denied,
+    participants::{Elsewhere, Participants},
+};
 
 /// A stream that the controllers omit stays available while its frames arrive, with pauses up to this long. Video that
 /// stands still is repeated more often.
@@ -62,6 +65,7 @@ struct Entry {
 /// One room, while it is in use and a little longer.
 pub struct Room {
     name: RoomName,
+    node: Handle,
     watch: RoomWatch,
     viewers: AtomicU32,
     members: AtomicU32,
@@ -143,6 +147,7 @@ impl Rooms {
         }
         let room = Arc::new(Room {
             name: name.clone(),
+            node: self.node.clone(),
             watch: self.node.watch_room(name.clone()),
             viewers: AtomicU32::new(0),
             members: AtomicU32::new(0),
@@ -221,6 +226,17 @@ impl Room {
         let mut state = self.state();
         let known = tokio::time::timeout(wait, state.wait_for(Option::is_some)).await;
         known.ok()?.ok()?.clone()
+    }
+
+    /// Whether its residency lets this edge serve its users, as far as its state is known.
+    pub(crate) fn check_residency(&self) -> Result<(), Denied> {
+        let state = self.state().borrow().clone();
+        match state.filter(|state| self.node.is_excluded_from(state)) {
+            Some(state) => Err(Denied::Residency {
+                countries: state.residency.join(", "),
+            }),
+            None => Ok(()),
+        }
     }
 
     /// Its streams: those in `state`, then those that the controllers omit but whose media arrives here.

@@ -261,7 +261,10 @@ impl Logs {
         let groups: Vec<PlacementGroup> = groups.iter().map(group).collect();
         for relay in &logs.relays {
             let groups = groups.clone();
-            relay.handle.as_ref().unwrap().set_groups(Groups { groups });
+            relay.handle.as_ref().unwrap().set_groups(Groups {
+                groups,
+                has_residency: false,
+            });
         }
         logs.leader().await;
         eventually("the edges are attached", PATIENCE, async || {

@@ -33,6 +33,7 @@ fn main() -> ExitCode {
     let draw: fn(u64) -> Plan = match words.first().map(String::as_str) {
         Some("forwarding") => |seed| Plan::draw(seed, Size::Forwarding),
         Some("lossy") => |seed| Plan::draw(seed, Size::Lossy),
+        Some("residency") => |seed| Plan::draw(seed, Size::Residency),
         Some("backbone") => |seed| Plan::draw(seed, Size::SMALL),
         Some("mesh") => |seed| Plan::draw(seed, Size::MESH),
         Some("big") => |seed| Plan::draw(seed, Size::BIG),
@@ -87,6 +88,6 @@ fn main() -> ExitCode {
 }
 
 fn wrong() -> ExitCode {
-    eprintln!("usage: seeds forwarding|lossy|backbone|mesh|big|halves [COUNT [FIRST]]");
+    eprintln!("usage: seeds forwarding|lossy|residency|backbone|mesh|big|halves [COUNT [FIRST]]");
     ExitCode::from(2)
 }

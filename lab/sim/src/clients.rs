@@ -170,7 +170,9 @@ impl World {
         let track = self.track(stream);
         self.log(format_args!("publish {track}"));
         self.published.insert(track.clone(), BTreeMap::new());
+        let room = track.room.clone();
         self.input(node, Input::Publish { track });
+        self.apply_tickets(node, &room);
         self.after(Duration::ZERO, Event::Produce(stream as u32, generation.0));
         if self.streams[stream].is_static {
             for viewer in 0..self.viewers.len() {
@@ -242,6 +244,7 @@ impl World {
             if published.len() > MAX_GROUPS {
                 published.pop_first();
             }
+            self.group_published(edge, &track, group);
             let input = Input::PublishGroup {
                 track: track.clone(),
                 group,
@@ -426,7 +429,7 @@ impl World {
 
     pub(crate) fn viewer_receives(&mut self, local: LocalKey, event: LocalEvent) {
         let Some(at) = self.viewer_of.get(&local).copied() else {
-            return;
+            return self.member_receives(local, &event);
         };
         let viewer = &mut self.viewers[at];
         if let LocalEvent::Path(path) = &event {

@@ -101,13 +101,19 @@ impl Layout {
 
     /// One relay and one edge in each of so many random regions.
     pub fn drawn(regions: usize, profile: &Profile, rng: &mut Rng) -> Layout {
+        let relays = regions.clamp(1, Matrix::bundled().places().len());
+        Layout::drawn_with(regions, relays, profile, rng)
+    }
+
+    /// One edge in each of so many random regions, and so many relays in all.
+    pub fn drawn_with(regions: usize, relays: usize, profile: &Profile, rng: &mut Rng) -> Layout {
         let matrix = Matrix::bundled();
         let mut from: Vec<Region> = matrix.places().keys().cloned().collect();
         while from.len() > regions.max(1) {
             from.swap_remove(rng.below(from.len() as u64) as usize);
         }
         from.sort();
-        Layout::over(&matrix, &from, from.len(), from.len(), profile, rng)
+        Layout::over(&matrix, &from, relays, from.len(), profile, rng)
     }
 
     fn over(

@@ -10,7 +10,8 @@
 //! * [`failover`]: measures single faults; [`stability`]: counts changes of paths while nothing fails.
 //!
 //! Not run but modelled: QUIC (`pipe`: streams over packets; `connection`: the handshake), the drivers' loops (`session`,
-//! `probing`, `datagrams`, `node`) and the election (`control_plane`). Each module names the code it replaces.
+//! `probing`, `datagrams`, `node`), the election (`control_plane`) and room logs (`logs`).
+//! Each module names the code it replaces.
 
 mod clients;
 mod clock;
@@ -22,6 +23,7 @@ mod datagrams;
 pub mod failover;
 pub mod invariants;
 mod layout;
+mod logs;
 mod node;
 mod op;
 mod pipe;

@@ -16,7 +16,7 @@ use longspan_proto::{
     wire::{Message, Role},
 };
 use longspan_relay::{
-    forward::{Config, Forwarder, Input, Output, PeerKey, Stats},
+    forward::{Config, Forwarder, Input, Output, PeerKey, RoomTickets, Stats},
     neighbours::{RelayState, attached, attachments},
     node::{Directory, Limits, NodeInfo},
     probe::monitor::BACKUPS_INTERVAL,
@@ -31,6 +31,7 @@ use longspan_topology::{
 use crate::{
     clock::Clock,
     connection::Half,
+    logs::NodeLog,
     pipe::{Item, Lane, SMALL},
     session::Session,
     world::{Event, Tables, World},
@@ -76,6 +77,9 @@ pub(crate) struct Node {
     pub known_since: BTreeMap<(RoomName, Generation), Time>,
     /// The streams of each room.
     pub known: BTreeMap<RoomName, Vec<Known>>,
+    /// The tickets of each room's policy, and since when this process has had them.
+    pub tickets: BTreeMap<RoomName, (RoomTickets, Time)>,
+    pub log: NodeLog,
 }
 
 /// A stream as the controller describes it.
@@ -113,6 +117,8 @@ impl Node {
             streams: BTreeMap::new(),
             known_since: BTreeMap::new(),
             known: BTreeMap::new(),
+            tickets: BTreeMap::new(),
+            log: NodeLog::default(),
         }
     }
 }
@@ -142,6 +148,8 @@ impl World {
         state.session = Session::default();
         state.wake = None;
         state.known.clear();
+        state.tickets.clear();
+        state.log = NodeLog::default();
         state.known_since.clear();
         state.streams.clear();
         let boot = state.boot;

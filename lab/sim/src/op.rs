@@ -40,9 +40,11 @@ pub enum Action {
     WrongTables,
     /// Side `b` of link `a` suspects it. With static tables only.
     Suspect,
+    /// An operator gives the room of stream `a` another residency, as `b` decides.
+    Confine,
 }
 
-const NAMES: [(Action, &str); 16] = [
+const NAMES: [(Action, &str); 17] = [
     (Action::Publish, "publish"),
     (Action::View, "view"),
     (Action::ExtendCatalogs, "say"),
@@ -59,6 +61,7 @@ const NAMES: [(Action, &str); 16] = [
     (Action::LoseStore, "lose-store"),
     (Action::WrongTables, "false-tables"),
     (Action::Suspect, "suspect"),
+    (Action::Confine, "confine"),
 ];
 
 /// An operation that begins at `at` and ends `for_` later.

@@ -15,6 +15,9 @@ const SETTLE: Duration = Duration::from_secs(12);
 /// publisher is there).
 const BOUND: usize = 10;
 
+/// The relays, edges and rooms of [`Size::Residency`]: two relays and an edge in each region.
+const CONFINED: [usize; 3] = [10, 5, 5];
+
 /// The media that crosses a backbone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Traffic {
@@ -34,6 +37,8 @@ pub enum Size {
     Forwarding,
     /// The same with up to 15 % lost between all relays, and frames of two fragments.
     Lossy,
+    /// A minute of a small backbone in which all rooms have messages, and residencies that operators change.
+    Residency,
     /// All of the product's pure code, over the regions of the matrix.
     Backbone {
         /// The number of relays.
@@ -100,6 +105,7 @@ impl Plan {
         let mut rng = Rng::new(seed ^ 0x05ee_d0f0_0b5e_55ed);
         let mut ops = match size {
             Size::Forwarding | Size::Lossy => forwarding_ops(&mut rng),
+            Size::Residency => residency_ops(&mut rng),
             Size::Backbone {
                 edges,
                 rooms,
@@ -136,6 +142,7 @@ impl Plan {
         match self.size {
             Size::Forwarding => forwarding_world(self.seed, false),
             Size::Lossy => forwarding_world(self.seed, true),
+            Size::Residency => residency_world(self.seed),
             Size::Backbone {
                 relays,
                 edges,
@@ -160,6 +167,7 @@ impl fmt::Display for Plan {
         let test = match self.size {
             Size::Forwarding => "forwarding_keeps_the_invariants",
             Size::Lossy => "lossy_links_keep_the_invariants",
+            Size::Residency => "residency_holds_for_media_and_messages",
             Size::Backbone { .. } => "the_backbone_keeps_the_invariants",
         };
         write!(
@@ -350,6 +358,41 @@ fn backbone_world(seed: u64, [relays, edges, rooms]: [usize; 3], traffic: Traffi
         world.set_frame_rate(stream, frames);
         if binds && stream.is_multiple_of(BOUND) && world.layout.nodes[edge].country != forbidden {
             world.keep_within(stream, countries.clone());
+        }
+    }
+    world.run(SETTLE);
+    world
+}
+
+fn residency_ops(rng: &mut Rng) -> Vec<Op> {
+    let [_, edges, rooms] = CONFINED;
+    let mut ops = backbone_ops(edges, rooms, 70, 8, rng);
+    // Each change meets a fault that has just begun or is about to.
+    let faults = ops.iter().filter(|op| op.action.is_fault());
+    for at in faults.map(|op| op.at).collect::<Vec<_>>() {
+        ops.push(Op {
+            at: at + Duration::from_millis(rng.below(2_000)) - Duration::from_secs(1),
+            for_: Duration::ZERO,
+            action: Action::Confine,
+            a: rng.below(1 << 20),
+            b: rng.below(1 << 20),
+        });
+    }
+    ops
+}
+
+fn residency_world(seed: u64) -> World {
+    let [relays, edges, rooms] = CONFINED;
+    let mut rng = Rng::new(seed);
+    let layout = Layout::drawn_with(edges, relays, &Profile::internet(), &mut rng);
+    let mut setup = Setup::new(rng.any(), Tables::Controllers(2));
+    setup.cadence.active = Duration::from_millis(50);
+    setup.has_logs = true;
+    let mut world = World::new(layout, setup);
+    for room in 0..rooms {
+        let stream = world.add_stream(relays + rng.below(edges as u64) as usize, false);
+        if room % 2 == 0 {
+            world.confine(stream, rng.below(1 << 20));
         }
     }
     world.run(SETTLE);

@@ -40,6 +40,8 @@ pub struct Outcome {
     pub moves: u64,
     /// See [`World::fragments`].
     pub fragments: u64,
+    /// Messages that edges received in rooms whose residency binds them.
+    pub confined_messages: u64,
 }
 
 /// A broken invariant, or a panic of a core.
@@ -117,18 +119,21 @@ fn play(plan: &Plan, watch: Watch<'_>) -> Outcome {
         world.check_stable(&before);
     }
     world.check_all_fed();
+    world.check_logs_moved();
     let outcome = |world: &World| Outcome {
         hash: world.hash(),
         events: world.events(),
         frames: world.viewers.iter().map(|v| v.seen.frames).sum(),
         false_downs: world.false_downs,
         fragments: world.fragments,
+        confined_messages: world.logs.confined_messages,
         switches: world.switches(),
         moves: world.moved(),
     };
     for viewer in 0..world.viewers.len() {
         world.leave(viewer);
     }
+    world.leave_logs();
     let end = world.now + IDLE_AFTER;
     steps(&mut world, began, end, repaired, watch);
     world.check_idle();
@@ -269,6 +274,7 @@ impl Operations {
                 });
             }
             Action::WrongTables => world.set_tables(&|_, _| 100),
+            Action::Confine => world.confine((op.a % world.streams.len() as u64) as usize, op.b),
             Action::Suspect => world.suspect(link, (op.b % 2) as usize, begins),
         }
     }

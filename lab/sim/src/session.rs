@@ -10,6 +10,7 @@ use longspan_proto::{
     time::Time,
     wire::Role,
 };
+use longspan_relay::forward::RoomTickets;
 use longspan_relay::{
     control::rotation::{Rotation, WELCOME_TIMEOUT, heartbeat_interval},
     forward::Input,
@@ -105,7 +106,10 @@ impl World {
             rtmp: String::new(),
             admin: String::new(),
             version: String::new(),
-            features: 0,
+            features: match self.setup.has_logs {
+                true => longspan_proto::features::announced(),
+                false => 0,
+            },
             attached: match placed.role {
                 Role::Edge => self.attached(node),
                 _ => Vec::new(),
@@ -123,8 +127,7 @@ impl World {
             held: held.then(|| (*state.table).clone()),
             streams: state.streams.values().cloned().collect(),
             carries: self.stats(node).tracks > 0,
-            // Its relays keep no logs on a disk.
-            disk: 0,
+            disk: u64::from(self.setup.has_logs) * (node as u64 + 1),
             groups: Vec::new(),
             caller: state::Caller::default(),
         };
@@ -175,7 +178,7 @@ impl World {
         self.schedule(at, Event::Control(Box::new(message)));
     }
 
-    fn send_update(&mut self, node: usize, message: NodeMessage) {
+    pub(crate) fn send_update(&mut self, node: usize, message: NodeMessage) {
         if self.nodes[node].session.welcomed {
             self.send_to_controller(node, FromNode::Message(Box::new(message)));
         }
@@ -291,11 +294,11 @@ impl World {
                 self.send_update(node, answer);
             }
             to_node::Message::Room(received) => self.receive_room(node, &received),
-            // There are neither operators, room logs nor strangers here.
+            to_node::Message::Groups(received) => self.receive_groups(node, received),
+            to_node::Message::Moves(received) => self.nodes[node].log.moves = received.moves,
+            to_node::Message::Policies(received) => self.receive_policies(node, received),
+            // There are neither traces nor strangers here.
             to_node::Message::Trace(_)
-            | to_node::Message::Groups(_)
-            | to_node::Message::Moves(_)
-            | to_node::Message::Policies(_)
             | to_node::Message::Ticket(_)
             | to_node::Message::Keyring(_)
             | to_node::Message::Query(_)
@@ -389,6 +392,12 @@ impl World {
             state.known_since.entry(key).or_insert(self.now);
         }
         state.known.insert(room.clone(), streams);
+        self.logs.placed(&room, received.group);
+        let tickets = RoomTickets {
+            media: received.media_ticket.clone(),
+            messages: received.messages_ticket.clone(),
+        };
+        self.receive_tickets(node, &room, tickets);
         for stream in 0..self.streams.len() {
             let state = &self.streams[stream];
             if state.live && state.edge == node && state.room == room && !self.knows(node, stream) {

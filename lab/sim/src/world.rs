@@ -10,7 +10,7 @@ use std::{
 use longspan_controller::state::record::PolicyClass;
 use longspan_lab::wan::{Direction, Profile};
 use longspan_proto::{
-    ids::{NodeId, RoomName, TrackId},
+    ids::{NodeId, TrackId},
     time::Time,
     wire::{Role, datagram::Datagram, probe::Probe},
 };
@@ -28,9 +28,11 @@ use crate::{
     connection::Conn,
     control_plane::{ControlMessage, ControlPlane},
     invariants::Checker,
+    logs::Logs,
     node::Node,
     pipe::Carried,
     queue::Queue,
+    residency::Residencies,
 };
 
 /// Whether worlds log their events to standard error.
@@ -55,6 +57,8 @@ pub enum Tables {
 /// How a world is set up.
 #[derive(Clone)]
 pub struct Setup {
+    /// Relays keep room logs, and all nodes announce the features of this release.
+    pub has_logs: bool,
     /// The seed of all randomness.
     pub seed: u64,
     /// Where tables come from.
@@ -77,6 +81,7 @@ impl Setup {
     /// Defaults for a seed.
     pub fn new(seed: u64, tables: Tables) -> Setup {
         Setup {
+            has_logs: false,
             seed,
             tables,
             config: Config::new,
@@ -182,8 +187,8 @@ pub struct World {
     pub(crate) checker: Checker,
     /// Policy classes in use, without the default one.
     pub(crate) classes: Vec<PolicyClass>,
-    /// Rooms whose tracks may cross some countries only.
-    pub(crate) restricted: BTreeMap<RoomName, PolicyClass>,
+    pub(crate) residencies: Residencies,
+    pub(crate) logs: Logs,
     hash: u64,
     /// How often a link was declared down although it worked in both directions.
     pub false_downs: u64,
@@ -251,7 +256,8 @@ impl World {
             control_plane,
             checker,
             classes: Vec::new(),
-            restricted: BTreeMap::new(),
+            residencies: Residencies::default(),
+            logs: Logs::default(),
             hash: 0xcbf2_9ce4_8422_2325,
             false_downs: 0,
             fragments: 0,
@@ -388,7 +394,10 @@ impl World {
             Event::Produce(stream, generation) => self.produce(stream as usize, generation),
             Event::Resubscribe(viewer) => self.resubscribe(viewer as usize),
             Event::FindController(node, boot) => self.find_controller(node as usize, boot),
-            Event::Report(node, boot) => self.report(node as usize, boot),
+            Event::Report(node, boot) => {
+                self.report(node as usize, boot);
+                self.run_logs(node as usize, boot);
+            }
             Event::Backups(node, boot) => self.mark_backups(node as usize, boot),
             Event::Heartbeat(node, boot) => self.heartbeat(node as usize, boot),
             Event::Control(message) => self.deliver(*message),

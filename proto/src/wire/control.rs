@@ -158,6 +158,15 @@ pub struct Stalled {
     pub id: u64,
 }
 
+/// The room's policy has changed for a track that one of the two nodes gets from the other.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Policy {
+    /// The track.
+    pub track: TrackId,
+    /// A ticket with the new terms.
+    pub ticket: Bytes,
+}
+
 /// The state of the direction from the sender of this message to its receiver. Rates are in bit/s.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LinkStatus {
@@ -232,6 +241,8 @@ pub enum Message {
     Budget(Budget),
     /// [`Stalled`]
     Stalled(Stalled),
+    /// [`Policy`]
+    Policy(Policy),
     /// [`LinkStatus`]
     LinkStatus(LinkStatus),
     /// [`GroupDropped`]
@@ -269,6 +280,7 @@ const BUDGET: u64 = IGNORABLE;
 const STALLED: u64 = IGNORABLE + 1;
 /// Sent only to nodes with [`FEATURE_LINK_STATUS`].
 const LINK_STATUS: u64 = IGNORABLE + 2;
+const POLICY: u64 = IGNORABLE + 3;
 
 /// The bit in a hello's features by which a node announces that it reads [`LinkStatus`].
 pub const FEATURE_LINK_STATUS: u64 = 1 << 1;
@@ -341,6 +353,11 @@ impl Message {
             Message::Stalled(m) => {
                 out.varint(STALLED);
                 out.varint(m.id);
+            }
+            Message::Policy(m) => {
+                out.varint(POLICY);
+                put_track(out, &m.track);
+                out.prefixed(&m.ticket);
             }
             Message::LinkStatus(m) => {
                 out.varint(LINK_STATUS);
@@ -424,6 +441,10 @@ impl Message {
             BUDGET => Message::Budget(Budget {
                 id: r.varint("subscription")?,
                 budget_ms: r.varint_up_to("budget_ms", u32::MAX.into())? as u32,
+            }),
+            POLICY => Message::Policy(Policy {
+                track: get_track(&mut r)?,
+                ticket: r.bytes("ticket", MAX_TICKET)?,
             }),
             STALLED => Message::Stalled(Stalled {
                 id: r.varint("subscription")?,

@@ -9,7 +9,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
     codec::{Error, Reader, Writer},
-    control::{MAX_TICKET, get_room, put_room},
+    control::{MAX_TICKET, Role, get_room, put_room},
 };
 use crate::ids::{NodeId, RoomName};
 
@@ -39,6 +39,10 @@ pub struct Terms {
     pub residency: Vec<[u8; 2]>,
     /// The age in ms up to which its frames are on time; 0: as the nodes are configured.
     pub deadline_ms: u32,
+    /// Terms of a higher version replace these on a running track; 0: they replace none.
+    pub version: u64,
+    /// The residency also binds edges and calls. Only with a version.
+    pub binds_all: bool,
 }
 
 impl Terms {
@@ -51,7 +55,7 @@ impl Terms {
         out.put_u8(TERMS);
         out.put_u8(self.policy);
         put_countries(&mut out, &self.residency);
-        put_deadline(&mut out, self.deadline_ms);
+        self.put_tail(&mut out);
         out.freeze()
     }
 
@@ -62,11 +66,7 @@ impl Terms {
         }
         let mut r = Reader::new(ticket.clone());
         match r.u8("ticket version")? {
-            TERMS => Ok(Terms {
-                policy: r.u8("policy")?,
-                residency: countries(&mut r)?,
-                deadline_ms: deadline(&mut r)?,
-            }),
+            TERMS => Terms::read_tail(r.u8("policy")?, countries(&mut r)?, &mut r),
             VERSION => {
                 let body = r.take("ticket", r.remaining().saturating_sub(SIGNATURE_LEN))?;
                 Ticket::read(&mut Reader::new(body)).map(|ticket| ticket.terms)
@@ -80,6 +80,38 @@ impl Terms {
     pub fn allow(&self, country: Option<[u8; 2]>) -> bool {
         self.residency.is_empty() || country.is_some_and(|c| self.residency.contains(&c))
     }
+
+    /// Whether a node of this role and country may have the track.
+    pub fn admit(&self, role: Role, country: Option<[u8; 2]>) -> bool {
+        self.allow(country) || (role == Role::Edge && !self.binds_all)
+    }
+
+    /// The last fields, left out where they are 0: older nodes do not read that far.
+    fn put_tail(&self, out: &mut BytesMut) {
+        if self.deadline_ms > 0 || self.version > 0 {
+            out.varint(self.deadline_ms.into());
+        }
+        if self.version > 0 {
+            out.put_u64(self.version);
+            out.put_u8(self.binds_all.into());
+        }
+    }
+
+    fn read_tail(policy: u8, residency: Vec<[u8; 2]>, r: &mut Reader) -> Result<Terms, Error> {
+        let mut terms = Terms {
+            policy,
+            residency,
+            ..Terms::default()
+        };
+        if r.remaining() > 0 {
+            terms.deadline_ms = r.varint_up_to("deadline", u32::MAX.into())? as u32;
+        }
+        if r.remaining() > 0 {
+            terms.version = u64::from_be_bytes(r.array("policy version")?);
+            terms.binds_all = r.u8("scope")? != 0 && terms.version > 0;
+        }
+        Ok(terms)
+    }
 }
 
 fn put_countries(out: &mut BytesMut, countries: &[[u8; 2]]) {
@@ -92,20 +124,6 @@ fn put_countries(out: &mut BytesMut, countries: &[[u8; 2]]) {
 fn countries(r: &mut Reader) -> Result<Vec<[u8; 2]>, Error> {
     let count = r.varint_up_to("residency", MAX_COUNTRIES as u64)?;
     (0..count).map(|_| r.array("country")).collect()
-}
-
-/// It is the last field, and left out where it is 0: older nodes do not read that far.
-fn put_deadline(out: &mut BytesMut, deadline_ms: u32) {
-    if deadline_ms > 0 {
-        out.varint(deadline_ms.into());
-    }
-}
-
-fn deadline(r: &mut Reader) -> Result<u32, Error> {
-    match r.remaining() {
-        0 => Ok(0),
-        _ => Ok(r.varint_up_to("deadline", u32::MAX.into())? as u32),
-    }
 }
 
 /// A signed ticket.
@@ -134,7 +152,7 @@ impl Ticket {
         out.put_u8(self.terms.policy);
         out.prefixed(self.node.as_bytes());
         out.varint(self.expires);
-        put_deadline(&mut out, self.terms.deadline_ms);
+        self.terms.put_tail(&mut out);
         let signature = key.0.sign(&out);
         out.put_slice(signature.as_ref());
         debug_assert!(out.len() <= MAX_TICKET);
@@ -177,11 +195,7 @@ impl Ticket {
         Ok(Ticket {
             room,
             verbs,
-            terms: Terms {
-                policy,
-                residency,
-                deadline_ms: deadline(r)?,
-            },
+            terms: Terms::read_tail(policy, residency, r)?,
             node,
             expires,
         })
@@ -235,7 +249,7 @@ mod tests {
             terms: Terms {
                 policy: 2,
                 residency: vec![*b"CN", *b"HK"],
-                deadline_ms: 0,
+                ..Terms::default()
             },
             node: NodeId::new("sg-edge-1").unwrap(),
             expires: 1_000_000,
@@ -262,7 +276,7 @@ mod tests {
         let terms = Terms {
             policy: 3,
             residency: vec![*b"CN", *b"HK"],
-            deadline_ms: 0,
+            ..Terms::default()
         };
         assert_eq!(&terms.ticket()[..], b"\x00\x03\x02CNHK");
         assert_eq!(Terms::read(&terms.ticket()), Ok(terms.clone()));
@@ -292,6 +306,20 @@ mod tests {
         for ticket in [patient.terms.ticket(), patient.sign(&key())] {
             assert_eq!(Terms::read(&ticket).as_ref(), Ok(&patient.terms));
         }
+    }
+
+    #[test]
+    fn a_version_and_a_scope_follow_the_deadline() {
+        let terms = Terms {
+            version: 9,
+            binds_all: true,
+            ..ticket().terms
+        };
+        let golden = b"\x00\x02\x02CNHK\x00\0\0\0\0\0\0\0\x09\x01";
+        assert_eq!(&terms.ticket()[..], golden);
+        assert_eq!(Terms::read(&terms.ticket()).as_ref(), Ok(&terms));
+        assert!(!terms.admit(Role::Edge, Some(*b"SG")));
+        assert!(ticket().terms.admit(Role::Edge, Some(*b"SG")));
     }
 
     #[test]
@@ -326,6 +354,8 @@ mod tests {
                 policy: 63,
                 residency: vec![*b"CN"; MAX_COUNTRIES],
                 deadline_ms: u32::MAX,
+                version: u64::MAX,
+                binds_all: true,
             },
             node: NodeId::new(&"n".repeat(NodeId::MAX_LEN)).unwrap(),
             expires: super::super::MAX_VARINT,
@@ -341,9 +371,11 @@ mod tests {
         fn tickets_round_trip(
             room in "[A-Za-z0-9._~-]{1,128}", verbs: u8, residency in vec(any::<[u8; 2]>(), 0..=MAX_COUNTRIES),
             policy: u8, node in "[a-z0-9-]{1,63}", expires in 0u64..1 << 62, deadline_ms: u32,
+            version in 0u64..3, binds_all: bool,
         ) {
             let room = RoomName { tenant: Tenant::default_tenant(), room: Room::new(&room).unwrap() };
-            let ticket = Ticket { room, verbs, terms: Terms { policy, residency, deadline_ms }, node: NodeId::new(&node).unwrap(), expires };
+            let terms = Terms { policy, residency, deadline_ms, version, binds_all: binds_all && version > 0 };
+            let ticket = Ticket { room, verbs, terms, node: NodeId::new(&node).unwrap(), expires };
             prop_assert_eq!(Ticket::verify(ticket.sign(&key()), &key().public_key()), Ok(ticket));
         }
 

@@ -5,8 +5,9 @@ use std::{sync::Arc, time::Duration};
 use bytes::{Bytes, BytesMut};
 use longspan_proto::wire::{
     MAX_PATH, Writer,
-    call::{CALL_STREAM, MAX_OPEN, MessageReader, Open, Reply, Status},
-    peek_varint, ticket,
+    call::{CALL_STREAM, MAX_OPEN, MessageReader, Open, Reply, Status, Verb},
+    peek_varint,
+    ticket::{self, Terms},
     tunnel::{TUNNEL_STREAM, Tunnel},
 };
 use quinn::{ReadError, RecvStream, SendStream, WriteError};
@@ -82,7 +83,7 @@ async fn serve(
     (send, recv, reader): (SendStream, Receiver, MessageReader),
     counted: Arc<Counted>,
 ) {
-    let send = sender(send, peer, open.verb);
+    let send = sender(send, peer, &open);
     if let Err((status, message)) = check(shared, peer, &open) {
         return refuse(send, status, message).await;
     }
@@ -145,7 +146,27 @@ fn check(shared: &Shared, peer: &Peer, open: &Open) -> Result<(), (Status, Strin
     }
     shared
         .permit(peer, &open.room, ticket::CALL, &open.ticket, false)
+        .and_then(|()| check_residency(shared, open))
         .map_err(|why| (Status::Forbidden, why))
+}
+
+/// Checks the nodes that a call has crossed, by its ticket or by a newer policy that this node knows. A caller outside
+/// may deliver something, such as a room's log or the last leaves of its users, but not read the room's state.
+fn check_residency(shared: &Shared, open: &Open) -> Result<(), String> {
+    let known = shared.rooms.policy(&open.room).unwrap_or_default();
+    let both = [&known.messages, &open.ticket].into_iter();
+    let both = both.filter_map(|ticket| Terms::read(ticket).ok());
+    let newest = both.max_by_key(|terms| terms.version);
+    let Some(terms) = newest.filter(|terms| terms.binds_all) else {
+        return Ok(());
+    };
+    let routes = shared.derived_routes.borrow().clone();
+    let crossed = open.crossed.iter().skip((open.verb != Verb::State).into());
+    let mut nodes = crossed.chain([&shared.config.node]);
+    match nodes.find(|node| !terms.allow(routes.country(node))) {
+        Some(node) => Err(format!("{node} is outside the residency of {}", open.room)),
+        None => Ok(()),
+    }
 }
 
 async fn refuse(mut send: Sender, status: Status, message: String) {

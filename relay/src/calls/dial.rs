@@ -8,6 +8,7 @@ use longspan_proto::{
     wire::{
         Priority,
         call::{Open, Status, Verb},
+        ticket::Terms,
     },
 };
 use longspan_topology::link::LinkState;
@@ -107,18 +108,21 @@ pub(super) async fn open_stream(peer: &Peer, open: &Open) -> Result<(Sender, Rec
         .map_err(|e| broken(&e))?;
     let mut out = BytesMut::new();
     open.encode(&mut out);
-    let mut send = sender(send, peer, open.verb);
+    let mut send = sender(send, peer, open);
     send.write(out.freeze()).await.map_err(|e| broken(&e))?;
     Ok((send, Receiver::new(recv, peer.repair.clone(), 0)))
 }
 
 /// Calls come before video, except for the move of a room. Only members' messages are worth sending twice: other calls are short, or carry a whole room.
-pub(super) fn sender(stream: SendStream, peer: &Peer, verb: Verb) -> Sender {
+pub(super) fn sender(stream: SendStream, peer: &Peer, open: &Open) -> Sender {
+    let verb = open.verb;
     let priority = match verb {
         Verb::Move => 0,
         Verb::State => urgency(Priority::State, 0),
         _ => urgency(Priority::Realtime, 0),
     };
     let _ = stream.set_priority(priority);
-    Sender::new(stream, (verb == Verb::Publish).then(|| peer.repair.clone()))
+    let mut sender = Sender::new(stream, (verb == Verb::Publish).then(|| peer.repair.clone()));
+    sender.is_confined = Terms::read(&open.ticket).is_ok_and(|terms| terms.binds_all);
+    sender
 }

@@ -276,20 +276,18 @@ impl Session<'_> {
                 self.send_attached().await?;
             }
             Some(to_node::Message::Table(table)) => self.take_table(table).await?,
-            Some(to_node::Message::Room(room)) => self.shared.rooms.update(room),
+            Some(to_node::Message::Room(room)) => self.shared.set_room(room),
             Some(to_node::Message::Ticket(ticket)) => self.shared.rooms.give(ticket),
-            Some(to_node::Message::Groups(groups)) => {
-                // A relay without a disk is a member of none.
-                if let Some(log) = self.shared.room_log.get() {
-                    log.set_groups(groups);
-                }
-            }
+            Some(to_node::Message::Groups(groups)) => self.shared.set_groups(groups),
             Some(to_node::Message::Moves(moves)) => {
                 if let Some(log) = self.shared.room_log.get() {
                     log.set_moves(moves);
                 }
             }
             Some(to_node::Message::Policies(policies)) => {
+                for room in self.shared.rooms.set_hosted(&policies) {
+                    self.shared.apply_policy(&room);
+                }
                 if let Some(log) = self.shared.room_log.get() {
                     log.set_policies(policies);
                 }

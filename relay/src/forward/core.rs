@@ -7,6 +7,7 @@
 //! * `search`: requests tracks; `subscriptions`: handles the answers; `upstreams`: the state of both for each track.
 //! * `migration`: moves tracks to a better upstream; `load_shedding`: away from full links.
 //! * `link_events`, `stalled`, `path_reversal`: failover.
+//! * `policy`: which nodes may have a track.
 //! * `backfill`: fetches the past for new receivers.
 //! * `feed`: puts frames into the caches, and evicts old ones; `transmit`: sends them to receivers.
 
@@ -143,6 +144,7 @@ impl Forwarder {
                 self.watch_full_links(now);
                 self.paths_changed(now);
             }
+            Input::Policy { room, tickets } => self.set_policy(now, &room, &tickets),
             Input::Rtt { peer, rtt } => {
                 if let Some(peer) = self.peers.get_mut(&peer) {
                     peer.rtt = Some(rtt);
@@ -263,6 +265,7 @@ impl Forwarder {
             Message::Unsubscribe(unsubscribe) => self.unsubscribe(now, peer, unsubscribe.id),
             Message::Budget(budget) => self.budget(peer, &budget),
             Message::Stalled(stalled) => self.upstream_stalled(now, peer, stalled.id),
+            Message::Policy(policy) => self.offer_terms(now, &policy.track, &policy.ticket, false),
             Message::LinkStatus(status) => self.link_status(now, peer, status),
             Message::GroupDropped(dropped) => self.group_dropped(now, peer, &dropped),
             Message::GoAway { .. } => {

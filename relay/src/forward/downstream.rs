@@ -1,15 +1,14 @@
 //! Subscriptions of peers: served from a track that this node has, kept waiting until it has it, or refused with the
 //! reason.
 
-use bytes::Bytes;
 use longspan_proto::{
     ids::NodeId,
     time::Time,
-    wire::{Budget, End, EndReason, Message, Ok, Role, Subscribe, ticket::Terms},
+    wire::{Budget, End, EndReason, Message, Ok, Role, Subscribe},
 };
 
 use super::{
-    Config, Forwarder, LocalEvent, Output, PeerKey,
+    Forwarder, LocalEvent, Output, PeerKey,
     receiver::{self, Receiver, To},
     search::LONGEST_ROUND_TRIP,
     track::{self, Track},
@@ -17,7 +16,7 @@ use super::{
 };
 
 /// A refusal: the reason, and the same as text.
-type Refusal = (EndReason, String);
+pub(super) type Refusal = (EndReason, String);
 
 /// The longest message of an `End` (`wire::End`).
 const MAX_MESSAGE: usize = 256;
@@ -58,6 +57,8 @@ impl Forwarder {
     fn consider(&mut self, now: Time, key: PeerKey, subscribe: &Subscribe) -> Result<(), Refusal> {
         let me = self.config.node.clone();
         let Subscribe { path, crossed, .. } = subscribe;
+        self.offer_terms(now, &subscribe.track, &subscribe.ticket, false);
+        let terms = self.check_terms(&subscribe.track, &subscribe.ticket, Some(key))?;
         let limit = self.config.limits.subscriptions_per_peer;
         let Some(peer) = self.peers.get(&key) else {
             return Ok(());
@@ -68,7 +69,6 @@ impl Forwarder {
         }
         let known = self.by_id.get(&subscribe.track).copied();
         let admitted = self.admission(key, subscribe)?;
-        let terms = self.terms(&subscribe.ticket)?;
         let twice = path.iter().find(|node| crossed.contains(node));
         let back = [&me]
             .into_iter()
@@ -155,6 +155,9 @@ impl Forwarder {
             if let Some(origin) = path.last().filter(|_| !is_confirmed) {
                 if is_first {
                     request.origin = origin.clone();
+                }
+                // Terms with a version are replaced only by newer ones.
+                if is_first && request.terms.version == 0 {
                     request.ticket = subscribe.ticket.clone();
                     request.terms = terms;
                 }
@@ -169,30 +172,6 @@ impl Forwarder {
             _ => self.admit(now, track, receiver),
         }
         Ok(())
-    }
-
-    /// A ticket's terms, if they let this node carry the track.
-    pub(super) fn terms(&self, ticket: &Bytes) -> Result<Terms, Refusal> {
-        let forbidden = |why: String| (EndReason::Forbidden, why);
-        let terms = Terms::read(ticket);
-        let terms = terms.map_err(|why| forbidden(format!("malformed ticket: {why}")))?;
-        let Config {
-            node,
-            role,
-            country,
-            ..
-        } = &self.config;
-        if *role == Role::Relay && !terms.allow(*country) {
-            let text = |country: &[u8; 2]| String::from_utf8_lossy(country).into_owned();
-            let here = country.as_ref().map(text);
-            let allowed: Vec<String> = terms.residency.iter().map(text).collect();
-            return Err(forbidden(format!(
-                "{node} is in {}; the track may only cross {}",
-                here.as_deref().unwrap_or("an unknown country"),
-                allowed.join(", ")
-            )));
-        }
-        Ok(terms)
     }
 
     /// A receiver has this budget: upstreams must not drop frames that one of the receivers still wants.

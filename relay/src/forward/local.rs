@@ -4,7 +4,7 @@ use bytes::Bytes;
 use longspan_proto::{
     ids::{NodeId, TrackId},
     time::Time,
-    wire::{EndReason, Frame, GroupHeader, MAX_FRAME, Start},
+    wire::{EndReason, Frame, GroupHeader, MAX_FRAME, Start, ticket::Terms},
 };
 
 use super::{
@@ -147,9 +147,10 @@ impl Forwarder {
             self.stats.ignored += 1;
             return;
         }
+        self.offer_terms(now, &id, &ticket, true);
         let known = self.by_id.get(&id).copied();
         let room = known.is_some() || self.room_for_track();
-        let terms = self.terms(&ticket);
+        let terms = self.check_terms(&id, &ticket, None);
         let refusal = match known.and_then(|key| self.tracks.get(key)) {
             _ if terms.is_err() => terms.clone().err(),
             Some(track) => track.ended.clone(),
@@ -182,6 +183,9 @@ impl Forwarder {
             track.request.rate = 0;
             if !track.is_confirmed() {
                 track.request.origin = origin;
+            }
+            let version = Terms::read(&ticket).map_or(0, |terms| terms.version);
+            if !track.is_confirmed() && version >= track.request.terms.version {
                 track.request.ticket = ticket;
                 track.request.terms = terms.unwrap_or_default();
             }

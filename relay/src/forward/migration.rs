@@ -21,21 +21,26 @@ impl Forwarder {
     pub(super) fn paths_changed(&mut self, now: Time) {
         let keys: Vec<_> = self.tracks.iter().map(|(key, _)| key).collect();
         for key in keys {
-            let Some(track) = self.tracks.get_mut(key) else {
-                continue;
-            };
-            if track.is_own() || track.ended.is_some() {
-                continue;
-            }
-            if track.upstreams.active.is_some() {
-                track.upstreams.migration.start_over();
-                self.plan_migration(now, key);
-            } else if track.upstreams.requests.is_empty() && !track.receivers.is_empty() {
-                track.upstreams.refused.clear();
-                self.search(now, key);
-            }
+            self.path_changed(now, key);
         }
         self.start_migrations(now);
+    }
+
+    /// The same for one track. Its move is only queued.
+    pub(super) fn path_changed(&mut self, now: Time, key: track::Key) {
+        let Some(track) = self.tracks.get_mut(key) else {
+            return;
+        };
+        if track.is_own() || track.ended.is_some() {
+            return;
+        }
+        if track.upstreams.active.is_some() {
+            track.upstreams.migration.start_over();
+            self.plan_migration(now, key);
+        } else if track.upstreams.requests.is_empty() && !track.receivers.is_empty() {
+            track.upstreams.refused.clear();
+            self.search(now, key);
+        }
     }
 
     /// Queues a track that should leave its upstream, or sets the time of the next check.

@@ -16,7 +16,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use longspan_proto::{
-    ids::{Net, NodeId, TrackId},
+    ids::{Net, NodeId, RoomName, TrackId},
     wire::{EndReason, Frame, GroupHeader, Message, Priority, Role, Start, fragment::GroupId},
 };
 use longspan_topology::{link, routes::Routes};
@@ -39,6 +39,7 @@ mod local;
 mod migration;
 mod path_reversal;
 mod peer;
+mod policy;
 mod receiver;
 mod search;
 mod selection;
@@ -55,6 +56,7 @@ mod upstreams;
 pub use config::{CacheConfig, Config, Limits};
 pub use core::Forwarder;
 pub use failover::Failover;
+pub use policy::RoomTickets;
 pub use stats::{GroupView, Rejected, Stats, TrackView};
 pub(crate) use transmit::urgency;
 
@@ -145,6 +147,13 @@ pub enum Input {
     },
     /// A new route table.
     Routes(Arc<Routes>),
+    /// A room's policy, for the tracks of it that this node has now.
+    Policy {
+        /// The room.
+        room: RoomName,
+        /// This node's tickets.
+        tickets: RoomTickets,
+    },
     /// The measured round trip to a peer; bounds how long an answer is waited for.
     Rtt {
         /// The peer.

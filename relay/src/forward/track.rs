@@ -78,7 +78,7 @@ pub(super) struct Request {
     pub(super) rate: u64,
     /// The loosest budget of all subscriptions, in ms; 0: none.
     pub(super) budget_ms: u32,
-    /// The first subscriber's ticket, and its terms.
+    /// The ticket of the first subscriber or of a newer [policy](super::policy), and the newest terms.
     pub(super) ticket: Bytes,
     pub(super) terms: Terms,
 }

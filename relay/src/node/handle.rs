@@ -13,8 +13,9 @@ use longspan_proto::{
         RoomState, StreamKeyReply, UserKeys,
     },
     ids::{Generation, Net, NodeId, RoomName, Stream, TrackId},
-    wire::{Role, Start, call::Open, call::Verb, transfer::TransferTarget},
+    wire::{Role, Start, call::Open, call::Verb, ticket::Terms, transfer::TransferTarget},
 };
+use longspan_topology::graph;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
@@ -128,7 +129,9 @@ impl Handle {
 
     /// Makes this node the origin of a track until the publisher is dropped.
     pub fn publish(&self, track: TrackId) -> Publisher {
-        Publisher::new(self.shared.engine.clone(), track)
+        let publisher = Publisher::new(self.shared.engine.clone(), track);
+        self.shared.apply_policy(&publisher.id().room);
+        publisher
     }
 
     /// Subscribes to a track that is published at `origin`, until the subscription is dropped. Nodes may drop frames
@@ -143,7 +146,8 @@ impl Handle {
         self.subscribe_with(track, origin, start, budget, Bytes::new())
     }
 
-    /// The same with the controller's ticket for the stream, which says over which paths the track may go.
+    /// The same with the controller's ticket for the stream, which says over which paths the track may go. The room's
+    /// current policy takes its place, if there is one.
     pub fn subscribe_with(
         &self,
         track: TrackId,
@@ -152,14 +156,23 @@ impl Handle {
         budget: Duration,
         ticket: Bytes,
     ) -> Subscription {
-        let ticket = self.shared.rooms.ticket(&track.room, ticket);
+        let rooms = &self.shared.rooms;
+        let policy = rooms.policy(&track.room);
+        let current = policy.as_ref().map(|it| it.of(&track).clone());
+        let current = current.filter(|ticket| !ticket.is_empty());
+        let ticket = current.unwrap_or_else(|| rooms.ticket(&track.room, ticket));
         let input = Subscribe {
             origin,
             start,
             budget_ms: budget.as_millis().try_into().unwrap_or(u32::MAX),
             ticket,
         };
-        Subscription::new(self.shared.engine.clone(), track, input)
+        let subscription = Subscription::new(self.shared.engine.clone(), track, input);
+        // A policy that arrived meanwhile has not found the track.
+        if rooms.policy(&subscription.id().room) != policy {
+            self.shared.apply_policy(&subscription.id().room);
+        }
+        subscription
     }
 
     /// Calls a node over the best path that works, and waits until it accepts. `open.path`, `open.crossed` and the room's ticket
@@ -169,8 +182,16 @@ impl Handle {
         if to == me {
             return self.shared.served.call_self(me, open).await;
         }
-        open.ticket = self.shared.rooms.ticket(&open.room, open.ticket);
-        let paths = self.shared.derived_routes.borrow().paths_to(me, to);
+        open.ticket = match self.shared.rooms.policy(&open.room) {
+            Some(tickets) => tickets.messages,
+            None => self.shared.rooms.ticket(&open.room, open.ticket),
+        };
+        let terms = Terms::read(&open.ticket).unwrap_or_default();
+        let paths = self
+            .shared
+            .derived_routes
+            .borrow()
+            .paths_within(&terms, me, to);
         calls::dial::open(&self.shared, to, open, paths).await
     }
 
@@ -253,6 +274,12 @@ impl Handle {
         RoomWatch::new(self.shared.rooms.clone(), room)
     }
 
+    /// Whether a room's residency forbids this edge to serve the room's users.
+    pub fn is_excluded_from(&self, room: &RoomState) -> bool {
+        let country = graph::country(&self.shared.config.country);
+        Terms::read(&room.media_ticket).is_ok_and(|terms| !terms.admit(Role::Edge, country))
+    }
+
     /// Claims a stream for the publisher `identity` (empty: anonymous) at this node.
     pub async fn claim(
         &self,
@@ -292,14 +319,12 @@ impl Handle {
     /// Sets the state of a watched room on a node without controllers (see [`super::Config::fixed`]). An older
     /// revision is ignored.
     pub fn set_room(&self, room: RoomState) {
-        self.shared.rooms.update(room);
+        self.shared.set_room(room);
     }
 
     /// Sets the placement groups of a node without controllers (see [`super::Config::fixed`]).
     pub fn set_groups(&self, groups: Groups) {
-        if let Some(log) = self.shared.room_log.get() {
-            log.set_groups(groups);
-        }
+        self.shared.set_groups(groups);
     }
 
     /// Sets the rooms that are to leave this node's placement groups, on a node without controllers (see

@@ -120,6 +120,7 @@ impl Node {
             load: Mutex::default(),
             name_in_use: watch::Sender::new(false),
             room_log: OnceLock::new(),
+            has_confined_group: true.into(),
             stop: CancellationToken::new(),
             endpoint,
             engine,

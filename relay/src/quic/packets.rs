@@ -28,9 +28,9 @@ const SMALL_PRIORITY: i32 = i32::MAX - 1;
 const LARGE_PRIORITY: i32 = -1;
 
 /// Writes until the connection is gone or the neighbour takes no packets.
-pub(super) async fn write(peer: &Peer) {
+pub(super) async fn write(shared: &Shared, peer: &Peer) {
     let ended = tokio::select! {
-        ended = write_small(peer) => ended,
+        ended = write_small(shared, peer) => ended,
         ended = write_large(peer) => ended,
     };
     let Err(error) = ended;
@@ -40,7 +40,7 @@ pub(super) async fn write(peer: &Peer) {
 
 type Never = std::convert::Infallible;
 
-async fn write_small(peer: &Peer) -> Result<Never, WriteError> {
+async fn write_small(shared: &Shared, peer: &Peer) -> Result<Never, WriteError> {
     let mut stream = None;
     loop {
         let Some(written) = peer.packets.take_small() else {
@@ -51,6 +51,7 @@ async fn write_small(peer: &Peer) -> Result<Never, WriteError> {
             Some(stream) => stream,
             none => none.insert(open(peer, PACKETS_STREAM, SMALL_PRIORITY).await?),
         };
+        stream.is_confined = shared.has_confined_group.load(Ordering::Relaxed);
         stream.write(written).await?;
     }
 }

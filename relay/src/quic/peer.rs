@@ -11,8 +11,8 @@ use std::{
 
 use bytes::BytesMut;
 use longspan_proto::wire::{
-    End, EndReason, MAX_MESSAGE, Message, Start, Subscribe, call::MessageReader, datagram, probe,
-    ticket,
+    End, EndReason, MAX_MESSAGE, Message, Policy, Start, Subscribe, call::MessageReader, datagram,
+    probe, ticket,
 };
 use longspan_topology::link::ProbeIntervals;
 use parking_lot::Mutex;
@@ -220,7 +220,7 @@ async fn run(shared: Arc<Shared>, tasks: TaskTracker, peer: Arc<Peer>, streams: 
         tokio::join!(
             write_control(&shared, &peer, send, outgoing),
             read_control(&shared, &peer, recv, reader),
-            packets::write(&peer),
+            packets::write(&shared, &peer),
             calls::accept::accept(&shared, &tasks, &peer),
         )
     };
@@ -322,6 +322,11 @@ async fn read_control(
                     };
                     shared.engine.send(peer.key, Message::End(end));
                 }
+                // Only a controller changes a policy.
+                Ok(Some(Message::Policy(Policy { track, ticket })))
+                    if shared
+                        .permit(peer, &track.room, ticket::SUBSCRIBE, &ticket, true)
+                        .is_err() => {}
                 Ok(Some(message)) => {
                     if matches!(message, Message::GoAway { .. }) {
                         peer.leaving.store(true, Ordering::Relaxed);

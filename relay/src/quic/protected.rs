@@ -14,6 +14,8 @@ pub(crate) struct Sender {
     stream: SendStream,
     /// `None`: the stream alone carries the bytes.
     repair: Option<Arc<Repairing>>,
+    /// What is written next may cross some countries only, so it takes no second path.
+    pub is_confined: bool,
     written: u64,
 }
 
@@ -23,6 +25,7 @@ impl Sender {
         Sender {
             stream,
             repair,
+            is_confined: false,
             written: 0,
         }
     }
@@ -34,7 +37,7 @@ impl Sender {
         self.written += data.len() as u64;
         if let Some(repair) = &self.repair
             && let Some(mut core) = repair.if_used()
-            && core.send_pieces(self.stream.id().into(), offset, &data)
+            && core.send_pieces(self.stream.id().into(), offset, &data, self.is_confined)
         {
             repair.outgoing.notify_one();
         }

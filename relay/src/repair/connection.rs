@@ -197,8 +197,17 @@ impl Repair {
     }
 
     /// These bytes were written to a stream. Returns whether they go in records as well.
-    pub fn send_pieces(&mut self, stream: u64, offset: u64, data: &Bytes) -> bool {
-        let choice = self.choose(&self.usual_need(Priority::Realtime));
+    pub fn send_pieces(
+        &mut self,
+        stream: u64,
+        offset: u64,
+        data: &Bytes,
+        is_confined: bool,
+    ) -> bool {
+        let choice = self.choose(&Need {
+            is_confined,
+            ..self.usual_need(Priority::Realtime)
+        });
         let is_sent = choice.mode != Mode::Streams
             && policy::is_worth_pieces(&self.link)
             && data.len() <= MAX_IN_PIECES

@@ -325,11 +325,11 @@ fn short_writes_to_a_stream_go_in_pieces_where_much_is_lost() {
     let message = Bytes::from_static(b"message");
     let mut pair = Pair::new(BORDER, 1);
     pair.measure(5);
-    assert!(!pair.ends[0].send_pieces(4, 0, &message));
+    assert!(!pair.ends[0].send_pieces(4, 0, &message, false));
     pair.measure(300);
-    assert!(!pair.ends[0].send_pieces(4, 0, &vec![0; 5_000].into()));
+    assert!(!pair.ends[0].send_pieces(4, 0, &vec![0; 5_000].into(), false));
     for n in 0..200 {
-        assert!(pair.ends[0].send_pieces(4, 7 * n, &message));
+        assert!(pair.ends[0].send_pieces(4, 7 * n, &message, false));
         pair.run(50);
     }
     pair.run(5_000);

@@ -10,6 +10,7 @@ use longspan_proto::{
 };
 use longspan_topology::{
     encoding::{self, DecodeError},
+    graph,
     routes::{Hop, Path, Routes, Version},
     tables::{self, Refusal},
 };
@@ -70,6 +71,9 @@ pub fn derive(
 ) -> Routes {
     let mut routes = table.clone();
     for node in directory.nodes.values() {
+        if let Some(country) = graph::country(&node.country) {
+            routes.countries.insert(node.id.clone(), country);
+        }
         if node.role == Role::Edge {
             routes
                 .attached

@@ -115,6 +115,7 @@ mod tests {
             room: "math".into(),
             word: 7,
             group: 1,
+            ticket: Default::default(),
             keep: Some(control::Retention {
                 messages: Some(10),
                 bytes: None,

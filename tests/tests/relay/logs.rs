@@ -262,7 +262,10 @@ impl Logs {
         for relay in &self.relays {
             let groups = vec![record.clone()];
             if let Some(handle) = &relay.handle {
-                handle.set_groups(Groups { groups });
+                handle.set_groups(Groups {
+                    groups,
+                    has_residency: false,
+                });
             }
         }
     }

@@ -14,6 +14,8 @@ const FORWARDING_SEEDS: u64 = 200;
 const LOSSY_SEEDS: u64 = 100;
 /// 24 relays, 40 rooms, three minutes, 20 faults.
 const BACKBONE_SEEDS: u64 = 50;
+/// 10 relays, 5 rooms with messages, two minutes, 8 faults and 8 changes of residency.
+const RESIDENCY_SEEDS: u64 = 8;
 /// Runs to shorten a failing plan.
 const SHRINKING: usize = 60;
 
@@ -108,6 +110,13 @@ fn lossy_links_keep_the_invariants() {
 #[test]
 fn the_backbone_keeps_the_invariants() {
     seeds(Size::SMALL, BACKBONE_SEEDS);
+}
+
+#[test]
+fn residency_holds_for_media_and_messages() {
+    seeds(Size::Residency, RESIDENCY_SEEDS);
+    let outcome = run(&Plan::draw(0, Size::Residency)).expect("no invariant is broken");
+    assert!(outcome.confined_messages > 100, "{outcome:?}");
 }
 
 /// Relays near the last link have tracks over detours, which are too long for the relays behind them. When those were

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use longspan_proto::ids::{NodeId, Region};
 
-use super::{super::State, reconcile::ANYWHERE};
+use super::super::State;
 use crate::placement::{self, Loads, MEMBERS, MemberState, Requirements};
 
 impl State {
@@ -53,7 +53,7 @@ impl State {
             let members: Vec<NodeId> = group.members.iter().map(|it| it.node.clone()).collect();
             let requirements = Requirements {
                 region: &group.region,
-                residency: ANYWHERE,
+                residency: &group.countries(),
             };
             if !members.contains(relay)
                 || placement::choose(&backbone, requirements, &members, &[], &loads).is_some()

@@ -42,11 +42,30 @@ const MAX_RESTORED: usize = 64;
 /// The pause before a failed commit is repeated.
 const RETRY: Duration = Duration::from_secs(1);
 
+/// The groups among which a room is placed: those of one region with the same residency.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Pool {
+    pub region: Region,
+    /// Empty: their members may be in any country.
+    pub residency: BTreeSet<String>,
+}
+
+impl Pool {
+    fn has(&self, group: &record::Group) -> bool {
+        group.region == self.region && group.residency == self.residency
+    }
+}
+
+/// Whether a node may be a member of groups with this residency.
+fn is_allowed(residency: &BTreeSet<String>, node: &record::Node) -> bool {
+    residency.is_empty() || residency.contains(&node.country)
+}
+
 #[derive(Default)]
 pub(super) struct Groups {
     known: BTreeMap<GroupId, Known>,
-    /// Regions whose rooms wait for new groups.
-    wanted: BTreeSet<Region>,
+    /// Pools whose rooms wait for new groups.
+    wanted: BTreeSet<Pool>,
     /// A commit of new groups is under way.
     creating: bool,
     /// A commit of records from relays' disks is under way.
@@ -54,7 +73,7 @@ pub(super) struct Groups {
     /// Since when members' relays are missing.
     missing: BTreeMap<NodeId, Time>,
     due: Option<Time>,
-    rings: HashMap<Region, Ring>,
+    rings: HashMap<Pool, Ring>,
     /// Records changed since the router was told which relays share a group.
     peers_changed: bool,
 }
@@ -113,12 +132,14 @@ impl State {
         self.groups.known.get(&id).map(|known| &known.record)
     }
 
-    /// Creates the groups that a region lacks, for rooms that are to come.
-    pub(super) fn request_groups(&mut self, now: Now, region: &Region) {
-        if self.groups_missing(region) > 0 {
-            self.groups.wanted.insert(region.clone());
+    /// Creates the groups that a pool lacks, for rooms that are to come. Returns whether it lacks any.
+    pub(super) fn request_groups(&mut self, now: Now, pool: &Pool) -> bool {
+        let lacks = self.groups_missing(pool) > 0;
+        if lacks {
+            self.groups.wanted.insert(pool.clone());
             self.check_groups_soon(now);
         }
+        lacks
     }
 
     pub(super) fn check_groups_soon(&mut self, now: Now) {
@@ -255,6 +276,8 @@ impl State {
         let next = highest.max(held.revision + 2) + 1;
         let record = record::Group {
             region,
+            // Relays do not store it either. Rooms with a residency leave a group that has lost its own.
+            residency: known.map(|it| it.residency.clone()).unwrap_or_default(),
             era: held.era,
             revision: held.revision,
             next: known.map_or(next, |known| known.next.max(next)),
@@ -369,8 +392,8 @@ impl State {
             GroupsChange::Members => {}
         }
         if result.is_err() {
-            if let GroupsChange::Created(region) = change {
-                self.groups.wanted.insert(region);
+            if let GroupsChange::Created(pool) = change {
+                self.groups.wanted.insert(pool);
             }
             self.groups.schedule(now.time + RETRY);
             return;

@@ -72,9 +72,11 @@ impl State {
         if groups.is_empty() {
             return;
         }
+        let has_residency = groups.iter().any(|(_, it)| !it.residency.is_empty());
         let groups = groups.into_iter().map(|(id, group)| to_control(id, group));
         let groups = control::Groups {
             groups: groups.collect(),
+            has_residency,
         };
         // The records name nodes, which the relay has to know first.
         if self.directory_due.is_some() && self.grace.until().is_none() {

@@ -2,22 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use longspan_proto::{
-    ids::{NodeId, Region},
-    time::Time,
-};
-use longspan_topology::graph::Country;
+use longspan_proto::{ids::NodeId, time::Time};
+use longspan_topology::graph;
 
 use super::{
     super::{Event, GroupStatus, Node, Now, State, calls::GroupsChange, key::GroupId, record},
-    MAX_RESTORED, RECONCILE_DELAY,
+    MAX_RESTORED, Pool, RECONCILE_DELAY, is_allowed,
 };
 use crate::placement::{
     self, Backbone, GroupFacts, LeaderReport, Loads, MemberState, Requirements, Site, Step,
 };
-
-/// Rooms have no residency yet: their logs may be kept in every country.
-pub(super) const ANYWHERE: &BTreeSet<Country> = &BTreeSet::new();
 
 impl State {
     /// Repairs and creates groups, and sends what changed to relays and rooms.
@@ -73,16 +67,24 @@ impl State {
                 continue;
             }
             let report = self.group_report(*id);
+            // A relay that has returned with another country leaves like one that drains.
+            let has_emigrated = |member: &record::Member| {
+                let node = self.nodes.get(&member.node);
+                node.is_some_and(|node| !is_allowed(&known.record.residency, &node.info))
+            };
             let facts = GroupFacts {
                 group: &known.record,
-                member_state: &|member| self.member_state(member, now),
+                member_state: &|member| match self.member_state(member, now) {
+                    MemberState::Present if has_emigrated(member) => MemberState::Draining,
+                    state => state,
+                },
                 report: report.as_ref(),
                 backbone: &backbone,
                 loads: &loads,
             };
             let requirements = Requirements {
                 region: &known.record.region,
-                residency: ANYWHERE,
+                residency: &known.record.countries(),
             };
             match placement::next_step(&facts, requirements) {
                 Step::None => waits.push((*id, None)),
@@ -115,31 +117,32 @@ impl State {
         }
     }
 
-    /// Creates the groups that rooms wait for, one region per commit.
+    /// Creates the groups that rooms wait for, one pool per commit.
     fn create_groups(&mut self) {
         if self.groups.creating {
             return;
         }
-        let Some(region) = self.groups.wanted.pop_first() else {
+        let Some(pool) = self.groups.wanted.pop_first() else {
             return;
         };
-        let count = self.groups_missing(&region);
+        let count = self.groups_missing(&pool);
         if count > 0 {
             let mut loads = self.group_loads();
+            let countries = pool.residency.iter().filter_map(|it| graph::country(it));
             let requirements = Requirements {
-                region: &region,
-                residency: ANYWHERE,
+                region: &pool.region,
+                residency: &countries.collect(),
             };
             let members = placement::create(&self.backbone(), requirements, count, &mut loads);
             let ids = self.new_group_ids(members.len());
             let event = Event::GroupsMade {
-                region: region.to_string(),
+                region: pool.region.to_string(),
                 groups: ids.iter().map(ToString::to_string).collect(),
             };
-            let records = members.into_iter().map(|relays| new_group(&region, relays));
+            let records = members.into_iter().map(|relays| new_group(&pool, relays));
             let groups: Vec<_> = ids.into_iter().zip(records).collect();
             if !groups.is_empty() {
-                self.commit_groups(groups, GroupsChange::Created(region), Some(event));
+                self.commit_groups(groups, GroupsChange::Created(pool), Some(event));
             }
         }
         if !self.groups.wanted.is_empty() {
@@ -147,12 +150,16 @@ impl State {
         }
     }
 
-    /// How many groups a region lacks. It is to have as many as it has relays that can be members.
-    pub(super) fn groups_missing(&self, region: &Region) -> usize {
-        let is_usable = |n: &&Node| n.info.region == *region && self.usable_disk(n).is_some();
+    /// How many groups a pool lacks. It is to have as many as its region has relays that can be members.
+    pub(super) fn groups_missing(&self, pool: &Pool) -> usize {
+        let is_usable = |n: &&Node| {
+            n.info.region == pool.region
+                && is_allowed(&pool.residency, &n.info)
+                && self.usable_disk(n).is_some()
+        };
         let relays = self.nodes.values().filter(is_usable).count();
         let known = &self.groups.known;
-        let existing = known.values().filter(|k| k.record.region == *region);
+        let existing = known.values().filter(|k| pool.has(&k.record));
         let missing = relays
             .min(placement::MAX_GROUPS)
             .saturating_sub(existing.count());
@@ -237,13 +244,14 @@ impl State {
     }
 }
 
-fn new_group(region: &Region, relays: Vec<(NodeId, u64)>) -> record::Group {
+fn new_group(pool: &Pool, relays: Vec<(NodeId, u64)>) -> record::Group {
     let members: Vec<record::Member> = (1..)
         .zip(relays)
         .map(|(number, (node, disk))| record::Member { number, node, disk })
         .collect();
     record::Group {
-        region: region.clone(),
+        region: pool.region.clone(),
+        residency: pool.residency.clone(),
         era: 1,
         revision: 1,
         born: members.iter().map(|member| member.number).collect(),

@@ -1,7 +1,7 @@
 //! Creates the records of rooms in use, and places each room once in a group of its region, by the
-//! consistent-hash ring over that region's groups.
+//! consistent-hash ring over that region's groups. A room whose residency binds its log has groups of that residency.
 
-use longspan_proto::ids::{Generation, Region, RoomName};
+use longspan_proto::ids::{Generation, RoomName};
 use longspan_topology::ring::Ring;
 
 use super::super::{
@@ -11,6 +11,7 @@ use super::super::{
     key::{GroupId, Key},
     record,
 };
+use super::{Pool, is_allowed};
 use crate::store::{Compare, Error};
 
 /// How often a placement is repeated because the store has changed.
@@ -116,30 +117,34 @@ impl State {
         }
     }
 
-    /// The group for a room that is in none; none: there is none yet.
-    fn group_for(&mut self, now: Now, name: &RoomName) -> Option<GroupId> {
-        let region = self.region_for(name)?;
-        if self.groups_missing(&region) > 0 {
-            self.groups.wanted.insert(region);
-            self.check_groups_soon(now);
+    /// The group in which a room would be placed now; none: there is none yet.
+    pub(in super::super) fn group_for(&mut self, now: Now, name: &RoomName) -> Option<GroupId> {
+        let pool = self.pool_for(name)?;
+        if self.request_groups(now, &pool) {
             return None;
         }
-        let group = self.group_on_ring(&region, name)?;
+        let group = self.group_on_ring(&pool, name)?;
         // A group from a relay's disk is not used before it is in the store.
         let known = self.groups.known.get(&group);
         known.is_some_and(|known| known.is_stored).then_some(group)
     }
 
-    /// The region of the room's first edge (else of its first publisher), or the nearest one with a relay
-    /// that can be a group member.
-    fn region_for(&self, name: &RoomName) -> Option<Region> {
+    /// Its region is that of the room's first edge (else of its first publisher, else of its present group),
+    /// or the nearest one with a relay that can be a group member.
+    fn pool_for(&self, name: &RoomName) -> Option<Pool> {
         let room = self.rooms.get(name)?;
+        let residency = self.allowed_countries(name).unwrap_or_default();
+        let is_usable =
+            |node: &&Node| self.usable_disk(node).is_some() && is_allowed(&residency, &node.info);
+        let relays = self.nodes.values().filter(is_usable).map(|node| &node.info);
         let first_edge = room.edges.iter().min_by_key(|(_, edge)| edge.since_ms);
         let first_edge = first_edge.map(|(edge, _)| edge);
         let publisher = room.streams.values().next().map(|s| &s.record.origin);
-        let at = &self.nodes.get(first_edge.or(publisher)?)?.info;
-        let is_usable = |node: &&Node| self.usable_disk(node).is_some();
-        let relays = self.nodes.values().filter(is_usable).map(|node| &node.info);
+        let leader = || Some(self.group_leader(room.group?)?.0);
+        let at = &self
+            .nodes
+            .get(first_edge.or(publisher).or_else(leader)?)?
+            .info;
         let nearest = relays.min_by(|a, b| {
             let elsewhere = |n: &record::Node| n.region != at.region;
             elsewhere(a)
@@ -147,13 +152,14 @@ impl State {
                 .then(at.distance_km(a).total_cmp(&at.distance_km(b)))
                 .then_with(|| a.id.cmp(&b.id))
         });
-        nearest.map(|info| info.region.clone())
+        let region = nearest?.region.clone();
+        Some(Pool { region, residency })
     }
 
-    fn group_on_ring(&mut self, region: &Region, room: &RoomName) -> Option<GroupId> {
+    fn group_on_ring(&mut self, pool: &Pool, room: &RoomName) -> Option<GroupId> {
         let known = &self.groups.known;
-        let ring = self.groups.rings.entry(region.clone()).or_insert_with(|| {
-            let here = known.iter().filter(|(_, k)| k.record.region == *region);
+        let ring = self.groups.rings.entry(pool.clone()).or_insert_with(|| {
+            let here = known.iter().filter(|(_, k)| pool.has(&k.record));
             Ring::new(here.map(|(id, _)| id.0))
         });
         ring.group(room).map(Generation)

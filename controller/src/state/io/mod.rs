@@ -191,6 +191,14 @@ pub enum ClaimError {
     /// The name is reserved.
     #[error("stream name {0}: names that start with @ are reserved")]
     Reserved(Stream),
+    /// The room's residency excludes the edge.
+    #[error("{edge} is outside the residency of room {room}")]
+    Residency {
+        /// The room.
+        room: RoomName,
+        /// The edge named in the claim.
+        edge: NodeId,
+    },
     /// The edge has no such session.
     #[error("unknown session {session:x} of {edge}; join first")]
     NoSession {

@@ -7,7 +7,7 @@ use longspan_topology::{graph::Country, policy::Mode};
 
 use super::super::{
     key::{GroupId, Target},
-    record::{OverrideKind, Retention},
+    record::{OverrideKind, Retention, Scope},
 };
 
 /// Why an operator's request was not carried out.
@@ -127,7 +127,7 @@ pub struct PolicyRequest {
     pub room: RoomName,
     /// A limit that is not named stays as it was requested before. None: reset the whole policy.
     pub retention: Option<Retention>,
-    /// Which paths its tracks may take, for streams claimed from then on.
+    /// Which paths its tracks may take.
     pub paths: PathPolicyChange,
     /// Also a residency that no relay satisfies now.
     pub force: bool,
@@ -146,7 +146,7 @@ pub struct DefaultPolicyRequest {
     pub reset: bool,
     /// A limit that is not named stays as it was.
     pub retention: Retention,
-    /// Which paths tracks may take, for streams claimed from then on.
+    /// Which paths tracks may take.
     pub paths: PathPolicyChange,
     /// Also a residency that no relay satisfies now.
     pub force: bool,
@@ -163,4 +163,6 @@ pub struct PathPolicyChange {
     pub mode: Option<Mode>,
     /// The countries that tracks may cross; empty: all.
     pub residency: Option<BTreeSet<Country>>,
+    /// What they apply to.
+    pub scope: Option<Scope>,
 }

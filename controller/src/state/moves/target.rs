@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use longspan_proto::ids::{Region, RoomName};
 
 use super::{
-    super::{MoveRequest, MoveTarget, Now, RequestError, State, key::GroupId, nearest},
+    super::{
+        MoveRequest, MoveTarget, Now, RequestError, State, groups::Pool, key::GroupId, nearest,
+    },
     MAX_MOVES,
 };
 
@@ -61,9 +63,10 @@ impl State {
         }
         let to = match &request.to {
             MoveTarget::Group(to) => self.check_target_group(name, from, *to)?,
-            MoveTarget::Region(region) => self.target_in_region(now, from, region)?,
+            MoveTarget::Region(region) => self.target_in_region(now, name, from, region)?,
             MoveTarget::Any => {
-                let others = self.group_ids().into_iter().filter(|id| *id != from);
+                let others = self.group_ids().into_iter();
+                let others = others.filter(|id| *id != from && self.suits(name, *id));
                 match self.least_loaded(others.collect()) {
                     Some(to) => to,
                     None => {
@@ -94,6 +97,11 @@ impl State {
         if to == from {
             return refused(format!("{room} is already in group {to}"));
         }
+        if self.allowed_countries(room).is_some() && !self.suits(room, to) {
+            return refused(format!(
+                "group {to} is not confined to the residency of {room}"
+            ));
+        }
         if self.group_report(to).is_none() {
             return refused(format!("group {to} currently has no leader"));
         }
@@ -103,6 +111,7 @@ impl State {
     fn target_in_region(
         &mut self,
         now: Now,
+        room: &RoomName,
         from: GroupId,
         region: &Region,
     ) -> Result<GroupId, NoTarget> {
@@ -113,14 +122,37 @@ impl State {
                 near: nearest(region, regions),
             }));
         }
-        self.request_groups(now, region);
+        let pool = Pool {
+            region: region.clone(),
+            residency: self.allowed_countries(room).unwrap_or_default(),
+        };
+        let mut nodes = self.nodes_in(region);
+        if !pool.residency.is_empty() && !nodes.any(|it| pool.residency.contains(&it.info.country))
+        {
+            return refused(format!(
+                "region {region} is outside the residency of {room}"
+            ));
+        }
+        drop(nodes);
+        self.request_groups(now, &pool);
         let others = self.group_ids().into_iter().filter(|id| {
             let group = self.group_record(*id);
-            *id != from && group.is_some_and(|group| group.region == *region)
+            *id != from
+                && self.suits(room, *id)
+                && group.is_some_and(|group| group.region == *region)
         });
         self.least_loaded(others.collect()).ok_or_else(|| {
             let why = format!("region {region} has no other placement group with a leader");
             NoTarget::NotYet(why)
+        })
+    }
+
+    /// Whether a group is within a room's residency, or has none like the room.
+    fn suits(&self, room: &RoomName, group: GroupId) -> bool {
+        let group = self.group_record(group);
+        group.is_some_and(|group| match self.allowed_countries(room) {
+            Some(countries) => group.is_within(&countries),
+            None => group.residency.is_empty(),
         })
     }
 

@@ -6,6 +6,7 @@ use super::super::{
     DefaultPolicyRequest, Now, RequestError, State,
     record::{Policy, Retention},
 };
+use crate::store::Compare;
 
 /// The limits of `new`, and those of `old` where it has none.
 pub(super) fn merge(new: Retention, old: Retention) -> Retention {
@@ -37,19 +38,20 @@ impl State {
         }
     }
 
-    /// The policy that a request results in, and whether its class must be stored first.
+    /// The policy that a request results in, and the condition under which its class must be stored first, if it must.
     pub fn plan_default_policy(
         &self,
         request: &DefaultPolicyRequest,
-    ) -> Result<(Policy, bool), RequestError> {
+    ) -> Result<(Policy, Option<Compare>), RequestError> {
         self.check_residency(&request.paths, request.force)?;
         let before = self
             .default_policy(&request.tenant)
             .filter(|_| !request.reset);
-        let paths = self.new_path_policy(&request.paths, before.and_then(|it| it.paths.clone()))?;
-        let is_new_class = paths
+        let paths = before.and_then(|it| it.paths.clone());
+        let paths = self.new_path_policy(&request.paths, paths, request.force)?;
+        let condition = paths
             .as_ref()
-            .is_some_and(|it| self.router.classes().get(it.number).is_none());
+            .and_then(|it| self.class_write_condition(it.number));
         let policy = Policy {
             // Above the versions of all rooms' own policies, which were committed since theirs were chosen.
             version: Generation(self.wire_revision()),
@@ -62,7 +64,7 @@ impl State {
             owner: request.owner.clone(),
             since_ms: self.now.unix_ms,
         };
-        Ok((policy, is_new_class))
+        Ok((policy, condition))
     }
 
     /// A room of this tenant has come into use.

@@ -98,6 +98,10 @@ impl State {
                 (PolicyState::Pending, Some(why))
             }
         };
+        let (state, why) = match self.scope_pending(name) {
+            Some(why) => (PolicyState::Pending, Some(why)),
+            None => (state, why),
+        };
         Ok(RoomPolicy {
             room: name.room.to_string(),
             tenant: name.tenant.to_string(),

@@ -9,6 +9,7 @@ mod moves;
 mod overrides;
 mod path_policies;
 mod policies;
+mod residency;
 mod takeover;
 mod tenants;
 mod tickets;

@@ -6,9 +6,10 @@ use longspan_topology::policy::Mode;
 use super::{groups::led_groups, *};
 use crate::state::record::Retention;
 
-fn within(countries: &[&[u8; 2]]) -> PathPolicyChange {
+pub fn within(countries: &[&[u8; 2]]) -> PathPolicyChange {
     PathPolicyChange {
         mode: None,
+        scope: None,
         residency: Some(countries.iter().map(|country| **country).collect()),
     }
 }
@@ -28,7 +29,7 @@ fn start_request(world: &mut World, at: usize, name: &str, paths: PathPolicyChan
     id
 }
 
-fn request(
+pub fn request(
     world: &mut World,
     at: usize,
     name: &str,
@@ -46,13 +47,13 @@ fn class(view: RoomPolicy) -> u8 {
 }
 
 /// The terms in the ticket of the room's first stream.
-fn terms(world: &World, edge: Conn) -> Terms {
+pub fn terms(world: &World, edge: Conn) -> Terms {
     let room = world.room_sent(edge, "class").expect("it was sent");
     Terms::read(&room.streams[0].ticket).expect("a ticket")
 }
 
 #[test]
-fn path_policy_applies_from_the_next_claim_on() {
+fn beside_older_nodes_a_path_policy_applies_from_the_next_claim_on() {
     let (mut world, _, edge, _) = led_groups();
     world
         .claim("hk-edge-1", ("class", "teacher"), "ann")
@@ -66,13 +67,14 @@ fn path_policy_applies_from_the_next_claim_on() {
     let bound = Terms {
         policy: 1,
         residency: vec![*b"CN", *b"HK"],
-        deadline_ms: 0,
+        ..Terms::default()
     };
     assert_eq!(terms(&world, edge), bound);
     // What is not named stays.
     let lecture = PathPolicyChange {
         mode: Some(Mode::Lecture),
         residency: None,
+        scope: None,
     };
     let view = request(&mut world, 0, "class", lecture).unwrap();
     let paths = view.policy.unwrap().paths.unwrap();
@@ -83,6 +85,7 @@ fn path_policy_applies_from_the_next_claim_on() {
     let any = PathPolicyChange {
         mode: Some(Mode::Interactive),
         residency: Some(Default::default()),
+        scope: None,
     };
     let view = request(&mut world, 0, "class", any).unwrap();
     assert_eq!(view.policy.unwrap().paths, None);
@@ -134,4 +137,34 @@ fn too_many_policy_classes_are_refused() {
         "{refused:?}"
     );
     request(&mut world, 0, "class", within(&[b"AA"])).expect("one that is there");
+}
+
+#[test]
+fn unused_classes_are_reclaimed_and_used_ones_keep_their_numbers() {
+    let (mut world, relays, edge, _) = led_groups();
+    let conns = [relays[0], relays[1], relays[2], edge];
+    let nth = |n: u8| within(&[&[b'A' + n / 26, b'A' + n % 26]]);
+    request(&mut world, 0, "class", nth(0)).unwrap();
+    // Only this stream uses the first class from now on.
+    let stream = ("class", "teacher");
+    world.claim("hk-edge-1", stream, "ann").unwrap();
+    for n in 1..63 {
+        request(&mut world, 0, "class", nth(n)).unwrap();
+    }
+    world.advance_with_heartbeats(&conns, 130);
+    assert!(
+        request(&mut world, 0, "other", nth(63)).is_err(),
+        "too early"
+    );
+    // Used again just before it would be deleted.
+    assert_eq!(class(request(&mut world, 0, "again", nth(9)).unwrap()), 10);
+    world.advance_with_heartbeats(&conns, 120);
+    let numbers = |state: &State| -> Vec<u8> {
+        let classes = state.router().classes().iter();
+        classes.map(|(number, _)| number).collect()
+    };
+    assert_eq!(numbers(world.state()), [0, 1, 10, 63]);
+    assert_eq!(class(request(&mut world, 0, "other", nth(63)).unwrap()), 2);
+    let next = world.elect();
+    assert_eq!(numbers(&world.controllers[next].state), [0, 1, 2, 10, 63]);
 }

@@ -209,10 +209,10 @@ impl World {
     /// carry its tracks.
     fn reached(&self, from: usize, room: Option<&RoomName>) -> Reached {
         let mut reached = vec![None; self.nodes.len()];
-        if !self.runs(from) {
+        let may = |node: usize| room.is_none_or(|room| self.may_carry(node, room));
+        if !self.runs(from) || !may(from) {
             return reached;
         }
-        let may = |node: usize| room.is_none_or(|room| self.may_carry(node, room));
         let stands = |link: usize| self.is_up(link, 0) && self.is_up(link, 1);
         reached[from] = Some(from);
         let mut last = vec![from];

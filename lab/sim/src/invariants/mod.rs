@@ -27,7 +27,7 @@ use crate::{Layout, World};
 pub enum Invariant {
     /// No forwarding loop: no path crosses a node twice, and cycles of upstreams end.
     NoLoop,
-    /// No relay of a forbidden country carries a track.
+    /// No node of a forbidden country carries media or messages, or stores a log.
     NoForbiddenCountry,
     /// Every cache, every queue and the number of tracks that move at once stay within their bounds.
     BoundedMemory,
@@ -91,6 +91,7 @@ macro_rules! holds {
 }
 
 mod fed;
+mod residency;
 
 /// A cycle of upstreams ends once a track's path has travelled around it.
 const CYCLE_LIFETIME: Duration = Duration::from_secs(2);
@@ -240,6 +241,7 @@ impl World {
             self.check_core(*node);
         }
         self.no_cycle(&touched);
+        self.check_logs();
     }
 
     /// [`Invariant::BlackholesDetected`].
@@ -308,13 +310,7 @@ impl World {
                 chain.last().is_none_or(|last| last == name),
                 "{name} ends {chain:?}"
             );
-            let room = &track.track.room;
-            holds!(
-                Invariant::NoForbiddenCountry,
-                chain.is_empty() || self.may_carry(at, room),
-                "{name} carries {}, which may not cross its country",
-                track.track
-            );
+            self.check_countries(at, track);
             if let [.., upstream, _] = &chain[..] {
                 upstreams.insert(track.track.clone(), self.layout.index(upstream));
             }

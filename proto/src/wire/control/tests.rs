@@ -72,6 +72,10 @@ fn golden_bytes() {
             (Message::Budget(Budget { id: 5, budget_ms: 400 }), b"\x05\x40\x40\x05\x41\x90"),
             (Message::Stalled(Stalled { id: 5 }), b"\x03\x40\x41\x05"),
             (
+                Message::Policy(Policy { track: track(), ticket: Bytes::from_static(b"t") }),
+                b"\x1e\x40\x43\x07default\x01r\x01s\x05video\x00\x01\x00\x00\x00\x00\x00\x07\x01t",
+            ),
+            (
                 Message::LinkStatus(LinkStatus { condition: LinkCondition::Policed, uses_fallback: true, loss_ppm: 64, estimate: 3, limit: 2, demand: 4 }),
                 b"\x09\x40\x42\x03\x01\x40\x40\x03\x02\x04",
             ),
@@ -200,6 +204,7 @@ proptest! {
             Message::Unsubscribe(Unsubscribe { id }),
             Message::Budget(Budget { id, budget_ms: deadline_ms }),
             Message::Stalled(Stalled { id }),
+            Message::Policy(Policy { track: track(), ticket: name.clone().into() }),
             Message::GroupDropped(GroupDropped { id, group: at.group, from_frame: at.frame }),
             Message::GoAway { deadline_ms },
         ] {

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use longspan_proto::{
     ids::Net,
-    wire::{EndReason, Message, Role, Start, Subscribe, ticket::Terms},
+    wire::{EndReason, Message, Policy, Role, Start, Subscribe, ticket::Terms},
 };
 use longspan_topology::routes::{Hop, Path, Routes};
 
-use super::{Input, PeerKey, TestCore, node, nodes, track};
+use super::{super::RoomTickets, Input, PeerKey, TestCore, node, nodes, track};
 
 const IN_CHINA: [[u8; 2]; 2] = [*b"CN", *b"HK"];
 
@@ -17,7 +17,7 @@ fn ticket(policy: u8) -> Bytes {
     let terms = Terms {
         policy,
         residency: IN_CHINA.to_vec(),
-        deadline_ms: 0,
+        ..Terms::default()
     };
     terms.ticket()
 }
@@ -124,4 +124,68 @@ fn a_track_takes_the_paths_of_its_policy_class() {
         };
         assert_eq!((*asked, &on.ticket), (next, &ticket));
     }
+}
+
+/// The ticket of a policy that applies to running tracks.
+fn current(version: u64, residency: &[[u8; 2]]) -> Bytes {
+    let terms = Terms {
+        residency: residency.to_vec(),
+        version,
+        ..Terms::default()
+    };
+    terms.ticket()
+}
+
+fn policy(ticket: Bytes) -> Message {
+    let track = track("video");
+    Message::Policy(Policy { track, ticket })
+}
+
+/// A relay in Hong Kong that forwards a track from `origin` to `a` in Singapore.
+fn forwarding() -> (TestCore, PeerKey) {
+    let (mut core, a) = at(Some(*b"HK"), Role::Relay);
+    core.input(Input::Routes(Arc::new(Routes {
+        countries: [(node("a"), *b"SG")].into(),
+        ..Routes::default()
+    })));
+    asks(&mut core, a, 0, Bytes::new());
+    core.ok(PeerKey(2), 0, &["origin"]);
+    core.outputs();
+    (core, a)
+}
+
+#[test]
+fn newer_terms_are_passed_on_once_and_older_ones_are_ignored() {
+    let (mut core, a) = forwarding();
+    core.receive(a, policy(current(5, &[])));
+    let passed_on = [1, 2].map(|peer| (peer, policy(current(5, &[]))));
+    assert_eq!(core.messages(), passed_on);
+    for version in [4, 5] {
+        core.receive(a, policy(current(version, &IN_CHINA)));
+        assert_eq!(core.messages(), []);
+    }
+}
+
+#[test]
+fn an_excluded_receiver_loses_the_track_and_cannot_return_with_its_old_ticket() {
+    let (mut core, a) = forwarding();
+    let tickets = RoomTickets {
+        media: current(5, &IN_CHINA),
+        messages: Bytes::new(),
+    };
+    let room = track("video").room;
+    core.input(Input::Policy { room, tickets });
+    assert_eq!(core.ends(), [(1, 0, EndReason::Forbidden)]);
+    asks(&mut core, a, 1, Bytes::new());
+    let messages = core.messages();
+    assert_eq!(messages[0], (1, policy(current(5, &IN_CHINA))));
+    assert!(matches!(&messages[1..], [(1, Message::End(_))]));
+}
+
+#[test]
+fn an_excluded_relay_drops_the_track() {
+    let (mut core, a) = forwarding();
+    core.receive(a, policy(current(5, &[*b"SG"])));
+    assert_eq!(core.ends(), [(1, 0, EndReason::Forbidden)]);
+    assert_eq!(core.forwarder.stats().tracks, 0);
 }

@@ -1,0 +1,93 @@
+//! The numbers of policy classes, which route tables and tickets contain.
+//!
+//! A class that nothing has used for a while is deleted, and its number may then mean another class. A node that
+//! missed this finds no paths or unsuitable ones, but never leaves its countries: tickets name them, too.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use super::super::{Now, RequestError, State, calls::Initiator, commit::Change, key::Key, record};
+use crate::store::Compare;
+
+/// How long a class stays after its last use: far longer than the commit of a policy that uses it again takes.
+const KEPT_UNUSED: Duration = Duration::from_secs(120);
+
+impl State {
+    /// The number of a class, or the one that it would get. The router learns a new class from the store.
+    pub(super) fn class_number(&self, class: &record::PolicyClass) -> Result<u8, RequestError> {
+        let number = self.router.classes().clone().number(&class.policy());
+        number.map_err(|why| {
+            RequestError::Refused(format!(
+                "{why}; use the mode and countries of another policy, or reset one and retry in 4 minutes"
+            ))
+        })
+    }
+
+    /// The condition under which a policy that is about to use this class must write its record; none: it need not.
+    /// An unused class is written again, so that its deletion and its new use cannot both succeed.
+    pub(super) fn class_write_condition(&self, number: u8) -> Option<Compare> {
+        let key = Key::Class(number);
+        if self.router.classes().get(number).is_none() {
+            // Even a record that this program cannot read keeps its number.
+            return Some(Compare::Absent(key.to_string()));
+        }
+        let is_unused = self.policies.unused_classes.contains_key(&number);
+        (is_unused || !self.mirror.contains_key(&key)).then(|| self.unchanged(&key))
+    }
+
+    /// A policy class was written.
+    pub(in crate::state) fn class_stored(
+        &mut self,
+        now: Now,
+        number: u8,
+        class: &record::PolicyClass,
+    ) {
+        self.policies.unused_classes.remove(&number);
+        if let Err(why) = self.router.set_class(now.time, number, &class.policy()) {
+            tracing::warn!(%why, "invalid policy class in the store");
+        }
+    }
+
+    /// A policy class was deleted. One that is in use keeps its paths.
+    pub(in crate::state) fn class_deleted(&mut self, now: Now, number: u8) {
+        if !self.classes_in_use().contains(&number) {
+            self.policies.unused_classes.remove(&number);
+            self.router.remove_class(now.time, number);
+        }
+    }
+
+    /// Deletes the classes that have been unused for long enough.
+    pub(in crate::state) fn reclaim_classes(&mut self, now: Now) {
+        let used = self.classes_in_use();
+        let known = self.router.classes().iter().map(|(number, _)| number);
+        let since = |number| self.policies.unused_classes.get(&number).copied();
+        let unused = known.filter(|number| !used.contains(number));
+        let unused: Vec<_> = unused
+            .map(|it| (it, since(it).unwrap_or(now.time)))
+            .collect();
+        for (number, since) in &unused {
+            if now.time.saturating_since(*since) >= KEPT_UNUSED {
+                self.commit(Change {
+                    initiator: Initiator::UnusedClass,
+                    records: vec![(Key::Class(*number), None)],
+                    condition: None,
+                    event: None,
+                    audit_actor: None,
+                });
+            }
+        }
+        self.policies.unused_classes = unused.into_iter().collect();
+    }
+
+    /// The default class, and those of rooms' policies, tenants' policies and published streams.
+    fn classes_in_use(&self) -> BTreeSet<u8> {
+        let tenants = self
+            .controls
+            .tenants
+            .values()
+            .filter_map(|it| it.policy.as_ref());
+        let policies = self.policies.by_room.values().chain(tenants);
+        let streams = self.rooms.values().flat_map(|room| room.streams.values());
+        let all = (policies.map(|it| &it.paths)).chain(streams.map(|it| &it.record.paths));
+        all.flatten().map(|paths| paths.number).chain([0]).collect()
+    }
+}

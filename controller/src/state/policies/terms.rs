@@ -1,0 +1,94 @@
+//! A room's policy as nodes get it: the terms of its tickets (WIRE.md, "Tickets").
+
+use std::collections::BTreeSet;
+
+use longspan_proto::{
+    features::RESIDENCY,
+    ids::{NodeId, RoomName},
+    wire::ticket::{MAX_COUNTRIES, Terms},
+};
+
+use super::super::{
+    State,
+    record::{self, PathPolicy, Scope},
+};
+
+/// The terms of a room's current policy; the default ones if it does not apply to running tracks.
+#[derive(Debug, Default)]
+pub(in crate::state) struct RoomTerms {
+    pub media: Terms,
+    pub messages: Terms,
+}
+
+impl RoomTerms {
+    /// The terms of one of the room's streams.
+    pub fn of(&self, stream: &record::Stream) -> Terms {
+        match (self.media.version, &stream.paths) {
+            (0, Some(claimed)) => claimed.terms(),
+            _ => self.media.clone(),
+        }
+    }
+}
+
+impl State {
+    /// Each version of a policy has two versions of terms: the even one is for messages that it does not bind, or not
+    /// yet, because their log has still to move.
+    pub(in crate::state) fn room_terms(&self, name: &RoomName) -> RoomTerms {
+        let Some(policy) = self.policy_of(name) else {
+            return RoomTerms::default();
+        };
+        let paths = policy.paths.as_ref();
+        let binds_all = paths.is_some_and(|paths| paths.scope == Scope::All);
+        if !binds_all && self.node_without_residency().is_some() {
+            return RoomTerms::default();
+        }
+        let even = self.wire_version(&policy).0 << 1;
+        let media = Terms {
+            version: even | 1,
+            binds_all,
+            ..paths.map(PathPolicy::terms).unwrap_or_default()
+        };
+        let messages = match paths.filter(|_| binds_all) {
+            Some(paths) if self.is_log_within(name, &paths.class.residency) => Terms {
+                deadline_ms: 0,
+                ..media.clone()
+            },
+            Some(_) => self.terms_until_moved(name, &media, even),
+            None => Terms {
+                version: even,
+                ..Terms::default()
+            },
+        };
+        RoomTerms { media, messages }
+    }
+
+    /// A log that was confined before stays within its old and its new countries while it moves.
+    fn terms_until_moved(&self, name: &RoomName, media: &Terms, version: u64) -> Terms {
+        let mut countries: BTreeSet<_> = media.residency.iter().copied().collect();
+        let mut binds_all = true;
+        for group in self.groups_of_log(name) {
+            binds_all &= !group.residency.is_empty();
+            countries.extend(group.countries());
+        }
+        binds_all &= countries.len() <= MAX_COUNTRIES;
+        Terms {
+            residency: countries.into_iter().filter(|_| binds_all).collect(),
+            version,
+            binds_all,
+            ..Terms::default()
+        }
+    }
+
+    /// The number of the policy class whose paths a stream's tracks take.
+    pub(in crate::state) fn stream_class(&self, room: &RoomName, stream: &record::Stream) -> u8 {
+        self.room_terms(room).of(stream).policy
+    }
+
+    /// A relay or edge of an older release.
+    pub(super) fn node_without_residency(&self) -> Option<&NodeId> {
+        let mut nodes = self.nodes.values().map(|node| &node.info);
+        nodes
+            .find(|it| !RESIDENCY.is_in(it.features))
+            .map(|it| &it.id)
+    }
+}

@@ -1,0 +1,212 @@
+//! The residency scope `all`, and policies on running streams.
+
+use longspan_proto::{features, wire::ticket::Terms};
+
+use super::{
+    groups::{all_stored, reconcile, relay_with_disk, status_of, stored},
+    path_policies::{request, terms, within},
+    *,
+};
+use crate::state::{key::GroupId, record::Scope};
+
+/// Three relays and an edge in Hong Kong, and two relays and an edge in Singapore.
+struct Backbone {
+    world: World,
+    conns: BTreeMap<NodeId, Conn>,
+}
+
+impl Backbone {
+    fn new() -> Backbone {
+        let mut backbone = Backbone {
+            world: World::new(),
+            conns: BTreeMap::new(),
+        };
+        let relays = [
+            "hk-relay-1",
+            "hk-relay-2",
+            "hk-relay-3",
+            "sg-relay-1",
+            "sg-relay-2",
+        ];
+        for name in relays.into_iter().chain(["hk-edge-1", "sg-edge-1"]) {
+            backbone.add(name, features::announced());
+        }
+        backbone
+    }
+
+    fn add(&mut self, name: &str, features: u64) {
+        let disk = u64::from(name.contains("relay")) * (self.conns.len() as u64 + 1);
+        let mut join = relay_with_disk(name, 1, disk);
+        join.node.country = name[..2].to_uppercase();
+        join.node.features = features;
+        self.conns.insert(node(name), self.world.join_with(0, join));
+        self.world.settle();
+    }
+
+    /// The first member of each group reports that it leads, and that all moves have succeeded.
+    fn lead(&mut self) {
+        reconcile(&mut self.world);
+        for (name, conn) in &self.conns {
+            let led = all_stored(&self.world).into_iter().filter_map(|id| {
+                let members = stored(&self.world, id).members;
+                let voters: Vec<u64> = members.iter().map(|it| it.number).collect();
+                (members[0].node == *name).then(|| status_of(id, 1, 1, 1, &voters))
+            });
+            let moved = self.world.state().rooms.iter().filter_map(|(name, it)| {
+                Some(MoveReport {
+                    room: name.clone(),
+                    transfer_id: it.moving.as_ref()?.transfer_id,
+                    from: it.group?,
+                    progress: MoveProgress::Moved,
+                })
+            });
+            let status = NodeMessage::Status(
+                NodeStatus::default(),
+                led.collect(),
+                moved.collect(),
+                Vec::new(),
+            );
+            self.world.receive(*conn, status);
+        }
+        reconcile(&mut self.world);
+    }
+
+    fn confine(&mut self, country: &[u8; 2]) -> RoomPolicy {
+        request(&mut self.world, 0, "class", all_within(country)).expect("it is set")
+    }
+
+    fn group(&self) -> GroupId {
+        let group = self.world.state().group_of_room(&room("class"));
+        group.expect("it is placed")
+    }
+
+    fn replicas(&self) -> Vec<String> {
+        let members = stored(&self.world, self.group()).members;
+        let mut names: Vec<_> = members.iter().map(|it| it.node.to_string()).collect();
+        names.sort();
+        names
+    }
+
+    fn message_terms(&self, edge: &str) -> Terms {
+        let sent = self.world.room_sent(self.conns[edge], "class");
+        Terms::read(&sent.expect("it was sent").messages_ticket).expect("a ticket")
+    }
+
+    /// Why a residency is refused without force.
+    fn refusal(&self, paths: PathPolicyChange) -> String {
+        let request = DefaultPolicyRequest {
+            tenant: Tenant::default_tenant(),
+            reset: false,
+            retention: Default::default(),
+            paths,
+            force: false,
+            reason: String::new(),
+            owner: String::new(),
+        };
+        match self.world.state().plan_default_policy(&request) {
+            Err(RequestError::Refused(why)) => why,
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+fn all_within(country: &[u8; 2]) -> PathPolicyChange {
+    PathPolicyChange {
+        scope: Some(Scope::All),
+        ..within(&[country])
+    }
+}
+
+#[test]
+fn a_policy_applies_to_a_running_stream_with_a_higher_version_each_time() {
+    let mut it = Backbone::new();
+    let edge = it.conns["hk-edge-1"];
+    it.world.watch(edge, "class");
+    it.world
+        .claim("hk-edge-1", ("class", "teacher"), "ann")
+        .unwrap();
+    request(&mut it.world, 0, "class", within(&[b"HK"])).unwrap();
+    let bound = terms(&it.world, edge);
+    assert_eq!(
+        (&bound.residency[..], bound.binds_all),
+        (&[*b"HK"][..], false)
+    );
+    assert!(it.message_terms("hk-edge-1").residency.is_empty());
+    request(&mut it.world, 0, "class", within(&[])).unwrap();
+    let free = terms(&it.world, edge);
+    assert!(free.residency.is_empty() && free.version > bound.version);
+}
+
+#[test]
+fn the_scope_needs_countries_three_relays_and_no_older_node() {
+    let mut it = Backbone::new();
+    let why = it.refusal(all_within(b"SG"));
+    assert!(why.contains("in SG is 2 (use force"), "{why}");
+    let why = it.refusal(PathPolicyChange {
+        residency: None,
+        ..all_within(b"SG")
+    });
+    assert!(why.contains("requires a residency"), "{why}");
+    it.add("sg-edge-2", 0);
+    let forced = request(&mut it.world, 0, "class", all_within(b"HK"));
+    let why = format!("{:?}", forced.unwrap_err());
+    assert!(why.contains("sg-edge-2 does not support"), "{why}");
+}
+
+#[test]
+fn a_new_room_is_placed_and_published_only_within_its_countries() {
+    let mut it = Backbone::new();
+    it.confine(b"SG");
+    it.world.watch(it.conns["hk-edge-1"], "class");
+    it.lead();
+    assert_eq!(it.replicas(), ["sg-relay-1", "sg-relay-2"]);
+    let refused = it.world.claim("hk-edge-1", ("class", "teacher"), "ann");
+    assert!(matches!(refused, Err(ClaimError::Residency { .. })));
+    it.world
+        .claim("sg-edge-1", ("class", "teacher"), "ann")
+        .unwrap();
+    // The group grows only by a relay in its country.
+    it.add("sg-relay-3", features::announced());
+    it.lead();
+    assert_eq!(it.replicas(), ["sg-relay-1", "sg-relay-2", "sg-relay-3"]);
+
+    let id = it.world.next_id();
+    let abroad = MoveRequest {
+        room: room("class"),
+        to: MoveTarget::Region("hk".parse().unwrap()),
+        reason: String::new(),
+        owner: String::new(),
+    };
+    it.world.input(0, Input::MoveRoom(id, abroad));
+    let answer = format!("{:?}", it.world.controllers[0].move_answers[&id]);
+    assert!(answer.contains("outside the residency"), "{answer}");
+}
+
+#[test]
+fn the_log_moves_before_messages_are_bound() {
+    let mut it = Backbone::new();
+    it.world.watch(it.conns["sg-edge-1"], "class");
+    it.lead();
+    assert!(it.replicas().iter().any(|it| it.starts_with("hk")));
+    let mut before = Terms::default();
+    // From a group without a residency, then from one with another residency.
+    for (country, on_the_way) in [(b"SG", &[][..]), (b"HK", &[*b"HK", *b"SG"][..])] {
+        let policy = it.confine(country);
+        assert_eq!(policy.state, PolicyState::Pending);
+        assert!(policy.why.unwrap().contains("has not moved"));
+        let moving = it.message_terms("sg-edge-1");
+        assert_eq!(moving.residency, on_the_way);
+        for _ in 0..4 {
+            it.lead();
+        }
+        let moved = it.message_terms("sg-edge-1");
+        assert!(
+            moved.binds_all && moved.residency == [*country],
+            "{moved:?}"
+        );
+        assert!(before.version < moving.version && moving.version < moved.version);
+        let prefix = String::from_utf8_lossy(country).to_lowercase();
+        assert!(it.replicas().iter().all(|it| it.starts_with(&prefix)));
+        before = moved;
+    }
+}
