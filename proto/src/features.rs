@@ -32,6 +32,13 @@ pub const STEERING: Feature = Feature {
     concerns_relays: false,
 };
 
+/// Records of sessions, rooms and links.
+pub const RECORDS: Feature = Feature {
+    bit: 1 << 4,
+    name: "records",
+    concerns_relays: true,
+};
+
 /// The residency scope `all`, and policies that apply to running tracks.
 pub const RESIDENCY: Feature = Feature {
     bit: 1 << 6,
@@ -40,7 +47,7 @@ pub const RESIDENCY: Feature = Feature {
 };
 
 /// The features of this release.
-pub const SUPPORTED: &[Feature] = &[ROOM_CONTROL, EVENTS, STEERING, RESIDENCY];
+pub const SUPPORTED: &[Feature] = &[ROOM_CONTROL, EVENTS, STEERING, RECORDS, RESIDENCY];
 
 /// The bits that this release announces.
 pub fn announced() -> u64 {
