@@ -1,10 +1,12 @@
 //! The seam between a node and the replicated room log that runs beside it (crate `longspan-roomlog`): the node
 //! carries its packets and its controller messages, and does not know how it replicates.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use longspan_proto::{
     control::{GroupStatus, Groups, MoveStatus, Moves, PlacementGroup, Policies, PolicyStatus},
-    ids::NodeId,
+    ids::{NodeId, RoomName},
     wire,
 };
 use metrics::counter;
@@ -28,6 +30,9 @@ pub trait RoomLog: Send + Sync {
 
     /// What is reported to the controllers.
     fn status(&self) -> RoomLogStatus;
+
+    /// The rooms whose messages or events it has stored at some time since the last call.
+    fn take_stored_rooms(&self) -> BTreeSet<RoomName>;
 
     /// The controllers' placement groups, all of them.
     fn set_groups(&self, groups: Groups);

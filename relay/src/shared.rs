@@ -21,7 +21,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    calls::served::Served,
+    calls::{served::Served, tally::Tally},
     config::Config,
     control::{
         client::Client,
@@ -53,6 +53,7 @@ pub(crate) struct Shared {
     /// Held while the transport of a link is chosen, until the core knows.
     pub choosing: Mutex<()>,
     pub served: Served,
+    pub passed_on: Tally,
     pub rooms: Arc<Rooms>,
     pub tickets: Tickets,
     pub control: Client,

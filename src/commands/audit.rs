@@ -1,5 +1,7 @@
 //! `longspan audit …`
 
+mod residency;
+
 use clap::Subcommand;
 use longspan_api::{AuditRecord, EventHeader};
 use longspan_command::{Context, Outcome, Watch, output, table};
@@ -16,10 +18,16 @@ pub enum Verb {
         #[command(flatten)]
         watch: Watch,
     },
+    Residency(residency::Residency),
 }
 
-pub async fn run(Verb::Ls { limit, watch }: Verb, context: &Context) -> Outcome {
-    printable::get(context, &format!("/audit?limit={limit}"), watch, list).await
+pub async fn run(verb: Verb, context: &Context) -> Outcome {
+    match verb {
+        Verb::Ls { limit, watch } => {
+            printable::get(context, &format!("/audit?limit={limit}"), watch, list).await
+        }
+        Verb::Residency(options) => residency::run(options, context).await,
+    }
 }
 
 fn list(records: Vec<AuditRecord>) -> String {

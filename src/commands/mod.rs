@@ -105,7 +105,7 @@ enum Verb {
     /// Inspect overrides: cordons, drains, costs, prices and pins
     #[command(subcommand)]
     Override(overrides::Override),
-    /// Read the audit log
+    /// Read the audit log, or find out where a room's data has been
     #[command(subcommand)]
     Audit(audit::Verb),
     Netcheck(netcheck::Netcheck),

@@ -7,7 +7,10 @@ use longspan_proto::wire;
 use longspan_relay::node::Node;
 use tokio_util::sync::CancellationToken;
 
-use super::{BoundRole, node, records::Records};
+use super::{
+    BoundRole, node,
+    records::{Records, stored::StoredLogs},
+};
 use crate::config;
 
 pub async fn bind(
@@ -17,7 +20,7 @@ pub async fn bind(
 ) -> Outcome<BoundRole> {
     let records = config.records.clone();
     let config = node::prepare(config, wire::Role::Relay, admin_url)?;
-    let records = Records::new(&records, &config)?;
+    let mut records = Records::new(&records, &config)?;
     let warnings: Vec<String> = lacks_disk(config.data_dir.as_deref()).into_iter().collect();
     warnings
         .iter()
@@ -26,6 +29,9 @@ pub async fn bind(
     longspan_roomlog::host(&mut node).map_err(Failure::failed)?;
     let (ready, state, certificate) = (node.handle(), node.handle(), node.handle());
     let controllers = node.handle();
+    let (host, mut logs) = (node.handle(), StoredLogs::default());
+    let stored = move |at_ms, span_ms| logs.take(host.take_stored_rooms(), at_ms, span_ms);
+    records.sources.push(Box::new(stored));
     tracing::info!(quic = %state.address(), "listening");
     Ok(BoundRole {
         run: Box::pin(records.during(node.handle(), node.run(shutdown))?),

@@ -22,6 +22,7 @@ mod nodes;
 mod overrides;
 mod params;
 mod policies;
+mod residency;
 mod room_control;
 mod room_events;
 mod rooms;
@@ -30,6 +31,6 @@ mod tenants;
 
 pub use self::{
     credentials::*, diagnosis::*, discovery::*, error::*, events::*, groups::*, links::*, nodes::*,
-    overrides::*, params::*, policies::*, room_control::*, room_events::*, rooms::*, routes::*,
-    tenants::*,
+    overrides::*, params::*, policies::*, residency::*, room_control::*, room_events::*, rooms::*,
+    routes::*, tenants::*,
 };

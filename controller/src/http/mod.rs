@@ -16,6 +16,7 @@ mod messages;
 mod nodes;
 mod overrides;
 mod prometheus;
+mod residency;
 mod room_control;
 mod room_events;
 mod rooms;
@@ -251,6 +252,7 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             rooms::list_policies => READ_TENANT,
             rooms::get_policy => READ_TENANT,
             rooms::set_policy => OPERATE_TENANT,
+            residency::audit_residency => READ,
         ]),
         ("participants", all![
             room_control::list_participants => READ_ROOM,

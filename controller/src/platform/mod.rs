@@ -7,6 +7,7 @@
 //! * [`rooms`]: creates and ends rooms, and restricts participants; [`usage`]: counts participants.
 //! * `events`: webhooks, events and attendance; [`messages`]: the application's messages to rooms.
 //! * [`node_records`]: reads the records on nodes' disks.
+//! * `residency`: where a room's data has been.
 //! * `loads`: sends edges each other's load, by which they steer users.
 //! * [`records`]: typed access to the store; [`vault`]: encrypts secrets; [`outbound`]: requests to tenants' servers.
 
@@ -18,6 +19,7 @@ pub mod messages;
 pub mod node_records;
 pub mod outbound;
 pub mod records;
+mod residency;
 pub mod rooms;
 pub mod tenants;
 #[cfg(test)]

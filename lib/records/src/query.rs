@@ -38,6 +38,8 @@ pub struct Filter {
     pub member: String,
     /// The neighbour of [`Kind::Link`] and [`Kind::Traffic`].
     pub peer: String,
+    /// Leaves out the [`Kind::Traffic`] that belongs to no room.
+    pub only_room_traffic: bool,
 }
 
 impl Filter {
@@ -52,6 +54,7 @@ impl Filter {
             member: self.member.clone(),
             peer: self.peer.clone(),
             after: None,
+            only_room_traffic: self.only_room_traffic,
         }
     }
 }
@@ -59,10 +62,12 @@ impl Filter {
 fn may_match(query: &RecordsQuery, header: &Header) -> bool {
     let passes =
         |wanted: &str, found| wanted.is_empty() || [hash(wanted), hash("")].contains(&found);
+    let is_rest = header.kind == Kind::Traffic as u8 && header.room == hash("");
     query
         .kinds
         .checked_shr(header.kind.into())
         .is_some_and(|it| it & 1 == 1)
+        && !(is_rest && query.only_room_traffic)
         && header.last_ms >= query.from_ms
         && header.first_ms < query.to_ms
         && passes(&query.tenant, header.tenant)

@@ -239,7 +239,7 @@ pub struct Room {
 }
 
 /// What this node sent to a neighbour on one net. With a room: that room's frames. Without: everything else (headers,
-/// control, calls, retransmissions, padding), so that all add up to the UDP payload of the link's connections.
+/// control, its own calls, retransmissions, padding), so that all add up to the UDP payload of the link's connections.
 #[derive(Clone, PartialEq, Message, Serialize)]
 pub struct Traffic {
     /// The neighbour.
@@ -254,7 +254,7 @@ pub struct Traffic {
     /// Parity and duplicates. A link's are divided among its rooms by their bytes.
     #[prost(uint64, tag = "4")]
     pub fec_bytes: u64,
-    /// The part of `bytes` that was the room's message log.
+    /// The part of `bytes` that was the room's messages, including the calls that this node passed on.
     #[prost(uint64, tag = "5")]
     pub message_bytes: u64,
     /// Without a room: all UDP datagrams of the link's connections.

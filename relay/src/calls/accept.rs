@@ -199,6 +199,8 @@ async fn pass_on(
         Err(why) => return refuse(send, Status::Unreachable, why).await,
     };
     let early = reader.take_rest();
+    let count = |to: &Peer, bytes| shared.passed_on.add(&open.room, to, bytes);
+    count(&to, early.len());
     if !early.is_empty() && up.write(early).await.is_err() {
         send.reset(stream::UNWANTED);
         return;
@@ -208,8 +210,8 @@ async fn pass_on(
         let links = [from, &to].map(|peer| FirstLink::new(peer, shared.engine.clock()));
         let both = async {
             tokio::join!(
-                copy(&mut recv, &mut up, &links),
-                copy(&mut down, &mut send, &links)
+                copy(&mut recv, &mut up, &links, |bytes| count(&to, bytes)),
+                copy(&mut down, &mut send, &links, |bytes| count(from, bytes))
             )
         };
         tokio::select! {
@@ -230,13 +232,16 @@ async fn pass_on(
 }
 
 /// Copies bytes until one side ends, and ends the other side alike: finished, reset or stopped with the same code.
-async fn copy(from: &mut Receiver, to: &mut Sender, links: &[FirstLink]) {
+async fn copy(from: &mut Receiver, to: &mut Sender, links: &[FirstLink], count: impl Fn(usize)) {
     loop {
         let read = tokio::select! {
             read = from.read(CHUNK) => read,
             code = to.stopped() => return from.stop(code.unwrap_or(stream::UNWANTED.into())),
         };
         links.iter().for_each(FirstLink::set_active);
+        if let Ok(Some(chunk)) = &read {
+            count(chunk.len());
+        }
         match read {
             Ok(Some(chunk)) => match to.write(chunk).await {
                 Ok(()) => {}

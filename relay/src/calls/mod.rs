@@ -7,3 +7,4 @@ pub(crate) mod accept;
 pub(crate) mod call;
 pub(crate) mod dial;
 pub(crate) mod served;
+pub(crate) mod tally;

@@ -1,6 +1,7 @@
 //! The interface of a running node for the process around it.
 
 use std::{
+    collections::BTreeSet,
     net::SocketAddr,
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -357,6 +358,12 @@ impl Handle {
     /// The id of the file with this node's room logs; 0: it keeps none.
     pub fn disk(&self) -> u64 {
         self.shared.room_log.get().map_or(0, |log| log.disk())
+    }
+
+    /// The rooms whose messages or events this node has stored at some time since the last call.
+    pub fn take_stored_rooms(&self) -> BTreeSet<RoomName> {
+        let log = self.shared.room_log.get();
+        log.map_or_else(BTreeSet::new, |log| log.take_stored_rooms())
     }
 
     /// The placement groups this node is a member of.

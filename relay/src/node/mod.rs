@@ -106,6 +106,7 @@ impl Node {
             peers: Peers::new((config.node.clone(), config.role), config.limits.peers),
             choosing: Mutex::default(),
             served: Served::new(config.limits.waiting_calls),
+            passed_on: Default::default(),
             rooms: Arc::default(),
             tickets: Tickets::default(),
             control,

@@ -95,6 +95,7 @@ impl Sampler {
             // While the node or a task still has it, it could be found and counted again.
             Arc::strong_count(peer) > 1
         });
-        (frames.collect(), wire)
+        let calls = self.node.shared.passed_on.take();
+        (frames.chain(calls).collect(), wire)
     }
 }

@@ -1,7 +1,7 @@
 //! The connection between the [`Host`](super::Host) task and the rest of the relay.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -180,6 +180,8 @@ pub(crate) struct HostHandle {
     members: RwLock<HashMap<(u64, MemberId), NodeId>>,
     status: Mutex<RoomLogStatus>,
     records: Mutex<Vec<control::PlacementGroup>>,
+    /// Until the node's records take them.
+    pub(super) stored_rooms: Mutex<BTreeSet<RoomName>>,
     disk_error: Mutex<Option<String>>,
     /// The node is about to stop.
     pub(super) stopping: Notify,
@@ -212,6 +214,7 @@ impl HostHandle {
             members: RwLock::default(),
             status: Mutex::default(),
             records: Mutex::default(),
+            stored_rooms: Mutex::default(),
             disk_error: Mutex::default(),
             stopping: Notify::new(),
             start: Mutex::new(Some(HostStart {
@@ -274,6 +277,10 @@ impl RoomLog for HostHandle {
 
     fn status(&self) -> RoomLogStatus {
         lock(&self.status).clone()
+    }
+
+    fn take_stored_rooms(&self) -> BTreeSet<RoomName> {
+        std::mem::take(&mut lock(&self.stored_rooms))
     }
 
     fn set_groups(&self, groups: control::Groups) {

@@ -430,6 +430,8 @@ impl Host {
 
     async fn tick(&mut self) {
         self.ticks += 1;
+        let stored = self.replicas.values().flat_map(Replica::stored_rooms);
+        self.handle.stored_rooms.lock().extend(stored.cloned());
         let directory = self.node.directory().borrow().clone();
         if directory.get(self.node.id()).is_some_and(|me| me.draining) {
             self.transfer_leadership().await;

@@ -580,6 +580,17 @@ impl Replica {
         }
     }
 
+    /// The rooms whose messages or events this member has.
+    pub fn stored_rooms(&self) -> impl Iterator<Item = &RoomName> {
+        self.member
+            .iter()
+            .map(RaftMember::state_machine)
+            .flat_map(|state| {
+                let journals = state.journals().map(|(room, _)| room);
+                state.rooms().map(|(room, _)| room).chain(journals)
+            })
+    }
+
     /// The group's status for the controllers.
     pub fn status(&self) -> GroupStatus {
         let mut status = GroupStatus {

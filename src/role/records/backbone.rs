@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, num::NonZero, thread::available_parallelism, time::Duration};
 
-use longspan_proto::ids::{Net, NodeId, RoomName, Stream, Track};
+use longspan_proto::ids::{Net, NodeId, RoomName, Stream};
 use longspan_records::{Body, Failover, Link, Node, Record, Traffic, cpu_seconds};
 use longspan_relay::{
     forward::{FailoverCause, Sent},
@@ -110,7 +110,7 @@ fn traffic(
         rest.packets += it.packets;
     }
     for it in frames {
-        let is_log = it.track.track == Track::log();
+        let is_log = it.track.stream == Stream::room();
         let (_, rooms) = links.entry((it.to, it.net)).or_default();
         let room = rooms.entry(it.track.room).or_default();
         room.bytes += it.bytes;

@@ -1,6 +1,7 @@
 //! Produces a node's records, and answers the controller's queries for them.
 
 mod backbone;
+pub mod stored;
 
 use std::{
     ops::RangeInclusive,

@@ -40,7 +40,7 @@ const MODERATE: &str = "operator admin app room_admin";
 #[rustfmt::skip]
 const CONTROLLER: &[(&str, &str)] = &[
     (READ, "list_nodes get_node list_links get_route_table explain_route get_topology trace_room list_groups"),
-    (READ, "list_join_tokens list_overrides list_audit_records stream_events"),
+    (READ, "list_join_tokens list_overrides list_audit_records stream_events audit_residency"),
     (READ, "list_controllers list_addresses list_prometheus_targets"),
     (OPERATE, "cordon_node uncordon_node drain_node undrain_node revoke_node remove_node"),
     (OPERATE, "cordon_link uncordon_link set_link_cost set_link_price pin_route unpin_route move_room"),

@@ -163,7 +163,12 @@ impl State {
         let missing = relays
             .min(placement::MAX_GROUPS)
             .saturating_sub(existing.count());
-        missing.min(self.limits.groups.saturating_sub(known.len()))
+        // Tenants choose residencies, and groups are never deleted: half of the limit is kept for the others.
+        let limit = match pool.residency.is_empty() {
+            true => self.limits.groups,
+            false => self.limits.groups / 2,
+        };
+        missing.min(limit.saturating_sub(known.len()))
     }
 
     /// The disk id of a relay that can become a group member.

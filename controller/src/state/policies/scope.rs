@@ -27,6 +27,12 @@ impl State {
         (paths.scope == Scope::All).then_some(paths.class.residency)
     }
 
+    /// The relays that store a room's log now, or are receiving it.
+    pub fn log_replicas(&self, room: &RoomName) -> Vec<NodeId> {
+        let members = self.groups_of_log(room).flat_map(record::Group::all);
+        members.map(|member| member.node.clone()).collect()
+    }
+
     /// Whether the backbone can keep a room within these countries.
     pub(super) fn check_scope_all(
         &self,

@@ -32,6 +32,11 @@ impl State {
             .collect()
     }
 
+    /// A room's own policy completed by its tenant's, whether or not the room exists.
+    pub fn requested_policy(&self, name: &RoomName) -> Option<RequestedPolicy> {
+        self.policy_of(name).as_ref().map(RequestedPolicy::from)
+    }
+
     /// A room's policy, and what is in effect.
     pub fn view_policy(&self, name: &RoomName) -> Result<RoomPolicy, RequestError> {
         let policy = self.policy_of(name);
