@@ -6,8 +6,8 @@ use longspan_proto::ids::{Generation, NodeId, RoomName, Stream};
 
 use super::{
     CallId, Event, MoveStarted, Now, Output, RequestId, State, StoreCall, StoreReply,
-    groups::Pool,
     key::{GroupId, Key, Target},
+    pool::Pool,
 };
 use crate::store::{Compare, Error, LeaseId, Txn, Write};
 

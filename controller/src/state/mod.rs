@@ -33,6 +33,7 @@ mod node_sync;
 mod nodes;
 mod overrides;
 mod policies;
+mod pool;
 mod preview;
 mod publishers;
 pub mod record;

@@ -116,7 +116,7 @@ pub(crate) struct ControlPlane {
     pub engine: Engine,
     pub store_up: bool,
     pub leases: BTreeMap<LeaseId, Duration>,
-    pub era: u16,
+    era: u16,
     pub controllers: Vec<Controller>,
     pub next_conn: u64,
     next_ticket: u64,

@@ -32,6 +32,7 @@ mod probing;
 mod queue;
 mod residency;
 mod rng;
+mod rooms;
 mod run;
 mod session;
 mod stability;

@@ -2,8 +2,6 @@
 //! tracks travel. Raft is not run. A group is led by its first member that runs, and changes of members and moves
 //! succeed at once.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use longspan_controller::state::{GroupStatus, MoveProgress, MoveReport, NodeMessage, NodeStatus};
 use longspan_proto::{
@@ -14,42 +12,6 @@ use longspan_proto::{
 use longspan_relay::forward::{Input, LocalEvent, LocalKey, RoomTickets};
 
 use crate::World;
-
-/// The logs of all rooms.
-#[derive(Default)]
-pub(crate) struct Logs {
-    /// The newest record of each placement group.
-    groups: BTreeMap<u64, control::PlacementGroup>,
-    /// The group that has each room's log, and the move that brought it there.
-    rooms: BTreeMap<RoomName, (u64, u64)>,
-    /// Each room's newest track, and the relay that publishes it.
-    tracks: BTreeMap<RoomName, (TrackId, usize)>,
-    last_generation: u64,
-    /// Nobody follows a log any more.
-    has_ended: bool,
-    /// See [`Outcome::confined_messages`](crate::Outcome::confined_messages).
-    pub confined_messages: u64,
-}
-
-/// What one process knows and does.
-#[derive(Default)]
-pub(crate) struct NodeLog {
-    groups: Vec<u64>,
-    pub moves: Vec<control::RoomMove>,
-    /// A relay's tracks, each with its next group.
-    published: BTreeMap<TrackId, u64>,
-    /// An edge's subscriptions.
-    followed: BTreeMap<RoomName, (TrackId, LocalKey)>,
-}
-
-impl Logs {
-    /// A controller names a room's group; 0: none.
-    pub fn placed(&mut self, room: &RoomName, group: u64) {
-        if group != 0 {
-            self.rooms.entry(room.clone()).or_insert((group, 0));
-        }
-    }
-}
 
 fn room_name(tenant: &str, room: &str) -> RoomName {
     RoomName {

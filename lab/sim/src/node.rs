@@ -31,8 +31,8 @@ use longspan_topology::{
 use crate::{
     clock::Clock,
     connection::Half,
-    logs::NodeLog,
     pipe::{Item, Lane, SMALL},
+    rooms::NodeLog,
     session::Session,
     world::{Event, Tables, World},
 };

@@ -1,9 +1,6 @@
 //! Rooms whose tracks may cross some countries only, and which policy binds each group of frames.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use longspan_controller::{
     state::{
@@ -23,15 +20,6 @@ use crate::{Rng, World};
 /// A policy binds the groups that an origin begins so long after it got the policy. Until then the message that
 /// passes it on may be lost and repeated, while frames are not.
 const BINDS_AFTER: Duration = Duration::from_secs(2);
-
-/// What operators have set.
-#[derive(Default)]
-pub(crate) struct Residencies {
-    /// Each room's policies, the oldest first. Their versions count from 1. None: it was in use without one.
-    policies: BTreeMap<RoomName, Vec<Option<PathPolicy>>>,
-    /// The index of the policy that was in effect when a group began; absent: the first.
-    bound_by: BTreeMap<(TrackId, u64), usize>,
-}
 
 impl World {
     /// An operator restricts the media of a stream's room to these countries.
@@ -79,8 +67,9 @@ impl World {
             policies.push(None);
         }
         policies.push(Some(paths.clone()));
+        let index = policies.len() - 1;
         let policy = record::Policy {
-            version: Generation::new(self.control_plane.era, policies.len() as u64),
+            version: Generation(policies.len() as u64),
             retention: Retention::default(),
             paths: Some(paths.clone()),
             reason: "data residency".into(),
@@ -100,10 +89,9 @@ impl World {
             compares: Vec::new(),
             writes,
         };
-        self.control_plane
-            .engine
-            .commit(&txn)
-            .expect("no conditions");
+        let committed = self.control_plane.engine.commit(&txn);
+        let revision = committed.expect("no conditions");
+        self.residencies.by_revision.insert(revision, index);
         self.store_changed();
     }
 
@@ -136,7 +124,7 @@ impl World {
         let (tickets, since) = self.nodes[node].tickets.get(&track.room)?;
         let version = Terms::read(tickets.of(track)).expect("a ticket").version;
         let binds = version % 2 == 1 && self.now.saturating_since(*since) >= BINDS_AFTER;
-        binds.then(|| Generation(version >> 1).counter() as usize - 1)
+        binds.then(|| self.residencies.by_revision[&Generation(version >> 1).counter()])
     }
 
     fn policies(&self, room: &RoomName) -> &[Option<PathPolicy>] {

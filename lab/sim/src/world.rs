@@ -28,11 +28,10 @@ use crate::{
     connection::Conn,
     control_plane::{ControlMessage, ControlPlane},
     invariants::Checker,
-    logs::Logs,
     node::Node,
     pipe::Carried,
     queue::Queue,
-    residency::Residencies,
+    rooms::{Logs, Residencies},
 };
 
 /// Whether worlds log their events to standard error.

@@ -93,6 +93,14 @@ async fn json(backbone: &Backbone) -> Result<(), String> {
     let revoke = format!("key stream revoke {}", key["id"].as_str().expect("an id"));
     read(backbone, &revoke, &mut found);
     for change in CHANGES {
+        // The policy gives the running stream the paths of a new class, which have never moved.
+        if change.starts_with("room policy") {
+            until(async || {
+                read(backbone, "route explain lesson --from sg", &mut found);
+                found.contains("route explain streams[].why.moves[].to")
+            })
+            .await;
+        }
         let mut answer = Names::new();
         read(backbone, &format!("{change} --reason test"), &mut answer);
         // Rooms are answered with as they are: what reads them is below.

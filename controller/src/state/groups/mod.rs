@@ -30,6 +30,7 @@ use super::{
     calls::{GroupsChange, Initiator},
     commit::Change,
     key::{GroupId, Key},
+    pool::Pool,
     record,
 };
 use crate::store::Error;
@@ -41,25 +42,6 @@ const RECONCILE_DELAY: Duration = Duration::from_millis(100);
 const MAX_RESTORED: usize = 64;
 /// The pause before a failed commit is repeated.
 const RETRY: Duration = Duration::from_secs(1);
-
-/// The groups among which a room is placed: those of one region with the same residency.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Pool {
-    pub region: Region,
-    /// Empty: their members may be in any country.
-    pub residency: BTreeSet<String>,
-}
-
-impl Pool {
-    fn has(&self, group: &record::Group) -> bool {
-        group.region == self.region && group.residency == self.residency
-    }
-}
-
-/// Whether a node may be a member of groups with this residency.
-fn is_allowed(residency: &BTreeSet<String>, node: &record::Node) -> bool {
-    residency.is_empty() || residency.contains(&node.country)
-}
 
 #[derive(Default)]
 pub(super) struct Groups {

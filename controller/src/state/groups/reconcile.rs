@@ -6,8 +6,14 @@ use longspan_proto::{ids::NodeId, time::Time};
 use longspan_topology::graph;
 
 use super::{
-    super::{Event, GroupStatus, Node, Now, State, calls::GroupsChange, key::GroupId, record},
-    MAX_RESTORED, Pool, RECONCILE_DELAY, is_allowed,
+    super::{
+        Event, GroupStatus, Node, Now, State,
+        calls::GroupsChange,
+        key::GroupId,
+        pool::{Pool, is_allowed},
+        record,
+    },
+    MAX_RESTORED, RECONCILE_DELAY,
 };
 use crate::placement::{
     self, Backbone, GroupFacts, LeaderReport, Loads, MemberState, Requirements, Site, Step,

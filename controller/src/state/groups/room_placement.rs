@@ -9,9 +9,9 @@ use super::super::{
     calls::Initiator,
     commit::Change,
     key::{GroupId, Key},
+    pool::{Pool, is_allowed},
     record,
 };
-use super::{Pool, is_allowed};
 use crate::store::{Compare, Error};
 
 /// How often a placement is repeated because the store has changed.

@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use longspan_proto::ids::{Region, RoomName};
 
 use super::{
-    super::{
-        MoveRequest, MoveTarget, Now, RequestError, State, groups::Pool, key::GroupId, nearest,
-    },
+    super::{MoveRequest, MoveTarget, Now, RequestError, State, key::GroupId, nearest, pool::Pool},
     MAX_MOVES,
 };
 

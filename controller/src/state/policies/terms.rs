@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use longspan_proto::{
     features::RESIDENCY,
-    ids::{NodeId, RoomName},
+    ids::{Generation, NodeId, RoomName},
     wire::ticket::{MAX_COUNTRIES, Terms},
 };
 
 use super::super::{
     State,
+    key::{Key, PlatformKey},
     record::{self, PathPolicy, Scope},
 };
 
@@ -42,7 +43,7 @@ impl State {
         if !binds_all && self.node_without_residency().is_some() {
             return RoomTerms::default();
         }
-        let even = self.wire_version(&policy).0 << 1;
+        let even = self.policy_revision(name) << 1;
         let media = Terms {
             version: even | 1,
             binds_all,
@@ -60,6 +61,15 @@ impl State {
             },
         };
         RoomTerms { media, messages }
+    }
+
+    /// The era, and the store's revision at the last change of a room's policy or of its tenant. Their own versions are
+    /// chosen before they are committed, so two concurrent changes may have the same.
+    fn policy_revision(&self, name: &RoomName) -> u64 {
+        let tenant = Key::Platform(PlatformKey::Tenant(name.tenant.clone()));
+        let keys = [Key::Policy(name.clone()), tenant];
+        let stored = keys.iter().filter_map(|key| self.mirror.get(key));
+        Generation::new(self.era, stored.map(|it| it.revision).max().unwrap_or(0)).0
     }
 
     /// A log that was confined before stays within its old and its new countries while it moves.
