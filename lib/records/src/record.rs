@@ -4,6 +4,8 @@ use longspan_proto::ids::RoomName;
 use prost::{Message, Oneof};
 use serde::Serialize;
 
+use crate::STALL_MS;
+
 /// What a node observed in a span of time. Counts are those of the span, so records can be added up.
 #[derive(Clone, PartialEq, Message, Serialize)]
 pub struct Record {
@@ -172,6 +174,15 @@ pub struct Session {
     pub end: String,
 }
 
+impl Session {
+    /// Whether its connection did not keep up with the stream.
+    pub fn is_slow(&self) -> bool {
+        /// WebRTC repairs less packet loss by retransmission.
+        const HEAVY_LOSS: f32 = 0.2;
+        self.stalled_ms > 0 || self.dropped_frames > 0 || self.loss >= Some(HEAVY_LOSS)
+    }
+}
+
 /// What the client library reports about playback. The user controls these values.
 #[derive(Clone, PartialEq, Message, Serialize)]
 pub struct Player {
@@ -190,12 +201,18 @@ pub struct Player {
     /// The length of those freezes.
     #[prost(uint32, tag = "5")]
     pub stalled_ms: u32,
-    /// Decoded frames.
+    /// Frames that were shown.
     #[prost(uint32, tag = "6")]
     pub frames: u32,
     /// Frames that the device did not show in time.
     #[prost(uint32, tag = "7")]
     pub dropped_frames: u32,
+    /// How often it moved to another edge.
+    #[prost(uint32, tag = "8")]
+    pub moves: u32,
+    /// How long its last report took.
+    #[prost(uint32, optional, tag = "9")]
+    pub rtt_ms: Option<u32>,
 }
 
 /// How a stream arrived at a viewers' edge from the backbone.
@@ -222,6 +239,12 @@ pub struct Feed {
     /// The highest age of a live frame: the time since it entered the backbone.
     #[prost(uint32, tag = "7")]
     pub age_ms: u32,
+    /// Its sessions at this edge.
+    #[prost(uint32, tag = "8")]
+    pub viewers: u32,
+    /// Those of them that were [slow](Session::is_slow).
+    #[prost(uint32, tag = "9")]
+    pub slow_viewers: u32,
 }
 
 /// The users of a room at an edge, summed.
@@ -329,6 +352,19 @@ pub struct Node {
     /// The longest time that a task had to wait for a thread.
     #[prost(uint32, tag = "4")]
     pub lag_ms: u32,
+    /// The sum of such waits that were stalls.
+    #[prost(uint32, tag = "5")]
+    pub stalled_ms: u32,
+}
+
+impl Node {
+    /// Adds a task's wait for a thread.
+    pub fn sample(&mut self, lag_ms: u64) {
+        self.lag_ms = self.lag_ms.max(lag_ms as u32);
+        if lag_ms > STALL_MS {
+            self.stalled_ms = self.stalled_ms.saturating_add(lag_ms as u32);
+        }
+    }
 }
 
 /// The node keeps data of the room on its disk.
