@@ -53,8 +53,23 @@ pub const USAGE: Feature = Feature {
     concerns_relays: true,
 };
 
+/// The residency scope `all`, and policies that apply to running tracks.
+pub const RESIDENCY: Feature = Feature {
+    bit: 1 << 6,
+    name: "residency",
+    concerns_relays: true,
+};
+
 /// The features of this release.
-pub const SUPPORTED: &[Feature] = &[ROOM_CONTROL, EVENTS, STEERING, RECORDING, RECORDS, USAGE];
+pub const SUPPORTED: &[Feature] = &[
+    ROOM_CONTROL,
+    EVENTS,
+    STEERING,
+    RECORDING,
+    RECORDS,
+    USAGE,
+    RESIDENCY,
+];
 
 /// The bits that this release announces.
 pub fn announced() -> u64 {

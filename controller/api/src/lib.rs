@@ -23,6 +23,7 @@ mod overrides;
 mod params;
 mod policies;
 mod recordings;
+mod residency;
 mod room_control;
 mod room_events;
 mod rooms;
@@ -32,6 +33,6 @@ mod usage;
 
 pub use self::{
     credentials::*, diagnosis::*, discovery::*, error::*, events::*, groups::*, links::*, nodes::*,
-    overrides::*, params::*, policies::*, recordings::*, room_control::*, room_events::*, rooms::*,
-    routes::*, tenants::*, usage::*,
+    overrides::*, params::*, policies::*, recordings::*, residency::*, room_control::*,
+    room_events::*, rooms::*, routes::*, tenants::*, usage::*,
 };

@@ -8,6 +8,7 @@
 //! * `events`: webhooks, events and attendance; [`messages`]: the application's messages to rooms.
 //! * `metering`: totals of usage, and their reports.
 //! * [`node_records`]: reads the records on nodes' disks; `history`: stores the events of nodes and links.
+//! * `residency`: where a room's data has been.
 //! * `loads`: sends edges each other's load, by which they steer users.
 //! * [`jobs`]: assigns work to edges; [`recordings`]: such work.
 //! * [`records`]: typed access to the store; [`vault`]: encrypts secrets; [`outbound`]: requests to tenants' servers.
@@ -24,6 +25,7 @@ pub mod node_records;
 pub mod outbound;
 pub mod recordings;
 pub mod records;
+mod residency;
 pub mod rooms;
 pub mod tenants;
 #[cfg(test)]

@@ -75,6 +75,9 @@ impl Streams {
             Action::List(_) | Action::Administer(_) | Action::Replay(_)
         );
         let mut permit = self.authenticate(credential, action).await?;
+        if let Some(room) = &permit.room {
+            room.check_residency()?;
+        }
         self.webhook
             .check(|| auth_request(&permit, credential.address))
             .await?;

@@ -30,6 +30,7 @@ pub use self::attendance::Observer;
 use self::records::Unrecorded;
 pub(crate) use self::{attendance::Attendance, on_air::OnAir};
 use crate::{
+    auth::Denied,
     clock::wall_micros,
     participants::{Elsewhere, Participants},
 };
@@ -73,6 +74,7 @@ struct Entry {
 /// One room, while it is in use and a little longer.
 pub struct Room {
     name: RoomName,
+    node: Handle,
     watch: RoomWatch,
     viewers: AtomicU32,
     members: AtomicU32,
@@ -156,6 +158,7 @@ impl Rooms {
         }
         let room = Arc::new(Room {
             name: name.clone(),
+            node: self.node.clone(),
             watch: self.node.watch_room(name.clone()),
             viewers: AtomicU32::new(0),
             members: AtomicU32::new(0),
@@ -240,6 +243,17 @@ impl Room {
         let mut state = self.state();
         let known = tokio::time::timeout(wait, state.wait_for(Option::is_some)).await;
         known.ok()?.ok()?.clone()
+    }
+
+    /// Whether its residency lets this edge serve its users, as far as its state is known.
+    pub(crate) fn check_residency(&self) -> Result<(), Denied> {
+        let state = self.state().borrow().clone();
+        match state.filter(|state| self.node.is_excluded_from(state)) {
+            Some(state) => Err(Denied::Residency {
+                countries: state.residency.join(", "),
+            }),
+            None => Ok(()),
+        }
     }
 
     /// Its streams: those in `state`, then those that the controllers omit but whose media arrives here.

@@ -11,7 +11,8 @@
 //!   [`diagnosis`]: checks that `room why` names a fault.
 //!
 //! Not run but modelled: QUIC (`pipe`: streams over packets; `connection`: the handshake), the drivers' loops (`session`,
-//! `probing`, `datagrams`, `node`) and the election (`control_plane`). Each module names the code it replaces.
+//! `probing`, `datagrams`, `node`), the election (`control_plane`) and room logs (`logs`).
+//! Each module names the code it replaces.
 
 mod clients;
 mod clock;
@@ -24,6 +25,7 @@ pub mod diagnosis;
 pub mod failover;
 pub mod invariants;
 mod layout;
+mod logs;
 mod node;
 mod op;
 mod pipe;
@@ -32,6 +34,7 @@ mod probing;
 mod queue;
 mod residency;
 mod rng;
+mod rooms;
 mod run;
 mod session;
 mod stability;

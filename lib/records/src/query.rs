@@ -39,6 +39,8 @@ pub struct Filter {
     pub member: String,
     /// The neighbour of [`Kind::Link`] and [`Kind::Traffic`].
     pub peer: String,
+    /// Leaves out the [`Kind::Traffic`] that belongs to no room.
+    pub only_room_traffic: bool,
 }
 
 impl Filter {
@@ -53,6 +55,7 @@ impl Filter {
             member: self.member.clone(),
             peer: self.peer.clone(),
             after: None,
+            only_room_traffic: self.only_room_traffic,
         }
     }
 }
@@ -60,10 +63,12 @@ impl Filter {
 fn may_match(query: &RecordsQuery, header: &Header) -> bool {
     let passes =
         |wanted: &str, found| wanted.is_empty() || [hash(wanted), hash("")].contains(&found);
+    let is_rest = header.kind == Kind::Traffic as u8 && header.room == hash("");
     query
         .kinds
         .checked_shr(header.kind.into())
         .is_some_and(|it| it & 1 == 1)
+        && !(is_rest && query.only_room_traffic)
         && header.last_ms >= query.from_ms
         && header.first_ms < query.to_ms
         && passes(&query.tenant, header.tenant)

@@ -2,6 +2,7 @@
 
 mod backbone;
 mod export;
+pub mod stored;
 mod usage;
 
 use std::{
