@@ -118,11 +118,6 @@ impl Platform {
         }
         ledger::add_sample(self.store(), tenants, now_ms).await
     }
-
-    /// The bytes of each room's recordings.
-    async fn recording_sizes(&self) -> Result<BTreeMap<RoomName, u64>, Error> {
-        Ok(BTreeMap::new())
-    }
 }
 
 /// Why the leader gets no usage from a node.

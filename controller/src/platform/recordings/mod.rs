@@ -343,8 +343,17 @@ impl Platform {
         Ok(())
     }
 
+    /// The records of a room's recordings.
+    pub(super) async fn recordings_in(
+        &self,
+        room: &RoomName,
+    ) -> Result<Vec<Arc<Recording>>, Error> {
+        self.registry(|it| it.of_room(room).cloned().collect())
+            .await
+    }
+
     /// The size of the finished recordings, by room.
-    pub async fn stored_bytes(&self) -> Result<BTreeMap<RoomName, u64>, Error> {
+    pub(super) async fn recording_sizes(&self) -> Result<BTreeMap<RoomName, u64>, Error> {
         let mut sums = BTreeMap::new();
         let add = |it: &Arc<Recording>| *sums.entry(it.name()).or_default() += it.progress.bytes;
         self.registry(|it| it.all().for_each(add)).await?;

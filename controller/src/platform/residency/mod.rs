@@ -36,7 +36,7 @@ impl Platform {
         let mut nodes = self
             .gather_records(&of_room, |node, it| trail.add(node, it))
             .await?;
-        self.add_stored(room, now_ms, &mut trail).await?;
+        self.add_stored(room, window, &mut trail).await?;
         // Each node has one of these for every interval, so they are read only from the room's first data on.
         if let Some(active) = trail.active() {
             let of_nodes = Filter {
@@ -64,9 +64,10 @@ impl Platform {
     async fn add_stored(
         &self,
         room: &RoomName,
-        now_ms: u64,
+        window: Span,
         trail: &mut Trail,
     ) -> Result<(), Error> {
+        let (since_ms, now_ms) = (window.from_ms, window.to_ms);
         let name = room.clone();
         let now = Span {
             from_ms: now_ms,
@@ -74,6 +75,46 @@ impl Platform {
         };
         for relay in self.inspect(move |state| state.log_replicas(&name)).await? {
             trail.add_place(&relay, None, DataKind::Log, now);
+        }
+        for recording in self.recordings_in(room).await? {
+            let it = &recording.progress;
+            let mut add = |name: &str, country: &str, from_ms, until_ms: Option<u64>| {
+                let span = Span {
+                    from_ms,
+                    to_ms: until_ms.unwrap_or(now_ms),
+                };
+                if span.to_ms >= since_ms {
+                    trail.add_place(name, Some(country), DataKind::Recording, span);
+                }
+            };
+            let deleted_ms = it.is_purged.then_some(it.deleted_ms);
+            if let Some(store) = recording
+                .store
+                .as_ref()
+                .filter(|_| !it.recorders.is_empty())
+            {
+                add(
+                    &format!("store:{store}"),
+                    &it.country,
+                    recording.started_ms,
+                    deleted_ms,
+                );
+            }
+            for recorder in &it.recorders {
+                // A directory keeps what a spool has held.
+                let spooled_ms = recorder.is_done.then_some(recorder.until_ms);
+                let until_ms = if recording.store.is_some() {
+                    spooled_ms
+                } else {
+                    deleted_ms
+                };
+                add(
+                    &recorder.edge,
+                    &recorder.country,
+                    recorder.since_ms,
+                    until_ms,
+                );
+            }
         }
         Ok(())
     }
