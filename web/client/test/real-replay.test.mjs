@@ -51,13 +51,13 @@ test("a class is recorded, rewound and replayed", async (t) => {
   await say(teacher, "meanwhile");
   await is(teacher, "she is still in the room", "$('#messages').textContent.includes('meanwhile') && $('#here').textContent === '2 here'");
   await click(anna, "#go-live");
-  await is(anna, "she is live, and has missed nothing", `shown("teacher") > ${Date.now() - epoch} && seen("#replay") === null && seen("#messages").includes("meanwhile")`);
+  await is(anna, "she is live, and has missed nothing", `shown("teacher") > ${Date.now() - epoch} && seen("#seek") === null && seen("#messages").includes("meanwhile")`);
 
   await click(anna, "#rewind");
   await is(anna, "she has paused the past", "$('#replay').dataset.phase === 'playing' && shown('teacher') > 0 && !press('k')");
   await click(teacher, "#tab-hands");
   await click(teacher, "[data-member=anna] [data-action=invite]");
-  await is(anna, "an invitation brings her back", "$('#studio').open && seen('#replay') === null && seen('#rewind') === null");
+  await is(anna, "an invitation brings her back", "$('#studio').open && seen('#seek') === null && seen('#rewind') === null");
 
   await click(teacher, "#end");
   await click(teacher, "#end-class");

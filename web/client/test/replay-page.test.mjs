@@ -65,9 +65,11 @@ test("a recording is replayed", async (t) => {
   await t.test("it holds only the media around a moment of the last hour", async () => {
     const moment = (HOURS - 0.5) * 3_600_000 + 520;
     await run(page, `press('k'); seekTo(${moment})`);
+    // The playlist lacks the pause of 7 s and the damaged segment.
+    const isBuffered = `({ buffered }) => buffered.length === 1 && Math.round(buffered.start(0)) === ${(moment - 520 - 8_000) / 1_000} && buffered.end(0) - buffered.start(0) < 20`;
+    await is(page, "only the media from there on is buffered", `[$(".tile video")].some(${isBuffered})`);
     await shows(520);
     await is(page, "the chat is there", `${LAST_CHAT} === "${moment - 20}" && $("#time").textContent === "7:30:00 / 8:00:00"`);
-    assert.ok(await run(page, "const { buffered } = $('video'); buffered.end(buffered.length - 1) - buffered.start(0) < 20"));
     await click(page, "#download");
     await is(page, "the downloads are listed", `[...document.querySelectorAll("#files a")].map((it) => it.href.split("/").at(-1)).join() === "download.mp4,download.mp4,chat.txt"`);
   });

@@ -91,7 +91,8 @@ export class Api {
   rooms = () => this.get<Room[]>("/rooms");
   trace = (tenant: string, room: string) => this.get<Trace>(`/rooms/${escape(room)}/trace?tenant=${escape(tenant)}`);
   why = (room: string, query: Record<string, string>) => this.get<Diagnosis>(`/rooms/${escape(room)}/why?${new URLSearchParams(query)}`);
-  linkHistory = ({ from, to, net }: Link) => this.get<LinkHistory>(`/links/${escape(from)}/${escape(to)}/history?net=${escape(net)}`);
+  linkHistory = ({ from, to, net }: Link, windowMs: number) =>
+    this.get<LinkHistory>(`/links/${escape(from)}/${escape(to)}/history?net=${escape(net)}&window_ms=${windowMs}`);
   groups = () => this.get<Group[]>("/groups");
   overrides = () => this.get<ListedOverride[]>("/overrides");
   audit = () => this.get<AuditRecord[]>("/audit?limit=200");

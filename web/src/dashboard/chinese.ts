@@ -74,7 +74,7 @@ export const chinese: Record<Key, string> = {
   "lane.publisher": "发布者", "lane.node": "节点", "lane.link": "链路", "lane.stream": "到达边缘节点的流", "lane.viewer": "观众网络", "lane.player": "播放器",
   "level.ok": "正常", "level.degraded": "质量下降", "level.failed": "中断", "level.none": "无记录",
   evidence: "依据", member: "成员", anonymous: "匿名", watched: "观看时长", interrupted: "中断时长", cause: "原因", seconds: "{0} 秒",
-  missingRecords: "缺少 {0} 的记录：{1}", lastDay: "{0}：最近 24 小时", noHistory: "无法获取历史记录：{0}", packetLoss: "丢包率",
+  missingRecords: "缺少 {0} 的记录：{1}", historyOf: "{0} 的历史记录", noHistory: "无法获取历史记录：{0}", packetLoss: "丢包率",
   "mark.down": "中断", "mark.up": "恢复", "mark.reroute": "路径切换", "mark.change": "运维变更",
 
   what: "描述", who: "操作人", why: "原因", when: "时间", allEvents: "包含常规事件",

@@ -4,7 +4,7 @@ import { byId, type Child, h, update } from "../shared/dom";
 import type { Api, Cause, Diagnosis, Lane, LaneSpan } from "./api";
 import { during, gridLines, missingRecords, timeAxis } from "./axis";
 import type { Level } from "./health";
-import { clock, hasText, type Key, t } from "./text";
+import { clock, hasText, type Key, minutes, t } from "./text";
 import { choose, mark, time } from "./view";
 
 /** Most viewers listed; those with the longest interruptions come first. */
@@ -54,7 +54,7 @@ export class DiagnosisPanel {
 
   draw(): void {
     const { answer } = this;
-    [...this.window.options].forEach((it, i) => { it.text = WINDOWS_MIN[i]! < 60 ? t("minutes", WINDOWS_MIN[i]!) : t("hours", WINDOWS_MIN[i]! / 60); });
+    [...this.window.options].forEach((it, i) => { it.text = minutes(WINDOWS_MIN[i]!); });
     update(this.result, this.request ? [h("p", { class: "dim" }, t("loading"))] : answer === null ? [h("p", { class: "dim" }, t("whyHint"))]
       : typeof answer === "string" ? [h("p", { role: "alert" }, mark("bad", t("refused", answer)))] : report(answer));
   }

@@ -72,7 +72,7 @@ export const english = {
   "lane.publisher": "Publisher", "lane.node": "Node", "lane.link": "Link", "lane.stream": "Stream at the edge", "lane.viewer": "Viewer's connection", "lane.player": "Player",
   "level.ok": "healthy", "level.degraded": "degraded", "level.failed": "interrupted", "level.none": "no record",
   evidence: "Evidence", member: "Member", anonymous: "anonymous", watched: "Watched", interrupted: "Interrupted", cause: "Cause", seconds: "{0} s",
-  missingRecords: "Records of {0} are missing: {1}", lastDay: "{0}: last 24 hours", noHistory: "History unavailable: {0}", packetLoss: "Packet loss",
+  missingRecords: "Records of {0} are missing: {1}", historyOf: "History of {0}", noHistory: "History unavailable: {0}", packetLoss: "Packet loss",
   "mark.down": "down", "mark.up": "up", "mark.reroute": "reroute", "mark.change": "operator change",
 
   what: "Description", who: "User", why: "Reason", when: "Time", allEvents: "Include routine events",

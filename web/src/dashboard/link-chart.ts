@@ -1,11 +1,11 @@
-// The last 24 hours of the link that is chosen: both directions, with outages, reroutes and operators' changes.
+// The last 24 hours of the link that is chosen, or a shorter time: both directions, with outages, reroutes and operators' changes.
 
 import { type Child, h, svg, update } from "../shared/dom";
 import type { Api, Link, LinkHistory, LinkMark, LinkPoint } from "./api";
 import { during, gridLines, missingRecords, timeAxis } from "./axis";
 import { byNet, type Level, type Pair } from "./health";
 import { stepLine, topOf, xOf } from "./scales";
-import { clock, type Key, ms, percent, t } from "./text";
+import { clock, type Key, minutes, ms, percent, t } from "./text";
 import { linkName, mark, time } from "./view";
 import { withNet } from "./words";
 
@@ -13,6 +13,7 @@ import { withNet } from "./words";
 const REFRESH_MS = 60_000;
 /** Most events listed below a chart, the newest first. */
 const MAX_LISTED = 50;
+const WINDOWS_MIN = [1_440, 180, 10];
 
 const FIGURES: { name: Key; least: number; of(point: LinkPoint): number | null; text(value: number | null): string }[] = [
   { name: "rtt", least: 1, of: ({ rtt_ms }) => rtt_ms, text: ms },
@@ -26,21 +27,28 @@ type Direction = LinkHistory & { link: Link };
 export class LinkChart {
   private shown = "";
   private loadedAt = 0;
+  private window = WINDOWS_MIN[0]!;
   /** By net; a string is the reason for a failure. */
   private nets: Direction[][] | string | null = null;
 
-  constructor(private readonly section: HTMLElement) {}
+  /** `changed`: the user has chosen another time, and `show` is due. */
+  constructor(private readonly section: HTMLElement, changed: () => void) {
+    section.addEventListener("click", ({ target }) => {
+      this.window = Number((target as HTMLElement).dataset.window ?? this.window);
+      changed();
+    });
+  }
 
   /** Loads the history if the link is another one, or has new overrides, or the history is old. */
   show(api: Api, pair: Pair | undefined): void {
     this.section.hidden = !pair;
-    const shown = pair ? JSON.stringify([pair.a, pair.b, pair.links.map(({ up, overrides }) => [up, overrides.map(({ since_ms }) => since_ms)])]) : "";
+    const shown = pair ? JSON.stringify([pair.a, pair.b, this.window, pair.links.map(({ up, overrides }) => [up, overrides.map(({ since_ms }) => since_ms)])]) : "";
     if (shown === this.shown && Date.now() - this.loadedAt < REFRESH_MS) return;
     if (shown !== this.shown) this.nets = null;
     [this.shown, this.loadedAt] = [shown, Date.now()];
     this.draw();
     if (!pair) return;
-    const load = (links: Link[]) => Promise.all(links.map(async (link) => ({ ...await api.linkHistory(link), link })));
+    const load = (links: Link[]) => Promise.all(links.map(async (link) => ({ ...await api.linkHistory(link, this.window * 60_000), link })));
     void Promise.all(byNet(pair).map(({ links }) => load(links))).catch((error: Error) => error.message).then((nets) => {
       if (shown !== this.shown) return;
       this.nets = nets;
@@ -50,7 +58,9 @@ export class LinkChart {
 
   draw(): void {
     const { nets } = this;
-    update(this.section, nets === null ? [h("p", { class: "dim" }, t("loading"))] : typeof nets === "string" ? [h("p", {}, mark("warn", t("noHistory", nets)))] : nets.flatMap(chart));
+    const windows = WINDOWS_MIN.map((it) => h("button", { type: "button", "data-window": it, "aria-pressed": String(it === this.window) }, minutes(it)));
+    const body = nets === null ? [h("p", { class: "dim" }, t("loading"))] : typeof nets === "string" ? [h("p", {}, mark("warn", t("noHistory", nets)))] : nets.flatMap(chart);
+    update(this.section, [h("div", { class: "windows", role: "group", "aria-label": t("duration") }, ...windows), ...body]);
   }
 }
 
@@ -73,7 +83,7 @@ function chart(directions: Direction[]): Child[] {
     ];
   });
   return [
-    h("h2", {}, t("lastDay", withNet(linkName(link.from, link.to), link.net))),
+    h("h2", {}, t("historyOf", withNet(linkName(link.from, link.to), link.net))),
     h("p", { class: "legend" }, ...directions.map(({ link: { from, to } }, i) => h("span", { class: `key direction-${i}` }, `${from} → ${to}`)),
       ...Object.entries(LEVELS).map(([kind, level]) => mark(level, t(`mark.${kind as LinkMark["kind"]}`)))),
     ...directions.flatMap(({ missing }) => missingRecords(missing)),

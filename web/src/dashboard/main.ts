@@ -48,7 +48,7 @@ function start(): void {
     el("done").hidden = false;
     void refresh();
   });
-  const chart = new LinkChart(el("history"));
+  const chart = new LinkChart(el("history"), draw);
   const diagnosis = new DiagnosisPanel(() => api);
   const language = el<HTMLSelectElement>("language");
 

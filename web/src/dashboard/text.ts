@@ -16,6 +16,7 @@ export const hasText = (key: string): key is Key => Object.hasOwn(english, key);
 
 /** Such as "88 ms". */
 export const ms = (value: number | null) => value === null ? "–" : `${value < 10 ? value.toFixed(1) : Math.round(value)} ms`;
+export const minutes = (count: number) => (count < 60 ? t("minutes", count) : t("hours", count / 60));
 export const percent = (share: number | null) => share === null ? "–" : `${(share * 100).toFixed(share > 0 && share < 0.1 ? 1 : 0)} %`;
 
 /** The time of day; with the date if it is another day. */

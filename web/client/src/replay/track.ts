@@ -13,7 +13,7 @@ const MIN_DRIFT = 0.04;
 const NUDGE = 0.1;
 /** Native HLS is stopped this long before its end, in seconds. */
 const END = 0.2;
-/** An element that has its media and does not play for this long skips `SKIP` seconds. So does one that fails twice in a place. */
+/** An element that has its media and does not play for this long has failed. One that fails twice in a place skips `SKIP` seconds. */
 const STALL_MS = 8_000;
 const SKIP = 2;
 
@@ -33,6 +33,7 @@ export class Track {
   private isOpen = false;
   private mustSeek = true;
   private stalledSince: number | null = null;
+  private lastTime = 0;
   private failedAt = -Infinity;
   private skipped = { from: 0, to: 0 };
   private nudge = 0;
@@ -58,7 +59,7 @@ export class Track {
   align(position: number): Readiness {
     const { video } = this;
     if (!LiveSource && !playsHls()) return "absent";
-    if (video.error) this.recover(position);
+    if (video.error || (this.stalledSince !== null && performance.now() - this.stalledSince > STALL_MS)) this.recover(position);
     if (position >= this.skipped.from && position < this.skipped.to) return this.without("damaged");
     if (!this.isOpen) this.open();
     const target = this.segments?.at(this.recorded, position) ?? position;
@@ -71,8 +72,9 @@ export class Track {
     }
     // Phones load no media for a paused element that plays HLS itself.
     const isReady = !video.seeking && video.readyState >= (this.segments ? video.HAVE_FUTURE_DATA : video.HAVE_METADATA);
-    this.stalledSince = isReady || !this.segments ? null : this.stalledSince ?? performance.now();
-    if (this.stalledSince !== null && performance.now() - this.stalledSince > STALL_MS) this.skip(position);
+    const isStuck = !isReady || (!video.paused && video.currentTime === this.lastTime);
+    this.lastTime = video.currentTime;
+    this.stalledSince = isStuck && this.segments ? this.stalledSince ?? performance.now() : null;
     return isReady ? "ready" : "loading";
   }
 
@@ -115,11 +117,9 @@ export class Track {
 
   /** The element does not say why it failed: the link may have expired, or a segment is damaged. */
   private recover(position: number): void {
-    if (Math.abs(position - this.failedAt) < 2 * SKIP) this.skip(position);
+    if (Math.abs(position - this.failedAt) < 2 * SKIP) this.skipped = { from: position, to: position + SKIP };
     this.failedAt = position;
     this.release();
     void this.events.refresh();
   }
-
-  private skip(position: number): void { this.skipped = { from: position, to: position + SKIP }; }
 }
