@@ -20,6 +20,7 @@ pub fn write(segments: &[&Segment], has_ended: bool, uri: impl Fn(&Segment) -> S
     let mut out = format!(
         "#EXTM3U\n#EXT-X-VERSION:7\n#EXT-X-TARGETDURATION:{target}\n#EXT-X-PLAYLIST-TYPE:{kind}\n"
     );
+    out.push_str("#EXT-X-MEDIA-SEQUENCE:0\n#EXT-X-DISCONTINUITY-SEQUENCE:0\n");
     let mut before: Option<&Segment> = None;
     for segment in segments {
         let is_new_format = before.is_none_or(|it| it.format != segment.format);

@@ -392,7 +392,8 @@ impl Recording {
                 edges
                     .values()
                     .filter(|edge| match all.iter().find(|it| it.edge == edge.info.id) {
-                        Some(earlier) => earlier.is_done,
+                        // Its new job takes over the spool.
+                        Some(earlier) => earlier.until_ms > 0,
                         None => all.len() < MAX_RECORDERS,
                     });
             let is_needed = regions.len() < COPIES;

@@ -15,14 +15,6 @@ use super::{
 
 const REGIONS: [&str; 4] = ["cn-shanghai", "cn-beijing", "hk", "sg"];
 
-/// The edges that record now.
-fn running(recording: &Value) -> Vec<String> {
-    let all = items(&recording["recorders"]).iter();
-    all.filter(|it| it["until_ms"].is_null())
-        .map(|it| text(&it["edge"]).into())
-        .collect()
-}
-
 /// Publishes chat, strokes and pen positions until `is_over`. Returns the bodies of the ordered ones.
 async fn write(mut member: Member, is_over: impl Fn() -> bool) -> Vec<Value> {
     let (mut acknowledged, mut pace) = (Vec::new(), interval(Duration::from_millis(100)));

@@ -179,20 +179,20 @@ async fn a_directory_that_is_not_shared_is_reported_and_a_stop_overrides_the_pol
     configure(&backbone, "sg-edge-1", &format!("directory = {other:?}")).await;
     run(&backbone, "recording policy --auto on");
     let is_reported = |it: &Value| has_problem(it, "sg-edge-1 cannot read its directory");
-    let recording = newest(&backbone, "math", "the other directory", is_reported).await;
+    let recording = newest(&backbone, "lesson", "the other directory", is_reported).await;
     assert_eq!(items(&recording["recorders"]).len(), 1, "{recording}");
-    let link = link(&backbone.region("sg").http, "math").await;
+    let link = link(&backbone.region("sg").http, "lesson").await;
     assert!(link.starts_with(&backbone.region("hk").http), "{link}");
 
-    run(&backbone, "recording stop math");
-    newest(&backbone, "math", "it has ended", |it| {
+    run(&backbone, "recording stop lesson");
+    newest(&backbone, "lesson", "it has ended", |it| {
         it["state"] == "ready" || it["state"] == "failed"
     })
     .await;
     // The next leader knows of the stop, too.
     run(&backbone, "lab node restart controller-1");
     let started = eventually("another recording starts", BOUND, async || {
-        let (code, output, _) = backbone.run(&["recording", "start", "math", "-o", "json"]);
+        let (code, output, _) = backbone.run(&["recording", "start", "lesson", "-o", "json"]);
         (code == 0).then(|| serde_json::from_str::<Value>(&output).unwrap())
     })
     .await;

@@ -41,13 +41,27 @@ async fn newest(
     what: &str,
     matches: impl Fn(&Value) -> bool,
 ) -> Value {
+    let shown = std::cell::RefCell::new(Value::Null);
     eventually(what, BOUND, async || {
         let all = backbone
             .api(&format!("/api/v1/recordings?room={room}"))
             .await;
+        let newest = &all["recordings"][0];
+        let state = serde_json::json!([newest["state"], newest["problems"], running(newest)]);
+        if shown.replace(state.clone()) != state {
+            eprintln!("{what}: {state}");
+        }
         all["recordings"].get(0).filter(|it| matches(it)).cloned()
     })
     .await
+}
+
+/// The edges that record now.
+fn running(recording: &Value) -> Vec<String> {
+    let all = items(&recording["recorders"]).iter();
+    all.filter(|it| it["until_ms"].is_null())
+        .map(|it| text(&it["edge"]).into())
+        .collect()
 }
 
 fn has_problem(recording: &Value, part: &str) -> bool {
