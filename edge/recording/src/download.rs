@@ -9,6 +9,7 @@ use longspan_media::fmp4::Movie;
 use crate::{
     archive::Archive,
     index::{Segment, sha256},
+    manifest::placed,
     replay::ReplayError,
     storage::StoreError,
 };
@@ -37,10 +38,9 @@ impl Download {
     ) -> Result<Download, ReplayError> {
         let positions: Vec<_> = {
             let index = archive.index.read();
-            let wanted = index
-                .playable(name)
-                .filter(|it| time.contains(&(it.at / 1_000)));
-            wanted.map(|it| it.position).collect()
+            let all = placed(&index, name).into_iter();
+            let wanted = all.filter(|it| time.contains(&(it.0 / 1_000)));
+            wanted.map(|it| it.1.position).collect()
         };
         let headers = stream::iter(positions).map(|it| archive.header(name, it));
         let mut headers = headers.buffered(HEADERS);

@@ -9,7 +9,7 @@ use longspan_proto::control::RecordingSummary;
 use crate::{
     archive::{Archive, INDEX, page_path},
     index::{Index, Segment, folder},
-    manifest::parts,
+    manifest::{parts, placed},
     playlist,
     storage::{CONCURRENCY, StoreError},
 };
@@ -93,8 +93,8 @@ fn listings(index: &Index) -> BTreeMap<String, Vec<u8>> {
         let mut add =
             |name: &str, bytes| files.insert(format!("streams/{}/{name}", folder(stream)), bytes);
         let uri = |segment: &Segment| format!("../../{}", segment.path);
-        let parts = parts(index, stream);
-        let all = parts.concat();
+        let all = placed(index, stream);
+        let parts = parts(&all);
         add("index.m3u8", playlist::write(&all, true, uri).into());
         for (number, part) in parts.iter().enumerate().filter(|_| parts.len() > 1) {
             add(
@@ -102,7 +102,7 @@ fn listings(index: &Index) -> BTreeMap<String, Vec<u8>> {
                 playlist::write(part, true, uri).into(),
             );
         }
-        for format in all.iter().map(|it| &it.format).collect::<BTreeSet<_>>() {
+        for format in all.iter().map(|it| &it.1.format).collect::<BTreeSet<_>>() {
             add(
                 &playlist::init_name(format),
                 fmp4::init(&format.catalog()).into(),

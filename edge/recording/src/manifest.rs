@@ -13,6 +13,8 @@ pub const PAGE_MS: u64 = 60_000;
 const MAX_LENGTH_MS: u64 = 25 * 3_600_000;
 /// A new span begins where media time and wall clock have drifted apart by this much, in µs.
 const MAX_DRIFT: u64 = 50_000;
+/// The segments whose arrival times are compared.
+const SMOOTHED: usize = 8;
 
 /// See the [module](self).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -108,11 +110,36 @@ pub struct Gap {
     pub reason: String,
 }
 
-/// A stream's playable segments, divided where a codec changes.
-pub(crate) fn parts<'a>(index: &'a Index, stream: &str) -> Vec<Vec<&'a Segment>> {
+/// A stream's playable segments, each with its place on the timeline in µs.
+///
+/// A key frame reaches its edge late by a varying time, and never early. So of the next few segments without a
+/// break, the one that came earliest for its media time places them.
+pub(crate) fn placed<'a>(index: &'a Index, stream: &str) -> Vec<(u64, &'a Segment)> {
     let segments: Vec<_> = index.playable(stream).collect();
-    let parts = segments.chunk_by(|a, b| a.format == b.format || a.format.continues(&b.format));
-    parts.map(<[_]>::to_vec).collect()
+    let mut placed: Vec<(u64, &Segment)> = Vec::with_capacity(segments.len());
+    for run in segments.chunk_by(|a, b| b.position.follows(a.position)) {
+        let mut position = 0;
+        let zero = |it: &&Segment| {
+            position += it.duration as i64;
+            it.at as i64 - position + it.duration as i64
+        };
+        let zeros: Vec<i64> = run.iter().map(zero).collect();
+        for (n, segment) in run.iter().enumerate() {
+            let window = zeros[n.min(run.len().saturating_sub(SMOOTHED / 2))..].iter();
+            let earliest = window.take(SMOOTHED).min().unwrap_or(&zeros[n]);
+            let at = segment.at.saturating_add_signed(earliest - zeros[n]);
+            // Downloads select segments by the millisecond.
+            placed.push((at.max(placed.last().map_or(0, |it| it.0 + 1_000)), segment));
+        }
+    }
+    placed
+}
+
+/// Placed segments, divided where a codec changes.
+pub(crate) fn parts<'a, 'b>(placed: &'b [(u64, &'a Segment)]) -> Vec<&'b [(u64, &'a Segment)]> {
+    let continues =
+        |a: &Segment, b: &Segment| a.format == b.format || a.format.continues(&b.format);
+    placed.chunk_by(|a, b| continues(a.1, b.1)).collect()
 }
 
 impl Manifest {
@@ -154,12 +181,13 @@ fn describe(index: &Index, stream: &Stream) -> Option<RecordedStream> {
     let (mut spans, mut position) = (Vec::<Span>::new(), 0);
     // The wall clock at position 0, if the current span had begun there.
     let mut zero = i64::MIN;
-    for segment in index.playable(stream) {
-        let own_zero = segment.at as i64 - position as i64;
+    let placed = placed(index, stream);
+    for &(at, segment) in &placed {
+        let own_zero = at as i64 - position as i64;
         if own_zero.abs_diff(zero) > MAX_DRIFT {
             zero = own_zero;
             spans.push(Span {
-                start_ms: segment.at / 1_000,
+                start_ms: at / 1_000,
                 end_ms: 0,
                 position_ms: position / 1_000,
             });
@@ -168,18 +196,18 @@ fn describe(index: &Index, stream: &Stream) -> Option<RecordedStream> {
         spans.last_mut()?.end_ms = position.saturating_add_signed(zero) / 1_000;
     }
     spans.first()?;
-    let (base, parts) = (format!("streams/{}", folder(stream)), parts(index, stream));
-    let part = |(number, segments): (usize, &Vec<&Segment>)| {
+    let (base, parts) = (format!("streams/{}", folder(stream)), parts(&placed));
+    let part = |(number, segments): (usize, &&[(u64, &Segment)])| {
         let (first, last) = (segments[0], segments[segments.len() - 1]);
-        let (from, to) = (first.at / 1_000, last.at / 1_000 + 1);
+        let (from, to) = (first.0 / 1_000, last.0 / 1_000 + 1);
         let (playlist, query) = match parts.len() {
             1 => ("index".to_owned(), String::new()),
             _ => (format!("part-{number}"), format!("?from={from}&to={to}")),
         };
         Part {
             start_ms: from,
-            end_ms: (last.at + last.duration) / 1_000,
-            codecs: first.format.catalog().codecs(),
+            end_ms: (last.0 + last.1.duration) / 1_000,
+            codecs: first.1.format.catalog().codecs(),
             playlist: format!("{base}/{playlist}.m3u8"),
             download: format!("{base}/download.mp4{query}"),
         }

@@ -12,9 +12,13 @@ pub fn init_name(format: &Format) -> String {
     format!("init-{}.mp4", &sha256(&json)[..16])
 }
 
-/// A media playlist of these segments, at the URIs that `uri` gives.
-pub fn write(segments: &[&Segment], has_ended: bool, uri: impl Fn(&Segment) -> String) -> String {
-    let longest = segments.iter().map(|it| it.duration).max().unwrap_or(0);
+/// A media playlist of [placed](crate::manifest::placed) segments, at the URIs that `uri` gives.
+pub fn write(
+    segments: &[(u64, &Segment)],
+    has_ended: bool,
+    uri: impl Fn(&Segment) -> String,
+) -> String {
+    let longest = segments.iter().map(|it| it.1.duration).max().unwrap_or(0);
     let target = ((longest + 500_000) / 1_000_000).max(1);
     let kind = if has_ended { "VOD" } else { "EVENT" };
     let mut out = format!(
@@ -22,7 +26,7 @@ pub fn write(segments: &[&Segment], has_ended: bool, uri: impl Fn(&Segment) -> S
     );
     out.push_str("#EXT-X-MEDIA-SEQUENCE:0\n#EXT-X-DISCONTINUITY-SEQUENCE:0\n");
     let mut before: Option<&Segment> = None;
-    for segment in segments {
+    for &(at, segment) in segments {
         let is_new_format = before.is_none_or(|it| it.format != segment.format);
         let follows = before.is_some_and(|it| segment.position.follows(it.position));
         if before.is_some() && (is_new_format || !follows) {
@@ -32,7 +36,7 @@ pub fn write(segments: &[&Segment], has_ended: bool, uri: impl Fn(&Segment) -> S
             let _ = writeln!(out, "#EXT-X-MAP:URI=\"{}\"", init_name(&segment.format));
         }
         if is_new_format || !follows {
-            let time = std::time::UNIX_EPOCH + std::time::Duration::from_micros(segment.at);
+            let time = std::time::UNIX_EPOCH + std::time::Duration::from_micros(at);
             let time = humantime::format_rfc3339_millis(time);
             let _ = writeln!(out, "#EXT-X-PROGRAM-DATE-TIME:{time}");
         }

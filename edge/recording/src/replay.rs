@@ -22,7 +22,7 @@ use crate::{
     archive::Archive,
     download::Download,
     index::{Position, Segment},
-    manifest::parts,
+    manifest::{parts, placed},
     pages, playlist,
     recent::Recent,
     recorder::Recorder,
@@ -391,11 +391,10 @@ fn render(archive: &Archive, path: &str) -> Option<Bytes> {
             .find(|it| playlist::init_name(it) == name)?;
         return Some(fmp4::init(&format.catalog()));
     };
-    let mut parts = parts(&index, stream);
-    let segments = match (0..parts.len()).find(|it| name == format!("part-{it}")) {
-        Some(number) => parts.swap_remove(number),
-        None => (name == "index").then(|| parts.concat())?,
-    };
+    let all = placed(&index, stream);
+    let mut parts = parts(&all).into_iter().enumerate();
+    let part = parts.find(|(number, _)| name == format!("part-{number}"));
+    let segments = part.map(|it| it.1).or((name == "index").then_some(&all))?;
     let uri = |segment: &Segment| format!("{}.m4s", segment.position);
-    Some(playlist::write(&segments, archive.recording.finished > 0, uri).into())
+    Some(playlist::write(segments, archive.recording.finished > 0, uri).into())
 }

@@ -207,6 +207,26 @@ async fn a_spool_outlasts_a_restart_without_its_truncated_file_and_has_a_limit()
     );
 }
 
+#[test]
+fn late_key_frames_split_no_span_and_a_lasting_shift_does() {
+    let (mut index, late_ms) = (
+        Index::default(),
+        [400, 0, 330, 90, 0, 0, 700, 900, 700, 700, 700, 990],
+    );
+    for (group, late_ms) in (0..).zip(late_ms) {
+        let Entry::Segment(mut segment) = segment("a", group, 50).0 else {
+            unreachable!()
+        };
+        segment.at += late_ms * 1_000;
+        index.add(Entry::Segment(segment));
+    }
+    let spans = Manifest::new(&recording(), &index).streams.remove(0).spans;
+    let starts = spans
+        .iter()
+        .map(|it| (it.start_ms - STARTED_MS, it.position_ms));
+    assert_eq!(Vec::from_iter(starts), [(0, 0), (12_700, 12_000)]);
+}
+
 fn lines(page: &[u8]) -> Vec<Value> {
     let lines = std::str::from_utf8(page).unwrap().lines();
     lines.map(|it| serde_json::from_str(it).unwrap()).collect()
