@@ -111,26 +111,26 @@ impl Lesson {
             tokio::time::sleep(FAULT).await;
             signal(pid, "CONT");
         };
-        let lab = async |fault: &str| {
-            self.run(&format!("lab link {fault}"));
-            tokio::time::sleep(FAULT).await;
-            let ends: Vec<_> = fault.split(' ').skip(1).take(2).collect();
-            self.run(&format!("lab link restore {}", ends.join(" ")));
-        };
-        let culprit = match cause {
-            "publisher" => (stop(self.teacher.id()).await, "lee").1,
-            "overload" => (stop(self.backbone.child(&edge)).await, &*edge).1,
-            "failover" => (lab("cut hk sg").await, "hk-relay-1 → sg-").1,
-            _ => {
-                (
-                    lab(&format!(
-                        "degrade {edge} sg-relay-1 --extra 700ms --loss 10%"
-                    ))
-                    .await,
-                    &*edge,
-                )
-                    .1
+        let lab = async |verb: &str, regions: &[&str]| {
+            for region in regions {
+                self.run(&format!("lab link {verb} hk {region}"));
             }
+            tokio::time::sleep(FAULT).await;
+            for region in regions {
+                self.run(&format!("lab link restore hk {region}"));
+            }
+        };
+        match cause {
+            "publisher" => stop(self.teacher.id()).await,
+            "overload" => stop(self.backbone.child(&edge)).await,
+            "failover" => lab("cut", &["sg"]).await,
+            // The detour is no better.
+            _ => lab("degrade --rate 0.15", &["jp-tokyo", "sg"]).await,
+        }
+        let culprit = match cause {
+            "publisher" => "lee",
+            "overload" => &edge,
+            _ => "hk-",
         };
         self.plays().await;
         let repaired_ms = unix_ms();
