@@ -31,7 +31,10 @@ pub(super) fn findings<'a>(index: &Index<'a>, key: Pair<'a>) -> Vec<Finding> {
     let usual_age_ms = ages.min().unwrap_or(0);
     let mut all = publisher_ends(index, key.1);
     for (at, feed) in feeds.iter().enumerate() {
-        let late_ms = Some(feed.age_ms.saturating_sub(usual_age_ms)).filter(|it| *it > LATE_MS);
+        // Frames that waited during a stall are old, which is no further interruption.
+        let waited_ms = feeds[..at].last().map_or(0, |it| it.stalled_ms);
+        let expected_ms = usual_age_ms.saturating_add(waited_ms);
+        let late_ms = Some(feed.age_ms.saturating_sub(expected_ms)).filter(|it| *it > LATE_MS);
         let dropped_ms = if feed.dropped_groups > 0 { STALL_MS } else { 0 };
         let paths = feeds[at.saturating_sub(1)..=at]
             .iter()
@@ -210,10 +213,19 @@ impl<'i, 'a> Span<'i, 'a> {
         let near = all.filter(|it| is_near(&it.span));
         let moves = near.filter(|it| !it.cause.is_empty()).filter_map(|it| {
             let mut hops = self.paths.iter().flat_map(|path| hops(path));
-            let (from, _) = hops.find(|(from, to)| *to == it.node && *from != it.to)?;
-            Some((it, from))
+            let hop = hops.find(|(from, to)| *to == it.node && *from != it.to);
+            let left = || Some(&*self.link_left(it)?.body().from);
+            Some((it, hop.map(|(from, _)| from).or_else(left)?))
         });
         moves.max_by_key(|(it, _)| it.took_ms)
+    }
+
+    /// A link that was down where the stream moved. A stream's first record does not have the path before the move.
+    fn link_left(&self, moved: &Seen<'a, Failover>) -> Option<&'i Seen<'a, Link>> {
+        let node = self.nodes().find(|it| *it == moved.node)?;
+        let links = self.index.links.values().flatten();
+        let mut down = links.filter(|it| it.node == node && it.down_ms > 0);
+        down.find(|it| it.from != moved.to && is_near(&it.span, &moved.span, AFTERMATH_MS))
     }
 
     fn failover(&self) -> Option<Finding> {
@@ -228,9 +240,12 @@ impl<'i, 'a> Span<'i, 'a> {
             self.reroute(|span| is_near(span, &link.span, AFTERMATH_MS))
         })?;
         let link = self.worst_link_near(|span| is_near(span, &moved.span, AFTERMATH_MS));
+        let link = link.or_else(|| self.link_left(moved));
         let lost_ms = self.lost_ms.max(moved.took_ms.into()).max(1);
         let mut finding = match link {
-            Some(link) if link.down_ms == 0 => self.link(link, lost_ms),
+            Some(link) if link.down_ms == 0 || moved.cause == "degraded" => {
+                self.link(link, lost_ms)
+            }
             // A link that was only suspected, or another path that is a little better.
             None if self.lost_ms == 0 && !matches!(&*moved.cause, "closed" | "leaving") => {
                 return None;

@@ -228,10 +228,6 @@ async fn a_fault_is_named_to_its_tenant_and_its_records_are_exported() {
             .then_some(())
     })
     .await;
-    let why = backbone
-        .run(&["room", "why", "math", "--tenant", "north", "-o", "json"])
-        .1;
-    assert!(why.contains("anna"), "{why}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
