@@ -17,7 +17,7 @@ const WINDOW: u64 = 20;
 
 /// Says numbers until it is told to stop, and checks what it hears: every ack in order, no gap, no refusal,
 /// one total order. Who said which number, in that order.
-pub async fn talk(mut member: Member, who: u64, stop: watch::Receiver<bool>) -> Vec<(u64, u64)> {
+async fn talk(mut member: Member, who: u64, stop: watch::Receiver<bool>) -> Vec<(u64, u64)> {
     let (mut said, mut acked) = (0, 0);
     let mut heard = Vec::new();
     let mut pace = tokio::time::interval(Duration::from_millis(25));

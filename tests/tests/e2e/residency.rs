@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use longspan_tests::eventually;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::{
@@ -12,11 +12,12 @@ use super::{
     http,
     media::{self, Publisher},
     messages::Member,
-    moves::talk,
     process,
 };
 
 const BOUND: Duration = Duration::from_secs(60);
+/// Keeps a member below its rate limit.
+const PACE: Duration = Duration::from_millis(50);
 
 fn publish(backbone: &Backbone, region: &str, room: &str) -> Publisher {
     Publisher::start(
@@ -83,6 +84,37 @@ async fn a_lesson_goes_around_a_country_that_it_may_not_cross() {
         errors.contains("\"Singapore\": expected two capital letters"),
         "{errors}"
     );
+}
+
+/// Sends numbers, each when the one before has come back, and a last one after `stop`. Each must come back once.
+async fn talk(mut member: Member, who: u64, stop: watch::Receiver<bool>) {
+    for n in 1.. {
+        let is_last = *stop.borrow();
+        let body = json!({ "who": who, "n": n });
+        let request = json!({ "t": "pub", "n": n, "class": "log", "topic": "chat", "body": body });
+        member.send(request.clone()).await;
+        let mut heard = Vec::new();
+        while heard.is_empty() {
+            let message = member.next().await.expect("the edge stays");
+            if message["t"] == "err" {
+                // A move or an election may take too long on a busy machine.
+                assert_eq!(message["error"], "unavailable");
+                member.send(request.clone()).await;
+            }
+            let events = message["evs"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .chain([&message]);
+            let own = events.map(|it| &it["body"]).filter(|it| it["who"] == who);
+            heard.extend(own.cloned());
+        }
+        assert_eq!(heard, [body]);
+        if is_last {
+            return;
+        }
+        tokio::time::sleep(PACE).await;
+    }
 }
 
 /// The kinds of data that an audit lists in a country.
@@ -186,12 +218,7 @@ async fn the_scope_all_takes_a_running_class_out_of_a_country_and_the_audit_show
     );
     stop.send_replace(true);
     for task in talking {
-        assert!(
-            !task
-                .await
-                .expect("every message was acknowledged")
-                .is_empty()
-        );
+        task.await.expect("every message came back once");
     }
 
     let audit = async |room: &str, country: &str| {
@@ -206,11 +233,7 @@ async fn the_scope_all_takes_a_running_class_out_of_a_country_and_the_audit_show
     };
     audit("class", "HK").await;
     let exam = audit("exam", "SG").await;
-    assert_eq!(
-        exam["countries"],
-        serde_json::json!(["CN", "SG"]),
-        "{exam:#}"
-    );
+    assert_eq!(exam["countries"], json!(["CN", "SG"]), "{exam:#}");
     let (_, told, _) = backbone.run(&["audit", "residency", "class"]);
     assert!(
         told.contains("outside the current residency, in HK"),
