@@ -18,7 +18,6 @@ use longspan_streams::{
     Permit, Protocol, Streams,
     auth::Access,
     drain::{AdmissionState, GoingAway},
-    metrics::Session,
     rooms::{Room, TooMany},
 };
 use longspan_task::essential;
@@ -164,7 +163,7 @@ impl Messages {
                 );
                 let connection = Connection {
                     context: &context,
-                    session: Session::new(&context.streams, &permit, room),
+                    session: context.streams.session(&permit, room),
                     socket,
                     encoding,
                     member: member.skipping(skips).with_history(history),

@@ -10,7 +10,7 @@ use crate::{
     archive::Archive,
     index::{Segment, sha256},
     manifest::placed,
-    replay::ReplayError,
+    replay_error::ReplayError,
     storage::StoreError,
 };
 

@@ -21,6 +21,7 @@ mod playlist;
 mod recent;
 mod recorder;
 mod replay;
+mod replay_error;
 mod s3;
 mod spool;
 mod storage;
@@ -31,5 +32,6 @@ mod upload;
 pub use self::{
     download::Download,
     recorder::{Config, Recorder},
-    replay::{Content, Replay, ReplayError, Replays},
+    replay::{Content, Replay, Replays},
+    replay_error::ReplayError,
 };

@@ -26,6 +26,7 @@ use crate::{
     pages, playlist,
     recent::Recent,
     recorder::Recorder,
+    replay_error::ReplayError,
     storage::{StoreError, content_type},
 };
 
@@ -48,48 +49,6 @@ const LOOKUPS: usize = 16;
 /// For how many seconds caches may keep a file that may change, or that is final.
 const CHANGING_S: u64 = 1;
 const FINAL_S: u64 = 3_600;
-
-/// Why a file cannot be served.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ReplayError {
-    /// The controller does not accept the link.
-    #[error("{0}")]
-    Refused(String),
-    /// The link has expired.
-    #[error("this link has expired; request a new one")]
-    Expired,
-    /// No controller or no store responds.
-    #[error("{0}")]
-    Unavailable(String),
-    /// The recording has no such file.
-    #[error("the recording has no such file; see its manifest.json")]
-    UnknownFile,
-    /// No copy of a segment is intact.
-    #[error("this segment is missing or damaged in the store; the playlist now omits it")]
-    Damaged,
-    /// A download would span parts.
-    #[error("the stream's codec changes in this time; download the parts that manifest.json lists")]
-    SeveralCodecs,
-}
-
-impl From<StoreError> for ReplayError {
-    fn from(error: StoreError) -> ReplayError {
-        match error {
-            StoreError::Missing(_) => ReplayError::Damaged,
-            StoreError::Failed(why) => ReplayError::Unavailable(why),
-        }
-    }
-}
-
-impl From<ClaimError> for ReplayError {
-    fn from(error: ClaimError) -> ReplayError {
-        match error {
-            ClaimError::Held { .. } => ReplayError::Expired,
-            ClaimError::Refused { message } => ReplayError::Refused(message),
-            error => ReplayError::Unavailable(error.to_string()),
-        }
-    }
-}
 
 /// The content of a file.
 pub enum Content {

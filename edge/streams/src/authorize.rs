@@ -88,6 +88,17 @@ impl Streams {
         Ok(permit)
     }
 
+    /// Checks that `credential` allows to watch a stream, for a report. The application's webhook is not called.
+    pub async fn authorize_report(
+        &self,
+        credential: Credential<'_>,
+        room: Room,
+        stream: Stream,
+    ) -> Result<Permit, Denied> {
+        self.authenticate(credential, Action::Watch(room, stream))
+            .await
+    }
+
     /// Checks the token or stream key, and the room's control. The user does not become a participant.
     pub(crate) async fn authenticate(
         &self,

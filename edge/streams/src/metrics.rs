@@ -13,9 +13,8 @@ use metrics::{
 
 use crate::{
     permit::Permit,
-    quality::{Open, SessionLog},
+    quality::{Open, Quality, SessionLog},
     rooms::Room,
-    streams::Streams,
 };
 
 /// Registers the descriptions of the edge's metrics. Called once, at start.
@@ -79,9 +78,9 @@ pub struct Meter {
 }
 
 impl Meter {
-    pub(crate) fn new(streams: &Streams, permit: &Permit, room: Arc<Room>) -> Meter {
+    pub(crate) fn new(quality: &Quality, permit: &Permit, room: Arc<Room>) -> Meter {
         let bytes = counter!("longspan_edge_bytes_total", "protocol" => permit.protocol.bytes);
-        let log = streams.quality.open(permit);
+        let log = quality.open(permit);
         Meter { bytes, room, log }
     }
 
@@ -114,12 +113,12 @@ pub struct Session {
 
 impl Session {
     /// Starts counting a session in `room`.
-    pub fn new(streams: &Streams, permit: &Permit, room: Arc<Room>) -> Session {
+    pub(crate) fn new(quality: &Quality, permit: &Permit, room: Arc<Room>) -> Session {
         let protocol = permit.protocol;
         gauge!("longspan_sessions", "protocol" => protocol.sessions).increment(1);
         Session {
             protocol: protocol.sessions,
-            meter: Meter::new(streams, permit, room),
+            meter: Meter::new(quality, permit, room),
         }
     }
 

@@ -11,6 +11,7 @@ use crate::{
     auth::Verb,
     metrics::{Meter, Session},
     permit::Permit,
+    quality::PlayerReport,
     registry::{Feed, FeedRef, Watched},
     rooms::{CountGuard, Room},
     streams::Streams,
@@ -113,15 +114,25 @@ impl Streams {
         let room = self.rooms.get(&permit.access.room)?;
         Ok(Seat {
             _in_room: room.viewer(),
-            session: Session::new(self, permit, room),
+            session: self.session(permit, room),
             _slot: slot,
         })
+    }
+
+    /// Starts counting a session in `room`.
+    pub fn session(&self, permit: &Permit, room: Arc<Room>) -> Session {
+        Session::new(&self.quality, permit, room)
+    }
+
+    /// Records the report of a viewer.
+    pub fn report_playback(&self, permit: Permit, report: PlayerReport) {
+        self.quality.add_report(permit, report);
     }
 
     /// Counts the bytes of a user that has no session of its own.
     pub fn meter(&self, permit: &Permit) -> Result<Meter, WatchError> {
         Ok(Meter::new(
-            self,
+            &self.quality,
             permit,
             self.rooms.get(&permit.access.room)?,
         ))

@@ -33,7 +33,7 @@ use super::{
     peer::Peer,
     receiver::{self, Receiver},
     slab::Slab,
-    tally::Tally,
+    tally::{Sent, Tally},
     track::{self, Finishing, Track},
     upstreams::{FailoverState, Purpose},
 };
@@ -107,6 +107,11 @@ impl Forwarder {
             touched: Vec::new(),
             outputs: VecDeque::new(),
         }
+    }
+
+    /// What was sent since the last call.
+    pub fn take_sent(&mut self) -> impl Iterator<Item = Sent> + use<> {
+        self.tally.take()
     }
 
     /// The configuration.

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use longspan_proto::ids::{Net, NodeId, TrackId};
 
-use super::{Forwarder, PeerKey, peer::Peer, track};
+use super::{PeerKey, peer::Peer, track};
 
-/// Pairs of neighbour and track between two calls of [`Forwarder::take_sent`]. Further ones are not counted.
+/// Pairs of neighbour and track between two calls of [`Tally::take`]. Further ones are not counted.
 const MAX_ENTRIES: usize = 1 << 18;
 
 /// The payload of one track's frames to one neighbour.
@@ -39,11 +39,8 @@ impl Tally {
             self.0.insert(key, sent);
         }
     }
-}
 
-impl Forwarder {
-    /// What was sent since the last call.
-    pub fn take_sent(&mut self) -> impl Iterator<Item = Sent> + use<> {
-        std::mem::take(&mut self.tally.0).into_values()
+    pub fn take(&mut self) -> impl Iterator<Item = Sent> + use<> {
+        std::mem::take(&mut self.0).into_values()
     }
 }

@@ -18,7 +18,7 @@ use longspan_api as api;
 use longspan_proto::{
     control::{BacklogQuery, answer::Reply, query::Request},
     features::USAGE,
-    ids::{NodeId, RoomName},
+    ids::NodeId,
 };
 use longspan_records::{INTERVAL, usage::HOUR_MS};
 use tokio::time::sleep;

@@ -20,7 +20,7 @@ use super::{
     policies::Policies,
     recording::{Facts, Recording},
     registry::Registry,
-    stores::StoreRecord,
+    store_record::StoreRecord,
     view,
 };
 use crate::{

@@ -10,6 +10,7 @@ mod links;
 mod policies;
 pub mod recording;
 mod registry;
+mod store_record;
 mod stores;
 #[cfg(test)]
 mod tests;

@@ -7,7 +7,7 @@ use std::{
 
 use longspan_proto::{control::Bucket, ids::RoomName};
 
-use super::{policies::Policies, recording::Recording, stores::StoreRecord};
+use super::{policies::Policies, recording::Recording, store_record::StoreRecord};
 use crate::store::Revision;
 
 /// See the [module](self).

@@ -2,49 +2,17 @@
 
 use http::Uri;
 use longspan_api::{RecordingStore, RecordingStoreRequest};
-use longspan_proto::{
-    control::Bucket,
-    ids::{NodeId, Tenant},
-};
-use serde::{Deserialize, Serialize};
+use longspan_proto::ids::{NodeId, Tenant};
 
-use super::{key, registry::Registry};
+use super::{key, registry::Registry, store_record::StoreRecord};
 use crate::{
-    platform::{Author, Error, Platform, records, vault::Sealed},
+    platform::{Author, Error, Platform, records},
     state::jobs::RoomActivity,
 };
 
 const MAX_STORES: usize = 10_000;
 /// The longest value, in bytes.
 const MAX_TEXT: usize = 512;
-
-/// `recordings/stores/{name}`
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct StoreRecord {
-    #[serde(flatten)]
-    pub settings: RecordingStore,
-    pub secret_key: Sealed,
-}
-
-impl StoreRecord {
-    /// What edges are sent.
-    pub(super) fn bucket(&self, secret_key: String) -> Bucket {
-        let it = &self.settings;
-        Bucket {
-            url: match it.virtual_hosted {
-                true => it
-                    .endpoint
-                    .replacen("://", &format!("://{}.", it.bucket), 1),
-                false => format!("{}/{}", it.endpoint, it.bucket),
-            },
-            name: it.bucket.clone(),
-            prefix: it.prefix.clone(),
-            region: it.region.clone(),
-            access_key: it.access_key.clone(),
-            secret_key,
-        }
-    }
-}
 
 fn parse(request: &RecordingStoreRequest) -> Result<RecordingStore, String> {
     let trimmed = |it: &str| it.trim().trim_matches('/').to_owned();

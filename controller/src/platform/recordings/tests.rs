@@ -6,7 +6,7 @@ use longspan_api::{RecordingState, RoomEventType};
 use longspan_proto::control::{JobStatus, JobStatuses, RecordingSummary, job::Task};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
 
-use super::{recording::*, stores::StoreRecord};
+use super::{recording::*, store_record::StoreRecord};
 use crate::{
     platform::jobs::placement::{Edge, Edges},
     state::{

@@ -95,7 +95,7 @@ impl Streams {
             blanked: BTreeSet::new(),
             overlap: options.overlap,
             leaving: None,
-            session: Session::new(self, &permit, room),
+            session: self.session(&permit, room),
             withdrawn: withdrawn(self.clone(), permit).boxed(),
             idle_limit: self.limits.publisher_idle,
             last_received: Instant::now(),

@@ -20,9 +20,10 @@ use longspan_records::{Body, Feed, Record};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use self::session::Subject;
 pub(crate) use self::{feed::FeedLog, session::Open};
 pub use self::{player::PlayerReport, session::SessionLog};
-use crate::permit::Permit;
+use crate::{auth::Verb, permit::Permit};
 
 /// The most logs of sessions, and of readers. Further ones are not recorded.
 const MAX_LOGS: usize = 200_000;
@@ -73,13 +74,27 @@ impl Quality {
         };
         let mut sessions = self.sessions.lock();
         let log = sessions.get(&key).cloned().unwrap_or_else(|| {
-            let log = Arc::new(SessionLog::new(id, permit));
+            let log = Arc::new(SessionLog::new(
+                id,
+                Subject {
+                    room: access.room.clone(),
+                    stream: permit.stream.clone(),
+                    member: access.identity.clone(),
+                    protocol: permit.protocol.name,
+                    is_publisher: permit.verb == Verb::Publish,
+                    address: permit.address,
+                },
+            ));
             if sessions.len() < MAX_LOGS {
                 sessions.insert(key, log.clone());
             }
             log
         });
         Open::new(permit.log.get_or_init(|| log).clone())
+    }
+
+    pub(crate) fn add_report(&self, permit: Permit, report: PlayerReport) {
+        self.players.lock().add(permit, report);
     }
 
     /// A log for a reader, until it is dropped.

@@ -2,11 +2,11 @@
 
 use std::collections::HashMap;
 
-use longspan_proto::ids::{Room, RoomName, Stream};
+use longspan_proto::ids::RoomName;
 use longspan_records::{Body, Player, Record};
 use serde::Deserialize;
 
-use crate::{Action, Credential, Permit, Streams, auth::Denied, clock::wall_micros};
+use crate::{clock::wall_micros, permit::Permit};
 
 /// Identities whose reports wait for the next batch of records, and the reports of each. Further ones are ignored.
 const MAX_MEMBERS: usize = 50_000;
@@ -35,22 +35,9 @@ impl Reports {
     pub fn take(&mut self) -> impl Iterator<Item = Record> + use<> {
         std::mem::take(&mut self.0).into_values().flatten()
     }
-}
-
-impl Streams {
-    /// Checks that `credential` allows to watch a stream, for a report. The application's webhook is not called.
-    pub async fn authorize_report(
-        &self,
-        credential: Credential<'_>,
-        room: Room,
-        stream: Stream,
-    ) -> Result<Permit, Denied> {
-        self.authenticate(credential, Action::Watch(room, stream))
-            .await
-    }
 
     /// Records the report of a viewer.
-    pub fn report_playback(&self, permit: Permit, report: PlayerReport) {
+    pub fn add(&mut self, permit: Permit, report: PlayerReport) {
         let Permit { access, stream, .. } = permit;
         let span_ms = report.span_ms.min(MAX_SPAN_MS);
         let transport = ["webrtc", "mp4", "hls"]
@@ -73,7 +60,7 @@ impl Streams {
             Some(&access.room),
             player,
         );
-        let members = &mut self.quality.players.lock().0;
+        let members = &mut self.0;
         if members.len() < MAX_MEMBERS {
             let reports = members.entry((access.room, access.identity)).or_default();
             reports.extend((reports.len() < MAX_REPORTS).then_some(record));

@@ -15,20 +15,25 @@ use longspan_records::{Body, Feed, Record, STALL_MS, Session, Stalls};
 use parking_lot::Mutex;
 
 use super::now_ms;
-use crate::{auth::Verb, participants::HLS_MS, permit::Permit};
+use crate::participants::HLS_MS;
 
 /// In place of a time: a viewer has nothing to send.
 const IDLE: u64 = u64::MAX;
 
+/// Whose session it is.
+pub(super) struct Subject {
+    pub room: RoomName,
+    pub stream: Option<Stream>,
+    pub member: String,
+    pub protocol: &'static str,
+    pub is_publisher: bool,
+    pub address: Option<IpAddr>,
+}
+
 /// The counts of one session.
 pub struct SessionLog {
     id: u64,
-    room: RoomName,
-    stream: Option<Stream>,
-    member: String,
-    protocol: &'static str,
-    is_publisher: bool,
-    address: Option<IpAddr>,
+    subject: Subject,
     /// When a viewer got the frames that it is sending.
     sending_since_ms: AtomicU64,
     state: Mutex<State>,
@@ -89,15 +94,10 @@ impl Drop for Open {
 }
 
 impl SessionLog {
-    pub(super) fn new(id: u64, permit: &Permit) -> SessionLog {
+    pub(super) fn new(id: u64, subject: Subject) -> SessionLog {
         SessionLog {
             id,
-            room: permit.access.room.clone(),
-            stream: permit.stream.clone(),
-            member: permit.access.identity.clone(),
-            protocol: permit.protocol.name,
-            is_publisher: permit.verb == Verb::Publish,
-            address: permit.address,
+            subject,
             sending_since_ms: AtomicU64::new(IDLE),
             state: Mutex::new(State {
                 recorded_ms: now_ms(),
@@ -154,8 +154,12 @@ impl SessionLog {
     }
 
     pub(super) fn watched(&self) -> Option<(RoomName, Stream)> {
-        let stream = self.stream.clone().filter(|_| !self.is_publisher)?;
-        Some((self.room.clone(), stream))
+        let stream = self
+            .subject
+            .stream
+            .clone()
+            .filter(|_| !self.subject.is_publisher)?;
+        Some((self.subject.room.clone(), stream))
     }
 
     pub(super) fn is_recorded(&self) -> bool {
@@ -170,7 +174,11 @@ impl SessionLog {
         full_address: bool,
     ) -> Option<Record> {
         let (mut state, now_ms) = (self.state.lock(), now_ms());
-        let pause_ms = if self.protocol == "hls" { HLS_MS } else { 0 };
+        let pause_ms = if self.subject.protocol == "hls" {
+            HLS_MS
+        } else {
+            0
+        };
         let has_ended = state.open == 0 && state.closed_ms + pause_ms <= now_ms;
         if std::mem::replace(&mut state.has_last_record, has_ended) {
             return None;
@@ -189,14 +197,16 @@ impl SessionLog {
         let (stalls, stalled_ms) = state.stalls.take(now_ms);
         let mut session = Session {
             id: self.id,
-            member: self.member.clone(),
-            protocol: self.protocol.to_owned(),
+            member: self.subject.member.clone(),
+            protocol: self.subject.protocol.to_owned(),
             stream: self
+                .subject
                 .stream
                 .as_ref()
                 .map(Stream::to_string)
                 .unwrap_or_default(),
             address: self
+                .subject
                 .address
                 .map(|it| shown(it, full_address))
                 .unwrap_or_default(),
@@ -216,12 +226,12 @@ impl SessionLog {
             feed.viewers += 1;
             feed.slow_viewers += u32::from(session.is_slow());
         }
-        let body = match self.is_publisher {
+        let body = match self.subject.is_publisher {
             true => Body::Publisher(session),
             false => Body::Session(session),
         };
         let at_ms = at_ms.saturating_sub(now_ms - until_ms);
-        Some(Record::new(at_ms, span_ms, Some(&self.room), body))
+        Some(Record::new(at_ms, span_ms, Some(&self.subject.room), body))
     }
 }
 
