@@ -75,7 +75,12 @@ pub(super) struct Node {
 impl Node {
     /// Notes which of the links to this node, `id`, went down or came back.
     fn link_events(&mut self, id: &NodeId, reports: &[Report]) -> Vec<Event> {
+        /// A link that is being connected again is in no report. At most this many are remembered as down.
+        const MAX_DOWN: usize = 1_024;
         let (before, mut events) = (std::mem::take(&mut self.links_up), Vec::new());
+        let down = before.iter().filter(|(_, is_up)| !**is_up).take(MAX_DOWN);
+        self.links_up
+            .extend(down.map(|(key, _)| (key.clone(), false)));
         for Report { from, link, .. } in reports {
             let key = (from.clone(), link.net.clone());
             let was_up = before.get(&key).copied();

@@ -53,6 +53,12 @@ async fn a_long_recording_opens_and_seeks_and_its_recorder_keeps_none_of_it() {
     .await;
     let tenths = Vec::from_iter((1..=10).map(|it| memory[(memory.len() - 1) * it / 10]));
     eprintln!("the edge's memory after each tenth: {tenths:?}");
+    // The end would cut off the last frames, whose media time is ahead of the clock.
+    let live = link(&edge.http, "math").await;
+    eventually("all of it is stored", BOUND, async || {
+        manifest(&live).await["streams"][0]["duration_ms"] == seconds * 1_000
+    })
+    .await;
     run(&backbone, "recording stop math");
     newest(&backbone, "math", "it is ready", |it| {
         it["state"] == "ready"
