@@ -23,6 +23,9 @@ const SKEW_MS: i64 = 1_000;
 const LATE_MS: u32 = 400;
 /// A link is degraded if its round trip is this much longer than usual, in ms.
 const SLOWER_MS: f32 = 50.0;
+/// A link that was declared down has not failed if its round trip grew by this much, or it was back within this time.
+const DELAY_JUMP_MS: f32 = 200.0;
+const BRIEFLY_DOWN_MS: u32 = 1_000;
 
 /// The findings for one stream at one edge.
 pub(super) fn findings<'a>(index: &Index<'a>, key: Pair<'a>) -> Vec<Finding> {
@@ -243,7 +246,7 @@ impl<'i, 'a> Span<'i, 'a> {
         let link = link.or_else(|| self.link_left(moved));
         let lost_ms = self.lost_ms.max(moved.took_ms.into()).max(1);
         let mut finding = match link {
-            Some(link) if link.down_ms == 0 || moved.cause == "degraded" => {
+            Some(link) if self.is_only_degraded(link) || moved.cause == "degraded" => {
                 self.link(link, lost_ms)
             }
             // A link that was only suspected, or another path that is a little better.
@@ -262,6 +265,21 @@ impl<'i, 'a> Span<'i, 'a> {
         };
         finding.evidence.push(moved.evidence());
         Some(finding)
+    }
+
+    /// Whether a link still carried packets. Probes declare it down for a moment when its delay jumps or most are lost.
+    fn is_only_degraded(&self, link: &Seen<'a, Link>) -> bool {
+        let all = self.index.links.values().flatten();
+        let own =
+            all.filter(|it| (it.node, &it.from, &it.net) == (link.node, &link.from, &link.net));
+        let (near, usual_ms) = (
+            own.clone()
+                .filter(|it| is_near(&it.span, &link.span, SKEW_MS)),
+            own.map(|it| it.rtt_ms),
+        );
+        let usual_ms = usual_ms.filter(|it| *it > 0.0).fold(f32::MAX, f32::min);
+        let is_slower = near.clone().any(|it| it.rtt_ms - usual_ms >= DELAY_JUMP_MS);
+        link.down_ms == 0 || is_slower || near.map(|it| it.down_ms).sum::<u32>() < BRIEFLY_DOWN_MS
     }
 
     /// A lossy link that the stream crossed in time is not to blame. A full one may have let only the audio through.
@@ -299,7 +317,7 @@ impl<'i, 'a> Span<'i, 'a> {
 
     fn link(&self, link: &Seen<Link>, lost_ms: u64) -> Finding {
         let culprit = format!("{} → {}", link.from, link.node);
-        let state = if link.down_ms > 0 {
+        let state = if link.down_ms >= BRIEFLY_DOWN_MS {
             "down".into()
         } else {
             format!("degraded ({})", link_state(link))
