@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use longspan_api::{
     Controller, Controllers, Group, GroupState, Link, LinkState, Node, NodeState, OverrideKind,
-    Role, Room, SigningKey, Transport, Webhook,
+    RecordingState, Recordings, Role, Room, SigningKey, Transport, Webhook,
 };
 use longspan_command::{
     Context, Format, Outcome, Watch,
@@ -102,6 +102,9 @@ pub async fn run(options: Options, context: &Context) -> Outcome {
                 status.check_keys(api.read("/keys").await);
                 // Older controllers have none, and only administrators may list them.
                 status.check_webhooks(api.read("/webhooks").await.unwrap_or_default());
+                if let Ok(newest) = api.read("/recordings?limit=1000").await {
+                    status.check_recordings(newest);
+                }
             }
             Err(why) => status.report(Severity::Critical, "control plane", why.to_string()),
         }
@@ -257,6 +260,17 @@ impl Status {
         {
             if let Some(why) = error {
                 self.report(Severity::Warning, &format!("webhook {id} of {tenant}"), why);
+            }
+        }
+    }
+
+    /// Those that are ready or have failed need no more attention.
+    fn check_recordings(&mut self, newest: Recordings) {
+        for it in newest.recordings {
+            let is_over = matches!(it.state, RecordingState::Ready | RecordingState::Failed);
+            if !is_over && !it.problems.is_empty() {
+                let subject = format!("recording {}", it.id);
+                self.report(Severity::Warning, &subject, it.problems.join("; "));
             }
         }
     }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use longspan_proto::ids::NodeId;
-use longspan_records::{Body, Failover, Feed, Link, Node, Player, Record, Session};
+use longspan_records::{Body, Failover, Feed, Link, Lost, Node, Player, Record, Session};
 
 /// A record's body, with its node and its span.
 #[derive(Debug)]
@@ -48,6 +48,7 @@ pub(super) struct Index<'a> {
     /// Only of nets that carried the room, where that is known.
     pub links: Table<'a, Pair<'a>, Link>,
     pub nodes: Table<'a, &'a str, Node>,
+    pub lost: Table<'a, &'a str, Lost>,
 }
 
 /// The records of a key.
@@ -90,6 +91,7 @@ impl<'a> Index<'a> {
                 Some(Body::Feed(it)) => add(&mut index.feeds, (node, &*it.stream), row, it),
                 Some(Body::Link(it)) => add(&mut index.links, (&*it.from, node), row, it),
                 Some(Body::Node(it)) => add(&mut index.nodes, node, row, it),
+                Some(Body::Lost(it)) => add(&mut index.lost, node, row, it),
                 Some(Body::Traffic(it)) if !record.room.is_empty() => {
                     nets.entry((node, &it.to)).or_default().insert(&it.net);
                 }

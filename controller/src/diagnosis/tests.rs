@@ -1,7 +1,7 @@
 //! What the simulation (`lab/sim/src/diagnosis.rs`) does not inject.
 
 use longspan_api::{Cause, Diagnosis, LaneKind, Level};
-use longspan_records::{Body, Feed, Link, Node, Player, Record, Session, Traffic};
+use longspan_records::{Body, Feed, Link, Lost, Node, Player, Record, Session, Traffic};
 
 use super::{diagnose, link_history::Points};
 
@@ -137,6 +137,21 @@ fn a_freeze_is_attributed_to_a_busy_edge_or_a_move_before_the_viewer() {
             _ => {}
         });
         assert_eq!((why.cause, why.members[0].interrupted_ms), (cause, 3_000));
+    }
+}
+
+#[test]
+fn a_restarted_edge_is_told_from_one_that_could_not_write_its_records() {
+    for (is_lost, cause, interrupted_ms) in
+        [(false, Cause::Failover, 10_000), (true, Cause::None, 0)]
+    {
+        let why = lesson(Some("anna"), |node, body| match (node, is_lost) {
+            ("edge", true) => *body = Body::Lost(Lost { records: 1 }),
+            ("edge", false) => *body = Body::Traffic(Traffic::default()),
+            _ => {}
+        });
+        let found = (why.cause, why.members[0].interrupted_ms);
+        assert_eq!(found, (cause, interrupted_ms), "{}", why.summary);
     }
 }
 

@@ -21,6 +21,8 @@ const BUFFER_MS: u64 = 15_000;
 const REPEATED_MS: i64 = 2_000;
 /// If half of a stream's viewers at an edge are slow together, and at least so many, it is not their own fault.
 const CROWD: u32 = 3;
+/// A running node's consecutive records are at most this far apart, in ms.
+const SEAM_MS: u64 = 500;
 
 pub(super) struct Viewer<'a> {
     pub quality: MemberQuality,
@@ -66,6 +68,11 @@ impl<'a> Viewer<'a> {
                 .filter_map(|it| connection(index, it, &own))
                 .collect();
             own.extend(connections);
+            own.extend(
+                sessions
+                    .iter()
+                    .filter_map(|it| restart(index, it, &sessions)),
+            );
             let frozen = freezes(players, stream);
             let frozen_ms = frozen.iter().map(|it| u64::from(it.stalled_ms)).sum();
             let unexplained: Vec<_> = frozen
@@ -136,6 +143,39 @@ fn connection<'a>(
         }
     }
     Some(finding)
+}
+
+/// Finds that a session's record is its last one because its edge stopped running. `sessions`: all of the viewer's of
+/// that stream. The time includes what an edge that was killed had not recorded yet.
+fn restart<'a>(
+    index: &Index<'a>,
+    session: &Seen<'a, Session>,
+    sessions: &[&Seen<'a, Session>],
+) -> Option<Finding> {
+    let (edge, from_ms) = (session.node, session.span.end);
+    let [last, next] = rows(&index.nodes, edge).windows(2).find_map(|it| {
+        let has_stopped = it[0].span.end + SEAM_MS < it[1].span.start;
+        (has_stopped && it[0].span.end.abs_diff(from_ms) <= SEAM_MS).then_some([&it[0], &it[1]])
+    })?;
+    let unrecorded = last.span.end..next.span.start;
+    let mut lost = rows(&index.lost, edge).iter();
+    if lost.any(|it| is_near(&it.span, &unrecorded, 0)) {
+        return None;
+    }
+    let later = sessions.iter().filter(|it| it.span.end > from_ms);
+    let to_ms = later.map(|it| it.span.start).min();
+    let to_ms = to_ms.unwrap_or(unrecorded.end);
+    (to_ms > from_ms).then(|| Finding {
+        cause: Cause::Failover,
+        culprit: Some(edge.to_owned()),
+        span: from_ms..to_ms,
+        lost_ms: to_ms - from_ms,
+        phrase: format!(
+            "{edge} was restarted, which disconnected {}",
+            name(&session.member)
+        ),
+        evidence: vec![session.evidence(), last.evidence(), next.evidence()],
+    })
 }
 
 /// The reports of freezes. A player that got no response repeats a report's counts in its next one, which replaces it.

@@ -223,6 +223,12 @@ impl Platform {
                     break;
                 }
             }
+            let obsolete = self.registry(|all| all.obsolete_stores());
+            for name in obsolete.await.unwrap_or_default() {
+                if self.remove_recording_store(&name, &author).await.is_err() {
+                    break;
+                }
+            }
         }
     }
 

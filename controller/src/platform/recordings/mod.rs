@@ -331,13 +331,14 @@ impl Platform {
             .await
     }
 
-    /// Deletes a tenant's recordings and policies. Its stores stay, since the deletion needs them.
+    /// Deletes a tenant's recordings, policies and stores.
     pub(super) async fn remove_recordings(
         &self,
         tenant: &Tenant,
         author: &Author,
     ) -> Result<(), Error> {
         self.remove_recording_policies(tenant).await?;
+        self.retire_recording_stores(tenant).await?;
         for id in self.recordings_of(tenant).await? {
             self.delete_recording(&id, None, author).await?;
         }

@@ -12,6 +12,9 @@ pub struct StoreRecord {
     #[serde(flatten)]
     pub settings: RecordingStore,
     pub secret_key: Sealed,
+    /// Its tenant was removed. It is kept only until its recordings are deleted.
+    #[serde(default)]
+    pub is_retired: bool,
 }
 
 impl StoreRecord {

@@ -98,8 +98,9 @@ impl Registry {
         near: &str,
     ) -> Result<Option<&RecordingStore>, String> {
         let of = |tenant: Option<&str>| {
-            let all = self.stores.values().map(|it| &it.0.settings);
-            all.filter(|it| it.tenant.as_deref() == tenant)
+            let all = self.stores.values().filter(|it| !it.0.is_retired);
+            all.map(|it| &it.0.settings)
+                .filter(|it| it.tenant.as_deref() == tenant)
                 .collect::<Vec<_>>()
         };
         let own = Some(of(Some(tenant))).filter(|it| !it.is_empty());
@@ -114,6 +115,13 @@ impl Registry {
             }
             store => Ok(store.copied()),
         }
+    }
+
+    /// The stores of removed tenants that have no recordings any more.
+    pub(super) fn obsolete_stores(&self) -> Vec<String> {
+        let retired = self.stores.iter().filter(|(_, it)| it.0.is_retired);
+        let names = retired.map(|(name, _)| name.clone());
+        names.filter(|it| self.uses(it) == 0).collect()
     }
 
     fn uses(&self, store: &str) -> usize {
@@ -161,6 +169,7 @@ impl Platform {
         let record = StoreRecord {
             secret_key: self.vault.open(self.store()).await?.seal(secret_key)?,
             settings: settings.clone(),
+            is_retired: false,
         };
         records::update(self.store(), &key("stores", name), |_| {
             Ok(Some(record.clone()))
@@ -171,6 +180,24 @@ impl Platform {
             .await?;
         self.audit(author, "recording store", name, "set").await;
         Ok(settings)
+    }
+
+    /// Marks a tenant's stores for removal. The deletion of its recordings still needs them.
+    pub(super) async fn retire_recording_stores(&self, tenant: &Tenant) -> Result<(), Error> {
+        let _one_at_a_time = self.recordings.settings.lock().await;
+        let is_own = |it: &&(StoreRecord, _)| it.0.settings.tenant.as_deref() == Some(tenant);
+        let own = self.registry(|it| Vec::from_iter(it.stores.values().filter(is_own).cloned()));
+        for (mut record, bucket) in own.await? {
+            record.is_retired = true;
+            let name = record.settings.name.clone();
+            records::update(self.store(), &key("stores", &name), |_| {
+                Ok(Some(record.clone()))
+            })
+            .await?;
+            self.registry(|it| it.stores.insert(name, (record, bucket)))
+                .await?;
+        }
+        Ok(())
     }
 
     /// Removes a store that has no recordings.

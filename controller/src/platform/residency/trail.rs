@@ -220,8 +220,9 @@ impl Trail {
         for ((name, data), span) in &self.places {
             let data = DataKind::from(data.as_str());
             let is_relayed = data == DataKind::Media && !edges.contains(name.as_str());
+            let is_bound = is_relayed || data == DataKind::Recording;
             let binding =
-                paths.filter(|it| is_relayed || it.residency_scope == Some(ResidencyScope::All));
+                paths.filter(|it| is_bound || it.residency_scope == Some(ResidencyScope::All));
             let allowed = binding.map_or(&[][..], |it| &it.residency);
             let countries = self
                 .nodes

@@ -34,6 +34,9 @@ struct Track {
     offset: i64,
     /// The latest result.
     last: u64,
+    /// `last` is that of an inserted frame. A publisher that resumes before it gets a new offset, however small
+    /// the difference: otherwise only one of its tracks would be moved behind the inserted frames.
+    is_filled: bool,
 }
 
 impl Timestamps {
@@ -50,7 +53,8 @@ impl Timestamps {
         };
         let continues = |track: &Track| {
             let time = place(track.offset);
-            time + MAX_DISORDER >= track.last && time <= newest + elapsed + MAX_ADVANCE
+            let disorder = if track.is_filled { 0 } else { MAX_DISORDER };
+            time + disorder >= track.last && time <= newest + elapsed + MAX_ADVANCE
         };
         let changed_too = |other: &Track| {
             let changed = own.is_none_or(|own| own.offset != other.offset);
@@ -110,7 +114,7 @@ impl Timestamps {
                 elapsed
             };
         for track in self.tracks.iter_mut().flatten() {
-            track.last = time;
+            (track.last, track.is_filled) = (time, true);
         }
         time
     }
@@ -126,7 +130,11 @@ impl Timestamps {
         }
         let track = &mut self.tracks[kind as usize];
         let last = track.map_or(time, |track| track.last.max(time));
-        *track = Some(Track { offset, last });
+        *track = Some(Track {
+            offset,
+            last,
+            is_filled: false,
+        });
         time
     }
 }
@@ -272,6 +280,18 @@ mod tests {
             assert!((6_050_000..=8_100_000).contains(&video), "{video}");
             assert_eq!(audio, video + 5);
         }
+    }
+
+    #[test]
+    fn a_short_filler_moves_both_tracks_alike() {
+        let mut timestamps = Timestamps::default();
+        timestamps.map(Video, 5_000_000, 0);
+        timestamps.map(Audio, 5_010_000, 0);
+        let inserted = [5_000_000, 5_900_000].map(|wall| timestamps.insert(false, wall));
+        assert_eq!(inserted, [5_050_000, 5_950_000]);
+        let video = timestamps.map(Video, 5_040_000, 6_000_000);
+        let audio = timestamps.map(Audio, 5_030_000, 6_000_000);
+        assert_eq!((video, audio), (5_990_000, 5_980_000));
     }
 
     proptest! {

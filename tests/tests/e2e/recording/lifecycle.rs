@@ -181,6 +181,8 @@ async fn a_directory_that_is_not_shared_is_reported_and_a_stop_overrides_the_pol
     let is_reported = |it: &Value| has_problem(it, "sg-edge-1 cannot read its directory");
     let recording = newest(&backbone, "lesson", "the other directory", is_reported).await;
     assert_eq!(items(&recording["recorders"]).len(), 1, "{recording}");
+    let (_, status, _) = backbone.run(&["status"]);
+    assert!(status.contains("cannot read its directory"), "{status}");
     let link = link(&backbone.region("sg").http, "lesson").await;
     assert!(link.starts_with(&backbone.region("hk").http), "{link}");
 
@@ -204,4 +206,29 @@ async fn a_directory_that_is_not_shared_is_reported_and_a_stop_overrides_the_pol
         items(&run(&backbone, "recording ls")["recordings"]).len(),
         2
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_tenants_store_is_removed() {
+    let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
+    let secret = backbone.data().join("secret.txt");
+    fs::write(&secret, "secret").unwrap();
+    run(&backbone, "tenant create north");
+    for (name, tenant) in [("common", ""), ("north", " --tenant north")] {
+        let bucket = "--country HK --endpoint http://127.0.0.1:1 --bucket lessons --access-key key";
+        let secret = secret.display();
+        run(
+            &backbone,
+            &format!("recording store set {name}{tenant} {bucket} --secret-key-file {secret}"),
+        );
+    }
+    run(&backbone, "tenant rm north --force");
+    eventually("only the common store is left", BOUND, async || {
+        let stores = run(&backbone, "recording store ls");
+        items(&stores)
+            .iter()
+            .map(|it| text(&it["name"]))
+            .eq(["common"])
+    })
+    .await;
 }

@@ -66,6 +66,15 @@ fn both_ends_of_a_link_count_and_the_scope_decides_what_is_outside() {
         send(&mut trail, ("cn-relay", "sg-edge"), 20, 0);
         let nodes = ["cn-relay", "hk-relay", "sg-edge"];
         nodes.iter().for_each(|it| run(&mut trail, it, [2]));
+        trail.add_place(
+            "store:old",
+            Some("SG"),
+            DataKind::Recording,
+            Span {
+                from_ms: 10_000,
+                to_ms: 20_000,
+            },
+        );
         let policy = json!({"word": "1.1", "reason": "", "owner": "", "since_ms": 0,
             "ways": {"class": 1, "mode": "lecture", "residency": ["CN"], "residency_scope": scope}});
         let policy = serde_json::from_value(policy).unwrap();
@@ -77,10 +86,15 @@ fn both_ends_of_a_link_count_and_the_scope_decides_what_is_outside() {
             .map(|it| format!("{} {}", it.name, it.data))
             .collect::<Vec<_>>()
     };
-    assert_eq!(outside(None), ["hk-relay media"]);
+    assert_eq!(outside(None), ["hk-relay media", "store:old recording"]);
     assert_eq!(
         outside(Some("all")),
-        ["hk-relay media", "hk-relay messages", "sg-edge media"]
+        [
+            "hk-relay media",
+            "hk-relay messages",
+            "sg-edge media",
+            "store:old recording"
+        ]
     );
 }
 
