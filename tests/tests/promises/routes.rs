@@ -47,11 +47,16 @@ pub async fn served(backbone: &Backbone, listed: &Names, real: &Real) -> Names {
             ("edge", _) if path.starts_with("/go/") => {
                 status.is_success() || status.is_redirection()
             }
+            ("edge", _) if path.starts_with("/playback/") => slug == "bad_request",
+            ("edge", _) if path.starts_with("/replay/") => status == StatusCode::FORBIDDEN,
             ("edge", "POST" | "PATCH") => status == StatusCode::UNSUPPORTED_MEDIA_TYPE,
             ("edge", _) if path.ends_with("{session}") => slug == "unknown_session",
             // An unknown id and an unknown path have the same error, but only a known path rejects a method.
             (_, "POST") if status == StatusCode::NOT_FOUND => {
                 ask(Method::GET, &url, token).await.0 == StatusCode::METHOD_NOT_ALLOWED
+            }
+            (_, "GET") if path.ends_with("/recordings/{id}") => {
+                ask(Method::POST, &url, token).await.0 == StatusCode::METHOD_NOT_ALLOWED
             }
             (_, "POST") => status == StatusCode::BAD_REQUEST,
             // The sample lesson has no renditions.
@@ -137,6 +142,8 @@ impl Real {
             .replace("{session}", "unknown")
             .replace("{tenant}", "default")
             .replace("{identity}", "anna")
+            .replace("{name}", "unknown")
+            .replace("{link}/{*file}", "unsigned/manifest.json")
             .replace("{operation}", "participants")
             .replace("{id}", self.node)
             .replace("{from}", from)

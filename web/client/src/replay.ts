@@ -169,7 +169,8 @@ export class Replay extends Emitter<ReplayEvent> {
     this.pages.close();
     for (const stream of this.tracks.keys()) this.drop(stream);
     this.streams = [];
-    this.emit({ type: "status", phase: this.phase = "closed", error });
+    this.phase = "closed";
+    this.emit({ type: "status", phase: "closed", error });
   }
 
   private wake(error?: unknown): void {
@@ -186,11 +187,12 @@ export class Replay extends Emitter<ReplayEvent> {
 
   /** Resolves when a new manifest is in use, or the replay is closed. */
   private refresh(): Promise<void> {
-    return this.refreshing ??= this.loadManifest().finally(() => {
+    this.refreshing ??= this.loadManifest().finally(() => {
       this.refreshing = null;
       this.isStale = false;
       this.wake();
     });
+    return this.refreshing;
   }
 
   private async loadManifest(): Promise<void> {
@@ -251,7 +253,9 @@ export class Replay extends Emitter<ReplayEvent> {
     }
     this.running = phase === "playing" ? { at: performance.now(), lead } : null;
     this.alarm.set(performance.now() + (phase === "playing" ? TICK_MS / Math.max(1, this.rate) : IDLE_TICK_MS));
-    if (phase !== this.phase) this.emit({ type: "status", phase: this.phase = phase, error: null });
+    if (phase === this.phase) return;
+    this.phase = phase;
+    this.emit({ type: "status", phase, error: null });
   }
 
   /** The clock never goes back, so that no message is delivered twice. */
@@ -272,7 +276,8 @@ export class Replay extends Emitter<ReplayEvent> {
     const result = { ready: [] as Track[], isLoading: false };
     let hasChanged = false;
     for (const [stream, viewer] of this.viewers) {
-      const track = this.tracks.get(stream)!;
+      const track = this.tracks.get(stream);
+      if (!track) continue;
       const position = positionAt(track.stream, this.time);
       const readiness = position === null ? this.prepare(track) : track.align(position / 1_000);
       if (readiness === "ready") result.ready.push(track);
@@ -291,7 +296,10 @@ export class Replay extends Emitter<ReplayEvent> {
   /** Keeps the tracks of the streams that are shown, and of those that start soon. */
   private preload(manifest: Manifest): void {
     const wanted = streamsAt(manifest, this.time + PRELOAD_MS).filter((it) => !this.streams.includes(it)).slice(0, MAX_PRELOADED);
-    for (const stream of wanted) if (!this.viewers.has(stream)) this.prepare(this.trackOf(stream)!);
+    for (const stream of wanted) {
+      const track = !this.viewers.has(stream) && this.trackOf(stream);
+      if (track) this.prepare(track);
+    }
     // The application has a moment to ask for a stream that has just started.
     const earlier = streamsAt(manifest, this.time - PRELOAD_MS);
     const isNew = (stream: string) => this.streams.includes(stream) && !earlier.includes(stream);

@@ -46,7 +46,10 @@ export class ReplayBar {
   }
 
   receive(event: ReplayEvent): void {
-    if (event.type === "time") return this.drawTime();
+    if (event.type === "time") {
+      this.drawTime();
+      return;
+    }
     if (event.type === "missing") this.missingAt = performance.now();
     else if (event.type === "status") [this.statusAt, this.isRetrying] = [performance.now(), event.error !== null];
     else return;

@@ -54,7 +54,7 @@ export class DiagnosisPanel {
 
   draw(): void {
     const { answer } = this;
-    [...this.window.options].forEach((it, i) => { it.text = minutes(WINDOWS_MIN[i]!); });
+    WINDOWS_MIN.forEach((length, i) => { this.window.options[i]?.replaceChildren(minutes(length)); });
     update(this.result, this.request ? [h("p", { class: "dim" }, t("loading"))] : answer === null ? [h("p", { class: "dim" }, t("whyHint"))]
       : typeof answer === "string" ? [h("p", { role: "alert" }, mark("bad", t("refused", answer)))] : report(answer));
   }
@@ -83,7 +83,7 @@ function report(diagnosis: Diagnosis): Child[] {
   const { cause, culprit, summary, missing, timeline, evidence, members, viewers, member } = diagnosis;
   const now = Date.now();
   const table = (columns: Key[], rows: Child[][]) => h("table", { class: "compact" }, h("thead", {}, h("tr", {}, ...columns.map((key) => h("th", { scope: "col" }, t(key))))),
-    h("tbody", {}, ...rows.map((cells) => h("tr", {}, ...cells.map((cell, i) => h("td", { "data-name": t(columns[i]!) }, cell))))));
+    h("tbody", {}, ...rows.map((cells) => h("tr", {}, ...columns.map((key, i) => h("td", { "data-name": t(key) }, cells[i] ?? ""))))));
   const listed = members.slice(0, MAX_MEMBERS);
   return [
     h("h3", { role: "status" }, causeMark(cause, culprit), " ", h("small", {}, `${clock(diagnosis.from_ms, now)} – ${clock(diagnosis.to_ms, now)}`)),

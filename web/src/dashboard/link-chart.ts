@@ -13,7 +13,7 @@ import { withNet } from "./words";
 const REFRESH_MS = 60_000;
 /** Most events listed below a chart, the newest first. */
 const MAX_LISTED = 50;
-const WINDOWS_MIN = [1_440, 180, 10];
+const WINDOWS_MIN = [1_440, 180, 10] as const;
 
 const FIGURES: { name: Key; least: number; of(point: LinkPoint): number | null; text(value: number | null): string }[] = [
   { name: "rtt", least: 1, of: ({ rtt_ms }) => rtt_ms, text: ms },
@@ -27,7 +27,7 @@ type Direction = LinkHistory & { link: Link };
 export class LinkChart {
   private shown = "";
   private loadedAt = 0;
-  private window = WINDOWS_MIN[0]!;
+  private window: number = WINDOWS_MIN[0];
   /** By net; a string is the reason for a failure. */
   private nets: Direction[][] | string | null = null;
 
@@ -57,7 +57,7 @@ export class LinkChart {
   }
 
   draw(): void {
-    const { nets } = this;
+    const nets = this.nets;
     const windows = WINDOWS_MIN.map((it) => h("button", { type: "button", "data-window": it, "aria-pressed": String(it === this.window) }, minutes(it)));
     const body = nets === null ? [h("p", { class: "dim" }, t("loading"))] : typeof nets === "string" ? [h("p", {}, mark("warn", t("noHistory", nets)))] : nets.flatMap(chart);
     update(this.section, [h("div", { class: "windows", role: "group", "aria-label": t("duration") }, ...windows), ...body]);
@@ -65,7 +65,8 @@ export class LinkChart {
 }
 
 function chart(directions: Direction[]): Child[] {
-  const period = directions[0]!;
+  const [period] = directions;
+  if (!period) return [];
   const { link, to_ms: now } = period;
   // A change of a node, or of both directions, is in both histories.
   const marks = [...new Map(directions.flatMap((it) => it.marks).map((it) => [`${it.at_ms} ${it.text}`, it])).values()].sort((a, b) => b.at_ms - a.at_ms);
@@ -98,7 +99,8 @@ function chart(directions: Direction[]): Child[] {
 
 /** A strip for each step, whose tooltip has the values. */
 function readings(directions: Direction[], of: (point: LinkPoint) => number | null, text: (value: number | null) => string): HTMLElement[] {
-  const period = directions[0]!;
+  const [period] = directions;
+  if (!period) return [];
   const lines = new Map<number, string>();
   for (const { points, link } of directions) {
     for (const point of points) lines.set(point.at_ms, `${lines.get(point.at_ms) ?? clock(point.at_ms, period.to_ms)}\n${link.from} → ${link.to}: ${text(of(point))}`);

@@ -20,7 +20,7 @@ export function ticksOf({ from_ms, to_ms }: Period, offsetMs: number): { step: n
 export function topOf(values: readonly (number | null)[], least: number): number {
   const largest = Math.max(least, ...values.map((it) => it ?? 0));
   const power = 10 ** Math.floor(Math.log10(largest));
-  return Number((power * [1, 2, 3, 5, 10].find((it) => power * it >= largest)!).toPrecision(1));
+  return Number((power * ([1, 2, 3, 5].find((it) => power * it >= largest) ?? 10)).toPrecision(1));
 }
 
 /** An SVG path that holds each value for one step. It is interrupted where a value or a whole step is missing. */

@@ -65,10 +65,11 @@ export class Files {
 
   /** Rejects with `Refused`, `Damaged`, or an error after which the caller should retry. `mayChange` bypasses caches. */
   async get(path: string, signal: AbortSignal, mayChange = false): Promise<Uint8Array<ArrayBuffer>> {
-    const link = this.link ??= this.requestLink();
+    this.link ??= this.requestLink();
+    const { link } = this;
     const request = new AbortController();
     const abort = () => request.abort();
-    let timer;
+    let timer: ReturnType<typeof setTimeout> | undefined;
     signal.addEventListener("abort", abort);
     try {
       const url = new URL(path, await link);
@@ -103,6 +104,7 @@ export class Files {
     const recording = recordings.find(({ state }) => state !== "failed") ?? recordings[0];
     if (!recording) throw new Refused("unknown_recording", "the room has no such recording");
     this.options.id = recording.id;
-    return this.url = recording.url;
+    this.url = recording.url;
+    return this.url;
   }
 }

@@ -35,7 +35,8 @@ export function lastAt<T>(items: readonly T[], value: number, startOf: (item: T)
   let [low, high] = [0, items.length];
   while (low < high) {
     const middle = (low + high) >> 1;
-    if (startOf(items[middle]!) <= value) low = middle + 1;
+    const item = items[middle];
+    if (item !== undefined && startOf(item) <= value) low = middle + 1;
     else high = middle;
   }
   return low - 1;

@@ -42,11 +42,14 @@ export class MessageCursor {
   /** `state` agrees with each event while that is yielded. `lines` may be a newer copy of a page that grows. */
   *advance(page: number, lines: readonly Line[], time: number): Generator<MessageEvent> {
     const before = this.place;
-    const place = this.place = { page, lines, next: 0, time };
+    const place = { page, lines, next: 0, time };
+    this.place = place;
     if (before === null) {
       let history: HistoryEntry[] = [];
       this.state = new Map();
-      for (let line; (line = lines[place.next]) && (line.at <= time - LEAD_IN_MS || (place.next === 0 && line.t === "state")); place.next++) {
+      for (const line of lines) {
+        if (line.at > time - LEAD_IN_MS && (place.next > 0 || line.t !== "state")) break;
+        place.next += 1;
         this.apply(line);
         if (line.t === "state") history = [...line.history ?? history];
         else if (line.class === "log") history.push({ seq: line.seq ?? 0, from: line.from, at: line.at, topic: line.topic, body: line.body });
@@ -64,7 +67,9 @@ export class MessageCursor {
 
   /** Stops if a listener seeks. */
   private *play(from: { lines: readonly Line[]; next: number }, time: number, place: object): Generator<MessageEvent> {
-    for (let line; this.place === place && (line = from.lines[from.next]) && line.at <= time; from.next++) {
+    for (; this.place === place; from.next++) {
+      const line = from.lines[from.next];
+      if (!line || line.at > time) return;
       this.apply(line);
       if (line.t === "state") yield { type: "state", history: line.history ?? [], isSeek: false };
       else yield (({ t: _, ...ev }) => ({ type: "ev" as const, ...ev }))(line);
@@ -72,7 +77,10 @@ export class MessageCursor {
   }
 
   private apply(line: Line): void {
-    if (line.t === "state") return void (this.state = new Map(Object.entries(line.state)));
+    if (line.t === "state") {
+      this.state = new Map(Object.entries(line.state));
+      return;
+    }
     const { seq = 0, key, from, at, topic, body = null } = line;
     if (line.class !== "state" || key === undefined) return;
     if (body === null) this.state.delete(key);

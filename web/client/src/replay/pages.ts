@@ -37,8 +37,8 @@ export class Pages {
       this.pages.delete(it);
     }
     for (const it of new Set([number, numberAt(ahead)])) this.load(it, ahead, manifest.is_complete || it < pages - 1 ? Infinity : ended_ms);
-    const page = this.pages.get(number)!;
-    return time <= page.until ? { number, ...page } : null;
+    const page = this.pages.get(number);
+    return page && time <= page.until ? { number, ...page } : null;
   }
 
   close(): void { for (const { requests } of this.pages.values()) requests.abort(); }

@@ -34,7 +34,7 @@ export interface SegmentEvents {
 export class Segments {
   /** The codecs that the browser cannot play at the position last requested; "" if it can. */
   unsupported = "";
-  private readonly source = new LiveSource!();
+  private readonly source = new (sourceClass())();
   private readonly url = URL.createObjectURL(this.source);
   private readonly isOpen = new Promise((resolve) => this.source.addEventListener("sourceopen", resolve, { once: true }));
   private buffer: SourceBuffer | null = null;
@@ -91,7 +91,8 @@ export class Segments {
   private start(stream: RecordedStream, position: number, index: number): void {
     const step = this.nextStep(stream, position, index);
     if (!step) return;
-    const work = this.work = new AbortController();
+    const work = new AbortController();
+    this.work = work;
     step(work.signal).catch((error: unknown) => {
       if (!work.signal.aborted) this.retryAt = performance.now() + RETRY_MS;
       return error;
@@ -108,10 +109,12 @@ export class Segments {
       [this.first, this.next, this.sought, this.suspect, this.keyFrames] = [index, index, index, -1, []];
       return () => this.remove(Infinity);
     }
-    if ((this.keyFrames[0] ?? Infinity) <= this.indexAt(position - BEHIND)) {
-      this.first = this.keyFrames.shift()!;
+    const [oldest = Infinity, ...others] = this.keyFrames;
+    const kept = playlist.segments[oldest];
+    if (kept && oldest <= this.indexAt(position - BEHIND)) {
+      [this.first, this.keyFrames] = [oldest, others];
       // Removal extends to the next key frame, which must not be the one after it.
-      return () => this.remove(playlist.segments[this.first]!.start - MARGIN);
+      return () => this.remove(kept.start - MARGIN);
     }
     const segment = playlist.segments[this.next];
     if (!segment) return isBehind(playlist, stream) ? (signal) => this.loadPlaylist(stream, signal) : null;
@@ -125,7 +128,8 @@ export class Segments {
       this.events.damaged();
       return "#EXT-X-ENDLIST";
     });
-    const playlist = this.playlist = parsePlaylist(text);
+    const playlist = parsePlaylist(text);
+    this.playlist = playlist;
     if (playlist.isComplete && Math.abs(playlist.duration - stream.duration_ms / 1_000) > MAX_SKIP) await this.events.refresh();
     if (isBehind(playlist, stream)) this.retryAt = performance.now() + RETRY_MS;
   }
@@ -143,7 +147,10 @@ export class Segments {
       }
     } catch (error) {
       if (!(error instanceof Damaged)) throw error;
-      if (!isSuspect && this.video.error === null) return void (this.suspect = this.next);
+      if (!isSuspect && this.video.error === null) {
+        this.suspect = this.next;
+        return;
+      }
       this.broken.add(segment.uri);
     }
     this.next += 1;
@@ -157,7 +164,7 @@ export class Segments {
     const [header, media] = await Promise.all([segment.init === this.init?.uri ? null : get(segment.init), get(segment.uri), this.isOpen]);
     if (header) {
       const init = describe(header);
-      if (!LiveSource!.isTypeSupported(init.type)) {
+      if (!sourceClass().isTypeSupported(init.type)) {
         this.unplayable.set(segment.init, init.codecs);
         return true;
       }
@@ -166,9 +173,11 @@ export class Segments {
       this.init = { ...init, uri: segment.init };
       await this.change((buffer) => buffer.appendBuffer(header));
     }
-    const { time, isKeyFrame } = beginningOf(media, this.init!.track);
-    if (!isKeyFrame && this.next === this.first && this.first > Math.max(0, this.sought - MAX_SEARCHED) && !this.broken.has(this.playlist!.segments[this.first - 1]!.uri)) return false;
-    const offset = segment.start - time / this.init!.scale;
+    if (!this.init) throw new Damaged("invalid_media", "a media segment has no init segment");
+    const { time, isKeyFrame } = beginningOf(media, this.init.track);
+    const previous = this.playlist?.segments[this.first - 1];
+    if (!isKeyFrame && this.next === this.first && this.first > Math.max(0, this.sought - MAX_SEARCHED) && previous && !this.broken.has(previous.uri)) return false;
+    const offset = segment.start - time / this.init.scale;
     await this.change((buffer) => {
       if (header || Math.abs(offset - buffer.timestampOffset) > TOLERANCE) buffer.timestampOffset = offset;
       buffer.appendBuffer(media);
@@ -183,13 +192,19 @@ export class Segments {
   private async remove(end: number): Promise<void> { if (this.buffer?.buffered.length && end > 0) await this.change((buffer) => buffer.remove(0, end)); }
 
   private change(run: (buffer: SourceBuffer) => void): Promise<void> {
-    const buffer = this.buffer!;
+    const { buffer } = this;
+    if (!buffer) return Promise.reject(new Error("the media source has no buffer yet"));
     return new Promise((resolve, reject) => {
       buffer.onupdateend = () => resolve();
       buffer.onerror = () => reject(new Damaged("invalid_media", "the browser rejected a media segment"));
       run(buffer);
     });
   }
+}
+
+function sourceClass(): NonNullable<typeof LiveSource> {
+  if (!LiveSource) throw new Error("this browser has no Media Source Extensions");
+  return LiveSource;
 }
 
 /** Whether the edge has segments that the playlist does not list yet. */
@@ -201,8 +216,10 @@ function beginningOf(media: Uint8Array, track: number): { time: number; isKeyFra
     const boxes = [...children(media, 0)];
     // The browser's parser would wait for the rest.
     if (boxes.reduce((sum, { data }) => sum + data.length, 0) !== media.length) throw new Error("it is truncated");
-    const moof = boxes.find(({ type, data }) => type === "moof" && decodeTime(data)?.track === track)!.data;
-    return { time: decodeTime(moof)!.media, isKeyFrame: startsWithKeyFrame(moof) };
+    const moof = boxes.find(({ type, data }) => type === "moof" && decodeTime(data)?.track === track)?.data;
+    const time = moof && decodeTime(moof);
+    if (!moof || !time) throw new Error("it lacks the track");
+    return { time: time.media, isKeyFrame: startsWithKeyFrame(moof) };
   } catch {
     throw new Damaged("invalid_media", "invalid media segment");
   }
@@ -211,9 +228,12 @@ function beginningOf(media: Uint8Array, track: number): { time: number; isKeyFra
 /** An init segment's MIME type, and the track whose timestamps the playlist follows: the video. */
 function describe(init: Uint8Array): { type: string; codecs: string; track: number; scale: number } {
   try {
-    const moov = [...children(init, 0)].find(({ type }) => type === "moov")!.data;
+    const moov = [...children(init, 0)].find(({ type }) => type === "moov")?.data;
+    if (!moov) throw new Error("it has no moov box");
     const names = codecs(moov);
-    const [track, scale] = [...timescales(moov)][Math.max(0, names.findIndex((name) => !/^(mp4a|opus)/.test(name)))]!;
+    const main = [...timescales(moov)][Math.max(0, names.findIndex((name) => !/^(mp4a|opus)/.test(name)))];
+    if (!main) throw new Error("it has no track");
+    const [track, scale] = main;
     return { type: `video/mp4; codecs="${names.join()}"`, codecs: names.join(", "), track, scale };
   } catch {
     throw new Damaged("invalid_media", "invalid init segment");
