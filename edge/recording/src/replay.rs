@@ -81,10 +81,12 @@ pub struct Replays {
     open: Recent<String, Arc<Open>>,
     /// By recording, number, and the number of its sources.
     pages: Recent<(String, u64, usize), Shared<Bytes>>,
-    /// By recording, stream, time, and the number of the stream's segments.
-    downloads: Recent<(String, String, Range<u64>, usize), Shared<Arc<Download>>>,
+    downloads: Recent<DownloadKey, Shared<Arc<Download>>>,
     headers: Semaphore,
 }
+
+/// The recording, the stream, the time, and the number of the stream's segments.
+type DownloadKey = (String, String, Range<u64>, usize);
 
 /// Made once for all who request it meanwhile.
 type Shared<T> = Arc<OnceCell<T>>;
