@@ -135,7 +135,7 @@ async fn each_segment_comes_from_its_best_intact_copy_and_the_others_are_pruned(
     let playlist = fs::read_to_string(root.join("streams/teacher/index.m3u8")).unwrap();
     let listed = playlist.lines().filter_map(|it| it.strip_prefix("../../"));
     assert_eq!(Vec::from_iter(listed), left);
-    assert_eq!(playlist.matches("#EXT-X-DISCONTINUITY").count(), 1);
+    assert_eq!(playlist.matches("#EXT-X-DISCONTINUITY\n").count(), 1);
 
     // A recorder that returns late fills the hole.
     record(&archive, "a", &[(3, 50), (4, 50)]).await;
@@ -176,7 +176,9 @@ async fn index_files_are_merged_while_a_reader_follows_them() {
 #[tokio::test]
 async fn a_spool_outlasts_a_restart_without_its_truncated_file_and_has_a_limit() {
     let (directory, folder) = (TempDir::new().unwrap(), TempDir::new().unwrap());
-    let open = || Spools::open(folder.path().into(), 1_000).unwrap();
+    let (entry, object) = segment("a", 0, 50);
+    let limit = (entry.line().len() + object.len()) as u64 * 5 / 2;
+    let open = || Spools::open(folder.path().into(), limit).unwrap();
     let spool = open().spool("rec-1");
     let mut pushed = Vec::new();
     for group in 0..4 {
