@@ -21,9 +21,10 @@ value. A metric whose meaning depends on the role has one row for each meaning.
 ";
 
 /// Source directories, and the roles that run their code. An edge embeds a forwarding node.
-const ROLES: [(&str, &[&str]); 5] = [
+const ROLES: [(&str, &[&str]); 6] = [
     ("controller", &["controller"]),
     ("edge", &["edge"]),
+    ("lib/records", &["relay", "edge"]),
     ("relay", &["relay", "edge"]),
     ("roomlog", &["relay"]),
     ("src", &["controller", "relay", "edge"]),
