@@ -188,6 +188,16 @@ async fn every_frame_and_message_is_recorded_once_although_recorders_and_the_sto
         let mut recorded = hashes(format!("{link}streams/{name}/download.mp4"));
         // The viewer came later and left sooner. A fake microphone repeats itself.
         for (recorded, seen) in recorded.iter_mut().zip(&seen) {
+            let mut rest = recorded.iter();
+            let in_order = seen
+                .iter()
+                .take_while(|it| rest.any(|own| own == *it))
+                .count();
+            eprintln!(
+                "{name}: of {} frames seen live, the first {in_order} are among the {} recorded, in order",
+                seen.len(),
+                recorded.len()
+            );
             let start = recorded
                 .windows(seen.len())
                 .position(|it| it == seen)
