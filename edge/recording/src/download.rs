@@ -19,7 +19,7 @@ const HEADERS: usize = 64;
 /// Segments that are read ahead of the user.
 const READ_AHEAD: usize = 3;
 
-/// See the [module](self).
+/// One stream of a recording as a seekable MP4 file.
 pub struct Download {
     archive: Arc<Archive>,
     header: Bytes,

@@ -58,7 +58,7 @@ pub struct Config {
     pub spool_bytes: u64,
 }
 
-/// See the [module](self).
+/// Runs an edge's recording jobs.
 pub struct Recorder {
     streams: Arc<Streams>,
     messages: Arc<Messages>,

@@ -72,7 +72,7 @@ pub struct Replay {
     pub content: Content,
 }
 
-/// See the [module](self).
+/// Serves the files of recordings to holders of a link.
 pub struct Replays {
     node: Handle,
     recorder: Arc<Recorder>,
