@@ -83,7 +83,7 @@ impl State {
         rooms.map(|(name, _)| name)
     }
 
-    /// What goes on in a room.
+    /// The activity in a room.
     pub fn room_activity(&self, name: &RoomName) -> RoomActivity {
         let (room, control) = (self.rooms.get(name), self.room_record(name));
         let streams = || room.into_iter().flat_map(|it| it.streams.values());

@@ -1,4 +1,4 @@
-//! Jobs at edges. Whoever has work chooses edges with [`placement`], stores that choice, and tells the [`Board`] all
+//! Jobs at edges. A feature with work chooses edges with [`placement`], stores that choice, and tells the [`Board`] all
 //! jobs that follow from what is stored. The board sends each edge its jobs, and keeps their statuses.
 
 pub mod placement;
