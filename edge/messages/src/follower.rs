@@ -16,7 +16,7 @@ const BATCH_BYTES: usize = 1 << 20;
 /// The size of a snapshot's history, as in a welcome.
 const HISTORY_BYTES: usize = 32 << 10;
 
-/// See the [module](self). The edge follows the room's log while it exists.
+/// Reads a room's messages without being a member. The edge follows the room's log while it exists.
 pub struct Follower {
     hub: Arc<Hub>,
     changes: watch::Receiver<()>,
