@@ -23,7 +23,7 @@ const MAX_GROUPS: usize = 64;
 const MAX_PIECE: u64 = 30_000_000;
 const MAX_PIECE_BYTES: usize = 16 << 20;
 
-/// See the [module](self).
+/// Cuts a stream's samples into the segments of a recording.
 #[derive(Debug)]
 pub struct Cutter {
     catalog: Arc<Catalog>,
