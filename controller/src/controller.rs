@@ -224,6 +224,7 @@ impl Controller {
             outbound: Outbound::new(config.outbound.clone()),
             key_file: enrolment.and_then(|it| it.user_keys.clone()),
             keys: Default::default(),
+            month: Default::default(),
             jobs: Default::default(),
             recordings: Default::default(),
             webhook_errors: Default::default(),

@@ -60,6 +60,13 @@ pub const RESIDENCY: Feature = Feature {
     concerns_relays: true,
 };
 
+/// Tariffs, and paths by predicted quality and price for each kind of track.
+pub const TARIFFS: Feature = Feature {
+    bit: 1 << 7,
+    name: "tariffs",
+    concerns_relays: true,
+};
+
 /// The features of this release.
 pub const SUPPORTED: &[Feature] = &[
     ROOM_CONTROL,
@@ -69,6 +76,7 @@ pub const SUPPORTED: &[Feature] = &[
     RECORDS,
     USAGE,
     RESIDENCY,
+    TARIFFS,
 ];
 
 /// The bits that this release announces.

@@ -6,6 +6,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
+    time::Duration,
 };
 
 use longspan_proto::{
@@ -56,7 +57,7 @@ pub(crate) struct Peer {
     pub received_us: AtomicU64,
     /// Tracks would move to it if their neighbour failed.
     pub is_backup: AtomicBool,
-    /// Another connection to the node is failing, so this one has to show at once whether it works.
+    /// It has to show at once whether it works: another connection to the node is failing, or tracks wait for it to heal.
     pub probed_closely_until_us: AtomicU64,
     pub flow: Arc<Flow>,
     /// QUIC marks its packets as capable of ECN.
@@ -91,6 +92,8 @@ pub(crate) struct PeerState {
     /// The direction from the peer, as it has reported it, and the other one.
     pub incoming: Option<LinkStatus>,
     pub outgoing: LinkStatus,
+    /// What the direction to the peer loses at present.
+    pub loss: Option<crate::repair::Loss>,
     /// The configured capacity towards the peer.
     pub capacity: u64,
     /// The bitrate of the tracks that the peer subscribes to.
@@ -157,6 +160,11 @@ impl Peer {
             // It is probed more often from now on.
             self.link.wake();
         }
+    }
+
+    /// Whether a frame or a message left lately.
+    pub fn has_sent_within(&self, now: Time, time: Duration) -> bool {
+        last(&self.sent_us).is_some_and(|at| now < at + time)
     }
 
     /// What its link is needed for.

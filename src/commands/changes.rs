@@ -33,7 +33,7 @@ pub struct PolicyOptions {
     /// Retain messages for at most this time, such as 90s or 8h
     #[arg(long, value_name = "TIME", value_parser = output::duration)]
     age: Option<Duration>,
-    /// Latency budget (150 ms, 400 ms or 2 s), within which the cheapest path is chosen
+    /// Latency budget (150 ms, 400 ms or 2 s), within which the cheapest path that delivers on time is chosen
     #[arg(long, value_parser = ["interactive", "lecture", "broadcast"])]
     mode: Option<String>,
     /// Route media only through these countries, such as CN,HK; `any` allows all

@@ -1,7 +1,7 @@
 //! Events in words.
 
 use longspan_api::Event;
-use longspan_command::output::{counted, frame_path, with_net};
+use longspan_command::output::{counted, frame_path_over, with_net};
 
 use super::overrides::summary;
 
@@ -88,9 +88,10 @@ pub fn describe(event: Event) -> (String, String) {
             let class = if switch.class == 0 { String::new() } else { format!(" (policy class {})", switch.class) };
             let message = match switch.after.is_empty() {
                 true => switch.reason,
-                false => format!("now {}: {}", frame_path(&switch.after, &switch.from), switch.reason),
+                false => format!("now {}: {}", frame_path_over(&switch.after, &switch.from, &switch.after_nets), switch.reason),
             };
-            (format!("route from {} to {}{class}", switch.to, switch.from), message)
+            let tracks = if switch.is_audio { "audio " } else { "" };
+            (format!("{tracks}route from {} to {}{class}", switch.to, switch.from), message)
         }
         TablesPushed { version, nodes } =>
             about("route tables", &version, &format!("sent to {}", counted(nodes, "node"))),

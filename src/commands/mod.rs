@@ -33,6 +33,7 @@ mod routes;
 mod status;
 mod stream_keys;
 mod streams;
+mod tariffs;
 mod tenants;
 mod tokens;
 mod usage;
@@ -85,6 +86,9 @@ enum Verb {
     /// Inspect and manage the links between nodes
     #[command(subcommand)]
     Link(links::Verb),
+    /// Manage the prices, committed rates and budgets of networks
+    #[command(subcommand)]
+    Tariff(tariffs::Verb),
     /// Manage tenants, their quotas and their default room policy
     #[command(subcommand)]
     Tenant(tenants::Verb),
@@ -213,6 +217,7 @@ pub fn run(cli: Cli) -> Outcome {
         Verb::Edge(options) => role::run(Role::Edge, &options),
         Verb::Status(options) => block_on(status::run(options, context)),
         Verb::Events(options) => block_on(events::run(options, context)),
+        Verb::Tariff(verb) => block_on(tariffs::run(verb, context)),
         Verb::Usage(options) => block_on(usage::run(options, context)),
         Verb::Node(verb) => block_on(nodes::run(verb, context)),
         Verb::Link(verb) => block_on(links::run(verb, context)),

@@ -15,6 +15,7 @@ use super::{
     cost::{Cost, tenths},
     links::delivery_text,
     overrides::{Intent, Ttl, change},
+    tariffs::amount,
 };
 
 /// How many ruled out paths are shown.
@@ -149,6 +150,7 @@ fn explain(room: RoomExplanation) -> String {
         [
             title,
             candidates(why),
+            forecasts(why),
             deliveries(why),
             ruled_out(why),
             changes,
@@ -176,6 +178,24 @@ fn candidates(why: &Explained) -> String {
         "PATH" => frame_path_over(&path.nodes, &why.from, &path.nets()),
         "WHY NOT USED" => path.not_taken,
     }
+}
+
+fn forecasts(why: &Explained) -> String {
+    if why.forecasts.is_empty() {
+        return String::new();
+    }
+    // Rounded down, so that a share below the required one does not look the same.
+    let percent = |share: f64| format!("{:.2}", (share * 1e4 + 1e-6).floor() / 1e2);
+    let rows = table! { it in &why.forecasts;
+        "TRACKS" => format!("{} at {} Mbit/s", it.media, it.mbps),
+        "ON TIME %" => percent(it.on_time),
+        "REQUIRED" => format!("{} in {} ms", percent(it.required_on_time), it.deadline_ms),
+        "FEC %" => format!("{:.0}", 100.0 * it.fec_overhead),
+        "COST/H" => amount(it.cost_per_hour),
+        "PATH" => frame_path_over(&it.nodes, &why.from, &it.nets),
+        "WHY NOT USED" => it.not_taken,
+    };
+    format!("\n{rows}\n")
 }
 
 /// The jitter is the whole path's, as that of its links adds in quadrature.
@@ -215,10 +235,15 @@ fn deliveries(why: &Explained) -> String {
 
 fn path_change(change: &Switch) -> String {
     format!(
-        "{} switched from {} to {}: {}\n",
+        "{} {}switched from {} to {}: {}\n",
         output::utc_time(change.at_ms),
-        frame_path(&change.before, &change.from),
-        frame_path(&change.after, &change.from),
+        if change.is_audio {
+            "audio and messages "
+        } else {
+            ""
+        },
+        frame_path_over(&change.before, &change.from, &change.before_nets),
+        frame_path_over(&change.after, &change.from, &change.after_nets),
         change.reason
     )
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use longspan_api::{
     Controller, Controllers, Group, GroupState, Link, LinkState, Node, NodeState, OverrideKind,
-    RecordingState, Recordings, Role, Room, SigningKey, Transport, Webhook,
+    RecordingState, Recordings, Role, Room, SigningKey, Spending, Transport, Webhook,
 };
 use longspan_command::{
     Context, Format, Outcome, Watch,
@@ -102,6 +102,9 @@ pub async fn run(options: Options, context: &Context) -> Outcome {
                 status.check_keys(api.read("/keys").await);
                 // Older controllers have none, and only administrators may list them.
                 status.check_webhooks(api.read("/webhooks").await.unwrap_or_default());
+                if let Ok(month) = api.read("/tariffs").await {
+                    status.check_budgets(month);
+                }
                 if let Ok(newest) = api.read("/recordings?limit=1000").await {
                     status.check_recordings(newest);
                 }
@@ -260,6 +263,14 @@ impl Status {
         {
             if let Some(why) = error {
                 self.report(Severity::Warning, &format!("webhook {id} of {tenant}"), why);
+            }
+        }
+    }
+
+    fn check_budgets(&mut self, month: Spending) {
+        for it in month.nets {
+            if let Some(warning) = it.warning {
+                self.report(Severity::Warning, &format!("net {}", it.net), warning);
             }
         }
     }

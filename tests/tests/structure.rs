@@ -224,6 +224,7 @@ const PURE: &[&str] = &[
     "proto/src",
     "topology/src",
     "lib/records/src/usage.rs",
+    "controller/src/platform/metering/spending.rs",
     "controller/src/platform/metering/totals.rs",
     "controller/src/diagnosis",
     "lib/records/src/block.rs",

@@ -13,7 +13,7 @@ use longspan_proto::{
 
 use crate::{
     policy::MAX_CLASSES,
-    routes::{Hop, Path, Routes, Version},
+    routes::{Extra, Hop, Path, Routes, Version},
 };
 
 /// The policy class of rooms without a policy.
@@ -103,12 +103,14 @@ pub fn encode(routes: &Routes) -> control::Table {
     let default = names.class(DEFAULT_CLASS, None, &routes.paths);
     let others = routes.classes.iter();
     let others = others.filter_map(|(class, paths)| names.class((*class).into(), None, paths));
-    let classes = default.into_iter().chain(others).collect();
+    let (extra, classes) = default.into_iter().chain(others).partition(is_extra);
     control::Table {
         version: Some(encode_version(routes.version)),
         base: None,
         neighbours: Some(neighbours),
         classes,
+        extra,
+        extra_numbers: extra_numbers(routes),
         full: names.full(&routes.full),
         classes_gone: Vec::new(),
         capacities: names.capacities(&BTreeMap::new(), &routes.capacities),
@@ -127,14 +129,16 @@ pub fn encode_change(base: &Routes, routes: &Routes) -> control::Table {
     let others = routes.classes.iter();
     let others = others
         .filter_map(|(class, paths)| names.class((*class).into(), base.classes.get(class), paths));
-    let classes = default.into_iter().chain(others).collect();
+    let (extra, classes) = default.into_iter().chain(others).partition(is_extra);
     let removed = base.classes.keys();
-    let removed = removed.filter(|class| !routes.classes.contains_key(class));
+    let removed = removed.filter(|it| !routes.classes.contains_key(it) && !Extra::has_number(**it));
     control::Table {
         version: Some(encode_version(routes.version)),
         base: Some(encode_version(base.version)),
         neighbours,
         classes,
+        extra,
+        extra_numbers: extra_numbers(routes),
         full: names.full(&routes.full),
         classes_gone: removed.map(|class| (*class).into()).collect(),
         capacities: names.capacities(&base.capacities, &routes.capacities),
@@ -142,6 +146,15 @@ pub fn encode_change(base: &Routes, routes: &Routes) -> control::Table {
         nodes: names.nodes.list,
         nets: names.nets.list,
     }
+}
+
+fn is_extra(routes: &control::ClassRoutes) -> bool {
+    routes.class as usize >= MAX_CLASSES
+}
+
+fn extra_numbers(routes: &Routes) -> Vec<u32> {
+    let numbers = routes.classes.keys().filter(|it| Extra::has_number(**it));
+    numbers.map(|number| (*number).into()).collect()
 }
 
 /// The table in a message; a change is applied to `held`, the table in use. The result must pass
@@ -166,10 +179,14 @@ pub fn decode(message: &control::Table, held: &Routes) -> Result<Routes, DecodeE
         Some(_) => (held.paths.clone(), held.classes.clone()),
         None => Default::default(),
     };
-    classes.retain(|class, _| !message.classes_gone.contains(&(*class).into()));
+    classes.retain(|class, _| match Extra::has_number(*class) {
+        true => message.extra_numbers.contains(&(*class).into()),
+        false => !message.classes_gone.contains(&(*class).into()),
+    });
     let mut seen = HashSet::new();
-    for changes in &message.classes {
-        let class = decode_class(changes.class)?;
+    let of_classes = message.classes.iter().map(|it| (it, MAX_CLASSES));
+    for (changes, limit) in of_classes.chain(message.extra.iter().map(|it| (it, 1 << u8::BITS))) {
+        let class = decode_class(changes.class, limit)?;
         let paths = match changes.class {
             DEFAULT_CLASS => &mut paths,
             _ => classes.entry(class).or_default(),
@@ -197,8 +214,7 @@ pub fn decode(message: &control::Table, held: &Routes) -> Result<Routes, DecodeE
     })
 }
 
-fn decode_class(number: u32) -> Result<u8, DecodeError> {
-    let limit = MAX_CLASSES;
+fn decode_class(number: u32, limit: usize) -> Result<u8, DecodeError> {
     let class = u8::try_from(number).ok();
     let class = class.filter(|class| usize::from(*class) < limit);
     class.ok_or(DecodeError::Class { number, limit })

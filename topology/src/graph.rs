@@ -18,6 +18,7 @@ use longspan_proto::{
 use crate::{
     clocks,
     cost::{self, CostOverride},
+    policy::Traffic,
 };
 
 pub use crate::cost::Metrics;
@@ -87,8 +88,8 @@ pub struct Weight {
     pub jitter_us: u32,
     /// The offset of the two clocks, estimated from round trips, in µs.
     pub offset_us: i64,
-    /// Price of a GB in millionths of the operator's currency.
-    pub price: u32,
+    /// What it offers each of [`Traffic::ALL`]; `None` while no link has a price.
+    pub quotes: Option<Box<[Quote; Traffic::ALL.len()]>>,
     /// Its load is above the limit: new tracks take it only if there is no other path.
     pub full: bool,
     /// It could not carry its load: paths leave it. It is `full` too.
@@ -97,7 +98,49 @@ pub struct Weight {
     pub cordoned: bool,
 }
 
+/// What a link or a path offers one kind of traffic.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Quote {
+    /// Price of a GB of frames with their FEC, in millionths of the operator's currency.
+    pub price: u32,
+    /// The frames that packet loss makes late, in millionths.
+    pub late_ppm: u32,
+    /// The worst of its links.
+    pub tier: Tier,
+}
+
+/// What counts before quality and price, the best first.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Tier {
+    /// Nothing speaks against it.
+    #[default]
+    Open,
+    /// An edge's priced link from a standby relay. Over its best relay, it shares each track with other edges.
+    Standby,
+    /// Its net's budget is too low for this traffic.
+    OverBudget,
+    /// Most frames would be late. A budget must not force a class onto it.
+    Failing,
+}
+
+impl Quote {
+    /// That of a path of two parts.
+    pub fn then(self, other: Quote) -> Quote {
+        Quote {
+            price: self.price.saturating_add(other.price),
+            late_ppm: self.late_ppm.saturating_add(other.late_ppm),
+            tier: self.tier.max(other.tier),
+        }
+    }
+}
+
 impl Weight {
+    /// What it offers this traffic.
+    pub fn quote(&self, traffic: Traffic) -> Quote {
+        let quotes = self.quotes.as_ref();
+        quotes.map_or_else(Quote::default, |quotes| quotes[traffic.index()])
+    }
+
     /// The weight of a measured link without a price or a load limit.
     pub fn new(net: Net, metrics: &Metrics) -> Weight {
         Weight::with_override(net, metrics, None)
@@ -111,7 +154,7 @@ impl Weight {
             cost_us: terms.total() - terms.jitter,
             jitter_us: terms.jitter as u32,
             offset_us: cost::offset(metrics),
-            price: 0,
+            quotes: None,
             full: false,
             overloaded: false,
             cordoned: false,

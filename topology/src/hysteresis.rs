@@ -27,11 +27,17 @@ pub enum Verdict {
         /// Gain in µs.
         gain_us: u64,
     },
-    /// The other path is cheaper and within the latency budget.
+    /// The other path is cheaper and qualifies.
     Cheaper {
         /// How much less a GB costs, in millionths of the operator's currency.
         saved: u32,
     },
+    /// The present path is too slow or loses too much, and the other does not: move at once.
+    Unqualified,
+    /// The budget of a net on the present path is too low: move at once.
+    OverBudget,
+    /// The present path takes an edge's priced link from a standby relay: move at once.
+    Standby,
     /// The present path crosses a draining node, so the path moves while both work.
     Drained,
     /// A link on the present path could not carry its load: move at once.

@@ -2,6 +2,7 @@
 //!
 //! * [`graph`]: nodes and measured links; [`cost`]: what a link costs.
 //! * [`policy`]: what a room asks of its paths.
+//! * [`delivery`]: how frames cross a link that loses packets.
 //! * [`paths`]: the best path and a backup between every two nodes.
 //! * [`neighbours`]: whom relays are connected to.
 //! * [`geo`]: distances on the globe.
@@ -13,6 +14,7 @@
 
 mod clocks;
 pub mod cost;
+pub mod delivery;
 pub mod encoding;
 pub mod geo;
 pub mod graph;

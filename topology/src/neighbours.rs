@@ -199,7 +199,7 @@ mod tests {
     use crate::{
         graph::{Graph, Metrics, Node, Weight},
         paths::{IndexedPath, Paths},
-        policy::Class,
+        policy::{Class, Media},
     };
 
     /// Relays at random positions, one for each region.
@@ -325,7 +325,7 @@ mod tests {
                     }
                 }
                 graph.update_clocks();
-                let paths = Paths::new(&graph, &Class::default());
+                let paths = Paths::new(&graph, &Class::default(), Media::Video);
                 (graph, paths)
             };
             let (_, all) = paths(&|_, _| true);

@@ -11,7 +11,10 @@ use longspan_proto::{
     wire::ticket::Terms,
 };
 
-use crate::graph::Country;
+use crate::{
+    graph::Country,
+    policy::{MAX_CLASSES, Media},
+};
 
 /// Version of a route table, compared field by field in this order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -43,6 +46,38 @@ pub struct Path {
     pub cost_us: u64,
 }
 
+/// What a table holds of a policy class besides its own paths, while links have prices.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Extra {
+    /// The paths of audio and messages. The class's own are then those of video.
+    Audio = 1,
+    /// Neighbours from which video is much cheaper than over its path, if they receive it anyway: each as a path of that
+    /// neighbour and the destination.
+    VideoBranches = 2,
+    /// The same for audio and messages.
+    AudioBranches = 3,
+}
+
+impl Extra {
+    /// The number of these paths of a class, which is above those of classes.
+    pub fn of(self, class: u8) -> u8 {
+        class | (self as u8 * MAX_CLASSES as u8)
+    }
+
+    /// Whether a number is one of [`Extra::of`].
+    pub fn has_number(number: u8) -> bool {
+        usize::from(number) >= MAX_CLASSES
+    }
+
+    /// The branches for these tracks.
+    pub fn branches(media: Media) -> Extra {
+        match media {
+            Media::Video => Extra::VideoBranches,
+            Media::Audio => Extra::AudioBranches,
+        }
+    }
+}
+
 /// The route table of one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Routes {
@@ -52,7 +87,7 @@ pub struct Routes {
     pub neighbours: Vec<NodeId>,
     /// The paths to each relay for the default policy class, best first.
     pub paths: BTreeMap<NodeId, Vec<Path>>,
-    /// The same for every other policy class, by class number.
+    /// The same for every other policy class, by class number, and [`Extra`] paths by theirs.
     pub classes: BTreeMap<u8, BTreeMap<NodeId, Vec<Path>>>,
     /// Full links (sender, receiver) on these paths. A new track takes one only if there is no
     /// other path.
@@ -84,13 +119,49 @@ impl Routes {
         paths.map(|(_, path)| path).collect()
     }
 
+    /// The number of the paths that these tracks of a policy class take.
+    pub fn class_for(&self, class: u8, media: Media) -> u8 {
+        let audio = Extra::Audio.of(class);
+        match media == Media::Audio && self.classes.contains_key(&audio) {
+            true => audio,
+            false => class,
+        }
+    }
+
+    /// Whether links have prices.
+    pub fn is_priced(&self) -> bool {
+        self.class_for(0, Media::Audio) != 0
+    }
+
+    /// The neighbours to ask whether they receive a track from `origin` anyway, the best first.
+    pub fn branches(
+        &self,
+        class: u8,
+        media: Media,
+        origin: &NodeId,
+    ) -> impl Iterator<Item = &NodeId> {
+        let paths = self
+            .classes
+            .get(&Extra::branches(media).of(class))
+            .and_then(|by_destination| {
+                let relay = self.attached.get(origin).and_then(|relays| relays.first());
+                by_destination.get(relay.unwrap_or(origin))
+            });
+        let hops = paths
+            .into_iter()
+            .flatten()
+            .filter_map(|path| path.hops.first());
+        hops.map(|hop| &hop.node)
+    }
+
     /// The paths for a call with these terms, best first. A node of unknown country is outside of
     /// every residency.
     pub fn paths_within(&self, terms: &Terms, me: &NodeId, to: &NodeId) -> Vec<Vec<NodeId>> {
-        let mut paths = self.paths_of_class(terms.policy, me, to);
+        let of_class = |class| self.paths_of_class(self.class_for(class, Media::Audio), me, to);
+        let mut paths = of_class(terms.policy);
         // Only the default class has the paths of last resort.
         if terms.policy != 0 {
-            let mut others = self.paths_to(me, to);
+            let mut others = of_class(0);
             others.retain(|path| !paths.contains(path));
             paths.extend(others);
         }

@@ -9,7 +9,6 @@ use longspan_proto::{
 
 use crate::{
     paths::MAX_INTERMEDIATES,
-    policy::MAX_CLASSES,
     routes::{Path, Routes, Version},
 };
 
@@ -72,14 +71,6 @@ pub enum Refusal {
         /// The net that it uses.
         net: Net,
     },
-    /// A policy class has a number above the limit.
-    #[error("it has paths of policy class {class}; the limit is {limit}")]
-    Class {
-        /// The class's number.
-        class: u8,
-        /// [`MAX_CLASSES`]; class numbers are below it.
-        limit: usize,
-    },
 }
 
 /// Checks whether the node `me` may use `routes`. `held` is the version in use; a table of the same
@@ -108,14 +99,6 @@ pub fn check(
     if let Some(((to, net), _)) = routes.capacities.iter().find(|(_, bps)| **bps == 0) {
         let (to, net) = (to.clone(), net.clone());
         return Err(Refusal::NoCapacity { to, net });
-    }
-    if let Some((class, limit)) = routes
-        .classes
-        .keys()
-        .map(|class| (*class, MAX_CLASSES))
-        .find(|(class, limit)| usize::from(*class) >= *limit)
-    {
-        return Err(Refusal::Class { class, limit });
     }
     let classes = std::iter::once(&routes.paths).chain(routes.classes.values());
     for (destination, paths) in classes.flatten() {

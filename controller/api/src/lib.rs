@@ -28,11 +28,12 @@ mod room_control;
 mod room_events;
 mod rooms;
 mod routes;
+mod tariffs;
 mod tenants;
 mod usage;
 
 pub use self::{
     credentials::*, diagnosis::*, discovery::*, error::*, events::*, groups::*, links::*, nodes::*,
     overrides::*, params::*, policies::*, recordings::*, residency::*, room_control::*,
-    room_events::*, rooms::*, routes::*, tenants::*, usage::*,
+    room_events::*, rooms::*, routes::*, tariffs::*, tenants::*, usage::*,
 };

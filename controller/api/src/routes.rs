@@ -78,13 +78,16 @@ pub struct Explained {
     pub origin: NodeId,
     /// The routing policy as text.
     pub class: String,
-    /// The latency budget, within which the cheapest path is chosen. It has no effect without prices.
+    /// The latency budget, within which the cheapest path that delivers on time is chosen. It has no effect without prices.
     pub budget_ms: u64,
     /// The relays the origin is attached to.
     #[schema(value_type = Vec<String>)]
     pub attached: Vec<NodeId>,
     /// The paths in the receiver's route table, the best first.
     pub candidates: Vec<Candidate>,
+    /// The predicted quality and cost of paths, for video and then for audio. The first of each is in use.
+    #[serde(default)]
+    pub forecasts: Vec<PathForecast>,
     /// Faster paths that a constraint rules out.
     pub ruled_out: Vec<RuledOut>,
     /// Pins between the same nodes that are ignored, each with the reason.
@@ -140,6 +143,45 @@ string_enum! {
     }
 }
 
+string_enum! {
+    /// The kinds of tracks that have paths of their own when links have prices.
+    Media {
+        /// Video.
+        Video = "video",
+        /// Audio and messages.
+        Audio = "audio",
+    }
+}
+
+/// What a path would do to one kind of tracks.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct PathForecast {
+    /// The tracks.
+    pub media: Media,
+    /// The nodes after the receiver, the origin's relay last.
+    #[schema(value_type = Vec<String>)]
+    pub nodes: Vec<NodeId>,
+    /// The network of each hop that is not on `internet`, by its sending node.
+    #[schema(value_type = BTreeMap<String, String>)]
+    pub nets: HopNets,
+    /// Expected latency.
+    pub cost_ms: f64,
+    /// The share of frames that packet loss does not delay beyond the deadline, with FEC, 0 to 1.
+    pub on_time: f64,
+    /// The share that the room's mode requires.
+    pub required_on_time: f64,
+    /// The age up to which a frame is on time.
+    pub deadline_ms: u64,
+    /// FEC and retransmissions on its worst link, relative to the frames' bytes.
+    pub fec_overhead: f64,
+    /// The bitrate that the cost is given for, in Mbit/s.
+    pub mbps: f64,
+    /// The cost of an hour with FEC, in the operator's currency. What fits into a committed rate costs nothing.
+    pub cost_per_hour: f64,
+    /// Why it is not used. Null for the path in use.
+    pub not_taken: Option<String>,
+}
+
 /// One link of a path with its cost terms.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct LinkCost {
@@ -187,6 +229,9 @@ pub struct Switch {
     pub at_ms: u64,
     /// The routing policy's class; 0 is the default.
     pub class: u8,
+    /// It is the path of audio and messages, which have their own while links have prices.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_audio: bool,
     /// The receiving node.
     #[schema(value_type = String)]
     pub from: NodeId,
@@ -199,6 +244,14 @@ pub struct Switch {
     /// The nodes of the new path after `from`. Empty if no path is left.
     #[schema(value_type = Vec<String>)]
     pub after: Vec<NodeId>,
+    /// The network of each hop of the old path that is not on `internet`, by its sending node.
+    #[serde(default, skip_serializing_if = "HopNets::is_empty")]
+    #[schema(value_type = BTreeMap<String, String>)]
+    pub before_nets: HopNets,
+    /// The same for the new path.
+    #[serde(default, skip_serializing_if = "HopNets::is_empty")]
+    #[schema(value_type = BTreeMap<String, String>)]
+    pub after_nets: HopNets,
     /// Why it changed.
     pub reason: String,
 }

@@ -5,13 +5,13 @@ use longspan_api::{Candidate, Explained, HopNets, LinkCost, Rank, RuledOut, Swit
 use longspan_proto::ids::NodeId;
 use longspan_topology::{
     cost::{Terms, attachment_us},
-    graph::Transit,
+    graph::{Tier, Transit},
     paths::{IndexedPath, Relaxed, fastest},
     policy::Class,
     routes::Path,
 };
 
-use super::{HOLD, Router, pins, selection};
+use super::{HOLD, Router, path_forecasts, pins, selection};
 
 /// Most path changes in an explanation.
 const MAX_MOVES: usize = 16;
@@ -98,6 +98,7 @@ fn explain(
         budget_ms: policy.mode.budget().as_millis() as u64,
         attached: attached.to_vec(),
         candidates: candidates(router, class, at, origin, attached),
+        forecasts: path_forecasts::of(router, class, at, targets(origin, attached)),
         ruled_out,
         passed_over_pins,
         moves: moves.collect(),
@@ -204,7 +205,7 @@ fn ms(us: i64) -> f64 {
 }
 
 /// The links of a path, each also with its terms in µs.
-fn link_costs(router: &Router, at: &NodeId, path: &Path) -> Vec<(LinkCost, Terms)> {
+pub(super) fn link_costs(router: &Router, at: &NodeId, path: &Path) -> Vec<(LinkCost, Terms)> {
     let network = &router.network;
     let receivers = std::iter::once(at).chain(path.hops.iter().map(|hop| &hop.node));
     receivers
@@ -242,7 +243,7 @@ fn ruled_out_between(
     to: &NodeId,
 ) -> Vec<RuledOut> {
     let graph = &router.network.graph;
-    let selection = router.selections.get(usize::from(number));
+    let selection = router.selections.get(&number);
     let (Some(from), Some(end), Some(selection)) = (graph.number(at), graph.number(to), selection)
     else {
         return Vec::new();
@@ -252,6 +253,8 @@ fn ruled_out_between(
     }
     let pair = selection.paths.pair(from, end);
     let [taken, _] = selection.entry(graph, from, end).paths;
+    let paths = &selection.paths;
+    let grade = |path| paths.grade(pair, &paths.quoted(graph, path, from, end), 0);
     let none = Relaxed::default();
     let all = Relaxed {
         residency: true,
@@ -289,7 +292,17 @@ fn ruled_out_between(
         let mut because = obstacles(router, class, from, end, &path);
         if because.is_empty() {
             because.push(match taken {
-                Some((taken, _)) if taken.price() < path.price_in(graph, from, end) => {
+                Some((taken, _)) if grade(taken).tier < grade(path).tier => {
+                    match grade(path).tier {
+ Tier::Standby => "it takes a priced link from a standby relay",
+ Tier::OverBudget => "it is over budget",
+ _ => "most of its frames would be late",
+ }.to_owned()
+                }
+                Some((taken, _)) if grade(taken).lateness_us < grade(path).lateness_us => {
+                    "too many of its frames would be late".to_owned()
+                }
+                Some((taken, _)) if grade(taken).price < grade(path).price => {
                     "it is more expensive, and the selected path is within the latency budget".to_owned()
                 }
                 Some((taken, _)) => format!(
@@ -384,7 +397,7 @@ fn pin_passed_over(
     if let Err(why) = pins::check(&router.network, at, nodes) {
         return Some(format!("pinned path {path} is ignored: {why}"));
     }
-    let selection = router.selections.get(usize::from(class))?;
+    let selection = router.selections.get(&class)?;
     let resolved = pins::resolve(&router.network, &selection.paths);
     let graph = &router.network.graph;
     let ends = (graph.number(at)?, graph.number(to)?);

@@ -12,19 +12,25 @@
 //!   settings. `member`: nodes.
 //! * `network`: the graph built from these. `selection`: the paths in use for a policy class.
 //!   `net_choice`: the net in use between two nodes.
+//! * With prices: `link_plan`: a link's predicted quality. `tariffs`: what nets cost. `branches`: neighbours whose paths are
+//!   paid for. `path_forecasts`: what explanations say of these.
 //! * `table`: a node's route table. `explain`: why a path is used. `usual_rtt`: what a link's round
 //!   trip usually is.
 
+mod branches;
 mod capacity;
 mod explain;
+mod link_plan;
 mod links;
 mod member;
 mod net_choice;
 mod network;
 mod overrides;
+mod path_forecasts;
 mod pins;
 mod selection;
 mod table;
+mod tariffs;
 mod usual_rtt;
 
 use std::{
@@ -38,7 +44,8 @@ use longspan_topology::{
     graph::Graph,
     hysteresis::Verdict,
     paths::IndexedPath,
-    policy::{Class, Classes, TooManyClasses},
+    policy::{Class, Classes, Media, TooManyClasses},
+    routes::Extra,
 };
 
 pub use capacity::{BadCapacity, Capacities};
@@ -48,6 +55,7 @@ pub use overrides::{CostOverride, LinkOverride, NodeOverride, Overrides};
 pub use pins::PinRefused;
 pub use selection::HOLD;
 pub use table::Table;
+pub use tariffs::Tariff;
 
 use network::Network;
 use selection::{LostPath, PathMove, Selection};
@@ -64,6 +72,8 @@ pub struct Now {
 /// Most path changes that one computation reports individually; the rest is only counted. When a
 /// large relay fails, tens of thousands of pairs change.
 const MAX_REPORTED_SWITCHES: usize = 256;
+/// How soon paths are computed again while a cheaper one waits for the hold time.
+const HELD_RETRY: Duration = Duration::from_secs(2);
 
 /// The result of a computation.
 #[derive(Debug, Default)]
@@ -83,8 +93,8 @@ pub struct Router {
     classes: Classes,
     /// Since the last computation.
     classes_changed: bool,
-    /// By class number.
-    selections: Vec<Selection>,
+    /// By the number of their paths in tables.
+    selections: BTreeMap<u8, Selection>,
     tables: BTreeMap<NodeId, Table>,
     /// Nodes that have not been sent their present table.
     unsent: BTreeSet<NodeId>,
@@ -101,15 +111,10 @@ pub struct Router {
 impl Router {
     /// A router that remembers `max_switches` path changes and computes at most once per `every`.
     pub fn new(max_switches: usize, every: Duration) -> Router {
-        let network = Network::default();
-        let classes = Classes::default();
-        let selections = classes
-            .iter()
-            .map(|(_, class)| Selection::new(&network.graph, class));
-        Router {
-            selections: selections.collect(),
-            network,
-            classes,
+        let mut router = Router {
+            selections: BTreeMap::new(),
+            network: Network::default(),
+            classes: Classes::default(),
             classes_changed: false,
             tables: BTreeMap::new(),
             unsent: BTreeSet::new(),
@@ -119,7 +124,9 @@ impl Router {
             every,
             last: None,
             dirty: None,
-        }
+        };
+        router.update_selections();
+        router
     }
 
     /// Sets the configured capacities, which apply from the next report on.
@@ -139,6 +146,7 @@ impl Router {
     /// Replaces all operators' settings. They take effect at the next computation.
     pub fn set_overrides(&mut self, now: Time, overrides: Overrides) {
         if self.network.set_overrides(overrides) {
+            self.update_selections();
             self.changed(now);
         }
     }
@@ -182,26 +190,33 @@ impl Router {
     }
 
     fn class_changed(&mut self, now: Time, number: u8) {
+        self.selections.retain(|_, it| it.class != number);
+        self.update_selections();
+        self.classes_changed = true;
+        self.changed(now);
+    }
+
+    /// Makes a selection for each class, and with prices another for its audio and messages.
+    fn update_selections(&mut self) {
         // A free number below one that is in use has no paths, as no relay is in this country.
         let free = Class {
             residency: [*b"--"].into(),
             ..Class::default()
         };
-        let (graph, classes) = (&self.network.graph, &self.classes);
-        let selection = |at: usize| Selection::new(graph, classes.get(at as u8).unwrap_or(&free));
-        let count = classes
-            .iter()
-            .last()
-            .map_or(0, |(last, _)| usize::from(last))
-            + 1;
-        self.selections.truncate(count);
-        if let Some(known) = self.selections.get_mut(usize::from(number)) {
-            *known = selection(number.into());
+        let last = self.classes.iter().last().map_or(0, |(last, _)| last);
+        let video = (0..=last).map(|number| (number, number, Media::Video));
+        let priced = self.classes.iter().filter(|_| self.network.is_priced);
+        let audio = priced.map(|(number, _)| (Extra::Audio.of(number), number, Media::Audio));
+        let mut known = std::mem::take(&mut self.selections);
+        for (key, number, media) in video.chain(audio) {
+            let selection = known.remove(&key).unwrap_or_else(|| {
+                self.classes_changed = true;
+                let class = self.classes.get(number).unwrap_or(&free);
+                Selection::new(&self.network.graph, number, class, media)
+            });
+            self.selections.insert(key, selection);
         }
-        let missing = self.selections.len()..count;
-        self.selections.extend(missing.map(selection));
-        self.classes_changed = true;
-        self.changed(now);
+        self.classes_changed |= !known.is_empty();
     }
 
     /// All policy classes.
@@ -302,7 +317,7 @@ impl Router {
         self.last = Some(now.time);
         let before = self.network.set_members(members);
         if before.is_some() || self.network.required_links_changed() {
-            let default_class = self.selections.first();
+            let default_class = self.selections.get(&0);
             let old_graph = before.as_ref().unwrap_or(&self.network.graph);
             let used = default_class.map(|class| class.used_steps(old_graph.relay_count()));
             let used: BTreeSet<(usize, usize)> = used.into_iter().flatten().collect();
@@ -310,28 +325,30 @@ impl Router {
         }
         let changes = self.network.update_graph(now.time);
         let mut routed = Routed::default();
-        for class in 0..self.selections.len() {
-            let selection = &mut self.selections[class];
+        for class in self.selections.keys().copied().collect::<Vec<u8>>() {
+            let Some(selection) = self.selections.get_mut(&class) else {
+                continue;
+            };
             let mut lost = Vec::new();
             match &before {
                 Some(before) => {
                     (*selection, lost) = selection.for_graph(before, &self.network.graph)
                 }
-                None => selection.update(&self.network.graph, &changes.steps),
+                None => selection.update(&self.network.graph, &changes),
             }
             for node in &self.adopted {
                 let table = self
                     .tables
                     .get(node)
-                    .and_then(|table| table.paths_of_class(class as u8));
+                    .and_then(|table| table.paths_of_class(class));
                 if let (Some(from), Some(paths)) = (self.network.graph.number(node), table) {
                     selection.adopt(now.time, &self.network.graph, from, paths);
                 }
             }
-            self.select_paths(now, class as u8, &mut routed);
+            self.select_paths(now, class, &mut routed);
             if let Some(before) = &before {
                 for lost in lost {
-                    self.report_lost_path(now, class as u8, before, &lost, &mut routed);
+                    self.report_lost_path(now, class, before, &lost, &mut routed);
                 }
             }
         }
@@ -356,23 +373,29 @@ impl Router {
             network,
             ..
         } = self;
-        let Some(selection) = selections.get_mut(usize::from(class)) else {
+        let Some(selection) = selections.get_mut(&class) else {
             return;
         };
         let graph = &network.graph;
         let pins = pins::resolve(network, &selection.paths);
         let pinned = |from, to| pins.get(&(from, to)).copied();
-        selection.select(now.time, graph, pinned, |moved| {
+        let (class, media) = (selection.class, selection.paths.traffic().media);
+        let is_held = selection.select(now.time, graph, pinned, |moved| {
             // An adopted path has not failed: its links are not known yet.
             if moved.after.is_none() && !network.links.has_reported(&graph.names()[moved.from]) {
                 return;
             }
             if routed.switches.len() < MAX_REPORTED_SWITCHES {
-                routed.switches.push(switch(now, class, graph, &moved));
+                routed
+                    .switches
+                    .push(switch(now, (class, media), graph, &moved));
             } else {
                 routed.more_moves += 1;
             }
         });
+        if is_held {
+            self.changed(now.time + HELD_RETRY);
+        }
     }
 
     /// Updates a node's table, and adds the node to those that must be sent one if necessary.
@@ -381,11 +404,9 @@ impl Router {
         let id = &graph.names()[from];
         let known = self.tables.get(id);
         let is_due = rebuild
-            || known.is_none_or(|known| known.classes.len() + 1 != self.selections.len())
-            || self
-                .selections
-                .iter()
-                .any(|class| class.is_due(graph, from));
+            || self.network.has_branches(from)
+            || known.is_none_or(|known| !known.classes.keys().eq(self.selections.keys().skip(1)))
+            || self.selections.values().any(|it| it.is_due(graph, from));
         let mut differs = false;
         if is_due {
             let mut table = self.network.table(from, &self.selections);
@@ -395,7 +416,7 @@ impl Router {
             differs = known != Some(&table);
             if differs {
                 self.tables.insert(id.clone(), table);
-                for selection in &mut self.selections {
+                for selection in self.selections.values_mut() {
                     selection.set_published(graph, from);
                 }
             }
@@ -421,26 +442,35 @@ impl Router {
         let graph = &self.network.graph;
         let old = selection::nodes(before, &lost.before, lost.from, lost.to);
         let gone = old.iter().find(|node| graph.number(node).is_none());
-        let after = lost.now.and_then(|(from, to)| {
-            let selection = self.selections.get(usize::from(class))?;
-            let (path, _) = selection.entry(graph, from, to).paths[0]?;
-            Some(selection::nodes(graph, &path, from, to))
-        });
+        let Some(selection) = self.selections.get(&class) else {
+            return;
+        };
+        let after = lost
+            .now
+            .and_then(|(from, to)| Some((selection.primary(graph, from, to)?, from, to)));
         routed.switches.push(Switch {
             at_ms: now.unix_ms,
-            class,
+            class: selection.class,
+            is_audio: selection.paths.traffic().media == Media::Audio,
             from: before.names()[lost.from].clone(),
             to: before.names()[lost.to].clone(),
             reason: gone.map_or_else(String::new, |node| format!("{node} was removed")),
             before: old,
-            after: after.unwrap_or_default(),
+            before_nets: selection::nets(before, &lost.before, lost.from, lost.to),
+            after: after.map_or_else(Vec::new, |(path, from, to)| {
+                selection::nodes(graph, &path, from, to)
+            }),
+            after_nets: after
+                .map(|(path, from, to)| selection::nets(graph, &path, from, to))
+                .unwrap_or_default(),
         });
     }
 }
 
-fn switch(now: Now, class: u8, graph: &Graph, moved: &PathMove) -> Switch {
+fn switch(now: Now, (class, media): (u8, Media), graph: &Graph, moved: &PathMove) -> Switch {
     let (from, to) = (moved.from, moved.to);
     let nodes = |path: &IndexedPath| selection::nodes(graph, path, from, to);
+    let nets = |path: &IndexedPath| selection::nets(graph, path, from, to);
     let reason = match moved.verdict {
         Verdict::Failed if moved.after.is_none() => "no path is available".to_owned(),
         Verdict::Failed => "a link on the old path is down".to_owned(),
@@ -450,6 +480,9 @@ fn switch(now: Now, class: u8, graph: &Graph, moved: &PathMove) -> Switch {
         Verdict::Cheaper { saved } => {
             format!("the new path is {} per GB cheaper", f64::from(saved) / 1e6)
         }
+        Verdict::Unqualified => "too many frames would be late on the old path".to_owned(),
+        Verdict::OverBudget => "the budget of a net on the old path is too low".to_owned(),
+        Verdict::Standby => "the edge's best relay has a path again".to_owned(),
         Verdict::Drained => "a node on the old path is draining".to_owned(),
         Verdict::Overloaded => "a link on the old path is overloaded".to_owned(),
         Verdict::Pinned => "an operator pinned the new path".to_owned(),
@@ -458,6 +491,9 @@ fn switch(now: Now, class: u8, graph: &Graph, moved: &PathMove) -> Switch {
     Switch {
         at_ms: now.unix_ms,
         class,
+        is_audio: media == Media::Audio,
+        before_nets: nets(&moved.before),
+        after_nets: moved.after.as_ref().map(nets).unwrap_or_default(),
         from: graph.names()[from].clone(),
         to: graph.names()[to].clone(),
         before: nodes(&moved.before),

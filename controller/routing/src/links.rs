@@ -1,6 +1,9 @@
 //! The links as reported by their receiving ends, and their weights in the graph.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use longspan_api::{Delivery, LinkMetrics, LinkState, Transport};
 use longspan_proto::{
@@ -9,10 +12,12 @@ use longspan_proto::{
 };
 use longspan_topology::{
     cost::{self, Terms},
-    graph::{Link, Metrics, Weight},
+    delivery::{Conditions, Forecast, Loss},
+    graph::{Link, Metrics, Quote, Weight},
+    policy::Traffic,
 };
 
-use super::{Overrides, net_choice::NetChoice, usual_rtt::UsualRtt};
+use super::{Overrides, link_plan::LinkPlan, net_choice::NetChoice, usual_rtt::UsualRtt};
 
 /// Least change of a link's cost in µs that triggers a computation. It is a third of the least gain
 /// for which a path moves (3 ms), so that small changes of three links together are not missed.
@@ -51,8 +56,10 @@ pub struct Condition {
     pub state: Option<LinkState>,
     /// Packet loss of the last 60 s, for operators only.
     pub recent_loss: Option<f64>,
-    /// For operators only.
+    /// TCP allows no FEC.
     pub transport: Option<Transport>,
+    /// What the opposite direction loses at present, as its sender counts it.
+    pub sent_loss: Option<Loss>,
 }
 
 #[derive(Debug, Clone)]
@@ -76,6 +83,8 @@ struct Entry {
     computed: Option<(bool, i64)>,
     /// The measurements used in the last computation; `None` if the link was unusable.
     used_metrics: Option<Metrics>,
+    /// Only while links have prices.
+    plan: Option<LinkPlan>,
 }
 
 /// All reported links.
@@ -118,6 +127,7 @@ impl Links {
                 spare_bps: 0,
                 computed: None,
                 used_metrics: None,
+                plan: None,
             });
             let load = (entry.full, entry.condition.overloaded);
             entry.update(now, report, capacity_bps(&report.from, &report.link.net));
@@ -148,6 +158,74 @@ impl Links {
             self.mark_changed(&from, to);
         }
         self.changed.len() > before
+    }
+
+    /// Updates the plans of the links in a report, and of their opposite directions. Returns whether paths may change.
+    pub fn plan(&mut self, now: Time, to: &NodeId, reports: &[Report]) -> bool {
+        let mut is_changed = false;
+        for Report { from, link, .. } in reports {
+            for (from, to) in [(from, to), (to, from)] {
+                let measured = self.measured(from, to, &link.net);
+                let plan = self
+                    .entry_mut(from, to, &link.net)
+                    .and_then(|it| it.plan.as_mut());
+                if plan
+                    .zip(measured)
+                    .is_some_and(|(plan, it)| plan.update(now, it))
+                {
+                    self.changed.insert((from.clone(), to.clone()));
+                    is_changed = true;
+                }
+            }
+        }
+        is_changed
+    }
+
+    /// The conditions of a link that is up. An older sender does not report its loss, so that of probes counts.
+    fn measured(&self, from: &NodeId, to: &NodeId, net: &Net) -> Option<Conditions> {
+        let entry = self.entry(from, to, net).filter(|it| it.up)?;
+        let metrics = entry.metrics?;
+        let back = self.entry(to, from, net).filter(|it| it.up);
+        let of_probes = Loss {
+            share: metrics.loss,
+            burst: Loss::USUAL_BURST,
+        };
+        Some(Conditions {
+            loss: back
+                .and_then(|it| it.condition.sent_loss)
+                .unwrap_or(of_probes),
+            rtt: Duration::from_micros(metrics.rtt_us),
+            has_fec: entry.condition.transport != Some(Transport::Tcp),
+        })
+    }
+
+    /// What a link does to this traffic: as planned, or without prices as measured.
+    pub fn forecast(
+        &self,
+        from: &NodeId,
+        to: &NodeId,
+        net: &Net,
+        traffic: Traffic,
+    ) -> Option<Forecast> {
+        match &self.entry(from, to, net)?.plan {
+            Some(plan) => Some(plan.forecast(traffic)),
+            None => Some(Forecast::new(&self.measured(from, to, net)?, traffic)),
+        }
+    }
+
+    /// Each net's bitrate on the links that have a price, in bit/s.
+    pub fn priced_rates(&self, overrides: &Overrides) -> BTreeMap<Net, u64> {
+        let mut rates = BTreeMap::<Net, u64>::new();
+        for (to, senders) in &self.entries {
+            for (from, nets) in senders {
+                let in_use = nets.iter().filter(|(_, it)| it.up && it.rate_bps > 0);
+                for (net, entry) in in_use.filter(|(net, _)| overrides.price(from, to, net) > 0) {
+                    let sum = rates.entry(net.clone()).or_default();
+                    *sum = sum.saturating_add(entry.rate_bps);
+                }
+            }
+        }
+        rates
     }
 
     /// Marks both directions, because each may decide whether the other is usable.
@@ -198,6 +276,8 @@ impl Links {
     /// usable while packets arrive in both. Each direction is reported by its receiving end. A node
     /// without a session reports nothing, and only the other direction counts. If neither end
     /// reports, the last state stays in force: links must not disappear with the controllers.
+    ///
+    /// `quote` gives what a net's link offers; `None` if links have no prices.
     pub fn weights(
         &mut self,
         now: Time,
@@ -205,23 +285,37 @@ impl Links {
         to: &NodeId,
         reports: impl Fn(&NodeId) -> bool,
         overrides: &Overrides,
+        quote: Option<impl Fn(&Net, Traffic, Forecast) -> Quote>,
     ) -> Vec<Weight> {
         let mut weights = Vec::new();
         let nets = self.nets(from, to);
-        let has_choice = nets.len() > 1;
+        // With prices, each path chooses its nets.
+        let has_choice = nets.len() > 1 && quote.is_none();
         for net in nets {
             let up = self.is_usable(from, to, &net, &reports);
+            let measured = quote.as_ref().and_then(|_| self.measured(from, to, &net));
             let Some(entry) = self.entry_mut(from, to, &net) else {
                 continue;
             };
+            let plan = entry.plan.take().filter(|_| quote.is_some());
+            entry.plan = plan.or_else(|| measured.map(LinkPlan::new));
             entry.computed = Some((entry.up, entry.cost()));
             entry.used_metrics = entry.metrics.filter(|_| up);
             let Some(metrics) = entry.used_metrics else {
                 continue;
             };
             let settings = overrides.link(from, to, &net);
+            let quotes = quote.as_ref().map(|quote| {
+                let forecast = |it| {
+                    entry
+                        .plan
+                        .as_ref()
+                        .map_or(Forecast::LOSSLESS, |plan| plan.forecast(it))
+                };
+                Box::new(Traffic::ALL.map(|it| quote(&net, it, forecast(it))))
+            });
             weights.push(Weight {
-                price: settings.price.unwrap_or(0),
+                quotes,
                 full: entry.full,
                 overloaded: entry.condition.overloaded,
                 cordoned: settings.cordoned,
@@ -233,6 +327,8 @@ impl Links {
             let fits = |present: &Net, other: &Net| nets[present].rate_bps <= nets[other].spare_bps;
             let choice = self.choices.entry((from.clone(), to.clone())).or_default();
             choice.apply(now, &mut weights, fits);
+        } else if quote.is_some() {
+            self.choices.remove(&(from.clone(), to.clone()));
         }
         weights
     }

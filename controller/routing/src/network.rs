@@ -13,14 +13,16 @@ use longspan_proto::{
 };
 use longspan_topology::{
     cost::STANDBY_US,
-    graph::{Graph, Node, Transit, Weight},
+    delivery::Forecast,
+    graph::{Graph, Node, Quote, Tier, Transit},
     neighbours::{self, FULL_MESH, Site},
-    routes::Path,
+    policy::Traffic,
+    routes::{Extra, Path},
 };
 
 use super::{
-    Capacities, Member, NodeOverride, Overrides, Report, Table, links::Links, selection::Selection,
-    table,
+    Capacities, Member, NodeOverride, Overrides, Report, Table, branches, links::Links,
+    selection::Selection, table, tariffs::Commitments,
 };
 
 /// The present state of the backbone.
@@ -30,6 +32,9 @@ pub(super) struct Network {
     pub overrides: Overrides,
     pub capacities: Capacities,
     pub graph: Graph,
+    /// As [`Overrides::has_prices`].
+    pub is_priced: bool,
+    commitments: Commitments,
     /// In the order of their numbers in the graph.
     members: Vec<Member>,
     /// The neighbours of each relay, by number; empty for a full mesh.
@@ -55,14 +60,55 @@ pub(super) struct Changes {
     /// Tables may change although their paths stay the same: the set of nodes changed, the nets
     /// between two nodes, or which links are full.
     pub affects_all_tables: bool,
+    /// Steps whose nets have changed, each with the new place of those that it had.
+    pub renumbered: BTreeMap<(usize, usize), Vec<Option<usize>>>,
 }
 
 impl Network {
     pub fn report(&mut self, now: Time, to: &NodeId, reports: &[Report]) -> bool {
         let mut links = std::mem::take(&mut self.links);
-        let changed = links.report(now, to, reports, |from, net| self.capacity(from, to, net));
+        let mut changed = links.report(now, to, reports, |from, net| self.capacity(from, to, net));
         self.links = links;
+        if self.is_priced {
+            changed |= self.links.plan(now, to, reports);
+            changed |= self.commitments.is_due(now) && self.review_commitments(now);
+        }
         changed
+    }
+
+    /// Returns whether prices have changed.
+    fn review_commitments(&mut self, now: Time) -> bool {
+        let tariffs = &self.overrides.tariffs;
+        let rates = match tariffs.values().any(|it| it.committed_bps > 0) {
+            true => self.links.priced_rates(&self.overrides),
+            false => BTreeMap::new(),
+        };
+        let is_changed = self.commitments.review(now, tariffs, &rates);
+        if is_changed {
+            self.links.mark_all_changed();
+        }
+        is_changed
+    }
+
+    /// What one more GB of this traffic costs on a link, in millionths of the operator's currency.
+    pub fn marginal_price(&self, from: &NodeId, to: &NodeId, net: &Net, traffic: Traffic) -> u32 {
+        match self.commitments.covers(net, traffic) {
+            true => 0,
+            false => self.overrides.price(from, to, net),
+        }
+    }
+
+    /// What a link offers this traffic.
+    pub fn quote(
+        &self,
+        from: &NodeId,
+        to: &NodeId,
+        net: &Net,
+        traffic: Traffic,
+        forecast: Forecast,
+    ) -> Quote {
+        let price = self.marginal_price(from, to, net, traffic);
+        self.overrides.tariff(net).quote(price, traffic, forecast)
     }
 
     /// All links in a fixed order.
@@ -137,9 +183,13 @@ impl Network {
         if self.overrides == overrides {
             return false;
         }
-        if self.overrides.links != overrides.links {
+        let before = &self.overrides;
+        let has_same_tariffs = before.tariffs == overrides.tariffs
+            && (overrides.tariffs.is_empty() || before.regions == overrides.regions);
+        if before.links != overrides.links || !has_same_tariffs {
             self.links.mark_all_changed();
         }
+        self.is_priced = overrides.has_prices();
         self.overrides = overrides;
         true
     }
@@ -280,6 +330,7 @@ impl Network {
         let mut changes = Changes {
             steps: Vec::new(),
             affects_all_tables: std::mem::take(&mut self.rebuilt),
+            renumbered: BTreeMap::new(),
         };
         for (from, to) in self.links.take_changed() {
             let number = |node| self.graph.number(node);
@@ -291,13 +342,16 @@ impl Network {
             if sender >= self.graph.relay_count() {
                 continue;
             }
+            let mut links = std::mem::take(&mut self.links);
             let has_session = |node: &NodeId| {
                 let number = self.graph.number(node);
                 number.is_some_and(|number| self.members[number].has_session)
             };
-            let mut weights = self
-                .links
-                .weights(now, &from, &to, has_session, &self.overrides);
+            let quote =
+                |net: &Net, traffic, forecast| self.quote(&from, &to, net, traffic, forecast);
+            let quote = self.is_priced.then_some(quote);
+            let mut weights = links.weights(now, &from, &to, has_session, &self.overrides, quote);
+            self.links = links;
             if !self.are_neighbours(receiver, sender) {
                 weights.clear();
             }
@@ -306,6 +360,10 @@ impl Network {
             if best.is_some_and(|best| *best != from) {
                 for weight in &mut weights {
                     weight.cost_us = weight.cost_us.saturating_add(STANDBY_US.into());
+                    let quotes = weight.quotes.iter_mut().flat_map(|it| it.iter_mut());
+                    for quote in quotes.filter(|it| it.price > 0) {
+                        quote.tier = quote.tier.max(Tier::Standby);
+                    }
                 }
             }
             let mut open = weights.iter().filter(|weight| !weight.cordoned).peekable();
@@ -315,12 +373,16 @@ impl Network {
                 false => !self.full.is_empty() && self.full.remove(&(from, to)),
             };
             let known = self.graph.weights(receiver, sender);
-            let nets = |weights: &[Weight]| -> BTreeSet<Net> {
-                weights.iter().map(|weight| weight.net.clone()).collect()
-            };
+            let places = known
+                .iter()
+                .map(|old| weights.iter().position(|it| it.net == old.net));
+            let places: Vec<Option<usize>> = places.collect();
             // Paths refer to nets by their position, which may now be another net's.
-            changes.affects_all_tables |=
-                !known.is_empty() && !weights.is_empty() && nets(known) != nets(&weights);
+            let is_same = places.iter().copied().eq((0..weights.len()).map(Some));
+            if !known.is_empty() && !weights.is_empty() && !is_same {
+                changes.affects_all_tables = true;
+                changes.renumbered.insert((receiver, sender), places);
+            }
             if self.graph.set_link(sender, receiver, weights) {
                 changes.steps.push((receiver, sender));
             }
@@ -330,19 +392,34 @@ impl Network {
     }
 
     /// A node's table with the paths of all classes.
-    pub fn table(&self, node: usize, classes: &[Selection]) -> Table {
-        let me = &self.graph.names()[node];
-        let mut classes = classes.iter().map(|class| paths(&self.graph, node, class));
+    pub fn table(&self, node: usize, selections: &BTreeMap<u8, Selection>) -> Table {
+        let (graph, me) = (&self.graph, &self.graph.names()[node]);
+        let all = selections
+            .iter()
+            .map(|(number, it)| (*number, paths(graph, node, it)));
+        let mut classes: BTreeMap<u8, table::Paths> = all.collect();
+        for selection in selections.values().filter(|_| self.has_branches(node)) {
+            let branches = branches::of(graph, node, selection);
+            if !branches.is_empty() {
+                let media = selection.paths.traffic().media;
+                classes.insert(Extra::branches(media).of(selection.class), branches);
+            }
+        }
         let mut table = Table {
             neighbours: self.neighbours_of(node),
-            paths: classes.next().unwrap_or_default(),
-            classes: (1..).zip(classes).collect(),
+            paths: classes.remove(&0).unwrap_or_default(),
+            classes,
             full: BTreeSet::new(),
             capacities: self.configured_bps.get(me).cloned().unwrap_or_default(),
             cordoned: self.cordoned.get(me).cloned().unwrap_or_default(),
         };
         table.full = self.full_among(me, &table);
         table
+    }
+
+    /// Whether a node's table may have branches, which depend on the paths of other nodes.
+    pub fn has_branches(&self, node: usize) -> bool {
+        self.is_priced && node < self.graph.relay_count()
     }
 
     /// The full links (sender, receiver) on the paths of a node's table.

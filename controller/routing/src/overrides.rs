@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use longspan_proto::ids::{Net, NodeId};
+use longspan_proto::ids::{Net, NodeId, Region};
 pub use longspan_topology::cost::CostOverride;
+
+use crate::Tariff;
 
 /// All settings in force. [`Router::set_overrides`](super::Router::set_overrides) replaces them
 /// together.
@@ -19,6 +21,10 @@ pub struct Overrides {
     /// [`Router::check_pin`](super::Router::check_pin) before storing. A pin that becomes unusable
     /// is ignored, and `explain` shows the reason.
     pub pins: BTreeMap<(NodeId, NodeId), Vec<NodeId>>,
+    /// The terms of nets. A link's own price takes precedence.
+    pub tariffs: BTreeMap<Net, Tariff>,
+    /// The nodes' regions, if there are tariffs.
+    pub regions: BTreeMap<NodeId, Region>,
 }
 
 /// A setting of a node. Paths may still begin and end at it.
@@ -56,10 +62,27 @@ impl Overrides {
         self.link(from, to, net).price.unwrap_or(0)
     }
 
+    /// Whether any link may have a price.
+    pub fn has_prices(&self) -> bool {
+        let of_links = self.links.values().map(|it| it.price);
+        let mut prices = of_links.chain(self.tariffs.values().map(|it| it.price));
+        prices.any(|price| price > Some(0))
+    }
+
+    /// The terms of a net.
+    pub fn tariff(&self, net: &Net) -> Tariff {
+        self.tariffs.get(net).copied().unwrap_or_default()
+    }
+
     /// The settings of one link.
     pub(super) fn link(&self, from: &NodeId, to: &NodeId, net: &Net) -> LinkOverride {
+        let regions = || self.regions.get(from).zip(self.regions.get(to));
+        let price = (self.tariff(net).price).filter(|_| regions().is_some_and(|(a, b)| a != b));
         if self.links.is_empty() {
-            return LinkOverride::default();
+            return LinkOverride {
+                price,
+                ..LinkOverride::default()
+            };
         }
         let ends = |net| (from.clone(), to.clone(), net);
         let for_net = self
@@ -71,7 +94,7 @@ impl Overrides {
         LinkOverride {
             cordoned: for_net.cordoned || for_all_nets.cordoned,
             cost: for_net.cost.or(for_all_nets.cost),
-            price: for_net.price.or(for_all_nets.price),
+            price: for_net.price.or(for_all_nets.price).or(price),
             capacity_bps: for_net.capacity_bps.or(for_all_nets.capacity_bps),
         }
     }

@@ -2,19 +2,27 @@
 
 use std::{cmp::Ordering, time::Duration};
 
+use longspan_api::{HopNets, hop_nets};
 use longspan_proto::{ids::NodeId, time::Time};
 use longspan_topology::{
-    graph::{Graph, Transit},
+    graph::{Graph, Tier, Transit},
     hysteresis::{self, PathCost, Verdict},
-    paths::{Backups, IndexedPath, Pair, Paths},
-    policy::Class,
+    paths::{Backups, Grade, IndexedPath, Pair, Paths},
+    policy::{Class, Media},
 };
 
-use super::table;
+use super::{network::Changes, table};
 
 /// A path is kept for at least this long unless it fails, so that a link with a varying delay does
 /// not move a lesson back and forth.
 pub const HOLD: Duration = Duration::from_secs(5);
+/// A path is left for one that is cheaper by more than this part of its price.
+const SAVING_PART: u32 = 20;
+/// A cheaper path must be so far within the latency budget, in µs.
+const BUDGET_MARGIN_US: i32 = 3_000;
+/// A backup that is more expensive than its primary path counts as so much slower, in µs, so that nodes take it only for a
+/// link that is failing.
+const DEARER_BACKUP_US: u64 = 50_000;
 
 /// The entry of a route table for one pair of nodes: the primary path and its backup, each with its
 /// cost in µs.
@@ -49,10 +57,12 @@ pub(super) struct LostPath {
     pub now: Option<(usize, usize)>,
 }
 
-/// The paths in use for one policy class. Pairs have the index `from * relay_count + to`, as in the
+/// The paths in use for one policy class and kind of tracks. Pairs have the index `from * relay_count + to`, as in the
 /// graph.
 #[derive(Clone)]
 pub(super) struct Selection {
+    /// The number of the policy class.
+    pub class: u8,
     pub paths: Paths,
     primaries: Vec<Primary>,
     entries: Vec<TableEntry>,
@@ -61,10 +71,11 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    pub fn new(graph: &Graph, class: &Class) -> Selection {
+    pub fn new(graph: &Graph, number: u8, class: &Class, media: Media) -> Selection {
         let pairs = graph.names().len() * graph.relay_count();
         Selection {
-            paths: Paths::new(graph, class),
+            class: number,
+            paths: Paths::new(graph, class, media),
             primaries: vec![Primary::default(); pairs],
             entries: vec![TableEntry::default(); pairs],
             published: vec![TableEntry::default(); pairs],
@@ -74,7 +85,12 @@ impl Selection {
     /// The selection for a graph with other nodes. Paths stay in use if all their nodes still
     /// exist; the others are returned.
     pub fn for_graph(&self, old: &Graph, new: &Graph) -> (Selection, Vec<LostPath>) {
-        let mut selection = Selection::new(new, self.paths.class());
+        let mut selection = Selection::new(
+            new,
+            self.class,
+            self.paths.class(),
+            self.paths.traffic().media,
+        );
         let numbers: Vec<Option<usize>> = old.names().iter().map(|name| new.number(name)).collect();
         let mut all_lost = Vec::new();
         for (at, primary) in self.primaries.iter().enumerate() {
@@ -122,26 +138,50 @@ impl Selection {
             };
             let primary = &mut self.primaries[from * graph.relay_count() + end];
             if primary.path.is_none() {
-                primary.path = IndexedPath::from_relays(&numbers);
+                primary.path = IndexedPath::from_relays(&numbers).map(|indexed| {
+                    let hops = indexed.links(from, end).zip(path.hops.iter()).enumerate();
+                    hops.fold(indexed, |indexed, (place, ((a, b, _), hop))| {
+                        let net = graph.weights(a, b).iter().position(|it| it.net == hop.net);
+                        indexed.with_net(place, net.unwrap_or(usize::MAX))
+                    })
+                });
                 primary.moved = Some(now);
             }
         }
     }
 
     /// Updates the computed paths after changes of these steps.
-    pub fn update(&mut self, graph: &Graph, changed: &[(usize, usize)]) {
-        self.paths.update(graph, changed);
+    pub fn update(&mut self, graph: &Graph, changes: &Changes) {
+        self.paths.update(graph, &changes.steps);
+        if changes.renumbered.is_empty() || !self.paths.is_priced() {
+            return;
+        }
+        let relay_count = graph.relay_count();
+        for (at, primary) in self.primaries.iter_mut().enumerate() {
+            let Some(path) = &mut primary.path else {
+                continue;
+            };
+            for (place, (a, b, net)) in path.links(at / relay_count, at % relay_count).enumerate() {
+                if let Some(places) = changes.renumbered.get(&(a, b)) {
+                    *path = path.with_net(
+                        place,
+                        places.get(net).copied().flatten().unwrap_or(usize::MAX),
+                    );
+                }
+            }
+        }
     }
 
     /// Selects the paths of all pairs, and calls `moves` for each changed primary path. `pinned`
-    /// returns the path that an operator pinned.
+    /// returns the path that an operator pinned. Returns whether a move waits for the hold time.
     pub fn select(
         &mut self,
         now: Time,
         graph: &Graph,
         pinned: impl Fn(usize, usize) -> Option<IndexedPath>,
         mut moves: impl FnMut(PathMove),
-    ) {
+    ) -> bool {
+        let (is_priced, mut is_held) = (self.paths.is_priced(), false);
         let relay_count = graph.relay_count();
         let mut backups = self.paths.backups(graph);
         for at in 0..self.primaries.len() {
@@ -155,8 +195,18 @@ impl Selection {
                 Some(pin) if pin.is_some() => (Some(pin), Verdict::Pinned),
                 _ => select_primary(&self.paths, graph, (from, to), pair, primary, now),
             };
+            let is_same = |a: &IndexedPath, b: &IndexedPath| {
+                if is_priced {
+                    a.same_links(b)
+                } else {
+                    a.same_nodes(b)
+                }
+            };
+            is_held |= is_priced
+                && verdict == Verdict::Held
+                && path.is_some_and(|it| !it.same_links(&pair.best));
             if let Some(before) = primary.path
-                && path.is_none_or(|path| !path.same_nodes(&before))
+                && path.is_none_or(|path| !is_same(&path, &before))
             {
                 primary.moved = Some(now);
                 let after = path;
@@ -168,14 +218,15 @@ impl Selection {
                     verdict,
                 });
             }
-            if path.zip(primary.path).is_some_and(|(path, before)| {
-                !path.same_links(&before) && path.price() > before.price()
-            }) {
-                primary.moved = Some(now);
-            }
             primary.path = path;
             self.entries[at] = table_entry(pair, path, from, to, &mut backups);
         }
+        is_held
+    }
+
+    /// The primary path of a pair.
+    pub fn primary(&self, graph: &Graph, from: usize, to: usize) -> Option<IndexedPath> {
+        self.entry(graph, from, to).paths[0].map(|(path, _)| path)
     }
 
     /// Whether a node's table is out of date: its paths differ, or their costs differ clearly.
@@ -243,35 +294,59 @@ fn select_primary(
     let Some(before) = primary.path else {
         return (Some(best), Verdict::Failed);
     };
-    if before.same_nodes(&best) && best.price() >= before.price() {
-        return (Some(best), Verdict::Held);
+    let present = match paths.is_priced() {
+        true => paths.refreshed(graph, from, to, before),
+        // `net_choice` chooses the nets.
+        false if before.same_nodes(&best) => Some(best),
+        false => paths.over(graph, from, to, before.relays()),
+    };
+    let Some(present) = present else {
+        return (Some(best), Verdict::Failed);
+    };
+    if present.same_links(&best) {
+        return (Some(best), Verdict::SmallGain { gain_us: 0 });
     }
-    let present = paths.over(graph, from, to, before.relays());
-    // Only a return from the fastest nets to cheaper ones waits for the hold time.
-    if before.same_nodes(&best) && present.is_none_or(|present| !present.same_links(&before)) {
-        return (Some(best), Verdict::Held);
-    }
-    match present.map(|present| overloaded(&present).cmp(&overloaded(&best))) {
-        Some(Ordering::Greater) => return (Some(best), Verdict::Overloaded),
-        Some(Ordering::Less) => return (present, Verdict::Held),
-        _ => {}
-    }
+    let [of_present, of_best] = [present, best].map(|path| paths.grade(pair, &path, 0));
     let is_draining = |relay: &u16| graph.node(usize::from(*relay)).transit == Transit::Draining;
     let is_drained = |path: &IndexedPath| path.relays().iter().any(is_draining);
-    if present.is_some_and(|present| is_drained(&present) && !is_drained(&best)) {
-        return (Some(best), Verdict::Drained);
-    }
-    let cost = |path: IndexedPath| PathCost {
-        cost_us: pair.table_cost_us(&path),
-        jitter_us: paths.jitter_us(&path, from, to),
-        price: if paths.is_priced() { path.price() } else { 0 },
+    let must_drain = is_drained(&present) && !is_drained(&best);
+    let kept = Verdict::SmallGain { gain_us: 0 };
+    let verdict = match (
+        of_present.service().cmp(&of_best.service()),
+        overloaded(&present).cmp(&overloaded(&best)),
+    ) {
+        // Nodes move what a full or overloaded link cannot carry. The rest is better off where it is.
+        (Ordering::Less, _) if !must_drain => kept,
+        (_, Ordering::Greater) => Verdict::Overloaded,
+        (_, Ordering::Less) => kept,
+        _ if must_drain => Verdict::Drained,
+        (Ordering::Greater, _) => match (of_present.tier, of_present.tier > of_best.tier) {
+            (Tier::OverBudget, true) => Verdict::OverBudget,
+            (Tier::Standby, true) => Verdict::Standby,
+            _ => Verdict::Unqualified,
+        },
+        _ if of_best.price
+            > of_present
+                .price
+                .saturating_add(of_present.price / SAVING_PART) =>
+        {
+            kept
+        }
+        _ => {
+            let is_cheaper = of_best.price < of_present.price - of_present.price / SAVING_PART;
+            if is_cheaper && paths.grade(pair, &best, BUDGET_MARGIN_US).is_unqualified {
+                return (Some(present), kept);
+            }
+            let cost = |path: IndexedPath, grade: Grade| PathCost {
+                cost_us: pair.table_cost_us(&path) + grade.lateness_us as u64,
+                jitter_us: paths.jitter_us(&path, from, to),
+                price: if is_cheaper { grade.price } else { 0 },
+            };
+            let (present, best) = (cost(present, of_present), cost(best, of_best));
+            hysteresis::judge_with_price(Some(present), best, now, primary.moved, HOLD)
+        }
     };
-    let verdict =
-        hysteresis::judge_with_price(present.map(cost), cost(best), now, primary.moved, HOLD);
-    match present {
-        Some(present) if !verdict.moves() => (Some(present), verdict),
-        _ => (Some(best), verdict),
-    }
+    (Some(if verdict.moves() { best } else { present }), verdict)
 }
 
 fn table_entry(
@@ -288,7 +363,11 @@ fn table_entry(
     let cost = pair.table_cost_us(&primary);
     // Nodes order paths by cost. A primary path that hysteresis keeps or an operator pinned may be
     // slower than its backup, so the backup gets at least the same cost.
-    let backup = backup.map(|path| (path, pair.table_cost_us(&path).max(cost)));
+    let backup = backup.map(|path| {
+        let is_dearer = path.quote().price > primary.quote().price;
+        let least = cost + if is_dearer { DEARER_BACKUP_US } else { 0 };
+        (path, pair.table_cost_us(&path).max(least))
+    });
     TableEntry {
         paths: [Some((primary, cost)), backup],
     }
@@ -318,4 +397,10 @@ pub(super) fn nodes(graph: &Graph, path: &IndexedPath, from: usize, to: usize) -
     links
         .map(|(_, node, _)| graph.names()[node].clone())
         .collect()
+}
+
+/// The nets of a path's links that still exist.
+pub(super) fn nets(graph: &Graph, path: &IndexedPath, from: usize, to: usize) -> HopNets {
+    let route = path.to_route(graph, from, to, 0);
+    hop_nets(route.hops.iter().map(|hop| (&*hop.node, &*hop.net)))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use longspan_api::{Event, LinkMark, LinkPoint, MarkKind, NodeInfo, Switch};
+use longspan_api::{Event, HopNets, LinkMark, LinkPoint, MarkKind, NodeInfo, Switch};
 use longspan_proto::ids::NodeId;
 use longspan_records::{INTERVAL, Link};
 
@@ -117,11 +117,15 @@ impl Ends<'_> {
 
     fn reroute(&self, switch: &Switch) -> Option<String> {
         // A path lists its nodes from the receiver on.
-        let crosses = |path: &[NodeId]| {
+        let crosses = |path: &[NodeId], nets: &HopNets| {
             let mut hops = [&switch.from].into_iter().chain(path).zip(path);
-            hops.any(|hop| hop == (&self.to.id, &self.from.id))
+            let net = nets.get(&*self.from.id).map_or("internet", String::as_str);
+            hops.any(|hop| hop == (&self.to.id, &self.from.id)) && net == self.net
         };
-        let verb = match (crosses(&switch.before), crosses(&switch.after)) {
+        let verb = match (
+            crosses(&switch.before, &switch.before_nets),
+            crosses(&switch.after, &switch.after_nets),
+        ) {
             (true, false) => "left",
             (false, true) => "moved to",
             _ => return None,

@@ -10,6 +10,7 @@ use longspan_proto::{
 };
 use longspan_routing::{Condition, Report};
 use longspan_topology::{
+    delivery::Loss,
     encoding::{self, DecodeError},
     graph::{Link, Metrics},
     routes::{Routes, Version},
@@ -533,6 +534,8 @@ fn version(field: &str, version: Option<control::TableVersion>) -> Parsed<Versio
 
 /// Characters that are kept of how and why a node sends as it does.
 const MAX_DELIVERY_TEXT: usize = 256;
+/// Mean lengths of bursts of lost packets.
+const BURSTS: std::ops::RangeInclusive<f64> = 1.0..=32.0;
 
 fn link(report: control::LinkReport) -> Parsed<Report> {
     let from: NodeId = name("links.from", &report.from)?;
@@ -543,12 +546,23 @@ fn link(report: control::LinkReport) -> Parsed<Report> {
             .ok_or_else(|| format!("links.{field}: {value} µs from {from} exceeds one hour"))
     };
     let recent_loss = report.recent_loss.unwrap_or_default();
-    for (field, loss) in [("loss", report.loss), ("recent_loss", recent_loss)] {
+    let sent_loss = report.sent_loss.unwrap_or_default();
+    for (field, loss) in [
+        ("loss", report.loss),
+        ("recent_loss", recent_loss),
+        ("sent_loss", sent_loss),
+    ] {
         if !(0.0..=1.0).contains(&loss) {
             return Err(format!(
                 "links.{field}: {loss} from {from} is out of range (0 to 1)"
             ));
         }
+    }
+    if report.sent_loss.is_some() && !BURSTS.contains(&report.sent_burst) {
+        return Err(format!(
+            "links.sent_burst: {} from {from} is out of range",
+            report.sent_burst
+        ));
     }
     // The sum over a path must not overflow. Raw delays contain the difference of clocks that start with
     // their process.
@@ -578,6 +592,10 @@ fn link(report: control::LinkReport) -> Parsed<Report> {
         state: word(&report.state).as_deref().map(Into::into),
         recent_loss: report.recent_loss,
         transport: word(&report.transport).as_deref().map(Into::into),
+        sent_loss: report.sent_loss.map(|share| Loss {
+            share,
+            burst: report.sent_burst,
+        }),
     };
     let sends = (!report.sends_by.is_empty()).then(|| longspan_api::Delivery {
         mode: shown(&report.sends_by),
@@ -640,6 +658,8 @@ mod tests {
             recent_loss: Some(0.5),
             transport: "tcp".into(),
             overloaded: true,
+            sent_loss: Some(0.25),
+            sent_burst: 2.0,
             ..old
         };
         let expected = Condition {
@@ -648,8 +668,18 @@ mod tests {
             state: Some(LinkState::Policed),
             recent_loss: Some(0.5),
             transport: Some(Transport::Tcp),
+            sent_loss: Some(Loss {
+                share: 0.25,
+                burst: 2.0,
+            }),
         };
         assert_eq!(link(new.clone()).unwrap().condition, expected);
+        new.sent_burst = f64::NAN;
+        assert!(
+            link(new.clone())
+                .unwrap_err()
+                .starts_with("links.sent_burst")
+        );
         new.recent_loss = Some(f64::NAN);
         assert!(link(new).unwrap_err().starts_with("links.recent_loss"));
     }

@@ -25,6 +25,7 @@ mod rooms;
 mod routes;
 pub mod secure;
 mod stream_keys;
+mod tariffs;
 mod tenants;
 mod tokens;
 mod usage;
@@ -228,6 +229,9 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             overrides::uncordon_link => OPERATE,
             overrides::set_link_cost => OPERATE,
             overrides::set_link_price => OPERATE,
+            tariffs::list_tariffs => READ,
+            tariffs::set_tariff => OPERATE,
+            tariffs::remove_tariff => OPERATE,
         ]),
         ("routes", all![
             routes::get_route_table => READ,

@@ -35,7 +35,7 @@ const MAX_DEADLINE: Duration = Duration::from_secs(24 * 3_600);
 const ADDED_MS: RangeInclusive<f64> = 0.0..=10_000.0;
 const FACTORS: RangeInclusive<f64> = 0.1..=100.0;
 /// Prices per GB. Routing adds those of a path's links, at most four, in millionths in 32 bits.
-const PRICES: RangeInclusive<f64> = 0.0..=1_000.0;
+pub(super) const PRICES: RangeInclusive<f64> = 0.0..=1_000.0;
 /// The most nodes of a pinned path after the first. Routing allows fewer.
 const MAX_PIN: usize = 16;
 
@@ -171,7 +171,7 @@ pub async fn set_link_cost(app: Call, ends: Path<LinkPath>, body: Body<LinkReque
 
 /// Set the price of links between nodes or regions
 ///
-/// The cheapest path within a room's latency budget is chosen. Without `price`, the link is free again.
+/// The cheapest path that delivers a track on time is chosen. Without `price`, the network's tariff applies again.
 #[utoipa::path(post, path = "/links/{from}/{to}/price", params(LinkPath),
     request_body = LinkRequest, responses((status = OK, body = OverrideResult)))]
 pub async fn set_link_price(app: Call, ends: Path<LinkPath>, body: Body<LinkRequest>) -> Outcome {

@@ -6,7 +6,7 @@
 //! * [`tenants`], [`api_tokens`], [`keys`]: who may do what.
 //! * [`rooms`]: creates and ends rooms, and restricts participants; [`usage`]: counts participants.
 //! * `events`: webhooks, events and attendance; [`messages`]: the application's messages to rooms.
-//! * `metering`: totals of usage, and their reports.
+//! * `metering`: totals of usage and their reports; tariffs and budgets.
 //! * [`node_records`]: reads the records on nodes' disks; `history`: stores the events of nodes and links.
 //! * `residency`: where a room's data has been.
 //! * `loads`: sends edges each other's load, by which they steer users.
@@ -117,6 +117,8 @@ pub struct Platform {
     pub key_file: Option<PathBuf>,
     /// The state of [`keys`].
     pub keys: keys::Locks,
+    /// This month's usage, for budgets.
+    pub month: tokio::sync::Mutex<metering::Month>,
     /// The edges' jobs.
     pub jobs: jobs::Board,
     /// The state of [`recordings`].

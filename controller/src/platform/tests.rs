@@ -41,6 +41,7 @@ async fn start(
         vault: Vault::new(id.clone(), [SECRET.as_bytes()]),
         outbound: Outbound::new(Default::default()),
         keys: Default::default(),
+        month: Default::default(),
         jobs: Default::default(),
         recordings: Default::default(),
         webhook_errors: Default::default(),
@@ -153,6 +154,11 @@ async fn records_of_version_1_open() {
         ]
     );
     assert_eq!(file_for_edges(&platform).await["unbound"], "u".repeat(32));
+    let leased = &platform.spending().await.unwrap().nets[0];
+    assert_eq!(
+        [leased.price, leased.committed_mbps, leased.budget],
+        [0.96, 50.0, 4000.0].map(Some)
+    );
     platform.publish_keys().await.unwrap();
     assert_eq!(platform.api_tokens().await.unwrap()[0].role, ApiRole::App);
     let room = RoomName {

@@ -86,6 +86,7 @@ impl State {
                     self.notify_room(&name);
                 }
             }
+            PlatformKey::Tariff(net) => self.tariff_stored(now, net, value.and_then(read)),
             PlatformKey::ApiToken(_) | PlatformKey::Webhooks(_) => {}
         }
     }

@@ -77,6 +77,8 @@ pub enum PlatformKey {
     Webhooks(Tenant),
     /// `api-tokens/{name}`
     ApiToken(NodeId),
+    /// `tariffs/{net}`
+    Tariff(Net),
 }
 
 /// What an override applies to.
@@ -238,6 +240,7 @@ impl Key {
                     PlatformKey::Restriction(room(t, r)?, hash.to_owned())
                 }
                 ["tenants", t, "webhooks"] => PlatformKey::Webhooks(Tenant::new(t).ok()?),
+                ["tariffs", net] => PlatformKey::Tariff(Net::new(net).ok()?),
                 ["api-tokens", name] => PlatformKey::ApiToken(NodeId::new(name).ok()?),
                 _ => return None,
             }),
@@ -313,6 +316,7 @@ impl fmt::Display for PlatformKey {
                 write!(f, "tenants/{tenant}/rooms/{room}/identities/{hash}")
             }
             PlatformKey::Webhooks(tenant) => write!(f, "tenants/{tenant}/webhooks"),
+            PlatformKey::Tariff(net) => write!(f, "tariffs/{net}"),
             PlatformKey::ApiToken(name) => write!(f, "api-tokens/{name}"),
         }
     }

@@ -72,6 +72,7 @@ use self::{
 use crate::{limits::Limits, store::Revision};
 pub use io::*;
 pub(crate) use membership::CONTROLLER_KEPT;
+pub use overrides::tariffs::Tariff;
 pub use user_keys::Keys;
 
 /// The state of a leading controller.

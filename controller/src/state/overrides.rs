@@ -4,6 +4,7 @@
 //! loses its effect at once, even while the store is lost; its record is deleted when the store is back.
 
 mod regions;
+pub mod tariffs;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,7 +12,7 @@ use std::{
 };
 
 use longspan_proto::{
-    ids::{NodeId, Region},
+    ids::{Net, NodeId, Region},
     time::Time,
 };
 use longspan_routing::{CostOverride, LinkOverride, NodeOverride, Overrides as RouterOverrides};
@@ -34,8 +35,9 @@ pub(super) struct Overrides {
     /// Expired overrides whose records are still in the store.
     expired: BTreeSet<Target>,
     due: Option<Time>,
-    /// The region of each node. Only kept up to date while an override names a region.
+    /// The region of each node. Only kept up to date while an override names a region, or there are tariffs.
     regions: BTreeMap<NodeId, Region>,
+    tariffs: BTreeMap<Net, tariffs::Tariff>,
 }
 
 impl Overrides {
@@ -120,6 +122,7 @@ impl Overrides {
         let then = Overrides {
             in_force,
             regions,
+            tariffs: self.tariffs.clone(),
             ..Overrides::default()
         };
         then.for_router()
@@ -129,6 +132,14 @@ impl Overrides {
     /// somebody else can have written them) are ignored.
     fn for_router(&self) -> RouterOverrides {
         let mut all = RouterOverrides::default();
+        if !self.tariffs.is_empty() {
+            all.tariffs = self
+                .tariffs
+                .iter()
+                .map(|(net, it)| (net.clone(), it.for_router()))
+                .collect();
+            all.regions.clone_from(&self.regions);
+        }
         for (id, set) in self.of_nodes() {
             let state = match set.kind {
                 OverrideKind::Cordon => NodeOverride::Cordoned,
@@ -203,6 +214,7 @@ impl State {
         });
         self.overrides.in_force = stored.collect();
         self.overrides.expired.clear();
+        self.read_tariffs();
         self.overrides_changed(now);
     }
 

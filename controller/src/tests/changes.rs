@@ -580,3 +580,43 @@ async fn room_policy_is_checked_shown_and_audited() {
         assert!(message.contains(word), "{message}");
     }
 }
+
+#[tokio::test]
+async fn a_tariff_is_changed_in_parts_and_refuses_what_is_not_meant() {
+    let (controller, _nodes) = backbone().await;
+    let path = "/api/v1/tariffs/internet";
+    for (path, body, status, text) in [
+        (path, why(), 400, "give price"),
+        (path, with("price", -1), 400, "0 and 1000"),
+        (path, with("budget", "much"), 400, "budget"),
+        (
+            "/api/v1/tariffs/leasd",
+            with("price", 1),
+            409,
+            "known nets: internet",
+        ),
+        ("/api/v1/tariffs/leasd/remove", why(), 404, "not found"),
+    ] {
+        let (got, answer) = controller.post(path, body).await;
+        assert!(
+            got == status && answer.to_string().contains(text),
+            "{got}: {answer}"
+        );
+    }
+    let terms = async |body| {
+        let (_, it) = controller.post(path, body).await;
+        json!([it["price"], it["budget"]])
+    };
+    assert_eq!(terms(with("price", 0.15)).await, json!([0.15, null]));
+    assert_eq!(terms(with("budget", 100)).await, json!([0.15, 100.0]));
+    assert_eq!(controller.get("/api/v1/links").await[0]["price"], 0.15);
+    assert_eq!(terms(with("budget", 0)).await, json!([0.15, null]));
+    assert_eq!(
+        controller
+            .post("/api/v1/tariffs/internet/remove", why())
+            .await
+            .0,
+        200
+    );
+    assert_eq!(controller.get("/api/v1/links").await[0]["price"], 0.0);
+}

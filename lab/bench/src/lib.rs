@@ -17,6 +17,7 @@ mod broadcast;
 mod chain;
 mod congestion;
 mod disk;
+mod economy;
 mod edge_lost;
 mod failover;
 mod fanout;
@@ -79,6 +80,8 @@ enum Verb {
     Lessons(congestion::Args),
     /// Compare delivery modes over a lossy link: on-time frames and bandwidth overhead
     Border(border::Args),
+    /// Compare the cost and the stalls of routing policies over a simulated school day
+    Economy(economy::Args),
     /// Measure one large room across several edges: acks, deliveries, joins, CPU and memory
     Log(room_log::Args),
     /// Measure full route computation and incremental updates after a link change
@@ -124,6 +127,7 @@ pub fn run(bench: &Bench, context: &Context) -> Outcome {
         }
         Verb::Lessons(args) => block_on(congestion::run(args))?,
         Verb::Border(args) => block_on(border::run(args))?,
+        Verb::Economy(args) => economy::run(args)?,
         Verb::Log(args) => block_on(room_log::run(args))?,
         Verb::Routes(args) => routes::run(args),
         Verb::Record(args) => block_on(record::run(args))?,
@@ -134,6 +138,7 @@ pub fn run(bench: &Bench, context: &Context) -> Outcome {
     };
     match &bench.verb {
         Verb::Overlay(_) => overlay::print(&report, context.format)?,
+        Verb::Economy(_) => economy::print(&report, context.format)?,
         _ => output::object(context.format, &report)?,
     }
     checked.and_then(|()| assertion::check(&bench.assertions, &report))

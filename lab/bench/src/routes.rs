@@ -15,7 +15,7 @@ use longspan_topology::{
     graph::{Graph, Link, Metrics, Node, Weight},
     neighbours::{self, Site},
     paths::Paths,
-    policy::{Class, MAX_CLASSES, Mode},
+    policy::{Class, MAX_CLASSES, Media, Mode},
 };
 use serde_json::{Value, json};
 
@@ -93,7 +93,7 @@ fn measure(
         let start = Instant::now();
         paths = classes
             .iter()
-            .map(|class| Paths::new(graph, class))
+            .map(|class| Paths::new(graph, class, Media::Video))
             .collect::<Vec<_>>();
         full.record_us(us(start));
     }
@@ -153,7 +153,10 @@ fn tables(relays: &Relays, classes: &[Class], args: &Args) -> (Distribution, Dis
 
 fn stretch(mesh: &Graph, sparse: &Graph) -> Value {
     let class = Class::default();
-    let (all, some) = (Paths::new(mesh, &class), Paths::new(sparse, &class));
+    let (all, some) = (
+        Paths::new(mesh, &class, Media::Video),
+        Paths::new(sparse, &class, Media::Video),
+    );
     let mut ratios = Vec::new();
     for from in 0..mesh.relay_count() {
         for to in (0..mesh.relay_count()).filter(|to| *to != from) {

@@ -163,6 +163,23 @@ groups:
           description: For `cache_full`, raise the node's `cache.size_mb`. Otherwise check the links on the path.
           runbook: docs/operating.md#a-viewer-sees-nothing
 
+      - alert: LongspanBudgetAtRisk
+        expr: longspan_net_budget_state == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The budget of the net {{ $labels.net }} may not last the month
+          description: Run `longspan tariff ls`. Routing is not affected yet.
+          runbook: docs/operating.md#a-budget-runs-low
+
+      - alert: LongspanBudgetLow
+        expr: longspan_net_budget_state >= 2
+        labels: { severity: warning }
+        annotations:
+          summary: Tracks avoid the net {{ $labels.net }}, as its budget is low
+          description: Classes continue on the next best path, which may be worse or more expensive. Run `longspan tariff ls`.
+          runbook: docs/operating.md#a-budget-runs-low
+
       - alert: LongspanRecordingImpaired
         expr: longspan_recordings{state="impaired"} > 0
         for: 1m

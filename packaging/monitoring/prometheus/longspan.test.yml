@@ -141,6 +141,22 @@ tests:
           - { labels: '{alertname="LongspanRecordingImpaired",instance="c"}', value: 1 }
           - { labels: '{alertname="LongspanSpoolFillingUp",instance="filling"}', value: 1 }
 
+  - name: a budget is reported before tracks leave its net
+    interval: 15s
+    input_series:
+      - { series: 'longspan_leader{instance="c"}', values: '1x80' }
+      - { series: 'longspan_net_budget_state{instance="c",net="internet"}', values: '0x80' }
+      - { series: 'longspan_net_budget_state{instance="c",net="leased"}', values: '1x40 2x40' }
+    promql_expr_test:
+      - expr: 'count by (alertname, net) (ALERTS{alertstate="firing"})'
+        eval_time: 9m
+        exp_samples:
+          - { labels: '{alertname="LongspanBudgetAtRisk",net="leased"}', value: 1 }
+      - expr: 'count by (alertname, net) (ALERTS{alertstate="firing"})'
+        eval_time: 12m
+        exp_samples:
+          - { labels: '{alertname="LongspanBudgetLow",net="leased"}', value: 1 }
+
   - name: a backbone with two relays never had three replicas
     interval: 15s
     input_series:

@@ -46,7 +46,16 @@ pub struct Counts {
 }
 
 impl Counts {
-    fn since(self, before: Counts) -> Counts {
+    /// The sum of two kinds of packets.
+    pub fn and(self, other: Counts) -> Counts {
+        Counts {
+            packets: self.packets + other.packets,
+            lost: self.lost + other.lost,
+            gaps: self.gaps + other.gaps,
+        }
+    }
+
+    pub(super) fn since(self, before: Counts) -> Counts {
         Counts {
             packets: self.packets - before.packets,
             lost: self.lost - before.lost,

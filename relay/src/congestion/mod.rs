@@ -8,11 +8,13 @@
 //! * `samples`: delivery rate, loss and delay of consecutive parts of the traffic; `base`: the RTT without a queue.
 //! * `estimator`: tests the link and estimates its capacity; `loss`: the loss that does not depend on the rate.
 //! * `pacer`: spaces packets.
+//! * [`current_loss`]: the packet loss that routing counts on.
 //! * [`health`]: the state of a link for its receiver and for operators; [`uplink`]: links that share a capacity.
 //!
 //! Rates are in bit/s.
 
 mod base;
+pub mod current_loss;
 mod estimator;
 pub mod health;
 mod loss;

@@ -1,6 +1,7 @@
 //! Collects the input of path selection: the paths along which a track may come, and the nodes behind this one.
 
 use longspan_proto::{ids::NodeId, time::Time, wire::Role};
+use longspan_topology::policy::Media;
 
 use super::{
     Forwarder,
@@ -8,7 +9,7 @@ use super::{
     peer::Peer,
     receiver::To,
     selection::{Candidate, Selection},
-    track::{Request, Track},
+    track::Track,
 };
 
 impl Forwarder {
@@ -19,6 +20,7 @@ impl Forwarder {
             now,
             upstreams: &track.upstreams,
             candidates: self.candidates(now, track),
+            branch: self.branch(now, track),
             max_nodes: self.max_nodes(track),
             is_unhealthy: peer.is_some_and(Peer::avoided),
             has_receivers: !track.receivers.attached.is_empty(),
@@ -48,7 +50,7 @@ impl Forwarder {
     }
 
     /// None if the path does not begin at a neighbour that forwards.
-    fn candidate(
+    pub(super) fn candidate(
         &self,
         now: Time,
         track: &Track,
@@ -92,9 +94,15 @@ impl Forwarder {
 
     /// The route table's paths that a track may take with their costs in µs, the best first.
     pub(super) fn table_paths(&self, track: &Track) -> Vec<(u64, Vec<NodeId>)> {
-        let Request { origin, terms, .. } = &track.request;
+        let (class, origin) = (self.class_of(track), &track.request.origin);
         self.routes
-            .paths_with_costs(terms.policy, &self.config.node, origin)
+            .paths_with_costs(class, &self.config.node, origin)
+    }
+
+    /// The number of a track's paths in the route table.
+    pub(super) fn class_of(&self, track: &Track) -> u8 {
+        let media = Media::of_track(&track.id.track);
+        self.routes.class_for(track.request.terms.policy, media)
     }
 
     /// The nodes that a path for the track must not cross: those that the subscription of a waiting receiver has crossed. The

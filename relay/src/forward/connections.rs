@@ -42,7 +42,7 @@ impl Forwarder {
         let is_relay = first.1.role == Role::Relay;
         let net = self
             .routes
-            .first_net(track.request.terms.policy, path)
+            .first_net(self.class_of(track), path)
             .filter(|_| is_relay);
         let upstreams = &track.upstreams;
         std::iter::once(first)

@@ -534,6 +534,7 @@ fn view(track: &Track) -> TrackView {
             true => upstreams.chain.clone(),
             false => Vec::new(),
         },
+        upstream: active.map(|upstream| upstream.peer),
         moving_to: active
             .and(requests.iter().next())
             .map(|upstream| upstream.node.clone()),

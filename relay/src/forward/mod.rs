@@ -24,6 +24,7 @@ use rustc_hash::FxBuildHasher;
 
 mod admission;
 mod backfill;
+mod branches;
 mod cache;
 mod candidates;
 mod config;

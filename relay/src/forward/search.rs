@@ -164,6 +164,7 @@ impl Forwarder {
             node: node.clone(),
             sub,
             start,
+            is_branch: rest.is_empty() && *node != self.tracks.get(key)?.request.origin,
             asked_at: now,
             overdue: now + expected + self.config.confirm_margin,
             deadline: Some(now + longest + self.config.confirm_margin),

@@ -11,6 +11,7 @@ use longspan_topology::hysteresis;
 
 use super::{
     FailoverCause, PeerKey,
+    branches::Branch,
     upstreams::{Upstream, Upstreams},
 };
 
@@ -48,6 +49,11 @@ pub(super) struct Candidate {
 impl Candidate {
     pub(super) fn neighbour(&self) -> &NodeId {
         &self.path[0]
+    }
+
+    /// Whether the link from the neighbour has become much slower than the route table knows.
+    pub(super) fn is_degraded(&self) -> bool {
+        self.extra_us >= FAILING_US
     }
 
     /// Its cost now, in µs.
@@ -91,6 +97,7 @@ pub(super) struct Selection<'a> {
     pub(super) upstreams: &'a Upstreams,
     /// The best first, by the route table and the subscribers.
     pub(super) candidates: Vec<Candidate>,
+    pub(super) branch: Branch,
     /// The longest path that leaves room for the nodes behind this one.
     pub(super) max_nodes: usize,
     /// The active upstream's neighbour is suspected, or will close.
@@ -112,7 +119,23 @@ impl Selection<'_> {
                 .next_request()
                 .map_or(Decision::Stay, Decision::Recover);
         }
-        self.better_path(active)
+        let (is_on_branch, ask_at) = match &self.branch {
+            Branch::Ask(branch) => return self.migrate(active, &branch.path, None, 0),
+            Branch::Wait {
+                is_on_branch,
+                until,
+            } => (*is_on_branch, *until),
+        };
+        let is_shed = self.upstreams.shed_from(self.now) == Some(active.peer);
+        let decision = match is_on_branch && !is_shed {
+            true => Decision::Stay,
+            false => self.better_path(active),
+        };
+        match (decision, ask_at) {
+            (Decision::Stay, Some(at)) => Decision::CheckAt(at),
+            (Decision::CheckAt(check), Some(at)) => Decision::CheckAt(check.min(at)),
+            (decision, _) => decision,
+        }
     }
 
     /// The path for the next request while there is no sound upstream; none: every neighbour has been asked.
@@ -178,6 +201,18 @@ impl Selection<'_> {
                 false => Decision::Stay,
             };
         };
+        self.migrate(active, path, cause, gain_us)
+    }
+
+    /// Moves to a path as soon as the track may.
+    fn migrate(
+        &self,
+        active: &Upstream,
+        path: &[NodeId],
+        cause: Option<FailoverCause>,
+        gain_us: u64,
+    ) -> Decision {
+        let (now, upstreams) = (self.now, self.upstreams);
         // Until the upstream has delivered something, the start for another one is unknown.
         let begins = active
             .confirmed_at
@@ -189,7 +224,7 @@ impl Selection<'_> {
             .filter(|_| gain_us < FAILING_US);
         match begins.max(hold_until) {
             Some(until) if until > now => Decision::CheckAt(until),
-            _ => Decision::Migrate(path.clone(), cause),
+            _ => Decision::Migrate(path.to_vec(), cause),
         }
     }
 

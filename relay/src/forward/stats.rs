@@ -99,6 +99,8 @@ pub struct TrackView {
     pub track: TrackId,
     /// The nodes it crosses, the origin first, this node last; empty while not confirmed.
     pub chain: Vec<NodeId>,
+    /// The connection that it comes from.
+    pub upstream: Option<super::PeerKey>,
     /// The neighbour it is moving to.
     pub moving_to: Option<NodeId>,
     /// It moves away from a degraded link.

@@ -8,6 +8,7 @@ use longspan_proto::{
 
 use super::{
     Forwarder, LocalEvent, Output, PeerKey,
+    failover::AttemptLog,
     receiver::To,
     selection::SILENT_FOR,
     track,
@@ -304,7 +305,17 @@ impl Forwarder {
         if purpose == Purpose::Backfill {
             return self.backfill_over(now, key, upstream.start);
         }
+        let is_branch = upstream.is_branch;
+        let reason = reason.filter(|_| !is_branch);
         if let Some(track) = self.tracks.get_mut(key) {
+            if is_branch {
+                track.upstreams.branch_search.refused(now);
+            }
+            if is_branch && purpose == Purpose::Migrate {
+                track.upstreams.migration.next = None;
+                track.upstreams.failover.log = AttemptLog::default();
+                return self.plan_migration(now, key);
+            }
             track.upstreams.refuse(upstream, reason);
         }
         // The origin does not publish the track: requests along other paths would only add load.

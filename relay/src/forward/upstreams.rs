@@ -16,7 +16,7 @@ use longspan_proto::{
     wire::{EndReason, Start},
 };
 
-use super::{FailoverCause, PeerKey, StreamKey, failover::AttemptLog};
+use super::{FailoverCause, PeerKey, StreamKey, branches::BranchSearch, failover::AttemptLog};
 
 /// How many neighbours are asked for one track at once. Each may fetch the track in vain.
 const MAX_REQUESTS: usize = 3;
@@ -35,6 +35,7 @@ pub(super) struct Upstreams {
     pub(super) search: Search,
     pub(super) migration: Migration,
     pub(super) failover: FailoverState,
+    pub(super) branch_search: BranchSearch,
     /// Neighbours that refused or did not answer, with the connection if another one may do. Cleared when all have been
     /// asked, or when there is a new upstream.
     pub(super) refused: Vec<(NodeId, Option<PeerKey>)>,
@@ -52,6 +53,8 @@ pub(super) struct Upstream {
     /// Our number for it.
     pub(super) sub: u64,
     pub(super) start: Start,
+    /// It was only asked whether it has the track anyway ([`branches`](super::branches)).
+    pub(super) is_branch: bool,
     pub(super) asked_at: Time,
     /// When its answer should have come.
     pub(super) overdue: Time,

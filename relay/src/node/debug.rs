@@ -1,5 +1,7 @@
 //! The state of a running node as JSON.
 
+use std::collections::BTreeMap;
+
 use longspan_proto::{
     control::GroupStatus,
     ids::{Generation, NodeId},
@@ -24,6 +26,8 @@ impl Handle {
                 .filter(|it| it.is_standby() == is_standby);
             peers.map(|it| connection(&it, now)).collect::<Vec<_>>()
         };
+        let peers = shared.peers.all().into_iter();
+        let nets: BTreeMap<_, _> = peers.map(|it| (it.key, it.worker.net.clone())).collect();
         let tracks: Vec<Value> = shared
             .engine
             .view(|core| core.tracks())
@@ -32,6 +36,7 @@ impl Handle {
                 json!({
                     "track": track.track.to_string(),
                     "chain": track.chain,
+                    "net": track.upstream.and_then(|key| nets.get(&key)),
                     "moving_to": track.moving_to,
                     "receivers": track.receivers,
                     "bytes": track.bytes,

@@ -7,11 +7,13 @@ use longspan_proto::{
     time::Time,
     wire::{FEATURE_LINK_STATUS, LinkStatus, Message, Role},
 };
+use longspan_topology::policy::Media;
 
 use super::{monitor::UPDATE_INTERVAL, rate::Rates};
 use crate::{
     congestion::{
         Estimate, PACED_UP_TO,
+        current_loss::CurrentLoss,
         health::{Health, Observed},
     },
     forward,
@@ -28,8 +30,14 @@ const LOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// A node whose timer is this late counts as short of CPU time for this long.
 const STARVED: (Duration, Duration) = (Duration::from_millis(30), Duration::from_secs(3));
 
+/// With prices, a link of this loss that is a backup, or has carried tracks within this time, is probed as if it carried
+/// them. Otherwise it would take minutes to tell that it has healed.
+const WATCHED: (f64, Duration) = (0.005, Duration::from_secs(12 * 3_600));
+
 pub(super) struct Outgoing {
     health: Health,
+    loss: CurrentLoss,
+    is_priced: bool,
     estimate: Estimate,
     /// The highest sending rate outside of tests, in bit/s.
     limit: u64,
@@ -46,6 +54,8 @@ impl Outgoing {
     pub fn new(shared: &Shared, peer: &Peer) -> Outgoing {
         let mut outgoing = Outgoing {
             health: Health::default(),
+            loss: CurrentLoss::default(),
+            is_priced: false,
             estimate: Estimate::default(),
             limit: 0,
             second_path: None,
@@ -69,7 +79,9 @@ impl Outgoing {
             .get(&link)
             .copied()
             .unwrap_or(config.transport.link_capacity);
-        state.preference = match routes.first_net(0, std::slice::from_ref(&peer.node)) {
+        self.is_priced = routes.is_priced();
+        let messages = routes.class_for(0, Media::Audio);
+        state.preference = match routes.first_net(messages, std::slice::from_ref(&peer.node)) {
             _ if routes.cordoned.contains(&link) => Preference::Cordoned,
             Some(net) if *net == peer.worker.net => Preference::Named,
             _ => Preference::Other,
@@ -169,9 +181,20 @@ impl Outgoing {
                 .flow
                 .change(|sender, now| sender.prove(now, proof.rate, proof.duration));
         }
+        let mut loss = self
+            .loss
+            .update(now, self.estimate.counts.and(observed.probes));
+        loss.share = (loss.share - observed.reordered).max(0.0);
+        let is_wanted =
+            || peer.is_backup.load(Ordering::Relaxed) || peer.has_sent_within(now, WATCHED.1);
+        if self.is_priced && loss.share >= WATCHED.0 && is_wanted() {
+            let until = (now + LOAD_INTERVAL).as_micros();
+            peer.probed_closely_until_us
+                .fetch_max(until, Ordering::Relaxed);
+        }
         {
             let mut state = peer.state.lock();
-            (state.demand, state.outgoing) = (demand, status);
+            (state.demand, state.outgoing, state.loss) = (demand, status, Some(loss));
         }
         self.report(shared, peer, status, now);
 

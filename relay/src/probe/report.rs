@@ -28,6 +28,8 @@ const LARGE_SHARE: f64 = 0.2;
 const MIN_LARGE_US: u64 = 2_000;
 /// A change of the loss by more than this is reported at once: retransmissions cost tens of ms on a long link.
 const LARGE_LOSS: f64 = 0.03;
+/// So is a rise of the loss of sent packets by this beyond [`LARGE_SHARE`]: audio may need another path.
+const LARGE_RISE: f64 = 0.005;
 
 /// Reports until stopped.
 pub(crate) async fn report(shared: Arc<Shared>) {
@@ -100,7 +102,8 @@ fn collect(shared: &Shared) -> Vec<LinkReport> {
 /// `None` before the first round trip.
 fn measure(shared: &Shared, peer: &Peer) -> Option<LinkReport> {
     let Measured { life, metrics } = peer.link.measured();
-    let (metrics, status) = (metrics?, peer.state.lock().incoming);
+    let (metrics, state) = (metrics?, *peer.state.lock());
+    let status = state.incoming;
     let is_tcp = peer.worker.protocol == Protocol::Tcp;
     let udp = is_tcp.then(|| shared.peers.on(&peer.node, &peer.worker.net, Protocol::Udp));
     let udp = udp.flatten().and_then(|udp| udp.state.lock().incoming);
@@ -130,6 +133,8 @@ fn measure(shared: &Shared, peer: &Peer) -> Option<LinkReport> {
         recent_loss: status.map(|status| f64::from(status.loss_ppm) / 1e6),
         transport: peer.worker.protocol.as_str().to_owned(),
         overloaded: status.is_some_and(|status| status.condition.is_overloaded()),
+        sent_loss: state.loss.map(|loss| loss.share),
+        sent_burst: state.loss.map_or(0.0, |loss| loss.burst),
         ..LinkReport::default()
     })
 }
@@ -226,6 +231,7 @@ fn is_large(old: &[LinkReport], new: &[LinkReport]) -> bool {
             (&a.from, &a.net, &a.transport) != (&b.from, &b.net, &b.transport)
                 || (a.up, a.overloaded) != (b.up, b.overloaded)
                 || (a.loss - b.loss).abs() > LARGE_LOSS
+                || b.sent_loss > a.sent_loss.map(|it| it * (1.0 + LARGE_SHARE) + LARGE_RISE)
                 || differs(a.rtt_us, b.rtt_us)
                 || (moved > MIN_LARGE_US && moved as f64 > LARGE_SHARE * (a.rtt_us as f64 / 2.0))
         })

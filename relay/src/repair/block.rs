@@ -6,16 +6,9 @@ use bytes::Bytes;
 use longspan_proto::{time::Time, wire::datagram::Symbol};
 
 use super::{
-    code,
-    loss::Loss,
-    policy::{Link, MAX_SMALL_PARITY, Protection, SOUND_BLOCK},
+    Loss, code,
+    policy::{ANSWER_SPREAD, LATE_RISK, Link, Protection},
 };
-
-/// The longest time over which an answer to a report is spread, to outlast a burst.
-const ANSWER_SPREAD: Duration = Duration::from_millis(50);
-/// The risk of an answer that comes after the deadline. Later frames and patient viewers still need the block, but it
-/// is not worth many bytes.
-const LATE_RISK: f64 = 0.05;
 
 #[derive(Debug)]
 pub(super) struct Block {
@@ -86,21 +79,9 @@ impl Block {
 
     /// The parity that is sent before anything is known to be lost.
     pub fn in_advance(&self, link: &Link) -> Repairs {
-        let Protection {
-            gather,
-            spread,
-            risk,
-            is_small,
-            max_parity,
-            ..
-        } = self.protection;
+        let Protection { spread, risk, .. } = self.protection;
         let records = self.records.len();
-        let between = match is_small {
-            true => (link.packets_per_s * (gather + spread).as_secs_f64() - self.allowance / 2.0)
-                .max(0.0),
-            // The fragments of a picture leave back to back.
-            false => 0.0,
-        };
+        let between = self.protection.packets_between(link, self.allowance);
         let mut needed = link.loss.extra(records, risk, between);
         if self.is_copied {
             let on_both = Loss {
@@ -110,14 +91,9 @@ impl Block {
             // Twice, as parity is lost, too.
             needed = needed.min(2 * on_both.extra(records, risk, between));
         }
-        let least_allowance = match is_small {
-            // A message on its own has to outlast the same bursts as a block of sound.
-            true => (SOUND_BLOCK as f64 * max_parity).min(MAX_SMALL_PARITY),
-            false => 0.0,
-        };
         Repairs {
             at_once: 0,
-            later: needed.min(self.allowance.max(least_allowance).round() as usize),
+            later: needed.min(self.protection.parity_limit(self.allowance)),
             spread,
         }
     }

@@ -47,9 +47,8 @@ pub struct Config {
 
 impl Default for Config {
     fn default() -> Config {
-        // ITU-T G.114: the longest one-way delay that is acceptable in network planning.
         Config {
-            deadline: Duration::from_millis(400),
+            deadline: policy::DEADLINE,
             forced: None,
         }
     }

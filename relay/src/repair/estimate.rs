@@ -5,7 +5,7 @@ use std::time::Duration;
 use longspan_proto::{time::Time, wire::datagram::Report};
 
 use super::{
-    loss::Loss,
+    Loss,
     policy::{Link, SecondPath},
 };
 
@@ -15,9 +15,8 @@ const LONG: f64 = 10_000.0;
 const SHORT: f64 = 500.0;
 /// The probes' loss counts like so many packets. It is all that is known of a link that carried nothing.
 const PROBES: f64 = 200.0;
-/// Bursts over which their length is averaged, and the length that is assumed at first.
+/// Bursts over which their length is averaged.
 const BURSTS: f64 = 200.0;
-const USUAL_BURST: f64 = 4.0;
 /// A longer gap is an outage, which parity cannot bridge.
 const MAX_BURST: u64 = 32;
 /// Seconds over which rates are averaged: a group of pictures with its key frame.
@@ -177,7 +176,7 @@ impl Estimate {
         Link {
             loss: Loss {
                 share: self.loss()[1],
-                burst: self.burst.or(USUAL_BURST, 5.0).max(1.0),
+                burst: self.burst.or(Loss::USUAL_BURST, 5.0).max(1.0),
             },
             reordered: self.reordered(),
             rtt: self.last.rtt,

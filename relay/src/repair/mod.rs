@@ -4,8 +4,8 @@
 //! gives its core what those streams would have given: every frame once and in order.
 //!
 //! * [`Repair`]: one end of a connection.
-//! * [`policy`]: chooses streams, fragments or a second path; `loss`: how much parity a link needs; `estimate`:
-//!   measures the link.
+//! * [`policy`]: chooses streams, fragments or a second path; [`Loss`]: how much parity a link needs. Routing shares both.
+//! * `estimate`: measures the link.
 //! * Outgoing: `encoder` gathers records into blocks, and sends parity until each `block` has arrived.
 //! * Incoming: `decoder` restores records and reports; `assembly` makes groups of them.
 //! * [`Merge`]: calls and the room log's packets stay on their streams, and come in records as well.
@@ -19,15 +19,13 @@ mod decoder;
 mod encoder;
 mod error;
 mod estimate;
-mod loss;
 mod merge;
-pub mod policy;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub use assembly::Event;
 pub use connection::{Config, Repair, Stats, Taken};
 pub use error::Error;
 pub use estimate::Measured;
-pub use loss::Loss;
+pub use longspan_topology::delivery::{Loss, policy};
 pub use merge::Merge;

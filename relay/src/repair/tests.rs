@@ -26,7 +26,7 @@ const CLEAN: Loss = Loss {
 };
 
 /// Loses packets in bursts.
-pub(super) struct Channel {
+pub(crate) struct Channel {
     loss: Loss,
     rng: StdRng,
     is_losing: bool,
@@ -419,4 +419,24 @@ fn a_flood_of_tiny_blocks_is_not_restored() {
             .unwrap();
     }
     assert_eq!(end.stats().restored, 512);
+}
+
+#[test]
+fn the_risk_is_what_a_link_shows() {
+    for (share, burst, wanted) in [
+        (0.15, 4.0, 25),
+        (0.02, 4.0, 70),
+        (0.4, 2.0, 300),
+        (0.15, 4.0, 2),
+    ] {
+        let loss = Loss { share, burst };
+        let extra = loss.extra(wanted, 0.02, 0.0);
+        let mut channel = Channel::new(loss, 1);
+        let mut fails = || (0..wanted + extra).filter(|_| channel.loses()).count() > extra;
+        let failed = (0..10_000).filter(|_| fails()).count();
+        assert!(
+            (100..260).contains(&failed),
+            "{loss:?}, {wanted} + {extra}: {failed}"
+        );
+    }
 }

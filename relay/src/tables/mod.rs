@@ -3,6 +3,8 @@
 mod attachments;
 mod derived;
 
+use std::collections::BTreeMap;
+
 use longspan_proto::{
     control,
     ids::{Net, NodeId},
@@ -11,7 +13,7 @@ use longspan_proto::{
 use longspan_topology::{
     encoding::{self, DecodeError},
     graph,
-    routes::{Hop, Path, Routes, Version},
+    routes::{Extra, Hop, Path, Routes, Version},
     tables::{self, Refusal},
 };
 
@@ -80,14 +82,17 @@ pub fn derive(
                 .insert(node.id.clone(), node.attached.clone());
         }
     }
-    // Before all last resorts: an edge asks its relays directly.
-    for (relay, rtt_us) in connected.iter().filter(|_| role == Role::Edge) {
-        if directory.get(relay).is_some() {
-            add_attachment(&mut routes, relay, rtt_us / 2);
+    let audio = routes.classes.get_mut(&Extra::Audio.of(0));
+    for paths in std::iter::once(&mut routes.paths).chain(audio) {
+        // Before all last resorts: an edge asks its relays directly.
+        for (relay, rtt_us) in connected.iter().filter(|_| role == Role::Edge) {
+            if directory.get(relay).is_some() {
+                add_attachment(paths, relay, rtt_us / 2);
+            }
         }
-    }
-    for (relay, rtt_us) in connected {
-        add_last_resorts(&mut routes, directory, (me, role), relay, rtt_us / 2);
+        for (relay, rtt_us) in connected {
+            add_last_resorts(paths, directory, (me, role), relay, rtt_us / 2);
+        }
     }
     attachments::best_first(&mut routes, me);
     routes
@@ -95,8 +100,8 @@ pub fn derive(
 
 /// Adds the direct path from an edge to a relay it is attached to, if the table has none. It costs what is measured, but
 /// at least as much as the table's best path: otherwise tracks would move to and fro as the round trip varies.
-fn add_attachment(routes: &mut Routes, relay: &NodeId, delay_us: u64) {
-    let paths = routes.paths.entry(relay.clone()).or_default();
+fn add_attachment(known: &mut BTreeMap<NodeId, Vec<Path>>, relay: &NodeId, delay_us: u64) {
+    let paths = known.entry(relay.clone()).or_default();
     if paths.iter().all(|path| path.hops[0].node != *relay) {
         let preferred_us = paths.first().map_or(0, |path| path.cost_us);
         paths.push(path(&[relay], delay_us.max(preferred_us)));
@@ -118,18 +123,18 @@ fn path(nodes: &[&NodeId], cost_us: u64) -> Path {
 /// the neighbour's region. In a large mesh a relay has a link to some relay of each region (`topology::neighbours`), which
 /// has links to the others there.
 fn add_last_resorts(
-    routes: &mut Routes,
+    known: &mut BTreeMap<NodeId, Vec<Path>>,
     directory: &Directory,
     (me, role): (&NodeId, Role),
     relay: &NodeId,
     delay_us: u64,
 ) {
-    let region = directory.get(relay).map(|known| &known.region);
+    let region = directory.get(relay).map(|it| &it.region);
     let knows = |node: &NodeInfo| role == Role::Edge || Some(&node.region) == region;
     let nodes = directory.nodes.values();
     let relays = nodes.filter(|node| node.role == Role::Relay && node.id != *me);
     for to in relays.filter(|node| node.id == *relay || knows(node)) {
-        let paths = routes.paths.entry(to.id.clone()).or_default();
+        let paths = known.entry(to.id.clone()).or_default();
         if paths.iter().any(|path| path.hops[0].node == *relay) {
             continue;
         }

@@ -13,14 +13,14 @@ const BOUND: Duration = Duration::from_secs(120);
 const ARGS: [&str; 3] = ["--no-sample", "--regions", "cn-shanghai,hk,sg"];
 
 /// Waits until an expression is true in the page.
-async fn until(page: &mut Page, what: &str, expression: &str) {
+pub async fn until(page: &mut Page, what: &str, expression: &str) {
     eventually(what, BOUND, async || {
         (page.eval(expression).await == true).then_some(())
     })
     .await;
 }
 
-async fn click(page: &mut Page, selector: &str) {
+pub async fn click(page: &mut Page, selector: &str) {
     until(
         page,
         selector,
@@ -33,7 +33,7 @@ async fn click(page: &mut Page, selector: &str) {
     page.eval(&click).await;
 }
 
-fn address(backbone: &Backbone) -> (String, String) {
+pub fn address(backbone: &Backbone) -> (String, String) {
     let text = |key: &str| backbone.info[key].as_str().expect("text").to_owned();
     (text("dashboard"), text("admin_token"))
 }

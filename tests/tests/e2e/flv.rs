@@ -162,6 +162,13 @@ impl Recording {
             .collect()
     }
 
+    /// The timestamps of all frames so far in tags of this kind.
+    pub fn timestamps(&self, kind: u8) -> Vec<u32> {
+        let tags = self.tags.lock().expect("nobody panics with it");
+        let frames = tags.iter().filter(|tag| tag.kind == kind && !tag.config);
+        frames.map(|tag| tag.timestamp).collect()
+    }
+
     /// Whether the edge has closed the stream.
     pub fn is_over(&self) -> bool {
         self.task.is_finished()

@@ -5,6 +5,7 @@
 
 pub mod backbone;
 mod chromium;
+mod economy;
 mod encoder;
 pub mod flv;
 pub mod http;

@@ -234,3 +234,28 @@ fn the_table_of_a_large_backbone_stays_small() {
     assert!(delta < 2 << 10, "{delta}");
     assert_eq!(decode(&encode_change(&routes, &moved), &routes), Ok(moved));
 }
+
+#[test]
+fn extra_paths_are_invisible_to_older_nodes_and_end_with_an_older_controller() {
+    let plain = table(2, "b", &["b: b 20"]);
+    let mut priced = table(3, "b", &["b: b 20"]);
+    priced
+        .classes
+        .insert(Extra::Audio.of(0), table(0, "", &["b: b/leased 25"]).paths);
+    for message in [encode(&priced), encode_change(&plain, &priced)] {
+        assert!(message.classes.iter().all(|it| it.class == 0));
+        assert_eq!(decode(&message, &plain).as_ref(), Ok(&priced));
+    }
+    let unchanged = encode_change(&priced, &priced);
+    assert!(unchanged.extra.is_empty());
+    assert_eq!(decode(&unchanged, &priced).as_ref(), Ok(&priced));
+
+    let of_older = control::Table {
+        extra_numbers: Vec::new(),
+        ..unchanged
+    };
+    assert!(decode(&of_older, &priced).unwrap().classes.is_empty());
+    let ended = encode_change(&priced, &plain);
+    assert!(ended.classes_gone.is_empty());
+    assert_eq!(decode(&ended, &priced), Ok(plain));
+}

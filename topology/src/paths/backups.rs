@@ -44,19 +44,19 @@ impl Backups<'_> {
             // The best of all paths is disjoint from this one, so it is its best backup.
             pair.best
         } else {
-            let budget = paths.budget(pair);
+            let demand = paths.demand(pair);
             let disjoint = paths.best_disjoint(graph, primary, from, to, &mut self.sums);
-            if disjoint.is_final_backup(budget) {
+            if disjoint.is_final_backup(demand) {
                 disjoint
             } else {
                 let search = self
                     .searches
                     .entry(to)
-                    .or_insert_with(|| SearchTo::new(graph, &paths.matrix, to, paths.is_priced));
+                    .or_insert_with(|| SearchTo::new(graph, &paths.matrix, to, demand));
                 let disjoint_from = Some(primary);
                 let criteria = Criteria {
                     disjoint_from,
-                    budget,
+                    demand,
                 };
                 search.best(from, criteria, disjoint)
             }

@@ -1,5 +1,7 @@
 //! A path as node numbers, and the order of such paths.
 
+use crate::graph::{Quote, Tier};
+
 /// Most relays between the two ends of a path.
 pub const MAX_INTERMEDIATES: usize = 3;
 
@@ -22,8 +24,8 @@ pub(super) const PENALTY: i32 = 1 << 25;
 pub struct IndexedPath {
     /// Cost without clock offsets, in µs, including penalties.
     pub(super) cost: i32,
-    /// The sum of its links' prices.
-    pub(super) price: u32,
+    /// What its links offer together.
+    pub(super) quote: Quote,
     /// The number of relays between its ends.
     pub(super) len: u8,
     /// Those relays; the rest is [`NO_NODE`].
@@ -36,7 +38,11 @@ impl IndexedPath {
     /// No path.
     pub(super) const NONE: IndexedPath = IndexedPath {
         cost: UNREACHABLE,
-        price: 0,
+        quote: Quote {
+            price: 0,
+            late_ppm: 0,
+            tier: Tier::Open,
+        },
         len: 0,
         relays: [NO_NODE; MAX_INTERMEDIATES],
         nets: [0; MAX_INTERMEDIATES + 1],
@@ -100,9 +106,15 @@ impl IndexedPath {
         self.same_nodes(other) && self.nets == other.nets
     }
 
-    /// The sum of its links' prices of a GB, in millionths of the operator's currency.
-    pub fn price(&self) -> u32 {
-        self.price
+    /// What its links offer together.
+    pub fn quote(&self) -> Quote {
+        self.quote
+    }
+
+    /// The same path with another of the links at this place. Its cost and quote are out of date.
+    pub fn with_net(mut self, place: usize, net: usize) -> IndexedPath {
+        self.nets[place] = u8::try_from(net).unwrap_or(u8::MAX);
+        self
     }
 
     /// The same path in another numbering of the nodes; `None` if a relay has no new number.

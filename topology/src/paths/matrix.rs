@@ -13,7 +13,10 @@ use super::{
     indexed_path::{IndexedPath, MAX_COST, NO_NODE, PENALTY, UNREACHABLE},
     jitter::{self, PathJitter},
 };
-use crate::graph::{Graph, Transit};
+use crate::{
+    graph::{Graph, Transit, Weight},
+    policy::{Media, Traffic},
+};
 
 /// Halves over one relay that are kept for each pair, the ones with the lowest bounds. Two halves
 /// that avoid the three relays of another path, the far end of the other half and each other are
@@ -64,6 +67,7 @@ type Halves = Cheapest<{ HALVES + 1 }>;
 /// the relay `from`.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Matrix {
+    pub traffic: Traffic,
     pub relay_count: usize,
     pub node_count: usize,
     /// Length of a row with its padding.
@@ -89,7 +93,7 @@ pub(super) struct Matrix {
 }
 
 impl Matrix {
-    pub fn new(graph: &Graph, allowed: Vec<bool>) -> Matrix {
+    pub fn new(graph: &Graph, allowed: Vec<bool>, traffic: Traffic) -> Matrix {
         let (relay_count, node_count) = (graph.relay_count(), graph.names().len());
         let stride = relay_count.next_multiple_of(LANES);
         let penalty = (0..relay_count).map(|relay| match graph.node(relay).transit {
@@ -98,6 +102,7 @@ impl Matrix {
             Transit::Closed => UNREACHABLE,
         });
         let mut matrix = Matrix {
+            traffic,
             relay_count,
             node_count,
             stride,
@@ -144,6 +149,11 @@ impl Matrix {
         }
     }
 
+    /// Whether paths avoid a link for its load. Nodes send audio first, so it fits where video does not.
+    pub fn is_full(&self, weight: &Weight) -> bool {
+        weight.full && self.traffic.media == Media::Video
+    }
+
     fn set_link(&mut self, graph: &Graph, from: usize, to: usize) {
         let is_allowed = self.allowed[to] && self.allowed.get(from).is_none_or(|allowed| *allowed);
         let weights = graph.weights(from, to).iter().enumerate();
@@ -153,7 +163,7 @@ impl Matrix {
             .map(|(net, w)| {
                 let (cost, jitter) = graph.cost(from, to, w);
                 (
-                    cost + jitter + if w.full { PENALTY } else { 0 },
+                    cost + jitter + if self.is_full(w) { PENALTY } else { 0 },
                     net,
                     jitter,
                 )

@@ -4,8 +4,8 @@
 //! Frames travel in the opposite direction, so a step from `a` to `b` has the cost of the link from
 //! `b` to `a` (see [`graph`](crate::graph)).
 //!
-//! The *best* path is the one with the lowest latency. If links have prices, it is the cheapest
-//! path within the class's latency budget, or the one with the lowest latency if none is within it.
+//! The *best* path is the one with the lowest latency. If links have prices, it is the one with the best
+//! [`Grade`]: the cheapest that is within the class's latency budget and delivers enough frames on time.
 //! The *backup* is the best path that shares no relay and no link with the best one; if there is
 //! none, the one that shares the fewest relays, then the fewest links. Avoiding draining nodes and
 //! full links comes first. Cordoned and forbidden nodes and links are never used. Ties are broken
@@ -17,6 +17,7 @@
 //! joined.
 
 mod backups;
+mod grade;
 mod indexed_path;
 mod jitter;
 mod matrix;
@@ -24,13 +25,16 @@ mod relaxed;
 mod search;
 
 use crate::{
-    graph::Graph,
-    policy::Class,
+    graph::{Graph, Quote, Weight},
+    policy::{Class, Media, Traffic},
     routes::{Hop, Path},
 };
 pub use backups::Backups;
+use grade::Demand;
+pub use grade::Grade;
 pub use indexed_path::{IndexedPath, MAX_INTERMEDIATES};
 use indexed_path::{MAX_COST, PENALTY};
+use jitter::PathJitter;
 use matrix::{Matrix, least_sum};
 pub use relaxed::{Relaxed, fastest};
 use search::{Criteria, SearchTo};
@@ -82,14 +86,14 @@ pub struct Paths {
 }
 
 impl Paths {
-    /// Computes all paths. Call [`Graph::update_clocks`] before.
-    pub fn new(graph: &Graph, class: &Class) -> Paths {
+    /// Computes all paths for these tracks. Call [`Graph::update_clocks`] before.
+    pub fn new(graph: &Graph, class: &Class, media: Media) -> Paths {
         let relay_count = graph.relay_count();
         let allowed = (0..relay_count).map(|relay| class.allows(graph.node(relay)));
         let node_count = graph.names().len();
         let mut paths = Paths {
             class: class.clone(),
-            matrix: Matrix::new(graph, allowed.collect()),
+            matrix: Matrix::new(graph, allowed.collect(), media.of(class.mode)),
             is_priced: false,
             clock_epoch: graph.clock_epoch(),
             pairs: vec![Pair::NONE; node_count * relay_count],
@@ -110,10 +114,10 @@ impl Paths {
         let has_price = || changed.iter().any(|&(from, to)| is_priced(graph, from, to));
         if self.clock_epoch != graph.clock_epoch()
             || changed.len() > limit
-            || self.is_priced
+            || self.is_priced && !changed.is_empty()
             || has_price()
         {
-            *self = Paths::new(graph, &self.class);
+            *self = Paths::new(graph, &self.class, self.traffic().media);
             return;
         }
         let cost = |matrix: &Matrix, (a, b)| (matrix.link(a, b).0, matrix.jitter(a, b));
@@ -140,6 +144,17 @@ impl Paths {
         &self.class
     }
 
+    /// The tracks that these paths are for.
+    pub fn traffic(&self) -> Traffic {
+        self.matrix.traffic
+    }
+
+    /// The grade of a path of a pair, as if it were slower by `margin_us`.
+    pub fn grade(&self, pair: &Pair, path: &IndexedPath, margin_us: i32) -> Grade {
+        let (demand, cost_us) = (self.demand(pair), path.cost_us() + margin_us);
+        demand.map_or(Grade::UNPRICED, |it| it.grade(cost_us, path.quote))
+    }
+
     /// Whether prices count: some link has one.
     pub fn is_priced(&self) -> bool {
         self.is_priced
@@ -162,14 +177,39 @@ impl Paths {
         if relays.len() > MAX_INTERMEDIATES {
             return None;
         }
+        let path = self
+            .matrix
+            .with_nets(IndexedPath::over(0, relays), from, to);
+        self.refreshed(graph, from, to, path)
+    }
+
+    /// A path over the same links with its present cost and quote. `None` if it is unusable.
+    pub fn refreshed(
+        &self,
+        graph: &Graph,
+        from: usize,
+        to: usize,
+        mut path: IndexedPath,
+    ) -> Option<IndexedPath> {
         let matrix = &self.matrix;
-        let mut path = matrix.with_nets(IndexedPath::over(0, relays), from, to);
-        let links = path.links(from, to).map(|(a, b, _)| matrix.link(a, b).0);
-        let penalties = path.relays().iter();
-        let penalties = penalties.map(|relay| matrix.penalty(usize::from(*relay)));
-        let bound = links.chain(penalties).fold(0, i32::saturating_add);
-        path.cost = bound.saturating_add(matrix.path_jitter(&path, from, to).excess_us());
-        path.is_some().then(|| with_price(graph, path, from, to))
+        let penalties = path
+            .relays()
+            .iter()
+            .map(|relay| matrix.penalty(usize::from(*relay)));
+        let (mut bound, mut jitters) = (
+            penalties.fold(0, i32::saturating_add),
+            PathJitter::default(),
+        );
+        for (a, b, net) in path.links(from, to) {
+            let is_usable = |weight: &&Weight| !weight.cordoned && matrix.link(a, b).0 <= MAX_COST;
+            let weight = graph.weights(a, b).get(net).filter(is_usable)?;
+            let (cost, jitter) = graph.cost(a, b, weight);
+            let penalty = if matrix.is_full(weight) { PENALTY } else { 0 };
+            bound = bound.saturating_add(cost + jitter::bound(jitter) + penalty);
+            jitters = jitters.with(jitter);
+        }
+        path.cost = bound.saturating_add(jitters.excess_us());
+        path.is_some().then(|| self.quoted(graph, path, from, to))
     }
 
     /// The jitter of a path, in µs.
@@ -193,7 +233,8 @@ impl Paths {
         }
         to_search.sort_unstable();
         for group in to_search.chunk_by(|a, b| a.0 == b.0) {
-            let search = SearchTo::new(graph, &self.matrix, group[0].0, self.is_priced);
+            let demand = self.demand(&Pair::NONE);
+            let search = SearchTo::new(graph, &self.matrix, group[0].0, demand);
             for &(to, from) in group {
                 let pair = self.pairs[from * relay_count + to];
                 self.pairs[from * relay_count + to] =
@@ -209,7 +250,7 @@ impl Paths {
         if !best.is_some() {
             return Pair::NONE;
         }
-        let best = with_price(graph, matrix.with_nets(best, from, to), from, to);
+        let best = self.quoted(graph, matrix.with_nets(best, from, to), from, to);
         let backup = self.best_disjoint(graph, &best, from, to, sums);
         let (mut by_round_trips, mut jitter_squares) = (0, 0);
         for (a, b, net) in best.links(from, to) {
@@ -235,22 +276,22 @@ impl Paths {
         to: usize,
         mut pair: Pair,
     ) -> Pair {
-        let budget = self.budget(&pair);
+        let demand = self.demand(&pair);
         let fastest = pair.best;
-        if !fastest.is_final(budget) {
+        if !fastest.is_final(demand) {
             let criteria = Criteria {
                 disjoint_from: None,
-                budget,
+                demand,
             };
             pair.best = search.best(from, criteria, fastest);
         }
         if !pair.best.same_nodes(&fastest) {
             pair.backup = self.best_disjoint(graph, &pair.best, from, to, &mut Vec::new());
         }
-        if !pair.backup.is_final_backup(budget) {
+        if !pair.backup.is_final_backup(demand) {
             let criteria = Criteria {
                 disjoint_from: Some(&pair.best),
-                budget,
+                demand,
             };
             pair.backup = search.best(from, criteria, pair.backup);
         }
@@ -270,17 +311,35 @@ impl Paths {
     ) -> IndexedPath {
         let matrix = &self.matrix;
         let path = matrix.best(from, to, other.relays(), other.len > 0, sums);
-        with_price(graph, matrix.with_nets(path, from, to), from, to)
+        self.quoted(graph, matrix.with_nets(path, from, to), from, to)
     }
 
-    /// The class's latency budget by the clock offsets of this computation, in µs. `None`: prices
-    /// do not count.
-    fn budget(&self, pair: &Pair) -> Option<i32> {
+    /// What the paths of a pair must meet. `None`: prices do not count.
+    fn demand(&self, pair: &Pair) -> Option<Demand> {
         self.is_priced.then(|| {
             let budget = self.class.mode.budget().as_micros() as i64 - pair.fastest_table_us;
             let limit = i64::from(PENALTY);
-            (budget + i64::from(pair.fastest_us)).clamp(-limit, limit) as i32
+            Demand {
+                cost_us: (budget + i64::from(pair.fastest_us)).clamp(-limit, limit) as i32,
+                late_ppm: (self.traffic().allowed_late() * 1e6) as u32,
+            }
         })
+    }
+
+    /// The path with what its links offer together.
+    pub fn quoted(
+        &self,
+        graph: &Graph,
+        mut path: IndexedPath,
+        from: usize,
+        to: usize,
+    ) -> IndexedPath {
+        if path.is_some() && self.is_priced {
+            let links = path.links(from, to);
+            let quotes = links.map(|(a, b, net)| graph.weights(a, b)[net].quote(self.traffic()));
+            path.quote = quotes.fold(Quote::default(), Quote::then);
+        }
+        path
     }
 
     /// For each pair whether its paths use one of these links.
@@ -349,15 +408,17 @@ impl Paths {
 }
 
 impl IndexedPath {
-    /// Whether no lower price can beat this path, the fastest of all: it is free, or above the
-    /// budget.
-    fn is_final(&self, budget: Option<i32>) -> bool {
-        budget.is_none_or(|budget| self.price == 0 || self.cost_us() > budget)
+    /// Whether no other grade can beat this path, the fastest of all: nothing speaks against it, and it is free or above
+    /// the latency budget.
+    fn is_final(&self, demand: Option<Demand>) -> bool {
+        demand.is_none_or(|demand| {
+            demand.admits(self.quote) && (self.quote.price == 0 || self.cost_us() > demand.cost_us)
+        })
     }
 
     /// Whether this path, the fastest disjoint one, is certainly the best backup.
-    fn is_final_backup(&self, budget: Option<i32>) -> bool {
-        self.is_some() && self.penalties() == 0 && self.is_final(budget)
+    fn is_final_backup(&self, demand: Option<Demand>) -> bool {
+        self.is_some() && self.penalties() == 0 && self.is_final(demand)
     }
 
     /// How many relays, and how many links, two paths of the same pair share.
@@ -369,12 +430,6 @@ impl IndexedPath {
             others.any(|(x, y, _)| (x, y) == (*a, *b))
         });
         (relays.count(), links.count())
-    }
-
-    /// The sum of its links' prices of a GB in this graph, in millionths of the operator's
-    /// currency.
-    pub fn price_in(&self, graph: &Graph, from: usize, to: usize) -> u32 {
-        with_price(graph, *self, from, to).price
     }
 
     /// The path as it stands in a route table.
@@ -397,18 +452,7 @@ fn is_priced(graph: &Graph, from: usize, to: usize) -> bool {
     graph
         .weights(from, to)
         .iter()
-        .any(|weight| weight.price > 0)
-}
-
-/// The path with the sum of its links' prices.
-fn with_price(graph: &Graph, mut path: IndexedPath, from: usize, to: usize) -> IndexedPath {
-    if path.is_some() {
-        let prices = path
-            .links(from, to)
-            .map(|(a, b, net)| graph.weights(a, b)[net].price);
-        path.price = prices.fold(0, u32::saturating_add);
-    }
-    path
+        .any(|weight| weight.quotes.is_some())
 }
 
 #[cfg(test)]

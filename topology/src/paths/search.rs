@@ -1,14 +1,15 @@
 //! Depth-first search for the paths that a scan of the [`Matrix`] cannot find: a backup where no
-//! path is disjoint from the primary one, and the cheapest path within a latency budget. Lower
+//! path is disjoint from the primary one, and the cheapest path that qualifies. Lower
 //! bounds of the remaining cost limit the search.
 
 use super::{
     MAX_INTERMEDIATES,
+    grade::{Demand, Grade},
     indexed_path::{IndexedPath, MAX_COST, PENALTY, penalties},
     jitter::{self, PathJitter},
     matrix::{Matrix, least_sum},
 };
-use crate::graph::Graph;
+use crate::graph::{Graph, Quote, Tier};
 
 /// What paths are compared by, in this order; less is better. The last three make the order total.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,21 +18,28 @@ pub(super) struct Rank {
     penalties: i32,
     /// Relays, then links, shared with the primary path.
     shared: (u8, u8),
-    /// Above the latency budget; such paths are compared by latency, not by price.
-    is_late: bool,
+    /// The parts of its [`Grade`].
+    service: (Tier, bool),
     price: u32,
     cost: i32,
     len: u8,
     relays: [u16; MAX_INTERMEDIATES],
 }
 
+/// The quote where there is no link.
+const NO_LINK: Quote = Quote {
+    price: u32::MAX,
+    late_ppm: u32::MAX,
+    tier: Tier::Failing,
+};
+
 /// What to search for.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Criteria<'a> {
     /// The path shares as little as possible with this one, and is another one.
     pub disjoint_from: Option<&'a IndexedPath>,
-    /// The cheapest path within this cost in µs wins. `None`: prices do not count.
-    pub budget: Option<i32>,
+    /// The cheapest path that meets this wins. `None`: prices do not count.
+    pub demand: Option<Demand>,
 }
 
 /// The search for paths to one relay, with lower bounds of what remains from any node.
@@ -41,12 +49,18 @@ pub(super) struct SearchTo<'a> {
     to: usize,
     /// Bounds from each relay over at most three links, with the relay's penalty.
     three_links: Vec<i32>,
-    /// The lowest price from each relay over at most one, two and three links.
-    prices: Option<[Vec<u32>; 3]>,
+    /// The best of each part of a quote from each relay, over at most one, two and three links. Prices are those of
+    /// links that [`Demand::admits`].
+    quotes: Option<[Vec<Quote>; 3]>,
 }
 
 impl<'a> SearchTo<'a> {
-    pub fn new(graph: &'a Graph, matrix: &'a Matrix, to: usize, is_priced: bool) -> SearchTo<'a> {
+    pub fn new(
+        graph: &'a Graph,
+        matrix: &'a Matrix,
+        to: usize,
+        demand: Option<Demand>,
+    ) -> SearchTo<'a> {
         let two_links = matrix.two_links_to(to);
         let three_links = (0..matrix.relay_count).map(|at| {
             let over_another = least_sum(matrix.direct(at), two_links);
@@ -57,27 +71,39 @@ impl<'a> SearchTo<'a> {
             matrix,
             to,
             three_links: three_links.collect(),
-            prices: None,
+            quotes: None,
         };
-        search.prices = is_priced.then(|| search.lowest_prices());
+        search.quotes = demand.map(|demand| search.best_quotes(demand));
         search
     }
 
-    fn lowest_prices(&self) -> [Vec<u32>; 3] {
+    fn best_quotes(&self, demand: Demand) -> [Vec<Quote>; 3] {
         let relays = 0..self.matrix.relay_count;
         let link = |from: usize, to: usize| {
             let usable = self.graph.weights(from, to).iter().filter(|w| !w.cordoned);
             let usable = usable.filter(|_| self.matrix.link(from, to).0 <= MAX_COST);
-            usable.map(|w| w.price).min().unwrap_or(u32::MAX)
+            let quotes = usable
+                .map(|w| w.quote(self.matrix.traffic))
+                .map(|quote| Quote {
+                    price: if demand.admits(quote) {
+                        quote.price.min(NO_LINK.price - 1)
+                    } else {
+                        NO_LINK.price
+                    },
+                    ..quote
+                });
+            quotes.fold(NO_LINK, best_parts)
         };
-        let one: Vec<u32> = relays.clone().map(|at| link(at, self.to)).collect();
-        let with_one_more = |shorter: &[u32]| -> Vec<u32> {
-            let lowest = |at: usize| {
-                let nexts = relays.clone().filter(|next| shorter[*next] < shorter[at]);
-                let prices = nexts.map(|next| link(at, next).saturating_add(shorter[next]));
-                prices.fold(shorter[at], u32::min)
+        let one: Vec<Quote> = relays.clone().map(|at| link(at, self.to)).collect();
+        let with_one_more = |shorter: &[Quote]| -> Vec<Quote> {
+            let best = |at: usize| {
+                let may_help =
+                    |next: &usize| best_parts(shorter[*next], shorter[at]) != shorter[at];
+                let nexts = relays.clone().filter(may_help);
+                let quotes = nexts.map(|next| link(at, next).then(shorter[next]));
+                quotes.fold(shorter[at], best_parts)
             };
-            relays.clone().map(lowest).collect()
+            relays.clone().map(best).collect()
         };
         let two = with_one_more(&one);
         let three = with_one_more(&two);
@@ -98,7 +124,7 @@ impl<'a> SearchTo<'a> {
                 .disjoint_from
                 .map_or((0, 0), |primary| known.shared(primary, from, self.to));
             let shared = (shared.0 as u8, shared.1 as u8);
-            search.rank = Some(search.rank(known.cost, known.price, shared, &known));
+            search.rank = Some(search.rank(known.cost, known.quote, shared, &known));
             search.best = known;
         }
         search.visit(
@@ -110,6 +136,14 @@ impl<'a> SearchTo<'a> {
             },
         );
         search.best
+    }
+}
+
+fn best_parts(a: Quote, b: Quote) -> Quote {
+    Quote {
+        price: a.price.min(b.price),
+        late_ppm: a.late_ppm.min(b.late_ppm),
+        tier: a.tier.min(b.tier),
     }
 }
 
@@ -141,7 +175,7 @@ impl Partial {
     /// With one more link.
     fn with(mut self, link: &Link) -> Partial {
         self.path.cost += link.bound;
-        self.path.price = self.path.price.saturating_add(link.price);
+        self.path.quote = self.path.quote.then(link.quote);
         self.path.nets[usize::from(self.path.len)] = link.net;
         self.jitter = self.jitter.with(link.jitter);
         self
@@ -152,7 +186,7 @@ impl Partial {
 struct Link {
     bound: i32,
     jitter: i32,
-    price: u32,
+    quote: Quote,
     net: u8,
 }
 
@@ -166,17 +200,17 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    fn rank(&self, cost: i32, price: u32, shared: (u8, u8), path: &IndexedPath) -> Rank {
-        let penalties = penalties(cost);
-        let budget = self.criteria.budget;
-        let is_late = budget.is_some_and(|budget| cost - penalties * PENALTY > budget);
-        let price_counts = budget.is_some() && !is_late;
+    fn rank(&self, cost: i32, quote: Quote, shared: (u8, u8), path: &IndexedPath) -> Rank {
+        let (penalties, demand) = (penalties(cost), self.criteria.demand);
+        let grade = demand.map_or(Grade::UNPRICED, |it| {
+            it.grade(cost - penalties * PENALTY, quote)
+        });
         Rank {
             penalties,
             shared,
-            is_late,
-            price: if price_counts { price } else { 0 },
-            cost,
+            service: grade.service(),
+            price: grade.price,
+            cost: cost + grade.lateness_us,
             len: path.len,
             relays: path.relays,
         }
@@ -195,11 +229,12 @@ impl Search<'_> {
         if cost > MAX_COST {
             return None;
         }
-        let price = target
-            .prices
-            .as_ref()
-            .map_or(0, |prices| prices[left - 1][at]);
-        let mut bound = self.rank(cost, path.price.saturating_add(price), partial.shared, path);
+        let mut rest = (target.quotes.as_ref()).map_or_else(Quote::default, |it| it[left - 1][at]);
+        if path.quote.then(rest).tier != Tier::Open {
+            // The lowest price is that of other links.
+            rest.price = 0;
+        }
+        let mut bound = self.rank(cost, path.quote.then(rest), partial.shared, path);
         // Length and relays are only known for complete paths.
         (bound.len, bound.relays) = (0, [0; MAX_INTERMEDIATES]);
         self.rank.is_none_or(|best| bound <= best).then_some(bound)
@@ -271,7 +306,7 @@ impl Search<'_> {
                 return;
             }
             path.cost += jitter.excess_us();
-            let rank = self.rank(path.cost, path.price, shared, &path);
+            let rank = self.rank(path.cost, path.quote, shared, &path);
             if best.0.is_none_or(|best| rank < best) {
                 best = (Some(rank), path);
             }
@@ -287,23 +322,23 @@ impl Search<'_> {
         if bound > MAX_COST {
             return;
         }
-        if self.criteria.budget.is_none() {
+        if self.criteria.demand.is_none() {
             let jitter = matrix.jitter(from, to);
             return each(Link {
                 bound,
                 jitter,
-                price: 0,
+                quote: Quote::default(),
                 net,
             });
         }
         for (net, weight) in graph.weights(from, to).iter().enumerate() {
             if !weight.cordoned {
                 let (cost, jitter) = graph.cost(from, to, weight);
-                let penalty = if weight.full { PENALTY } else { 0 };
+                let penalty = if matrix.is_full(weight) { PENALTY } else { 0 };
                 each(Link {
                     bound: cost + jitter::bound(jitter) + penalty,
                     jitter,
-                    price: weight.price,
+                    quote: weight.quote(matrix.traffic),
                     net: net as u8,
                 });
             }

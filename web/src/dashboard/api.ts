@@ -50,6 +50,12 @@ export interface Trace {
 export interface Group { group: string; region: string; state: string; rooms: number; waits: string | null }
 
 /** An event; its fields depend on its kind `t`. */
+export interface NetSpending {
+  net: string; price: number | null; committed_mbps: number | null; budget: number | null;
+  priced_bytes: number; spent: number; projected: number; state: string;
+}
+export interface Spending { nets: NetSpending[]; spent: number; premium_net: string | null; premium_only: number | null }
+
 export type Event = { t: string; at_ms: number } & Record<string, unknown>;
 export interface AuditRecord { at_ms: number; actor: string; what: { t: string } & Record<string, unknown> }
 
@@ -95,6 +101,7 @@ export class Api {
     this.get<LinkHistory>(`/links/${escape(from)}/${escape(to)}/history?net=${escape(net)}&window_ms=${windowMs}`);
   groups = () => this.get<Group[]>("/groups");
   overrides = () => this.get<ListedOverride[]>("/overrides");
+  spending = () => this.get<Spending>("/tariffs");
   audit = () => this.get<AuditRecord[]>("/audit?limit=200");
 
   /** Asks for a change, or for its dry run. */

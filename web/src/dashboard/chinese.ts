@@ -11,6 +11,12 @@ export const chinese: Record<Key, string> = {
   noAnswer: "控制器自 {0} 起无响应：{1}。正在进行的流不受影响。", leader: "打开主控制器的运维面板",
   loading: "正在加载…", summary: "{0} 个节点，{1} 条链路，{2} 个房间",
 
+  costs: "费用", network: "网络", pricePerGb: "每 GB 价格", committed: "保底带宽", traffic: "流量", spent: "已支出",
+  projected: "全月预计", budget: "预算", "budget.share": "{0}（共 {1}）", "budget.ok": "正常", "budget.at_risk": "可能不足以用到月底",
+  "budget.low": "部分视频避开此网络", "budget.exhausted": "所有轨道避开此网络",
+  spentTotal: "本月（UTC）支出：{0}。", saving: "若仅使用 {0}：{1}。节省：{2}。",
+  noTariffs: "尚未设置任何网络资费。请使用 longspan tariff set 设置。",
+
   attention: "需要处理", allWell: "未发现问题。",
   "problem.gone": "{0} 自 {1} 起离线", "problem.down": "{0} 与控制器的连接已断开",
   "problem.linkDown": "{0} 自 {1} 起中断", "problem.lossy": "{0} 丢包率 {1}",
@@ -20,6 +26,7 @@ export const chinese: Record<Key, string> = {
   "problem.group": "{1} 有 {0} 个房间的消息日志副本不足三个",
   "problem.groupStopped": "{1} 的放置组 {0} 不可用：其中的房间无法接收消息", "problem.table": "{0} 拒绝了路由表：{1}",
   "problem.many": "{0} 条链路的状态为“{1}”，排在链路列表的最前面。",
+  "problem.budget": "{0} 的预算已使用 {1}。{2}",
   "problem.more": "另有 {0} 项",
 
   map: "地图", mapLabel: "{0} 个地区的地图。所有节点和链路也在下面的列表中。",
@@ -92,6 +99,7 @@ export const chinese: Record<Key, string> = {
   "event.room_move_failed": "无法将 {room} 的消息日志迁出放置组 {from}：{reason}",
   "event.room_policy_set": "{owner} 更新了 {room} 的策略：{reason}", "event.room_policy_reset": "{owner} 重置了 {room} 的策略：{reason}",
   "event.override_set": "{kind}：{target}，{owner}：{reason}", "event.override_ended": "干预已结束：{target}（{reason}）",
+  "event.audio_switched": "音频和消息的新路径 {after}：{reason}",
   "event.route_switched": "新路径 {after}：{reason}", "event.route_lost": "从 {to} 到 {from} 没有路径",
   "event.routes_switched": "{count} 条路径已变更：{reason}",
   "event.tables_pushed": "已更新 {nodes} 个节点的路由表", "event.table_refused": "{node} 拒绝了路由表：{reason}",

@@ -9,6 +9,12 @@ export const english = {
   noAnswer: "No response from the controller since {0}: {1}. Active streams are not affected.", leader: "Open the leader's dashboard",
   loading: "Loading…", summary: "Nodes: {0}, links: {1}, rooms: {2}",
 
+  costs: "Costs", network: "Network", pricePerGb: "Price per GB", committed: "Committed rate", traffic: "Traffic", spent: "Spent",
+  projected: "Projected", budget: "Budget", "budget.share": "{0} of {1}", "budget.ok": "OK", "budget.at_risk": "May not last the month",
+  "budget.low": "Some video avoids it", "budget.exhausted": "All tracks avoid it",
+  spentTotal: "Spent this month (UTC): {0}.", saving: "With {0} only: {1}. Saved: {2}.",
+  noTariffs: "No network has a tariff. Set one with longspan tariff set.",
+
   attention: "Needs attention", allWell: "No issues detected.",
   "problem.gone": "{0} has been offline since {1}", "problem.down": "{0} is disconnected from the controller",
   "problem.linkDown": "{0} has been down since {1}", "problem.lossy": "{0} has {1} packet loss",
@@ -18,6 +24,7 @@ export const english = {
   "problem.group": "Rooms in {1} with fewer than three message log replicas: {0}",
   "problem.groupStopped": "Placement group {0} in {1} is unavailable: its rooms cannot accept messages", "problem.table": "{0} rejected its route table: {1}",
   "problem.many": "{0} links have the status \"{1}\". They are listed first under Links.",
+  "problem.budget": "{1} of the budget of {0} is spent. {2}",
   "problem.more": "and {0} more",
 
   map: "Map", mapLabel: "Map of {0} regions. All nodes and links are also listed below.",
@@ -90,6 +97,7 @@ export const english = {
   "event.room_move_failed": "Could not move the message log of {room} from group {from}: {reason}",
   "event.room_policy_set": "{owner} updated the policy of {room}: {reason}", "event.room_policy_reset": "{owner} reset the policy of {room}: {reason}",
   "event.override_set": "{kind}: {target}, by {owner}: {reason}", "event.override_ended": "Override ended: {target} ({reason})",
+  "event.audio_switched": "New path of audio and messages {after}: {reason}",
   "event.route_switched": "New path {after}: {reason}", "event.route_lost": "No path from {to} to {from}",
   "event.routes_switched": "{count} paths changed: {reason}",
   "event.tables_pushed": "Route tables updated (nodes: {nodes})", "event.table_refused": "{node} rejected its route table: {reason}",

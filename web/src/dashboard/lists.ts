@@ -2,6 +2,7 @@
 
 import { h, type Child } from "../shared/dom";
 import { byNet, worstOf, type Level } from "./health";
+import { amount, budgetBar, budgetLevel, budgetState, total } from "./spending";
 import { clock, ms, percent, t, type Key } from "./text";
 import { choose, linkMark, linkName, mark, nodeMark, roundTrip, time, type View } from "./view";
 import { describe, effect, isRoutine, joined, levelOf, takeBack, withNet } from "./words";
@@ -10,24 +11,24 @@ import { describe, effect, isRoutine, joined, levelOf, takeBack, withNet } from 
 const MAX_ROWS = 100;
 const ORDER: Level[] = ["bad", "warn", "asked", "ok"];
 
-export type ListName = "nodes" | "links" | "rooms" | "changes" | "events" | "audit";
+export type ListName = "nodes" | "links" | "rooms" | "costs" | "changes" | "events" | "audit";
 
 interface Row { text: string; cells: Child[] }
 
 export function list(name: ListName, view: View, filter: string, isAll: boolean): Child[] {
-  const { columns, rows } = LISTS[name](view, isAll);
+  const { columns, rows, note } = LISTS[name](view, isAll);
   const words = filter.toLowerCase().split(/\s+/).filter(Boolean);
   const found = words.length === 0 ? rows : rows.filter(({ text }) => words.every((word) => text.toLowerCase().includes(word)));
-  if (found.length === 0) return [h("p", { class: "dim" }, t("none"))];
+  if (found.length === 0) return [h("p", { class: "dim" }, note ?? t("none"))];
   const head = h("thead", {}, h("tr", {}, ...columns.map((key) => h("th", { scope: "col" }, key ? t(key) : ""))));
   const body = found.slice(0, MAX_ROWS).map(({ cells }) => h("tr", {}, ...cells.map((cell, i) => (
     // Narrow screens show a row as a block, and each value with its column's name.
     h("td", { "data-name": columns[i] ? t(columns[i]!) : "" }, cell)))));
   const more = found.length - MAX_ROWS;
-  return [h("table", {}, head, h("tbody", {}, ...body)), more > 0 && h("p", { class: "dim" }, t("more", more))];
+  return [h("table", {}, head, h("tbody", {}, ...body)), more > 0 && h("p", { class: "dim" }, t("more", more)), note !== undefined && h("p", {}, note)];
 }
 
-const LISTS: Record<ListName, (view: View, isAll: boolean) => { columns: (Key | "")[]; rows: Row[] }> = {
+const LISTS: Record<ListName, (view: View, isAll: boolean) => { columns: (Key | "")[]; rows: Row[]; note?: string }> = {
   nodes: ({ nodes }) => ({
     columns: ["node", "state", "role", "region", "users", "subscriptions", "version"],
     rows: sorted(nodes).map((node) => ({
@@ -61,6 +62,17 @@ const LISTS: Record<ListName, (view: View, isAll: boolean) => { columns: (Key | 
         cells: [choose(`room/${tenant}/${room}`, name), streams.map(({ stream }) => stream).join(", ") || "–", sum("members"), sum("viewers"), edges.map(({ edge }) => edge).join(", ")],
       };
     }),
+  }),
+  costs: ({ spending }) => ({
+    columns: ["network", "pricePerGb", "committed", "traffic", "spent", "projected", "budget", "state"],
+    rows: (spending?.nets ?? []).map((it) => ({
+      text: `${it.net} ${budgetState(it)}`,
+      cells: [
+        it.net, String(it.price ?? "–"), it.committed_mbps === null ? "–" : `${it.committed_mbps} Mbit/s`, `${(it.priced_bytes / 1e9).toFixed(3)} GB`,
+        amount(it.spent), amount(it.projected), budgetBar(it), mark(budgetLevel(it), budgetState(it)),
+      ],
+    })),
+    note: total(spending),
   }),
   changes: ({ overrides, now }) => ({
     columns: ["what", "who", "why", "when", ""],

@@ -20,6 +20,8 @@ import { choose, mark, type View } from "./view";
 const REFRESH_MS = 2_000;
 /** A trace asks all edges of the room. */
 const TRACE_MS = 5_000;
+/** Usage is collected this often. */
+const SPENDING_MS = 10_000;
 /** Events that are shown, and those from before that are asked for. */
 const MAX_EVENTS = 500;
 const MAX_PROBLEMS = 12;
@@ -39,8 +41,10 @@ function start(): void {
   let tab: ListName | "why" = "nodes";
   let timer = 0;
   let tracedAt = 0;
+  let spendingAt = 0;
   const view: View = {
-    now: Date.now(), nodes: [], links: [], pairs: [], rooms: [], groups: [], overrides: [], events: [], audit: [], selection: null, trace: null,
+    now: Date.now(), nodes: [], links: [], pairs: [], rooms: [], groups: [], overrides: [], events: [], audit: [], spending: null,
+    selection: null, trace: null,
   };
   const map = new WorldMap(el<SVGSVGElement>("map"), el("legend"), () => draw());
   const dialog = new RequestDialog(el<HTMLDialogElement>("dialog"), (text) => {
@@ -118,6 +122,11 @@ function start(): void {
     const known = knownNodes(nodes);
     Object.assign(view, { nodes: known, links, pairs: pairs(links, known), overrides, rooms, groups });
     if (tab === "audit") view.audit = await api.audit();
+    if (Date.now() - spendingAt > SPENDING_MS) {
+      spendingAt = Date.now();
+      // It needs the store, which the rest of the page does not.
+      api.spending().then((spending) => { if (isCurrent(api)) view.spending = spending; }, () => { /* the last figures stay */ });
+    }
     const [kind, tenant, room] = view.selection?.split("/") ?? [];
     if (kind === "room" && Date.now() - tracedAt > TRACE_MS) {
       tracedAt = Date.now();

@@ -1,7 +1,8 @@
 // What needs an operator's attention, the worst first. Pure but for the texts.
 
-import type { Group } from "./api";
+import type { Group, NetSpending } from "./api";
 import { byNet, linkState, refusesTable, worstOf, type KnownNode, type Level, type Pair } from "./health";
+import { budgetLevel, budgetShare, budgetState } from "./spending";
 import { clock, ms, percent, t } from "./text";
 import { linkName, type Selection, type View } from "./view";
 import { withNet } from "./words";
@@ -11,8 +12,11 @@ export interface Problem { level: Level; text: string; selection: Selection | nu
 /** More links than this with the same fault are one problem: they mostly have one cause. */
 const MANY_LINKS = 5;
 
-export function problems({ nodes, pairs, groups, now }: Pick<View, "nodes" | "pairs" | "groups" | "now">): Problem[] {
-  const found = [...nodes.flatMap((node) => ofNode(node, now)), ...ofLinks(pairs.flatMap(byNet), now), ...groups.flatMap(ofGroup)];
+export function problems({ nodes, pairs, groups, spending, now }: Pick<View, "nodes" | "pairs" | "groups" | "spending" | "now">): Problem[] {
+  const found = [
+    ...nodes.flatMap((node) => ofNode(node, now)), ...ofLinks(pairs.flatMap(byNet), now), ...groups.flatMap(ofGroup),
+    ...(spending?.nets ?? []).flatMap(ofBudget),
+  ];
   return [...found.filter(({ level }) => level === "bad"), ...found.filter(({ level }) => level !== "bad")];
 }
 
@@ -55,4 +59,9 @@ function ofGroup({ group, region, rooms, state }: Group): Problem[] {
   if (rooms === 0) return [];
   if (state === "stopped") return [{ level: "bad", text: t("problem.groupStopped", group, region), selection: null }];
   return state === "reduced" ? [{ level: "warn", text: t("problem.group", rooms, region), selection: null }] : [];
+}
+
+function ofBudget(net: NetSpending): Problem[] {
+  const text = t("problem.budget", net.net, budgetShare(net), budgetState(net));
+  return net.state === "ok" ? [] : [{ level: budgetLevel(net), text, selection: null }];
 }

@@ -1,7 +1,7 @@
 // What the page shows, and the small pieces that several parts of it draw.
 
 import { h, type Child } from "../shared/dom";
-import type { AuditRecord, Event, Group, Link, ListedOverride, Override, Room, Trace } from "./api";
+import type { AuditRecord, Event, Group, Link, ListedOverride, Override, Room, Spending, Trace } from "./api";
 import { linkLevel, linkState, type KnownNode, type Level, type Pair } from "./health";
 import { clock, ms, t } from "./text";
 import { effect } from "./words";
@@ -19,6 +19,8 @@ export interface View {
   overrides: ListedOverride[];
   events: Event[];
   audit: AuditRecord[];
+  /** Null until it is known, and with an older controller. */
+  spending: Spending | null;
   selection: Selection | null;
   /** Of the room that is chosen. */
   trace: Trace | null;

@@ -60,7 +60,9 @@ export function describe(event: { t: string } & Record<string, unknown>): string
     // Routes lead from the receiver to the origin, frames the other way.
     const after = event.after as string[];
     if (after.length === 0) key = "event.route_lost";
-    values.after = [...after].reverse().concat(String(event.from)).join(" → ");
+    const nets = (event.after_nets ?? {}) as Record<string, string>;
+    values.after = [...after].reverse().map((node) => withNet(node, nets[node])).concat(String(event.from)).join(" → ");
+    if (event.is_audio && after.length > 0) key = "event.audio_switched";
   }
   if (event.t === "changed" && event.reason) return `${fill("event.changed", values)}: ${event.reason}`;
   if (hasText(key)) return fill(key, values);

@@ -2,6 +2,7 @@
 
 mod capacities;
 mod classes;
+mod economy;
 mod nets;
 mod operators;
 mod scale;

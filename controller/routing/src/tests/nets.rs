@@ -1,13 +1,14 @@
 //! Several nets between two nodes, estimated capacities and overloaded links.
 
 use longspan_api::{LinkState, Transport};
+use longspan_topology::delivery::Loss;
 
 use super::{overrides::LinkOverride, *};
 
 impl World {
     /// Reports the links that end at a node and computes the tables. A link is `b/line 10`, its
-    /// one-way delay in ms, followed by any of `rate=MBPS`, `estimate=MBPS`, `overloaded` and `tcp`.
-    fn measure(&mut self, to: &str, links: &str) -> Routed {
+    /// one-way delay in ms, followed by any of `rate=MBPS`, `estimate=MBPS`, `sent_loss=SHARE`, `overloaded` and `tcp`.
+    pub(super) fn measure(&mut self, to: &str, links: &str) -> Routed {
         let report = |text: &str| {
             let words: Vec<&str> = text.split(' ').collect();
             let (from, net) = words[0].split_once('/').unwrap_or((words[0], "internet"));
@@ -36,6 +37,13 @@ impl World {
                     state: Some(LinkState::Ok),
                     recent_loss: Some(0.25),
                     transport: words.contains(&"tcp").then_some(Transport::Tcp),
+                    sent_loss: words
+                        .iter()
+                        .find_map(|it| it.strip_prefix("sent_loss="))
+                        .map(|it| Loss {
+                            share: it.parse().unwrap(),
+                            burst: 4.0,
+                        }),
                 },
             }
         };
@@ -113,7 +121,9 @@ fn overrides_of_one_net_choose_another() {
         LinkOverride { cost, ..none },
     ] {
         let mut world = World::two_nets();
-        assert_eq!(world.set_line(settings).push, [node("a")]);
+        // The first price adds the paths of audio to all tables.
+        let concerned = &[node("a"), node("b")][..1 + usize::from(settings.price.is_some())];
+        assert_eq!(world.set_line(settings).push, concerned);
         assert_eq!(world.net(), "internet", "{settings:?}");
         assert_eq!(world.net_after(0, "b 20, b/line 10 tcp"), "internet");
     }

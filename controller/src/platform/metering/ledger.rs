@@ -216,7 +216,13 @@ pub async fn add(
             continue;
         }
         for batch in &backlog.batches {
-            added.add_batch(node, batch, hour_ms + batch.start_ms % HOUR_MS, prices);
+            added.add_batch(
+                &totals,
+                node,
+                batch,
+                hour_ms + batch.start_ms % HOUR_MS,
+                prices,
+            );
             counted.insert(node, batch, now_ms);
         }
     }

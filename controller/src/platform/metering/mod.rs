@@ -2,10 +2,13 @@
 //!
 //! * `totals`: the sums of a period; `ledger`: adds to them exactly once; `table`: their form in the store.
 //! * `report`: answers `longspan usage`; `metrics`: the totals for Prometheus.
+//! * `spending`: what the month has cost; `budgets`: keeps tariffs, and routing within their budgets.
 
+mod budgets;
 mod ledger;
 mod metrics;
 mod report;
+mod spending;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -23,6 +26,7 @@ use longspan_proto::{
 use longspan_records::{INTERVAL, usage::HOUR_MS};
 use tokio::time::sleep;
 
+pub use self::budgets::Month;
 use self::ledger::{Counted, Page};
 pub(super) use self::metrics::TenantMetrics;
 use super::{Error, Platform};
@@ -41,6 +45,7 @@ impl Platform {
     /// Runs at the leader. What fails is tried again in the next round.
     pub(super) async fn meter_usage(&self, metrics: &mut TenantMetrics) {
         let (mut maintained_hour, mut has_more, mut is_failing) = (None, false, false);
+        let mut budgets = self.watch_budgets().await;
         loop {
             let interval_ms = INTERVAL.as_millis() as u64;
             let until_next = interval_ms - unix_ms().saturating_sub(DELAY_MS) % interval_ms;
@@ -49,6 +54,7 @@ impl Platform {
             has_more = false;
             let round = async {
                 has_more = self.collect_usage(metrics).await?;
+                self.review_budgets(&mut budgets).await?;
                 let now_ms = unix_ms();
                 if maintained_hour != Some(now_ms / HOUR_MS) {
                     self.sample_recordings(now_ms).await?;
@@ -89,7 +95,10 @@ impl Platform {
             hours.entry(hour_ms).or_default().push(page);
         }
         for (hour_ms, pages) in hours {
-            metrics.add(&ledger::add(self.store(), hour_ms, &pages, &prices, now_ms).await?);
+            let mut month = self.month.lock().await;
+            let added = ledger::add(self.store(), hour_ms, &pages, &prices, now_ms).await?;
+            month.add(hour_ms, &added);
+            metrics.add(&added);
         }
         Ok(has_more)
     }

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use longspan_api::UsageGrouping;
-use longspan_proto::control::{BatchId, UsageBacklog, UsageBatch, UsageRow};
+use longspan_proto::{
+    control::{BatchId, UsageBacklog, UsageBatch, UsageRow},
+    ids::Net,
+};
 use longspan_records::{
     Body, Record, Room,
     usage::{Backlog, SLOT_MS},
@@ -14,11 +17,13 @@ use tempfile::TempDir;
 
 use super::{
     ledger::{DAY_MS, MAX_LINKS},
+    spending::Account,
     totals::{Amounts, OTHER, Totals},
     *,
 };
 use crate::{
     platform::records,
+    state::Tariff,
     store::{Store, Txn, embedded::Embedded},
 };
 
@@ -215,7 +220,13 @@ fn the_95th_percentile_ignores_the_busiest_twentieth() {
     for mbps in 1..=100 {
         // With FEC, 37.5 MB in five minutes are 1 Mbit/s.
         let page = batch(0, vec![sent("north", "b", mbps * 30_000_000)]);
-        totals.add_batch(&node("a"), &page[0], mbps * SLOT_MS, &Overrides::default());
+        totals.add_batch(
+            &Totals::default(),
+            &node("a"),
+            &page[0],
+            mbps * SLOT_MS,
+            &Overrides::default(),
+        );
     }
     for (slots, mbps) in [(100, 95.0), (200, 90.0), (1_999, 1.0), (2_000, 0.0)] {
         assert_eq!(totals.p95_bps("line", slots * SLOT_MS), mbps * 1e6);
@@ -322,4 +333,154 @@ async fn totals_of_version_1_open_and_later_ones_are_left_alone() {
     .await;
     let refused = add(store, batch(NOW_MS, vec![sent("north", "b", 1)]), NOW_MS).await;
     assert!(matches!(refused, Err(Error::Refused(_))), "{refused:?}");
+}
+
+/// The nodes `a` and `b` in regions of their names; the line costs 1 per GB above 8 Mbit/s, which is 0.3 GB in five minutes.
+fn with_tariffs() -> (BTreeMap<Net, Tariff>, Overrides) {
+    let tariff = |price, committed_mbps| Tariff {
+        price: Some(price),
+        committed_mbps,
+        budget: Some(10.0),
+        ..Tariff::default()
+    };
+    let tariffs = [
+        (Net::internet(), tariff(0.1, None)),
+        ("line".parse().unwrap(), tariff(1.0, Some(8.0))),
+    ];
+    let prices = Overrides {
+        tariffs: tariffs
+            .iter()
+            .map(|(net, it)| (net.clone(), it.for_router()))
+            .collect(),
+        regions: [("a", "a"), ("a2", "a"), ("b", "b")]
+            .map(|(id, region)| (node(id), region.parse().unwrap()))
+            .into(),
+        ..Overrides::default()
+    };
+    (tariffs.into(), prices)
+}
+
+#[tokio::test]
+async fn a_committed_rate_is_free_and_the_saving_counts_with_it() {
+    let ((store, _dir), (tariffs, prices)) = (open().await, with_tariffs());
+    let over_internet = |to, bytes| UsageRow {
+        net: "internet".into(),
+        ..sent("north", to, bytes)
+    };
+    for (number, at_ms, rows) in [
+        // With FEC 0.25 GB each; within a region nothing has a price.
+        (
+            1,
+            NOW_MS,
+            vec![
+                sent("north", "b", 200_000_000),
+                sent("north", "a2", 800_000_000),
+            ],
+        ),
+        (2, NOW_MS, vec![sent("south", "b", 200_000_000)]),
+        (
+            3,
+            NOW_MS + SLOT_MS,
+            vec![
+                over_internet("b", 800_000_000),
+                over_internet("a2", 800_000_000),
+            ],
+        ),
+    ] {
+        let batches = vec![UsageBatch {
+            number,
+            ..batch(at_ms, rows).remove(0)
+        }];
+        let pages = [page("a", counted(&*store).await, batches)];
+        ledger::add(&*store, NOW_MS, &pages, &prices, at_ms)
+            .await
+            .unwrap();
+    }
+    let totals = all(&*store, NOW_MS).await;
+    let account = Account {
+        totals: &totals,
+        month: NOW_MS - 15 * DAY_MS..NOW_MS + 15 * DAY_MS,
+        now_ms: NOW_MS,
+    };
+    let linked = [(
+        "line".parse().unwrap(),
+        [("a".parse().unwrap(), "b".parse().unwrap())].into(),
+    )];
+    let month = account.spending(&tariffs, &prices, &linked.into());
+    let nets: Vec<_> = month
+        .nets
+        .iter()
+        .map(|it| (&*it.net, it.priced_bytes, it.spent, it.projected))
+        .collect();
+    assert_eq!(
+        nets,
+        [
+            ("internet", 1_000_000_000, 0.1, 0.2),
+            ("line", 500_000_000, 0.2, 0.4)
+        ]
+    );
+    // 0.8 GB without FEC would have taken the line, and 30 % of that its committed rate.
+    assert_eq!(month.premium_net.as_deref(), Some("line"));
+    assert!(
+        (month.premium_only.unwrap() - (0.2 + 0.8 * 0.7)).abs() < 1e-9,
+        "{month:?}"
+    );
+}
+
+#[test]
+fn a_budget_warns_before_it_restricts_and_only_if_it_would_not_last() {
+    let (net, tariff) = with_tariffs().0.pop_last().unwrap();
+    let state = |spent: u64, day: u64, tariff: &Tariff| {
+        let amounts = Amounts {
+            cost: spent * 100_000_000,
+            ..Amounts::default()
+        };
+        let links = [(("a".into(), "b".into(), "line".into()), amounts)].into();
+        let totals = Totals {
+            links,
+            ..Totals::default()
+        };
+        let account = Account {
+            totals: &totals,
+            month: 0..30 * DAY_MS,
+            now_ms: day * DAY_MS,
+        };
+        format!(
+            "{} {}",
+            account.of_net(&net, tariff).state,
+            account.over_budget(&net, tariff)
+        )
+    };
+    for (percent, day, expected) in [
+        (20, 1, "ok 0"),
+        (40, 15, "ok 0"),
+        (46, 15, "at_risk 0"),
+        (80, 20, "low 1"),
+        (85, 29, "ok 0"),
+        (95, 29, "at_risk 0"),
+        (96, 20, "low 3"),
+        (100, 30, "exhausted 4"),
+    ] {
+        assert_eq!(
+            state(percent, day, &tariff),
+            expected,
+            "{percent} % on day {day}"
+        );
+    }
+    let restricted = Tariff {
+        over_budget: 1,
+        ..tariff
+    };
+    assert_eq!(state(85, 29, &restricted), "low 1");
+    assert_eq!(
+        state(
+            0,
+            0,
+            &Tariff {
+                month_ms: 1,
+                ..restricted
+            }
+        ),
+        "ok 0"
+    );
 }

@@ -32,14 +32,11 @@ pub struct Amounts {
 impl Amounts {
     /// What `node` reports, at the price of its link.
     pub fn priced(node: &NodeId, row: &UsageRow, prices: &Overrides) -> Amounts {
-        let link = NodeId::new(&row.to).ok().zip(Net::new(&row.net).ok());
-        let millionths_per_gb = link.map_or(0, |(to, net)| prices.price(node, &to, &net));
-        let bytes = u128::from(row.backbone_bytes) + u128::from(row.fec_bytes);
-        let cost = (bytes * u128::from(millionths_per_gb) + 500_000) / 1_000_000;
+        let bytes = row.backbone_bytes.saturating_add(row.fec_bytes);
         Amounts {
             backbone_bytes: row.backbone_bytes,
             fec_bytes: row.fec_bytes,
-            cost: cost.try_into().unwrap_or(u64::MAX),
+            cost: cost(bytes, terms(node, row, prices).0),
             participant_ms: row.participant_ms,
             user_bytes: row.user_bytes,
             byte_hours: 0,
@@ -51,7 +48,7 @@ impl Amounts {
         *self = Amounts::from_fn(|at| own[at].saturating_add(other[at]));
     }
 
-    fn link_bytes(&self) -> u64 {
+    pub fn link_bytes(&self) -> u64 {
         self.backbone_bytes.saturating_add(self.fec_bytes)
     }
 
@@ -76,6 +73,25 @@ impl Amounts {
             byte_hours: at(5),
         }
     }
+}
+
+/// The price of a row's link in millionths per GB, and the bytes that are paid for in five minutes of its net.
+fn terms(node: &NodeId, row: &UsageRow, prices: &Overrides) -> (u32, u64) {
+    let link = NodeId::new(&row.to).ok().zip(Net::new(&row.net).ok());
+    link.map_or((0, 0), |(to, net)| {
+        (prices.price(node, &to, &net), committed_bytes(prices, &net))
+    })
+}
+
+/// The bytes of a net that are paid for in five minutes.
+pub fn committed_bytes(prices: &Overrides, net: &Net) -> u64 {
+    (prices.tariff(net).committed_bps / 8).saturating_mul(SLOT_MS / 1_000)
+}
+
+/// In billionths of the operator's currency.
+fn cost(bytes: u64, millionths_per_gb: u32) -> u64 {
+    let cost = (u128::from(bytes) * u128::from(millionths_per_gb) + 500_000) / 1_000_000;
+    cost.try_into().unwrap_or(u64::MAX)
 }
 
 impl From<Vec<u64>> for Amounts {
@@ -105,6 +121,8 @@ pub enum Row {
     Link(String, String, String, Amounts),
     /// A net's bytes, by the number of the five minutes since 1970.
     Rates(String, Vec<(u64, u64)>),
+    /// Those of them that crossed links with a price.
+    Priced(String, Vec<(u64, u64)>),
     /// The sizes of recordings were sampled in the hour that starts at this Unix ms. It precedes the rows of that sample.
     Sampled(u64),
     /// The hour of a sample, a tenant, and the size of its recordings.
@@ -120,6 +138,8 @@ pub struct Totals {
     pub links: BTreeMap<(String, String, String), Amounts>,
     /// Each net's bytes, by the number of the five minutes since 1970.
     pub rates: BTreeMap<String, BTreeMap<u64, u64>>,
+    /// Those of them that crossed links with a price.
+    pub priced: BTreeMap<String, BTreeMap<u64, u64>>,
     /// The hour of the last sample of recordings, in Unix ms.
     pub sampled_ms: Option<u64>,
     /// That sample, in bytes by tenant.
@@ -127,10 +147,26 @@ pub struct Totals {
 }
 
 impl Totals {
-    /// Adds what a node has used, as of the five minutes around `at_ms`.
-    pub fn add_batch(&mut self, node: &NodeId, batch: &UsageBatch, at_ms: u64, prices: &Overrides) {
+    /// Adds what a node has used, as of the five minutes around `at_ms`. Bytes cost nothing until these totals and those
+    /// `before` them have used up their net's committed rate.
+    pub fn add_batch(
+        &mut self,
+        before: &Totals,
+        node: &NodeId,
+        batch: &UsageBatch,
+        at_ms: u64,
+        prices: &Overrides,
+    ) {
         for row in &batch.rows {
-            let (amounts, net) = (Amounts::priced(node, row, prices), &row.net);
+            let (mut amounts, net) = (Amounts::priced(node, row, prices), &row.net);
+            if let (price @ 1.., committed) = terms(node, row, prices) {
+                let (slot, bytes) = (at_ms / SLOT_MS, amounts.link_bytes());
+                let used = before
+                    .priced_bytes(net, slot)
+                    .saturating_add(self.priced_bytes(net, slot));
+                amounts.cost = cost(bytes.saturating_sub(committed.saturating_sub(used)), price);
+                self.extend([Row::Priced(net.clone(), vec![(slot, bytes)])]);
+            }
             let tenant = Some(row.tenant.as_str()).filter(|it| !it.is_empty());
             let tenant = tenant.unwrap_or(OVERHEAD).to_owned();
             self.extend([Row::Tenant(tenant, net.clone(), amounts)]);
@@ -141,6 +177,15 @@ impl Totals {
                 ]);
             }
         }
+    }
+
+    /// A net's bytes on links with a price, in the five minutes of this number.
+    pub fn priced_bytes(&self, net: &str, slot: u64) -> u64 {
+        self.priced
+            .get(net)
+            .and_then(|it| it.get(&slot))
+            .copied()
+            .unwrap_or(0)
     }
 
     /// Adds the sizes of the tenants' recordings in an hour, unless that hour has its sample.
@@ -171,6 +216,9 @@ impl Totals {
         let links = links.map(|((from, to, net), it)| Row::Link(from, to, net, it));
         let rates = all.rates.into_iter();
         let rates = rates.map(|(net, slots)| Row::Rates(net, slots.into_iter().collect()));
+        let priced = all.priced.into_iter();
+        let rates =
+            rates.chain(priced.map(|(net, slots)| Row::Priced(net, slots.into_iter().collect())));
         let stored = all.stored.into_iter();
         let stored = stored.map(move |(tenant, bytes)| Row::Stored(hour_ms, tenant, bytes));
         let sample = all.sampled_ms.map(Row::Sampled).into_iter().chain(stored);
@@ -232,6 +280,11 @@ impl Totals {
 impl Extend<Row> for Totals {
     fn extend<T: IntoIterator<Item = Row>>(&mut self, rows: T) {
         let add = |sum: &mut u64, bytes| *sum = sum.saturating_add(bytes);
+        let add_slots = |sums: &mut BTreeMap<u64, u64>, slots: Vec<(u64, u64)>| {
+            for (slot, bytes) in slots {
+                add(sums.entry(slot).or_default(), bytes);
+            }
+        };
         for row in rows {
             match row {
                 Row::Tenant(tenant, net, it) => {
@@ -240,12 +293,8 @@ impl Extend<Row> for Totals {
                 Row::Link(from, to, net, it) => {
                     self.links.entry((from, to, net)).or_default().add(it)
                 }
-                Row::Rates(net, slots) => {
-                    let rates = self.rates.entry(net).or_default();
-                    for (slot, bytes) in slots {
-                        add(rates.entry(slot).or_default(), bytes);
-                    }
-                }
+                Row::Rates(net, slots) => add_slots(self.rates.entry(net).or_default(), slots),
+                Row::Priced(net, slots) => add_slots(self.priced.entry(net).or_default(), slots),
                 Row::Sampled(hour_ms) if Some(hour_ms) > self.sampled_ms => {
                     (self.sampled_ms, self.stored) = (Some(hour_ms), BTreeMap::new());
                 }

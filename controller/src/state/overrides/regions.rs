@@ -14,7 +14,7 @@ use crate::state::{
 impl State {
     /// Extends the overrides of regions to their present nodes.
     pub(in crate::state) fn apply_region_overrides(&mut self, now: Now) {
-        if self.overrides.named_regions().next().is_some() {
+        if self.overrides.named_regions().next().is_some() || !self.overrides.tariffs.is_empty() {
             self.overrides.regions = self.node_regions();
             self.router
                 .set_overrides(now.time, self.overrides.for_router());

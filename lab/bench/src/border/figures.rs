@@ -79,6 +79,7 @@ mod tests {
         let mut arrivals: Vec<Arrival> = plan.iter().enumerate().filter_map(arrival).collect();
         arrivals.push(arrivals[0]);
         let run = Run {
+            small_bytes: 0,
             arrivals,
             sent_bytes: 2 * 60 * 2_500_000 / 8,
             cpu_us: None,

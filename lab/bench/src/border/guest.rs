@@ -111,6 +111,7 @@ pub async fn run(command: &str, link: &Link, plan: &[Planned]) -> Outcome<Run> {
     let before = read_until(WARM_UP).await;
     let after = read_until(plan[plan.len() - 1].at + PATIENCE).await;
     Ok(Run {
+        small_bytes: 0,
         arrivals,
         sent_bytes: after.0 - before.0,
         cpu_us: Some(after.1.saturating_sub(before.1)),

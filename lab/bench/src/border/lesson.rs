@@ -20,6 +20,7 @@ pub struct Kind {
 }
 
 pub const VIDEO: usize = 0;
+pub const AUDIO: usize = 1;
 pub const MESSAGES: usize = 2;
 pub const KINDS: [Kind; 3] = [
     Kind {
@@ -70,6 +71,8 @@ pub struct Run {
     pub arrivals: Vec<Arrival>,
     /// UDP payload that the sending relay sent towards the other one after the warm-up.
     pub sent_bytes: u64,
+    /// The part of it for audio and messages; only in virtual time.
+    pub small_bytes: u64,
     /// Of the relays in that time.
     pub cpu_us: Option<u64>,
 }

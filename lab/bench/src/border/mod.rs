@@ -6,10 +6,10 @@
 mod figures;
 #[cfg(feature = "peers")]
 mod guest;
-mod lesson;
-mod link;
+pub mod lesson;
+pub mod link;
 mod relays;
-mod sim;
+pub mod sim;
 
 use std::time::Duration;
 

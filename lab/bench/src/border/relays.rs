@@ -92,6 +92,7 @@ pub async fn run(link: &Link, repair: Config, plan: &[Planned], by_call: bool) -
     }
     let (before, after) = (before.unwrap_or_default(), used()?);
     let mut run = Run {
+        small_bytes: 0,
         arrivals: Vec::new(),
         sent_bytes: after.0.saturating_sub(before.0),
         cpu_us: Some(after.1 - before.1),

@@ -9,7 +9,7 @@ use longspan_proto::{
     wire::{
         GroupHeader,
         datagram::{Datagram, RecordCopy},
-        fragment::GroupId,
+        fragment::{FRAGMENT_LEN, GroupId, Record},
     },
 };
 use longspan_relay::{
@@ -22,13 +22,13 @@ use longspan_relay::{
 };
 
 use super::{
-    lesson::{Arrival, KINDS, PATIENCE, Planned, Run, WARM_UP},
+    lesson::{Arrival, KINDS, PATIENCE, Planned, Run, VIDEO, WARM_UP},
     link::Link,
 };
 
 /// Bytes of a packet, of its header and tag, and of a DATAGRAM frame's header.
-const PACKET: usize = 1_452;
-const PACKET_HEADER: usize = 27;
+pub const PACKET: usize = 1_452;
+pub const PACKET_HEADER: usize = 27;
 const FRAME_HEADER: usize = 3;
 /// Timers are no finer.
 const TICK: Duration = Duration::from_millis(1);
@@ -77,7 +77,7 @@ pub fn run(link: &Link, config: Config, plan: &[Planned]) -> Run {
             measure_at = world.now + link.rtt;
         }
         if world.elapsed() == WARM_UP {
-            world.run.sent_bytes = 0;
+            (world.run.sent_bytes, world.run.small_bytes) = (0, 0);
         }
         while let Some((number, frame)) = frames.next_if(|(_, frame)| frame.at <= world.elapsed()) {
             world.publish(number, frame);
@@ -166,6 +166,9 @@ impl World {
         let mut packets: Vec<(usize, Vec<Datagram>)> = Vec::new();
         while let Some(datagram) = self.ends[end].poll_datagram(self.now) {
             let len = FRAME_HEADER + datagram.encode().len();
+            if end == 0 && is_small(&datagram) {
+                self.run.small_bytes += (PACKET_HEADER + len) as u64;
+            }
             match packets.last_mut() {
                 Some((bytes, datagrams)) if *bytes + len <= PACKET => {
                     *bytes += len;
@@ -207,4 +210,17 @@ impl World {
             }
         }
     }
+}
+
+/// Whether it carries audio, messages or their parity.
+fn is_small(datagram: &Datagram) -> bool {
+    let Datagram::Data {
+        symbol: Some(symbol),
+        ..
+    } = datagram
+    else {
+        return false;
+    };
+    let is_video = || matches!(Record::decode(symbol.data.clone()), Ok(Record::Fragment(it)) if it.id.subscription == VIDEO as u64);
+    symbol.data.len() < FRAGMENT_LEN / 2 && (symbol.parity_of.is_some() || !is_video())
 }

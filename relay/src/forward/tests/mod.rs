@@ -1,5 +1,6 @@
 //! Tests of one core, whose neighbours are played by the test.
 
+mod branches;
 mod downstream;
 mod feed;
 mod hostile;

@@ -1,7 +1,7 @@
 //! Paths between the regions of the bundled round-trip matrix (`lab/data`).
 
 use super::world::World;
-use crate::cost::HOP_US;
+use crate::{cost::HOP_US, policy::Media};
 
 struct Regions {
     names: Vec<String>,
@@ -93,7 +93,7 @@ fn known_detours_are_found() {
 fn every_pair_has_the_lowest_round_trip_over_at_most_three_relays() {
     let (regions, world) = (Regions::read(), Regions::read().world());
     let graph = world.graph();
-    let paths = super::Paths::new(&graph, &world.class);
+    let paths = super::Paths::new(&graph, &world.class, Media::Video);
     for (a, from) in regions.names.iter().enumerate() {
         for (b, to) in regions.names.iter().enumerate().filter(|(b, _)| *b != a) {
             let (x, y) = (world.number(from), world.number(to));

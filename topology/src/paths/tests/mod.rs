@@ -65,7 +65,7 @@ fn invalid_reports_do_not_overflow() {
 fn an_empty_graph_has_no_paths() {
     let mut graph = Graph::new([]);
     graph.update_clocks();
-    let mut paths = Paths::new(&graph, &Class::default());
+    let mut paths = Paths::new(&graph, &Class::default(), Media::Video);
     paths.update(&graph, &[]);
 }
 

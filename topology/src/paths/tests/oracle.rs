@@ -5,11 +5,19 @@ use proptest::{collection::vec, option, prelude::*, sample::select};
 
 use super::world::{Link, World};
 use super::*;
-use crate::graph::{Node, Transit};
+use crate::graph::{Node, Tier, Transit};
 
-/// The order of paths: penalties, shared relays and links, above the budget, price, cost, length,
+/// The order of paths: penalties, shared relays and links, tier, unqualified, price, cost, length,
 /// relays.
-type Rank = (u32, (usize, usize), bool, u64, i64, usize, Vec<usize>);
+type Rank = (
+    u32,
+    (usize, usize),
+    (Tier, bool),
+    u32,
+    i64,
+    usize,
+    Vec<usize>,
+);
 
 #[derive(Debug, Clone)]
 struct Found<'a> {
@@ -18,7 +26,7 @@ struct Found<'a> {
     links: Vec<&'a Link>,
     cost_us: i64,
     table_cost_us: i64,
-    price: u64,
+    quote: Quote,
     penalties: u32,
 }
 
@@ -38,7 +46,7 @@ fn all(world: &World, from: usize, to: usize) -> Vec<Found<'_>> {
         links: Vec::new(),
         cost_us: 0,
         table_cost_us: 0,
-        price: 0,
+        quote: Quote::default(),
         penalties: 0,
     };
     let mut open = vec![start];
@@ -61,7 +69,7 @@ fn all(world: &World, from: usize, to: usize) -> Vec<Found<'_>> {
                 .map(|link| link.rtt_us as i64 / 2 - link.raw_us);
             longer.cost_us = world.cost_us(longer.links.iter().copied());
             longer.table_cost_us = longer.cost_us + by_round_trip.sum::<i64>();
-            longer.price += u64::from(link.price);
+            longer.quote = longer.quote.then(link.quote);
             longer.penalties += u32::from(link.full);
             if next == to {
                 found.push(longer);
@@ -102,7 +110,10 @@ fn best_with_backup<'a>(
     kept: Option<&[usize]>,
 ) -> Option<(Found<'a>, Option<Found<'a>>)> {
     let all = all(world, from, to);
-    let is_priced = world.links.iter().any(|link| link.price > 0);
+    let is_priced = world
+        .links
+        .iter()
+        .any(|link| link.quote != Quote::default());
     // Of two nets with the same cost the first by name: its round trips count for the latency.
     let fastest = all.iter().min_by_key(|f| {
         (
@@ -130,14 +141,15 @@ fn best_with_backup<'a>(
                     .count(),
             )
         });
-        let is_late = is_priced && f.cost_us - fastest.cost_us + fastest.table_cost_us > budget;
-        let price = if is_priced && !is_late { f.price } else { 0 };
+        let is_slow = is_priced && f.cost_us - fastest.cost_us + fastest.table_cost_us > budget;
+        let lateness = (f64::from(f.quote.late_ppm) / 1_000.0).max(1.0);
+        let is_unqualified = is_slow || lateness > 1.0;
         (
             f.penalties,
             shared,
-            is_late,
-            price,
-            f.cost_us,
+            (f.quote.tier, is_unqualified),
+            if is_unqualified { 0 } else { f.quote.price },
+            f.cost_us + (50_000.0 * lateness.log2()) as i64,
             f.relays.len(),
             f.relays.clone(),
         )
@@ -153,7 +165,7 @@ fn best_with_backup<'a>(
 
 fn check(world: &World) -> Result<(), TestCaseError> {
     let graph = world.graph();
-    let paths = Paths::new(&graph, &world.class);
+    let paths = Paths::new(&graph, &world.class, Media::Video);
     for from in 0..world.nodes.len() {
         for to in (0..graph.relay_count()).filter(|to| *to != from) {
             let pair = paths.pair(from, to);
@@ -201,13 +213,25 @@ fn path_cost(world: &World, graph: &Graph, path: &IndexedPath, from: usize, to: 
 
 /// A random link: delay and jitter in ms and µs, price, full, cordoned, and sometimes a second net
 /// with the same jitter.
-type Drawn = Option<((i64, u64), u32, bool, bool, Option<(i64, u32)>)>;
+type Drawn = Option<((i64, u64), Quote, bool, bool, Option<(i64, Quote)>)>;
 
 fn links_of(prices: Vec<u32>) -> impl Strategy<Value = Drawn> {
     let rare = || prop::bool::weighted(0.1);
     // Few different values, so that ties occur.
     let ms = || prop_oneof![1i64..8, 1i64..200];
-    let price = select(prices);
+    let (late_ppm, tiers) = match prices.len() {
+        1 => (vec![0], vec![Tier::Open]),
+        _ => (
+            vec![0, 0, 0, 0, 400, 700, 30_000],
+            [vec![Tier::Open; 8], vec![Tier::OverBudget, Tier::Failing]].concat(),
+        ),
+    };
+    let price = (select(prices), select(late_ppm), select(tiers));
+    let price = price.prop_map(|(price, late_ppm, tier)| Quote {
+        price,
+        late_ppm,
+        tier,
+    });
     let second = option::weighted(0.15, (ms(), price.clone()));
     let jitter = prop_oneof![Just(0u64), 0u64..4_000, 0u64..80_000];
     option::weighted(0.6, ((ms(), jitter), price, rare(), rare(), second))
@@ -290,7 +314,7 @@ fn world(
             rtt_us: (ms + back.map_or(ms, |b| b.0.0)) as u64 * 1_000,
             jitter_us,
             loss: 0.0,
-            price,
+            quote: price,
             full,
             cordoned,
         };
@@ -301,7 +325,7 @@ fn world(
                 net,
                 raw_us,
                 rtt_us,
-                price,
+                quote: price,
                 full: false,
                 cordoned: false,
                 ..link.clone()
@@ -334,7 +358,7 @@ proptest! {
         drawn in any::<prop::sample::Index>(),
     ) {
         let graph = world.graph();
-        let paths = Paths::new(&graph, &world.class);
+        let paths = Paths::new(&graph, &world.class, Media::Video);
         let mut backups = paths.backups(&graph);
         for from in 0..world.nodes.len() {
             for to in (0..graph.relay_count()).filter(|to| *to != from) {
@@ -364,7 +388,7 @@ proptest! {
             link.raw_us += ms * 1_000;
         }
         let graph = world.graph();
-        let paths = Paths::new(&graph, &world.class);
+        let paths = Paths::new(&graph, &world.class, Media::Video);
         for from in 0..world.nodes.len() {
             for to in (0..graph.relay_count()).filter(|to| *to != from) {
                 let pair = paths.pair(from, to);
@@ -399,7 +423,7 @@ proptest! {
         }),
     ) {
         let mut graph = world.graph();
-        let mut paths = Paths::new(&graph, &world.class);
+        let mut paths = Paths::new(&graph, &world.class, Media::Video);
         for step in changes {
             let mut changed = Vec::new();
             for (at, drawn) in step {
@@ -415,7 +439,7 @@ proptest! {
             graph.update_clocks();
             paths.update(&graph, &changed);
             let fresh_graph = world.graph();
-            let fresh = Paths::new(&fresh_graph, &world.class);
+            let fresh = Paths::new(&fresh_graph, &world.class, Media::Video);
             for from in 0..world.nodes.len() {
                 for to in (0..graph.relay_count()).filter(|to| *to != from) {
                     let routes = |paths: &Paths, graph: &Graph| {
@@ -444,7 +468,7 @@ impl World {
                 rtt_us: ms as u64 * 2_000,
                 jitter_us,
                 loss: 0.0,
-                price: 0,
+                quote: Quote::default(),
                 full,
                 cordoned,
             });
@@ -472,7 +496,15 @@ impl Mesh {
         let is_there = self.below(8) > 0;
         let ms = 1 + self.below(90) as i64;
         let jitter_us = self.below(self.max_jitter_us + 1);
-        is_there.then(|| ((ms, jitter_us), 0, self.below(30) == 0, false, None))
+        is_there.then(|| {
+            (
+                (ms, jitter_us),
+                Quote::default(),
+                self.below(30) == 0,
+                false,
+                None,
+            )
+        })
     }
 
     fn world(&mut self) -> World {
@@ -491,7 +523,7 @@ fn compare_updates_in_a_mesh(mut mesh: Mesh, check: impl Fn(&Pair, &Pair, String
     let mut world = mesh.world();
     let relays = mesh.relays;
     let mut graph = world.graph();
-    let mut paths = Paths::new(&graph, &world.class);
+    let mut paths = Paths::new(&graph, &world.class, Media::Video);
     for step in 0..40 {
         let mut node = || mesh.below(relays as u64) as usize;
         let (from, to) = (node(), node());
@@ -502,7 +534,7 @@ fn compare_updates_in_a_mesh(mut mesh: Mesh, check: impl Fn(&Pair, &Pair, String
         graph.set_link(from, to, world.weights(from, to));
         graph.update_clocks();
         paths.update(&graph, &[(to, from)]);
-        let fresh = Paths::new(&graph, &world.class);
+        let fresh = Paths::new(&graph, &world.class, Media::Video);
         for from in 0..relays {
             for to in (0..relays).filter(|to| *to != from) {
                 let place = format!("step {step}: {from} > {to}");
@@ -555,7 +587,7 @@ fn nearly_all_paths_of_a_large_mesh_match_the_exhaustive_search() {
     for _ in 0..4 {
         let world = mesh.world();
         let graph = world.graph();
-        let paths = Paths::new(&graph, &world.class);
+        let paths = Paths::new(&graph, &world.class, Media::Video);
         for from in 0..mesh.relays {
             for to in (0..mesh.relays).filter(|to| *to != from) {
                 let least = all(&world, from, to).into_iter();

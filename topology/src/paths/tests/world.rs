@@ -8,7 +8,7 @@ use longspan_proto::{
 use super::*;
 use crate::{
     cost,
-    graph::{Metrics, Node, Transit, Weight},
+    graph::{Metrics, Node, Tier, Transit, Weight},
     policy::Mode,
 };
 
@@ -22,7 +22,7 @@ pub struct Link {
     pub rtt_us: u64,
     pub jitter_us: u64,
     pub loss: f64,
-    pub price: u32,
+    pub quote: Quote,
     pub full: bool,
     pub cordoned: bool,
 }
@@ -42,7 +42,7 @@ impl World {
     ///
     /// * `a-b 20`: 20 ms in both directions; `a-b 20/30`: frames take 20 ms from a to b, 30 ms
     ///   back; `a>b 20`: only from a to b. Then options: `net=NAME`, `jitter=MS`, `price=N`,
-    ///   `full`, `cordoned`, `down`.
+    ///   `late=PPM`, `over-budget`, `full`, `cordoned`, `down`.
     /// * `node c SG draining`: a country, `draining` or `cordoned`.
     /// * `class lecture CN HK`: the mode and the countries that may be crossed.
     ///
@@ -126,7 +126,15 @@ impl World {
             rtt_us: (forth + back) as u64,
             jitter_us: value("jitter=").map_or(0, |ms| us(ms) as u64),
             loss: 0.0,
-            price: value("price=").map_or(0, |price| price.parse().unwrap()),
+            quote: Quote {
+                price: value("price=").map_or(0, |price| price.parse().unwrap()),
+                late_ppm: value("late=").map_or(0, |ppm| ppm.parse().unwrap()),
+                tier: if words.contains(&"over-budget") {
+                    Tier::OverBudget
+                } else {
+                    Tier::Open
+                },
+            },
             full: words.contains(&"full"),
             cordoned: words.contains(&"cordoned"),
         };
@@ -161,7 +169,7 @@ impl World {
             loss: link.loss,
         };
         Weight {
-            price: link.price,
+            quotes: (link.quote != Quote::default()).then(|| Box::new([link.quote; 6])),
             full: link.full,
             cordoned: link.cordoned,
             ..Weight::new(Net::new(&link.net).unwrap(), &metrics)
@@ -200,7 +208,7 @@ impl World {
     pub fn paths(&self, from: &str, to: &str) -> Vec<Vec<String>> {
         let (a, b) = (self.number(from), self.number(to));
         let graph = self.graph();
-        let paths = Paths::new(&graph, &self.class);
+        let paths = Paths::new(&graph, &self.class, Media::Video);
         let pair = paths.pair(a, b);
         let found = [pair.best, pair.backup]
             .into_iter()
@@ -219,7 +227,7 @@ impl World {
     pub fn describe(&self, from: &str, to: &str) -> String {
         let (a, b) = (self.number(from), self.number(to));
         let graph = self.graph();
-        let paths = Paths::new(&graph, &self.class);
+        let paths = Paths::new(&graph, &self.class, Media::Video);
         let pair = paths.pair(a, b);
         let found = [pair.best, pair.backup]
             .into_iter()

@@ -3,11 +3,19 @@
 use std::time::Duration;
 
 use longspan_proto::{ids::NodeId, wire::Priority};
-use longspan_topology::routes::{Path, Routes};
 use serde::{Deserialize, Serialize};
 
 use super::loss::Loss;
+use crate::routes::{Path, Routes};
 
+/// The age at which frames should have arrived, unless nodes are configured otherwise or their room allows more. ITU-T G.114:
+/// the longest one-way delay that is acceptable in network planning.
+pub const DEADLINE: Duration = Duration::from_millis(400);
+/// The longest time over which an answer to a report is spread, to outlast a burst.
+pub const ANSWER_SPREAD: Duration = Duration::from_millis(50);
+/// The risk of an answer that comes after the deadline. Later frames and patient viewers still need the block, but it
+/// is not worth many bytes.
+pub const LATE_RISK: f64 = 0.05;
 /// Below this loss a link counts as clean: a third of what the open internet loses on a good day.
 const CLEAN: f64 = 0.001;
 /// Below this loss calls and the room log rely on their streams alone: 99 of 100 messages lose no packet.
@@ -16,8 +24,8 @@ const CLEAN_FOR_STREAMS: f64 = 0.01;
 const REORDERING: f64 = 0.15;
 /// Below this round trip sending again is quicker than gathering a block.
 const NEAR: Duration = Duration::from_millis(15);
-/// How long it takes to notice a loss: until the next frame of sound.
-const NOTICE: Duration = Duration::from_millis(25);
+/// How long it takes to notice a loss: until the next frame of audio.
+pub(super) const NOTICE: Duration = Duration::from_millis(25);
 /// Streams do if fewer packets than this share are still missing at the deadline.
 const STILL_MISSING: f64 = 1e-5;
 /// Kept free before the deadline, for jitter and timers.
@@ -26,14 +34,14 @@ const MARGIN: Duration = Duration::from_millis(25);
 const SHORT_WAIT: Duration = Duration::from_millis(80);
 /// The same where much is lost: longer blocks need less parity.
 const LONG_WAIT: Duration = Duration::from_millis(180);
-/// The accepted share of blocks that fail: of sound and messages, and of video where little and where much is lost. These
+/// The accepted share of blocks that fail: of audio and messages, and of video where little and where much is lost. These
 /// and the shares of parity in [`protect`] gave the most frames on time for their bytes in `longspan bench border --sim`.
 const SMALL_RISK: f64 = 0.0003;
 const VIDEO_RISK: (f64, f64) = (0.003, 0.01);
-/// Parity for each record of sound or messages, at most.
-pub(super) const MAX_SMALL_PARITY: f64 = 5.0;
-/// The records in a block of one lesson's sound.
-pub(super) const SOUND_BLOCK: usize = 5;
+/// Parity for each record of audio or messages, at most.
+const MAX_SMALL_PARITY: f64 = 5.0;
+/// The records in a block of one lesson's audio.
+const AUDIO_BLOCK: usize = 5;
 
 /// What is known of a link.
 #[derive(Debug, Clone, Copy)]
@@ -135,7 +143,7 @@ pub struct Choice {
 /// How the block of a fragment is made.
 #[derive(Debug, Clone, Copy)]
 pub struct Protection {
-    /// Sound and messages have blocks of their own: parity is as long as the longest record.
+    /// Audio and messages have blocks of their own: parity is as long as the longest record.
     pub is_small: bool,
     /// How long the block takes further records.
     pub gather: Duration,
@@ -147,6 +155,28 @@ pub struct Protection {
     pub risk: f64,
     /// Parity for each record before any loss is reported, at most.
     pub max_parity: f64,
+}
+
+impl Protection {
+    /// The parity of a block before any loss is reported, at most. `allowance`: the sum of its records' `max_parity`.
+    pub fn parity_limit(&self, allowance: f64) -> usize {
+        let least = match self.is_small {
+            // A message on its own has to outlast the same bursts as a block of audio.
+            true => (AUDIO_BLOCK as f64 * self.max_parity).min(MAX_SMALL_PARITY),
+            false => 0.0,
+        };
+        allowance.max(least).round() as usize
+    }
+
+    /// How many other packets are sent among those of such a block.
+    pub fn packets_between(&self, link: &Link, allowance: f64) -> f64 {
+        let all = link.packets_per_s * (self.gather + self.spread).as_secs_f64();
+        match self.is_small {
+            true => (all - allowance / 2.0).max(0.0),
+            // The fragments of a video frame leave back to back.
+            false => 0.0,
+        }
+    }
 }
 
 /// Streams wherever they are in time, since they cost least; else fragments, with a second path where that is cheaper
@@ -181,12 +211,12 @@ pub fn choose(link: &Link, need: &Need) -> Choice {
 }
 
 /// Whether streams are chosen for every frame.
-pub(super) fn is_good(link: &Link) -> bool {
+pub fn is_good(link: &Link) -> bool {
     link.reordered < REORDERING && (link.loss.share < CLEAN || link.rtt < NEAR)
 }
 
 /// Whether the link loses enough to send the bytes of a stream twice.
-pub(super) fn is_worth_pieces(link: &Link) -> bool {
+pub fn is_worth_pieces(link: &Link) -> bool {
     link.loss.share >= CLEAN_FOR_STREAMS
 }
 
@@ -198,7 +228,7 @@ fn is_resending_in_time(link: &Link, need: &Need) -> bool {
 }
 
 /// Whether a copy of the frame may take the second path.
-pub(super) fn may_copy(link: &Link, need: &Need) -> bool {
+pub fn may_copy(link: &Link, need: &Need) -> bool {
     let is_in_time = |path: SecondPath| need.age + path.delay <= need.deadline;
     need.priority < Priority::VideoKey
         && !need.is_confined
@@ -210,7 +240,7 @@ fn is_second_path_cheaper(link: &Link, need: &Need, protection: &Protection) -> 
         return false;
     };
     let between = link.packets_per_s * (protection.gather + protection.spread).as_secs_f64();
-    link.loss.extra(SOUND_BLOCK, protection.risk, between) > SOUND_BLOCK * path.links
+    link.loss.extra(AUDIO_BLOCK, protection.risk, between) > AUDIO_BLOCK * path.links
 }
 
 fn protect(link: &Link, need: &Need) -> Protection {
@@ -270,7 +300,7 @@ mod tests {
         age: Duration::ZERO,
         is_confined: false,
     };
-    const SOUND: Need = Need {
+    const AUDIO: Need = Need {
         priority: Priority::Realtime,
         ..VIDEO
     };
@@ -299,7 +329,7 @@ mod tests {
         };
         let old = Need {
             age: Duration::from_millis(300),
-            ..SOUND
+            ..AUDIO
         };
         let full = Link {
             room: 0.2,
@@ -313,15 +343,15 @@ mod tests {
             (link(0.4, 2), VIDEO, Mode::Streams),
             (link(0.15, 200), patient, Mode::Streams),
             (full, VIDEO, Mode::Streams),
-            (full, SOUND, Mode::Fragments),
-            (link(0.3, 200), SOUND, Mode::Duplicate),
+            (full, AUDIO, Mode::Fragments),
+            (link(0.3, 200), AUDIO, Mode::Duplicate),
             (link(0.3, 200), VIDEO, Mode::Fragments),
             (link(0.3, 200), old, Mode::Fragments),
             (
                 link(0.3, 200),
                 Need {
                     is_confined: true,
-                    ..SOUND
+                    ..AUDIO
                 },
                 Mode::Fragments,
             ),
@@ -338,7 +368,7 @@ mod tests {
             ..VIDEO
         };
         let needs = [
-            SOUND,
+            AUDIO,
             key,
             VIDEO,
             Need {

@@ -18,9 +18,12 @@ pub struct Loss {
 }
 
 impl Loss {
+    /// The mean length of a burst that is assumed until bursts have been counted.
+    pub const USUAL_BURST: f64 = 4.0;
+
     /// How many packets must be sent beyond `wanted` for so many to arrive, except with the probability `risk`.
     /// `between`: how many other packets are spread among them, and take their part of each burst.
-    pub(super) fn extra(self, wanted: usize, risk: f64, between: f64) -> usize {
+    pub fn extra(self, wanted: usize, risk: f64, between: f64) -> usize {
         // Their distance depends on their number.
         let back_to_back = self.lost_before(wanted, risk, 1.0);
         let distance = |extra: usize| 1.0 + between / (wanted + extra) as f64;
@@ -28,8 +31,21 @@ impl Loss {
         self.lost_before(wanted, risk, distance(nearer))
     }
 
+    /// The probability that fewer than `wanted` packets arrive of `wanted + extra`.
+    pub fn risk(self, wanted: usize, extra: usize, between: f64) -> f64 {
+        let distance = 1.0 + between / (wanted + extra) as f64;
+        let more = self.more_lost(wanted, distance).nth(extra);
+        more.unwrap_or(0.0).max(0.0)
+    }
+
     /// The quantile of the losses until `wanted` packets have arrived, of every `distance`th packet of the link.
     fn lost_before(self, wanted: usize, risk: f64, distance: f64) -> usize {
+        let mut more = self.more_lost(wanted, distance);
+        more.position(|more| more <= risk).unwrap_or(MAX_LOST)
+    }
+
+    /// The probabilities of more than 0, 1, 2 … such losses.
+    fn more_lost(self, wanted: usize, distance: f64) -> impl Iterator<Item = f64> {
         let share = self.share.min(MAX_SHARE);
         let correlation = (1.0 - 1.0 / (self.burst * (1.0 - share)))
             .max(0.0)
@@ -45,44 +61,20 @@ impl Loss {
         let (c, s, d) = (1.0 - begins, 1.0 - ends, -correlation);
         let (mut before, mut exactly) = (0.0, c.powf(chances));
         let mut more = 1.0 - exactly;
-        for lost in 0..MAX_LOST {
-            if more <= risk {
-                return lost;
-            }
-            let n = lost as f64;
+        (0..MAX_LOST).map(move |lost| {
+            let (n, more_than_n) = (lost as f64, more);
             let next =
                 (chances * begins * ends - (d - c * s) * n) * exactly + d * s * (n - 1.0) * before;
             (before, exactly) = (exactly, next / (c * (n + 1.0)));
             more -= exactly;
-        }
-        MAX_LOST
+            more_than_n
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::repair::tests::Channel;
-
-    #[test]
-    fn the_risk_is_what_a_link_shows() {
-        for (share, burst, wanted) in [
-            (0.15, 4.0, 25),
-            (0.02, 4.0, 70),
-            (0.4, 2.0, 300),
-            (0.15, 4.0, 2),
-        ] {
-            let loss = Loss { share, burst };
-            let extra = loss.extra(wanted, 0.02, 0.0);
-            let mut channel = Channel::new(loss, 1);
-            let mut fails = || (0..wanted + extra).filter(|_| channel.loses()).count() > extra;
-            let failed = (0..10_000).filter(|_| fails()).count();
-            assert!(
-                (100..260).contains(&failed),
-                "{loss:?}, {wanted} + {extra}: {failed}"
-            );
-        }
-    }
 
     #[test]
     fn packets_among_others_need_less_and_a_clean_link_nothing() {

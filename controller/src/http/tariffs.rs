@@ -1,0 +1,69 @@
+//! Tariffs and spending: `/api/v1/tariffs`.
+
+use std::ops::RangeInclusive;
+
+use axum::Json;
+use longspan_api::{NetPath, NetSpending, RemoveTariffRequest, Spending, TariffRequest};
+
+use super::{
+    Failure, Reply,
+    auth::Call,
+    input::{Body, Path, parsed, within},
+    overrides::PRICES,
+};
+
+/// Up to the highest capacity of a link.
+const COMMITTED_MBPS: RangeInclusive<f64> = 0.0..=4_000_000.0;
+/// Costs are counted in billionths in 64 bits.
+const BUDGETS: RangeInclusive<f64> = 0.0..=10_000_000_000.0;
+
+/// List the tariffs of networks, with this month's spending
+#[utoipa::path(get, path = "/tariffs", responses((status = OK, body = Spending)))]
+pub async fn list_tariffs(app: Call) -> Reply<Spending> {
+    Ok(Json(app.leader().await?.spending().await?))
+}
+
+/// Set a network's price, committed rate or budget
+///
+/// Each track then takes the cheapest path that delivers it on time. The price of a single link takes precedence.
+#[utoipa::path(post, path = "/tariffs/{net}", params(NetPath),
+    request_body = TariffRequest, responses((status = OK, body = NetSpending)))]
+pub async fn set_tariff(
+    app: Call,
+    path: Path<NetPath>,
+    Body(body): Body<TariffRequest>,
+) -> Reply<NetSpending> {
+    let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
+    let settings = [
+        ("price", body.price, PRICES),
+        ("committed_mbps", body.committed_mbps, COMMITTED_MBPS),
+        ("budget", body.budget, BUDGETS),
+    ];
+    if settings.iter().all(|(_, value, _)| value.is_none()) {
+        return Err(Failure::bad("give price, committed_mbps or budget"));
+    }
+    for (name, value, range) in settings {
+        value.map(|it| within(name, it, range)).transpose()?;
+    }
+    let net = parsed(&path.net)?;
+    Ok(Json(
+        app.leader().await?.set_tariff(&net, &body, &author).await?,
+    ))
+}
+
+/// Remove a network's tariff
+#[utoipa::path(post, path = "/tariffs/{net}/remove", params(NetPath),
+    request_body = Option<RemoveTariffRequest>, responses((status = OK, body = NetSpending)))]
+pub async fn remove_tariff(
+    app: Call,
+    path: Path<NetPath>,
+    Body(body): Body<RemoveTariffRequest>,
+) -> Reply<NetSpending> {
+    let (net, author) = (
+        parsed(&path.net)?,
+        app.author(body.reason.as_deref(), body.owner.as_deref())?,
+    );
+    Ok(Json(
+        app.leader().await?.remove_tariff(&net, &author).await?,
+    ))
+}

@@ -1,0 +1,93 @@
+//! The tariffs of nets (`platform/tariffs/…` in the store).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use longspan_proto::{
+    features::TARIFFS,
+    ids::{Net, NodeId, Region},
+};
+use longspan_topology::policy::Traffic;
+use serde::{Deserialize, Serialize};
+
+use crate::state::{
+    Now, State,
+    key::{Key, PlatformKey},
+    record,
+};
+
+/// `platform/tariffs/{net}`: the terms of a net. Amounts are in the operator's currency.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Tariff {
+    /// Per GB, on its links between regions.
+    pub price: Option<f64>,
+    /// The bitrate that is paid for already.
+    pub committed_mbps: Option<f64>,
+    /// For a calendar month.
+    pub budget: Option<f64>,
+    /// For so many of the last precedences of traffic the budget is too low. The leader keeps it up to date.
+    pub over_budget: u8,
+    /// The start of the month of which that is true, Unix ms.
+    pub month_ms: u64,
+}
+
+impl Tariff {
+    /// In the router's units; the casts saturate.
+    pub fn for_router(&self) -> longspan_routing::Tariff {
+        longspan_routing::Tariff {
+            price: self.price.map(|price| (price * 1e6).round() as u32),
+            committed_bps: self.committed_mbps.map_or(0, |mbps| (mbps * 1e6) as u64),
+            over_budget: self.over_budget.min(Traffic::PRECEDENCES),
+        }
+    }
+}
+
+impl State {
+    /// All tariffs.
+    pub fn tariffs(&self) -> BTreeMap<Net, Tariff> {
+        self.overrides.tariffs.clone()
+    }
+
+    /// The regions that each net links, from the sender's to the receiver's.
+    pub fn linked_regions(&self) -> BTreeMap<Net, BTreeSet<(Region, Region)>> {
+        let (regions, mut linked) = (self.node_regions(), BTreeMap::<_, BTreeSet<_>>::new());
+        for link in self.router.links() {
+            let ends = regions
+                .get(&link.from)
+                .cloned()
+                .zip(regions.get(&link.to).cloned());
+            linked.entry(link.net).or_default().extend(ends);
+        }
+        linked
+    }
+
+    /// A controller that would ignore tariffs if it became the leader.
+    pub fn controller_without_tariffs(&self) -> Option<NodeId> {
+        let mut controllers = self.membership.recent_controllers(self.now.unix_ms);
+        let old = controllers.find(|(_, it)| !TARIFFS.is_in(it.features));
+        old.map(|(id, _)| id.clone())
+    }
+
+    /// Takes all tariffs from the store's snapshot.
+    pub(super) fn read_tariffs(&mut self) {
+        let stored = self.mirror.iter().filter_map(|(key, stored)| match key {
+            Key::Platform(PlatformKey::Tariff(net)) => {
+                Some((net.clone(), record::read(&stored.value)?))
+            }
+            _ => None,
+        });
+        self.overrides.tariffs = stored.collect();
+    }
+
+    /// A tariff was written or deleted.
+    pub(in crate::state) fn tariff_stored(&mut self, now: Now, net: Net, stored: Option<Tariff>) {
+        let tariffs = &mut self.overrides.tariffs;
+        let before = match stored.clone() {
+            Some(tariff) => tariffs.insert(net, tariff),
+            None => tariffs.remove(&net),
+        };
+        if before != stored {
+            self.overrides_changed(now);
+        }
+    }
+}
