@@ -7,7 +7,7 @@ use longspan_api::{
 use longspan_command::{
     Context, Outcome, Watch,
     http::escape,
-    output::{self, frame_path, frame_path_over},
+    output::{self, frame_path_over},
     table,
 };
 
@@ -252,7 +252,10 @@ fn path_change(change: &Switch) -> String {
 fn ruled_out(why: &Explained) -> String {
     let pins = why.passed_over_pins.iter().map(|pin| format!("{pin}\n"));
     let paths = why.ruled_out.iter().map(|path| {
-        let (nodes, cost) = (frame_path(&path.nodes, &why.from), tenths(path.cost_ms));
+        let (nodes, cost) = (
+            frame_path_over(&path.nodes, &why.from, &path.nets),
+            tenths(path.cost_ms),
+        );
         format!(
             "excluded: {nodes}, {cost} ms: {}\n",
             path.because.join("; ")

@@ -32,8 +32,13 @@ const STANDBY_LINK_US: u32 = 80_000;
 /// Cost of the last link to an edge over the relay of this rank, in µs. Rank 0 is the edge's best
 /// relay: its link is part of all paths and does not count. Nodes choose by this cost, and
 /// explanations of their choice must use it, too.
-pub fn attachment_us(rank: usize) -> u64 {
-    u64::from(STANDBY_LINK_US + STANDBY_US) * rank as u64
+///
+/// `priced_us`: with prices the cost of the path to the best relay, otherwise 0. That path was chosen
+/// for its quality and price, so it comes first however long it is.
+pub fn attachment_us(rank: usize, priced_us: u64) -> u64 {
+    priced_us
+        .saturating_add((STANDBY_LINK_US + STANDBY_US).into())
+        .saturating_mul(rank as u64)
 }
 
 /// The terms of a link's cost in µs.

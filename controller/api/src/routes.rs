@@ -216,6 +216,10 @@ pub struct RuledOut {
     /// The nodes after the receiver, the origin's relay last.
     #[schema(value_type = Vec<String>)]
     pub nodes: Vec<NodeId>,
+    /// The network of each hop that is not on `internet`, by its sending node.
+    #[serde(default, skip_serializing_if = "HopNets::is_empty")]
+    #[schema(value_type = BTreeMap<String, String>)]
+    pub nets: HopNets,
     /// Expected latency.
     pub cost_ms: f64,
     /// The constraints, each with its node or link.

@@ -138,8 +138,16 @@ fn candidates(
     if at == origin {
         candidates.push((0, local()));
     }
+    let paths_to = |relay| router.table(at)?.paths_of_class(class)?.get(relay);
+    let best = attached
+        .first()
+        .and_then(paths_to)
+        .and_then(|it| it.first());
+    let priced_us = best
+        .filter(|_| router.network.is_priced)
+        .map_or(0, |it| it.cost_us);
     for (rank, relay) in targets(origin, attached).iter().enumerate() {
-        let attachment_us = attachment_us(rank);
+        let attachment_us = attachment_us(rank, priced_us);
         if relay == at && at != origin {
             let local = Candidate {
                 cost_ms: ms(attachment_us as i64),
@@ -148,9 +156,7 @@ fn candidates(
             };
             candidates.push((attachment_us, local));
         }
-        let paths = router
-            .table(at)
-            .and_then(|table| table.paths_of_class(class)?.get(relay));
+        let paths = paths_to(relay);
         let mut reference = None;
         for (place, path) in paths.into_iter().flatten().enumerate() {
             let mut nodes: Vec<NodeId> = path.hops.iter().map(|h| h.node.clone()).collect();
@@ -314,6 +320,7 @@ fn ruled_out_between(
         }
         let ruled_out = RuledOut {
             nodes: selection::nodes(graph, &path, from, end),
+            nets: selection::nets(graph, &path, from, end),
             cost_ms: pair.table_cost_us(&path) as f64 / 1_000.0,
             because,
         };

@@ -45,7 +45,7 @@ pub(super) fn of(router: &Router, class: u8, at: &NodeId, relays: &[NodeId]) -> 
                 .not_taken
                 .get_or_insert_with(|| match other.cost_per_hour > used.cost_per_hour {
                     true => "more expensive".to_owned(),
-                    false => "slower, full, or not better for long enough".to_owned(),
+                    false => "a backup, slower, full, or not better for long enough".to_owned(),
                 });
         }
         Some(forecasts)

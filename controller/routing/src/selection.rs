@@ -20,7 +20,7 @@ pub const HOLD: Duration = Duration::from_secs(5);
 const SAVING_PART: u32 = 20;
 /// A cheaper path must be so far within the latency budget, in µs.
 const BUDGET_MARGIN_US: i32 = 3_000;
-/// A backup that is more expensive than its primary path counts as so much slower, in µs, so that nodes take it only for a
+/// A backup that is more expensive than its primary path, or of a worse tier, counts as so much slower, in µs, so that nodes take it only for a
 /// link that is failing.
 const DEARER_BACKUP_US: u64 = 50_000;
 
@@ -364,7 +364,8 @@ fn table_entry(
     // Nodes order paths by cost. A primary path that hysteresis keeps or an operator pinned may be
     // slower than its backup, so the backup gets at least the same cost.
     let backup = backup.map(|path| {
-        let is_dearer = path.quote().price > primary.quote().price;
+        let [backup, primary] = [path, primary].map(|it| (it.quote().tier, it.quote().price));
+        let is_dearer = backup > primary;
         let least = cost + if is_dearer { DEARER_BACKUP_US } else { 0 };
         (path, pair.table_cost_us(&path).max(least))
     });

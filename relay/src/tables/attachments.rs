@@ -10,6 +10,7 @@ use longspan_topology::{
 
 /// Gives every edge with a standby relay explicit paths from `me`, in every policy class: over its best relay first.
 pub(super) fn best_first(routes: &mut Routes, me: &NodeId) {
+    let is_priced = routes.is_priced();
     let Routes {
         attached,
         paths,
@@ -20,7 +21,7 @@ pub(super) fn best_first(routes: &mut Routes, me: &NodeId) {
     let attached: HashMap<_, _> = attached.iter().filter(has_standby).collect();
     for known in std::iter::once(paths).chain(classes.values_mut()) {
         for (edge, relays) in &attached {
-            let to_edge = paths_to_edge(known, me, edge, relays);
+            let to_edge = paths_to_edge(known, me, edge, relays, is_priced);
             if !to_edge.is_empty() {
                 known.insert((*edge).clone(), to_edge);
             }
@@ -34,10 +35,13 @@ fn paths_to_edge(
     me: &NodeId,
     edge: &NodeId,
     relays: &[NodeId],
+    is_priced: bool,
 ) -> Vec<Path> {
+    let best = relays.first().and_then(|relay| known.get(relay)?.first());
+    let priced_us = best.filter(|_| is_priced).map_or(0, |path| path.cost_us);
     let mut paths = Vec::new();
     for (rank, relay) in relays.iter().enumerate() {
-        let last_us = attachment_us(rank);
+        let last_us = attachment_us(rank, priced_us);
         let last = Hop {
             node: edge.clone(),
             net: Net::internet(),

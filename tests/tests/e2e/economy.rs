@@ -103,7 +103,7 @@ async fn audio_then_video_take_the_line_and_return_without_a_lost_frame() {
 
 async fn shows_the_budget(page: &mut Page) {
     let shows = |id: &str, text: &str| {
-        format!("document.getElementById({id:?}).textContent.includes({text:?})")
+        format!("document.getElementById({id:?})?.textContent.includes({text:?})")
     };
     dashboard::until(page, "the warning", &shows("problems", "budget of leased")).await;
     dashboard::click(page, "#tab-costs").await;
