@@ -19,6 +19,8 @@ const WAIT: Duration = Duration::from_secs(5);
 const WAIT_FOR_VIDEO: Duration = Duration::from_secs(15);
 /// Groups that are remembered. Beyond them the oldest is cut as it is.
 const MAX_GROUPS: usize = 64;
+/// So many groups before the last one tell which of its frames came before the end.
+const CLOCK_GROUPS: u64 = 3;
 /// A group is cut into pieces of this length, in µs, or of this many bytes of video.
 const MAX_PIECE: u64 = 30_000_000;
 const MAX_PIECE_BYTES: usize = 16 << 20;
@@ -166,9 +168,19 @@ impl Cutter {
         Kind::ALL.map(|kind| Some(next?.tracks[kind as usize].start?.timestamp))
     }
 
+    /// A group's wall clock is that of its key frame's arrival. If that was late, the frames after it seem later than they were.
+    fn least_wall_offset(&self, number: u64) -> i64 {
+        let recent = self
+            .groups
+            .range(number.saturating_sub(CLOCK_GROUPS)..=number);
+        let begun = recent.filter(|(_, it)| it.tracks.iter().any(|it| it.start.is_some()));
+        begun.map(|(_, it)| it.wall_offset()).min().unwrap_or(0)
+    }
+
     fn cut(&mut self, number: u64, until: Option<u64>) {
         let mut next = self.next_starts(number);
         let has_video = self.catalog.has(Kind::Video);
+        let last_kept = until.map(|it| it.saturating_add_signed(-self.least_wall_offset(number)));
         let Some(group) = self.groups.get_mut(&number).filter(|it| !it.is_cut) else {
             return;
         };
@@ -184,7 +196,7 @@ impl Cutter {
         } else if !leading.has_ended && until.is_none_or(|it| last + AUDIO_MISSING_AFTER < it) {
             leading.lose();
         }
-        if let Some(until) = until {
+        if let Some(until) = last_kept {
             for track in &mut group.tracks {
                 track.samples.retain(|it| it.timestamp <= until);
             }

@@ -133,6 +133,19 @@ fn nothing_after_the_end_is_kept_and_an_open_group_is_no_loss() {
 }
 
 #[test]
+fn a_late_key_frame_costs_no_frame_before_the_end() {
+    let mut late = both(1);
+    for (_, event) in &mut late {
+        if let TrackEvent::Group(start) = event {
+            start.origin_time += 300_000;
+        }
+    }
+    let cutter = cutter([both(0), late].concat());
+    let last = cutter.finish(Some(WALL + 3_000_000)).last().unwrap();
+    assert_eq!(last.frames[0], 26);
+}
+
+#[test]
 fn a_very_long_group_is_cut_into_pieces_with_every_frame_once() {
     let mut all = Kind::ALL.map(|kind| events(kind, 0, 70)).concat();
     all.sort_by_key(|(_, event)| match event {
