@@ -226,6 +226,7 @@ impl Controller {
             keys: Default::default(),
             jobs: Default::default(),
             recordings: Default::default(),
+            restreams: Default::default(),
             webhook_errors: Default::default(),
         }
     }

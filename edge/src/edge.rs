@@ -115,6 +115,8 @@ impl Edge {
         let webrtc = bind_webrtc(&streams, webrtc, http, limits.webrtc_connecting)?;
         addresses.webrtc = webrtc.as_ref().map(|server| server.address());
         let messages = Arc::new(Messages::new(streams.clone(), limits.messages));
+        // Before the recorder, which answers for all jobs that are left.
+        longspan_rtmp::serve_restreams(&streams);
         let recorder = Recorder::new(streams.clone(), messages.clone(), &recording);
         let shared = Arc::new(Shared {
             replays: Replays::new(streams.node.clone(), recorder),

@@ -60,6 +60,13 @@ pub const RESIDENCY: Feature = Feature {
     concerns_relays: true,
 };
 
+/// Jobs that push a stream to an RTMP server.
+pub const RESTREAMING: Feature = Feature {
+    bit: 1 << 9,
+    name: "restreaming",
+    concerns_relays: false,
+};
+
 /// The features of this release.
 pub const SUPPORTED: &[Feature] = &[
     ROOM_CONTROL,
@@ -69,6 +76,7 @@ pub const SUPPORTED: &[Feature] = &[
     RECORDS,
     USAGE,
     RESIDENCY,
+    RESTREAMING,
 ];
 
 /// The bits that this release announces.

@@ -4,6 +4,7 @@
 //! * [`join_token`]: with which a machine joins a backbone.
 //! * [`stream_key`]: with which an encoder publishes.
 //! * [`wire`]: the binary format between nodes; `proto/WIRE.md` is normative.
+//! * [`allow_list`]: where nodes may connect for tenants; [`destination`]: where a stream is restreamed to.
 //! * [`backoff`]: pauses between retries.
 //! * [`features`]: what nodes announce that they support.
 //! * [`hash`]: hashes that are the same in every version.
@@ -13,7 +14,9 @@
 //!
 //! Nothing here opens a socket or reads a clock.
 
+pub mod allow_list;
 pub mod backoff;
+pub mod destination;
 pub mod features;
 pub mod hash;
 pub mod ids;
@@ -40,4 +43,11 @@ pub mod control {
     // prost derives `Eq` for no message with repeated messages.
     impl Eq for EventReport {}
     impl Eq for JournalChange {}
+
+    /// Without the secrets.
+    impl std::fmt::Debug for Restream {
+        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            write!(f, "Restream({})", self.id)
+        }
+    }
 }

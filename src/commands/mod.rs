@@ -22,6 +22,7 @@ mod pages;
 mod participants;
 mod printable;
 mod recordings;
+mod restreams;
 mod room_control;
 mod room_events;
 mod room_move;
@@ -103,6 +104,9 @@ enum Verb {
     /// Record rooms, and list, export and delete recordings
     #[command(subcommand)]
     Recording(recordings::Verb),
+    /// Push streams to other platforms by RTMP or RTMPS
+    #[command(subcommand)]
+    Restream(restreams::Verb),
     /// Manage the webhooks that receive a tenant's events
     #[command(subcommand)]
     Webhook(webhooks::Verb),
@@ -222,6 +226,7 @@ pub fn run(cli: Cli) -> Outcome {
         Verb::Stream(verb) => block_on(streams::run(verb, context)),
         Verb::Message(verb) => block_on(messages::run(verb, context)),
         Verb::Recording(verb) => block_on(recordings::run(verb, context)),
+        Verb::Restream(verb) => block_on(restreams::run(verb, context)),
         Verb::Webhook(verb) => block_on(webhooks::run(verb, context)),
         Verb::ApiToken(verb) => block_on(api_tokens::run(verb, context)),
         Verb::Route(verb) => block_on(routes::run(verb, context)),

@@ -201,7 +201,7 @@ pub const KEYS: &[Key] = &[
     key("controller.http_url", Kind::Text, CONTROLLER, "URL at which operators on other machines reach the operator API; a follower that cannot forward a request names the leader's URL"),
     key("controller.ticket_secret", Kind::Path, CONTROLLER, "File with a secret shared by all controllers, used to sign room tickets; restricts each edge to the rooms that it serves. Set it only once all nodes run a release that supports tickets"),
     key("controller.encryption_key", Kind::Path, CONTROLLER, "File with a secret that can decrypt the secrets in the store. The admin token, tls.ca_key, tls.key and ticket_secret can, too; set it if all of them may change at once"),
-    key("controller.outbound_allow", Kind::Texts, CONTROLLER, "Where tenants' webhooks and JWKS URLs may lead: public (all but loopback, link-local and private addresses), CIDR blocks and host names. Default: public"),
+    key("controller.outbound_allow", Kind::Texts, CONTROLLER, "Where tenants' webhooks, JWKS URLs and restreams may lead: public (all but loopback, link-local and private addresses), CIDR blocks and host names. Default: public"),
     key("store.kind", Kind::Text, CONTROLLER, "Store backend: embedded (single controller) or etcd").required(),
     key("store.path", Kind::Path, CONTROLLER, "Database file of the embedded store"),
     key("store.endpoints", Kind::Texts, CONTROLLER, "URLs of the etcd members: http://host:2379 or https://host:2379"),

@@ -24,6 +24,7 @@ mod params;
 mod policies;
 mod recordings;
 mod residency;
+mod restreams;
 mod room_control;
 mod room_events;
 mod rooms;
@@ -33,6 +34,6 @@ mod usage;
 
 pub use self::{
     credentials::*, diagnosis::*, discovery::*, error::*, events::*, groups::*, links::*, nodes::*,
-    overrides::*, params::*, policies::*, recordings::*, residency::*, room_control::*,
-    room_events::*, rooms::*, routes::*, tenants::*, usage::*,
+    overrides::*, params::*, policies::*, recordings::*, residency::*, restreams::*,
+    room_control::*, room_events::*, rooms::*, routes::*, tenants::*, usage::*,
 };

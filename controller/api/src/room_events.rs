@@ -63,6 +63,12 @@ string_enum! {
         RecordingReady = "recording.ready",
         /// A recording has failed. If its store recovers, `recording.ready` follows.
         RecordingFailed = "recording.failed",
+        /// A restream destination receives the stream, for the first time or again.
+        RestreamStarted = "restream.started",
+        /// The push to a destination has failed, and is tried again.
+        RestreamFailed = "restream.failed",
+        /// The stream has ended, or the destination was removed.
+        RestreamEnded = "restream.ended",
     }
 }
 
@@ -71,7 +77,7 @@ string_enum! {
 pub struct RoomEvent {
     /// Unique, and the same in each attempt to deliver it.
     pub id: String,
-    /// Increases by one with each event of the room. It does not start at 1. 0 in the events of recordings.
+    /// Increases by one with each event of the room. It does not start at 1. 0 in the events of recordings and restreams.
     pub seq: u64,
     /// What happened.
     #[serde(rename = "type")]
@@ -97,15 +103,18 @@ pub struct RoomEventData {
     pub name: Option<String>,
     /// The stream.
     pub stream: Option<String>,
-    /// The edge of the participant or publisher.
+    /// The edge of the participant, publisher or restream.
     pub edge: Option<String>,
     /// Why a participant left or a stream ended: `disconnected`, `removed`, `room_ended`, `edge_stopped` or
-    /// `edge_lost`; for a stream also `stream_stopped`. Why a room ended: `ended` or `empty`. Why a recording failed,
-    /// for people.
+    /// `edge_lost`; for a stream also `stream_stopped`. Why a room ended: `ended` or `empty`. Why a restream
+    /// ended: `stream_ended` or `removed`. Why a recording or restream failed, for people.
     pub reason: Option<String>,
     /// The recording's ID. Only in its events.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recording: Option<String>,
+    /// The restream's ID. Only in its events.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restream: Option<String>,
 }
 
 /// One page of a room's events, the oldest first.

@@ -19,6 +19,7 @@ mod overrides;
 mod prometheus;
 mod recordings;
 mod residency;
+mod restreams;
 mod room_control;
 mod room_events;
 mod rooms;
@@ -292,6 +293,11 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             recordings::list_recording_stores => READ,
             recordings::set_recording_store => ADMINISTER,
             recordings::remove_recording_store => ADMINISTER,
+        ]),
+        ("restreams", all![
+            restreams::add_restream => OPERATE_TENANT,
+            restreams::list_restreams => READ_TENANT,
+            restreams::remove_restream => OPERATE_TENANT,
         ]),
         ("credentials", all![
             tokens::list_join_tokens => READ,

@@ -10,7 +10,7 @@
 //! * [`node_records`]: reads the records on nodes' disks; `history`: stores the events of nodes and links.
 //! * `residency`: where a room's data has been.
 //! * `loads`: sends edges each other's load, by which they steer users.
-//! * [`jobs`]: assigns work to edges; [`recordings`]: such work.
+//! * [`jobs`]: assigns work to edges; [`recordings`], [`restreams`]: such work.
 //! * [`records`]: typed access to the store; [`vault`]: encrypts secrets; [`outbound`]: requests to tenants' servers.
 
 pub mod api_tokens;
@@ -26,6 +26,7 @@ pub mod outbound;
 pub mod recordings;
 pub mod records;
 mod residency;
+pub mod restreams;
 pub mod rooms;
 pub mod tenants;
 #[cfg(test)]
@@ -121,6 +122,8 @@ pub struct Platform {
     pub jobs: jobs::Board,
     /// The state of [`recordings`].
     pub recordings: recordings::Recordings,
+    /// The state of [`restreams`].
+    pub restreams: restreams::Restreams,
     /// Why the last request to a webhook failed, by its ID.
     pub webhook_errors: parking_lot::Mutex<BTreeMap<String, String>>,
 }
@@ -152,6 +155,7 @@ impl Platform {
                         self.meter_usage(&mut tenant_metrics),
                         self.deliver_events(),
                         self.manage_recordings(),
+                        self.manage_restreams(),
                         self.delete_expired_controls(),
                     )
                 } => {}
@@ -217,6 +221,15 @@ impl Platform {
             }
         }
         (replies, applied)
+    }
+}
+
+/// Runs a function when it is dropped.
+struct Finally<F: FnMut()>(F);
+
+impl<F: FnMut()> Drop for Finally<F> {
+    fn drop(&mut self) {
+        (self.0)();
     }
 }
 

@@ -4,7 +4,7 @@ use std::{
     io,
     net::{IpAddr, SocketAddr},
     pin::Pin,
-    sync::{Arc, LazyLock, OnceLock},
+    sync::{Arc, OnceLock},
     task::{Context, Poll},
     time::Duration,
 };
@@ -20,7 +20,7 @@ use hyper_util::{
     },
     rt::{TokioExecutor, TokioTimer},
 };
-use ipnet::IpNet;
+pub use longspan_proto::allow_list::AllowList;
 use rustls::{ClientConfig, RootCertStore, crypto::aws_lc_rs::default_provider};
 use tokio::{net::lookup_host, time::timeout};
 
@@ -30,79 +30,11 @@ use super::Error;
 const MAX_URL: usize = 2_048;
 /// The longest response body, in bytes.
 const MAX_RESPONSE: usize = 256 << 10;
+/// How long the check of a name for edges may delay a request.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Blocks that are not globally reachable, or that lead to such IPv4 addresses (IANA's special-purpose registries).
-#[rustfmt::skip]
-static NOT_PUBLIC: LazyLock<Vec<IpNet>> = LazyLock::new(|| {
-    [
-        "0.0.0.0/8", "10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "169.254.0.0/16", "172.16.0.0/12", "192.0.0.0/24",
-        "192.0.2.0/24", "192.168.0.0/16", "198.18.0.0/15", "198.51.100.0/24", "203.0.113.0/24", "224.0.0.0/3",
-        "::/3", "4000::/2", "8000::/1", "2001::/23", "2001:db8::/32", "2002::/16",
-    ].iter().filter_map(|net| net.parse().ok()).collect()
-});
-
-/// Where requests may go: `controller.outbound_allow`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AllowList {
-    public: bool,
-    nets: Vec<IpNet>,
-    hosts: Vec<String>,
-}
-
-/// All public addresses.
-impl Default for AllowList {
-    fn default() -> AllowList {
-        AllowList {
-            public: true,
-            nets: Vec::new(),
-            hosts: Vec::new(),
-        }
-    }
-}
-
-impl AllowList {
-    /// Each entry is `public`, an address, a CIDR block or a host name.
-    pub fn parse(entries: &[String]) -> Result<AllowList, String> {
-        let mut list = AllowList {
-            public: false,
-            ..AllowList::default()
-        };
-        for entry in entries.iter().map(|it| it.trim().to_ascii_lowercase()) {
-            let net = entry.parse().or(entry.parse::<IpAddr>().map(IpNet::from));
-            let is_name = entry.contains(|c: char| c.is_ascii_alphabetic())
-                && entry
-                    .chars()
-                    .all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
-            match net {
-                Ok(net) => list.nets.push(net),
-                Err(_) if entry == "public" => list.public = true,
-                Err(_) if is_name => list.hosts.push(entry),
-                Err(_) => {
-                    return Err(format!(
-                        "{entry:?} is neither public, an address, a CIDR block nor a host name"
-                    ));
-                }
-            }
-        }
-        Ok(list)
-    }
-
-    fn allows(&self, host: &str, address: IpAddr) -> bool {
-        let address = address.to_canonical();
-        self.hosts.iter().any(|it| it.eq_ignore_ascii_case(host))
-            || self.nets.iter().any(|net| net.contains(&address))
-            || (self.public && !NOT_PUBLIC.iter().any(|net| net.contains(&address)))
-    }
-
-    async fn resolve(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
-        let found = lookup_host((host, 0)).await?;
-        let allowed: Vec<_> = found.filter(|it| self.allows(host, it.ip())).collect();
-        if allowed.is_empty() {
-            let why = format!("{host} is not allowed by controller.outbound_allow");
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
-        }
-        Ok(allowed)
-    }
+async fn resolve(list: &AllowList, host: &str) -> io::Result<Vec<SocketAddr>> {
+    list.filter(host, lookup_host((host, 0)).await?)
 }
 
 /// Checks each connection's addresses, so that a name cannot be pointed elsewhere after its URL was accepted.
@@ -120,7 +52,7 @@ impl tower::Service<Name> for Resolver {
 
     fn call(&mut self, name: Name) -> Self::Future {
         let list = self.0.clone();
-        Box::pin(async move { Ok(list.resolve(name.as_str()).await?.into_iter()) })
+        Box::pin(async move { Ok(resolve(&list, name.as_str()).await?.into_iter()) })
     }
 }
 
@@ -141,6 +73,22 @@ impl Outbound {
         }
     }
 
+    /// Where connections may go.
+    pub fn allowed(&self) -> &AllowList {
+        &self.allowed
+    }
+
+    /// Fails if a host that edges will connect to has only forbidden addresses. They may know names that are unknown
+    /// here, and check each address themselves.
+    pub async fn check_for_edges(&self, host: &str) -> Result<(), Error> {
+        match timeout(LOOKUP_TIMEOUT, resolve(&self.allowed, host)).await {
+            Ok(Err(why)) if why.kind() == io::ErrorKind::PermissionDenied => {
+                Err(Error::Invalid(format!("invalid URL: {why}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Parses a URL, and checks that it leads to an allowed address now.
     pub async fn check(&self, url: &str) -> Result<Uri, Error> {
         let invalid = |why: &dyn std::fmt::Display| Error::Invalid(format!("invalid URL: {why}"));
@@ -154,7 +102,7 @@ impl Outbound {
         if uri.authority().is_some_and(|it| it.as_str().contains('@')) {
             return Err(invalid(&"it must not contain a user name or password"));
         }
-        let resolved = self.allowed.resolve(host(&uri)).await;
+        let resolved = resolve(&self.allowed, host(&uri)).await;
         resolved.map_err(|why| invalid(&why))?;
         Ok(uri)
     }
@@ -170,8 +118,7 @@ impl Outbound {
         // The connector does not pass addresses to the resolver.
         let host = host(request.uri());
         if host.parse::<IpAddr>().is_ok() {
-            self.allowed
-                .resolve(host)
+            resolve(&self.allowed, host)
                 .await
                 .map_err(|why| why.to_string())?;
         }
@@ -221,33 +168,6 @@ pub fn without_query(url: &str) -> &str {
 mod tests {
     use super::*;
 
-    #[test]
-    fn only_public_addresses_are_allowed_unless_others_are_listed() {
-        let allows = |list: &AllowList, host, ip: &str| list.allows(host, ip.parse().unwrap());
-        let default = AllowList::default();
-        for ip in [
-            "127.0.0.1",
-            "0.0.0.0",
-            "10.1.2.3",
-            "169.254.1.1",
-            "100.100.1.1",
-            "::1",
-            "::ffff:10.0.0.1",
-            "fd00::1",
-            "fe80::1",
-            "64:ff9b::a00:1",
-        ] {
-            assert!(!allows(&default, "a", ip), "{ip}");
-        }
-        assert!(allows(&default, "a", "11.0.0.1") && allows(&default, "a", "2400::1"));
-        let listed = AllowList::parse(&[" 10.0.0.0/8".into(), "Hooks.internal".into()]).unwrap();
-        assert!(
-            allows(&listed, "a", "10.1.2.3") && allows(&listed, "hooks.internal", "192.168.0.1")
-        );
-        assert!(!allows(&listed, "a", "11.0.0.1"));
-        assert!(AllowList::parse(&["10.0.0.0/33".into()]).is_err());
-    }
-
     #[tokio::test]
     async fn a_server_that_is_not_allowed_gets_no_connection() {
         let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -257,6 +177,7 @@ mod tests {
         for host in ["127.0.0.1", "localhost"] {
             let url = format!("http://{host}:{port}/");
             assert!(outbound.check(&url).await.is_err());
+            assert!(outbound.check_for_edges(host).await.is_err());
             let request = Request::get(url).body(Bytes::new()).unwrap();
             let why = outbound
                 .send(request, Duration::from_secs(30))

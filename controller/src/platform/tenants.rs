@@ -176,6 +176,7 @@ impl Platform {
             unreached.extend(self.end_room(room, CLOSED_FOR, author).await?.unreached);
         }
         self.remove_recordings(tenant, author).await?;
+        self.remove_restreams(tenant).await?;
         // The records of the ended rooms stay until they expire, for edges that were not reached.
         let ended = rooms.into_iter().map(PlatformKey::Control);
         let ended: Vec<String> = ended.map(|it| Key::Platform(it).to_string()).collect();

@@ -43,6 +43,7 @@ async fn start(
         keys: Default::default(),
         jobs: Default::default(),
         recordings: Default::default(),
+        restreams: Default::default(),
         webhook_errors: Default::default(),
         id,
         handle,

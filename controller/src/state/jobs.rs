@@ -1,10 +1,10 @@
-//! What `platform::jobs` and `platform::recordings` need to know of edges and rooms.
+//! What `platform::jobs` and its users need to know of edges and rooms.
 
 use std::collections::BTreeSet;
 
 use longspan_proto::{
     features::RECORDING,
-    ids::{NodeId, Region, RoomName},
+    ids::{NodeId, Region, RoomName, Stream},
 };
 
 use super::{Conn, State};
@@ -24,6 +24,8 @@ pub struct JobEdge {
     pub conn: Option<Conn>,
     /// It is attached to a relay, and neither cordoned nor draining.
     pub is_free: bool,
+    /// The features that it announces.
+    pub features: u64,
 }
 
 /// A room as of now.
@@ -71,6 +73,7 @@ impl State {
             country: edge.info.country.clone(),
             http: edge.info.http.clone(),
             conn: edge.conn,
+            features: edge.info.features,
             is_free: self.overrides.node(&edge.info.id).is_none()
                 && !self.attached(&edge.info.id).is_empty(),
         });
@@ -81,6 +84,13 @@ impl State {
     pub fn published_rooms(&self) -> impl Iterator<Item = &RoomName> {
         let rooms = self.rooms.iter().filter(|it| !it.1.streams.is_empty());
         rooms.map(|(name, _)| name)
+    }
+
+    /// Whether a stream has a publisher.
+    pub fn is_published(&self, room: &RoomName, stream: &Stream) -> bool {
+        self.rooms
+            .get(room)
+            .is_some_and(|it| it.streams.contains_key(stream))
     }
 
     /// The activity in a room.

@@ -156,7 +156,7 @@ impl Recorder {
                     let delete = self.retry(&job, || self.delete(&job));
                     self.streams.stop.run_until_cancelled(delete).await;
                 }
-                None => job.update(|it| it.error = "this edge runs an older release".into()),
+                _ => job.update(|it| it.error = "this edge runs an older release".into()),
             }
         }
         .boxed()
@@ -366,6 +366,6 @@ impl Recorder {
 fn recording(job: &Job) -> StoredRecording {
     match job.task() {
         Some(Task::Record(it) | Task::Finish(it) | Task::Delete(it)) => it,
-        None => StoredRecording::default(),
+        _ => StoredRecording::default(),
     }
 }

@@ -12,12 +12,13 @@ const VERSION: u8 = 3;
 /// The size of C1, S1, C2 and S2 each, in bytes.
 const SIZE: usize = 1536;
 
-/// The server's side of the handshake.
+/// One side of the handshake, described as the server's.
 #[derive(Debug)]
 pub(super) struct Handshake {
     state: State,
     buffer: BytesMut,
-    nonce: u64,
+    /// None: the hello has been sent.
+    nonce: Option<u64>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -34,7 +35,15 @@ impl Handshake {
         Handshake {
             state: State::AwaitC1,
             buffer: BytesMut::new(),
-            nonce,
+            nonce: Some(nonce),
+        }
+    }
+
+    /// For a client, which sends its [`hello`] first. S0, S1 and S2 then take the places of C0, C1 and C2.
+    pub(super) fn after_hello() -> Handshake {
+        Handshake {
+            nonce: None,
+            ..Handshake::new(0)
         }
     }
 
@@ -57,7 +66,9 @@ impl Handshake {
             if self.buffer.len() > SIZE {
                 self.buffer.advance(1);
                 let c1 = self.buffer.split_to(SIZE);
-                answer = Some(self.answer(&c1));
+                let mut out = self.nonce.map(hello).unwrap_or_default();
+                out.put_slice(&c1);
+                answer = Some(out.freeze());
                 self.state = State::AwaitC2;
             }
         }
@@ -72,22 +83,22 @@ impl Handshake {
         };
         Ok((answer, rest))
     }
+}
 
-    fn answer(&self, c1: &[u8]) -> Bytes {
-        let mut out = BytesMut::with_capacity(1 + 2 * SIZE);
-        out.put_u8(VERSION);
-        out.put_u64(0); // S1: time 0, version 0
-        let mut random = self.nonce;
-        for _ in 0..(SIZE - 8) / 8 {
-            // Knuth's MMIX generator. The bytes only have to differ between connections.
-            random = random
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1_442_695_040_888_963_407);
-            out.put_u64(random);
-        }
-        out.put_slice(c1);
-        out.freeze()
+/// C0 and C1, or S0 and S1.
+pub(super) fn hello(nonce: u64) -> BytesMut {
+    let mut out = BytesMut::with_capacity(1 + 2 * SIZE);
+    out.put_u8(VERSION);
+    out.put_u64(0); // time 0, version 0
+    let mut random = nonce;
+    for _ in 0..(SIZE - 8) / 8 {
+        // Knuth's MMIX generator. The bytes only have to differ between connections.
+        random = random
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
+        out.put_u64(random);
     }
+    out
 }
 
 #[cfg(test)]

@@ -1,11 +1,7 @@
 //! The jobs that the controller assigns to this edge. It sends all of them each time, so a lost message or a new
 //! leader needs no special case. Without a controller they continue.
 
-use std::{
-    collections::HashMap,
-    panic::AssertUnwindSafe,
-    sync::{Arc, OnceLock},
-};
+use std::{collections::HashMap, panic::AssertUnwindSafe, sync::Arc};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use longspan_proto::control::{self, JobStatus, JobStatuses, job::Task};
@@ -21,7 +17,7 @@ type Start = Box<dyn Fn(Job) -> Option<BoxFuture<'static, ()>> + Send + Sync>;
 /// See the [module](self).
 #[derive(Default)]
 pub struct Jobs {
-    start: OnceLock<Start>,
+    starts: Mutex<Vec<Start>>,
     running: Mutex<HashMap<String, Running>>,
     /// Without jobs.
     abilities: Mutex<JobStatuses>,
@@ -41,12 +37,13 @@ pub struct Job {
 }
 
 impl Jobs {
-    /// Sets what makes the future of each new job. That must end soon after the edge stops.
+    /// Adds what makes the futures of new jobs. The first that returns one does the job. It must end soon after the edge
+    /// stops.
     pub fn serve(
         &self,
         start: impl Fn(Job) -> Option<BoxFuture<'static, ()>> + Send + Sync + 'static,
     ) {
-        let _ = self.start.set(Box::new(start));
+        self.starts.lock().push(Box::new(start));
     }
 
     /// Sets why the edge takes no further jobs, and what identifies its directory.
@@ -98,7 +95,12 @@ impl Jobs {
                 status: status.clone(),
             },
         );
-        if let Some(work) = self.start.get().and_then(|start| start(job.clone())) {
+        let work = self
+            .starts
+            .lock()
+            .iter()
+            .find_map(|start| start(job.clone()));
+        if let Some(work) = work {
             tasks.spawn(stop.clone().run_until_cancelled_owned(async move {
                 if AssertUnwindSafe(work).catch_unwind().await.is_err() {
                     job.set_error("the job has crashed; see the edge's log".into());

@@ -45,6 +45,12 @@ impl Builder {
         self
     }
 
+    /// Derives no `Debug` for the messages at these Protobuf paths.
+    pub fn skip_debug(mut self, paths: impl IntoIterator<Item = impl AsRef<str>>) -> Builder {
+        self.config.skip_debug(paths);
+        self
+    }
+
     /// Generates the code for these files.
     pub fn compile_protos<P: AsRef<Path>>(
         mut self,

@@ -10,6 +10,7 @@ mod messages;
 mod public_keys;
 mod recording;
 mod records;
+mod rtmp_client;
 mod rtmp_session;
 mod transcode;
 mod usage;
@@ -36,6 +37,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("public_keys", public_keys::run),
     ("recording", recording::run),
     ("records", records::run),
+    ("rtmp_client", rtmp_client::run),
     ("rtmp_session", rtmp_session::run),
     ("transcode", transcode::run),
     ("usage", usage::run),

@@ -44,6 +44,7 @@ mod refused_messages;
 mod renditions;
 mod residency;
 mod restart;
+mod restream;
 mod revoke;
 mod roles;
 mod stage;

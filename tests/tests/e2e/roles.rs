@@ -56,6 +56,8 @@ const CONTROLLER: &[(&str, &str)] = &[
     (OPERATE_TENANT, "link_recording remove_recording set_recording_policy"),
     (READ, "list_recording_stores"),
     (ADMINISTER, "set_recording_store remove_recording_store"),
+    (OPERATE_TENANT, "add_restream remove_restream"),
+    (READ_TENANT, "list_restreams"),
     (READ_ROOM, "list_room_events get_attendance"),
     (READ_TENANT, "diagnose_room"),
     (READ, "get_link_history"),
@@ -94,6 +96,7 @@ const OBJECTS: &[(&str, &str)] = &[
     ("create_webhook", "list_webhooks"),
     ("create_stream_key", "list_stream_keys"),
     ("start_recording", "list_recordings"),
+    ("add_restream", "list_restreams"),
     ("set_recording_policy", "list_recording_policies"),
 ];
 
@@ -481,9 +484,13 @@ impl Operation {
         };
         let fields = self.body["properties"].as_object().into_iter().flatten();
         let fields = fields.filter(|(name, _)| is_required(name) || is_wanted(name));
-        let body: Map<_, _> = fields
+        let mut body: Map<_, _> = fields
             .map(|(name, _)| (name.clone(), value(name)))
             .collect();
+        if self.id == "add_restream" {
+            // Another one each time. Its stream is never published, so nothing connects to it.
+            body["url"] = format!("rtmp://{}/live/key", longspan_tests::free_address()).into();
+        }
         Call {
             method: self.method.clone(),
             path,

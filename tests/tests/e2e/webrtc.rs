@@ -154,7 +154,7 @@ pub async fn every_player_hears(edge: &Region, stream: &str) {
 }
 
 /// The loudest sound in four seconds with pictures, in dB.
-fn loudness(url: &str) -> Option<f64> {
+pub fn loudness(url: &str) -> Option<f64> {
     let output = Command::new("ffmpeg")
         .args(["-hide_banner", "-nostdin", "-i", url, "-t", "4"])
         .args(["-map", "0:v:0", "-map", "0:a:0", "-af", "volumedetect"])

@@ -227,14 +227,13 @@ impl Platform {
             .collect())
     }
 
-    /// Sends an event of a recording, which is in no journal. Returns when it needs no further attempt.
-    pub(in super::super) async fn send_recording_event(
+    /// Sends an event of a recording or restream, which is in no journal, as `describe` completes it. Returns when it needs no further attempt.
+    pub(in super::super) async fn send_job_event(
         &self,
         room: &RoomName,
         webhook: &str,
-        kind: api::RoomEventType,
         at_ms: u64,
-        (recording, failure): (&str, Option<String>),
+        describe: impl FnOnce(&mut api::RoomEvent),
     ) -> Result<(), Error> {
         let mut all = self.webhooks_of(&room.tenant).await?.into_iter();
         let Some(webhook) = all.find(|it| it.id == webhook) else {
@@ -252,12 +251,7 @@ impl Platform {
                 ..RoomEvent::default()
             },
         );
-        event.id = format!(
-            "evt_{recording}_{}",
-            kind.as_str().trim_start_matches("recording.")
-        );
-        event.data.reason = failure.filter(|_| kind == api::RoomEventType::RecordingFailed);
-        (event.kind, event.data.recording) = (kind, Some(recording.into()));
+        describe(&mut event);
         self.send_event(room, &webhook, &secret, &event).await
     }
 

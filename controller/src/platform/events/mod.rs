@@ -202,6 +202,7 @@ fn view(room: &RoomName, event: RoomEvent) -> api::RoomEvent {
             edge: text(event.edge),
             reason: text(event.reason),
             recording: None,
+            restream: None,
         },
     }
 }

@@ -30,8 +30,21 @@ const LOST_AFTER: Duration = Duration::from_secs(3);
 #[derive(Default)]
 pub struct Board(Arc<Mutex<Contacts>>);
 
+/// A feature that has jobs.
+#[derive(Debug, Clone, Copy)]
+pub enum Owner {
+    /// `platform::recordings`
+    Recordings,
+    /// `platform::restreams`
+    Restreams,
+}
+
+type Wanted = BTreeMap<NodeId, Vec<Job>>;
+
 #[derive(Default)]
 struct Contacts {
+    /// By [`Owner`], once it has read its records.
+    wanted: [Option<Wanted>; 2],
     edges: Edges,
     queries: BTreeMap<NodeId, Queries>,
 }
@@ -58,7 +71,7 @@ impl Board {
 
     /// Takes the edges that exist now, and forgets the others.
     pub fn set_edges(&self, present: Vec<JobEdge>) {
-        let Contacts { edges, queries } = &mut *self.0.lock();
+        let Contacts { edges, queries, .. } = &mut *self.0.lock();
         let mut before = std::mem::take(edges);
         for info in present {
             let silent_since = &mut queries.entry(info.id.clone()).or_default().silent_since;
@@ -77,11 +90,27 @@ impl Board {
         queries.retain(|id, _| edges.contains_key(id));
     }
 
-    /// Sends the edges their jobs, where those have changed or a status is due. Does not wait for the answers.
-    pub fn send(&self, handle: &Handle, mut wanted: BTreeMap<NodeId, Vec<Job>>) {
-        let Contacts { edges, queries } = &mut *self.0.lock();
+    /// Forgets everything: this controller is no longer the leader.
+    pub fn clear(&self) {
+        *self.0.lock() = Contacts::default();
+    }
+
+    /// Takes all jobs of one owner. Sends the edges theirs, where those have changed or a status is due. Does not wait
+    /// for the answers.
+    pub fn send(&self, handle: &Handle, owner: Owner, jobs: Wanted) {
+        let Contacts {
+            wanted,
+            edges,
+            queries,
+        } = &mut *self.0.lock();
+        wanted[owner as usize] = Some(jobs);
+        // An edge stops every job that it is not sent, so a new leader sends nothing until it knows them all.
+        if wanted.iter().any(Option::is_none) {
+            return;
+        }
         for (id, edge) in edges {
-            let jobs = wanted.remove(id).unwrap_or_default();
+            let own = wanted.iter().flatten().filter_map(|it| it.get(id));
+            let jobs: Vec<Job> = own.flatten().cloned().collect();
             edge.jobs = jobs.len();
             let queries = queries.get_mut(id).filter(|it| !it.is_under_way);
             let (Some(conn), Some(queries)) = (edge.info.conn, queries) else {
@@ -114,7 +143,7 @@ async fn ask(contacts: Arc<Mutex<Contacts>>, handle: Handle, id: NodeId, jobs: V
     let reply = handle
         .query(&id, Request::Jobs(Jobs { jobs }), LOST_AFTER)
         .await;
-    let Contacts { edges, queries } = &mut *contacts.lock();
+    let Contacts { edges, queries, .. } = &mut *contacts.lock();
     if let (Some(edge), Some(queries)) = (edges.get_mut(&id), queries.get_mut(&id)) {
         queries.is_under_way = false;
         if let Ok(Reply::Jobs(mut report)) = reply {

@@ -10,7 +10,7 @@ use longspan_proto::{
 use crate::state::jobs::{JobEdge, RoomActivity};
 
 /// An edge with this many jobs gets no more: about a core of recording.
-const MAX_JOBS: usize = 200;
+pub const MAX_JOBS: usize = 200;
 /// An edge that serves the room is preferred while it has at most this many jobs more than another.
 const NEARNESS: usize = 20;
 
@@ -103,9 +103,14 @@ pub fn choose<'a>(
 
 /// Why no edge can do a job: a few edges for each reason.
 pub fn explain(edges: &Edges, need: Need) -> String {
+    explain_by(edges, |edge| edge.obstacle(need))
+}
+
+/// The same for a job with obstacles of its own.
+pub fn explain_by<'a>(edges: &'a Edges, obstacle: impl Fn(&'a Edge) -> Option<&'a str>) -> String {
     let mut reasons: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (id, edge) in edges {
-        if let Some(why) = edge.obstacle(need) {
+        if let Some(why) = obstacle(edge) {
             reasons.entry(why).or_default().push(id);
         }
     }

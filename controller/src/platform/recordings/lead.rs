@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::{FutureExt, StreamExt, stream, stream::FuturesUnordered};
-use longspan_api::RecordingState;
+use longspan_api::{RecordingState, RoomEvent, RoomEventType};
 use longspan_proto::{
     control::Job,
     ids::{NodeId, RoomName},
@@ -16,7 +16,7 @@ use metrics::{counter, describe_counter, describe_gauge, gauge};
 use tokio::time::{interval, sleep, timeout};
 
 use super::{
-    Finally, key,
+    key,
     policies::Policies,
     recording::{Facts, Recording},
     registry::Registry,
@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     clock::unix_ms,
-    platform::{Author, Error, Platform, records},
+    platform::{Author, Error, Finally, Platform, jobs::Owner, records},
     state::{State, jobs::RoomActivity},
 };
 
@@ -53,7 +53,7 @@ impl Platform {
         counter!("longspan_recordings_failed_total").increment(0);
         let _resigned = Finally(|| {
             *self.recordings.registry.lock() = None;
-            self.jobs.set_edges(Vec::new());
+            self.jobs.clear();
             set_gauges(0, 0);
         });
         while let Err(why) = self.load_recordings().await {
@@ -149,8 +149,11 @@ impl Platform {
                 tracing::debug!(%why, "a recording's next step has failed");
             }
         }
-        self.jobs
-            .send(&self.handle, self.registry(|it| jobs(it)).await?);
+        self.jobs.send(
+            &self.handle,
+            Owner::Recordings,
+            self.registry(|it| jobs(it)).await?,
+        );
         Ok(pause)
     }
 
@@ -270,15 +273,18 @@ impl Platform {
         webhook: String,
     ) -> Result<(), Error> {
         let (event, id) = (&recording.progress.events[at], &recording.id);
-        let about = (id.as_str(), recording.progress.failure.clone());
-        self.send_recording_event(
-            &recording.name(),
-            &webhook,
-            event.kind.clone(),
-            event.at_ms,
-            about,
-        )
-        .await?;
+        let describe = |it: &mut RoomEvent| {
+            let kind = event.kind.clone();
+            it.id = format!(
+                "evt_{id}_{}",
+                kind.as_str().trim_start_matches("recording.")
+            );
+            let failure = recording.progress.failure.clone();
+            it.data.reason = failure.filter(|_| kind == RoomEventType::RecordingFailed);
+            (it.kind, it.data.recording) = (kind, Some(id.clone()));
+        };
+        self.send_job_event(&recording.name(), &webhook, event.at_ms, describe)
+            .await?;
         self.change_recording(id, None, |it| {
             let events = &mut it.progress.events;
             let same = events.iter_mut().filter(|it| it.kind == event.kind);

@@ -39,7 +39,7 @@ use self::{
     recording::{Facts, Progress, Recording},
     registry::Registry,
 };
-use super::{Author, Error, Platform, jobs::placement::explain, random, records};
+use super::{Author, Error, Finally, Platform, jobs::placement::explain, random, records};
 use crate::{
     clock::unix_ms,
     state::{jobs::RoomActivity, key::ROOT},
@@ -67,15 +67,6 @@ pub struct Recordings {
 
 fn key(kind: &str, name: &str) -> String {
     format!("{ROOT}recordings/{kind}/{name}")
-}
-
-/// Runs a function when it is dropped.
-struct Finally<F: FnMut()>(F);
-
-impl<F: FnMut()> Drop for Finally<F> {
-    fn drop(&mut self) {
-        (self.0)();
-    }
 }
 
 impl Platform {

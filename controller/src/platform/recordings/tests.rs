@@ -36,6 +36,7 @@ impl World {
                 http: String::new(),
                 conn: Some(1),
                 is_free: true,
+                features: 0,
             },
             is_lost: false,
             jobs: 0,

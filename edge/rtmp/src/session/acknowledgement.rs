@@ -7,7 +7,7 @@ const LAST_SEQUENCE: u32 = 0xf000_0000;
 
 /// Counts the bytes received after the handshake.
 #[derive(Debug)]
-pub(super) struct Acknowledgements {
+pub(crate) struct Acknowledgements {
     /// How many bytes the client may send without an acknowledgement.
     window: u32,
     /// The last sequence number sent.
@@ -17,7 +17,7 @@ pub(super) struct Acknowledgements {
 }
 
 impl Acknowledgements {
-    pub(super) fn new(window: u32) -> Acknowledgements {
+    pub(crate) fn new(window: u32) -> Acknowledgements {
         Acknowledgements {
             window,
             sequence: 0,
@@ -26,20 +26,20 @@ impl Acknowledgements {
     }
 
     /// Sets the client's window. Ignores 0.
-    pub(super) fn set_window(&mut self, window: u32) {
+    pub(crate) fn set_window(&mut self, window: u32) {
         if window > 0 {
             self.window = window;
         }
     }
 
-    pub(super) fn received(&mut self, bytes: usize) {
+    pub(crate) fn received(&mut self, bytes: usize) {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         self.pending = self.pending.saturating_add(bytes);
     }
 
     /// The sequence number to send, after each half window. Some clients count the handshake, too, or begin no
     /// message that would exceed the window. They stop before a full window has arrived.
-    pub(super) fn due(&mut self) -> Option<u32> {
+    pub(crate) fn due(&mut self) -> Option<u32> {
         if self.pending < (self.window / 2).max(1) {
             return None;
         }

@@ -1,6 +1,6 @@
 //! One RTMP connection: messages, commands and their replies.
 
-mod acknowledgement;
+pub(crate) mod acknowledgement;
 mod codecs;
 mod command;
 mod io;
@@ -24,10 +24,10 @@ const CHUNK_SIZE: u32 = 60_000;
 
 /// The acknowledgement window of both sides (§5.4.4), until the client sets its own. The usual value of RTMP
 /// servers.
-const WINDOW: u32 = 2_500_000;
+pub(crate) const WINDOW: u32 = 2_500_000;
 
 /// The chunk streams for sending. 2 is reserved for control messages (§5.3.1.1).
-mod chunk_stream {
+pub(crate) mod chunk_stream {
     pub const CONTROL: u32 = 2;
     pub const COMMAND: u32 = 3;
     pub const DATA: u32 = 5;
@@ -36,7 +36,7 @@ mod chunk_stream {
 }
 
 /// Message type ids (§5.4, §7.1).
-mod message_type {
+pub(crate) mod message_type {
     pub const SET_CHUNK_SIZE: u8 = 1;
     pub const ABORT: u8 = 2;
     pub const ACKNOWLEDGEMENT: u8 = 3;
@@ -207,18 +207,10 @@ impl Session {
     }
 
     fn user_control(&mut self, message: &Message) -> Result<(), Error> {
-        const PING_REQUEST: u16 = 6;
-        const PING_RESPONSE: u16 = 7;
-        match *message.payload {
-            [a, b, ref rest @ ..] if u16::from_be_bytes([a, b]) == PING_REQUEST => {
-                let mut pong = PING_RESPONSE.to_be_bytes().to_vec();
-                pong.extend_from_slice(&rest[..rest.len().min(4)]);
-                self.send_control(message_type::USER_CONTROL, &pong);
-                Ok(())
-            }
-            [_, _, ..] => Ok(()),
-            _ => Err(too_short(message)),
+        if let Some(pong) = pong(message)? {
+            self.send_control(message_type::USER_CONTROL, &pong);
         }
+        Ok(())
     }
 
     fn accept(&mut self) {
@@ -260,7 +252,19 @@ impl Session {
     }
 }
 
-fn leading_u32(message: &Message) -> Result<u32, Error> {
+/// The answer to a user control message, if it is a ping (§7.1.7).
+pub(crate) fn pong(message: &Message) -> Result<Option<Vec<u8>>, Error> {
+    const PING_REQUEST: u16 = 6;
+    const PING_RESPONSE: u16 = 7;
+    let (event, rest) = message
+        .payload
+        .split_first_chunk()
+        .ok_or(too_short(message))?;
+    let pong = || [&PING_RESPONSE.to_be_bytes(), &rest[..rest.len().min(4)]].concat();
+    Ok((u16::from_be_bytes(*event) == PING_REQUEST).then(pong))
+}
+
+pub(crate) fn leading_u32(message: &Message) -> Result<u32, Error> {
     let field = message.payload.first_chunk().ok_or(too_short(message))?;
     Ok(u32::from_be_bytes(*field))
 }
@@ -272,7 +276,7 @@ fn too_short(message: &Message) -> Error {
     }
 }
 
-fn strip_amf3_marker(payload: &[u8]) -> &[u8] {
+pub(crate) fn strip_amf3_marker(payload: &[u8]) -> &[u8] {
     payload.strip_prefix(&[0]).unwrap_or(payload)
 }
 

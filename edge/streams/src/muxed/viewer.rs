@@ -36,6 +36,8 @@ pub struct Viewer {
     /// The last header that [`next_bytes`](Viewer::next_bytes) returned.
     header: Option<Arc<Header>>,
     seat: Seat,
+    /// Frames lost by falling behind, since [`take_skipped`](Viewer::take_skipped).
+    skipped: u64,
     /// Until the first frame was sent.
     joined: Option<Instant>,
     feed: FeedRef<MuxedFeed>,
@@ -74,6 +76,7 @@ impl Streams {
             frames: VecDeque::new(),
             header: None,
             seat,
+            skipped: 0,
             joined: Some(Instant::now()),
             feed,
         };
@@ -127,6 +130,11 @@ impl Viewer {
         self.seat.session.sent(bytes);
     }
 
+    /// How many frames it has lost by falling behind, since the last call.
+    pub fn take_skipped(&mut self) -> u64 {
+        std::mem::take(&mut self.skipped)
+    }
+
     fn pop(&mut self) -> Option<Frame> {
         let frame = self.frames.pop_front()?;
         if let Some(joined) = self.joined.take() {
@@ -157,6 +165,7 @@ impl Viewer {
                 .ring
                 .read(&mut self.cursor, now, BATCH, &mut self.frames);
             self.seat.session.skipped(skipped);
+            self.skipped += skipped;
             let now_ms = (now.as_micros() / 1_000).wrapping_add(self.log_offset_ms);
             self.seat
                 .session

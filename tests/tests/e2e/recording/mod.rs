@@ -19,18 +19,18 @@ use super::{backbone::Backbone, http, media, process::Process};
 const BOUND: Duration = Duration::from_secs(90);
 
 /// Runs a command that must succeed, and returns its JSON.
-fn run(backbone: &Backbone, line: &str) -> Value {
+pub fn run(backbone: &Backbone, line: &str) -> Value {
     let args: Vec<_> = line.split(' ').chain(["-o", "json"]).collect();
     let (code, output, errors) = backbone.run(&args);
     assert_eq!(code, 0, "{line}: {errors}");
     serde_json::from_str(&output).unwrap_or_default()
 }
 
-fn text(value: &Value) -> &str {
+pub fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-fn items(value: &Value) -> &[Value] {
+pub fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
@@ -121,7 +121,7 @@ async fn configure(backbone: &Backbone, edge: &str, setting: &str) {
 }
 
 /// A lesson in which no two frames are the same: H.264 with B-frames, and AAC.
-fn lesson(file: PathBuf, seconds: u32, size: &str, seed: u32) -> PathBuf {
+pub fn lesson(file: PathBuf, seconds: u32, size: &str, seed: u32) -> PathBuf {
     let inputs = format!(
         "-f lavfi -i testsrc2=size={size}:rate=10,noise=alls=20:allf=t:all_seed={seed} \
          -f lavfi -i anoisesrc=sample_rate=44100:amplitude=0.1:seed={seed} -t {seconds}"
@@ -170,7 +170,7 @@ fn parse_hashes(listing: &str) -> [Vec<String>; 2] {
     })
 }
 
-fn hashes(input: impl AsRef<std::ffi::OsStr>) -> [Vec<String>; 2] {
+pub fn hashes(input: impl AsRef<std::ffi::OsStr>) -> [Vec<String>; 2] {
     let output = hashing(input)
         .arg("-")
         .stderr(Stdio::inherit())

@@ -1,0 +1,74 @@
+//! The destinations to which streams are restreamed.
+
+use axum::Json;
+use longspan_api::{
+    RemoveRestreamRequest, Restream, RestreamPath, RestreamRequest, RestreamsQuery,
+};
+use longspan_proto::destination::Destination;
+
+use super::{
+    Failure, Reply,
+    auth::Call,
+    input::{Body, Path, Query, parsed},
+};
+use crate::platform::restreams::Near;
+
+/// Restream a stream to a destination
+///
+/// The stream is pushed whenever it is published, until the destination is removed. A stream has at most 20.
+#[utoipa::path(post, path = "/restreams", request_body = RestreamRequest, responses((status = OK, body = Restream)))]
+pub async fn add_restream(app: Call, Body(body): Body<RestreamRequest>) -> Reply<Restream> {
+    let room = app.room(&body.room, body.tenant.as_deref())?;
+    let stream = parsed(&body.stream)?;
+    let destination = Destination::parse(&body.url, body.key.as_deref()).map_err(Failure::bad)?;
+    if body.region.is_some() && body.country.is_some() {
+        return Err(Failure::bad("set either region or country, not both"));
+    }
+    let near = Near {
+        region: body.region.as_deref().map(parsed).transpose()?,
+        country: body.country.map(|it| it.to_ascii_uppercase()),
+    };
+    let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
+    let platform = app.leader().await?;
+    Ok(Json(
+        platform
+            .add_restream(room, stream, &destination, near, &author)
+            .await?,
+    ))
+}
+
+/// List restream destinations, without their keys
+#[utoipa::path(get, path = "/restreams", params(RestreamsQuery), responses((status = OK, body = Vec<Restream>)))]
+pub async fn list_restreams(
+    app: Call,
+    Query(query): Query<RestreamsQuery>,
+) -> Reply<Vec<Restream>> {
+    let tenant = query.tenant.as_deref();
+    let room = query.room.map(|it| app.room(&it, tenant)).transpose()?;
+    let tenant = app.tenant_filter(tenant)?;
+    Ok(Json(
+        app.leader()
+            .await?
+            .list_restreams(tenant.as_ref(), room.as_ref())
+            .await?,
+    ))
+}
+
+/// Remove a restream destination
+///
+/// Its connection is closed, and its key is deleted.
+#[utoipa::path(post, path = "/restreams/{id}/remove", params(RestreamPath),
+    request_body = Option<RemoveRestreamRequest>, responses((status = OK, body = Restream)))]
+pub async fn remove_restream(
+    app: Call,
+    path: Path<RestreamPath>,
+    Body(body): Body<RemoveRestreamRequest>,
+) -> Reply<Restream> {
+    let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
+    let platform = app.leader().await?;
+    Ok(Json(
+        platform
+            .remove_restream(&path.id, app.own_tenant(), &author)
+            .await?,
+    ))
+}
