@@ -61,6 +61,7 @@ pub fn serve_restreams(streams: &Arc<Streams>) {
         "longspan_restream_failures_total",
         "Connections to restream destinations that could not be made or were lost"
     );
+    counter!("longspan_restream_failures_total").increment(0);
     let weak = Arc::downgrade(streams);
     streams.jobs.serve(move |job| {
         task(&job)?;

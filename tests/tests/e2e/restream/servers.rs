@@ -4,7 +4,7 @@ use std::{
     fs,
     net::{SocketAddr, TcpStream},
     path::PathBuf,
-    process::{Command, Stdio},
+    process::Stdio,
 };
 
 use longspan_tests::{eventually, free_address};
@@ -33,12 +33,14 @@ impl Nginx {
     pub async fn new() -> Nginx {
         let (address, directory) = (free_address(), TempDir::new().unwrap());
         let root = directory.path().display();
-        // It drops a publisher that does not answer its pings.
+        let module = std::env::var("LONGSPAN_TEST_NGINX_RTMP");
+        let module =
+            module.expect("LONGSPAN_TEST_NGINX_RTMP is not set: dev/nginx-rtmp prints its value");
         let config = format!(
-            "load_module /usr/lib/nginx/modules/ngx_rtmp_module.so;
+            "load_module {module};
              daemon off; master_process off; pid {root}/pid; error_log stderr crit; events {{}}
              rtmp {{ access_log off; server {{
-               listen {address}; ping 2s; ping_timeout 60s;
+               listen {address};
                application live {{ live on; record all; record_path {root}; record_unique on; }}
              }} }}"
         );
@@ -53,7 +55,7 @@ impl Nginx {
     }
 
     pub async fn start(&mut self) {
-        let mut command = Command::new("/usr/sbin/nginx");
+        let mut command = media::program("LONGSPAN_TEST_NGINX", "dev/nginx");
         command
             .args(["-e", "stderr", "-c", "nginx.conf", "-p"])
             .arg(self.directory.path());
