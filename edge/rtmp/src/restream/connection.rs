@@ -18,6 +18,10 @@ use crate::client::{Client, Phase};
 const READ_SIZE: usize = 4_096;
 /// Nothing is read while this many bytes wait to be sent, so that answers to pings cannot pile up.
 const MAX_UNSENT: usize = 1 << 20;
+/// A connection is live when it has lasted this long. Some servers check the key only after they have accepted it.
+pub const LIVE_AFTER: Duration = Duration::from_secs(2);
+
+const CLOSED: &str = "closed the connection";
 
 /// A connection to a destination. Its errors are texts for the tenant.
 pub struct Connection {
@@ -26,6 +30,7 @@ pub struct Connection {
     reader: ReadHalf<Box<dyn Socket>>,
     writer: WriteHalf<Box<dyn Socket>>,
     stall: Duration,
+    opened: Instant,
     /// While bytes wait, here or in TLS: when the socket last took some.
     waiting_since: Option<Instant>,
 }
@@ -45,6 +50,7 @@ impl Connection {
             reader,
             writer,
             stall: limits.stall,
+            opened: Instant::now(),
             waiting_since: None,
         };
         let setup = async {
@@ -130,11 +136,11 @@ impl Connection {
                 " during the RTMP handshake; check the port, and whether it needs rtmps://"
             }
             Phase::Connect => " after the connect command; check the URL's path",
-            Phase::Publish => " after the publish command; check the stream key",
-            Phase::Publishing => "",
+            Phase::Publishing if self.opened.elapsed() >= LIVE_AFTER => "",
+            Phase::Publish | Phase::Publishing => {
+                " after the publish command; check the stream key"
+            }
         };
         format!("the destination {what}{hint}")
     }
 }
-
-const CLOSED: &str = "closed the connection";

@@ -53,7 +53,7 @@ pub async fn dial(
         Ok(socket) => Ok((Box::new(socket), address)),
         Err(why) => Err(format!(
             "TLS with {host} failed: {}",
-            destination.redact(&explain(&why))
+            destination.redact(&why.to_string())
         )),
     }
 }

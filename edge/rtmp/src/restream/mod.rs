@@ -33,7 +33,10 @@ use longspan_streams::{
 use metrics::{counter, describe_counter};
 use tokio::time::{Instant, sleep, timeout};
 
-use self::{connection::Connection, sequencer::Sequencer};
+use self::{
+    connection::{Connection, LIVE_AFTER},
+    sequencer::Sequencer,
+};
 
 const RESTREAM: Protocol = Protocol {
     name: "restream",
@@ -46,8 +49,6 @@ const RESTREAM: Protocol = Protocol {
 const RETRY: RangeInclusive<Duration> = Duration::from_millis(500)..=Duration::from_secs(15);
 /// The pause while the stream has no publisher, and between checks of the edge's health.
 const INTERVAL: Duration = Duration::from_millis(250);
-/// A connection is live when it has lasted this long. Some servers check the key only after they have accepted it.
-const LIVE_AFTER: Duration = Duration::from_secs(2);
 /// The pauses start again from the shortest after a connection that has lasted this long.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
 /// How long the end of the stream may take to send.

@@ -21,7 +21,7 @@ use self::servers::{MediaMtx, Nginx};
 use super::{
     backbone::Backbone,
     chromium::Browser,
-    http, media,
+    flv, http, media,
     process::Process,
     recording::{hashes, items, lesson, run, text},
     turn, webrtc,
@@ -110,6 +110,36 @@ fn assert_same_frames(what: &str, received: &Path, published: &[Vec<String>; 2])
         );
         eprintln!("{what}: {same} frames are equal by hash");
     }
+}
+
+/// How much later a viewer gets the frames of a stream that was restreamed to the same edge.
+async fn print_delay(edge: &str) {
+    let open = async |stream| {
+        let url = format!("{edge}/live/math/{stream}.flv");
+        flv::Viewer::open(&url).await.unwrap().record()
+    };
+    let (original, copy) = (open("anna").await, open("copy").await);
+    // The first frames come from the caches.
+    let since = Instant::now() + Duration::from_millis(500);
+    let mut delays = eventually("20 frames in both", BOUND, async || {
+        let (originals, copies) = (original.pictures(), copy.pictures());
+        let delays = originals
+            .iter()
+            .filter(|it| it.arrived > since)
+            .filter_map(|frame| {
+                let same = copies
+                    .iter()
+                    .find(|it| it.arrived > since && it.body == frame.body)?;
+                Some(same.arrived.saturating_duration_since(frame.arrived))
+            });
+        Some(Vec::from_iter(delays)).filter(|it| it.len() >= 20)
+    })
+    .await;
+    delays.sort();
+    eprintln!(
+        "a push and a second ingest add {:.1?} (median)",
+        delays[delays.len() / 2]
+    );
 }
 
 /// The events that a webhook receives.
@@ -301,7 +331,7 @@ async fn twenty_destinations_fail_each_on_its_own() {
             "{errors}"
         );
     };
-    let healthy = Vec::from_iter((0..17).map(|n| add(&backbone, &format!("anna {url}"), &key(n))));
+    let healthy = Vec::from_iter((0..16).map(|n| add(&backbone, &format!("anna {url}"), &key(n))));
     refused(&format!("{url}/{}", key(0)), "has this destination already");
     refused(&url, "the stream key is missing");
     refused(
@@ -316,7 +346,11 @@ async fn twenty_destinations_fail_each_on_its_own() {
         &format!("{url} --key-file {SECRET}"),
         "cannot read --key-file",
     );
+    let edge = backbone.region("hk");
+    let to_itself = add(&backbone, &format!("anna {}/live/math", edge.rtmp), "copy");
+    live(&backbone, &to_itself).await;
     live(&backbone, &healthy[0]).await;
+    print_delay(&edge.http).await;
 
     let in_use = "the destination reported: NetStream.Publish.BadName: Already publishing";
     let failing = [
@@ -342,15 +376,15 @@ async fn twenty_destinations_fail_each_on_its_own() {
     }
     assert_same_frames(
         "the last destination",
-        &nginx.files(&key(16))[0],
+        &nginx.files(&key(15))[0],
         &hashes(&file),
     );
 
-    // The key is free once its first destination is removed.
     run(&backbone, &format!("restream rm {}", healthy[0]));
     run(&backbone, &format!("restream rm {}", failing[0].0));
     let expected = format!("restream.failed {in_use}");
     assert_eq!(history(&events, &failing[0].0).await[0], expected);
+    // Both connections with this key are closed, so it is free.
     live(&backbone, &add(&backbone, &format!("anna {url}"), &key(0))).await;
     assert_no_key_is_visible(&backbone, "hk", &events).await;
 }

@@ -167,18 +167,16 @@ impl MediaMtx {
             .count()
     }
 
-    /// Plays two seconds of a key into a file.
+    /// Plays four seconds of a key into a file. The video begins within two.
     pub fn play(&self, key: &str) -> PathBuf {
         let (file, mut command) = (self.directory.path().join("played.flv"), media::ffmpeg());
         command.args([
             "-rw_timeout",
             "60000000",
-            "-analyzeduration",
-            "1",
             "-i",
             &format!("{}/{key}", self.url()),
         ]);
-        command.args(["-c", "copy", "-frames:v", "20"]).arg(&file);
+        command.args(["-c", "copy", "-t", "4"]).arg(&file);
         assert!(command.stdout(Stdio::null()).status().unwrap().success());
         file
     }
