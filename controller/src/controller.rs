@@ -227,6 +227,7 @@ impl Controller {
             month: Default::default(),
             jobs: Default::default(),
             recordings: Default::default(),
+            restreams: Default::default(),
             webhook_errors: Default::default(),
         }
     }

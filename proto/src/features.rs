@@ -67,6 +67,13 @@ pub const TARIFFS: Feature = Feature {
     concerns_relays: true,
 };
 
+/// Jobs that push a stream to an RTMP server.
+pub const RESTREAMING: Feature = Feature {
+    bit: 1 << 9,
+    name: "restreaming",
+    concerns_relays: false,
+};
+
 /// The features of this release.
 pub const SUPPORTED: &[Feature] = &[
     ROOM_CONTROL,
@@ -77,6 +84,7 @@ pub const SUPPORTED: &[Feature] = &[
     USAGE,
     RESIDENCY,
     TARIFFS,
+    RESTREAMING,
 ];
 
 /// The bits that this release announces.

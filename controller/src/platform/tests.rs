@@ -44,6 +44,7 @@ async fn start(
         month: Default::default(),
         jobs: Default::default(),
         recordings: Default::default(),
+        restreams: Default::default(),
         webhook_errors: Default::default(),
         id,
         handle,
