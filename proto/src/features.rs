@@ -60,6 +60,13 @@ pub const RESIDENCY: Feature = Feature {
     concerns_relays: true,
 };
 
+/// Signed paths for CDNs.
+pub const CDN: Feature = Feature {
+    bit: 1 << 8,
+    name: "cdn",
+    concerns_relays: false,
+};
+
 /// The features of this release.
 pub const SUPPORTED: &[Feature] = &[
     ROOM_CONTROL,
@@ -69,6 +76,7 @@ pub const SUPPORTED: &[Feature] = &[
     RECORDS,
     USAGE,
     RESIDENCY,
+    CDN,
 ];
 
 /// The bits that this release announces.

@@ -3,6 +3,7 @@
 mod access_tokens;
 mod api_tokens;
 mod audit;
+mod cdn;
 mod changes;
 mod configs;
 mod cost;
@@ -103,6 +104,9 @@ enum Verb {
     /// Record rooms, and list, export and delete recordings
     #[command(subcommand)]
     Recording(recordings::Verb),
+    /// Put a CDN in front of the HLS of a tenant or room
+    #[command(subcommand)]
+    Cdn(cdn::Verb),
     /// Manage the webhooks that receive a tenant's events
     #[command(subcommand)]
     Webhook(webhooks::Verb),
@@ -222,6 +226,7 @@ pub fn run(cli: Cli) -> Outcome {
         Verb::Stream(verb) => block_on(streams::run(verb, context)),
         Verb::Message(verb) => block_on(messages::run(verb, context)),
         Verb::Recording(verb) => block_on(recordings::run(verb, context)),
+        Verb::Cdn(verb) => block_on(cdn::run(verb, context)),
         Verb::Webhook(verb) => block_on(webhooks::run(verb, context)),
         Verb::ApiToken(verb) => block_on(api_tokens::run(verb, context)),
         Verb::Route(verb) => block_on(routes::run(verb, context)),

@@ -226,6 +226,7 @@ const PURE: &[&str] = &[
     "lib/records/src/usage.rs",
     "controller/src/platform/metering/totals.rs",
     "controller/src/diagnosis",
+    "edge/streams/src/cdn_signature.rs",
     "lib/records/src/block.rs",
     "lib/records/src/stalls.rs",
     "relay/src/congestion",

@@ -13,6 +13,11 @@ test("a class changes to HLS when it is large, and back only when it is small", 
   assert.equal(choose({ members: LARGE_CLASS, isTeacher: true }, "hls"), "mp4");
 });
 
+test("a student who is sent to a CDN watches by HLS in a class of any size", () => {
+  assert.equal(choose({ cdn: true }), "hls");
+  assert.equal(choose({ cdn: true, isTeacher: true }), "mp4");
+});
+
 test("a link chooses for a class of any size", () => {
   assert.equal(choose({ via: "hls" }), "hls");
   assert.equal(choose({ via: "mp4", members: LARGE_CLASS }), "mp4");

@@ -11,6 +11,7 @@
 #[macro_use]
 mod string_enum;
 
+mod cdn;
 mod credentials;
 mod diagnosis;
 mod discovery;
@@ -32,7 +33,7 @@ mod tenants;
 mod usage;
 
 pub use self::{
-    credentials::*, diagnosis::*, discovery::*, error::*, events::*, groups::*, links::*, nodes::*,
-    overrides::*, params::*, policies::*, recordings::*, residency::*, room_control::*,
+    cdn::*, credentials::*, diagnosis::*, discovery::*, error::*, events::*, groups::*, links::*,
+    nodes::*, overrides::*, params::*, policies::*, recordings::*, residency::*, room_control::*,
     room_events::*, rooms::*, routes::*, tenants::*, usage::*,
 };

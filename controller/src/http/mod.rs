@@ -6,6 +6,7 @@
 mod audit;
 mod auth;
 mod author;
+mod cdns;
 mod diagnosis;
 mod discovery;
 mod events;
@@ -292,6 +293,11 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             recordings::list_recording_stores => READ,
             recordings::set_recording_store => ADMINISTER,
             recordings::remove_recording_store => ADMINISTER,
+        ]),
+        ("cdns", all![
+            cdns::list_cdns => READ_TENANT,
+            cdns::set_cdn => OPERATE_TENANT,
+            cdns::remove_cdn => OPERATE_TENANT,
         ]),
         ("credentials", all![
             tokens::list_join_tokens => READ,

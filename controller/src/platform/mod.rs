@@ -8,12 +8,14 @@
 //! * `events`: webhooks, events and attendance; [`messages`]: the application's messages to rooms.
 //! * `metering`: totals of usage, and their reports.
 //! * [`node_records`]: reads the records on nodes' disks; `history`: stores the events of nodes and links.
+//! * `cdns`: the CDNs of tenants and rooms.
 //! * `residency`: where a room's data has been.
 //! * `loads`: sends edges each other's load, by which they steer users.
 //! * [`jobs`]: assigns work to edges; [`recordings`]: such work.
 //! * [`records`]: typed access to the store; [`vault`]: encrypts secrets; [`outbound`]: requests to tenants' servers.
 
 pub mod api_tokens;
+mod cdns;
 mod events;
 mod history;
 pub mod jobs;

@@ -163,6 +163,9 @@ async fn records_of_version_1_open() {
         .inspect(move |state| state.room_control(&room))
         .await
         .unwrap();
+    let cdns = platform.inspect(|state| state.cdns(None)).await.unwrap();
+    let cdns: Vec<_> = cdns.iter().map(|it| (it.url.is_some(), it.above)).collect();
+    assert_eq!(cdns, [(true, 100), (false, 0)]);
     assert_eq!(
         (control.max_participants, &*control.metadata),
         (30, "algebra")

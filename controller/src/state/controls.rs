@@ -13,6 +13,7 @@ use longspan_proto::{
 
 use super::{
     ClaimError, Now, State,
+    cdns::Cdns,
     key::{Key, PlatformKey},
     record::read,
     rooms::Room,
@@ -23,6 +24,7 @@ use super::{
 pub(super) struct Controls {
     pub tenants: BTreeMap<Tenant, record::Tenant>,
     pub rooms: BTreeMap<RoomName, record::Control>,
+    pub cdns: Cdns,
     /// By the hash in their keys.
     restrictions: BTreeMap<RoomName, BTreeMap<String, record::Restriction>>,
 }
@@ -86,6 +88,7 @@ impl State {
                     self.notify_room(&name);
                 }
             }
+            PlatformKey::Cdn(tenant, room) => self.cdn_stored((tenant, room), value),
             PlatformKey::ApiToken(_) | PlatformKey::Webhooks(_) => {}
         }
     }
@@ -95,6 +98,7 @@ impl State {
         let Controls {
             tenants,
             rooms,
+            cdns,
             restrictions,
         } = &self.controls;
         let restrictions = restrictions.iter().flat_map(|(room, all)| {
@@ -103,6 +107,11 @@ impl State {
         });
         let known = (tenants.keys().cloned().map(PlatformKey::Tenant))
             .chain(rooms.keys().cloned().map(PlatformKey::Control))
+            .chain(
+                cdns.keys()
+                    .cloned()
+                    .map(|(tenant, room)| PlatformKey::Cdn(tenant, room)),
+            )
             .chain(restrictions);
         let deleted = known.filter(|key| !self.mirror.contains_key(&Key::Platform(key.clone())));
         for key in deleted.collect::<Vec<_>>() {
@@ -222,6 +231,7 @@ impl State {
             quota_viewers: quotas.viewers,
             quota_bps: quotas.mbps.map(|mbps| (mbps * 1e6) as u64),
             recording: record.recording.clone().unwrap_or_default(),
+            cdn: self.cdn_of(name),
             exceeded_quota_rooms: quotas.rooms.filter(is_beyond),
         }
     }
@@ -299,9 +309,12 @@ impl State {
         (usage, edges)
     }
 
-    /// The rooms with a limit or quota on their participants, and those that end when they are empty.
+    /// The rooms with a limit, a quota or a CDN's threshold on their participants, and those that end when they are empty.
     pub fn counted_rooms(&self) -> Vec<CountedRoom> {
-        if self.controls.rooms.is_empty() && self.controls.tenants.is_empty() {
+        if self.controls.rooms.is_empty()
+            && self.controls.tenants.is_empty()
+            && self.controls.cdns.is_empty()
+        {
             return Vec::new();
         }
         // Until edges have named their rooms again, all rooms look empty.
@@ -313,7 +326,8 @@ impl State {
             let quotas = self.quotas(&name.tenant);
             let has_quota = quotas.viewers.is_some() || quotas.mbps.is_some();
             let is_used = !room.edges.is_empty();
-            let is_counted = (has_quota && is_used)
+            let has_threshold = self.cdn_of(name).is_some_and(|it| it.above > 0);
+            let is_counted = (is_used && (has_quota || has_threshold))
                 || control.is_some_and(|it| {
                     (it.max_participants.is_some() && is_used) || it.end_when_empty_ms.is_some()
                 });

@@ -73,6 +73,8 @@ pub enum PlatformKey {
     Control(RoomName),
     /// `tenants/{tenant}/rooms/{room}/identities/{hash}`
     Restriction(RoomName, String),
+    /// `tenants/{tenant}/cdn` and `tenants/{tenant}/rooms/{room}/cdn`
+    Cdn(Tenant, Option<Room>),
     /// `tenants/{tenant}/webhooks`
     Webhooks(Tenant),
     /// `api-tokens/{name}`
@@ -237,6 +239,10 @@ impl Key {
                 ["tenants", t, "rooms", r, "identities", hash] => {
                     PlatformKey::Restriction(room(t, r)?, hash.to_owned())
                 }
+                ["tenants", t, "cdn"] => PlatformKey::Cdn(Tenant::new(t).ok()?, None),
+                ["tenants", t, "rooms", r, "cdn"] => {
+                    PlatformKey::Cdn(Tenant::new(t).ok()?, Some(Room::new(r).ok()?))
+                }
                 ["tenants", t, "webhooks"] => PlatformKey::Webhooks(Tenant::new(t).ok()?),
                 ["api-tokens", name] => PlatformKey::ApiToken(NodeId::new(name).ok()?),
                 _ => return None,
@@ -312,6 +318,8 @@ impl fmt::Display for PlatformKey {
             PlatformKey::Restriction(RoomName { tenant, room }, hash) => {
                 write!(f, "tenants/{tenant}/rooms/{room}/identities/{hash}")
             }
+            PlatformKey::Cdn(tenant, None) => write!(f, "tenants/{tenant}/cdn"),
+            PlatformKey::Cdn(tenant, Some(room)) => write!(f, "tenants/{tenant}/rooms/{room}/cdn"),
             PlatformKey::Webhooks(tenant) => write!(f, "tenants/{tenant}/webhooks"),
             PlatformKey::ApiToken(name) => write!(f, "api-tokens/{name}"),
         }

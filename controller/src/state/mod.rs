@@ -16,6 +16,7 @@
 //!   node is removed.
 
 mod calls;
+pub mod cdns;
 mod claims;
 mod commit;
 pub mod controls;

@@ -87,6 +87,21 @@ impl Caller {
         }
     }
 
+    /// The client's address.
+    pub(super) fn address(&self) -> IpAddr {
+        self.address
+    }
+
+    /// The same without credentials, and with only the delivery directives of HLS in its query.
+    pub(super) fn with_directives_only(&self) -> Caller {
+        let directives = self.pairs().filter(|pair| pair.starts_with("_HLS_"));
+        Caller {
+            headers: HeaderMap::new(),
+            query: Some(directives.collect::<Vec<_>>().join("&")),
+            address: self.address,
+        }
+    }
+
     /// Whether the request has an `Authorization` header.
     pub(super) fn has_authorization(&self) -> bool {
         self.headers.contains_key(header::AUTHORIZATION)

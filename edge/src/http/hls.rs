@@ -30,6 +30,9 @@ use crate::shared::Shared;
 /// the shortest segment lasts.
 const PLAYLIST_LIFETIME: u64 = 1;
 
+/// In the query: this edge serves the segments itself, also to a viewer of the room's CDN.
+const NO_CDN: &str = "cdn=0";
+
 /// The delivery directives of low-latency HLS (RFC 8216bis §6.2.5).
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -44,6 +47,8 @@ struct LowLatency {
     /// `YES`: a delta update
     #[param(rename = "_HLS_skip")]
     skip: Option<String>,
+    /// `0`: do not redirect segments and parts to the room's CDN
+    cdn: Option<String>,
 }
 
 /// Get an HLS playlist, segment or part
@@ -126,6 +131,52 @@ async fn answer(
     let permit = streams
         .authorize(caller.credential(Protocol::http("hls")), action)
         .await?;
+    if let Some(location) = at_cdn(streams, &permit, track.as_ref(), file, caller) {
+        let headers = [
+            (header::LOCATION, &*location),
+            (header::CACHE_CONTROL, "no-store"),
+        ];
+        return Ok((StatusCode::TEMPORARY_REDIRECT, headers).into_response());
+    }
+    serve(
+        streams,
+        &permit,
+        (&stream, file),
+        track,
+        method,
+        request,
+        caller,
+    )
+    .await
+}
+
+/// The URL of a segment or part at the CDN, for a player that knows nothing of signed paths. Its playlist stays here.
+fn at_cdn(
+    streams: &Streams,
+    permit: &Permit,
+    track: Option<&Track>,
+    file: &str,
+    caller: &Caller,
+) -> Option<String> {
+    let is_media = matches!(Name::parse(file)?, Name::Segment { .. } | Name::Part { .. });
+    // Players repeat `Authorization` after a redirect, which would show the token to the CDN.
+    if !is_media || caller.has_authorization() || caller.pairs().any(|it| it == NO_CDN) {
+        return None;
+    }
+    let directory = track.map_or_else(String::new, |track| format!("{track}/"));
+    Some(format!("{}{directory}{file}", streams.cdn_url(permit)?))
+}
+
+/// The response with a file of the permitted stream.
+pub(super) async fn serve(
+    streams: &Arc<Streams>,
+    permit: &Permit,
+    (stream, file): (&Stream, &str),
+    track: Option<Track>,
+    method: &Method,
+    request: &HeaderMap,
+    caller: &Caller,
+) -> Result<Response, ApiError> {
     let name = Name::parse(file).ok_or_else(|| {
         ApiError::new(
             StatusCode::NOT_FOUND,
@@ -136,17 +187,17 @@ async fn answer(
     let rendition = track.clone();
     let ((encoding, content), caching) = match name {
         Name::Playlist | Name::Multivariant => {
-            let (text, caching) = playlist(streams, &permit, &stream, track, name, caller).await?;
+            let (text, caching) = playlist(streams, permit, stream, track, name, caller).await?;
             (text.answer(request), caching)
         }
         name => {
             // An edge that hands its viewers over still has what its last playlist lists.
-            let feed = match streams.running_hls(&permit, track.clone()) {
+            let feed = match streams.running_hls(permit, track.clone()) {
                 Some(running) => running,
-                None => streams.hls(&permit, track).await?,
+                None => streams.hls(permit, track).await?,
             };
             let content = feed.get(&name).await;
-            let content = content.map_err(|error| refusal(error, streams, &stream))?;
+            let content = content.map_err(|error| refusal(error, streams, stream))?;
             let content = content.ok_or_else(|| {
                 ApiError::new(
                     StatusCode::NOT_FOUND,
@@ -175,7 +226,7 @@ async fn answer(
     if *method == Method::HEAD {
         return Ok((headers, encoding, Body::empty()).into_response());
     }
-    let meter = streams.meter(&permit)?;
+    let meter = streams.meter(permit)?;
     meter.sent(content.len());
     meter
         .log()
@@ -196,7 +247,14 @@ async fn playlist(
     let feed = streams.hls(permit, track).await?;
     // Players request segments without the playlist's query, so the URIs have to repeat a token from it.
     let token = caller.query_token();
-    let query = token.map_or_else(String::new, |(name, token)| format!("{name}={token}"));
+    let token = token.map(|(name, token)| format!("{name}={token}"));
+    let no_cdn = caller.pairs().find(|it| *it == NO_CDN);
+    let query = token
+        .as_deref()
+        .into_iter()
+        .chain(no_cdn)
+        .collect::<Vec<_>>()
+        .join("&");
     let wait = streams.limits.first_frame;
     let refusal = |error| match feed.refusal() {
         Some(refusal) => refusal.into(),

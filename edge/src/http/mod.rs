@@ -2,6 +2,7 @@
 //! the rooms' messages.
 
 mod caller;
+mod cdn;
 mod connection;
 mod cors;
 mod error;

@@ -38,6 +38,8 @@ pub(super) struct RoomInfo {
     /// The ID of the recording in progress; null while the room is not recorded.
     #[schema(required)]
     recording: Option<String>,
+    /// Whether users who join now get HLS from the room's CDN.
+    cdn: bool,
 }
 
 /// A published stream.
@@ -124,6 +126,7 @@ impl RoomInfo {
             viewers: room.viewers(),
             members: room.members(),
             metadata: room.metadata(),
+            cdn: shared.streams.sends_to_cdn(room),
             recording: (state.control.as_ref().map(|it| it.recording.clone()))
                 .filter(|it| !it.is_empty()),
         }

@@ -18,7 +18,7 @@ use utoipa::{
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 use super::{
-    cors, error::ApiError, go, hls, live, messages, page, playback, redirect, replay, room,
+    cdn, cors, error::ApiError, go, hls, live, messages, page, playback, redirect, replay, room,
     room_admin, webrtc,
 };
 use crate::shared::Shared;
@@ -41,6 +41,7 @@ struct Document;
 fn routes(shared: Option<Arc<Shared>>) -> OpenApiRouter<Arc<Shared>> {
     let gzip = CompressionLayer::new().compress_when(is_text);
     let hls = OpenApiRouter::new()
+        .routes(routes!(cdn::lease))
         .routes(routes!(hls::file))
         .routes(routes!(hls::rendition));
     let webrtc = OpenApiRouter::new()
@@ -81,6 +82,7 @@ fn routes(shared: Option<Arc<Shared>>) -> OpenApiRouter<Arc<Shared>> {
     let elsewhere = || from_fn_with_state(shared.clone(), redirect::to_other_edge);
     OpenApiRouter::with_openapi(Document::openapi())
         .merge(hls.layer(elsewhere()))
+        .routes(routes!(cdn::file))
         .routes(routes!(room::show))
         .routes(routes!(room::edges))
         .routes(routes!(replay::list))

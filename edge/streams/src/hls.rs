@@ -339,6 +339,17 @@ impl HlsFeed {
         Ok(self.content.lock().window.get(name))
     }
 
+    /// Waits for a segment or part that is still to come, as a request for the playlist that lists it would.
+    pub async fn wait_until_made(&self, name: &Name) {
+        let _ = match *name {
+            Name::Segment { sequence, .. } => self.wait_for(sequence, None).await,
+            Name::Part {
+                sequence, index, ..
+            } => self.wait_for(sequence, Some(index)).await,
+            _ => return,
+        };
+    }
+
     fn age(&self) -> Duration {
         self.clock.now().saturating_since(self.began)
     }

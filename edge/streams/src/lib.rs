@@ -16,6 +16,8 @@
 
 pub mod auth;
 mod authorize;
+pub mod cdn;
+pub mod cdn_signature;
 pub mod clock;
 mod control;
 pub mod drain;

@@ -86,6 +86,8 @@ struct Participant {
     joined_ms: u64,
     marks: Marks,
     sessions: Vec<Session>,
+    /// The participants at all edges when it joined.
+    before: u32,
     /// When a session ended last.
     seen_ms: u64,
     /// Until when it counts as an HLS viewer.
@@ -182,6 +184,8 @@ impl Participants {
             self.by_identity.remove(identity);
             notify(left);
         }
+        // Somebody who comes from another edge is among them.
+        let before = self.total().saturating_sub(self.contains(identity).into());
         let participant = self.by_identity.entry(identity.clone()).or_insert_with(|| {
             self.in_both += u32::from(self.elsewhere.identities.contains(&hash(identity)));
             notify(Change::Joined {
@@ -194,6 +198,7 @@ impl Participants {
                 joined_ms: now_ms,
                 marks: Marks::new(control, identity, None),
                 sessions: Vec::new(),
+                before,
                 seen_ms: now_ms,
                 hls_until_ms: 0,
             }
@@ -215,8 +220,21 @@ impl Participants {
         {
             participant.seen_ms = now_ms;
             if participant.sessions.swap_remove(at).protocol == "hls" {
-                participant.hls_until_ms = now_ms + HLS_MS;
+                participant.hls_until_ms = participant.hls_until_ms.max(now_ms + HLS_MS);
             }
+        }
+    }
+
+    /// How many there were at all edges when the identity joined; for anybody else, how many there are now.
+    pub fn before(&self, identity: &str) -> u32 {
+        let known = self.by_identity.get(identity);
+        known.map_or_else(|| self.total(), |it| it.before)
+    }
+
+    /// Keeps a viewer whose next HLS request comes only at `due_ms`.
+    pub fn expect_hls_request(&mut self, identity: &str, due_ms: u64) {
+        if let Some(participant) = self.by_identity.get_mut(identity) {
+            participant.hls_until_ms = participant.hls_until_ms.max(due_ms + HLS_MS);
         }
     }
 
@@ -316,6 +334,23 @@ mod tests {
             reason: "disconnected",
         };
         assert_eq!(sweep(&mut all, &control, 4_000 + HLS_MS), [left]);
+    }
+
+    #[test]
+    fn a_viewer_at_a_cdn_keeps_its_place_until_its_renewal_is_overdue() {
+        let (mut all, control) = (Participants::default(), RoomControl::default());
+        let (anna, ben) = (
+            open(&mut all, "anna", "ws", 0).0,
+            open(&mut all, "ben", "hls", 0).0,
+        );
+        all.expect_hls_request("ben", 60_000);
+        all.close("anna", anna, 0);
+        all.close("ben", ben, 0);
+        assert_eq!(["anna", "ben", "chen"].map(|it| all.before(it)), [0, 1, 2]);
+        sweep(&mut all, &control, 59_999 + HLS_MS);
+        assert_eq!((all.count(), all.before("ben")), (1, 1));
+        sweep(&mut all, &control, 60_000 + HLS_MS);
+        assert_eq!(all.count(), 0);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! The test below replays `corpus/NAME/`. `dev/fuzz` runs the same functions under libFuzzer (`libfuzzer.rs`).
 
 mod amf0;
+mod cdn_signature;
 mod flv;
 mod forwarded;
 mod media;
@@ -29,6 +30,7 @@ pub type Target = fn(&[u8]);
 /// Every target, by the name of its module and of its corpus.
 const TARGETS: &[(&str, Target)] = &[
     ("amf0", amf0::run),
+    ("cdn_signature", cdn_signature::run),
     ("flv", flv::run),
     ("forwarded", forwarded::run),
     ("media", media::run),

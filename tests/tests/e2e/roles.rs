@@ -58,6 +58,8 @@ const CONTROLLER: &[(&str, &str)] = &[
     (ADMINISTER, "set_recording_store remove_recording_store"),
     (READ_ROOM, "list_room_events get_attendance"),
     (READ_TENANT, "diagnose_room"),
+    (READ_TENANT, "list_cdns"),
+    (OPERATE_TENANT, "set_cdn remove_cdn"),
     (READ, "get_link_history"),
     (MODERATE, "list_messages send_message set_state"),
     (READ_ROOM, "get_room list_streams list_participants list_restrictions"),
@@ -80,6 +82,8 @@ const EDGE: &[(&str, &str)] = &[
     (PUBLIC, "go_ping go_classroom check_go_whip check_go_whep"),
     // So is a recording's link.
     (LINK, "get_replay"),
+    (LINK, "get_cdn_file"),
+    (USER, "get_cdn_lease"),
     (USER, "list_recordings"),
     (USER, "go_live go_hls go_whip go_whep go_edges"),
     (USER, "publish_whip play_whep play_live get_hls get_hls_rendition report_playback"),
@@ -90,6 +94,7 @@ const EDGE: &[(&str, &str)] = &[
 const OBJECTS: &[(&str, &str)] = &[
     ("create_room", "list_rooms"),
     ("set_policy", "list_policies"),
+    ("set_cdn", "list_cdns"),
     ("create_key", "list_keys"),
     ("create_webhook", "list_webhooks"),
     ("create_stream_key", "list_stream_keys"),
@@ -98,7 +103,7 @@ const OBJECTS: &[(&str, &str)] = &[
 ];
 
 /// Optional fields that requests have, where the operation knows them.
-const OPTIONAL: [&str; 5] = ["tenant", "closed_for_s", "age_s", "audio", "keep_s"];
+const OPTIONAL: [&str; 6] = ["url", "tenant", "closed_for_s", "age_s", "audio", "keep_s"];
 
 /// The value of a parameter or field. Nodes do not exist, so that allowed requests leave the backbone intact.
 fn value(name: &str) -> Value {
@@ -112,7 +117,7 @@ fn value(name: &str) -> Value {
         "audio" => true.into(),
         // Nothing listens there.
         "url" => "http://127.0.0.1:0/".into(),
-        "topic" | "key" | "body" | "link" | "*file" => "text".into(),
+        "topic" | "key" | "body" | "link" | "signature" | "*file" => "text".into(),
         "endpoint" | "bucket" | "country" | "access_key" | "secret_key" => "text".into(),
         "id" | "node" | "from" | "to" | "region" | "name" | "reason" | "identity" | "stream"
         | "track" | "session" => "absent".into(),

@@ -48,6 +48,7 @@ pub async fn served(backbone: &Backbone, listed: &Names, real: &Real) -> Names {
                 status.is_success() || status.is_redirection()
             }
             ("edge", _) if path.starts_with("/playback/") => slug == "bad_request",
+            ("edge", _) if path.starts_with("/cdn/") => slug == "link_invalid",
             ("edge", _) if path.starts_with("/replay/") => status == StatusCode::FORBIDDEN,
             ("edge", "POST" | "PATCH") => status == StatusCode::UNSUPPORTED_MEDIA_TYPE,
             ("edge", _) if path.ends_with("{session}") => slug == "unknown_session",
@@ -144,6 +145,7 @@ impl Real {
             .replace("{identity}", "anna")
             .replace("{name}", "unknown")
             .replace("{link}/{*file}", "unsigned/manifest.json")
+            .replace("{signature}/{*file}", "unsigned/index.m3u8")
             .replace("{operation}", "participants")
             .replace("{id}", self.node)
             .replace("{from}", from)

@@ -14,11 +14,13 @@ export interface Seat {
   members: number;
   /** A teacher answers those on stage, also when an encoder sends her picture. */
   isTeacher: boolean;
+  /** The room sent newcomers to its CDN when this user came. */
+  cdn?: boolean;
 }
 
-export function audienceTransport({ via, members, isTeacher }: Seat, before: Transport): Transport {
+export function audienceTransport({ via, members, isTeacher, cdn }: Seat, before: Transport): Transport {
   if (via === "hls" || via === "mp4" || via === "webrtc") return via;
   if (isTeacher) return "mp4";
-  if (members >= LARGE_CLASS) return "hls";
+  if (cdn || members >= LARGE_CLASS) return "hls";
   return members > 0 && members < SMALL_CLASS ? "mp4" : before;
 }

@@ -47,6 +47,8 @@ const connection = new Connection(edges);
 let leavers = new Leavers();
 let room: api.RoomInfo | null = null;
 let audience: Transport = "mp4";
+/** Whether the room sent newcomers to its CDN when this page first saw it, and has done so since. */
+let cdn = false;
 
 const stage = new Stage({
   first: (event) => receive(event),
@@ -156,6 +158,7 @@ function follow(): void {
   const mine = events = api.roomEvents(edge.http, ui.room.value, (update) => {
     selector.succeeded();
     if (room?.recording !== update.recording) lesson.update();
+    cdn = (room?.room !== update.room || cdn) && update.cdn === true;
     room = update;
     show();
   }, tryNextEdge = () => {
@@ -202,7 +205,7 @@ function show(): void {
   fill(ui.stream, programmes.map((stream) => ({ value: stream, text: stream })), ui.stream.value || fragment.get("stream"));
   byId("connection").hidden = !showsNetwork();
   const order = urls();
-  audience = audienceTransport({ via, members: count, isTeacher: lesson.isTeacher }, audience);
+  audience = audienceTransport({ via, members: count, isTeacher: lesson.isTeacher, cdn }, audience);
   const needsMp4 = ({ kind, codec, b_frames }: api.TrackInfo) => kind === "video" && (b_frames || !codec.startsWith("avc1"));
   const notForWebrtc = known?.streams.filter(({ tracks }) => tracks.some(needsMp4)).map(({ stream }) => stream) ?? [];
   const tiles = tilesOf({

@@ -45,6 +45,18 @@ fn now_ms() -> u64 {
 }
 
 impl Room {
+    /// The participants at all edges when this one joined; for anybody else, their number now.
+    pub(crate) fn participants_before(&self, identity: &str) -> u32 {
+        self.participants.lock().before(identity)
+    }
+
+    /// Keeps a participant whose next HLS request comes only at `due_ms`.
+    pub(crate) fn expect_hls_request(&self, identity: &str, due_ms: u64) {
+        self.participants
+            .lock()
+            .expect_hls_request(identity, due_ms);
+    }
+
     /// Calls `read` with the room's control, which is empty until a controller has sent one.
     pub(crate) fn with_control<T>(&self, read: impl FnOnce(&RoomControl) -> T) -> T {
         let state = self.state().borrow().clone();

@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     auth::Denied,
+    cdn_signature,
     clock::{Clock, wall_seconds},
 };
 
@@ -45,6 +46,7 @@ pub struct Steering {
     pub(super) clock: Clock,
     pub(super) edges: Mutex<Edges>,
     pub(super) credentials: Mutex<Credentials>,
+    cdn_key: Mutex<Option<cdn_signature::Key>>,
     updated: Notify,
 }
 
@@ -59,6 +61,7 @@ impl Steering {
             clock: Clock::default(),
             edges: Mutex::default(),
             credentials: Mutex::default(),
+            cdn_key: Mutex::default(),
             updated: Notify::new(),
         }
     }
@@ -66,8 +69,23 @@ impl Steering {
     /// Takes a controller's message.
     pub(crate) fn update(&self, loads: Loads) {
         self.credentials.lock().set_key(&loads.key);
+        if let Some(key) = cdn_signature::Key::derive(&loads.key) {
+            *self.cdn_key.lock() = Some(key);
+        }
         self.edges.lock().update(self.clock.now(), loads);
         self.updated.notify_waiters();
+    }
+
+    /// At an edge that has just started, waits a short time for the controller's first message.
+    pub(crate) async fn wait_for_key(&self) {
+        let updated = self.updated.notified();
+        if !self.credentials.lock().has_key() {
+            let _ = timeout(KEY_WAIT, updated).await;
+        }
+    }
+
+    pub(crate) fn cdn_key(&self) -> Option<cdn_signature::Key> {
+        self.cdn_key.lock().clone()
     }
 
     /// The content of `secret`, if that is the credential of a redirect. `scope` gets this edge's ID.
@@ -79,10 +97,7 @@ impl Steering {
         let Some(sealed) = secret.filter(|it| is_redirect_credential(it)) else {
             return Ok(None);
         };
-        let updated = self.updated.notified();
-        if !self.credentials.lock().has_key() {
-            let _ = timeout(KEY_WAIT, updated).await;
-        }
+        self.wait_for_key().await;
         let scope = scope(self.node.id());
         let content = self.credentials.lock().open(sealed, &scope, wall_seconds());
         content.map(Some)

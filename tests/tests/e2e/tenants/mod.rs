@@ -1,5 +1,6 @@
 //! A platform's backend and its users: tenants, keys, quotas and room control.
 
+mod cdn;
 mod events;
 mod keys;
 mod limits;

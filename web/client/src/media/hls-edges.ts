@@ -75,7 +75,7 @@ export class HlsEdges {
   /** Asks the edge in use, and another one whenever one fails or all are silent. */
   private race(file: string, signal: AbortSignal): Promise<Answer> {
     const [inUse = "", ...others] = this.edges;
-    const patience = file.includes(".m3u8") && !file.includes("_HLS_part=") ? SEGMENTS_SILENCE_MS : SILENCE_MS;
+    const patience = waitsForSegments(file) ? SEGMENTS_SILENCE_MS : SILENCE_MS;
     const asked = new Set<string>();
     const done = new AbortController();
     let cancelWait: Cancel | undefined;
@@ -121,14 +121,7 @@ export class HlsEdges {
   private async download(edge: string, file: string, signal: AbortSignal, progress: () => void): Promise<Answer> {
     try {
       const response = await fetch(`${httpOf(edge)}/${this.folder}/${file}`, { signal });
-      const chunks = [];
-      const reader = response.body!.getReader();
-      for (let read = await reader.read(); !read.done; read = await reader.read()) {
-        chunks.push(read.value);
-        progress();
-      }
-      const body = join(chunks).slice().buffer;
-      return { edge: this.redirectedTo(response) ?? edge, status: response.status, body, age: Number(response.headers.get("Age")) };
+      return { ...await read(response, progress), edge: this.redirectedTo(response) ?? edge };
     } catch {
       return noAnswer(edge);
     }
@@ -141,6 +134,19 @@ export class HlsEdges {
     const base = url.slice(0, end);
     return this.edges.find((edge) => httpOf(edge) === base) ?? base;
   }
+}
+
+export const waitsForSegments = (file: string) => file.includes(".m3u8") && !file.includes("_HLS_part=");
+
+/** Calls `progress` for each chunk of the body. */
+export async function read(response: Response, progress: () => void): Promise<Omit<Answer, "edge">> {
+  const chunks = [];
+  const reader = response.body!.getReader();
+  for (let next = await reader.read(); !next.done; next = await reader.read()) {
+    chunks.push(next.value);
+    progress();
+  }
+  return { status: response.status, body: join(chunks).slice().buffer, age: Number(response.headers.get("Age")) };
 }
 
 const noAnswer = (edge: string): Answer => ({ edge, status: 0, body: new ArrayBuffer(0), age: 0 });

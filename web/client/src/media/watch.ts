@@ -6,7 +6,8 @@ import { Emitter } from "./emitter.js";
 import { LongspanError } from "../error.js";
 import { fullPause, isFinal, isFull } from "../refusals.js";
 import { Alarm, every } from "../timers.js";
-import { HlsEdges, httpOf } from "./hls-edges.js";
+import { HlsCdn } from "./hls-cdn.js";
+import { httpOf } from "./hls-edges.js";
 import { HlsJsPlayback } from "./hls-js.js";
 import { HlsPlayback, playsHls, StreamPlayback } from "./playback.js";
 import { PlaybackCounts } from "./playback-report.js";
@@ -41,6 +42,8 @@ export type WatchEvent =
   | { type: "status"; phase: "connecting" | "playing"; transport: Transport | null; url: string | null; error: LongspanError | null }
   /** Playback switched to another edge. `why` is a human-readable reason; it may be empty, as for the first edge. */
   | { type: "moved"; url: string; from: string | null; why: string }
+  /** HLS begins to come from the room's CDN, or comes from an edge again. */
+  | { type: "cdn"; inUse: boolean }
   /** End-to-end latency (null if unknown) and playback buffer length. Emitted up to four times per second. */
   | { type: "delay"; endToEndMs: number | null; bufferMs: number }
   /** Why playback is interrupted; null when it resumes. */
@@ -314,7 +317,8 @@ export class Viewer extends Emitter<WatchEvent> {
     const { room, stream, token, hlsJs } = this.options;
     const folder = `hls/${encodeURIComponent(room)}/${encodeURIComponent(stream)}`;
     if (!hlsJs || !LiveSource) return this.nativeHls(screen, folder);
-    const edges = new HlsEdges(folder, token, (edge, why) => this.moved("hls", edge, why), (why) => this.failed("hls", why));
+    const edges = new HlsCdn(folder, token, (edge, why) => this.moved("hls", edge, why), (why) => this.failed("hls", why));
+    edges.onChange = (inUse) => this.emit({ type: "cdn", inUse });
     screen.show((video, failed) => new HlsJsPlayback(video, hlsJs, edges, failed));
     // Requests end with the screen's playback.
     return { use: (urls) => edges.use(urls), close: () => {} };
@@ -331,8 +335,10 @@ export class Viewer extends Emitter<WatchEvent> {
       let tried = 0;
       screen.show((video, failed) => {
         const at = tried++ % urls.length;
+        // What has failed may be the room's CDN, to which edges redirect segments.
+        const direct = tried > 1 ? `${playlists[at]!.includes("?") ? "&" : "?"}cdn=0` : "";
         this.moved("hls", urls[at]!, at > 0 ? "connection lost" : "");
-        return new HlsPlayback(video, playlists[at]!, (why) => {
+        return new HlsPlayback(video, playlists[at]! + direct, (why) => {
           failed(why);
           // The element does not report the edge's response.
           void fetch(playlists[at]!).then(refusal).then((it) => this.failed("hls", it), () => {});

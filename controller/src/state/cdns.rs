@@ -1,0 +1,131 @@
+//! Which CDN a room uses (docs/cdn.md). `platform::cdns` writes these records.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use longspan_api as api;
+use longspan_proto::{
+    control,
+    ids::{Room, RoomName, Tenant},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{State, record::read};
+
+/// A tenant, or one of its rooms.
+pub type Scope = (Tenant, Option<Room>);
+
+pub(super) type Cdns = BTreeMap<Scope, Cdn>;
+
+/// `platform/tenants/{tenant}/cdn` and `platform/tenants/{tenant}/rooms/{room}/cdn`
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cdn {
+    /// Without a final slash. None: the room does not use its tenant's.
+    pub url: Option<String>,
+    /// The participants from which on newcomers are sent there.
+    pub above: u32,
+    /// The longest lifetime of a signed path.
+    pub ttl_s: u32,
+    /// Where its caches are; empty: anywhere.
+    pub countries: BTreeSet<String>,
+}
+
+impl State {
+    /// A record was written, or deleted.
+    pub(super) fn cdn_stored(&mut self, scope: Scope, value: Option<&str>) {
+        let cdn = value.and_then(read);
+        if self.controls.cdns.get(&scope) == cdn.as_ref() {
+            return;
+        }
+        let rooms = self.rooms_of(&scope.0).map(|(name, _)| name.clone());
+        let rooms = rooms.filter(|name| scope.1.as_ref().is_none_or(|it| *it == name.room));
+        let rooms: Vec<_> = rooms.collect();
+        match cdn {
+            Some(cdn) => self.controls.cdns.insert(scope, cdn),
+            None => self.controls.cdns.remove(&scope),
+        };
+        for name in rooms {
+            self.notify_room(&name);
+        }
+    }
+
+    /// The CDN that a room uses. A residency that is set later takes it away.
+    pub(super) fn cdn_of(&self, name: &RoomName) -> Option<control::Cdn> {
+        let (cdns, scope) = (
+            &self.controls.cdns,
+            (name.tenant.clone(), Some(name.room.clone())),
+        );
+        let cdn = (cdns.get(&scope)).or_else(|| cdns.get(&(name.tenant.clone(), None)))?;
+        let allowed = self.cdn_view(&scope, cdn).forbidden.is_none();
+        Some(control::Cdn {
+            url: cdn.url.clone().filter(|_| allowed)?,
+            above: cdn.above,
+            ttl_s: cdn.ttl_s,
+        })
+    }
+
+    /// The settings of one tenant, or of all.
+    pub fn cdns(&self, tenant: Option<&Tenant>) -> Vec<api::Cdn> {
+        let all = self.controls.cdns.iter();
+        let wanted = all.filter(|(scope, _)| tenant.is_none_or(|it| *it == scope.0));
+        wanted.map(|(scope, it)| self.cdn_view(scope, it)).collect()
+    }
+
+    /// A setting, with what the residency of its room, or its tenant's default, says about it.
+    pub fn cdn_view(&self, (tenant, room): &Scope, cdn: &Cdn) -> api::Cdn {
+        let paths = match room.clone() {
+            Some(room) => self.path_policy_of(&RoomName {
+                tenant: tenant.clone(),
+                room,
+            }),
+            None => {
+                (self.controls.tenants.get(tenant)).and_then(|it| it.policy.as_ref()?.paths.clone())
+            }
+        };
+        let residency = paths.map(|it| it.class.residency).unwrap_or_default();
+        api::Cdn {
+            tenant: tenant.to_string(),
+            room: room.as_ref().map(Room::to_string),
+            url: cdn.url.clone(),
+            above: cdn.above,
+            ttl_s: cdn.ttl_s,
+            countries: cdn.countries.iter().cloned().collect(),
+            forbidden: conflict(&cdn.countries, &residency).filter(|_| cdn.url.is_some()),
+        }
+    }
+}
+
+/// Why a residency forbids caches in these countries. Both of its scopes confine whatever carries streams.
+fn conflict(caches: &BTreeSet<String>, residency: &BTreeSet<String>) -> Option<String> {
+    if residency.is_empty() || (!caches.is_empty() && caches.is_subset(residency)) {
+        return None;
+    }
+    let list = |all: Vec<&String>| all.into_iter().cloned().collect::<Vec<_>>().join(", ");
+    let why = match caches.is_empty() {
+        true => "the CDN's countries are not set".to_owned(),
+        false => format!(
+            "the CDN has caches in {}",
+            list(caches.difference(residency).collect())
+        ),
+    };
+    let residency = list(residency.iter().collect());
+    Some(format!("the residency is {residency}, but {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_residency_must_include_all_caches() {
+        let set = |text: &str| text.split_whitespace().map(str::to_owned).collect();
+        let conflict = |caches, residency| conflict(&set(caches), &set(residency));
+        assert_eq!(conflict("", ""), None);
+        assert_eq!(conflict("US", ""), None);
+        assert_eq!(conflict("CN", "CN HK"), None);
+        assert_eq!(
+            conflict("CN SG", "CN HK").unwrap(),
+            "the residency is CN, HK, but the CDN has caches in SG"
+        );
+        assert!(conflict("", "CN").unwrap().ends_with("are not set"));
+    }
+}
