@@ -133,7 +133,8 @@ impl Viewer {
             .as_ref()
             .is_none_or(|it| is_past(it, "renew_in_ms"))
         {
-            let offer: Value = serde_json::from_slice(&self.fetch(&self.exchange).await).unwrap();
+            // Over a new connection: the edge closes an idle one at about this time.
+            let offer = http::get(&self.exchange).await.unwrap().json();
             self.lease = Some((Instant::now(), offer["cdn"].clone()));
         }
         let lease = self.lease.as_ref().unwrap();
@@ -181,7 +182,30 @@ fn upcoming(playlist: &str) -> (u64, u64) {
     position(uris(playlist, "#EXT-X-PRELOAD-HINT:").next().unwrap())
 }
 
-/// The room `math` of the tenant `north` with a stream, at two edges.
+/// Repeats a clip of about 800 kbit/s, with a key frame each second.
+fn publish(backbone: &Backbone, url: &str) -> Process {
+    let (clip, mut encoder, mut publisher) = (
+        backbone.data().join("clip.flv"),
+        media::ffmpeg(),
+        media::ffmpeg(),
+    );
+    let options = "-f lavfi -i testsrc2=size=640x360:rate=30 -f lavfi -i sine -t 2 \
+                   -c:v libx264 -preset ultrafast -g 30 -b:v 750k -c:a aac -b:a 64k";
+    assert!(
+        encoder
+            .args(options.split(' '))
+            .arg(&clip)
+            .status()
+            .unwrap()
+            .success()
+    );
+    publisher
+        .args(["-re", "-stream_loop", "-1", "-i"])
+        .arg(clip);
+    Process::spawn("ffmpeg", publisher.args(["-c", "copy", "-f", "flv", url]))
+}
+
+/// The room `math` of the tenant `north` with a stream, at two edges. The CDN prefers the second.
 struct Class {
     _publisher: Process,
     nginx: Nginx,
@@ -203,8 +227,11 @@ impl Class {
         let second = counted(&backbone.region("sg").http, sent.clone()).await;
         let teacher = school.teacher("math", "li");
         let class = Class {
-            _publisher: media::publish(&format!("{}/live/math/li?token={teacher}", hk.rtmp), None),
-            nginx: Nginx::start([first.0, second.0]).await,
+            _publisher: publish(
+                &backbone,
+                &format!("{}/live/math/li?token={teacher}", hk.rtmp),
+            ),
+            nginx: Nginx::start([second.0, first.0]).await,
             edges: [first.0, second.0].map(|it| format!("http://{it}")),
             _counters: [first.1, second.1],
             sent,
@@ -251,7 +278,7 @@ impl Class {
     }
 
     async fn bytes(&self, protocol: &str) -> f64 {
-        let url = format!("{}/metrics", self.backbone.region("hk").edge_admin);
+        let url = format!("{}/metrics", self.backbone.region("sg").edge_admin);
         let text = String::from_utf8(http::get(&url).await.unwrap().body.into()).unwrap();
         let label = format!("protocol=\"{protocol}\"");
         http::metric(&text, "longspan_edge_bytes_total", &[&label]).unwrap_or(0.0)
@@ -280,7 +307,7 @@ async fn viewers_with_tokens_of_their_own_cost_the_edges_one_stream() {
     let viewers = std::env::var("LONGSPAN_TEST_VIEWERS").ok();
     // The publisher's segments last a second.
     let (viewers, ttl, segments) =
-        viewers.map_or((20, "24s", 18), |it| (it.parse().unwrap(), "3m", 150));
+        viewers.map_or((20, "24s", 12), |it| (it.parse().unwrap(), "3m", 150));
     let class = Class::start().await;
     class.set(&format!("cdn set --url NGINX --ttl {ttl}"));
     for edge in [0, 1] {
@@ -347,6 +374,7 @@ async fn a_path_is_only_for_admitted_newcomers_and_for_a_time() {
     other_players_are_redirected(&class).await;
     nothing_plays_without_a_token(&class).await;
     a_removed_viewer_keeps_only_its_path(&class).await;
+    the_cdn_survives_its_origin(&class).await;
     settings_and_residency_end_its_use(&class).await;
 }
 
@@ -456,6 +484,16 @@ async fn a_removed_viewer_keeps_only_its_path(class: &Class) {
     assert_eq!(outcome(&cached).await, "link_expired");
 }
 
+async fn the_cdn_survives_its_origin(class: &Class) {
+    let origin = class.backbone.region("sg").edge;
+    assert_eq!(class.backbone.run(&["lab", "node", "kill", &origin]).0, 0);
+    eventually("the other edge serves it", BOUND, async || {
+        let directory = class.directory(0, "ben").await.unwrap();
+        outcome(&format!("{directory}master.m3u8")).await == "ok"
+    })
+    .await;
+}
+
 async fn settings_and_residency_end_its_use(class: &Class) {
     for (line, why) in [
         ("cdn set --url ftp://127.0.0.1", "invalid url"),
@@ -486,7 +524,7 @@ async fn settings_and_residency_end_its_use(class: &Class) {
     class.set("cdn set math --url NGINX --countries hk,us");
     until(&playlist, "ok").await;
 
-    class.set("room policy math --residency HK,SG");
+    class.set("room policy math --residency HK,SG --reason contract");
     until(&playlist, "cdn_disabled").await;
     assert_eq!(class.directory(0, "ben").await, None);
     let why = "the residency is HK, SG, but the CDN has caches in US";

@@ -96,7 +96,8 @@ export class HlsCdn extends HlsEdges {
 
   /** Leaves the CDN, unless its answer still comes in time. */
   private pause(answer: Promise<Answer | null>, request: AbortController): void {
-    const until = this.pausedUntil = performance.now() + CDN_PAUSE_MS * (1 + Math.random());
+    const until = performance.now() + CDN_PAUSE_MS * (1 + Math.random());
+    this.pausedUntil = until;
     const cancel = after(CDN_GRACE_MS, () => request.abort());
     void answer.then((it) => {
       cancel();
