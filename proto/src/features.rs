@@ -74,6 +74,13 @@ pub const RESTREAMING: Feature = Feature {
     concerns_relays: false,
 };
 
+/// Signed paths for CDNs.
+pub const CDN: Feature = Feature {
+    bit: 1 << 8,
+    name: "cdn",
+    concerns_relays: false,
+};
+
 /// The features of this release.
 pub const SUPPORTED: &[Feature] = &[
     ROOM_CONTROL,
@@ -85,6 +92,7 @@ pub const SUPPORTED: &[Feature] = &[
     RESIDENCY,
     TARIFFS,
     RESTREAMING,
+    CDN,
 ];
 
 /// The bits that this release announces.

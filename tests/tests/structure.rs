@@ -227,6 +227,7 @@ const PURE: &[&str] = &[
     "controller/src/platform/metering/spending.rs",
     "controller/src/platform/metering/totals.rs",
     "controller/src/diagnosis",
+    "edge/streams/src/cdn_signature.rs",
     "lib/records/src/block.rs",
     "lib/records/src/stalls.rs",
     "relay/src/congestion",

@@ -11,6 +11,7 @@
 #[macro_use]
 mod string_enum;
 
+mod cdn;
 mod credentials;
 mod diagnosis;
 mod discovery;
@@ -34,7 +35,7 @@ mod tenants;
 mod usage;
 
 pub use self::{
-    credentials::*, diagnosis::*, discovery::*, error::*, events::*, groups::*, links::*, nodes::*,
+    cdn::*,    credentials::*, diagnosis::*, discovery::*, error::*, events::*, groups::*, links::*, nodes::*,
     overrides::*, params::*, policies::*, recordings::*, residency::*, restreams::*, room_control::*,
     room_events::*, rooms::*, routes::*, tariffs::*, tenants::*, usage::*,
 };

@@ -6,6 +6,7 @@
 mod audit;
 mod auth;
 mod author;
+mod cdns;
 mod diagnosis;
 mod discovery;
 mod events;
@@ -302,6 +303,11 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             restreams::add_restream => OPERATE_TENANT,
             restreams::list_restreams => READ_TENANT,
             restreams::remove_restream => OPERATE_TENANT,
+        ]),
+        ("cdns", all![
+            cdns::list_cdns => READ_TENANT,
+            cdns::set_cdn => OPERATE_TENANT,
+            cdns::remove_cdn => OPERATE_TENANT,
         ]),
         ("credentials", all![
             tokens::list_join_tokens => READ,
