@@ -1,13 +1,14 @@
 // Builds dist/index.html (the classroom) and dist/dashboard.html: one file each with the style, the code and the map
 // inside, so that a node can embed it and serve it under any path. The output depends on nothing but the sources and
-// the locked packages: the same input gives the same bytes. Beside them dist/hls-VERSION.js, which the classroom loads from an
-// edge when it needs it.
+// the locked packages: the same input gives the same bytes. Beside them dist/hls-VERSION.js and dist/p2p.js, which the
+// classroom loads from an edge when it needs them.
 import { build } from "esbuild";
 import { geoEquirectangular, geoPath } from "d3-geo";
 import { feature } from "topojson-client";
 import { createHash } from "node:crypto";
 import { mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { createRequire } from "node:module";
+import { p2pScript } from "./p2p-script.mjs";
 
 const here = new URL(".", import.meta.url);
 const require = createRequire(import.meta.url);
@@ -56,7 +57,11 @@ async function page(folder, file, define = {}) {
   outputs.set(file, text);
 }
 
-await page("classroom", "index.html", { HLS_SCRIPT: JSON.stringify(await hlsScript()) });
+outputs.set("p2p.js", await p2pScript());
+await page("classroom", "index.html", {
+  HLS_SCRIPT: JSON.stringify(await hlsScript()),
+  P2P_SCRIPT: JSON.stringify({ path: "/scripts/p2p.js", integrity: hashOf(outputs.get("p2p.js")) }),
+});
 await page("dashboard", "dashboard.html");
 
 await mkdir(dist, { recursive: true });

@@ -121,6 +121,7 @@ impl Edge {
             messages,
             streams,
             webrtc,
+            swarms: crate::swarms::Swarms::new(),
             region,
             session_url: is_known.then(|| http_url.clone()),
             http_url,

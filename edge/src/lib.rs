@@ -11,6 +11,7 @@ mod listener;
 mod listeners;
 pub mod sample;
 mod shared;
+mod swarms;
 
 pub use bind_error::BindError;
 pub use config::{Config, Limits, Tls};

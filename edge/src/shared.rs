@@ -12,6 +12,7 @@ pub(crate) struct Shared {
     pub(crate) messages: Arc<Messages>,
     pub(crate) replays: longspan_recording::Replays,
     pub(crate) webrtc: Option<Arc<longspan_webrtc::Server>>,
+    pub(crate) swarms: crate::swarms::Swarms,
     pub(crate) region: Region,
     pub(crate) http_url: String,
     /// The same if the operator or a certificate names it, so that it is valid for all clients.

@@ -60,6 +60,13 @@ pub const RESIDENCY: Feature = Feature {
     concerns_relays: true,
 };
 
+/// The tracker of P2P delivery, and the hashes of HLS segments.
+pub const P2P: Feature = Feature {
+    bit: 1 << 11,
+    name: "p2p",
+    concerns_relays: false,
+};
+
 /// The features of this release.
 pub const SUPPORTED: &[Feature] = &[
     ROOM_CONTROL,
@@ -69,6 +76,7 @@ pub const SUPPORTED: &[Feature] = &[
     RECORDS,
     USAGE,
     RESIDENCY,
+    P2P,
 ];
 
 /// The bits that this release announces.

@@ -13,8 +13,8 @@ use super::{
 
 /// Create a room with settings, or reopen one that has ended
 ///
-/// Rooms also open when somebody joins. For an open room, this replaces the metadata, the participant limit and
-/// --end-when-empty.
+/// Rooms also open when somebody joins. For an open room, this replaces the metadata, the participant limit,
+/// --end-when-empty and --p2p.
 #[derive(Debug, Args)]
 pub struct Create {
     #[command(flatten)]
@@ -28,6 +28,9 @@ pub struct Create {
     /// End the room when it has been empty for this time, such as 5m
     #[arg(long, value_name = "TIME", value_parser = output::duration)]
     end_when_empty: Option<Duration>,
+    /// Let viewers behind one public address share HLS segments; requires the mode broadcast
+    #[arg(long)]
+    p2p: bool,
     #[command(flatten)]
     audit: Audit,
     #[command(flatten)]
@@ -53,6 +56,7 @@ pub async fn create(options: Create, context: &Context) -> Outcome {
         metadata: options.metadata,
         max_participants: options.max_participants,
         end_when_empty_s: seconds(options.end_when_empty),
+        p2p: options.p2p,
         policy: options.policy.settings(),
         reason: options.audit.reason,
         owner: options.audit.owner.name(),

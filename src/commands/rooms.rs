@@ -170,6 +170,7 @@ fn show(room: Room) -> String {
         "Closed until" => settings.closed_until_ms.map(output::utc_time),
         "Participant limit" => settings.max_participants,
         "Ends when empty for" => settings.end_when_empty_s.map(|s| output::short_duration((s * 1e3) as u64)),
+        "P2P delivery" => settings.p2p.then_some("enabled"),
         "Metadata" => settings.metadata,
         "Placement group" => room.group,
         "Group state" => group.map(health),

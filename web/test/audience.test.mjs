@@ -19,3 +19,8 @@ test("a link chooses for a class of any size", () => {
   assert.equal(choose({ via: "webrtc" }), "webrtc");
   assert.equal(choose({ via: "pigeon" }), "mp4");
 });
+
+test("students in a room with P2P delivery watch by HLS, however few they are", () => {
+  assert.equal(choose({ hasP2p: true }), "hls");
+  assert.equal(choose({ hasP2p: true, isTeacher: true }), "mp4");
+});

@@ -19,6 +19,9 @@ pub struct CreateRoomRequest {
     pub max_participants: Option<u32>,
     /// End it when it has been empty for this many seconds after somebody was in it.
     pub end_when_empty_s: Option<f64>,
+    /// Let viewers behind one public address share HLS segments. Requires the mode `broadcast`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub p2p: bool,
     /// Its message retention and routing. Default: the tenant's.
     pub policy: Option<PolicySettings>,
     /// The reason, for the audit log. At most 512 bytes.
@@ -43,6 +46,9 @@ pub struct RoomSettings {
     pub max_participants: Option<u32>,
     /// It ends when it has been empty for this many seconds.
     pub end_when_empty_s: Option<f64>,
+    /// Whether P2P delivery is in effect: the room has opted in, and its mode is `broadcast`.
+    #[serde(default)]
+    pub p2p: bool,
 }
 
 /// Ends a room, or stops a stream.

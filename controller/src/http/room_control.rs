@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::Json;
 use longspan_api::{
-    Applied, BanRequest, CreateRoomRequest, EndRequest, ParticipantPath, ParticipantRequest,
+    Applied, BanRequest, CreateRoomRequest, EndRequest, Mode, ParticipantPath, ParticipantRequest,
     Participants, ParticipantsQuery, Permissions, PermissionsRequest, Restriction, Room, RoomPath,
     RoomStream, RoomStreamPath, TenantQuery,
 };
@@ -38,7 +38,7 @@ const MAX_EMPTY: Duration = Duration::from_secs(3_000);
 /// Create a room
 ///
 /// Rooms also open by themselves when somebody joins. Creating one gives it settings, or reopens it after its end.
-/// For an open room it replaces `metadata`, `max_participants` and `end_when_empty_s`.
+/// For an open room it replaces `metadata`, `max_participants`, `end_when_empty_s` and `p2p`.
 #[utoipa::path(post, path = "/rooms", request_body = CreateRoomRequest, responses((status = OK, body = Room)))]
 pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Reply<Room> {
     let room = app.room(&body.room, body.tenant.as_deref())?;
@@ -55,7 +55,12 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
         metadata: body.metadata,
         max_participants: limit.transpose()?,
         end_when_empty: empty.transpose()?,
+        p2p: body.p2p,
     };
+    if body.p2p {
+        let mode = body.policy.as_ref().and_then(|it| it.mode.as_ref());
+        require_broadcast(&app, room.clone(), mode).await?;
+    }
     let platform = app.leader().await?;
     if let Some(policy) = body.policy {
         let force = policy.force;
@@ -76,6 +81,21 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
         unreached: applied.unreached,
         ..view_room(&app, room).await?
     }))
+}
+
+/// `requested`: the mode that the room is about to get.
+async fn require_broadcast(
+    app: &Call,
+    room: RoomName,
+    requested: Option<&Mode>,
+) -> Result<(), Failure> {
+    let is_broadcast = match requested {
+        Some(mode) => *mode == Mode::Broadcast,
+        None => app.inspect(move |state| state.is_broadcast(&room)).await?,
+    };
+    let refusal =
+        || Failure::bad("p2p requires the mode broadcast: it delays viewers by several seconds");
+    is_broadcast.then_some(()).ok_or_else(refusal)
 }
 
 /// End a room

@@ -43,6 +43,8 @@ pub struct Settings {
     pub max_participants: Option<u32>,
     /// It ends when it has been empty for this long.
     pub end_when_empty: Option<Duration>,
+    /// It opts in to P2P delivery.
+    pub p2p: bool,
 }
 
 /// A change of one identity in a room.
@@ -119,6 +121,7 @@ impl Platform {
                 control.stopped.clear();
             }
             control.metadata.clone_from(&settings.metadata);
+            control.p2p = settings.p2p;
             control.max_participants = settings.max_participants;
             control.end_when_empty_ms = settings.end_when_empty.map(|it| it.as_millis() as u64);
             Ok(())

@@ -10,6 +10,7 @@ use longspan_proto::{
     control,
     ids::{NodeId, RoomName, Stream, Tenant},
 };
+use longspan_topology::policy::Mode;
 
 use super::{
     ClaimError, Now, State,
@@ -222,6 +223,7 @@ impl State {
             quota_viewers: quotas.viewers,
             quota_bps: quotas.mbps.map(|mbps| (mbps * 1e6) as u64),
             recording: record.recording.clone().unwrap_or_default(),
+            p2p: self.has_p2p(name),
             exceeded_quota_rooms: quotas.rooms.filter(is_beyond),
         }
     }
@@ -282,7 +284,20 @@ impl State {
             metadata: shown.and_then(|it| it.metadata.clone()),
             max_participants: shown.and_then(|it| it.max_participants),
             end_when_empty_s: shown.and_then(|it| Some(it.end_when_empty_ms? as f64 / 1e3)),
+            p2p: self.has_p2p(name),
         }
+    }
+
+    /// Whether a room's mode is `broadcast`, by its own policy or its tenant's.
+    pub fn is_broadcast(&self, name: &RoomName) -> bool {
+        let paths = self.path_policy_of(name);
+        paths.is_some_and(|it| it.class.mode == Mode::Broadcast)
+    }
+
+    /// Other modes have no time for the delay that it adds.
+    fn has_p2p(&self, name: &RoomName) -> bool {
+        let control = self.controls.rooms.get(name);
+        control.is_some_and(|it| it.is_created() && it.p2p) && self.is_broadcast(name)
     }
 
     /// A tenant's rooms and publishers, and the edges that know the rest of its usage.

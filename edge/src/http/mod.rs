@@ -9,6 +9,7 @@ mod go;
 mod hls;
 mod live;
 mod messages;
+mod p2p;
 mod page;
 mod playback;
 mod redirect;

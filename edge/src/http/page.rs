@@ -1,4 +1,4 @@
-//! `/classroom/ROOM`: the classroom page, the same for every room; and hls.js, which it loads when it needs it.
+//! `/classroom/ROOM`: the classroom page, the same for every room; and the scripts that it loads when it needs them.
 
 use axum::{
     extract::{Path, rejection::PathRejection},
@@ -17,6 +17,14 @@ static HLS_JS: File = File {
     ))),
     content_type: "text/javascript; charset=utf-8",
     caching: "public, max-age=31536000, immutable",
+};
+
+static P2P_JS: File = File {
+    content: SharedText::new(Bytes::from_static(include_bytes!(
+        "../../../web/dist/p2p.js"
+    ))),
+    content_type: "text/javascript; charset=utf-8",
+    caching: "no-cache",
 };
 
 static PAGE: File = File {
@@ -46,6 +54,13 @@ pub(super) async fn classroom(
     responses((status = OK, description = "The script", body = String, content_type = "text/javascript")))]
 pub(super) async fn hls_js(request: HeaderMap) -> Response {
     HLS_JS.answer(&request)
+}
+
+/// Get the script for P2P delivery, which the classroom page loads
+#[utoipa::path(get, path = "/scripts/p2p.js", operation_id = "get_p2p_js", tag = "pages", security(()),
+    responses((status = OK, description = "The script", body = String, content_type = "text/javascript")))]
+pub(super) async fn p2p_js(request: HeaderMap) -> Response {
+    P2P_JS.answer(&request)
 }
 
 struct File {

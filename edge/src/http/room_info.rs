@@ -38,6 +38,8 @@ pub(super) struct RoomInfo {
     /// The ID of the recording in progress; null while the room is not recorded.
     #[schema(required)]
     recording: Option<String>,
+    /// Whether viewers may share HLS segments.
+    p2p: bool,
 }
 
 /// A published stream.
@@ -126,6 +128,7 @@ impl RoomInfo {
             metadata: room.metadata(),
             recording: (state.control.as_ref().map(|it| it.recording.clone()))
                 .filter(|it| !it.is_empty()),
+            p2p: super::p2p::is_enabled(state),
         }
     }
 }

@@ -18,7 +18,7 @@ use utoipa::{
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 use super::{
-    cors, error::ApiError, go, hls, live, messages, page, playback, redirect, replay, room,
+    cors, error::ApiError, go, hls, live, messages, p2p, page, playback, redirect, replay, room,
     room_admin, webrtc,
 };
 use crate::shared::Shared;
@@ -87,6 +87,7 @@ fn routes(shared: Option<Arc<Shared>>) -> OpenApiRouter<Arc<Shared>> {
         .routes(routes!(replay::file))
         .routes(routes!(page::classroom))
         .routes(routes!(page::hls_js))
+        .routes(routes!(page::p2p_js))
         .routes(routes!(document))
         .route_layer(gzip)
         .merge(webrtc.routes(routes!(live::file)).layer(elsewhere()))
@@ -97,6 +98,8 @@ fn routes(shared: Option<Arc<Shared>>) -> OpenApiRouter<Arc<Shared>> {
         .routes(routes!(messages::open))
         // Over HTTP/2 a WebSocket begins with CONNECT (RFC 8441).
         .route("/rooms/{room}/messages", connect(messages::open))
+        .routes(routes!(p2p::open))
+        .route("/p2p/{room}/{stream}", connect(p2p::open))
 }
 
 pub(crate) fn router(shared: Arc<Shared>) -> Router {

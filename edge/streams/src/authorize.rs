@@ -42,6 +42,8 @@ pub enum Action {
     Publish(Option<(Room, Stream)>),
     /// Watch a stream.
     Watch(Room, Stream),
+    /// Share a stream's segments with other viewers, for as long as the token is valid.
+    Share(Room, Stream),
     /// List a room's streams.
     List(Room),
     /// Join a room's messages.
@@ -113,17 +115,20 @@ impl Streams {
             secret: opened.as_ref().map(|it| &*it.secret).or(credential.secret),
             ..credential
         };
+        let always_expires = matches!(action, Action::Join(_) | Action::Share(..));
         let (verb, room, stream) = match action {
             Action::Publish(Some((room, stream))) => (Verb::Publish, Some(room), Some(stream)),
             Action::Publish(None) => (Verb::Publish, None, None),
-            Action::Watch(room, stream) => (Verb::Watch, Some(room), Some(stream)),
+            Action::Watch(room, stream) | Action::Share(room, stream) => {
+                (Verb::Watch, Some(room), Some(stream))
+            }
             Action::List(room) => (Verb::Watch, Some(room), None),
             Action::Join(room) => (Verb::Join, Some(room), None),
             Action::Administer(room) => (Verb::Administer, Some(room), None),
             Action::Replay(room) => (Verb::Replay, Some(room), None),
         };
         let key = parse_key(credential.secret.filter(|_| verb == Verb::Publish))?;
-        let (access, stream) = match (&key, room) {
+        let (mut access, stream) = match (&key, room) {
             (Some(key), room) => {
                 let (access, stream) = self.check_key(key, room.zip(stream)).await?;
                 (access, Some(stream))
@@ -131,6 +136,9 @@ impl Streams {
             (None, Some(room)) => (self.check_token(credential, &room, verb).await?, stream),
             (None, None) => return Err(Denied::KeyInvalid(KeyError::Prefix.to_string())),
         };
+        if key.is_none() && !always_expires && !self.auth.streams_end() {
+            access.expires = None;
+        }
         let mut permit = Permit::new(access, credential.protocol, verb, stream);
         permit.key = key;
         permit.address = Some(credential.address);
@@ -215,22 +223,18 @@ impl Streams {
             self.auth
                 .admit(credential.secret, room, verb, wall_seconds())
         };
-        let mut access = match admit() {
+        match admit() {
             Err(Denied::UnknownKey)
                 if !self.node.has_controller() && self.node.keyring().borrow().is_none() =>
             {
-                return Err(Denied::KeysUnavailable);
+                Err(Denied::KeysUnavailable)
             }
             Err(Denied::UnknownKey) => {
                 self.find_keys().await;
-                admit()?
+                admit()
             }
-            result => result?,
-        };
-        if verb != Verb::Join && !self.auth.streams_end() {
-            access.expires = None;
+            result => result,
         }
-        Ok(access)
     }
 
     async fn check_key(

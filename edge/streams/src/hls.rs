@@ -22,6 +22,7 @@ use tokio::{
 
 use crate::{
     clock::Clock,
+    digests::Digests,
     gzip::SharedText,
     metrics::{dropped_by_feed, rejected},
     permit::Permit,
@@ -88,6 +89,7 @@ pub struct HlsFeed {
     /// Counts changes of the content.
     changes: watch::Sender<u64>,
     waiting: Semaphore,
+    digests: Mutex<Digests>,
 }
 
 #[derive(Debug, Default)]
@@ -234,6 +236,7 @@ impl HlsFeed {
             content: Mutex::default(),
             changes: watch::channel(0).0,
             waiting: Semaphore::new(MAX_WAITING),
+            digests: Mutex::default(),
         }
     }
 
@@ -315,9 +318,26 @@ impl HlsFeed {
         }
     }
 
-    /// A segment, a part or an init segment, while it is held. Waits for the part that comes next, and a new feed for
-    /// anything: the player may know it from another edge.
+    /// A segment, its hash, a part or an init segment, while it is held. Waits for the part that comes next, and a new
+    /// feed for anything: the player may know it from another edge.
     pub async fn get(&self, name: &Name) -> Result<Option<Bytes>, PlaylistError> {
+        let Name::Digest {
+            generation,
+            sequence,
+        } = *name
+        else {
+            return self.media(name).await;
+        };
+        let segment = self
+            .media(&Name::Segment {
+                generation,
+                sequence,
+            })
+            .await?;
+        Ok(segment.map(|segment| self.digests.lock().get(*name, &segment)))
+    }
+
+    async fn media(&self, name: &Name) -> Result<Option<Bytes>, PlaylistError> {
         let is_next = self.content.lock().window.is_next(name);
         let wait = if is_next {
             self.longest_wait()

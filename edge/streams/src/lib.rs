@@ -18,6 +18,7 @@ pub mod auth;
 mod authorize;
 pub mod clock;
 mod control;
+mod digests;
 pub mod drain;
 pub mod grants;
 pub mod gzip;

@@ -11,6 +11,7 @@ mod public_keys;
 mod recording;
 mod records;
 mod rtmp_session;
+mod tracker;
 mod transcode;
 mod usage;
 mod webrtc;
@@ -37,6 +38,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("recording", recording::run),
     ("records", records::run),
     ("rtmp_session", rtmp_session::run),
+    ("tracker", tracker::run),
     ("transcode", transcode::run),
     ("usage", usage::run),
     ("webrtc", webrtc::run),

@@ -48,6 +48,7 @@ pub async fn served(backbone: &Backbone, listed: &Names, real: &Real) -> Names {
                 status.is_success() || status.is_redirection()
             }
             ("edge", _) if path.starts_with("/playback/") => slug == "bad_request",
+            ("edge", _) if path.starts_with("/p2p/") => slug == "not_a_websocket",
             ("edge", _) if path.starts_with("/replay/") => status == StatusCode::FORBIDDEN,
             ("edge", "POST" | "PATCH") => status == StatusCode::UNSUPPORTED_MEDIA_TYPE,
             ("edge", _) if path.ends_with("{session}") => slug == "unknown_session",

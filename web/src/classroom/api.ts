@@ -18,6 +18,7 @@ export interface RoomInfo {
   room: string; edge: string; region: string; streams: StreamInfo[]; members: number;
   /** The ID of the recording in progress. Older edges do not say. */
   recording?: string | null;
+  p2p?: boolean;
 }
 export interface NodeInfo { id: string; role: string; region: string; lat: number; lon: number; up: boolean }
 export interface LinkInfo { from: string; to: string; up: boolean; rtt_ms: number | null }

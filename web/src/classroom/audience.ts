@@ -14,11 +14,13 @@ export interface Seat {
   members: number;
   /** A teacher answers those on stage, also when an encoder sends her picture. */
   isTeacher: boolean;
+  /** Peers share only HLS segments. */
+  hasP2p: boolean;
 }
 
-export function audienceTransport({ via, members, isTeacher }: Seat, before: Transport): Transport {
+export function audienceTransport({ via, members, isTeacher, hasP2p }: Seat, before: Transport): Transport {
   if (via === "hls" || via === "mp4" || via === "webrtc") return via;
   if (isTeacher) return "mp4";
-  if (members >= LARGE_CLASS) return "hls";
+  if (hasP2p || members >= LARGE_CLASS) return "hls";
   return members > 0 && members < SMALL_CLASS ? "mp4" : before;
 }

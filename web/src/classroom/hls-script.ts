@@ -1,28 +1,33 @@
-// Loads hls.js, which is larger than the page, when the first picture needs it.
+// Loads hls.js, which is larger than the page, and the script for P2P delivery, when a stream needs them.
 
 import { after } from "../../client/src/timers";
 
-/** Its path at an edge and its hash, from the build. */
-declare const HLS_SCRIPT: { path: string; integrity: string };
+/** A path at an edge and a hash, from the build. */
+interface Script { path: string; integrity: string }
+declare const HLS_SCRIPT: Script;
+declare const P2P_SCRIPT: Script;
 
 /** After this long the next edge is asked, too. */
 const PATIENCE_MS = 3_000;
 
-let loading: Promise<unknown> | null = null;
-
 /** The class `Hls`, from the first of these edges that has it. */
-export function loadHlsJs(edges: readonly string[]): Promise<unknown> {
-  return loading ??= fromAny(edges).catch(() => {
+export const loadHlsJs = loader("hls.js", HLS_SCRIPT, "Hls");
+export const loadP2pScript = loader("p2p.js", P2P_SCRIPT, "LongspanP2p");
+
+/** `global` is what the script defines. */
+function loader(name: string, script: Script, global: string): (edges: readonly string[]) => Promise<unknown> {
+  let loading: Promise<unknown> | null = null;
+  return (edges) => loading ??= fromAny(edges, script).then(() => Reflect.get(window, global), () => {
     loading = null;
-    throw new Error("failed to load hls.js");
+    throw new Error(`failed to load ${name}`);
   });
 }
 
-async function fromAny(edges: readonly string[]): Promise<unknown> {
+async function fromAny(edges: readonly string[], script: Script): Promise<unknown> {
   const attempts = [];
   // Two at a time at most: more would only share a slow link.
   for (const edge of edges) {
-    const attempt = from(edge);
+    const attempt = from(edge, script);
     attempts.push(attempt);
     const patience = attempts.length === 1 ? [new Promise<void>((resolve) => after(PATIENCE_MS, resolve))] : [];
     if (await Promise.race([Promise.any(attempts), attempt, ...patience]).catch(() => null)) break;
@@ -30,14 +35,14 @@ async function fromAny(edges: readonly string[]): Promise<unknown> {
   return Promise.any(attempts);
 }
 
-function from(edge: string): Promise<unknown> {
+function from(edge: string, { path, integrity }: Script): Promise<unknown> {
   const script = document.createElement("script");
-  script.src = `${edge.replace(/\/$/, "")}${HLS_SCRIPT.path}`;
+  script.src = `${edge.replace(/\/$/, "")}${path}`;
   // At the controller this page holds the operator's token: no edge may choose what runs in it.
-  script.integrity = HLS_SCRIPT.integrity;
+  script.integrity = integrity;
   script.crossOrigin = "anonymous";
   return new Promise((resolve, reject) => {
-    script.onload = () => resolve((window as { Hls?: unknown }).Hls);
+    script.onload = () => resolve(true);
     script.onerror = reject;
     document.head.append(script);
   }).finally(() => script.remove());

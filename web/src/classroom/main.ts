@@ -11,6 +11,7 @@ import { chooseLanguage } from "../shared/texts";
 import * as tokens from "../shared/token";
 import { addressOf } from "./address";
 import * as api from "./api";
+import { canShare } from "../../client/src/media/p2p";
 import { audienceTransport } from "./audience";
 import { keepAwake } from "./awake";
 import { streamIn } from "./breakout";
@@ -202,7 +203,8 @@ function show(): void {
   fill(ui.stream, programmes.map((stream) => ({ value: stream, text: stream })), ui.stream.value || fragment.get("stream"));
   byId("connection").hidden = !showsNetwork();
   const order = urls();
-  audience = audienceTransport({ via, members: count, isTeacher: lesson.isTeacher }, audience);
+  stage.hasP2p = known?.p2p === true && canShare();
+  audience = audienceTransport({ via, members: count, isTeacher: lesson.isTeacher, hasP2p: stage.hasP2p }, audience);
   const needsMp4 = ({ kind, codec, b_frames }: api.TrackInfo) => kind === "video" && (b_frames || !codec.startsWith("avc1"));
   const notForWebrtc = known?.streams.filter(({ tracks }) => tracks.some(needsMp4)).map(({ stream }) => stream) ?? [];
   const tiles = tilesOf({

@@ -5,7 +5,7 @@ import type { Status } from "../../client/src/classroom";
 import { byId, element, h, update } from "../shared/dom";
 import { userToken } from "./api";
 import { deviceProblems, refusalText } from "./context";
-import { loadHlsJs } from "./hls-script";
+import { loadHlsJs, loadP2pScript } from "./hls-script";
 import { icon } from "./icons";
 import { tileWidth, type Tile } from "./stage-plan";
 import { t } from "./text";
@@ -55,6 +55,8 @@ export class Stage {
   private replay: Replay | null = null;
   /** What is shown while there are no tiles. */
   emptyText: "nothing" | "quietGroup" | "loading" = "nothing";
+  /** Whether streams that start over HLS are shared with peers. */
+  hasP2p = false;
 
   constructor(private readonly events: StageEvents) {
     this.audioButton.addEventListener("click", () => {
@@ -196,6 +198,7 @@ export class Stage {
     const viewer = shown.viewer = watch({
       urls: this.urls, room: this.room, stream: tile.stream, into: picture, transports: tile.transports,
       hlsJs: () => loadHlsJs(this.urls),
+      p2p: () => (this.hasP2p ? loadP2pScript(this.urls) : null),
       ...(userToken && { token: userToken }),
       onEvent: (event) => this.receive(shown, event),
     });

@@ -43,6 +43,9 @@ pub struct Control {
     pub max_participants: Option<u32>,
     /// It ends when it has been empty for this long.
     pub end_when_empty_ms: Option<u64>,
+    /// It has opted in to P2P delivery.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub p2p: bool,
     /// Streams that were stopped.
     pub stopped: BTreeMap<Stream, Stop>,
     /// The ID of the recording in progress, which users are told of.

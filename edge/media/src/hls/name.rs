@@ -23,6 +23,13 @@ pub enum Name {
         /// The media sequence number.
         sequence: u64,
     },
+    /// `GENERATION-SEQUENCE.sha256`: the hash of a segment, in hex.
+    Digest {
+        /// The stream's generation.
+        generation: Generation,
+        /// The segment's media sequence number.
+        sequence: u64,
+    },
     /// `GENERATION-SEQUENCE.INDEX.m4s`: a part of a segment.
     Part {
         /// The stream's generation.
@@ -53,7 +60,8 @@ impl Name {
             let hash = hash.strip_suffix(".mp4")?;
             return Some(Name::Init(u64::from_str_radix(hash, 16).ok()?));
         }
-        let (generation, sequence) = file.strip_suffix(".m4s")?.split_once('-')?;
+        let hashed = file.strip_suffix(".sha256");
+        let (generation, sequence) = hashed.or(file.strip_suffix(".m4s"))?.split_once('-')?;
         let (era, counter) = generation.split_once('.')?;
         let counter: u64 = counter.parse().ok()?;
         if counter >= 1 << 48 {
@@ -61,6 +69,10 @@ impl Name {
         }
         let generation = Generation::new(era.parse().ok()?, counter);
         Some(match sequence.split_once('.') {
+            None if hashed.is_some() => Name::Digest {
+                generation,
+                sequence: sequence.parse().ok()?,
+            },
             None => Name::Segment {
                 generation,
                 sequence: sequence.parse().ok()?,
@@ -84,6 +96,7 @@ impl Name {
         match self {
             Name::Playlist | Name::Multivariant => "application/vnd.apple.mpegurl",
             Name::Init(_) | Name::Segment { .. } | Name::Part { .. } => "video/mp4",
+            Name::Digest { .. } => "text/plain",
         }
     }
 }
@@ -98,6 +111,10 @@ impl fmt::Display for Name {
                 generation,
                 sequence,
             } => write!(f, "{generation}-{sequence}.m4s"),
+            Name::Digest {
+                generation,
+                sequence,
+            } => write!(f, "{generation}-{sequence}.sha256"),
             Name::Part {
                 generation,
                 sequence,
@@ -122,7 +139,12 @@ mod tests {
             sequence: 4_711,
             index: 3,
         };
+        let digest = Name::Digest {
+            generation: Generation::new(1, 7),
+            sequence: 4_711,
+        };
         for (file, name) in [
+            ("1.7-4711.sha256", digest),
             ("index.m3u8", Name::Playlist),
             ("master.m3u8", Name::Multivariant),
             ("1.7-4711.3.m4s", part),
@@ -147,6 +169,7 @@ mod tests {
             "1.7-+1.m4s",
             "1.281474976710656-1.m4s",
             "65536.1-1.m4s",
+            "1.7-1.2.sha256",
             "1.7-1.m4s.m4s",
             "1.7-1.03.m4s",
             "1.7-1.2.3.m4s",

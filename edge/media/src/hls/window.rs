@@ -273,7 +273,7 @@ impl Window {
     pub fn get(&self, name: &Name) -> Option<Bytes> {
         let mut held = self.held.iter().chain(&self.open);
         match name {
-            Name::Playlist | Name::Multivariant => None,
+            Name::Playlist | Name::Multivariant | Name::Digest { .. } => None,
             Name::Init(_) => held
                 .find(|entry| entry.init == *name)
                 .map(|entry| entry.segment.init.clone()),

@@ -50,6 +50,24 @@ impl Proxies {
         }
         client
     }
+
+    /// The client's address, unless there is a sign that it is a proxy's, which strangers may share: it is trusted, or
+    /// the request was forwarded to it. `values` are those of a header.
+    pub fn origin<'a, I>(&self, peer: IpAddr, values: impl Fn(ProxyHeader) -> I) -> Option<IpAddr>
+    where
+        I: DoubleEndedIterator<Item = &'a [u8]>,
+    {
+        let is_trusted = |address: &IpAddr| self.trusted.iter().any(|it| it.contains(address));
+        if !is_trusted(&peer) {
+            let mut named =
+                values(ProxyHeader::XForwardedFor).chain(values(ProxyHeader::Forwarded));
+            return named.next().is_none().then_some(peer);
+        }
+        let mut entries = values(self.header).flat_map(|it| it.split(|byte| *byte == b','));
+        let first = self.header.address(entries.next()?)?.to_canonical();
+        let client = self.client(peer, values(self.header));
+        (client == first && !is_trusted(&client)).then_some(client)
+    }
 }
 
 impl ProxyHeader {
@@ -95,6 +113,42 @@ pub(super) fn network(text: &str) -> Result<IpNet, String> {
 #[cfg(test)]
 mod tests {
     use super::{ProxyHeader::*, *};
+
+    #[test]
+    fn an_address_that_may_be_a_proxys_is_no_origin() {
+        let proxies = Proxies::new(&["10.0.0.0/8".into()], XForwardedFor).unwrap();
+        for (peer, header, origin) in [
+            ("192.0.2.9", None, Some("192.0.2.9")),
+            ("192.0.2.9", Some((XForwardedFor, "192.0.2.1")), None),
+            ("192.0.2.9", Some((Forwarded, "for=192.0.2.1")), None),
+            (
+                "10.0.0.1",
+                Some((XForwardedFor, "192.0.2.1, 10.0.0.2")),
+                Some("192.0.2.1"),
+            ),
+            (
+                "10.0.0.1",
+                Some((XForwardedFor, "192.0.2.8, 192.0.2.1")),
+                None,
+            ),
+            ("10.0.0.1", Some((XForwardedFor, "10.0.0.2")), None),
+            ("10.0.0.1", Some((Forwarded, "for=192.0.2.1")), None),
+            ("10.0.0.1", None, None),
+        ] {
+            let values = |name| {
+                header
+                    .filter(|it| it.0 == name)
+                    .map(|it| it.1.as_bytes())
+                    .into_iter()
+            };
+            let found = proxies.origin(peer.parse().unwrap(), values);
+            assert_eq!(
+                found,
+                origin.map(|it| it.parse().unwrap()),
+                "{peer} {header:?}"
+            );
+        }
+    }
 
     #[test]
     fn the_client_is_the_last_address_that_is_not_trusted() {

@@ -4,6 +4,7 @@ mod events;
 mod keys;
 mod limits;
 mod moderation;
+mod p2p;
 mod why;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -3,6 +3,7 @@
 import type Hls from "hls.js";
 import type { HlsEdges } from "./hls-edges.js";
 import { FOLDER, loaderOf } from "./hls-loader.js";
+import { type CreateP2pPlayer, loadP2p, type P2pOptions } from "./p2p.js";
 import type { Playback } from "./playback.js";
 import { StallDetector } from "./recovery.js";
 
@@ -23,12 +24,12 @@ export class HlsJsPlayback implements Playback {
   private hasNewMedia = false;
 
   /** `load` gives the class `Hls`. `failed` is called at most once. */
-  constructor(private readonly video: HTMLVideoElement, load: () => Promise<unknown>, edges: HlsEdges, private readonly failed: (why: string) => void) {
+  constructor(private readonly video: HTMLVideoElement, load: () => Promise<unknown>, edges: HlsEdges, private readonly failed: (why: string) => void, private readonly p2p: P2pOptions) {
     const { signal } = this.listening;
     video.addEventListener("error", () => this.fail(video.error?.message || "media decoding failed"), { signal });
     video.addEventListener("ended", () => this.fail("the stream ended"), { signal });
-    Promise.resolve().then(load)
-      .then((library) => { if (!signal.aborted) this.start(library as typeof Hls, edges); })
+    Promise.all([Promise.resolve().then(load), loadP2p(p2p)])
+      .then(([library, withPeers]) => { if (!signal.aborted) this.start(library as typeof Hls, edges, withPeers); })
       .catch((error: Error) => this.fail(error.message));
   }
 
@@ -52,15 +53,16 @@ export class HlsJsPlayback implements Playback {
     this.hls = null;
   }
 
-  private start(Library: typeof Hls, edges: HlsEdges): void {
-    const hls = this.hls = new Library({
+  private start(Library: typeof Hls, edges: HlsEdges, withPeers: CreateP2pPlayer | null): void {
+    const config = {
       loader: loaderOf(edges),
       // Fragmented MP4 goes to the browser as it is: a worker would have nothing to do.
       enableWorker: false,
       maxLiveSyncPlaybackRate: MAX_RATE,
       liveSyncOnStallIncrease: STALL_MARGIN,
       backBufferLength: KEEP_BEHIND,
-    });
+    };
+    const hls = this.hls = withPeers?.(Library, config, { get: (file, signal) => edges.get(file, signal), tracker: this.p2p.tracker }) ?? new Library(config);
     hls.on(Library.Events.BUFFER_APPENDED, () => { this.hasNewMedia = true; });
     hls.on(Library.Events.ERROR, (_, { fatal, response, details }) => {
       // Its own messages hold URLs, and so tokens.

@@ -32,6 +32,11 @@ export interface WatchOptions {
   transports?: Transport[];
   /** Loads the `Hls` class of hls.js on demand. Without it, HLS plays only in browsers with native support. */
   hlsJs?: () => Promise<unknown>;
+  /**
+   * Loads an edge's `/scripts/p2p.js` on demand and returns its global `LongspanP2p`; or returns null if the room has no
+   * P2P delivery. Called whenever playback with hls.js starts.
+   */
+  p2p?: () => Promise<unknown> | null;
   /** Receives all events, in order. */
   onEvent?: (event: WatchEvent) => void;
 }
@@ -315,7 +320,8 @@ export class Viewer extends Emitter<WatchEvent> {
     const folder = `hls/${encodeURIComponent(room)}/${encodeURIComponent(stream)}`;
     if (!hlsJs || !LiveSource) return this.nativeHls(screen, folder);
     const edges = new HlsEdges(folder, token, (edge, why) => this.moved("hls", edge, why), (why) => this.failed("hls", why));
-    screen.show((video, failed) => new HlsJsPlayback(video, hlsJs, edges, failed));
+    const tracker = (failures: number) => this.address(this.urls[failures % this.urls.length] ?? "", `p2p/${encodeURIComponent(room)}/${encodeURIComponent(stream)}`);
+    screen.show((video, failed) => new HlsJsPlayback(video, hlsJs, edges, failed, { load: this.options.p2p, tracker }));
     // Requests end with the screen's playback.
     return { use: (urls) => edges.use(urls), close: () => {} };
   }
