@@ -47,17 +47,17 @@ export class Page {
     return page;
   }
 
-  /** Opens another window of the same browser, which ends with this page. */
-  async window(url, script = "") {
+  /** Opens another window of the same browser, which ends with this page. `isSeparate`: with its own cache and connections. */
+  async window(url, script = "", isSeparate = false) {
     const page = new Page();
     page.socket = this.socket;
     page.#calls = this.#calls;
-    await page.#attach(url, script, true);
+    await page.#attach(url, script, true, isSeparate ? await page.call("Target.createBrowserContext") : {});
     return page;
   }
 
-  async #attach(url, script, newWindow) {
-    const { targetId } = await this.call("Target.createTarget", { url: script ? "about:blank" : url, ...(newWindow && { newWindow }) });
+  async #attach(url, script, newWindow, context) {
+    const { targetId } = await this.call("Target.createTarget", { url: script ? "about:blank" : url, ...(newWindow && { newWindow }), ...context });
     this.#session = (await this.call("Target.attachToTarget", { targetId, flatten: true })).sessionId;
     if (!script) return;
     await this.call("Page.enable");

@@ -41,6 +41,11 @@ wrap(RTCDataChannel.prototype, "send", function (send, data) {
   send(bytes);
 });
 
+/** `probe.isIsolated`: no connection comes about, because neither side learns an address of the other. */
+const reachable = (text) => (probe.isIsolated ? text.replace(/a=candidate:.*?(\r\n|\\r\\n)/g, "") : text);
+wrap(WebSocket.prototype, "send", (send, data) => send(typeof data === "string" ? reachable(data) : data));
+wrap(RTCPeerConnection.prototype, "setRemoteDescription", (set, { type, sdp }) => set({ type, sdp: reachable(sdp) }));
+
 wrap(RTCPeerConnection.prototype, "setLocalDescription", function (set, description) {
   probe.iceServers.push(...this.getConfiguration().iceServers);
   return set(description);

@@ -37,7 +37,7 @@ test("pages in a swarm share segments, and play on when peers lie or cannot be r
     onmessage(event);
   };
   const open = async (name, query = "", script = "") => {
-    const page = await browser.window("about:blank", `{${PROBE}}${script}`);
+    const page = await browser.window("about:blank", `{${PROBE}}${script}`, true);
     await page.call("Network.enable");
     await page.call("Page.navigate", { url: `${http}/classroom/math?token=${await tokenOf(backbone, "anna", name)}${query}` });
     return page;
@@ -82,9 +82,18 @@ test("pages in a swarm share segments, and play on when peers lie or cannot be r
   await each(swarm, "probe.isCutOff = true");
   await play("cut off", honest, 7);
 
-  await each(swarm, "probe.isCutOff = false");
-  backbone.longspan("room", "create", "math");
-  await all("without P2P delivery no peer stays connected", swarm, `${CONNECTED} === 0`);
+  const [removed] = honest;
+  assert.ok(await removed.eval(CONNECTED) > 0);
+  await removed.eval("RTCPeerConnection.prototype.close = RTCDataChannel.prototype.close = () => {}; 0");
+  backbone.longspan("participant", "remove", "math", "student-1");
+  await all("peers disconnect from a removed viewer who would stay", [removed], `${CONNECTED} === 0`);
+
+  if (PEERS >= 6) {
+    const isolated = await open("isolated", "", "probe.isIsolated = true;");
+    await all("an isolated page plays", [isolated], "document.querySelector('video.front')?.currentTime > 0");
+    await play("isolated from the start", [isolated], 20);
+    assert.equal(await isolated.eval("probe.channels.length"), 0);
+  }
 
   assert.deepEqual((await each(swarm, "probe.iceServers")).flat(), []);
   const hosts = requests.filter((url) => !/^(blob|data):/.test(url)).map((url) => new URL(url).host);

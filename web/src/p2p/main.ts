@@ -62,4 +62,11 @@ function keepBehind({ media, latency }: Hls, targetDuration: number): void {
   media.playbackRate = latency < wanted * targetDuration ? SLOW_RATE : 1;
 }
 
-Object.assign(globalThis, { LongspanP2p: createPlayer });
+const LongspanP2p: CreateP2pPlayer = (...args) => {
+  try {
+    return createPlayer(...args);
+  } catch {
+    return null;
+  }
+};
+Object.assign(globalThis, { LongspanP2p });

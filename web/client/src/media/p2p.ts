@@ -15,8 +15,8 @@ export interface P2pSource {
   tracker(failures: number): Promise<string>;
 }
 
-/** What the script provides: it creates a player that also loads from peers. */
-export type CreateP2pPlayer = (Library: typeof Hls, config: Partial<HlsConfig> & Pick<HlsConfig, "loader">, source: P2pSource) => Hls;
+/** What the script provides: it creates a player that also loads from peers, or returns null if it cannot. */
+export type CreateP2pPlayer = (Library: typeof Hls, config: Partial<HlsConfig> & Pick<HlsConfig, "loader">, source: P2pSource) => Hls | null;
 
 export interface P2pOptions {
   /** Null: the room has no P2P delivery. */
