@@ -81,6 +81,13 @@ pub const CDN: Feature = Feature {
     concerns_relays: false,
 };
 
+/// The tracker of P2P delivery, and the hashes of HLS segments.
+pub const P2P: Feature = Feature {
+    bit: 1 << 11,
+    name: "p2p",
+    concerns_relays: false,
+};
+
 /// The features of this release.
 pub const SUPPORTED: &[Feature] = &[
     ROOM_CONTROL,
@@ -93,6 +100,7 @@ pub const SUPPORTED: &[Feature] = &[
     TARIFFS,
     RESTREAMING,
     CDN,
+    P2P,
 ];
 
 /// The bits that this release announces.

@@ -40,6 +40,8 @@ pub(super) struct RoomInfo {
     recording: Option<String>,
     /// Whether users who join now get HLS from the room's CDN.
     cdn: bool,
+    /// Whether viewers may share HLS segments.
+    p2p: bool,
 }
 
 /// A published stream.
@@ -129,6 +131,7 @@ impl RoomInfo {
             cdn: shared.streams.sends_to_cdn(room),
             recording: (state.control.as_ref().map(|it| it.recording.clone()))
                 .filter(|it| !it.is_empty()),
+            p2p: super::p2p::is_enabled(state),
         }
     }
 }

@@ -13,6 +13,7 @@ mod recording;
 mod records;
 mod rtmp_client;
 mod rtmp_session;
+mod tracker;
 mod transcode;
 mod usage;
 mod webrtc;
@@ -41,6 +42,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("records", records::run),
     ("rtmp_client", rtmp_client::run),
     ("rtmp_session", rtmp_session::run),
+    ("tracker", tracker::run),
     ("transcode", transcode::run),
     ("usage", usage::run),
     ("webrtc", webrtc::run),

@@ -16,11 +16,13 @@ export interface Seat {
   isTeacher: boolean;
   /** The room sent newcomers to its CDN when this user came. */
   cdn?: boolean;
+  /** Peers share only HLS segments. */
+  hasP2p: boolean;
 }
 
-export function audienceTransport({ via, members, isTeacher, cdn }: Seat, before: Transport): Transport {
+export function audienceTransport({ via, members, isTeacher, cdn, hasP2p }: Seat, before: Transport): Transport {
   if (via === "hls" || via === "mp4" || via === "webrtc") return via;
   if (isTeacher) return "mp4";
-  if (cdn || members >= LARGE_CLASS) return "hls";
+  if (cdn ||hasP2p ||members >= LARGE_CLASS) return "hls";
   return members > 0 && members < SMALL_CLASS ? "mp4" : before;
 }
