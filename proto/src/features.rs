@@ -60,6 +60,13 @@ pub const RESIDENCY: Feature = Feature {
     concerns_relays: true,
 };
 
+/// Edges that are confined to one tenant.
+pub const TENANT_EDGES: Feature = Feature {
+    bit: 1 << 10,
+    name: "tenant_edges",
+    concerns_relays: true,
+};
+
 /// The features of this release.
 pub const SUPPORTED: &[Feature] = &[
     ROOM_CONTROL,
@@ -69,6 +76,7 @@ pub const SUPPORTED: &[Feature] = &[
     RECORDS,
     USAGE,
     RESIDENCY,
+    TENANT_EDGES,
 ];
 
 /// The bits that this release announces.

@@ -17,6 +17,8 @@ pub struct Directory {
     pub nodes: Nodes,
     /// The controllers' public keys for room tickets. With any, edges are let into rooms by ticket only.
     pub ticket_keys: Vec<Bytes>,
+    /// Those of the edges that are confined to a tenant. They have no URLs in `nodes`.
+    pub tenant_edges: BTreeMap<NodeId, control::TenantEdge>,
 }
 
 impl Directory {
@@ -46,8 +48,12 @@ impl Directory {
     /// hide the others.
     pub fn from_control(directory: control::Directory) -> Directory {
         let mut nodes = Nodes::new();
-        for node in directory.nodes {
+        let mut tenant_edges = BTreeMap::new();
+        for mut node in directory.nodes {
             let id = node.id.clone();
+            if let Some(edge) = node.tenant_edge.take() {
+                tenant_edges.extend(NodeId::new(&id).map(|id| (id, edge)));
+            }
             match NodeInfo::from_control(node) {
                 Ok(Some(node)) => drop(nodes.insert(node.id.clone(), node)),
                 Ok(None) => {}
@@ -57,6 +63,7 @@ impl Directory {
         Directory {
             nodes,
             ticket_keys: directory.ticket_keys,
+            tenant_edges,
         }
     }
 }
@@ -168,6 +175,7 @@ impl NodeInfo {
             admin_url: self.admin_url.clone(),
             version: self.version.clone(),
             features: self.features,
+            tenant_edge: None,
             attached: self.attached.iter().map(ToString::to_string).collect(),
             draining: self.draining,
             cordoned: self.cordoned,

@@ -14,12 +14,13 @@
 //! * [`node`]: the running node, and the handle through which an edge publishes, subscribes and calls.
 //! * [`quic`]: connections between neighbours; [`probe`]: probes beside them; `calls`: streams along a path.
 //! * [`control`]: the session with the controllers; `rooms`: the rooms watched over it.
-//! * `tickets`: lets edges into the rooms that a controller gave them.
+//! * `tickets`: lets edges into the rooms that a controller gave them; `confinement`: keeps a tenant's edge to its tenant.
 //! * `engine`: runs the forwarding core; `shared`: the state that the tasks of a node share.
 //! * [`tls`] holds the certificates.
 
 mod calls;
 mod config;
+mod confinement;
 pub mod congestion;
 pub mod control;
 mod directory;

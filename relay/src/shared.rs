@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     calls::{served::Served, tally::Tally},
     config::Config,
+    confinement,
     control::{
         client::Client,
         queries::{IncomingQuery, Wanted},
@@ -143,6 +144,7 @@ impl Shared {
         ticket: &Bytes,
         continues: bool,
     ) -> Result<(), String> {
+        confinement::check_room(peer, room)?;
         if peer.role != Role::Edge || self.config.role != Role::Relay {
             return Ok(());
         }

@@ -127,10 +127,15 @@ fn list(nodes: Vec<Node>) -> String {
         "STATE" => state(node),
         "CERTIFICATE" => node.certificate,
         "ATTACHED" => node.info.attached,
-        "HTTP" => node.info.http,
+        "HTTP" => http(&node.info),
         "RTMP" => node.info.rtmp,
         "ADMIN" => node.info.admin,
+        "TENANT" => node.info.tenant_edge.as_ref().map(|it| it.tenant.clone()),
     }
+}
+
+fn http(info: &longspan_api::NodeInfo) -> &String {
+    info.tenant_edge.as_ref().map_or(&info.http, |it| &it.http)
 }
 
 fn show(node: Node) -> String {
@@ -169,7 +174,9 @@ fn show(node: Node) -> String {
         "QUIC" => info.quic,
         "Networks" => output::join(nets, "; "),
         "Connects from" => node.session_ip,
-        "HTTP" => info.http,
+        "Tenant" => info.tenant_edge.as_ref().map(|it| it.tenant.clone()),
+        "Serves" => info.tenant_edge.as_ref().map(|it| it.serves.join(", ")),
+        "HTTP" => http(info),
         "RTMP" => info.rtmp,
         "Admin" => info.admin,
         "Certificate expires" => expires.map(|it| utc_time(it.ends_s.saturating_mul(1_000))),

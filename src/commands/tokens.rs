@@ -40,6 +40,12 @@ pub enum Verb {
         /// How long an ephemeral edge is down before it is removed [default: 10m]
         #[arg(long, value_name = "TIME", requires = "ephemeral", value_parser = output::duration)]
         remove_after: Option<std::time::Duration>,
+        /// Confine the edge to this tenant, for a machine on a school's premises: it is on no public list and holds no secrets
+        #[arg(long)]
+        tenant: Option<String>,
+        /// Send the tenant's users from this public address or CIDR block to the edge; repeatable
+        #[arg(long, value_name = "CIDR", requires = "tenant")]
+        serves: Vec<String>,
         #[command(flatten)]
         owner: Owner,
     },
@@ -84,6 +90,8 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             uses,
             ephemeral,
             remove_after,
+            tenant,
+            serves,
             owner,
         } => {
             let role = match role {
@@ -102,6 +110,8 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 uses: Some(uses),
                 ephemeral: Some(ephemeral),
                 remove_after_s: remove_after.map(|after| after.as_secs_f64()),
+                tenant,
+                serves,
                 owner: owner.name(),
             };
             let mut json = api.send("/join-tokens", &body).await?;
@@ -137,6 +147,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                     "USES LEFT" => token.uses_left,
                     "EXPIRES" => expires(token),
                     "USED BY" => token.used_by,
+                    "TENANT" => token.tenant,
                 }
             })
         }

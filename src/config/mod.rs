@@ -13,7 +13,7 @@ use std::{
     path::PathBuf,
 };
 
-use longspan_proto::ids::{Net, NodeId, Region, Room, Stream, Zone};
+use longspan_proto::ids::{Net, NodeId, Region, Room, Stream, Tenant, Zone};
 use longspan_relay::{forward::CacheConfig, quic::limits::LINK_CAPACITY};
 use serde::{Deserialize, Deserializer, de::Error as _};
 
@@ -453,6 +453,8 @@ pub struct Auth {
     pub renew: bool,
     /// Streams end with the token of who publishes or plays them.
     pub streams_end: bool,
+    /// The only tenant that this edge serves.
+    pub tenant: Option<Tenant>,
     /// URL of the application, which is asked after the token was checked.
     pub webhook: Option<String>,
     /// How long its answer may take, in seconds.
@@ -468,6 +470,7 @@ impl Default for Auth {
             jwt_keys: None,
             renew: false,
             streams_end: false,
+            tenant: None,
             webhook: None,
             webhook_timeout_s: 2.0,
             webhook_allow_unanswered: false,

@@ -28,6 +28,7 @@ pub fn ask(address: &Address, ca: &str, join: &Join, key: &str) -> Outcome<Enrol
             .map(ToString::to_string)
             .unwrap_or_default(),
         hosts: join.advertise.iter().cloned().collect(),
+        features: longspan_proto::features::announced(),
     };
     runtime.block_on(async {
         let refused = match send(&address.url, ca, &request).await? {

@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File},
     io,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
     time::UNIX_EPOCH,
@@ -24,6 +24,7 @@ use super::{
     Join, Node, nets,
     ports::{free, is_free, is_free_udp},
     store,
+    trust::Address,
     user_tls::UserTls,
 };
 use crate::config::{self, Document, values::join_address};
@@ -137,7 +138,11 @@ pub fn write(folder: &Folder, reply: &EnrolReply, join: &Join) -> Outcome<Node> 
             .and_then(|written| written.set_modified(UNIX_EPOCH))
             .map_err(Failure::failed)?;
     }
-    let host = host(join, &reply.address)?;
+    let host = match reply.tenant.is_empty() {
+        true => host(join, &reply.address)?,
+        // Its users are on this side of the NAT.
+        false => host(join, &local_address(join).unwrap_or_default())?,
+    };
     let (role, table) = match (join.token.role, &reply.controller) {
         (join_token::Role::Controller, Some(secrets)) => {
             write_private(&folder.file("ca.key"), secrets.ca_key.as_bytes())?;
@@ -166,6 +171,14 @@ fn host(join: &Join, seen: &str) -> Outcome<String> {
             "the controller cannot detect this machine's address; set it with --advertise",
         )
     })
+}
+
+/// The address from which this machine reaches the controller. No packet is sent.
+fn local_address(join: &Join) -> Option<String> {
+    let controller = Address::parse(&join.address).ok()?;
+    let socket = UdpSocket::bind((config::wildcard(), 0)).ok()?;
+    socket.connect((&*controller.host, controller.port)).ok()?;
+    Some(socket.local_addr().ok()?.ip().to_canonical().to_string())
 }
 
 /// What relays and edges have in common.
@@ -245,6 +258,13 @@ fn edge(reply: &EnrolReply, host: &str, join: &Join) -> Outcome<Table> {
         let auth = section([
             ("jwt_keys", "jwt-keys.toml".into()),
             ("renew", true.into()),
+            ("streams_end", true.into()),
+        ]);
+        table.insert("auth".to_owned(), auth.into());
+    }
+    if !reply.tenant.is_empty() {
+        let auth = section([
+            ("tenant", reply.tenant.clone().into()),
             ("streams_end", true.into()),
         ]);
         table.insert("auth".to_owned(), auth.into());

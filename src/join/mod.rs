@@ -138,6 +138,11 @@ fn enrol(join: &Join, role: Role, folder: &Folder) -> Outcome<Node> {
             "the controllers do not sign certificates: rerun the command with --csr FILE, and have that file signed",
         ));
     }
+    if !reply.tenant.is_empty() && join.csr.is_some() {
+        return Err(Failure::usage(
+            "only the controllers sign the certificate of a tenant's edge: rerun the command without --csr",
+        ));
+    }
     let node = files::write(folder, &reply, join)?;
     let place = [&*reply.region, &*reply.city, &*reply.country];
     let place: Vec<&str> = place.into_iter().filter(|text| !text.is_empty()).collect();

@@ -231,6 +231,7 @@ pub fn auth(auth: &config::Auth) -> Outcome<auth::Config> {
         open: auth.open,
         jwt_keys,
         streams_end: auth.streams_end,
+        tenant: auth.tenant.clone(),
     })
 }
 

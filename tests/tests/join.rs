@@ -24,6 +24,7 @@ use crate::{
 mod acme;
 mod ephemeral;
 mod https;
+mod tenant_edge;
 
 const BOUND: Duration = Duration::from_secs(60);
 

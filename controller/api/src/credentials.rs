@@ -29,6 +29,12 @@ pub struct JoinTokenRequest {
     pub ephemeral: Option<bool>,
     /// The seconds that an ephemeral edge is down before it is removed, at most 30 days. Default: 600.
     pub remove_after_s: Option<f64>,
+    /// Confines the edges that join with it to this tenant. They are on no public list and hold no secrets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    /// Up to 16 public addresses or CIDR blocks whose users of `tenant` are sent to those edges.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub serves: Vec<String>,
     /// The operator, for the audit log.
     pub owner: Option<String>,
 }
@@ -88,6 +94,12 @@ pub struct JoinToken {
     /// Set if its edges are ephemeral: the seconds that they are down before they are removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remove_after_s: Option<u64>,
+    /// Set if its edges are confined to a tenant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    /// The CIDR blocks whose users are sent to those edges.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub serves: Vec<String>,
 }
 
 string_enum! {

@@ -98,6 +98,21 @@ pub struct NodeInfo {
     /// The relays an edge is attached to, the primary first.
     #[schema(value_type = Vec<String>)]
     pub attached: Vec<NodeId>,
+    /// Set for an edge that is confined to a tenant. Its `http`, `rtmp` and `admin` are empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant_edge: Option<TenantEdge>,
+}
+
+/// An edge on a tenant's premises.
+// Also part of the stored record `nodes/{id}`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TenantEdge {
+    /// The only tenant that it serves.
+    pub tenant: String,
+    /// The CIDR blocks whose users are sent to it.
+    pub serves: Vec<String>,
+    /// The URL at which those users reach it.
+    pub http: String,
 }
 
 /// A node on one network.

@@ -263,6 +263,7 @@ fn new_node(id: &str, role: Role) -> Join {
         version: String::new(),
         features: 0,
         attached: Vec::new(),
+        tenant_edge: None,
     };
     Join {
         node,

@@ -14,7 +14,7 @@ use longspan_tls::authority::key_hash;
 use serde::de::DeserializeOwned;
 
 use super::{
-    Enrolment, Error, certified_role,
+    Enrolment, Error,
     record::{self, Ephemeral, Member, Place, Refused, Token},
 };
 use crate::{
@@ -38,6 +38,8 @@ pub struct Request {
     pub name: Option<NodeId>,
     /// Names and addresses under which nodes reach it; for a controller.
     pub hosts: Vec<String>,
+    /// Why it could not join as a tenant's edge now.
+    pub tenant_edge_obstacle: Option<String>,
 }
 
 /// What it gets.
@@ -47,6 +49,8 @@ pub struct Enrolled {
     pub node: NodeId,
     /// What it is.
     pub role: Role,
+    /// The tenant to which it is confined.
+    pub tenant: Option<String>,
     /// Where it stands.
     pub place: Place,
     /// Its certificate, PEM.
@@ -73,6 +77,9 @@ pub async fn enrol(
     for _ in 0..TRIES {
         let (entry, token) = find_token(store, &token_key).await?;
         token.check(&request.token, now_ms)?;
+        if let Some((_, why)) = token.kind.scope().zip(request.tenant_edge_obstacle.clone()) {
+            return Err(Error::Invalid(why));
+        }
         let members: BTreeMap<NodeId, Member> = read_all(store, "members/").await?;
         let announced = read_all(store, "controllers/").await?;
         let again = token.used_by.iter().find_map(|id| {
@@ -104,11 +111,11 @@ pub async fn enrol(
                     return Err(Error::Revoked(node, why.to_owned()));
                 }
                 let member = Member {
-                    role: token.role,
+                    kind: token.kind.clone(),
                     place: token.place.clone(),
                     key: key.clone(),
                     joined_ms: now_ms,
-                    url: url(token.role, &request.hosts),
+                    url: url(token.kind.role(), &request.hosts),
                     ephemeral: token.remove_after_s.map(|remove_after_s| Ephemeral {
                         remove_after_s,
                         removed_ms: None,
@@ -125,7 +132,7 @@ pub async fn enrol(
             }
         };
         // Only a controller is known by its hosts: a relay that brought a controller's would be taken for it.
-        let hosts: &[String] = match member.role {
+        let hosts: &[String] = match member.kind.role() {
             Role::Controller => &request.hosts,
             Role::Relay | Role::Edge => &[],
         };
@@ -134,21 +141,15 @@ pub async fn enrol(
         let certificate = match enrolment.authority.can_sign() {
             false => String::new(),
             true => enrolment
-                .authority
-                .sign(
-                    &request.certificate_request,
-                    &names,
-                    certified_role(member.role),
-                    now,
-                    enrolment.lifetime,
-                )
+                .sign(&request.certificate_request, &names, &member.kind, now)
                 .map_err(unusable)?,
         };
         let mut controllers = controllers(enrolment, &members, &announced);
         controllers.extend(member.url.filter(|url| !controllers.contains(url)));
         return Ok(Enrolled {
             node,
-            role: member.role,
+            role: member.kind.role(),
+            tenant: member.kind.scope().map(|scope| scope.tenant),
             place: member.place,
             certificate,
             controllers,
@@ -273,7 +274,7 @@ fn name(
             let is_taken = |name: &str| {
                 is_controller(name) || names.is_taken(name) || names.revoked.contains_key(name)
             };
-            record::free_name(region, token.role, is_taken).ok_or_else(|| {
+            record::free_name(region, token.kind.role(), is_taken).ok_or_else(|| {
                 Error::Invalid(format!(
                     "no unused node name is left in {region}; set one with --name"
                 ))

@@ -12,7 +12,10 @@ pub mod record;
 mod renewal;
 mod tokens;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 pub use enrol::{Enrolled, Request, enrol, known_controllers};
 pub use ephemeral::forget_gone;
@@ -78,6 +81,23 @@ pub enum Error {
     /// The store did not do it.
     #[error(transparent)]
     Store(#[from] StoreError),
+}
+
+impl Enrolment {
+    /// A member's certificate, PEM. The first of the names is its own.
+    fn sign(
+        &self,
+        request: &[u8],
+        names: &[String],
+        kind: &record::Kind,
+        now: SystemTime,
+    ) -> Result<String, longspan_tls::Error> {
+        let (authority, lifetime) = (&self.authority, self.lifetime);
+        match kind.scope() {
+            Some(scope) => authority.sign_tenant_edge(request, &names[0], &scope, now, lifetime),
+            None => authority.sign(request, names, certified_role(kind.role()), now, lifetime),
+        }
+    }
 }
 
 /// The role that stands in the certificate.

@@ -13,6 +13,7 @@ use longspan_proto::{
     join_token::{JoinToken, Role},
     text::hex,
 };
+use longspan_tls::TenantScope;
 use serde::{Deserialize, Serialize};
 
 use crate::state::key::ROOT;
@@ -23,7 +24,8 @@ pub struct Token {
     /// SHA-256 of the secret, in hex.
     pub secret: String,
     /// What the node becomes.
-    pub role: Role,
+    #[serde(rename = "role")]
+    pub kind: Kind,
     /// Where it stands.
     pub place: Place,
     /// After this it opens nothing; Unix ms.
@@ -42,7 +44,8 @@ pub struct Token {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Member {
     /// What it is.
-    pub role: Role,
+    #[serde(rename = "role")]
+    pub kind: Kind,
     /// Where it stands.
     pub place: Place,
     /// SHA-256 of its public key, in hex: the same machine may ask again with the same token.
@@ -55,6 +58,40 @@ pub struct Member {
     /// Set if it is removed when it is gone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ephemeral: Option<Ephemeral>,
+}
+
+/// What a machine joins as.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Kind {
+    /// A node or controller of the operator.
+    Role(Role),
+    /// An edge that is confined to a tenant. It is stored in place of the role, so that a controller of an earlier
+    /// release cannot read the record, and signs no certificate for an ordinary edge by it.
+    TenantEdge {
+        /// The tenant.
+        tenant: String,
+        /// The CIDR blocks whose users are sent to it.
+        serves: Vec<String>,
+    },
+}
+
+impl Kind {
+    /// Its role in the backbone.
+    pub fn role(&self) -> Role {
+        match self {
+            Kind::Role(role) => *role,
+            Kind::TenantEdge { .. } => Role::Edge,
+        }
+    }
+
+    /// What confines it.
+    pub fn scope(&self) -> Option<TenantScope> {
+        match self.clone() {
+            Kind::Role(_) => None,
+            Kind::TenantEdge { tenant, serves } => Some(TenantScope { tenant, serves }),
+        }
+    }
 }
 
 /// When an ephemeral edge is removed.
@@ -90,7 +127,7 @@ impl Token {
         let given = secret_hash(&token.secret);
         let is_secret = verify_slices_are_equal(given.as_bytes(), self.secret.as_bytes()).is_ok();
         // A machine that takes itself for something else would not work.
-        if !is_secret || token.role != self.role {
+        if !is_secret || token.role != self.kind.role() {
             return Err(Refused::Secret);
         }
         if now_ms > self.ends_ms {
@@ -151,7 +188,7 @@ mod tests {
         };
         let record = Token {
             secret: secret_hash(&token.secret),
-            role: Role::Relay,
+            kind: Kind::Role(Role::Relay),
             place,
             ends_ms: NOW + 1_000,
             uses_left: 1,
@@ -176,6 +213,27 @@ mod tests {
         let used = record.used(&first).unwrap();
         assert_eq!(used.used_by, std::slice::from_ref(&first));
         assert_eq!(used.used(&first), Err(Refused::Used("sg-relay-1".into())));
+    }
+
+    #[test]
+    fn earlier_releases_cannot_read_the_records_of_a_tenants_edge() {
+        use crate::state::record::read;
+        #[derive(Deserialize)]
+        struct Earlier {
+            #[serde(rename = "role")]
+            _role: Role,
+        }
+        let stored = |role: &str| {
+            let place = r#"{"region":"sg","country":"SG","city":"","lat":1.0,"lon":103.0}"#;
+            format!(r#"{{"v":1,"role":{role},"place":{place},"key":"00","joined_ms":1}}"#)
+        };
+        let plain = stored(r#""edge""#);
+        assert_eq!(read::<Member>(&plain).unwrap().kind, Kind::Role(Role::Edge));
+        assert!(read::<Earlier>(&plain).is_some());
+        let confined = stored(r#"{"tenant":"north","serves":["203.0.113.0/24"]}"#);
+        let scope = read::<Member>(&confined).unwrap().kind.scope().unwrap();
+        assert_eq!(scope.tenant, "north");
+        assert!(read::<Earlier>(&confined).is_none());
     }
 
     #[test]

@@ -5,11 +5,11 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use longspan_proto::ids::NodeId;
+use longspan_proto::{ids::NodeId, text::hex};
 use longspan_tls::{Certificate, PeerCertificate, Role, authority::key_hash};
 use serde::de::DeserializeOwned;
 
-use super::{Enrolment, Error, certified_role, record::Member};
+use super::{Enrolment, Error, record::Member};
 use crate::{
     state::{
         key::Key,
@@ -43,17 +43,16 @@ pub async fn renew(
             "{node} did not join with a token, so its certificate must be renewed by its issuer"
         ))
     })?;
+    // The name of a removed edge may have been given to another machine.
+    if peer.scope.is_some() && hex(&peer.key) != member.key {
+        let why = "another machine has joined under this name";
+        return Err(Error::Revoked(node.clone(), why.to_owned()));
+    }
     if !enrolment.authority.can_sign() {
         return Err(Error::NoKey);
     }
     let names = [node.to_string()];
-    let signed = enrolment.authority.sign(
-        certificate_request,
-        &names,
-        certified_role(member.role),
-        SystemTime::now(),
-        enrolment.lifetime,
-    );
+    let signed = enrolment.sign(certificate_request, &names, &member.kind, SystemTime::now());
     signed.map_err(unusable)
 }
 

@@ -7,7 +7,7 @@ use longspan_proto::join_token::{JoinToken, Role};
 
 use super::{
     Enrolment, Error,
-    record::{self, Place, Token},
+    record::{self, Kind, Place, Token},
 };
 use crate::{
     state::record::{read, write},
@@ -22,7 +22,7 @@ const KEPT: Duration = Duration::from_secs(24 * 3_600);
 /// What a token is to allow.
 pub struct NewToken {
     /// What machines that bring it become.
-    pub role: Role,
+    pub kind: Kind,
     /// Where they stand.
     pub place: Place,
     /// How long it opens.
@@ -40,11 +40,16 @@ pub async fn create(
     wanted: NewToken,
     now_ms: u64,
 ) -> Result<JoinToken, Error> {
-    if wanted.role == Role::Controller && enrolment.etcd.is_none() {
+    let role = wanted.kind.role();
+    if role == Role::Controller && enrolment.etcd.is_none() {
         return Err(Error::OneController);
     }
-    if wanted.role == Role::Controller && !enrolment.authority.can_sign() {
+    if role == Role::Controller && !enrolment.authority.can_sign() {
         return Err(Error::NoKey);
+    }
+    if wanted.kind.scope().is_some() && !enrolment.authority.can_sign() {
+        let why = "a tenant's edge requires controllers that sign certificates (tls.ca_key)";
+        return Err(Error::Invalid(why.to_owned()));
     }
     let snapshot = store.read(&record::tokens(), None).await?;
     let kept_ms = KEPT.as_millis() as u64;
@@ -60,7 +65,7 @@ pub async fn create(
         )));
     }
     let mut token = JoinToken {
-        role: wanted.role,
+        role,
         id: [0; 4],
         secret: [0; 16],
         ca: enrolment.authority.hash(),
@@ -73,7 +78,7 @@ pub async fn create(
     random(&mut token.secret)?;
     let record = Token {
         secret: record::secret_hash(&token.secret),
-        role: wanted.role,
+        kind: wanted.kind,
         place: wanted.place,
         ends_ms: now_ms + wanted.ttl.as_millis() as u64,
         uses_left: wanted.uses,

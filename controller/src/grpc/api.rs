@@ -14,7 +14,7 @@ use longspan_proto::{
 use longspan_tls::{PeerCertificate, Role};
 use tonic::{Request, Status};
 
-use super::{Service, certificate, check_leading, parse, rejected};
+use super::{Service, certificate, check_leading, confinement, parse, rejected};
 use crate::{
     http::{self, Principal},
     platform::{Error, recordings::LinkError},
@@ -26,7 +26,7 @@ const MAX_REPLY: usize = 3 << 20;
 /// The head of a response, then its body.
 pub type Replies = BoxStream<'static, Result<HttpReply, Status>>;
 
-/// The edge that a request names, if its certificate is that edge's.
+/// The edge that a request names, if its certificate is that edge's and is not confined to a tenant.
 fn edge<T>(request: &Request<T>, name: &str) -> Result<NodeId, Status> {
     let edge = NodeId::new(name).map_err(|why| rejected("bad_message", &why.to_string()))?;
     let certificates = request.peer_certs();
@@ -35,6 +35,27 @@ fn edge<T>(request: &Request<T>, name: &str) -> Result<NodeId, Status> {
 }
 
 impl Service {
+    /// As [`edge`], but also a tenant's edge while it has a session. The caller must confine it.
+    pub(super) async fn any_edge<T>(
+        &self,
+        request: &Request<T>,
+        name: &str,
+    ) -> Result<NodeId, Status> {
+        if certificate::tenant(request)?.is_none() {
+            return edge(request, name);
+        }
+        let edge = NodeId::new(name).map_err(|why| rejected("bad_message", &why.to_string()))?;
+        let certificates = request.peer_certs();
+        let peer = certificate::identify(certificates.as_deref().map(Vec::as_slice), &edge, None)?;
+        let id = edge.clone();
+        let has_session =
+            self.inspect(move |state| peer.is_some_and(|it| state.has_session(&id, it.key)));
+        match has_session.await? {
+            true => Ok(edge),
+            false => Err(Status::unavailable("unknown session; join first")),
+        }
+    }
+
     pub(super) async fn serve_follower(
         &self,
         request: Request<HttpRequest>,
@@ -63,7 +84,8 @@ impl Service {
         request: Request<ControlRequest>,
     ) -> Result<HttpReply, Status> {
         check_leading(&self.handle)?;
-        let edge = edge(&request, &request.get_ref().edge)?;
+        let edge = self.any_edge(&request, &request.get_ref().edge).await?;
+        certificate::check_tenant(&request, &request.get_ref().tenant)?;
         let request = request.into_inner();
         let room = parse::room("control", &request.tenant, &request.room);
         let room = room.map_err(|why| rejected("bad_message", &why))?;
@@ -105,7 +127,13 @@ impl Service {
         request: Request<FindRecordingsRequest>,
     ) -> Result<FoundRecordings, Status> {
         check_leading(&self.handle)?;
-        let edge = edge(&request, &request.get_ref().edge)?;
+        let asked = request.get_ref();
+        // The answer to a link has the credentials of a bucket.
+        let edge = match asked.link.is_empty() {
+            true => self.any_edge(&request, &asked.edge).await?,
+            false => edge(&request, &asked.edge)?,
+        };
+        certificate::check_tenant(&request, &asked.tenant)?;
         let (request, platform) = (request.into_inner(), &self.platform);
         let recordings = if request.link.is_empty() {
             let room = parse::room("recordings", &request.tenant, &request.room);
@@ -132,7 +160,7 @@ impl Service {
     ) -> Result<Keyring, Status> {
         check_leading(&self.handle)?;
         let (edge, session) = (
-            edge(&request, &request.get_ref().edge)?,
+            self.any_edge(&request, &request.get_ref().edge).await?,
             request.get_ref().session,
         );
         // In a task of its own: the edge may give up before a slow server has answered.
@@ -141,9 +169,11 @@ impl Service {
         let keyring = self
             .handle
             .inspect(move |state| state.keyring_of(&edge, session));
-        keyring
-            .await
-            .flatten()
-            .ok_or_else(|| Status::unavailable("unknown session; join first"))
+        let keyring = (keyring.await.flatten())
+            .ok_or_else(|| Status::unavailable("unknown session; join first"))?;
+        Ok(match certificate::tenant(&request)? {
+            Some(tenant) => confinement::keyring(&tenant, keyring),
+            None => keyring,
+        })
     }
 }

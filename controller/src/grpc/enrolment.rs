@@ -7,6 +7,7 @@ use longspan_proto::{
         self, ControllerSecrets, EnrolReply, EnrolRequest, RenewReply, RenewRequest,
         enrolment_server::Enrolment as Server,
     },
+    features::TENANT_EDGES,
     ids::NodeId,
     join_token::Role,
 };
@@ -18,7 +19,7 @@ use crate::{
     driver::{Handle, Message},
     enrolment::{self, Enrolled, Enrolment, Error},
     platform::Platform,
-    state::Event,
+    state::{Event, State},
 };
 
 /// Names and addresses of a controller that joins.
@@ -49,6 +50,10 @@ impl Service {
     ) -> Result<(Arc<Enrolment>, Enrolled, String), Status> {
         let enrolment = settings(&self.enrolment)?.clone();
         let mut request = parse(request).map_err(Status::invalid_argument)?;
+        if request.tenant_edge_obstacle.is_none() {
+            let lacking = self.platform.inspect(State::lacks_tenant_edges).await;
+            request.tenant_edge_obstacle = lacking.unwrap_or_else(|why| Some(why.to_string()));
+        }
         if request.hosts.is_empty() {
             request.hosts.push(address.to_owned());
         }
@@ -88,6 +93,7 @@ impl Server for Service {
         let _ = self.handle.messages.send(Message::Report(event)).await;
         let user_keys = match enrolled.role {
             Role::Relay => String::new(),
+            Role::Edge if enrolled.tenant.is_some() => String::new(),
             Role::Edge | Role::Controller => (self.platform.key_file_for_joining().await)
                 .map_err(|why| Status::unavailable(why.to_string()))?,
         };
@@ -115,6 +121,7 @@ impl Server for Service {
             unix_ms: unix_ms(),
             user_keys,
             controller,
+            tenant: enrolled.tenant.unwrap_or_default(),
         }))
     }
 
@@ -126,7 +133,7 @@ impl Server for Service {
         } = request.into_inner();
         let node = NodeId::new(&node).map_err(|why| Status::invalid_argument(why.to_string()))?;
         let certificates = certificates.as_deref().map(Vec::as_slice);
-        let Some(peer) = certificate::check(certificates, &node, None)? else {
+        let Some(peer) = certificate::identify(certificates, &node, None)? else {
             return Err(Status::unauthenticated(format!(
                 "{node} presented no certificate"
             )));
@@ -188,6 +195,9 @@ fn parse(request: EnrolRequest) -> Result<enrolment::Request, String> {
         certificate_request: request.certificate_request.to_vec(),
         name: name.transpose().map_err(|error| error.to_string())?,
         hosts: request.hosts,
+        tenant_edge_obstacle: (!TENANT_EDGES.is_in(request.features)).then(|| {
+            "this token is for a tenant's edge, which needs a newer release of longspan".to_owned()
+        }),
     })
 }
 

@@ -5,15 +5,17 @@
 
 mod api;
 mod certificate;
+mod confinement;
 pub mod enrolment;
 mod parse;
 mod serve;
 mod stream_keys;
+mod user_tokens;
 
 use std::{
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -23,7 +25,8 @@ use longspan_proto::{
     control::{
         ClaimReply, ClaimRequest, ControlRequest, FindRecordingsRequest, FoundRecordings, FromNode,
         HttpReply, HttpRequest, Keyring, PingReply, PingRequest, RefreshKeysRequest, ReleaseReply,
-        ReleaseRequest, StreamKeyReply, StreamKeyRequest, ToNode, from_node, nodes_server::Nodes,
+        ReleaseRequest, StreamKeyReply, StreamKeyRequest, ToNode, VerifyTokenReply,
+        VerifyTokenRequest, from_node, nodes_server::Nodes,
     },
 };
 use tokio::sync::oneshot;
@@ -58,6 +61,15 @@ impl Service {
             platform,
             api,
         }
+    }
+
+    /// Reads the leader's state.
+    async fn inspect<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&State) -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        let value = self.platform.inspect(read).await;
+        value.map_err(|why| Status::unavailable(why.to_string()))
     }
 
     /// Sends a request to the loop. It drops the reply if it does not lead any more.
@@ -115,7 +127,15 @@ impl Nodes for Service {
         };
         let mut join = parse::join(join).map_err(|why| rejected("bad_join", &why))?;
         let certificates = certificates.as_deref().map(Vec::as_slice);
-        let peer = certificate::check(certificates, &join.node.id, Some(join.node.role))?;
+        let peer = certificate::identify(certificates, &join.node.id, Some(join.node.role))?;
+        let scope = peer.as_ref().and_then(|peer| peer.scope.clone());
+        if let Some(scope) = &scope {
+            if let Some(why) = self.inspect(State::lacks_tenant_edges).await? {
+                return Err(Status::failed_precondition(why));
+            }
+            join = confinement::join(scope, join);
+        }
+        let tenant = scope.map(|scope| scope.tenant);
         join.caller = Caller {
             key: peer.map(|peer| peer.key),
             address: address.map(|ip| ip.to_string()).unwrap_or_default(),
@@ -137,10 +157,12 @@ impl Nodes for Service {
             handle: self.handle.clone(),
             conn,
             max_links: self.limits.links_per_report,
+            tenant: tenant.clone(),
         };
         let reading = tokio::spawn(reader.run(messages, refuse));
         Ok(Response::new(Pushes {
             queue,
+            filter: tenant.map(confinement::Outgoing::new),
             closed: Some(closed),
             refused: Some(refused),
             reading: reading.abort_handle(),
@@ -152,11 +174,12 @@ impl Nodes for Service {
     }
 
     async fn claim(&self, request: Request<ClaimRequest>) -> Result<Response<ClaimReply>, Status> {
+        certificate::check_tenant(&request, &request.get_ref().tenant)?;
         let certificates = request.peer_certs();
         let claim =
             parse::claim(request.into_inner()).map_err(|why| rejected("bad_claim", &why))?;
         let certificates = certificates.as_deref().map(Vec::as_slice);
-        certificate::check(certificates, &claim.edge, None)?;
+        certificate::identify(certificates, &claim.edge, None)?;
         let granted = self.request(|reply| Message::Claim(claim, reply)).await?;
         let granted = granted.map_err(status)?;
         Ok(Response::new(ClaimReply {
@@ -169,6 +192,7 @@ impl Nodes for Service {
         &self,
         request: Request<ReleaseRequest>,
     ) -> Result<Response<ReleaseReply>, Status> {
+        certificate::check_tenant(&request, &request.get_ref().tenant)?;
         let release = request.into_inner();
         let (room, stream) =
             parse::release(&release).map_err(|why| rejected("bad_release", &why))?;
@@ -187,7 +211,16 @@ impl Nodes for Service {
         &self,
         request: Request<StreamKeyRequest>,
     ) -> Result<Response<StreamKeyReply>, Status> {
-        stream_keys::check(&self.handle, request).await
+        check_leading(&self.handle)?;
+        let edge = self.any_edge(&request, &request.get_ref().edge).await?;
+        stream_keys::check(&self.handle, &edge, request).await
+    }
+
+    async fn verify_token(
+        &self,
+        request: Request<VerifyTokenRequest>,
+    ) -> Result<Response<VerifyTokenReply>, Status> {
+        self.verified_token(request).await.map(Response::new)
     }
 
     async fn control_room(
@@ -223,9 +256,12 @@ impl Nodes for Service {
             unix_ms: unix_ms(),
             ..PingReply::default()
         };
-        if request.into_inner().with_relays {
+        if request.get_ref().with_relays {
             let relays = self.handle.inspect(State::relays_for_nodes).await;
             reply.relays = relays.unwrap_or_default();
+            if certificate::tenant(&request)?.is_some() {
+                reply.relays = reply.relays.into_iter().map(confinement::node).collect();
+            }
             if let Leadership::Other(leader) = &*self.handle.leadership.borrow() {
                 reply.leader.clone_from(&leader.url);
             }
@@ -239,6 +275,8 @@ struct Reader {
     handle: Handle,
     conn: Conn,
     max_links: usize,
+    /// The tenant to which the node is confined.
+    tenant: Option<String>,
 }
 
 impl Reader {
@@ -246,6 +284,13 @@ impl Reader {
         while let Ok(Some(message)) = messages.message().await {
             match parse::message(message, self.max_links) {
                 Ok(message) => {
+                    let message = match &self.tenant {
+                        Some(tenant) => confinement::incoming(tenant, message),
+                        None => Some(message),
+                    };
+                    let Some(message) = message else {
+                        continue;
+                    };
                     let message = Message::Received(self.conn, message);
                     if self.handle.messages.send(message).await.is_err() {
                         return;
@@ -279,6 +324,8 @@ impl Drop for Disconnect {
 /// slow node would not read as far as its end.
 pub struct Pushes {
     queue: pushes::Receiver,
+    /// Set for a tenant's edge.
+    filter: Option<confinement::Outgoing>,
     closed: Option<oneshot::Receiver<SessionEnd>>,
     refused: Option<oneshot::Receiver<Status>>,
     reading: tokio::task::AbortHandle,
@@ -317,7 +364,16 @@ impl Stream for Pushes {
             };
             return Poll::Ready(Some(Err(status)));
         }
-        this.queue.poll_recv(cx).map(|message| message.map(Ok))
+        while let Some(message) = ready!(this.queue.poll_recv(cx)) {
+            let message = match &mut this.filter {
+                Some(filter) => filter.pass(message),
+                None => Some(message),
+            };
+            if message.is_some() {
+                return Poll::Ready(message.map(Ok));
+            }
+        }
+        Poll::Ready(None)
     }
 }
 

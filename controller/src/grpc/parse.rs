@@ -127,6 +127,7 @@ pub fn join(join: control::Join) -> Parsed<Join> {
             version: text("join.node.version", node.version)?,
             features: node.features,
             attached: attached("join.node.attached", &node.attached)?,
+            tenant_edge: None,
         },
         held: held
             .transpose()

@@ -7,7 +7,7 @@ use longspan_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{certificate, check_leading, rejected};
+use super::{certificate, rejected};
 use crate::{
     clock::unix_ms,
     driver::Handle,
@@ -16,14 +16,10 @@ use crate::{
 
 pub async fn check(
     handle: &Handle,
+    edge: &NodeId,
     request: Request<StreamKeyRequest>,
 ) -> Result<Response<StreamKeyReply>, Status> {
-    check_leading(handle)?;
-    let certificates = request.peer_certs();
-    let StreamKeyRequest { edge, key } = request.into_inner();
-    let edge = NodeId::new(&edge).map_err(|why| rejected("bad_stream_key", &why.to_string()))?;
-    certificate::check(certificates.as_deref().map(Vec::as_slice), &edge, None)?;
-    let key: StreamKey = key
+    let key: StreamKey = (request.get_ref().key)
         .parse()
         .map_err(|why| rejected("bad_stream_key", &format!("{why}")))?;
     let checked = stream_keys::check(&*handle.store, &key, unix_ms()).await;
@@ -34,7 +30,8 @@ pub async fn check(
         ends_ms,
         made_ms,
         ..
-    } = checked.map_err(|error| status(&edge, &key, &error))?;
+    } = checked.map_err(|error| status(edge, &key, &error))?;
+    certificate::check_tenant(&request, &room.tenant)?;
     Ok(Response::new(StreamKeyReply {
         tenant: room.tenant.to_string(),
         room: room.room.to_string(),

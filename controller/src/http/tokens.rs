@@ -1,13 +1,18 @@
 //! Join tokens: `/api/v1/join-tokens`.
 
-use std::time::Duration;
+use std::{net::IpAddr, time::Duration};
 
 use axum::Json;
+use ipnet::IpNet;
 use longspan_api::{
     self as api, CredentialPath, CredentialState, ErrorCode, Event, JoinToken, JoinTokenRequest,
     NewJoinToken, Place, RevokeRequest, Revoked,
 };
-use longspan_proto::{features::ROOM_CONTROL, ids::Region, join_token::Role};
+use longspan_proto::{
+    features::ROOM_CONTROL,
+    ids::{Region, Tenant},
+    join_token::Role,
+};
 use longspan_topology::{
     graph,
     places::{self, Found},
@@ -21,7 +26,8 @@ use super::{
 };
 use crate::{
     clock::unix_ms,
-    enrolment::{self, Error, NewToken},
+    enrolment::{self, Error, NewToken, record::Kind},
+    state::State,
 };
 
 const DEFAULT_TTL: Duration = Duration::from_secs(3_600);
@@ -29,6 +35,8 @@ const MIN_TTL: Duration = Duration::from_secs(1);
 const MAX_TTL: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// The most machines that can join with one token.
 const MAX_USES: u32 = 1_000;
+/// The networks of a tenant's edge. They stand in its certificate and in the directory.
+const MAX_SERVES: usize = 16;
 /// Longer than a reboot takes.
 const DEFAULT_REMOVE_AFTER: Duration = Duration::from_secs(600);
 
@@ -61,7 +69,7 @@ pub async fn create_join_token(
     let uses = within("uses", body.uses.unwrap_or(1), 1..=MAX_USES)?;
     let place = place(&body)?;
     let new = NewToken {
-        role,
+        kind: kind(&app, role, &body).await?,
         place: place.clone(),
         ttl,
         uses,
@@ -99,7 +107,9 @@ pub async fn list_join_tokens(app: Call) -> Reply<Vec<JoinToken>> {
             _ if token.ends_ms < unix_ms() => CredentialState::Expired,
             _ => CredentialState::Active,
         },
-        role: token.role.name().into(),
+        role: token.kind.role().name().into(),
+        tenant: token.kind.scope().map(|it| it.tenant),
+        serves: token.kind.scope().map(|it| it.serves).unwrap_or_default(),
         region: token.place.region,
         uses_left: token.uses_left,
         remove_after_s: token.remove_after_s,
@@ -129,6 +139,39 @@ pub async fn revoke_join_token(
     let token = id.clone();
     app.report(Event::JoinTokenRevoked { token, owner }).await;
     Ok(Json(Revoked { id, revoked: true }))
+}
+
+/// What the token's machines become.
+async fn kind(app: &Call, role: Role, body: &JoinTokenRequest) -> Result<Kind, Failure> {
+    let tenant: Tenant = match &body.tenant {
+        None if body.serves.is_empty() => return Ok(Kind::Role(role)),
+        None => return Err(Failure::bad("serves requires tenant")),
+        Some(_) if role != Role::Edge => {
+            return Err(Failure::bad("only edges can be confined to a tenant"));
+        }
+        Some(tenant) => parsed(tenant)?,
+    };
+    if body.serves.len() > MAX_SERVES {
+        let count = body.serves.len();
+        let message = format!("serves has {count} entries; the limit is {MAX_SERVES}");
+        return Err(Failure::bad(message));
+    }
+    let serves = body.serves.iter().map(|text| {
+        let address = text.parse::<IpAddr>().map(IpNet::from);
+        match text.parse::<IpNet>().or(address) {
+            Ok(block) => Ok(block.trunc().to_string()),
+            Err(_) => Err(Failure::bad(format!(
+                "invalid serves {text:?}: expected an IP address or a CIDR block, such as 203.0.113.0/24"
+            ))),
+        }
+    });
+    let serves = serves.collect::<Result<_, _>>()?;
+    app.platform.tenant(&tenant).await?;
+    if let Some(why) = app.inspect(State::lacks_tenant_edges).await? {
+        return Err(Failure::conflict(ErrorCode::Refused, why));
+    }
+    let tenant = tenant.to_string();
+    Ok(Kind::TenantEdge { tenant, serves })
 }
 
 /// `None` unless the token is ephemeral.

@@ -8,7 +8,7 @@ use longspan_proto::{
     control::{answer::Reply, query::Request},
     ids::NodeId,
 };
-use longspan_records::{Filter, Record, block};
+use longspan_records::{Filter, Kind, Record, block};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -57,7 +57,10 @@ impl Platform {
         take: impl FnMut(&NodeId, Record) + Send,
     ) -> Vec<Coverage> {
         let (take, deadline) = (Mutex::new(take), Instant::now() + TIMEOUT);
+        let tenant = filter.query().tenant;
+        let is_foreign = |edge: &api::TenantEdge| !tenant.is_empty() && edge.tenant != tenant;
         let reads: Vec<_> = (nodes.into_iter())
+            .filter(|node| !node.tenant_edge.as_ref().is_some_and(is_foreign))
             .map(|node| self.read_records(node, filter, &take, deadline))
             .collect();
         let mut all: Vec<Coverage> = stream::iter(reads)
@@ -98,7 +101,10 @@ impl Platform {
             coverage.damaged = coverage.damaged.saturating_add(page.damaged);
             let mut take = take.lock();
             for record in page.records.iter().flat_map(|it| block::decode(it)) {
-                take(&id, record);
+                let edge = coverage.node.tenant_edge.as_ref();
+                if edge.is_none_or(|edge| may_report(&edge.tenant, &record)) {
+                    take(&id, record);
+                }
             }
             query.after = page.next;
             if query.after.is_none() {
@@ -106,5 +112,31 @@ impl Platform {
             }
         };
         coverage
+    }
+}
+
+/// Whether a record of a tenant's edge is about that tenant, or about the edge itself.
+fn may_report(tenant: &str, record: &Record) -> bool {
+    let is_about_node = matches!(record.kind(), Some(Kind::Link | Kind::Node | Kind::Lost));
+    record.tenant == tenant || (record.tenant.is_empty() && is_about_node)
+}
+
+#[cfg(test)]
+mod tests {
+    use longspan_records::Body;
+
+    use super::*;
+
+    #[test]
+    fn a_tenants_edge_reports_only_on_its_tenant_and_itself() {
+        let reports = |tenant: &str, body| {
+            let mut record = Record::new(1, 0, None, body);
+            record.tenant = tenant.into();
+            may_report("north", &record)
+        };
+        assert!(reports("north", Body::Session(Default::default())));
+        assert!(reports("", Body::Link(Default::default())));
+        assert!(!reports("south", Body::Session(Default::default())));
+        assert!(!reports("", Body::Traffic(Default::default())));
     }
 }

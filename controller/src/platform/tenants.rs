@@ -132,6 +132,14 @@ impl Platform {
             ));
         }
         self.tenant(tenant).await?;
+        // Their certificates would open a later tenant of the same name.
+        let name = tenant.clone();
+        let edges = self.inspect(move |state| state.edges_of_tenant(&name));
+        if let Some(edge) = edges.await?.first() {
+            return Err(Error::Refused(format!(
+                "tenant {tenant} has its own edge; revoke it first with longspan node revoke {edge}"
+            )));
+        }
         let name = tenant.clone();
         let rooms = self.inspect(move |state| state.rooms_in_use(&name)).await?;
         let mut keys = self.signing_keys(Some(tenant)).await?;

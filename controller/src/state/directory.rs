@@ -121,6 +121,11 @@ fn to_control(info: &record::Node, attached: Vec<NodeId>) -> control::Node {
         version: info.version.clone(),
         features: info.features,
         attached: attached.iter().map(ToString::to_string).collect(),
+        tenant_edge: info.tenant_edge.clone().map(|it| control::TenantEdge {
+            tenant: it.tenant,
+            serves: it.serves,
+            http_url: it.http,
+        }),
         ..control::Node::default()
     }
 }

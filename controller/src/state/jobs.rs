@@ -61,9 +61,9 @@ impl RoomActivity {
 }
 
 impl State {
-    /// The edges that understand jobs.
+    /// The edges that understand jobs, without those of tenants.
     pub fn job_edges(&self) -> Vec<JobEdge> {
-        let edges = self.nodes.values();
+        let edges = self.nodes.values().filter(|it| !it.is_tenant_edge());
         let edges = edges.filter(|it| !it.is_relay() && RECORDING.is_in(it.info.features));
         let edges = edges.map(|edge| JobEdge {
             id: edge.info.id.clone(),

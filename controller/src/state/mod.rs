@@ -42,6 +42,7 @@ mod record_views;
 mod rooms;
 mod tables;
 mod takeover_grace;
+mod tenant_edges;
 #[cfg(test)]
 mod tests;
 mod tickets;

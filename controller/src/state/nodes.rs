@@ -132,6 +132,10 @@ impl Node {
         self.info.role == Role::Relay
     }
 
+    pub(super) fn is_tenant_edge(&self) -> bool {
+        self.info.tenant_edge.is_some()
+    }
+
     /// The keys of all its records, except streams.
     pub(super) fn record_keys(&self) -> BTreeSet<Key> {
         let id = &self.info.id;
@@ -319,7 +323,9 @@ impl State {
                 self.sync(&id);
             }
             NodeMessage::Links(mut links) => {
-                let up = links.iter().filter(|report| report.link.up);
+                // The word of a tenant's edge keeps no other node's lease alive.
+                let is_trusted = !node.is_tenant_edge();
+                let up = links.iter().filter(|report| report.link.up && is_trusted);
                 node.hears = up.map(|report| report.from.clone()).collect();
                 for event in node.link_events(&id, &links) {
                     self.event(event);

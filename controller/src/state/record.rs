@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-pub use longspan_api::{NodeNet, Retention, Revocation};
+pub use longspan_api::{NodeNet, Retention, Revocation, TenantEdge};
 use longspan_proto::{
     ids::{BootId, Generation, NodeId, Region, Zone},
     wire::{Role, ticket::Terms},
@@ -95,6 +95,9 @@ pub struct Node {
     pub features: u64,
     /// The relays an edge is attached to, best first.
     pub attached: Vec<NodeId>,
+    /// Set for an edge that is confined to a tenant. Its other URLs are empty, so that no release lists it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant_edge: Option<TenantEdge>,
 }
 
 impl Node {

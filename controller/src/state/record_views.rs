@@ -26,6 +26,7 @@ impl From<&record::Node> for api::NodeInfo {
             version: node.version.clone(),
             lacks: longspan_proto::features::missing(node.features, node.role == Role::Relay),
             attached: node.attached.clone(),
+            tenant_edge: node.tenant_edge.clone(),
         }
     }
 }

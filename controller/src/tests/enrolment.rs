@@ -94,6 +94,7 @@ impl World {
             node: name.to_owned(),
             // Counts for controllers only.
             hosts: vec!["127.0.0.1".to_owned()],
+            features: longspan_proto::features::announced(),
         };
         let mut client = EnrolmentClient::new(self.channel(None).await);
         soon(client.enrol(request))

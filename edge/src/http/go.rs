@@ -127,6 +127,15 @@ pub(super) async fn classroom(
 ) -> Result<Response, ApiError> {
     let path = uri.path().strip_prefix("/go").unwrap_or_default();
     let location = match member(&shared, room?, &caller).await {
+        // A user who has reached a tenant's edge stays. Others find it from the page, which can fall back.
+        Ok(choice)
+            if choice
+                .local()
+                .iter()
+                .any(|it| it.id == *shared.streams.node.id()) =>
+        {
+            here(path, &caller)
+        }
         Ok(choice) => match choice.best(1).first() {
             Some(edge) => url(&edge.http_url, path, caller.query()),
             None => stay(&choice).map(|()| here(path, &caller))?,
@@ -139,7 +148,8 @@ pub(super) async fn classroom(
 
 /// List the best edges for a room
 ///
-/// At most three, the best first. A client requests `/go/ping` from each, and uses the first that responds.
+/// At most three, the best first. A client requests `/go/ping` from each, and uses the first that responds; a
+/// `local` one if that responds at all.
 #[utoipa::path(get, path = "/go/edges/{room}", operation_id = "go_edges", tag = "steering",
     params(("room" = String, Path, description = "Room name")),
     responses((status = OK, description = "The edges; none: use this one", body = Vec<EdgeInfo>), Errors))]
@@ -149,12 +159,17 @@ pub(super) async fn edges(
     caller: Caller,
 ) -> Result<Response, ApiError> {
     let choice = member(&shared, room?, &caller).await?;
-    let best = choice.best(CANDIDATES);
+    let mut best = choice.local();
+    // One is left to fall back to.
+    best.truncate(CANDIDATES - 1);
+    let local = best.len();
+    best.extend(choice.best(CANDIDATES - local));
     if best.is_empty() {
         stay(&choice)?;
     }
-    let edges = best.iter().map(|node| {
+    let edges = best.iter().enumerate().map(|(place, node)| {
         let mut edge = EdgeInfo::from(node);
+        edge.local = place < local;
         edge.current = node.id == *shared.streams.node.id();
         edge
     });

@@ -12,6 +12,7 @@ use axum::{
 };
 use futures_util::{StreamExt, stream};
 use longspan_proto::ids;
+use longspan_relay::node::NodeInfo;
 use longspan_streams::{
     Action, Permit, Protocol, drain::alternatives, rooms::Room, subscribe::WatchError,
 };
@@ -83,16 +84,21 @@ pub(super) async fn events(
     responses((status = OK, description = "The edges", body = Vec<EdgeInfo>)))]
 pub(super) async fn edges(State(shared): State<Arc<Shared>>) -> Json<Vec<EdgeInfo>> {
     let directory = shared.streams.node.directory().borrow().clone();
-    Json(
-        alternatives::selectable(&directory)
-            .into_iter()
-            .map(|node| {
-                let mut edge = EdgeInfo::from(node);
-                edge.current = node.id == *shared.streams.node.id();
-                edge
-            })
-            .collect(),
-    )
+    let me = shared.streams.node.id();
+    // A tenant's edge is listed only by itself.
+    let own = directory.get(me).zip(directory.tenant_edges.get(me));
+    let own = own.map(|(node, own)| NodeInfo {
+        http_url: own.http_url.clone(),
+        ..node.clone()
+    });
+    let nodes = own.iter().chain(alternatives::selectable(&directory));
+    let edges = nodes.map(|node| {
+        let mut edge = EdgeInfo::from(node);
+        edge.current = node.id == *me;
+        edge.local = edge.current && own.is_some();
+        edge
+    });
+    Json(edges.collect())
 }
 
 async fn open(

@@ -108,6 +108,8 @@ pub(super) struct EdgeInfo {
     rtmp: String,
     /// It is the edge that has responded, at whatever URL.
     pub(super) current: bool,
+    /// It is in the user's own network, such as a school's. Clients prefer it if it responds.
+    pub(super) local: bool,
 }
 
 impl RoomInfo {
@@ -177,6 +179,7 @@ impl From<&NodeInfo> for EdgeInfo {
             http: node.http_url.clone(),
             rtmp: node.rtmp_url.clone(),
             current: false,
+            local: false,
         }
     }
 }

@@ -13,10 +13,11 @@
 //! `auth.streams_end` publishing and playing end, too. Pure: the time is an argument.
 
 mod keys;
+pub(crate) mod remote;
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
-use jsonwebtoken::{Validation, dangerous, errors::ErrorKind};
+use jsonwebtoken::{Algorithm, Validation, dangerous, errors::ErrorKind};
 use longspan_proto::{
     control::Keyring,
     ids::{Room, RoomName, Tenant},
@@ -52,6 +53,8 @@ pub struct Config {
     pub jwt_keys: BTreeMap<String, String>,
     /// Who publishes or plays must leave when the token expires, as members of a room's messages always must.
     pub streams_end: bool,
+    /// The only tenant whose users are admitted. The controllers verify their HS256 tokens.
+    pub tenant: Option<Tenant>,
 }
 
 impl fmt::Debug for Config {
@@ -61,6 +64,7 @@ impl fmt::Debug for Config {
             .field("open", &self.open)
             .field("jwt_keys", &ids)
             .field("streams_end", &self.streams_end)
+            .field("tenant", &self.tenant)
             .finish()
     }
 }
@@ -262,6 +266,7 @@ pub struct Auth {
 struct Keys {
     is_open: bool,
     streams_end: bool,
+    tenant: Option<Tenant>,
     configured: Vec<Key>,
 }
 
@@ -354,6 +359,40 @@ impl Auth {
             };
         };
         let (claims, bound) = self.verify(token)?;
+        Auth::grant(claims, bound, room, verb, now)
+    }
+
+    /// The tenant to which this edge is confined.
+    pub(crate) fn tenant(&self) -> Option<Tenant> {
+        self.keys.read().tenant.clone()
+    }
+
+    /// Whether only a controller can check this token's signature.
+    pub(crate) fn needs_controller(&self, token: &str) -> bool {
+        let header = || jsonwebtoken::decode_header(token);
+        self.tenant().is_some() && header().is_ok_and(|it| it.alg == Algorithm::HS256)
+    }
+
+    /// As [`admit`](Auth::admit), but for the signature: the caller must have a controller confirm it.
+    pub(crate) fn admit_unverified(
+        &self,
+        token: &str,
+        room: &Room,
+        verb: Verb,
+        now: u64,
+    ) -> Result<Access, Denied> {
+        let claims = dangerous::insecure_decode_claims(token).map_err(unreadable)?;
+        Auth::grant(claims, self.tenant(), room, verb, now)
+    }
+
+    /// What claims allow. `bound`: the tenant of the key that has signed them.
+    fn grant(
+        claims: Claims,
+        bound: Option<Tenant>,
+        room: &Room,
+        verb: Verb,
+        now: u64,
+    ) -> Result<Access, Denied> {
         let expires = check_times(&claims, now)?;
         let video = &claims.video;
         let is_admin = video.room_admin == true;
@@ -471,6 +510,7 @@ impl Keys {
         Ok(Keys {
             is_open: config.open,
             streams_end: config.streams_end,
+            tenant: config.tenant.clone(),
             configured: keys::configured(config)?,
         })
     }

@@ -131,6 +131,10 @@ impl Streams {
             (None, Some(room)) => (self.check_token(credential, &room, verb).await?, stream),
             (None, None) => return Err(Denied::KeyInvalid(KeyError::Prefix.to_string())),
         };
+        if let Some(own) = self.auth.tenant().filter(|it| *it != access.room.tenant) {
+            let why = format!("this edge serves only the tenant {own}");
+            return Err(Denied::Forbidden(why));
+        }
         let mut permit = Permit::new(access, credential.protocol, verb, stream);
         permit.key = key;
         permit.address = Some(credential.address);
@@ -178,6 +182,7 @@ impl Streams {
             && let Some(keyring) = &*sent.borrow_and_update()
         {
             self.auth.set_keyring(keyring);
+            self.verdicts.clear();
         }
     }
 
@@ -215,7 +220,14 @@ impl Streams {
             self.auth
                 .admit(credential.secret, room, verb, wall_seconds())
         };
+        let token = credential.secret.unwrap_or_default();
         let mut access = match admit() {
+            Err(Denied::UnknownKey) if self.auth.needs_controller(token) => {
+                let access = (self.auth).admit_unverified(token, room, verb, wall_seconds())?;
+                let ask = self.node.verify_token(token);
+                self.verdicts.check(token, ask).await?;
+                access
+            }
             Err(Denied::UnknownKey)
                 if !self.node.has_controller() && self.node.keyring().borrow().is_none() =>
             {

@@ -15,7 +15,7 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    auth::Auth,
+    auth::{Auth, remote::Verdicts},
     clock::Clock,
     drain::Admission,
     jobs::Jobs,
@@ -75,6 +75,7 @@ pub struct Streams {
     pub(crate) keyring: parking_lot::Mutex<watch::Receiver<Option<Arc<Keyring>>>>,
     /// When the controller last fetched the key sets for this edge.
     pub(crate) keys_refreshed: Mutex<Option<Instant>>,
+    pub(crate) verdicts: Verdicts,
     pub(crate) publications: Arc<Publications>,
     pub(crate) registry: Registry,
     pub(crate) catalogs: CatalogCache,
@@ -97,6 +98,7 @@ impl Streams {
         Streams {
             keyring: keyring.into(),
             keys_refreshed: Mutex::default(),
+            verdicts: Verdicts::new(),
             auth,
             webhook,
             limits,

@@ -13,8 +13,8 @@ use longspan_proto::{
     control::{
         self, ClaimReply, ClaimRequest, ControlRequest, Directory, FromNode, HttpReply,
         HttpRequest, Keyring, Node, PingReply, PingRequest, RefreshKeysRequest, ReleaseReply,
-        ReleaseRequest, RoomState, StreamKeyReply, StreamKeyRequest, StreamState, ToNode, Welcome,
-        from_node,
+        ReleaseRequest, RoomState, StreamKeyReply, StreamKeyRequest, StreamState, ToNode,
+        VerifyTokenReply, VerifyTokenRequest, Welcome, from_node,
         nodes_server::{Nodes, NodesServer},
         to_node,
     },
@@ -282,6 +282,13 @@ impl Nodes for Controller {
         Err(Status::unimplemented("refresh_keys"))
     }
 
+    async fn verify_token(
+        &self,
+        _: Request<VerifyTokenRequest>,
+    ) -> Result<Response<VerifyTokenReply>, Status> {
+        Err(Status::unimplemented("verify_token"))
+    }
+
     async fn ping(&self, _: Request<PingRequest>) -> Result<Response<PingReply>, Status> {
         Ok(Response::new(PingReply::default()))
     }
@@ -431,6 +438,7 @@ fn auth_config(open: bool) -> auth::Config {
         open,
         jwt_keys: [("school".to_owned(), super::client::SECRET.to_owned())].into(),
         streams_end: true,
+        tenant: None,
     }
 }
 

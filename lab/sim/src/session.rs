@@ -110,6 +110,7 @@ impl World {
                 true => longspan_proto::features::announced(),
                 false => 0,
             },
+            tenant_edge: None,
             attached: match placed.role {
                 Role::Edge => self.attached(node),
                 _ => Vec::new(),

@@ -9,7 +9,7 @@ use rcgen::{
 use rustls::pki_types::{CertificateDer, CertificateSigningRequestDer, pem::PemObject};
 
 use crate::{
-    Error, Role,
+    Error, Role, TenantScope,
     peer::{CLOCKS_DIFFER, sha256},
 };
 
@@ -145,9 +145,28 @@ impl Authority {
         now: SystemTime,
         lifetime: Duration,
     ) -> Result<String, Error> {
+        self.sign_as(request, leaf(names, Some(role), now, lifetime)?)
+    }
+
+    /// The same for an edge that is confined to a tenant.
+    pub fn sign_tenant_edge(
+        &self,
+        request: &[u8],
+        node: &str,
+        scope: &TenantScope,
+        now: SystemTime,
+        lifetime: Duration,
+    ) -> Result<String, Error> {
+        let mut params = leaf(&[node.to_owned()], Some(Role::Edge), now, lifetime)?;
+        let uris = scope.uris(node).map(|uri| uri.try_into().map(SanType::URI));
+        params.subject_alt_names = uris.collect::<Result<_, _>>()?;
+        self.sign_as(request, params)
+    }
+
+    fn sign_as(&self, request: &[u8], params: CertificateParams) -> Result<String, Error> {
         let der = CertificateSigningRequestDer::from(request);
         let mut request = CertificateSigningRequestParams::from_der(&der)?;
-        request.params = leaf(names, Some(role), now, lifetime)?;
+        request.params = params;
         Ok(request.signed_by(self.issuer()?)?.pem())
     }
 }

@@ -30,7 +30,7 @@ pub use acceptor::{Acceptor, Stream};
 pub use acme::{ACME_PROTOCOL, Challenge};
 pub use explain::explain;
 pub use listener::Listener;
-pub use peer::{PeerCertificate, Role};
+pub use peer::{PeerCertificate, Role, TenantScope};
 pub use validity::{check_name, check_time};
 
 /// A certificate or a key is not usable, in words.

@@ -41,6 +41,28 @@ impl fmt::Display for Role {
     }
 }
 
+/// What confines an edge to a tenant. Its certificate has the URIs `longspan:tenant:TENANT`, `longspan:node:NAME` and
+/// `longspan:serves:CIDR`, and neither a role nor a DNS name: releases that would not confine it find no name in it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TenantScope {
+    /// The tenant.
+    pub tenant: String,
+    /// The CIDR blocks whose users are sent to the edge.
+    pub serves: Vec<String>,
+}
+
+const TENANT: &str = "tenant:";
+const NODE: &str = "node:";
+const SERVES: &str = "serves:";
+
+impl TenantScope {
+    pub(crate) fn uris<'a>(&'a self, node: &'a str) -> impl Iterator<Item = String> {
+        let serves = self.serves.iter().map(|block| (SERVES, block.as_str()));
+        let all = [(TENANT, self.tenant.as_str()), (NODE, node)].into_iter();
+        (all.chain(serves)).map(|(kind, value)| format!("{SCHEME}{kind}{value}"))
+    }
+}
+
 /// Certificates of our authority are valid from this long before they are made: clocks differ.
 pub(crate) const CLOCKS_DIFFER: Duration = Duration::from_secs(3_600);
 
@@ -71,6 +93,10 @@ pub struct PeerCertificate {
     /// SHA-256 of its public key, as [`key_hash`](crate::authority::key_hash) gives it for a request. It stays when the
     /// certificate is renewed.
     pub key: [u8; 32],
+    /// Set for an edge that is confined to a tenant.
+    pub scope: Option<TenantScope>,
+    /// The name of such an edge.
+    pub(crate) node: Option<String>,
     /// The only roles it may have; empty: any, as in certificates that other tools made.
     roles: Vec<String>,
 }
@@ -88,10 +114,28 @@ impl PeerCertificate {
             GeneralName::URI(uri) => uri.strip_prefix(SCHEME).map(str::to_owned),
             _ => None,
         });
+        let uris: Vec<String> = roles.collect();
+        let values = |kind: &'static str| {
+            (uris.iter()).filter_map(move |uri| uri.strip_prefix(kind).map(str::to_owned))
+        };
+        let scope = values(TENANT).next().map(|tenant| TenantScope {
+            tenant,
+            serves: values(SERVES).collect(),
+        });
         Ok(PeerCertificate {
             key: sha256(&parsed.public_key().subject_public_key.data),
-            roles: roles.collect(),
+            node: scope.as_ref().and_then(|_| values(NODE).next()),
+            roles: match scope {
+                Some(_) => vec![Role::Edge.name().to_owned()],
+                None => uris,
+            },
+            scope,
         })
+    }
+
+    /// The tenant to which its owner is confined.
+    pub fn tenant(&self) -> Option<&str> {
+        self.scope.as_ref().map(|scope| scope.tenant.as_str())
     }
 
     /// The error says which role it has instead.
@@ -145,6 +189,32 @@ mod tests {
         }
         assert_eq!(edge.key, sign(Role::Edge).key);
         assert_eq!(edge.key, key_hash(request.der()).unwrap());
+    }
+
+    #[test]
+    fn a_tenants_edge_has_no_name_for_releases_that_would_not_confine_it() {
+        let now = SystemTime::now();
+        let ca = Authority::create(now).unwrap();
+        let ca = Authority::open(&ca.certificate, &ca.key).unwrap();
+        // What the request asks for does not count.
+        let request = CertificateParams::new(vec!["school".to_owned()]).unwrap();
+        let request = request.serialize_request(&KeyPair::generate().unwrap());
+        let scope = TenantScope {
+            tenant: "north".into(),
+            serves: vec!["203.0.113.0/24".into(), "2001:db8::/32".into()],
+        };
+        let day = Duration::from_secs(86_400);
+        let pem = ca.sign_tenant_edge(request.unwrap().der(), "school", &scope, now, day);
+        let der = CertificateDer::from_pem_slice(pem.unwrap().as_bytes()).unwrap();
+        let peer = PeerCertificate::read(&der).unwrap();
+        assert_eq!(peer.scope, Some(scope));
+        assert_eq!(peer.check_role(Role::Edge), Ok(()));
+        assert!(peer.check_role(Role::Relay).is_err());
+        assert!(peer.check_role(Role::Controller).is_err());
+        assert_eq!(crate::check_name(&der, "school"), Ok(()));
+        assert!(crate::check_name(&der, "other").is_err());
+        let leaf = webpki::EndEntityCert::try_from(&der).unwrap();
+        assert_eq!(leaf.valid_dns_names().count(), 0);
     }
 
     #[test]

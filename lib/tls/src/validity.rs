@@ -5,7 +5,7 @@ use std::time::Duration;
 use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime, pem::PemObject};
 use webpki::{ALL_VERIFICATION_ALGS, EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 
-use crate::{Certificate, Error, explain::names};
+use crate::{Certificate, Error, PeerCertificate, explain::names};
 
 impl Certificate {
     /// Whether it is valid at `now`, since the Unix epoch; else why not.
@@ -54,6 +54,9 @@ impl Certificate {
 
 /// Whether a certificate names a host or a node; else whom it names.
 pub fn check_name(certificate: &CertificateDer<'_>, name: &str) -> Result<(), Error> {
+    if PeerCertificate::read(certificate).is_ok_and(|peer| peer.node.as_deref() == Some(name)) {
+        return Ok(());
+    }
     let name = ServerName::try_from(name).map_err(|error| Error(error.to_string()))?;
     let certificate =
         EndEntityCert::try_from(certificate).map_err(|error| Error(error.to_string()))?;

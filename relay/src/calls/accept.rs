@@ -18,7 +18,7 @@ use super::{
     dial::{open_stream, reachable, sender},
 };
 use crate::{
-    control,
+    confinement, control,
     peer::Peer,
     quic::{
         allowance::{Allowance, Counted},
@@ -146,6 +146,7 @@ fn check(shared: &Shared, peer: &Peer, open: &Open) -> Result<(), (Status, Strin
     }
     shared
         .permit(peer, &open.room, ticket::CALL, &open.ticket, false)
+        .and_then(|()| confinement::check_call(peer, open))
         .and_then(|()| check_residency(shared, open))
         .map_err(|why| (Status::Forbidden, why))
 }

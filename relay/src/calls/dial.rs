@@ -16,6 +16,7 @@ use quinn::SendStream;
 
 use super::call::{Call, CallError, Ends, FirstLink};
 use crate::{
+    confinement,
     forward::urgency,
     peer::Peer,
     quic::protected::{Receiver, Sender},
@@ -96,6 +97,7 @@ fn suspected_last(shared: &Shared, mut paths: Vec<Vec<NodeId>>) -> Vec<Vec<NodeI
 /// Opens a stream to a neighbour and sends the opening on it.
 pub(super) async fn open_stream(peer: &Peer, open: &Open) -> Result<(Sender, Receiver), CallError> {
     let broken = |e: &dyn std::fmt::Display| CallError::Broken(e.to_string());
+    confinement::check_room(peer, &open.room).map_err(CallError::Broken)?;
     let opening = tokio::time::timeout(OPEN_TIMEOUT, peer.conn.open_bi());
     let opened = tokio::select! {
         opened = opening => opened,

@@ -6,7 +6,7 @@ use longspan_proto::{
     control::{
         ClaimRequest, ControlRequest, FindRecordingsRequest, FoundRecordings, HeldStream,
         HttpReply, HttpRequest, Keyring, RefreshKeysRequest, ReleaseRequest, StreamKeyReply,
-        StreamKeyRequest, nodes_client::NodesClient,
+        StreamKeyRequest, VerifyTokenRequest, nodes_client::NodesClient,
     },
     ids::{Generation, NodeId, RoomName, Stream},
 };
@@ -220,6 +220,18 @@ impl Client {
             async move { session.client.check_stream_key(request).await }
         };
         self.request(check).await
+    }
+
+    /// Has the signature of an HS256 token checked; [`ClaimError::Refused`]: it is not valid for this edge's tenant.
+    pub async fn verify_token(&self, edge: &str, token: &str) -> Result<(), ClaimError> {
+        let verify = |mut session: Session| {
+            let request = VerifyTokenRequest {
+                edge: edge.into(),
+                token: token.into(),
+            };
+            async move { session.client.verify_token(request).await }
+        };
+        self.request(verify).await.map(drop)
     }
 
     /// Sends a request of a room's administrator to the operator API.

@@ -243,6 +243,11 @@ impl Handle {
         control.control_room(self.id(), room, actor, request).await
     }
 
+    /// Has the controller check the signature of an HS256 token, for a tenant's edge.
+    pub async fn verify_token(&self, token: &str) -> Result<(), ClaimError> {
+        self.shared.control.verify_token(self.id(), token).await
+    }
+
     /// Looks up recordings at the controller.
     pub async fn find_recordings(
         &self,

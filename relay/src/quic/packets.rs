@@ -17,6 +17,7 @@ use super::{
     protected::{Receiver, Sender},
 };
 use crate::{
+    confinement::is_confined,
     peer::Peer,
     room_log::{MAX_PACKET, RoomLog, SMALL_PACKET, count_lost_packet},
     shared::Shared,
@@ -29,6 +30,9 @@ const LARGE_PRIORITY: i32 = -1;
 
 /// Writes until the connection is gone or the neighbour takes no packets.
 pub(super) async fn write(shared: &Shared, peer: &Peer) {
+    if is_confined(peer) {
+        return peer.packets.close();
+    }
     let ended = tokio::select! {
         ended = write_small(shared, peer) => ended,
         ended = write_large(peer) => ended,
@@ -99,7 +103,7 @@ pub(super) async fn read(
     mut recv: RecvStream,
     front: Vec<Bytes>,
 ) {
-    let known = kind == PACKETS_STREAM || kind == PACKET_STREAM;
+    let known = (kind == PACKETS_STREAM || kind == PACKET_STREAM) && !is_confined(peer);
     let Some(room_log) = shared.room_log.get().filter(|_| known) else {
         // A type that only newer nodes know (WIRE.md, "Streams"), or packets that this node has no use for.
         let _ = recv.stop(stream::UNKNOWN.into());

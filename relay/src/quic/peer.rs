@@ -34,7 +34,7 @@ use super::{
     write::{Counters, Writer},
 };
 use crate::{
-    calls,
+    calls, confinement,
     congestion::Sender,
     engine::{CONTROL_QUEUE, PeerOutputs},
     forward::{Input, PeerKey},
@@ -276,12 +276,17 @@ async fn write_control(
     let _ = send.set_priority(i32::MAX);
     let bytes = shared.link_bytes(peer, "control");
     let mut out = BytesMut::new();
+    let encode = |message: Message, out: &mut BytesMut| {
+        if confinement::may_send(shared, peer, &message) {
+            message.encode(out);
+        }
+    };
     while let Some(message) = outgoing.recv().await {
-        message.encode(&mut out);
+        encode(message, &mut out);
         while out.len() < MAX_MESSAGE
             && let Ok(message) = outgoing.try_recv()
         {
-            message.encode(&mut out);
+            encode(message, &mut out);
         }
         bytes.increment(out.len() as u64);
         // The connection is gone, which `run` handles.

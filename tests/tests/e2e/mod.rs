@@ -46,6 +46,7 @@ mod residency;
 mod restart;
 mod revoke;
 mod roles;
+mod school;
 mod stage;
 mod status;
 mod steering;

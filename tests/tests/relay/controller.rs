@@ -7,7 +7,8 @@ use longspan_proto::{
     control::{
         self, ClaimReply, ClaimRequest, ControlRequest, FromNode, HttpReply, HttpRequest, Keyring,
         PingReply, PingRequest, RefreshKeysRequest, ReleaseReply, ReleaseRequest, StreamKeyReply,
-        StreamKeyRequest, ToNode, Welcome, from_node, nodes_server, to_node,
+        StreamKeyRequest, ToNode, VerifyTokenReply, VerifyTokenRequest, Welcome, from_node,
+        nodes_server, to_node,
     },
 };
 use tokio::{net::TcpListener, sync::mpsc};
@@ -140,6 +141,13 @@ impl nodes_server::Nodes for Service {
         Err(Status::unimplemented("refresh_keys"))
     }
 
+    async fn verify_token(
+        &self,
+        _: Request<VerifyTokenRequest>,
+    ) -> Result<Response<VerifyTokenReply>, Status> {
+        Err(Status::unimplemented("verify_token"))
+    }
+
     async fn ping(&self, _: Request<PingRequest>) -> Result<Response<PingReply>, Status> {
         Ok(Response::new(PingReply::default()))
     }
@@ -205,6 +213,13 @@ impl nodes_server::Nodes for Follower {
         _: Request<RefreshKeysRequest>,
     ) -> Result<Response<Keyring>, Status> {
         Err(Status::unimplemented("refresh_keys"))
+    }
+
+    async fn verify_token(
+        &self,
+        _: Request<VerifyTokenRequest>,
+    ) -> Result<Response<VerifyTokenReply>, Status> {
+        Err(Status::unimplemented("verify_token"))
     }
 
     async fn ping(&self, _: Request<PingRequest>) -> Result<Response<PingReply>, Status> {

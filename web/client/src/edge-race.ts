@@ -1,4 +1,5 @@
 // Finds a user's edges from the URL of any edge: that names the best three, and the first of them to respond wins.
+// An edge in the user's own network wins if it responds in time.
 
 import { LongspanError } from "./error.js";
 import { refusal, type Fetch } from "./media/signalling.js";
@@ -15,6 +16,10 @@ export interface FindEdgesOptions {
 }
 
 const TIMEOUT_MS = 5_000;
+/** How long other edges wait for a `local` one. A firewall may drop its packets. */
+export const LOCAL_MS = 1_000;
+
+interface Listed { http: string; local?: boolean }
 
 /** Returns edge URLs for `connect`, `publish` and `watch`, the fastest first. Rejects with a `LongspanError`. */
 export async function findEdges(options: FindEdgesOptions): Promise<string[]> {
@@ -24,15 +29,16 @@ export async function findEdges(options: FindEdgesOptions): Promise<string[]> {
   const listed = await list(fetch, url, options.room, token, AbortSignal.timeout(timeoutMs)).catch((error: Error) => {
     throw error instanceof LongspanError ? error : new LongspanError("no_answer", `no list of edges from ${url} (${error.message})`);
   });
-  if (listed.length === 0) return [url];
-  return listed.length === 1 ? listed : race(fetch, listed, timeoutMs);
+  const local = listed.filter(({ local }) => local).map(({ http }) => http);
+  const edges = [...new Set([...listed.map(({ http }) => http), ...(local.length === listed.length ? [url] : [])])];
+  return edges.length === 1 ? edges : race(fetch, edges, local, timeoutMs);
 }
 
-async function list(fetch: Fetch, url: string, room: string, token: string | undefined, signal: AbortSignal): Promise<string[]> {
+async function list(fetch: Fetch, url: string, room: string, token: string | undefined, signal: AbortSignal): Promise<Listed[]> {
   // In the query, because a header would cost a preflight request.
   const query = token ? `?token=${encodeURIComponent(token)}` : "";
   const response = await fetch(`${url}/go/edges/${encodeURIComponent(room)}${query}`, { signal });
-  if (response.ok) return (await response.json() as { http: string }[]).map(({ http }) => http);
+  if (response.ok) return await response.json() as Listed[];
   const { code, message } = await refusal(response);
   // An older edge, which does not steer.
   if (code === "unknown_path") return [];
@@ -40,7 +46,7 @@ async function list(fetch: Fetch, url: string, room: string, token: string | und
 }
 
 /** The winner, then those that are slower, then those that have failed. */
-async function race(fetch: Fetch, edges: string[], timeoutMs: number): Promise<string[]> {
+async function race(fetch: Fetch, edges: string[], local: string[], timeoutMs: number): Promise<string[]> {
   const over = new AbortController();
   const timer = setTimeout(() => over.abort(), timeoutMs);
   const failed = new Set<string>();
@@ -50,8 +56,15 @@ async function race(fetch: Fetch, edges: string[], timeoutMs: number): Promise<s
     failed.add(edge);
     throw new Error(`${edge} does not respond`);
   };
-  const winner = await Promise.any(edges.map(ping)).catch(() => null);
-  const rank = (edge: string) => (edge === winner ? 0 : failed.has(edge) ? 2 : 1);
+  const pings = edges.map((edge) => ({ edge, done: ping(edge) }));
+  const first = (wanted: string[]) => Promise.any(pings.filter(({ edge }) => wanted.includes(edge)).map(({ done }) => done)).catch(() => null);
+  const fastest = first(edges);
+  let patience: ReturnType<typeof setTimeout> | undefined;
+  const late = new Promise<null>((resolve) => { patience = setTimeout(resolve, LOCAL_MS, null); });
+  const winner = await Promise.race([first(local), late]) ?? await fastest;
+  clearTimeout(patience);
+  const isLost = (edge: string) => failed.has(edge) || (local.includes(edge) && !local.includes(winner ?? ""));
+  const rank = (edge: string) => (edge === winner ? 0 : isLost(edge) ? 2 : 1);
   const ranked = [...edges].sort((a, b) => rank(a) - rank(b));
   clearTimeout(timer);
   over.abort();

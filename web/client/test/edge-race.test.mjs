@@ -33,3 +33,12 @@ test("a refusal is reported with its code", async () => {
   await assert.rejects(find(Response.json({ error: "banned", message: "no" }, { status: 403 })), { code: "banned" });
   await assert.rejects(find(null, {}, { fetch: down }), { code: "no_answer" });
 });
+
+test("a local edge wins against a faster one, and comes last if it does not respond", async () => {
+  const list = () => Response.json([{ http: A, local: true }, { http: B }, { http: C }]);
+  const slow = () => up().then(up).then(up);
+  assert.deepEqual(await find(list(), { [A]: slow, [B]: up, [C]: up }), [A, B, C]);
+  assert.deepEqual(await find(list(), { [A]: silent, [B]: up, [C]: silent }), [B, C, A]);
+  const alone = Response.json([{ http: A, local: true }]);
+  assert.deepEqual(await find(alone, { [A]: down, "https://any.test": up }), ["https://any.test", A]);
+});

@@ -8,6 +8,8 @@ export interface EdgeInfo {
   lat: number; lon: number; http: string; rtmp: string;
   /** It has answered the request for the list. Older edges do not say so. */
   current?: boolean;
+  /** It is in the user's own network. */
+  local?: boolean;
 }
 export interface TrackInfo { name: string; kind: string; codec: string; b_frames?: boolean }
 export interface StreamInfo {
@@ -29,6 +31,7 @@ export const withToken = (url: string) =>
   userToken ? `${url}${url.includes("?") ? "&" : "?"}token=${encodeURIComponent(userToken)}` : url;
 
 export const edges = (base: string) => get<EdgeInfo[]>(`${base}/edges`);
+export const bestEdgesUrl = (base: string, name: string) => withToken(`${base}/go/edges/${encodeURIComponent(name)}`);
 export const room = (base: string, name: string) =>
   get<RoomInfo>(withToken(`${base}/rooms/${encodeURIComponent(name)}`));
 /** Calls `onRoom` with the room now and after each change, and `onError` when the connection breaks. The caller closes it. */

@@ -18,6 +18,7 @@ import { Connection } from "./connection";
 import { fallbackReason } from "./context";
 import { Edges } from "./edges";
 import { Lesson } from "./lesson";
+import { LocalEdge } from "./local-edge";
 import { Recordings } from "./recordings";
 import { Replays } from "./replays";
 import { mediaOf, recordedStreams } from "./roster";
@@ -43,6 +44,9 @@ byId("dashboard").hidden = !onController;
 byId<HTMLDetailsElement>("connection").open = onController;
 
 const edges = new Edges();
+const local = new LocalEdge();
+/** The ID of the local edge that was selected last. */
+let localId: string | undefined;
 const connection = new Connection(edges);
 let leavers = new Leavers();
 let room: api.RoomInfo | null = null;
@@ -121,7 +125,11 @@ async function refresh(): Promise<void> {
   } else {
     fill(ui.room, [{ value: address.room, text: address.room }]);
     // Any edge lists all of them; the one that served the page may be lost.
-    edges.update(await api.edges(address.edge).catch(() => api.edges((edgeInUse() ?? edges.get(selector.current() ?? ""))?.http ?? address.edge)));
+    const [listed] = await Promise.all([
+      api.edges(address.edge).catch(() => api.edges((edgeInUse() ?? edges.get(selector.current() ?? ""))?.http ?? address.edge)),
+      local.update(api.bestEdgesUrl(address.edge, address.room), performance.now()),
+    ]);
+    edges.update(local.found ? [{ ...local.found, current: false }, ...listed] : listed);
   }
   // Users may reach an edge by another name than its public URL.
   const here = edges.at(address?.edge ?? null) ?? edges.all.find(({ current }) => current)
@@ -129,8 +137,10 @@ async function refresh(): Promise<void> {
   // On the controller's page: a region far from the sample's publisher, so that the path is
   // interesting.
   const first = here ?? edges.all.find((edge) => edge.region === "sg") ?? edges.all[0];
+  const moved = local.found?.id === localId || fragment.has("edge") ? undefined : (local.found ?? first)?.id;
+  localId = local.found?.id;
   fill(ui.edge, edges.all.map((edge) => ({ value: edge.id, text: `${city(edge.city) || edge.region} (${edge.up ? edge.id : t("edgeDown")})` })),
-    ui.edge.value || fragment.get("edge") || first?.id);
+    moved || ui.edge.value || fragment.get("edge") || first?.id);
 }
 
 function urls(): string[] { return edges.byPreference(ui.edge.value).map(({ http }) => http).filter(Boolean); }

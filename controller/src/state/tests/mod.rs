@@ -84,6 +84,7 @@ pub fn info(id: &str, boot: u64) -> record::Node {
         version: String::new(),
         features: 0,
         attached: Vec::new(),
+        tenant_edge: None,
     }
 }
 

@@ -42,7 +42,7 @@ pub(super) struct StoredKeys {
 
 /// The keys of a configuration.
 pub(super) fn configured(config: &Config) -> Result<Vec<Key>, ConfigError> {
-    if !config.open && config.jwt_keys.is_empty() {
+    if !config.open && config.jwt_keys.is_empty() && config.tenant.is_none() {
         return Err(ConfigError::NobodyEnters);
     }
     let key = |(id, secret): (&String, &String)| match secret.len() {

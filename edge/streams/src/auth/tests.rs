@@ -11,6 +11,7 @@ fn auth(open: bool) -> Auth {
         open,
         jwt_keys: [("school".to_owned(), SECRET.to_owned())].into(),
         streams_end: false,
+        tenant: None,
     })
     .unwrap()
 }
@@ -162,6 +163,7 @@ fn unsafe_keys_are_refused() {
             .into_iter()
             .collect(),
         streams_end: false,
+        tenant: None,
     };
     assert_eq!(
         Auth::new(&config(false, None)).unwrap_err(),

@@ -3,12 +3,14 @@
 use std::{
     collections::{HashMap, VecDeque},
     hash::{DefaultHasher, Hash, Hasher},
+    net::IpAddr,
     time::Duration,
 };
 
+use ipnet::IpNet;
 use longspan_proto::{
     control::{EdgeLoad, Loads},
-    ids::Region,
+    ids::{Region, Tenant},
     time::Time,
 };
 use longspan_relay::node::{Directory, NodeInfo};
@@ -100,7 +102,36 @@ impl Edges {
         }
     }
 
-    /// The edges for a user who has asked the edge `asked`, the best first.
+    /// The edges of the user's tenant that serve its address and have room, the best first, with their URLs. The edge
+    /// that was asked needs no address: the user has reached it.
+    pub fn rank_local(
+        &self,
+        now: Time,
+        directory: &Directory,
+        asked: &NodeInfo,
+        (user, tenant, address): (&User<'_>, &Tenant, IpAddr),
+    ) -> Vec<NodeInfo> {
+        let contains = |block: &String| block.parse().is_ok_and(|it: IpNet| it.contains(&address));
+        let own = directory.tenant_edges.iter();
+        let own = own.filter(|(_, it)| *it.tenant == **tenant && !it.http_url.is_empty());
+        let near = own.filter(|(id, it)| **id == asked.id || it.serves.iter().any(contains));
+        let ranked = near.filter_map(|(id, local)| {
+            let edge = directory.get(id)?;
+            let (availability, free) = self.0.get(id.as_str())?.availability(now, edge);
+            let is_usable = availability <= Availability::Busy && !edge.draining;
+            let edge = NodeInfo {
+                http_url: local.http_url.clone(),
+                ..edge.clone()
+            };
+            (is_usable && user.may_use(&edge))
+                .then(|| (availability, user.draw(&edge) / free, edge))
+        });
+        let mut ranked: Vec<_> = ranked.collect();
+        ranked.sort_by(|a, b| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1)));
+        ranked.into_iter().map(|(_, _, edge)| edge).collect()
+    }
+
+    /// The public edges for a user who has asked the edge `asked`, the best first.
     pub fn rank<'a>(
         &self,
         now: Time,
@@ -113,7 +144,8 @@ impl Edges {
             Place::Unknown => std::slice::from_ref(&asked.region),
             Place::Position(..) | Place::Country(_) => &[],
         };
-        let nodes = || directory.nodes.values();
+        let is_public = |node: &&NodeInfo| !directory.tenant_edges.contains_key(&node.id);
+        let nodes = || directory.nodes.values().filter(is_public);
         let anchor = regions
             .iter()
             .find_map(|it| nodes().find(|node| node.region == *it));

@@ -5,6 +5,7 @@ use std::{
     net::IpAddr,
 };
 
+use longspan_proto::ids::{NodeId, Tenant};
 use longspan_relay::node::NodeInfo;
 
 use super::{
@@ -23,6 +24,7 @@ use crate::{
 pub struct Choice<'a> {
     steering: &'a Steering,
     address: IpAddr,
+    tenant: Tenant,
     identity: String,
     /// `None` while the room's state is unknown.
     residency: Option<Vec<String>>,
@@ -59,6 +61,7 @@ impl Streams {
         Ok(Choice {
             steering: &self.steering,
             address: credential.address,
+            tenant: permit.access.room.tenant,
             identity: permit.access.identity,
             residency: state.map(|it| it.residency.clone()),
             action,
@@ -69,12 +72,17 @@ impl Streams {
 }
 
 impl Choice<'_> {
-    /// At most `count` edges, the best first. None is busier than the first: a race compares only round trips.
+    /// At most `count` public edges, the best first. None is busier than the first: a race compares only round trips.
     pub fn best(&self, count: usize) -> Vec<NodeInfo> {
         let mut first = None;
         let is_as_free =
             |availability, _: &NodeInfo| *first.get_or_insert(availability) == availability;
         self.rank(&self.steering.edges.lock(), count, is_as_free)
+    }
+
+    /// The edges of the user's tenant that serve its address, the best first. The user may be unable to reach them.
+    pub fn local(&self) -> Vec<NodeInfo> {
+        self.rank_local(&self.steering.edges.lock())
     }
 
     /// Whether the room's residency allows the edge that the user has asked, as far as that is known.
@@ -91,9 +99,16 @@ impl Choice<'_> {
         let is_wanted = |availability, edge: &NodeInfo| {
             !leaves || (availability < Availability::Full && edge.id != *steering.node.id())
         };
-        let edge = self.rank(&edges, 1, is_wanted).pop()?;
+        // A tenant's edge takes only the token itself, which the holder of a credential must not learn.
+        let mut local = self.rank_local(&edges).into_iter();
+        let local = local.find(|it| self.opened.is_none() && is_wanted(Availability::Free, it));
+        let edge = local.or_else(|| self.rank(&edges, 1, is_wanted).pop())?;
+        let is_local =
+            |id: &NodeId| (steering.node.directory().borrow().tenant_edges).contains_key(id);
         let (scope, nonce) = (self.action.scope(&edge.id), rand::random());
         let credential = match self.content(is_for_hls) {
+            // It has no key for credentials.
+            _ if is_local(&edge.id) || is_local(steering.node.id()) => self.secret.clone(),
             Some(content) => Some(steering.credentials.lock().seal(&content, &scope, nonce)?),
             None => None,
         };
@@ -126,6 +141,16 @@ impl Choice<'_> {
             residency: self.residency.as_deref()?,
             key: key.finish(),
         })
+    }
+
+    fn rank_local(&self, edges: &Edges) -> Vec<NodeInfo> {
+        let Steering { node, clock, .. } = self.steering;
+        let directory = node.directory().borrow().clone();
+        let Some((user, asked)) = self.user().zip(directory.get(node.id())) else {
+            return Vec::new();
+        };
+        let user = (&user, &self.tenant, self.address);
+        edges.rank_local(clock.now(), &directory, asked, user)
     }
 
     fn rank(

@@ -211,3 +211,37 @@ fn in_15_regions_95_percent_of_users_land_within_10_ms_of_their_best_edge() {
     println!("none in the user's region: {redirected:.1} % by redirect, {raced:.1} % by race");
     assert!(raced > redirected, "{redirected} {raced}");
 }
+
+#[test]
+fn a_tenants_edge_gets_only_its_tenants_users_from_its_networks() {
+    let public = edge("public", "sg", 0.0);
+    let mut world = World::new(&[public.clone(), edge("school", "sg", 0.0)]);
+    let local = longspan_proto::control::TenantEdge {
+        tenant: "north".into(),
+        serves: vec!["203.0.113.0/24".into()],
+        http_url: "https://edge.school.example".into(),
+    };
+    let school = world.node("school").clone();
+    (world.directory.tenant_edges).insert(school.id.clone(), local);
+    let is_local = |world: &World, asked: &NodeInfo, tenant: &str, address: &str| {
+        let user = User {
+            place: Place::Unknown,
+            residency: &[],
+            key: 0,
+        };
+        let user = (&user, &tenant.parse().unwrap(), address.parse().unwrap());
+        let found = (world.edges).rank_local(world.now, &world.directory, asked, user);
+        !found.is_empty()
+    };
+    assert!(is_local(&world, &public, "north", "203.0.113.9"));
+    assert!(is_local(&world, &school, "north", "192.168.1.9"));
+    assert!(!is_local(&world, &public, "north", "203.0.114.9"));
+    assert!(!is_local(&world, &public, "south", "203.0.113.9"));
+    assert_eq!(world.rank(&public, Place::Unknown, &[], 0), [&public]);
+
+    world.report("school", 1_000, 0);
+    assert!(!is_local(&world, &public, "north", "203.0.113.9"));
+    world.report("school", 0, 0);
+    world.node("school").draining = true;
+    assert!(!is_local(&world, &public, "north", "203.0.113.9"));
+}
