@@ -88,6 +88,13 @@ pub const P2P: Feature = Feature {
     concerns_relays: false,
 };
 
+/// Edges that are confined to one tenant.
+pub const TENANT_EDGES: Feature = Feature {
+    bit: 1 << 10,
+    name: "tenant_edges",
+    concerns_relays: true,
+};
+
 /// The features of this release.
 pub const SUPPORTED: &[Feature] = &[
     ROOM_CONTROL,
@@ -101,6 +108,7 @@ pub const SUPPORTED: &[Feature] = &[
     RESTREAMING,
     CDN,
     P2P,
+    TENANT_EDGES,
 ];
 
 /// The bits that this release announces.

@@ -139,6 +139,10 @@ impl Streams {
         if key.is_none() && !always_expires && !self.auth.streams_end() {
             access.expires = None;
         }
+        if let Some(own) = self.auth.tenant().filter(|it| *it != access.room.tenant) {
+            let why = format!("this edge serves only the tenant {own}");
+            return Err(Denied::Forbidden(why));
+        }
         let mut permit = Permit::new(access, credential.protocol, verb, stream);
         permit.key = key;
         permit.address = Some(credential.address);
@@ -186,6 +190,7 @@ impl Streams {
             && let Some(keyring) = &*sent.borrow_and_update()
         {
             self.auth.set_keyring(keyring);
+            self.verdicts.clear();
         }
     }
 
@@ -223,7 +228,13 @@ impl Streams {
             self.auth
                 .admit(credential.secret, room, verb, wall_seconds())
         };
-        match admit() {
+        let token = credential.secret.unwrap_or_default(); match admit() {
+            Err(Denied::UnknownKey) if self.auth.needs_controller(token) => {
+                let access = (self.auth).admit_unverified(token, room, verb, wall_seconds())?;
+                let ask = self.node.verify_token(token);
+                self.verdicts.check(token, ask).await?;
+                access
+            }
             Err(Denied::UnknownKey)
                 if !self.node.has_controller() && self.node.keyring().borrow().is_none() =>
             {

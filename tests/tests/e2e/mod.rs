@@ -48,6 +48,7 @@ mod restart;
 mod restream;
 mod revoke;
 mod roles;
+mod school;
 mod stage;
 mod status;
 mod steering;
