@@ -78,7 +78,8 @@ fn crates_point_only_where_the_architecture_says() {
             "streams",
             vec!["proto", "records", "relay", "media", "transcode"],
         ),
-        ("tracker", vec!["proto"]),        ("rtmp", vec!["proto", "tls", "media", "streams"]),
+        ("tracker", vec!["proto"]),
+        ("rtmp", vec!["proto", "tls", "media", "streams"]),
         ("webrtc", vec!["proto", "task", "media", "streams"]),
         (
             "messages",

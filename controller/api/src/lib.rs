@@ -35,7 +35,7 @@ mod tenants;
 mod usage;
 
 pub use self::{
-    cdn::*,    credentials::*, diagnosis::*, discovery::*, error::*, events::*, groups::*, links::*, nodes::*,
-    overrides::*, params::*, policies::*, recordings::*, residency::*, restreams::*, room_control::*,
-    room_events::*, rooms::*, routes::*, tariffs::*, tenants::*, usage::*,
+    cdn::*, credentials::*, diagnosis::*, discovery::*, error::*, events::*, groups::*, links::*,
+    nodes::*, overrides::*, params::*, policies::*, recordings::*, residency::*, restreams::*,
+    room_control::*, room_events::*, rooms::*, routes::*, tariffs::*, tenants::*, usage::*,
 };

@@ -18,8 +18,8 @@ use utoipa::{
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 use super::{
-    cdn,    cors, error::ApiError, go, hls, live, messages, p2p, page, playback, redirect, replay, room,
-    room_admin, webrtc,
+    cdn, cors, error::ApiError, go, hls, live, messages, p2p, page, playback, redirect, replay,
+    room, room_admin, webrtc,
 };
 use crate::shared::Shared;
 

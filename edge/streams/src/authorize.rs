@@ -228,12 +228,13 @@ impl Streams {
             self.auth
                 .admit(credential.secret, room, verb, wall_seconds())
         };
-        let token = credential.secret.unwrap_or_default(); match admit() {
+        let token = credential.secret.unwrap_or_default();
+        match admit() {
             Err(Denied::UnknownKey) if self.auth.needs_controller(token) => {
                 let access = (self.auth).admit_unverified(token, room, verb, wall_seconds())?;
                 let ask = self.node.verify_token(token);
                 self.verdicts.check(token, ask).await?;
-                access
+                Ok(access)
             }
             Err(Denied::UnknownKey)
                 if !self.node.has_controller() && self.node.keyring().borrow().is_none() =>

@@ -23,6 +23,6 @@ export interface Seat {
 export function audienceTransport({ via, members, isTeacher, cdn, hasP2p }: Seat, before: Transport): Transport {
   if (via === "hls" || via === "mp4" || via === "webrtc") return via;
   if (isTeacher) return "mp4";
-  if (cdn ||hasP2p ||members >= LARGE_CLASS) return "hls";
+  if (cdn || hasP2p || members >= LARGE_CLASS) return "hls";
   return members > 0 && members < SMALL_CLASS ? "mp4" : before;
 }

@@ -216,7 +216,8 @@ function show(): void {
   fill(ui.stream, programmes.map((stream) => ({ value: stream, text: stream })), ui.stream.value || fragment.get("stream"));
   byId("connection").hidden = !showsNetwork();
   const order = urls();
-  stage.hasP2p = known?.p2p === true && canShare();  audience = audienceTransport({ via, members: count, isTeacher: lesson.isTeacher, cdn, hasP2p: stage.hasP2p }, audience);
+  stage.hasP2p = known?.p2p === true && canShare();
+  audience = audienceTransport({ via, members: count, isTeacher: lesson.isTeacher, cdn, hasP2p: stage.hasP2p }, audience);
   const needsMp4 = ({ kind, codec, b_frames }: api.TrackInfo) => kind === "video" && (b_frames || !codec.startsWith("avc1"));
   const notForWebrtc = known?.streams.filter(({ tracks }) => tracks.some(needsMp4)).map(({ stream }) => stream) ?? [];
   const tiles = tilesOf({
