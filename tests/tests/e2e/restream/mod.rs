@@ -93,9 +93,7 @@ fn publish(file: &Path, url: &str, pace: u32) -> Process {
 /// What was received is an unbroken run of the frames of a file that is published in a loop.
 #[track_caller]
 fn assert_same_frames(what: &str, received: &Path, published: &[Vec<String>; 2]) {
-    for (mut received, published) in hashes(received).into_iter().zip(published) {
-        // The file may end within it.
-        received.pop();
+    for (received, published) in hashes(received).into_iter().zip(published) {
         let first = published.iter().position(|it| Some(it) == received.first());
         let expected = published.iter().cycle().skip(first.expect(what));
         let same = received
@@ -232,7 +230,7 @@ async fn a_push_has_the_same_frames_and_outlasts_publisher_controller_destinatio
     both().await;
     let published = hashes(&first);
     assert_same_frames("MediaMTX", &mediamtx.play(&key), &published);
-    assert_same_frames("nginx-rtmp", &nginx.files(&key)[0], &published);
+    assert_same_frames("nginx-rtmp", &nginx.snapshot(&key, 0), &published);
 
     // Neither another publisher with another resolution nor another leader interrupts the connections.
     drop(publisher);
@@ -249,7 +247,7 @@ async fn a_push_has_the_same_frames_and_outlasts_publisher_controller_destinatio
     .await;
     let published = hashes(&second);
     eventually("the second publisher's frames", BOUND, async || {
-        hashes(&nginx.files(&key)[0])[0].contains(&published[0][25])
+        hashes(nginx.snapshot(&key, 0))[0].contains(&published[0][25])
     })
     .await;
     assert_same_frames(
@@ -296,7 +294,11 @@ async fn a_push_has_the_same_frames_and_outlasts_publisher_controller_destinatio
         killed.elapsed()
     );
     assert_eq!(both().await.map(|it| it["edge"] == "hk-edge-1"), [true; 2]);
-    assert_same_frames("nginx-rtmp, second edge", &nginx.files(&key)[2], &published);
+    assert_same_frames(
+        "nginx-rtmp, second edge",
+        &nginx.snapshot(&key, 2),
+        &published,
+    );
 
     run(&backbone, &format!("restream rm {to_nginx}"));
     let history = history(&events, &to_nginx).await;
@@ -376,7 +378,7 @@ async fn twenty_destinations_fail_each_on_its_own() {
     }
     assert_same_frames(
         "the last destination",
-        &nginx.files(&key(15))[0],
+        &nginx.snapshot(&key(15), 0),
         &hashes(&file),
     );
 
@@ -425,7 +427,7 @@ async fn a_destination_that_stalls_loses_only_its_own_frames() {
     );
     assert_same_frames(
         "the fast destination",
-        &fast.files(SECRET)[0],
+        &fast.snapshot(SECRET, 0),
         &hashes(&file),
     );
 }
@@ -455,6 +457,6 @@ async fn a_browsers_stream_arrives_with_aac() {
             (8, 10, _) | (9, _, 7) | (18, ..)
         ));
     }
-    let loudness = webrtc::loudness(&nginx.files(SECRET)[0].display().to_string());
+    let loudness = webrtc::loudness(&nginx.snapshot(SECRET, 0).display().to_string());
     assert!(loudness.is_some_and(|it| it > -40.0), "{loudness:?}");
 }

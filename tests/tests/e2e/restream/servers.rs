@@ -91,7 +91,21 @@ impl Nginx {
         std::iter::from_fn(|| parser.next()).collect()
     }
 
-    /// The video frames among them.
+    /// A file with these tags. The original grows, and may end within a tag.
+    pub fn snapshot(&self, key: &str, connection: usize) -> PathBuf {
+        // The file's header has 13 bytes; a tag's header and back pointer have 15.
+        let tags = self.tags(key, connection);
+        let length = 13 + tags.iter().map(|it| 15 + it.body.len()).sum::<usize>();
+        let copy = self.directory.path().join("snapshot.flv");
+        fs::write(
+            &copy,
+            &fs::read(&self.files(key)[connection]).unwrap()[..length],
+        )
+        .unwrap();
+        copy
+    }
+
+    /// The number of video frames among them.
     pub fn frames(&self, key: &str, connection: usize) -> usize {
         self.tags(key, connection)
             .iter()
