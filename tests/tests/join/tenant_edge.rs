@@ -129,12 +129,16 @@ async fn the_previous_release_refuses_the_certificate_of_a_tenants_edge() {
     )
     .await;
     assert!(node.handle.attached().is_empty());
-    println!("{}", fs::read_to_string(&log).unwrap());
     node.stop().await;
 
     controller._process.signal("TERM");
     controller._process.wait(BOUND);
-    let mut command = previous("controller", &controller.data.path().join("controller"));
+    let dir = controller.data.path().join("controller");
+    // That release does not know this key.
+    let settings = fs::read_to_string(dir.join("config.toml")).unwrap();
+    let settings = settings.replace("https_listen", "# https_listen");
+    fs::write(dir.join("config.toml"), settings).unwrap();
+    let mut command = previous("controller", &dir);
     command.envs([
         (
             "LONGSPAN_CONTROLLER_GRPC_LISTEN",
@@ -147,10 +151,6 @@ async fn the_previous_release_refuses_the_certificate_of_a_tenants_edge() {
         (
             "LONGSPAN_CONTROLLER_HTTP_LISTEN",
             controller.http.to_string(),
-        ),
-        (
-            "LONGSPAN_CONTROLLER_HTTPS_LISTEN",
-            controller.https.to_string(),
         ),
         ("LONGSPAN_ADMIN_LISTEN", crate::promises::free().to_string()),
         ("LONGSPAN_LOG_LEVEL", "error".to_owned()),
@@ -172,9 +172,6 @@ async fn the_previous_release_refuses_the_certificate_of_a_tenants_edge() {
     ];
     for error in errors {
         assert_eq!(error.code(), Code::PermissionDenied, "{error}");
-        assert!(
-            error.message().contains("not valid for edge-school"),
-            "{error}"
-        );
+        assert!(error.message().contains("longspan:tenant:north"), "{error}");
     }
 }

@@ -121,12 +121,13 @@ pub(super) async fn its_certificate_opens_no_other_tenant(world: &World) {
     };
     let mut subscription = node.subscribe(video, id("edge"), Start::Latest, Duration::ZERO);
     match next(&mut subscription).await {
-        LocalEvent::End { reason, message } => {
-            assert_eq!(reason, EndReason::Forbidden);
-            assert!(message.contains("confined"), "{message}");
-        }
+        LocalEvent::End { reason, .. } => assert_eq!(reason, EndReason::Forbidden),
         other => panic!("{other:?}"),
     }
+    // For its tenant, and not only for want of a ticket.
+    let admin = &world.run("node show relay")["admin"];
+    let metrics = (world.backbone).run(&format!("curl -sS --noproxy '*' {admin}/metrics"));
+    assert!(metrics.contains(r#"longspan_rejected_total{reason="tenant"}"#));
     for (verb, room) in [
         (Verb::State, &south),
         (Verb::Publish, &south),

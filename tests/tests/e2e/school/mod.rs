@@ -4,7 +4,7 @@ mod guards;
 mod network;
 
 use std::{
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::{Command, Stdio},
     sync::atomic::{AtomicUsize, Ordering},
     time::{Duration, Instant},
@@ -19,7 +19,7 @@ use tokio_tungstenite::{connect_async, tungstenite::Message};
 
 use self::network::{BACKBONE, Host, PUBLIC, SCHOOL, output};
 use super::{chromium::Page, flv::Viewer, http, media, process::Process};
-use crate::{cli::longspan, structure::root};
+use crate::cli::longspan;
 
 const BOUND: Duration = Duration::from_secs(60);
 
@@ -42,6 +42,7 @@ impl World {
             north: Value::Null,
             south: Value::Null,
         };
+        encode(&world.path("clip.flv"));
         let mut init = longspan(&["init", "--advertise", BACKBONE, "--data-dir"]);
         output(&mut world.backbone.enter(init.arg(world.path("controller"))));
         world.spawn(&world.role("controller", "controller"));
@@ -69,7 +70,12 @@ impl World {
         let is_up = async || http::get(&url(BACKBONE, "/go/ping")).await.is_ok();
         eventually("the public edge", BOUND, is_up).await;
         for key in [world.north.clone(), world.south.clone()] {
-            world.spawn(&publisher(BACKBONE, "teacher", &key));
+            world.spawn(&publisher(
+                &world.path("clip.flv"),
+                BACKBONE,
+                "teacher",
+                &key,
+            ));
         }
         world
     }
@@ -138,10 +144,16 @@ fn token(key: &Value, identity: &str) -> String {
     jsonwebtoken::encode(&Header::default(), &claims, &secret).expect("a token")
 }
 
-fn publisher(host: &str, stream: &str, key: &Value) -> Command {
+/// Two seconds at 1 Mbit/s. The sample lesson has a tenth of that, less than the requests of a class that joins.
+fn encode(clip: &Path) {
+    let options = "-f lavfi -i testsrc2=size=640x360:rate=30 -t 2 -c:v libx264 -preset ultrafast -g 30 -b:v 1M";
+    output(media::ffmpeg().args(options.split(' ')).arg(clip));
+}
+
+fn publisher(clip: &Path, host: &str, stream: &str, key: &Value) -> Command {
     let mut command = media::ffmpeg();
     command.args(["-re", "-stream_loop", "-1", "-i"]);
-    command.arg(root().join("lab/sample/sample-lesson.flv"));
+    command.arg(clip);
     let url = format!(
         "rtmp://{host}/live/math/{stream}?token={}",
         token(key, stream)
@@ -233,7 +245,10 @@ async fn students_chat_and_publish(world: &World) {
         };
         tokio::time::timeout(BOUND, answered).await.expect(answer);
     }
-    let _camera = Process::spawn("a camera", &mut publisher(SCHOOL, "camera", &world.north));
+    let _camera = Process::spawn(
+        "a camera",
+        &mut publisher(&world.path("clip.flv"), SCHOOL, "camera", &world.north),
+    );
     let outside = lesson(BACKBONE, &token(&world.north, "ben")).replace("teacher", "camera");
     let plays = async || Viewer::open(&outside).await.ok()?.next_video(BOUND).await;
     eventually("the school's camera plays outside", BOUND, plays).await;
