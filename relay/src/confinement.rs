@@ -9,7 +9,7 @@ use longspan_proto::{
     },
 };
 
-use crate::{forward::Input, peer::Peer, shared::Shared};
+use crate::{engine::Engine, forward::Input, peer::Peer};
 
 /// Whether a neighbour may have anything to do with a room.
 pub(crate) fn check_room(peer: &Peer, room: &RoomName) -> Result<(), String> {
@@ -35,7 +35,7 @@ pub(crate) fn is_confined(peer: &Peer) -> bool {
 }
 
 /// Whether a message may be sent to a neighbour. A subscription that may not is ended, as if the neighbour had refused it.
-pub(crate) fn may_send(shared: &Shared, peer: &Peer, message: &Message) -> bool {
+pub(crate) fn may_send(engine: &Engine, peer: &Peer, message: &Message) -> bool {
     let Message::Subscribe(subscribe) = message else {
         return true;
     };
@@ -49,7 +49,7 @@ pub(crate) fn may_send(shared: &Shared, peer: &Peer, message: &Message) -> bool 
         message: why,
     });
     let peer = peer.key;
-    shared.engine.handle(Input::Control { peer, message });
+    engine.handle(Input::Control { peer, message });
     false
 }
 

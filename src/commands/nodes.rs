@@ -130,7 +130,6 @@ fn list(nodes: Vec<Node>) -> String {
         "HTTP" => http(&node.info),
         "RTMP" => node.info.rtmp,
         "ADMIN" => node.info.admin,
-        "TENANT" => node.info.tenant_edge.as_ref().map(|it| it.tenant.clone()),
     }
 }
 

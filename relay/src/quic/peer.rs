@@ -277,7 +277,7 @@ async fn write_control(
     let bytes = shared.link_bytes(peer, "control");
     let mut out = BytesMut::new();
     let encode = |message: Message, out: &mut BytesMut| {
-        if confinement::may_send(shared, peer, &message) {
+        if confinement::may_send(&shared.engine, peer, &message) {
             message.encode(out);
         }
     };
