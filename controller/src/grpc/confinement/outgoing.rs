@@ -40,7 +40,8 @@ impl Outgoing {
             Message::Welcome(it) => Message::Welcome(it),
             Message::Directory(it) => Message::Directory(self.directory(it)),
             Message::Table(it) => Message::Table(only!(Table {
-                version, base, nodes, nets, neighbours, classes, full, classes_gone, capacities, cordoned
+                version, base, nodes, nets, neighbours, classes, full, classes_gone, capacities, cordoned,
+                extra, extra_numbers
             } of it)),
             Message::Room(it) if it.tenant == self.tenant => Message::Room(room(it)),
             Message::Ticket(it) if it.tenant == self.tenant => Message::Ticket(it),
