@@ -217,7 +217,7 @@ pub struct RuledOut {
     #[schema(value_type = Vec<String>)]
     pub nodes: Vec<NodeId>,
     /// The network of each hop that is not on `internet`, by its sending node.
-    #[serde(default, skip_serializing_if = "HopNets::is_empty")]
+    #[serde(default)]
     #[schema(value_type = BTreeMap<String, String>)]
     pub nets: HopNets,
     /// Expected latency.
@@ -234,7 +234,7 @@ pub struct Switch {
     /// The routing policy's class; 0 is the default.
     pub class: u8,
     /// It is the path of audio and messages, which have their own while links have prices.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
     pub is_audio: bool,
     /// The receiving node.
     #[schema(value_type = String)]
@@ -249,11 +249,11 @@ pub struct Switch {
     #[schema(value_type = Vec<String>)]
     pub after: Vec<NodeId>,
     /// The network of each hop of the old path that is not on `internet`, by its sending node.
-    #[serde(default, skip_serializing_if = "HopNets::is_empty")]
+    #[serde(default)]
     #[schema(value_type = BTreeMap<String, String>)]
     pub before_nets: HopNets,
     /// The same for the new path.
-    #[serde(default, skip_serializing_if = "HopNets::is_empty")]
+    #[serde(default)]
     #[schema(value_type = BTreeMap<String, String>)]
     pub after_nets: HopNets,
     /// Why it changed.

@@ -10,7 +10,7 @@ use longspan_proto::{
     time::Time,
     wire::Role,
 };
-use longspan_routing::{Member, Now, Report, Router};
+use longspan_routing::{Member, Now, Overrides, Report, Router, Tariff};
 use longspan_topology::{
     graph::{Graph, Link, Metrics, Node, Weight},
     neighbours::{self, Site},
@@ -35,6 +35,9 @@ pub struct Args {
     /// Number of single-link changes
     #[arg(long, default_value_t = 400, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     changes: u32,
+    /// Compute the route tables with a price on all links between regions
+    #[arg(long)]
+    prices: bool,
     /// Random seed for the links
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -128,6 +131,22 @@ fn tables(relays: &Relays, classes: &[Class], args: &Args) -> (Distribution, Dis
     let mut router = Router::new(0, Duration::ZERO);
     for _ in 0..args.rounds.min(3) {
         router = Router::new(0, Duration::ZERO);
+        if args.prices {
+            let tariff = Tariff {
+                price: Some(150_000),
+                ..Tariff::default()
+            };
+            let regions = relays
+                .sites
+                .iter()
+                .map(|it| (it.id.clone(), it.region.clone()));
+            let overrides = Overrides {
+                tariffs: [(Net::internet(), tariff)].into(),
+                regions: regions.collect(),
+                ..Overrides::default()
+            };
+            router.set_overrides(Time::ZERO, overrides);
+        }
         for class in classes {
             let _ = router.class(Time::ZERO, class);
         }

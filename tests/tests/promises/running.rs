@@ -18,12 +18,14 @@ use crate::e2e::{backbone::Backbone, http};
 const BOUND: Duration = Duration::from_secs(60);
 
 /// What operators do, so that there is something to read. Each gets a reason.
-const CHANGES: [&str; 8] = [
+const CHANGES: [&str; 10] = [
     "node cordon jp-tokyo-edge-1",
     "link cordon jp-tokyo-edge-1 hk-relay-1",
     "link cost hk-relay-1 sg-relay-1 --add 10ms --ttl 1h",
     "link cost sg-relay-1 hk-relay-1 --factor 2",
     "link price hk-relay-1 sg-relay-1 0.5",
+    "tariff set internet --budget 100",
+    "cdn set other --url https://cdn.example.org",
     // Not the way that is best: the lesson moves, and the best one is ruled out.
     "route pin sg-edge-1 hk-relay-1 --via sg-relay-1,jp-tokyo-relay-1",
     "room policy lesson --messages 500 --bytes 1M --age 8h --mode lecture --residency HK,SG,JP",
@@ -31,7 +33,7 @@ const CHANGES: [&str; 8] = [
 ];
 
 /// What reads; first of all a room that is being moved.
-const READS: [&str; 20] = [
+const READS: [&str; 22] = [
     "room show lesson",
     "room ls",
     "node ls",
@@ -46,6 +48,8 @@ const READS: [&str; 20] = [
     "route explain lesson --from sg",
     "route table sg-edge-1",
     "override ls",
+    "tariff ls",
+    "cdn ls",
     "audit ls",
     "key ls",
     "key stream ls",
