@@ -402,6 +402,7 @@ mod tests {
     #[test]
     fn a_small_mesh_has_all_figures() {
         let figures = run(&Args {
+            prices: false,
             relays: 20,
             class_count: 3,
             rounds: 1,
