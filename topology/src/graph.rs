@@ -18,7 +18,7 @@ use longspan_proto::{
 use crate::{
     clocks,
     cost::{self, CostOverride},
-    policy::Traffic,
+    traffic::Traffic,
 };
 
 pub use crate::cost::Metrics;

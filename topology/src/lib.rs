@@ -27,3 +27,4 @@ pub mod policy;
 pub mod ring;
 pub mod routes;
 pub mod tables;
+mod traffic;

@@ -269,8 +269,8 @@ mod tests {
             "the path to c crosses b twice"
         );
         assert_eq!(
-            refused(&with(64, "c", "b c")),
-            "it has paths of policy class 64; the limit is 64"
+            refused(&with(crate::routes::Extra::Audio.of(5), "c", "b b c")),
+            "the path to c crosses b twice"
         );
     }
 }

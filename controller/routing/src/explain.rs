@@ -1,17 +1,20 @@
 //! Explains why a path is used: the alternatives with their cost terms, faster paths that a
 //! constraint rules out, and recent changes.
 
-use longspan_api::{Candidate, Explained, HopNets, LinkCost, Rank, RuledOut, Switch};
+use longspan_api::{Candidate, Explained, HopNets, Rank, RuledOut, Switch};
 use longspan_proto::ids::NodeId;
 use longspan_topology::{
     cost::{Terms, attachment_us},
     graph::{Tier, Transit},
     paths::{IndexedPath, Relaxed, fastest},
     policy::Class,
-    routes::Path,
 };
 
-use super::{HOLD, Router, path_forecasts, pins, selection};
+use super::{
+    HOLD, Router,
+    link_costs::{link_costs, ms},
+    path_forecasts, pins, selection,
+};
 
 /// Most path changes in an explanation.
 const MAX_MOVES: usize = 16;
@@ -163,7 +166,7 @@ fn candidates(
             if relay != origin {
                 nodes.push(origin.clone());
             }
-            let links = link_costs(router, at, path);
+            let links = link_costs(&router.network, at, path);
             let total = Terms::along(links.iter().map(|(_, terms)| *terms));
             let half_trips: f64 = links.iter().map(|(link, _)| link.delay_ms).sum();
             // The offset between the clocks of both ends is the same on all paths between them.
@@ -204,40 +207,6 @@ fn candidates(
 
 fn tenths(ms: f64) -> f64 {
     (ms * 10.0).round() / 10.0
-}
-
-fn ms(us: i64) -> f64 {
-    us as f64 / 1_000.0
-}
-
-/// The links of a path, each also with its terms in µs.
-pub(super) fn link_costs(router: &Router, at: &NodeId, path: &Path) -> Vec<(LinkCost, Terms)> {
-    let network = &router.network;
-    let receivers = std::iter::once(at).chain(path.hops.iter().map(|hop| &hop.node));
-    receivers
-        .zip(path.hops.iter())
-        .filter_map(|(receiver, hop)| {
-            let (sender, net) = (&hop.node, &hop.net);
-            let (metrics, terms) =
-                network
-                    .links
-                    .terms(sender, receiver, net, &network.overrides)?;
-            let settings = network.overrides.link(sender, receiver, net);
-            let link = LinkCost {
-                node: hop.node.clone(),
-                net: hop.net.clone(),
-                delay_ms: ms(metrics.rtt_us as i64 / 2),
-                raw_delay_ms: ms(terms.raw_delay),
-                jitter_ms: ms(terms.jitter),
-                repair_ms: ms(terms.repair),
-                hop_ms: ms(terms.hop),
-                operator_ms: ms(terms.operator),
-                price: settings.price(),
-                delivery: network.links.delivery(sender, receiver, net),
-            };
-            Some((link, terms))
-        })
-        .collect()
 }
 
 /// Faster paths than the present one without each single constraint, and without all of them.

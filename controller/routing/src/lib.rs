@@ -14,12 +14,13 @@
 //!   `net_choice`: the net in use between two nodes.
 //! * With prices: `link_plan`: a link's predicted quality. `tariffs`: what nets cost. `branches`: neighbours whose paths are
 //!   paid for. `path_forecasts`: what explanations say of these.
-//! * `table`: a node's route table. `explain`: why a path is used. `usual_rtt`: what a link's round
+//! * `table`: a node's route table. `explain`, `link_costs`: why a path is used. `usual_rtt`: what a link's round
 //!   trip usually is.
 
 mod branches;
 mod capacity;
 mod explain;
+mod link_costs;
 mod link_plan;
 mod links;
 mod member;
@@ -74,6 +75,8 @@ pub struct Now {
 const MAX_REPORTED_SWITCHES: usize = 256;
 /// How soon paths are computed again while a cheaper one waits for the hold time.
 const HELD_RETRY: Duration = Duration::from_secs(2);
+/// The relays whose branches one computation updates, unless their tables change anyway.
+const BRANCH_TABLES: usize = 32;
 
 /// The result of a computation.
 #[derive(Debug, Default)]
@@ -101,6 +104,8 @@ pub struct Router {
     /// Nodes whose table another controller computed. The next computation takes over its paths.
     adopted: BTreeSet<NodeId>,
     switches: VecDeque<Switch>,
+    /// With prices: the relays whose branches are still to be updated, in turn.
+    outdated_branches: VecDeque<usize>,
     max_switches: usize,
     every: Duration,
     last: Option<Time>,
@@ -120,6 +125,7 @@ impl Router {
             unsent: BTreeSet::new(),
             adopted: BTreeSet::new(),
             switches: VecDeque::new(),
+            outdated_branches: VecDeque::new(),
             max_switches,
             every,
             last: None,
@@ -334,7 +340,7 @@ impl Router {
                 Some(before) => {
                     (*selection, lost) = selection.for_graph(before, &self.network.graph)
                 }
-                None => selection.update(&self.network.graph, &changes),
+                None => selection.update(&self.network.graph, &changes.steps, &changes.renumbered),
             }
             for node in &self.adopted {
                 let table = self
@@ -355,8 +361,14 @@ impl Router {
         let graph = &self.network.graph;
         self.adopted.retain(|node| graph.number(node).is_none());
         let rebuild_all = std::mem::take(&mut self.classes_changed) || changes.affects_all_tables;
+        let is_settled = self.selections.values().all(|it| it.paths.is_settled());
+        let has_changed = !changes.steps.is_empty() || !routed.switches.is_empty();
+        let branches = self.due_branches(has_changed);
         for from in 0..self.network.graph.names().len() {
-            self.update_table(from, rebuild_all, &mut routed);
+            self.update_table(from, rebuild_all || branches.contains(&from), &mut routed);
+        }
+        if !is_settled || !self.outdated_branches.is_empty() {
+            self.changed(now.time);
         }
         for switch in &routed.switches {
             if self.switches.len() >= self.max_switches {
@@ -365,6 +377,21 @@ impl Router {
             self.switches.push_back(switch.clone());
         }
         routed
+    }
+
+    /// The relays whose branches are updated now. They depend on the paths of other relays.
+    fn due_branches(&mut self, has_changed: bool) -> Vec<usize> {
+        let (outdated, count) = (
+            &mut self.outdated_branches,
+            self.network.graph.relay_count(),
+        );
+        if has_changed && self.network.is_priced {
+            let next = outdated.front().copied().unwrap_or(0);
+            *outdated = (0..count).map(|it| (next + it) % count).collect();
+        }
+        outdated
+            .drain(..BRANCH_TABLES.min(outdated.len()))
+            .collect()
     }
 
     fn select_paths(&mut self, now: Now, class: u8, routed: &mut Routed) {
@@ -404,8 +431,13 @@ impl Router {
         let id = &graph.names()[from];
         let known = self.tables.get(id);
         let is_due = rebuild
-            || self.network.has_branches(from)
-            || known.is_none_or(|known| !known.classes.keys().eq(self.selections.keys().skip(1)))
+            || known.is_none_or(|known| {
+                let of_paths = known
+                    .classes
+                    .keys()
+                    .filter(|it| **it < Extra::VideoBranches.of(0));
+                !of_paths.eq(self.selections.keys().skip(1))
+            })
             || self.selections.values().any(|it| it.is_due(graph, from));
         let mut differs = false;
         if is_due {

@@ -21,8 +21,11 @@ use longspan_topology::{
 };
 
 use super::{
-    Capacities, Member, NodeOverride, Overrides, Report, Table, branches, links::Links,
-    selection::Selection, table, tariffs::Commitments,
+    Capacities, Member, NodeOverride, Overrides, Report, Table, branches,
+    links::Links,
+    selection::{Renumbered, Selection},
+    table,
+    tariffs::Commitments,
 };
 
 /// The present state of the backbone.
@@ -60,8 +63,7 @@ pub(super) struct Changes {
     /// Tables may change although their paths stay the same: the set of nodes changed, the nets
     /// between two nodes, or which links are full.
     pub affects_all_tables: bool,
-    /// Steps whose nets have changed, each with the new place of those that it had.
-    pub renumbered: BTreeMap<(usize, usize), Vec<Option<usize>>>,
+    pub renumbered: Renumbered,
 }
 
 impl Network {
@@ -398,7 +400,8 @@ impl Network {
             .iter()
             .map(|(number, it)| (*number, paths(graph, node, it)));
         let mut classes: BTreeMap<u8, table::Paths> = all.collect();
-        for selection in selections.values().filter(|_| self.has_branches(node)) {
+        let has_branches = self.is_priced && node < graph.relay_count();
+        for selection in selections.values().filter(|_| has_branches) {
             let branches = branches::of(graph, node, selection);
             if !branches.is_empty() {
                 let media = selection.paths.traffic().media;
@@ -415,11 +418,6 @@ impl Network {
         };
         table.full = self.full_among(me, &table);
         table
-    }
-
-    /// Whether a node's table may have branches, which depend on the paths of other nodes.
-    pub fn has_branches(&self, node: usize) -> bool {
-        self.is_priced && node < self.graph.relay_count()
     }
 
     /// The full links (sender, receiver) on the paths of a node's table.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use longspan_proto::ids::{Net, NodeId, Region};
 pub use longspan_topology::cost::CostOverride;
 
-use crate::Tariff;
+use super::tariffs::Tariff;
 
 /// All settings in force. [`Router::set_overrides`](super::Router::set_overrides) replaces them
 /// together.

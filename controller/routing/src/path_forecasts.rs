@@ -9,7 +9,7 @@ use longspan_topology::{
     routes::{Extra, Hop, Path},
 };
 
-use super::{Router, explain::link_costs};
+use super::{Router, link_costs::link_costs};
 
 /// The bitrates that costs per hour are given for, in Mbit/s.
 const VIDEO_MBPS: f64 = 2.5;
@@ -94,7 +94,7 @@ fn forecast(router: &Router, at: &NodeId, path: &Path, traffic: Traffic) -> Opti
         fec_overhead = f64::max(fec_overhead, link.bytes - 1.0);
         tier = tier.max(network.quote(from, to, net, traffic, link).tier);
     }
-    let costs = link_costs(router, at, path);
+    let costs = link_costs(network, at, path);
     let terms = Terms::along(costs.iter().map(|(_, terms)| *terms));
     let delay_ms: f64 = costs.iter().map(|(link, _)| link.delay_ms).sum();
     let cost_ms = delay_ms + (terms.total() - terms.raw_delay) as f64 / 1e3;

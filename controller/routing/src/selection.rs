@@ -1,6 +1,6 @@
 //! The paths in use for one policy class.
 
-use std::{cmp::Ordering, time::Duration};
+use std::{cmp::Ordering, collections::BTreeMap, time::Duration};
 
 use longspan_api::{HopNets, hop_nets};
 use longspan_proto::{ids::NodeId, time::Time};
@@ -11,7 +11,7 @@ use longspan_topology::{
     policy::{Class, Media},
 };
 
-use super::{network::Changes, table};
+use super::table;
 
 /// A path is kept for at least this long unless it fails, so that a link with a varying delay does
 /// not move a lesson back and forth.
@@ -30,6 +30,9 @@ const DEARER_BACKUP_US: u64 = 50_000;
 pub(super) struct TableEntry {
     pub paths: [Option<(IndexedPath, u64)>; 2],
 }
+
+/// Steps whose nets have changed, each with the new place of those that it had.
+pub(super) type Renumbered = BTreeMap<(usize, usize), Vec<Option<usize>>>;
 
 /// The primary path of a pair, and when it last moved.
 #[derive(Debug, Clone, Copy, Default)]
@@ -151,9 +154,9 @@ impl Selection {
     }
 
     /// Updates the computed paths after changes of these steps.
-    pub fn update(&mut self, graph: &Graph, changes: &Changes) {
-        self.paths.update(graph, &changes.steps);
-        if changes.renumbered.is_empty() || !self.paths.is_priced() {
+    pub fn update(&mut self, graph: &Graph, changed: &[(usize, usize)], renumbered: &Renumbered) {
+        self.paths.update(graph, changed);
+        if renumbered.is_empty() || !self.paths.is_priced() {
             return;
         }
         let relay_count = graph.relay_count();
@@ -162,7 +165,7 @@ impl Selection {
                 continue;
             };
             for (place, (a, b, net)) in path.links(at / relay_count, at % relay_count).enumerate() {
-                if let Some(places) = changes.renumbered.get(&(a, b)) {
+                if let Some(places) = renumbered.get(&(a, b)) {
                     *path = path.with_net(
                         place,
                         places.get(net).copied().flatten().unwrap_or(usize::MAX),

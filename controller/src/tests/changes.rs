@@ -588,7 +588,7 @@ async fn a_tariff_is_changed_in_parts_and_refuses_what_is_not_meant() {
     for (path, body, status, text) in [
         (path, why(), 400, "give price"),
         (path, with("price", -1), 400, "0 and 1000"),
-        (path, with("budget", "much"), 400, "budget"),
+        (path, with("budget", "much"), 400, "much"),
         (
             "/api/v1/tariffs/leasd",
             with("price", 1),

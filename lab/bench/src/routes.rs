@@ -52,7 +52,7 @@ pub fn run(args: &Args) -> Value {
     let sparse = relays.graph(|a, b| sets[a].binary_search(&b).is_ok());
     let (sparse_full, sparse_change) = measure(&relays, &sparse, &classes, args);
     let degrees = sets.iter().map(Vec::len);
-    let (tables_full, tables_change) = tables(&relays, &classes, args);
+    let (tables_full, tables_change, tables_rounds) = tables(&relays, &classes, args);
     let links = |graph: &Graph| -> usize {
         let pairs = (0..relays.len()).flat_map(|a| (0..relays.len()).map(move |b| (a, b)));
         pairs.map(|(a, b)| graph.weights(a, b).len()).sum()
@@ -78,6 +78,8 @@ pub fn run(args: &Args) -> Value {
             "stretch": stretch(&mesh, &sparse),
             // From link reports to route tables, with hysteresis, as in a controller.
             "tables_full_ms": tables_full.json(),
+            // With prices, the computations until all paths are the best. Each counts as a change.
+            "tables_rounds": tables_rounds,
             "tables_change_ms": tables_change.json(),
         }),
     )
@@ -117,7 +119,7 @@ fn measure(
 }
 
 /// The same with the router of the controller, including route tables.
-fn tables(relays: &Relays, classes: &[Class], args: &Args) -> (Distribution, Distribution) {
+fn tables(relays: &Relays, classes: &[Class], args: &Args) -> (Distribution, Distribution, u32) {
     let (mut full, mut change) = (Distribution::new(), Distribution::new());
     let mut rng = SplitMix(args.seed ^ 0x7ab1e);
     let mut at_ms = 0;
@@ -157,7 +159,13 @@ fn tables(relays: &Relays, classes: &[Class], args: &Args) -> (Distribution, Dis
         router.recompute(now(), &relays.members());
         full.record_us(us(start));
     }
-    let members = relays.members();
+    let (members, mut rounds) = (relays.members(), 1);
+    while router.due().is_some() {
+        let start = Instant::now();
+        router.recompute(now(), &members);
+        change.record_us(us(start));
+        rounds += 1;
+    }
     for _ in 0..args.changes {
         let (from, to) = (rng.below(relays.len()), rng.below(relays.len()));
         let weights = relays.changed_link(from, to, &mut rng);
@@ -167,7 +175,7 @@ fn tables(relays: &Relays, classes: &[Class], args: &Args) -> (Distribution, Dis
         router.recompute(now(), &members);
         change.record_us(us(start));
     }
-    (full, change)
+    (full, change, rounds)
 }
 
 fn stretch(mesh: &Graph, sparse: &Graph) -> Value {

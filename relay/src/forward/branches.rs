@@ -3,41 +3,15 @@
 //! The route table names the neighbours that would do. A subscription without a further path is confirmed by a neighbour that
 //! has the track, and refused by any other. So a track starts on its path, and then asks these neighbours in turn.
 
-use std::time::Duration;
-
 use longspan_proto::{ids::NodeId, time::Time};
 use longspan_topology::policy::Media;
 
-use super::{Forwarder, selection::Candidate, track::Track};
-
-/// The pause after the first refusal, and the longest one; it doubles. The relays of a class subscribe within seconds.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
-
-/// Which neighbour a track asks next, and when.
-#[derive(Debug, Default)]
-pub(super) struct BranchSearch {
-    refusals: u32,
-    next: Time,
-}
-
-/// What a track does about branches.
-#[derive(Debug)]
-pub(super) enum Branch {
-    /// It moves to this neighbour, if that has it.
-    Ask(Candidate),
-    /// It stays on a branch, or follows the route table, and may ask again later.
-    Wait {
-        is_on_branch: bool,
-        until: Option<Time>,
-    },
-}
-
-impl BranchSearch {
-    pub(super) fn refused(&mut self, now: Time) {
-        self.next = now + (PAUSE.0 * 2u32.pow(self.refusals.min(8))).min(PAUSE.1);
-        self.refusals = self.refusals.wrapping_add(1);
-    }
-}
+use super::{
+    Forwarder,
+    selection::{Branch, Candidate},
+    track::Track,
+    upstreams::BranchSearch,
+};
 
 impl Forwarder {
     pub(super) fn branch(&self, now: Time, track: &Track) -> Branch {

@@ -11,7 +11,6 @@ use longspan_topology::hysteresis;
 
 use super::{
     FailoverCause, PeerKey,
-    branches::Branch,
     upstreams::{Upstream, Upstreams},
 };
 
@@ -77,6 +76,18 @@ struct Rank {
     /// The expected delay until the track arrives, in µs. It counts if receivers have lost the track. A new track takes the
     /// path that its subscriber has chosen.
     delay_us: u64,
+}
+
+/// What a track does about [branches](super::branches).
+#[derive(Debug)]
+pub(super) enum Branch {
+    /// It moves to this neighbour, if that has it.
+    Ask(Candidate),
+    /// It stays on a branch, or follows the route table, and may ask again later.
+    Wait {
+        is_on_branch: bool,
+        until: Option<Time>,
+    },
 }
 
 /// What to do with a track that has an upstream.

@@ -16,7 +16,7 @@ use longspan_proto::{
     wire::{EndReason, Start},
 };
 
-use super::{FailoverCause, PeerKey, StreamKey, branches::BranchSearch, failover::AttemptLog};
+use super::{FailoverCause, PeerKey, StreamKey, failover::AttemptLog};
 
 /// How many neighbours are asked for one track at once. Each may fetch the track in vain.
 const MAX_REQUESTS: usize = 3;
@@ -24,6 +24,9 @@ const MAX_REQUESTS: usize = 3;
 /// The time after which another neighbour is asked beside one that has not answered: the interval of probes. Many false
 /// suspicions are over by then.
 pub(super) const PARALLEL_AFTER: Duration = Duration::from_millis(25);
+
+/// The pause after the first refusal of a branch, and the longest one; it doubles. The relays of a class subscribe within seconds.
+const BRANCH_PAUSE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
 
 #[derive(Debug, Default)]
 pub(super) struct Upstreams {
@@ -114,6 +117,13 @@ pub(super) struct Search {
     pub(super) next: Option<Time>,
     /// Why the last neighbour refused.
     pub(super) reason: Option<EndReason>,
+}
+
+/// Which neighbour a track asks next whether it has the track anyway, and when.
+#[derive(Debug, Default)]
+pub(super) struct BranchSearch {
+    pub(super) refusals: u32,
+    pub(super) next: Time,
 }
 
 /// When and how a track moves to another upstream.
@@ -210,6 +220,13 @@ impl Requests {
 
     pub(super) fn clear(&mut self) -> Vec<Upstream> {
         std::mem::take(self).upstreams
+    }
+}
+
+impl BranchSearch {
+    pub(super) fn refused(&mut self, now: Time) {
+        self.next = now + (BRANCH_PAUSE.0 * 2u32.pow(self.refusals.min(8))).min(BRANCH_PAUSE.1);
+        self.refusals = self.refusals.wrapping_add(1);
     }
 }
 

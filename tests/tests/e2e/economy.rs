@@ -64,24 +64,24 @@ async fn audio_then_video_take_the_line_and_return_without_a_lost_frame() {
     run(&format!("{degrade} --loss 15% --delay 100ms"));
     until_on(relay, ["leased", "leased"]).await;
 
+    run("lab link restore hk cn-shanghai --net internet");
+    until_on(relay, ["internet", "internet"]).await;
+
     let spent = async || {
         let month = backbone.api("/api/v1/tariffs").await;
         let leased = month["nets"][1]["spent"].as_f64()?;
         (leased > 0.0 && month["premium_only"].as_f64() > month["spent"].as_f64()).then_some(leased)
     };
     let spent = eventually("spending", PATIENCE, spent).await;
+    run("tariff set leased --price 0.1");
+    until_on(relay, ["leased", "leased"]).await;
     run(&format!("tariff set leased --budget {}", spent / 2.0));
     until_on(relay, ["internet", "internet"]).await;
     assert!(run("status").contains("all tracks avoid it"));
     let (dashboard, token) = dashboard::address(&backbone);
     let mut page = Page::open(&format!("{dashboard}#token={token}")).await;
     shows_the_budget(&mut page).await;
-    drop(page);
-    run("tariff set leased --budget 0");
-    until_on(relay, ["leased", "leased"]).await;
 
-    run("lab link restore hk cn-shanghai --net internet");
-    until_on(relay, ["internet", "internet"]).await;
     let count = received.pictures().len();
     eventually("more video", PATIENCE, async || {
         (received.pictures().len() > count + 30).then_some(())
@@ -107,5 +107,5 @@ async fn shows_the_budget(page: &mut Page) {
     };
     dashboard::until(page, "the warning", &shows("problems", "budget of leased")).await;
     dashboard::click(page, "#tab-costs").await;
-    dashboard::until(page, "the saving", &shows("panel-costs", "leased only")).await;
+    dashboard::until(page, "the saving", &shows("panel-costs", "internet only")).await;
 }

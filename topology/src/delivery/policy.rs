@@ -7,10 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::loss::Loss;
 use crate::routes::{Path, Routes};
+pub use crate::traffic::DEADLINE;
 
-/// The age at which frames should have arrived, unless nodes are configured otherwise or their room allows more. ITU-T G.114:
-/// the longest one-way delay that is acceptable in network planning.
-pub const DEADLINE: Duration = Duration::from_millis(400);
 /// The longest time over which an answer to a report is spread, to outlast a burst.
 pub const ANSWER_SPREAD: Duration = Duration::from_millis(50);
 /// The risk of an answer that comes after the deadline. Later frames and patient viewers still need the block, but it

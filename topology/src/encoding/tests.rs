@@ -246,6 +246,10 @@ fn extra_paths_are_invisible_to_older_nodes_and_end_with_an_older_controller() {
         assert!(message.classes.iter().all(|it| it.class == 0));
         assert_eq!(decode(&message, &plain).as_ref(), Ok(&priced));
     }
+    let mut misplaced = encode(&priced);
+    misplaced.classes.append(&mut misplaced.extra);
+    let refusal = decode(&misplaced, &plain).unwrap_err().to_string();
+    assert_eq!(refusal, "it has paths of policy class 64; the limit is 64");
     let unchanged = encode_change(&priced, &priced);
     assert!(unchanged.extra.is_empty());
     assert_eq!(decode(&unchanged, &priced).as_ref(), Ok(&priced));

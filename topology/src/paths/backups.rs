@@ -46,7 +46,7 @@ impl Backups<'_> {
         } else {
             let demand = paths.demand(pair);
             let disjoint = paths.best_disjoint(graph, primary, from, to, &mut self.sums);
-            if disjoint.is_final_backup(demand) {
+            if disjoint.is_final_backup(demand) || pair.is_provisional && disjoint.is_some() {
                 disjoint
             } else {
                 let search = self

@@ -21,6 +21,7 @@ mod grade;
 mod indexed_path;
 mod jitter;
 mod matrix;
+mod refinement;
 mod relaxed;
 mod search;
 
@@ -36,6 +37,7 @@ pub use indexed_path::{IndexedPath, MAX_INTERMEDIATES};
 use indexed_path::{MAX_COST, PENALTY};
 use jitter::PathJitter;
 use matrix::{Matrix, least_sum};
+use refinement::Refinement;
 pub use relaxed::{Relaxed, fastest};
 use search::{Criteria, SearchTo};
 
@@ -52,6 +54,8 @@ pub struct Pair {
     fastest_table_us: i64,
     /// A changed link can only affect this pair if a path over it costs at most this.
     threshold: i32,
+    /// With prices: these are only the fastest paths, as the search has not got to this pair yet.
+    is_provisional: bool,
 }
 
 impl Pair {
@@ -61,6 +65,7 @@ impl Pair {
         fastest_us: 0,
         fastest_table_us: 0,
         threshold: MAX_COST,
+        is_provisional: false,
     };
 
     /// The cost of a path of this pair as it stands in route tables, in µs: the cost of the fastest
@@ -83,6 +88,7 @@ pub struct Paths {
     clock_epoch: u64,
     /// At `from * relay_count + to`.
     pairs: Vec<Pair>,
+    refinement: Refinement,
 }
 
 impl Paths {
@@ -97,33 +103,44 @@ impl Paths {
             is_priced: false,
             clock_epoch: graph.clock_epoch(),
             pairs: vec![Pair::NONE; node_count * relay_count],
+            refinement: Refinement::default(),
         };
         let pairs = (0..node_count).flat_map(|from| (0..relay_count).map(move |to| (from, to)));
         paths.is_priced = pairs.clone().any(|(from, to)| is_priced(graph, from, to));
-        paths.solve(graph, pairs);
+        match paths.is_priced {
+            true => paths.refine(graph, vec![true; paths.pairs.len()], true),
+            false => paths.solve(graph, pairs),
+        }
         paths
     }
 
     /// Updates the paths after changes of the links of these steps (from, to). The result is that
     /// of [`Paths::new`]. Only if the jitters of many alternatives differ, a path may be better
-    /// than that by less than a link's jitter.
+    /// than that by less than a link's jitter. With prices, repeat it until [`Paths::is_settled`].
     pub fn update(&mut self, graph: &Graph, changed: &[(usize, usize)]) {
-        // Each changed link is compared with every pair, which is only faster for a few links. With
-        // prices, any path within the budget may be the new best.
-        let limit = 16.max(graph.relay_count() / 2);
-        let has_price = || changed.iter().any(|&(from, to)| is_priced(graph, from, to));
+        // Each changed link is compared with every pair, which is only faster for a few links.
+        let is_many = changed.len() > 16.max(graph.relay_count() / 2);
+        let relay_count = self.matrix.relay_count;
+        let has_prices = match self.is_priced {
+            true => {
+                (0..self.pairs.len()).any(|at| is_priced(graph, at / relay_count, at % relay_count))
+            }
+            false => changed.iter().any(|&(from, to)| is_priced(graph, from, to)),
+        };
         if self.clock_epoch != graph.clock_epoch()
-            || changed.len() > limit
-            || self.is_priced && !changed.is_empty()
-            || has_price()
+            || has_prices != self.is_priced
+            || is_many && !has_prices
         {
             *self = Paths::new(graph, &self.class, self.traffic().media);
             return;
         }
+        if has_prices {
+            self.matrix.update(graph, changed);
+            return self.refine(graph, self.pairs_using(changed), !changed.is_empty());
+        }
         let cost = |matrix: &Matrix, (a, b)| (matrix.link(a, b).0, matrix.jitter(a, b));
         let before: Vec<(i32, i32)> = changed.iter().map(|at| cost(&self.matrix, *at)).collect();
         self.matrix.update(graph, changed);
-        let relay_count = self.matrix.relay_count;
         let mut is_affected = self.pairs_using(changed);
         for (&(from, to), before) in changed.iter().zip(before) {
             let now = cost(&self.matrix, (from, to));
@@ -217,15 +234,15 @@ impl Paths {
         self.matrix.path_jitter(path, from, to).total_us()
     }
 
-    /// Computes these pairs.
+    /// Computes these pairs without prices.
     fn solve(&mut self, graph: &Graph, pairs: impl Iterator<Item = (usize, usize)>) {
         let relay_count = self.matrix.relay_count;
         let mut sums = Vec::new();
         let mut to_search: Vec<(usize, usize)> = Vec::new();
         for (from, to) in pairs.filter(|(from, to)| from != to) {
             let pair = self.scan_pair(graph, from, to, &mut sums);
-            let needs_search = pair.best.is_some()
-                && (self.is_priced || !pair.backup.is_some() || pair.backup.penalties() > 0);
+            let needs_search =
+                pair.best.is_some() && (!pair.backup.is_some() || pair.backup.penalties() > 0);
             if needs_search {
                 to_search.push((to, from));
             }
@@ -233,8 +250,7 @@ impl Paths {
         }
         to_search.sort_unstable();
         for group in to_search.chunk_by(|a, b| a.0 == b.0) {
-            let demand = self.demand(&Pair::NONE);
-            let search = SearchTo::new(graph, &self.matrix, group[0].0, demand);
+            let search = SearchTo::new(graph, &self.matrix, group[0].0, None);
             for &(to, from) in group {
                 let pair = self.pairs[from * relay_count + to];
                 self.pairs[from * relay_count + to] =
@@ -264,6 +280,7 @@ impl Paths {
             fastest_us: best.cost_us(),
             fastest_table_us: by_round_trips + jitter_squares.isqrt() as i64,
             threshold: backup.cost.min(MAX_COST),
+            is_provisional: false,
         }
     }
 

@@ -2,6 +2,8 @@
 //! path is disjoint from the primary one, and the cheapest path that qualifies. Lower
 //! bounds of the remaining cost limit the search.
 
+use std::cell::Cell;
+
 use super::{
     MAX_INTERMEDIATES,
     grade::{Demand, Grade},
@@ -52,6 +54,8 @@ pub(super) struct SearchTo<'a> {
     /// The best of each part of a quote from each relay, over at most one, two and three links. Prices are those of
     /// links that [`Demand::admits`].
     quotes: Option<[Vec<Quote>; 3]>,
+    /// The links that it has tried.
+    work: Cell<usize>,
 }
 
 impl<'a> SearchTo<'a> {
@@ -72,9 +76,15 @@ impl<'a> SearchTo<'a> {
             to,
             three_links: three_links.collect(),
             quotes: None,
+            work: Cell::new(matrix.relay_count.pow(2)),
         };
         search.quotes = demand.map(|demand| search.best_quotes(demand));
         search
+    }
+
+    /// The number of links that it has tried.
+    pub fn work(&self) -> usize {
+        self.work.get()
     }
 
     fn best_quotes(&self, demand: Demand) -> [Vec<Quote>; 3] {
@@ -250,7 +260,10 @@ impl Search<'_> {
         }
         let left = MAX_INTERMEDIATES - crossed;
         let mut continuations = Vec::new();
-        for next in 0..self.target.matrix.relay_count {
+        let matrix = self.target.matrix;
+        let links = matrix.direct(at)[..matrix.relay_count].iter().enumerate();
+        for (next, _) in links.filter(|(_, bound)| **bound <= MAX_COST) {
+            self.target.work.update(|it| it + 1);
             let is_end = next == self.from || next == self.target.to;
             if is_end || path.relays().contains(&(next as u16)) {
                 continue;

@@ -261,3 +261,39 @@ fn an_explanation_has_the_quality_and_cost_of_each_net() {
         ]
     );
 }
+
+#[test]
+fn a_large_backbone_finds_its_cheapest_paths_over_several_computations() {
+    let names: Vec<String> = (0..48)
+        .map(|n| format!("{}{n}", char::from(b'a' + n % 12)))
+        .collect();
+    let mut world = World::new(&names.join(" "));
+    for (to, name) in names.iter().enumerate() {
+        let others = names.iter().enumerate().filter(|(from, _)| *from != to);
+        // Detours over other regions are often faster.
+        let links: Vec<_> = others
+            .map(|(from, it)| format!("{it} {}", 1 + from * to % 97))
+            .collect();
+        world.report(&format!("{name}: {}", links.join(", ")));
+    }
+    world.set_tariffs(LINE);
+    let mut rounds = 0;
+    while world.router.due().is_some() {
+        world.wait(1_000).compute();
+        rounds += 1;
+    }
+    assert!((1..100).contains(&rounds), "{rounds}");
+    for (from, table) in world.router.tables() {
+        for paths in table.paths.values() {
+            let regions: Vec<_> = [from]
+                .into_iter()
+                .chain(paths[0].hops.iter().map(|it| &it.node))
+                .map(|it| &it[..1])
+                .collect();
+            assert!(
+                regions.windows(2).filter(|it| it[0] != it[1]).count() <= 1,
+                "{from}: {paths:?}"
+            );
+        }
+    }
+}
