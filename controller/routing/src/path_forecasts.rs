@@ -40,13 +40,15 @@ pub(super) fn of(router: &Router, class: u8, at: &NodeId, relays: &[NodeId]) -> 
             .collect();
         let (used, others) = forecasts.split_first_mut()?;
         used.not_taken = None;
+        let with_same_nodes = |it: &PathForecast| it.nodes == used.nodes;
         for other in others {
-            other
-                .not_taken
-                .get_or_insert_with(|| match other.cost_per_hour > used.cost_per_hour {
-                    true => "more expensive".to_owned(),
-                    false => "a backup, slower, full, or not better for long enough".to_owned(),
-                });
+            let reason = match other.cost_per_hour > used.cost_per_hour {
+                true => "more expensive",
+                false if !with_same_nodes(other) => "a backup",
+                false if other.cost_per_hour == used.cost_per_hour => "not clearly faster",
+                false => "full, or not cheaper for long enough",
+            };
+            other.not_taken.get_or_insert_with(|| reason.to_owned());
         }
         Some(forecasts)
     };

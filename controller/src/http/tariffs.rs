@@ -45,6 +45,9 @@ pub async fn set_tariff(
     for (name, value, range) in settings {
         value.map(|it| within(name, it, range)).transpose()?;
     }
+    if body.price.is_some_and(|it| it > 0.0 && it < 1e-6) {
+        return Err(Failure::bad("price must be 0 or at least 0.000001"));
+    }
     let net = parsed(&path.net)?;
     Ok(Json(
         app.leader().await?.set_tariff(&net, &body, &author).await?,

@@ -588,6 +588,7 @@ async fn a_tariff_is_changed_in_parts_and_refuses_what_is_not_meant() {
     for (path, body, status, text) in [
         (path, why(), 400, "give price"),
         (path, with("price", -1), 400, "0 and 1000"),
+        (path, with("price", 1e-7), 400, "at least 0.000001"),
         (path, with("budget", "much"), 400, "much"),
         (
             "/api/v1/tariffs/leasd",
@@ -607,6 +608,8 @@ async fn a_tariff_is_changed_in_parts_and_refuses_what_is_not_meant() {
         let (_, it) = controller.post(path, body).await;
         json!([it["price"], it["budget"]])
     };
+    terms(with("budget", 0)).await;
+    assert_eq!(controller.get("/api/v1/tariffs").await["nets"], json!([]));
     assert_eq!(terms(with("price", 0.15)).await, json!([0.15, null]));
     assert_eq!(terms(with("budget", 100)).await, json!([0.15, 100.0]));
     assert_eq!(controller.get("/api/v1/links").await[0]["price"], 0.15);

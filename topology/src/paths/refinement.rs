@@ -7,7 +7,7 @@ use super::{Pair, Paths, search::SearchTo};
 use crate::graph::Graph;
 
 /// The links that one update tries for each of the two kinds of pairs, in about 10 ms. That is all of a backbone of 20 relays.
-const WORK: usize = 500_000;
+const WORK: usize = 150_000;
 
 /// The pairs that are still to be searched.
 #[derive(Debug, Clone, Default)]

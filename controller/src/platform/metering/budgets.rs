@@ -117,7 +117,8 @@ impl Platform {
                 budget,
                 ..before
             };
-            Ok(Some(reviewed(account, net, tariff)))
+            let is_empty = [tariff.price, tariff.committed_mbps, budget] == [None; 3];
+            Ok((!is_empty).then(|| reviewed(account, net, tariff)))
         });
         let tariff = tariff.await?.unwrap_or_default();
         let shown = |it: Option<f64>| it.map_or("none".to_owned(), |it| it.to_string());
@@ -183,16 +184,21 @@ impl Platform {
             let level = level.map_or(0.0, |at| at as f64 + 1.0);
             set_gauges(net, [now.spent, now.budget.unwrap_or(f64::NAN), level]);
             let before = budgets.0.insert(now.net, now.state.clone());
-            if let Some(warning) = now
-                .warning
-                .filter(|_| has_moved || before != Some(now.state))
-            {
+            // A new leader does not repeat what the last one has reported.
+            let has_changed = has_moved || before.is_some_and(|it| it != now.state);
+            if let Some(warning) = now.warning.filter(|_| has_changed) {
                 tracing::warn!(%net, "{warning}");
                 let author = Author {
                     owner: self.id.to_string(),
                     reason: warning,
                 };
-                self.audit(&author, "budget", net, "running low").await;
+                self.audit(
+                    &author,
+                    "budget",
+                    net,
+                    &now.state.as_str().replace('_', " "),
+                )
+                .await;
             }
         }
         Ok(())

@@ -108,7 +108,10 @@ impl Account<'_> {
             _ => BudgetState::Low,
         };
         let consequence = match stage.checked_sub(1) {
-            Some(last) => STAGES[usize::from(last)].1.to_owned(),
+            Some(last) => format!(
+                "{} where there is another path",
+                STAGES[usize::from(last)].1
+            ),
             None => format!(
                 "at this pace the month costs {:.0} % of it",
                 100.0 * projected / budget
@@ -116,7 +119,7 @@ impl Account<'_> {
         };
         let warning = format!(
             "{:.0} % of the budget of {budget} is spent; {consequence}",
-            100.0 * spent / budget
+            (100.0 * spent / budget).floor()
         );
         let slots = self
             .totals
