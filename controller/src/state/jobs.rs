@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use longspan_proto::{
     features::RECORDING,
-    ids::{NodeId, Region, RoomName, Stream},
+    ids::{BootId, NodeId, Region, RoomName, Stream},
 };
 
 use super::{Conn, State};
@@ -14,6 +14,8 @@ use super::{Conn, State};
 pub struct JobEdge {
     /// Its name.
     pub id: NodeId,
+    /// Distinguishes its restarts.
+    pub boot: BootId,
     /// Its region.
     pub region: Region,
     /// Its country; may be empty.
@@ -74,6 +76,7 @@ impl State {
             http: edge.info.http.clone(),
             conn: edge.conn,
             features: edge.info.features,
+            boot: edge.info.boot,
             is_free: self.overrides.node(&edge.info.id).is_none()
                 && !self.attached(&edge.info.id).is_empty(),
         });

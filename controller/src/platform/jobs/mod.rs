@@ -82,7 +82,10 @@ impl Board {
             let edge = Edge {
                 is_lost: silent_since.is_some_and(|it| it.elapsed() >= LOST_AFTER),
                 jobs: known.as_ref().map_or(0, |it| it.jobs),
-                report: known.and_then(|it| it.report),
+                // A new process may have another directory, or none.
+                report: known
+                    .filter(|it| it.info.boot == info.boot)
+                    .and_then(|it| it.report),
                 info,
             };
             edges.insert(edge.info.id.clone(), edge);

@@ -30,6 +30,7 @@ impl World {
     fn new() -> World {
         let edge = |n: usize| Edge {
             info: JobEdge {
+                boot: longspan_proto::ids::BootId(1),
                 id: format!("e{n}").parse().unwrap(),
                 region: format!("r{}", n % 6).parse().unwrap(),
                 country: COUNTRIES[n % 3].into(),

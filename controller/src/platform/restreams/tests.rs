@@ -31,6 +31,7 @@ impl World {
     fn new() -> World {
         let edge = |(region, country): (&str, &str)| Edge {
             info: JobEdge {
+                boot: longspan_proto::ids::BootId(1),
                 id: format!("{region}-1").parse().unwrap(),
                 region: region.parse().unwrap(),
                 country: country.into(),
