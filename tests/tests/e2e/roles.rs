@@ -80,14 +80,14 @@ const USER: &str = "user";
 /// What the edge's operations require.
 #[rustfmt::skip]
 const EDGE: &[(&str, &str)] = &[
-    (PUBLIC, "get_classroom list_edges get_openapi get_hls_js check_whip check_whep"),
+    (PUBLIC, "get_classroom list_edges get_openapi get_hls_js get_p2p_js check_whip check_whep"),
     // A session's URL is its credential.
     (PUBLIC, "show_whip change_whip end_whip show_whep change_whep end_whep"),
     (PUBLIC, "go_ping go_classroom check_go_whip check_go_whep"),
     // So is a recording's link.
     (LINK, "get_replay"),
     (LINK, "get_cdn_file"),
-    (USER, "get_cdn_lease"),
+    (USER, "get_cdn_lease join_swarm"),
     (USER, "list_recordings"),
     (USER, "go_live go_hls go_whip go_whep go_edges"),
     (USER, "publish_whip play_whep play_live get_hls get_hls_rendition report_playback"),
