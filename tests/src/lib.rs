@@ -3,7 +3,7 @@
 pub mod hls;
 
 use std::{
-    net::{Ipv4Addr, SocketAddr, TcpListener},
+    net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
     ops::Range,
     process,
     sync::atomic::{AtomicU32, Ordering},
@@ -21,7 +21,7 @@ const MAX_INTERVAL: Duration = Duration::from_millis(100);
 /// Below the ports that the kernel assigns, and below those of `up --port-base auto`.
 const PORTS: Range<u16> = 10_000..20_000;
 
-/// A free TCP address for a server that binds it later, or again after a restart. A port that the kernel had assigned
+/// A free TCP and UDP address for a server that binds it later, or again after a restart. A port that the kernel had assigned
 /// could be given to another socket meanwhile.
 pub fn free_address() -> SocketAddr {
     static TRIED: AtomicU32 = AtomicU32::new(0);
@@ -33,7 +33,7 @@ pub fn free_address() -> SocketAddr {
     };
     let mut addresses = PORTS.map(next);
     addresses
-        .find(|address| TcpListener::bind(address).is_ok())
+        .find(|address| TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok())
         .expect("a free port")
 }
 

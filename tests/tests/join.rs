@@ -8,7 +8,7 @@ use std::{
 };
 
 use longspan_proto::join_token::{JoinToken, Role};
-use longspan_tests::eventually;
+use longspan_tests::{eventually, free_address};
 use rcgen::{CertificateSigningRequestParams, Issuer, KeyPair};
 use rustls::pki_types::{CertificateSigningRequestDer, pem::PemObject};
 use serde_json::Value;
@@ -17,7 +17,6 @@ use tempfile::TempDir;
 use crate::{
     cli::{binary, longspan},
     e2e::process::Process,
-    promises::free,
     structure::root,
 };
 
@@ -42,7 +41,7 @@ fn regions_join_by_the_documented_commands() {
 
 /// A controller as `longspan init` makes it, on free ports.
 struct Controller {
-    _process: Process,
+    process: Process,
     data: TempDir,
     grpc: SocketAddr,
     http: SocketAddr,
@@ -58,7 +57,12 @@ impl Controller {
             .output();
         let made = made.expect("longspan runs");
         assert!(made.status.success(), "{made:?}");
-        let (grpc, http, https, admin) = (free(), free(), free(), free());
+        let (grpc, http, https, admin) = (
+            free_address(),
+            free_address(),
+            free_address(),
+            free_address(),
+        );
         let mut command = longspan(&["controller", "--config"]);
         command.arg(folder.join("config.toml"));
         for set in [
@@ -71,14 +75,17 @@ impl Controller {
         ] {
             command.args(["--set", &set]);
         }
-        let controller = Controller {
-            _process: Process::spawn("a controller", command.stdout(Stdio::null())),
+        let mut controller = Controller {
+            process: Process::spawn("a controller", command.stdout(Stdio::null())),
             data,
             grpc,
             http,
             https,
         };
-        let leads = async || controller.run(&["node", "ls"]).is_ok().then_some(());
+        let leads = async || {
+            assert!(controller.process.is_running(), "the controller exited");
+            controller.run(&["node", "ls"]).is_ok()
+        };
         eventually("the controller leads", BOUND, leads).await;
         controller
     }
@@ -143,7 +150,9 @@ impl Machine {
                 "LONGSPAN_WEBRTC_LISTEN",
             ]);
         }
-        let env = keys.into_iter().map(|key| (key, free().to_string()));
+        let env = keys
+            .into_iter()
+            .map(|key| (key, free_address().to_string()));
         let mut env: Vec<_> = env.collect();
         env.push(("LONGSPAN_QUIC_ADVERTISE", env[0].1.clone()));
         Machine {

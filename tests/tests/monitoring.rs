@@ -3,13 +3,12 @@
 use std::{
     collections::BTreeSet,
     fs,
-    net::TcpListener,
     path::{Path, PathBuf},
     process::{Command, Stdio},
     time::Duration,
 };
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, free_address};
 use serde_json::Value;
 
 use crate::{
@@ -134,9 +133,7 @@ impl Prometheus {
             "longspan.rules.yml",
             &read(&folder().join("longspan.rules.yml")),
         );
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let address = listener.local_addr().expect("an address");
-        drop(listener);
+        let address = free_address();
         let log = fs::File::create(data.path().join("log")).expect("a log");
         let mut command = Command::new("prometheus");
         command

@@ -1,13 +1,13 @@
 //! Several controllers over one etcd: the leading one is killed under a running lesson.
 
 use std::{
-    net::{SocketAddr, TcpListener},
+    net::SocketAddr,
     path::Path,
     process::{Command, Stdio},
     time::{Duration, Instant},
 };
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, free_address};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -31,15 +31,11 @@ pub struct Controller {
 
 impl Controller {
     pub fn plan(id: &str) -> Controller {
-        let free = || {
-            let listener = TcpListener::bind("127.0.0.1:0");
-            listener.and_then(|l| l.local_addr()).expect("a free port")
-        };
         Controller {
             id: id.to_owned(),
-            grpc: free(),
-            http: free(),
-            admin: free(),
+            grpc: free_address(),
+            http: free_address(),
+            admin: free_address(),
         }
     }
 

@@ -3,13 +3,13 @@
 use std::{
     fs::{self, File},
     io::{ErrorKind, Write},
-    net::{SocketAddr, TcpListener},
+    net::SocketAddr,
     path::PathBuf,
     process::{Command, Output, Stdio},
     time::Duration,
 };
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, free_address};
 use tempfile::TempDir;
 
 use super::{
@@ -34,11 +34,7 @@ struct Controller {
 
 impl Controller {
     fn start() -> Controller {
-        let free = || {
-            let listener = TcpListener::bind("127.0.0.1:0");
-            listener.and_then(|l| l.local_addr()).expect("a free port")
-        };
-        let [grpc, http, admin] = [free(), free(), free()];
+        let [grpc, http, admin] = [free_address(), free_address(), free_address()];
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path();
         fs::create_dir(path.join("disk")).expect("made");

@@ -6,7 +6,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, free_address};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -14,7 +14,6 @@ use super::{BOUND, Controller, Machine};
 use crate::{
     cli::longspan,
     e2e::{http, process::Process},
-    promises::free,
 };
 
 const DOMAIN: &str = "edge.longspan.test";
@@ -33,14 +32,14 @@ impl Pebble {
         let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a pair");
         fs::write(dir.path().join("cert.pem"), own.cert.pem()).expect("written");
         fs::write(dir.path().join("key.pem"), own.signing_key.serialize_pem()).expect("written");
-        let dns = free().to_string();
+        let dns = free_address().to_string();
         let mut command = Command::new("pebble-challtestsrv");
-        command.args(["-dns01", &dns, "-management", &free().to_string()]);
+        command.args(["-dns01", &dns, "-management", &free_address().to_string()]);
         command.args(["-defaultIPv6=", "-http01=", "-https01=", "-tlsalpn01="]);
         Pebble {
             dir,
-            api: free(),
-            management: free(),
+            api: free_address(),
+            management: free_address(),
             dns,
             _dns_server: Process::spawn("Pebble's DNS server", command.stdout(Stdio::null())),
         }
@@ -92,11 +91,11 @@ async fn an_edge_gets_renews_and_keeps_its_certificate() {
     let controller = Controller::start().await;
     let relay = Machine::new("relay").join(&controller, &[], &[]);
     let _relay = relay.start();
-    let (pebble, https) = (Pebble::new(), free());
+    let (pebble, https) = (Pebble::new(), free_address());
     let mut edge = Machine::new("edge");
     edge.env.extend([
         ("LONGSPAN_HTTP_TLS_LISTEN", https.to_string()),
-        ("LONGSPAN_RTMP_TLS_LISTEN", free().to_string()),
+        ("LONGSPAN_RTMP_TLS_LISTEN", free_address().to_string()),
     ]);
     let url = format!("https://{DOMAIN}:{}", https.port());
     let options = format!(
@@ -107,7 +106,7 @@ async fn an_edge_gets_renews_and_keeps_its_certificate() {
     );
 
     // The CA cannot reach the edge, as behind a firewall.
-    let ca = pebble.start(free().port(), 3_600).await;
+    let ca = pebble.start(free_address().port(), 3_600).await;
     let edge = edge.join(&controller, &[], &options.split(' ').collect::<Vec<_>>());
     let expected = format!("no certificate for {DOMAIN} yet");
     assert!(edge.report.contains(&expected), "{}", edge.report);
@@ -169,7 +168,7 @@ async fn join_rejects_acme_without_a_domain_before_it_uses_the_token() {
         ("edge", "--public-url http://a.longspan.test", "https://"),
     ] {
         let mut command = longspan(&["join", &url, "--acme", "--acme-directory"]);
-        command.arg(format!("https://{}/dir", free()));
+        command.arg(format!("https://{}/dir", free_address()));
         command
             .arg("--token")
             .args(token(role))

@@ -9,7 +9,7 @@ use std::{
 };
 
 use axum::{Router, http::StatusCode, routing::get};
-use longspan_tests::eventually;
+use longspan_tests::{eventually, free_address};
 use serde_json::Value;
 use tokio::net::TcpListener;
 
@@ -17,7 +17,6 @@ use super::{BOUND, Controller};
 use crate::{
     cli::longspan,
     e2e::{http, process::Process},
-    promises::free,
 };
 
 const CREATE: &str = "token create --role edge --region sg";
@@ -67,10 +66,13 @@ async fn a_second_controller_on_the_machine_starts_without_the_port() {
     assert!(init.arg(&dir).output().expect("it runs").status.success());
     let config = std::fs::read_to_string(dir.join("config.toml")).expect("a file");
     assert!(config.contains("https_listen"), "{config}");
-    let admin = free();
+    let admin = free_address();
     let mut command = longspan(&["controller", "--config"]);
     command.arg(dir.join("config.toml")).envs([
-        ("LONGSPAN_CONTROLLER_GRPC_LISTEN", free().to_string()),
+        (
+            "LONGSPAN_CONTROLLER_GRPC_LISTEN",
+            free_address().to_string(),
+        ),
         ("LONGSPAN_CONTROLLER_HTTP_LISTEN", "0.0.0.0:0".to_owned()),
         ("LONGSPAN_CONTROLLER_HTTPS_LISTEN", first.https.to_string()),
         ("LONGSPAN_ADMIN_LISTEN", admin.to_string()),
@@ -105,7 +107,7 @@ async fn a_change_goes_to_one_controller_that_has_a_leader() {
     let controller = Controller::start().await;
     let here = controller.data.path().join("controller");
     let run = |line: String| controller.run_in(&here, &line);
-    let (dead, good) = (free(), format!("https://{}", controller.https));
+    let (dead, good) = (free_address(), format!("https://{}", controller.https));
     let (leaderless, skipped) = failing(StatusCode::SERVICE_UNAVAILABLE).await;
     let (deposed, received) = failing(StatusCode::OK).await;
 

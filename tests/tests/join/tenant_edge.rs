@@ -9,7 +9,7 @@ use longspan_relay::{
     node::{Config, Fixed},
     tls::Identity,
 };
-use longspan_tests::eventually;
+use longspan_tests::{eventually, free_address};
 use rcgen::{CertificateParams, KeyPair};
 use tonic::{
     Code, Status,
@@ -131,8 +131,8 @@ async fn the_previous_release_refuses_the_certificate_of_a_tenants_edge() {
     assert!(node.handle.attached().is_empty());
     node.stop().await;
 
-    controller._process.signal("TERM");
-    controller._process.wait(BOUND);
+    controller.process.signal("TERM");
+    controller.process.wait(BOUND);
     let dir = controller.data.path().join("controller");
     // That release does not know this key.
     let settings = fs::read_to_string(dir.join("config.toml")).unwrap();
@@ -152,7 +152,7 @@ async fn the_previous_release_refuses_the_certificate_of_a_tenants_edge() {
             "LONGSPAN_CONTROLLER_HTTP_LISTEN",
             controller.http.to_string(),
         ),
-        ("LONGSPAN_ADMIN_LISTEN", crate::promises::free().to_string()),
+        ("LONGSPAN_ADMIN_LISTEN", free_address().to_string()),
         ("LONGSPAN_LOG_LEVEL", "error".to_owned()),
     ]);
     let _controller = Process::spawn("the previous controller", &mut command);

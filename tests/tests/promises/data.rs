@@ -10,14 +10,14 @@
 
 use std::{
     fs,
-    net::{SocketAddr, TcpListener, UdpSocket},
+    net::{TcpListener, UdpSocket},
     path::{Path, PathBuf},
     process::Command,
     time::{Duration, UNIX_EPOCH},
 };
 
 use longspan_relay::tls::Identity;
-use longspan_tests::eventually;
+use longspan_tests::{eventually, free_address};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -228,7 +228,7 @@ async fn an_edge_without_a_controller_lives_on_its_stored_table() {
     assert_ne!(real, config, "it lived in an emulated world");
     write("config.toml", real.as_bytes());
 
-    let (http, admin) = (free(), free());
+    let (http, admin) = (free_address(), free_address());
     let url = format!("http://{}", controller.local_addr().expect("an address"));
     let config = folder.join("config.toml");
     let mut command = longspan(&["edge", "--config", config.to_str().expect("text")]);
@@ -273,10 +273,4 @@ fn moved(mut directory: Vec<u8>, to: &[u8]) -> Vec<u8> {
         at += to.len();
     }
     directory
-}
-
-/// A port that nobody has.
-pub fn free() -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    listener.local_addr().expect("an address")
 }

@@ -20,5 +20,3 @@ mod messages;
 pub mod metrics;
 mod routes;
 mod running;
-
-pub use data::free;

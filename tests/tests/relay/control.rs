@@ -11,7 +11,7 @@ use longspan_relay::{
     forward::LocalEvent,
     node::{ClaimError, Config, Node},
 };
-use longspan_tests::eventually;
+use longspan_tests::{eventually, free_address};
 use longspan_topology::{
     encoding,
     routes::{Hop, Path, Routes, Version},
@@ -337,12 +337,7 @@ async fn a_node_finds_controllers_that_replaced_all_it_knew() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_runs_without_a_controller_and_is_not_ready() {
-    // A free port.
-    let address = TcpListener::bind(free())
-        .await
-        .unwrap()
-        .local_addr()
-        .unwrap();
+    let address = free_address();
     let running = Running::start(node(address)).await;
     let why = || running.handle.ready().err().unwrap_or_default();
     eventually("it says why", PATIENCE, async || {
@@ -479,11 +474,7 @@ async fn a_node_connects_to_the_leader_that_a_controller_names() {
 #[tokio::test(flavor = "multi_thread")]
 async fn controllers_that_name_each_other_are_no_endless_loop() {
     // A free port, and a controller that names it.
-    let nobody = TcpListener::bind(free())
-        .await
-        .unwrap()
-        .local_addr()
-        .unwrap();
+    let nobody = free_address();
     let mut leader = Controller::start(free()).await;
     let mut config = node(follower(nobody).await);
     config
