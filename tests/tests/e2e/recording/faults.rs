@@ -1,6 +1,9 @@
 //! Recorders, links, stores and disks that fail during a class.
 
-use std::{fs, time::Duration};
+use std::{
+    fs,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use longspan_tests::eventually;
 use serde_json::{Value, json};
@@ -147,6 +150,20 @@ async fn every_frame_and_message_is_recorded_once_although_recorders_and_the_sto
         viewer.signal("INT");
         viewer.wait(BOUND);
     }
+    // Recorders wait only briefly after the end, and on a busy machine they are further behind than the viewers.
+    let seen_until_ms = UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
+    let live = link(&backbone.region("sg").http, "math").await;
+    eventually("what the viewers saw is stored", BOUND, async || {
+        let answer = http::get(&format!("{live}manifest.json")).await.ok()?;
+        let manifest = Some(answer).filter(|it| it.status == 200)?.json();
+        let has_passed = |stream: &&Value| {
+            let mut spans = items(&stream["spans"]).iter();
+            spans.any(|span| span["end_ms"].as_u64() > Some(seen_until_ms))
+        };
+        let passed = items(&manifest["streams"]).iter().filter(has_passed);
+        (passed.filter(|it| it["stream"] != "teacher").count() == witnesses.len()).then_some(())
+    })
+    .await;
 
     run(&backbone, "room end math");
     let ended = Instant::now();
