@@ -1,4 +1,4 @@
-//! One publisher, one relay and many receivers: CPU time and latency of a delivered frame.
+//! One publisher, one relay or edge, and many receivers: CPU time and latency of a delivered frame.
 
 use std::time::Duration;
 
@@ -11,13 +11,14 @@ use super::{
     load::{self, Load, Received, Source},
     relay_chain::{Edge, ORIGIN, RelayChain},
     report,
+    viewer_fanout::{self, Protocol},
     webrtc::{self, ServerKind},
 };
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
     /// Number of subscribers, each with its own endpoint and connection
-    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     subscribers: u32,
     /// Server and protocol that deliver to the subscribers
     #[arg(long, value_enum, default_value_t)]
@@ -27,6 +28,8 @@ pub struct Args {
     threads: Option<u32>,
     #[command(flatten)]
     load: Load,
+    #[command(flatten)]
+    viewers: viewer_fanout::Args,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -34,6 +37,12 @@ enum Via {
     /// A relay, to other nodes
     #[default]
     Relay,
+    /// An edge, to RTMP players
+    Rtmp,
+    /// An edge, to HTTP-FLV players
+    Flv,
+    /// An edge, to players of low-latency HLS
+    Hls,
     /// An edge, to browsers over WebRTC (H.264 video and Opus audio)
     Whep,
     /// The `janus` binary, to browsers
@@ -45,9 +54,16 @@ enum Via {
 const MAX_CONNECTING: usize = 16;
 
 pub async fn run(args: &Args) -> Outcome<Value> {
+    let players = |via| viewer_fanout::run(via, args.subscribers, args.load.seconds, &args.viewers);
     match args.via {
+        Via::Rtmp => players(Protocol::Rtmp).await,
+        Via::Flv => players(Protocol::Flv).await,
+        Via::Hls => players(Protocol::Hls).await,
         Via::Relay => via_relay(args).await,
-        Via::Whep => webrtc::run(ServerKind::Edge, args.subscribers, &args.load).await,
+        Via::Whep => {
+            let binary = args.viewers.binary.clone();
+            webrtc::run(ServerKind::Edge { binary }, args.subscribers, &args.load).await
+        }
         #[cfg(not(feature = "peers"))]
         Via::Janus => Err(crate::missing_feature("--via janus", "peers")),
         #[cfg(feature = "peers")]

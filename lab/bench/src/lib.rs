@@ -7,6 +7,7 @@
 //! * `relay_chain`, `node_spec`, `node_process`: relays in a row without a controller.
 //! * `load`: publishes frames and measures what arrives; `webrtc` does both for browsers' protocol, and
 //!   `rtmp_publisher` publishes as an encoder does.
+//! * `viewers`: light RTMP, FLV and HLS viewers; `viewer_fanout` measures them at an edge or a `peer_server`.
 //! * `broadcast`: the server of `floor --quic`, and its load.
 //! * `report`, `usage`, `disk`: figures, CPU time and memory, disk writes.
 //! * `assertion`: the option `--assert`.
@@ -29,15 +30,20 @@ mod load;
 mod node_process;
 mod node_spec;
 mod overlay;
+#[cfg(feature = "peers")]
+mod peer_server;
 mod record;
 mod relay_chain;
 mod report;
 mod room_log;
 mod routes;
+mod rtmp_client;
 mod rtmp_publisher;
 mod testbed;
 mod transcode;
 mod usage;
+mod viewer_fanout;
+mod viewers;
 mod webrtc;
 
 use std::{path::PathBuf, process::exit};
@@ -64,7 +70,7 @@ pub struct Bench {
 enum Verb {
     /// Measure the baseline cost of forwarding on this machine: encrypted datagrams, TCP writes or plain QUIC
     Floor(floor::Args),
-    /// Measure fan-out from one publisher through one relay: CPU per delivered frame, latency, memory
+    /// Measure fan-out through one relay or edge: CPU per delivered frame, latency, memory
     Fanout(fanout::Args),
     /// Measure the overhead of each additional relay on a path
     Chain(chain::Args),

@@ -2,29 +2,35 @@
 //! process of its own. There are no delays between them.
 
 use std::{
+    fs,
     net::{IpAddr, Ipv4Addr},
-    path::Path,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
 use hyper::Method;
 use longspan_command::{
     Failure, Outcome, Role, http,
+    jwt_keys::write_private,
     local::{
         child::State,
         data_dir::DataDir,
         files::{self, BackboneOptions},
         nodes::{Nodes, Spec},
+        pki::Authority,
         plan::{Area, Controller, Edge, Plan, Relay},
         ports::{Ports, Purpose},
     },
 };
 use longspan_lab::matrix::Matrix;
 use longspan_proto::ids::{NodeId, Region};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::super::usage::Usage;
+use crate::{
+    usage::Usage,
+    viewers::{Server, TLS_NAME},
+};
 
 /// The size of a placement group.
 const RELAYS: usize = 3;
@@ -36,6 +42,24 @@ const ADMIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same for the operator API.
 const API_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The index of the ports with TLS: the last of their range.
+const TLS_PORTS: usize = 19;
+
+/// What differs from the usual backbone.
+#[derive(Debug, Default)]
+pub struct Options {
+    /// The first edge also listens with TLS.
+    pub tls: bool,
+    /// Another build of this program for the nodes.
+    pub binary: Option<PathBuf>,
+}
+
+/// The listeners of an edge with TLS.
+pub struct TlsListeners {
+    pub http: Server,
+    pub rtmp: Server,
+}
+
 /// The running processes. Dropping it ends them.
 pub struct LocalBackbone {
     nodes: Nodes,
@@ -43,6 +67,8 @@ pub struct LocalBackbone {
     pub edges: Vec<String>,
     /// RTMP address of each edge.
     pub rtmp: Vec<String>,
+    /// See [`Options::tls`].
+    pub tls: Option<TlsListeners>,
     /// The operator API's URL and token.
     api: (String, String),
     /// Keeps the ports reserved.
@@ -54,6 +80,15 @@ pub struct LocalBackbone {
 impl LocalBackbone {
     /// Starts all nodes. Their data is in a temporary folder in `parent`.
     pub async fn start(edges: usize, parent: &Path) -> Outcome<LocalBackbone> {
+        LocalBackbone::start_with(edges, parent, &Options::default()).await
+    }
+
+    /// The same with options.
+    pub async fn start_with(
+        edges: usize,
+        parent: &Path,
+        options: &Options,
+    ) -> Outcome<LocalBackbone> {
         let folder = tempfile::tempdir_in(parent).map_err(|error| {
             let dir = parent.display();
             Failure::failed(format!("cannot create a directory in {dir}: {error}"))
@@ -76,7 +111,15 @@ impl LocalBackbone {
                 users: LOOPBACK,
             },
         )?;
+        let first_edge = dir.node(&plan.regions[0].edge.id);
+        let tls = options
+            .tls
+            .then(|| add_tls(&first_edge, &credentials.authority, &mut ports));
+        let tls = tls.transpose()?;
         let nodes = Nodes::new("longspan".to_owned());
+        if let Some(binary) = &options.binary {
+            nodes.set_binary(binary.clone());
+        }
         let specs = |role: Role, count: usize| -> Vec<Spec> {
             let of_role = plan.nodes().into_iter().filter(|node| node.1 == role);
             let specs = of_role.take(count).map(|(id, role, region, admin)| Spec {
@@ -101,6 +144,7 @@ impl LocalBackbone {
                 .map(|area| area.edge.http.to_string())
                 .collect(),
             rtmp: http.map(|area| area.edge.rtmp.to_string()).collect(),
+            tls,
             api: (
                 format!("http://{}/api/v1", plan.controller.http),
                 credentials.token,
@@ -143,6 +187,16 @@ impl LocalBackbone {
             true => Ok(json),
             false => Err(Failure::failed(format!("{path}: {json}"))),
         }
+    }
+
+    /// Sets a room's latency mode, unless it is the default.
+    pub async fn set_mode(&self, room: &str, mode: &str) -> Outcome {
+        if mode != "interactive" {
+            let policy = json!({ "mode": mode, "reason": "bench" });
+            self.call(&format!("/rooms/{room}/policy"), Some(policy))
+                .await?;
+        }
+        Ok(())
     }
 
     /// CPU time and memory of the edge with this index.
@@ -195,6 +249,34 @@ impl LocalBackbone {
     pub async fn end(self) -> Outcome {
         self.nodes.stop().await
     }
+}
+
+/// Adds listeners with TLS to the configuration of the edge in `folder`.
+fn add_tls(folder: &Path, authority: &Authority, ports: &mut Ports) -> Outcome<TlsListeners> {
+    let file = folder.join("config.toml");
+    let text = fs::read_to_string(&file).map_err(Failure::failed)?;
+    let mut config: toml::Table = text.parse().map_err(Failure::failed)?;
+    let mut listen = |section: &str, purpose| {
+        let address = ports.take(purpose, TLS_PORTS, LOOPBACK)?.to_string();
+        if let Some(toml::Value::Table(section)) = config.get_mut(section) {
+            section.insert("tls_listen".to_owned(), address.clone().into());
+        }
+        Server::secure(&address, &authority.pem())
+    };
+    let listeners = TlsListeners {
+        http: listen("http", Purpose::EdgeHttp)?,
+        rtmp: listen("rtmp", Purpose::EdgeRtmp)?,
+    };
+    let pair = authority.issue(TLS_NAME)?;
+    let mut public = toml::Table::new();
+    for (key, pem) in [("cert", pair.certificate), ("key", pair.key)] {
+        let path = folder.join(format!("public-{key}.pem"));
+        write_private(&path, pem.as_bytes())?;
+        public.insert(key.to_owned(), path.display().to_string().into());
+    }
+    config.insert("public_tls".to_owned(), public.into());
+    fs::write(file, config.to_string()).map_err(Failure::failed)?;
+    Ok(listeners)
 }
 
 /// The generation (era, term) under which a relay leads a group that has a room, from its `/debug/state`.
@@ -253,8 +335,6 @@ fn plan(edges: usize, matrix: &Matrix, ports: &mut Ports) -> Outcome<Plan> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

@@ -13,10 +13,10 @@ mod janus;
 mod media;
 mod viewer;
 
-use std::{sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
-use longspan_command::{Failure, Outcome, Role};
+use longspan_command::{Failure, Outcome, Role, open_files};
 use serde_json::{Value, json};
 use str0m::Event;
 use tokio::{
@@ -30,7 +30,12 @@ use self::{
     media::Packet,
     viewer::{Phase, Received, Viewer},
 };
-use crate::{load::Load, report, room_log::backbone::LocalBackbone, usage::Usage};
+use crate::{
+    load::Load,
+    report,
+    room_log::backbone::{LocalBackbone, Options},
+    usage::Usage,
+};
 
 /// Viewers that connect at the same time.
 const MAX_CONNECTING: usize = 16;
@@ -43,10 +48,10 @@ const LATE: Duration = Duration::from_secs(2);
 const PACKET_QUEUE: usize = 1_024;
 
 /// Who serves the viewers.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub enum ServerKind {
-    /// An edge of ours.
-    Edge,
+    /// An edge of ours, from this binary or another.
+    Edge { binary: Option<PathBuf> },
     /// Janus, with as many threads for all viewers, or one for each.
     #[cfg(feature = "peers")]
     Janus { threads: Option<u32> },
@@ -54,6 +59,7 @@ pub enum ServerKind {
 
 /// Measures what a stream costs its server with `viewers` viewers.
 pub async fn run(kind: ServerKind, viewers: u32, load: &Load) -> Outcome<Value> {
+    open_files::raise();
     str0m::crypto::from_feature_flags().install_process_default();
     let server = Server::start(kind).await?;
     let _publisher = server.publish(load).await?;
@@ -124,7 +130,7 @@ pub async fn run(kind: ServerKind, viewers: u32, load: &Load) -> Outcome<Value> 
 }
 
 enum Server {
-    Edge(LocalBackbone),
+    Edge(Box<LocalBackbone>),
     #[cfg(feature = "peers")]
     Janus(Arc<janus::Janus>),
 }
@@ -132,7 +138,12 @@ enum Server {
 impl Server {
     async fn start(kind: ServerKind) -> Outcome<Server> {
         Ok(match kind {
-            ServerKind::Edge => Server::Edge(LocalBackbone::start(1, &std::env::temp_dir()).await?),
+            ServerKind::Edge { binary } => {
+                let (dir, options) = (std::env::temp_dir(), Options { tls: false, binary });
+                Server::Edge(Box::new(
+                    LocalBackbone::start_with(1, &dir, &options).await?,
+                ))
+            }
             #[cfg(feature = "peers")]
             ServerKind::Janus { threads } => {
                 Server::Janus(Arc::new(janus::Janus::start(threads).await?))

@@ -79,12 +79,21 @@ impl State {
 impl Child {
     /// Starts the node with the configuration in `folder`.
     pub fn spawn(id: NodeId, role: Role, folder: &Path) -> Outcome<Child> {
+        Child::spawn_binary(Path::new(PROGRAM), id, role, folder)
+    }
+
+    pub(super) fn spawn_binary(
+        binary: &Path,
+        id: NodeId,
+        role: Role,
+        folder: &Path,
+    ) -> Outcome<Child> {
         let failed =
             |why: &dyn std::fmt::Display| Failure::failed(format!("cannot start {id}: {why}"));
         let log = folder.join("log.txt");
         let file = OpenOptions::new().create(true).append(true).open(&log);
         let file = file.map_err(|error| failed(&error))?;
-        let mut child = Command::new(PROGRAM)
+        let mut child = Command::new(binary)
             .arg0("longspan")
             .arg(role.to_string())
             .arg("--config")

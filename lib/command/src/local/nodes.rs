@@ -65,6 +65,8 @@ struct Inner {
     stopping: bool,
     /// The command line of this program, for hints.
     command: String,
+    /// Runs the nodes in place of this program.
+    binary: Option<PathBuf>,
 }
 
 impl Nodes {
@@ -74,6 +76,11 @@ impl Nodes {
             command,
             ..Inner::default()
         })))
+    }
+
+    /// Runs the nodes from another build of this program.
+    pub fn set_binary(&self, binary: PathBuf) {
+        self.lock().binary = Some(binary);
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -206,7 +213,11 @@ impl Nodes {
     }
 
     fn spawn(&self, spec: &Spec) -> Outcome {
-        let child = Child::spawn(spec.id.clone(), spec.role, &spec.folder)?;
+        let (id, binary) = (spec.id.clone(), self.lock().binary.clone());
+        let child = match binary {
+            Some(binary) => Child::spawn_binary(&binary, id, spec.role, &spec.folder)?,
+            None => Child::spawn(id, spec.role, &spec.folder)?,
+        };
         let mut inner = self.lock();
         inner.expected.remove(&spec.id);
         inner.entries.retain(|entry| entry.spec.id != spec.id);

@@ -1,0 +1,251 @@
+//! `fanout --via rtmp|flv|hls`: lessons and their viewers at one edge, or at another RTMP server.
+
+use std::{path::PathBuf, sync::Arc, time::Duration};
+
+use longspan_command::{Failure, Outcome, open_files};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use tokio::{
+    sync::Semaphore,
+    task::JoinSet,
+    time::{Instant, sleep, timeout},
+};
+
+#[cfg(feature = "peers")]
+use crate::peer_server::{Peer, PeerServer};
+use crate::{
+    load::wall_us,
+    report::{self, Distribution},
+    room_log::backbone::{LocalBackbone, Options},
+    rtmp_publisher::Publisher,
+    usage::Usage,
+    viewers::{self, Arrival, Server},
+};
+
+/// Viewers that wait for their first frame at the same time.
+const MAX_CONNECTING: u32 = 400;
+/// Time limit for a viewer's first frame.
+const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(60);
+/// Until the server knows a new stream, and until new viewers have caught up.
+const SETTLE: Duration = Duration::from_secs(1);
+
+/// The options for viewers of an edge.
+#[derive(Debug, Clone, clap::Args)]
+#[group(id = "viewers")]
+pub struct Args {
+    /// Bitrate of each stream, audio included, in kbit/s (rtmp, flv, hls)
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(100..=50_000))]
+    kbps: u32,
+    /// Number of streams, each in its own room; subscribers are spread over them (rtmp, flv, hls)
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=500))]
+    streams: u32,
+    /// Connect the subscribers with TLS (rtmp, flv, hls; the other protocols are always encrypted)
+    #[arg(long)]
+    tls: bool,
+    /// Latency mode of the rooms (rtmp, flv, hls)
+    #[arg(long, default_value = "interactive", value_parser = ["interactive", "lecture", "broadcast"])]
+    mode: String,
+    /// Another RTMP server in place of the edge
+    #[arg(long, hide = true, value_enum)]
+    peer: Option<PeerName>,
+    /// Another build of longspan for the nodes
+    #[arg(long, hide = true)]
+    pub binary: Option<PathBuf>,
+}
+
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum PeerName {
+    Nginx,
+    Mediamtx,
+}
+
+/// How the viewers play.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Protocol {
+    Rtmp,
+    Flv,
+    Hls,
+}
+
+/// What all viewers have received.
+#[derive(Default)]
+struct Received {
+    frames: u64,
+    bytes: u64,
+    /// Video frames.
+    lost: u64,
+    repeated: u64,
+    /// From the publisher's write to the arrival of a video frame's last byte.
+    latency: Distribution,
+}
+
+impl Received {
+    /// `next` is the number of the video frame that this viewer expects.
+    fn add(&mut self, arrival: Arrival, next: &mut Option<u64>) {
+        self.frames += 1;
+        self.bytes += arrival.bytes as u64;
+        if let Some(stamp) = arrival.stamp {
+            let expected = next.replace(stamp.number + 1).unwrap_or(stamp.number);
+            self.lost += stamp.number.saturating_sub(expected);
+            self.repeated += u64::from(stamp.number < expected);
+            let latency = wall_us().saturating_sub(stamp.sent_us);
+            self.latency.record_us(latency);
+        }
+    }
+}
+
+/// Measures what `viewers` viewers cost their server.
+pub async fn run(protocol: Protocol, viewers: u32, seconds: u64, args: &Args) -> Outcome<Value> {
+    open_files::raise();
+    let (host, ingest, server) = Host::start(protocol, args).await?;
+    let mut tasks = JoinSet::new();
+    let stream = |n: u32| format!("class-{}/teacher", n % args.streams);
+    for n in 0..args.streams {
+        let mut publisher = Publisher::start(&ingest, &stream(n)).await?;
+        publisher.pad_to(f64::from(args.kbps) * 1e3)?;
+        tasks.spawn(async move { publisher.publish(|| {}).await });
+        host.set_mode(&format!("class-{n}"), &args.mode).await?;
+    }
+    sleep(SETTLE).await;
+    let empty = host.usage()?.rss_bytes;
+
+    eprintln!("connecting {viewers} viewers");
+    let received = Arc::new(Mutex::new(Received::default()));
+    let connecting = Arc::new(Semaphore::new(MAX_CONNECTING as usize));
+    let turn = async |permits| {
+        let acquired = connecting.clone().acquire_many_owned(permits);
+        let acquired = timeout(FIRST_FRAME_TIMEOUT, acquired).await;
+        let acquired = acquired.ok().and_then(Result::ok);
+        acquired.ok_or_else(|| Failure::failed("some viewers received no video"))
+    };
+    for n in 0..viewers {
+        let mut turn = Some(unless_ended(&mut tasks, turn(1)).await??);
+        let (server, stream, received) = (server.clone(), stream(n), received.clone());
+        let mut next = None;
+        let arrived = move |arrival: Arrival| {
+            turn.take_if(|_| arrival.stamp.is_some());
+            received.lock().add(arrival, &mut next);
+        };
+        tasks.spawn(async move {
+            match protocol {
+                Protocol::Rtmp => viewers::rtmp(&server, &stream, arrived).await,
+                Protocol::Flv => viewers::flv(&server, &stream, arrived).await,
+                Protocol::Hls => viewers::hls(&server, &stream, arrived).await,
+            }
+        });
+    }
+    drop(unless_ended(&mut tasks, turn(MAX_CONNECTING)).await??);
+    sleep(SETTLE).await;
+
+    let duration = Duration::from_secs(seconds);
+    eprintln!("measuring for {duration:?}");
+    let own_usage = || Usage::of(std::process::id()).map_or(0, |usage| usage.cpu_us);
+    let (before, own_before, began) = (host.usage()?, own_usage(), Instant::now());
+    *received.lock() = Received::default();
+    unless_ended(&mut tasks, sleep(duration)).await?;
+    let received = std::mem::take(&mut *received.lock());
+    let (after, own_after, took) = (host.usage()?, own_usage(), began.elapsed().as_secs_f64());
+
+    let per_frame = |cpu_us: u64| report::round(cpu_us as f64 / received.frames.max(1) as f64, 2);
+    let cpu_us = after.cpu_us - before.cpu_us;
+    let gbit = received.bytes as f64 * 8.0 / 1e9;
+    Ok(report::report(
+        0,
+        json!({
+            "delivered_per_s": report::round(received.frames as f64 / took, 1),
+            "bytes_per_s": report::round(received.bytes as f64 / took, 0),
+            "cpu_us_per_frame": per_frame(cpu_us),
+            "cpu_s_per_gbit": report::round(cpu_us as f64 / 1e6 / gbit, 3),
+            "latency_ms": received.latency.json(),
+            "rss_bytes_per_receiver": after.rss_bytes.saturating_sub(empty) / u64::from(viewers),
+            "rss_bytes": after.rss_bytes,
+            "lost": received.lost,
+            "repeated": received.repeated,
+            // The load uses CPU time that the server cannot have.
+            "generator_cpu_us_per_frame": per_frame(own_after - own_before),
+        }),
+    ))
+}
+
+/// Waits for `work`, and fails if a publisher or a viewer ends before.
+async fn unless_ended<T>(
+    tasks: &mut JoinSet<Outcome>,
+    work: impl Future<Output = T>,
+) -> Outcome<T> {
+    tokio::select! {
+        biased;
+        Some(ended) = tasks.join_next() => {
+            ended.map_err(Failure::failed)??;
+            Err(Failure::failed("a client ended during the run"))
+        }
+        done = work => Ok(done),
+    }
+}
+
+/// The measured process.
+enum Host {
+    Edge(Box<LocalBackbone>),
+    #[cfg(feature = "peers")]
+    Peer(Box<PeerServer>),
+}
+
+impl Host {
+    /// Also returns the address for publishers, and the listener for viewers.
+    async fn start(protocol: Protocol, args: &Args) -> Outcome<(Host, String, Server)> {
+        if let Some(peer) = args.peer {
+            return match protocol {
+                Protocol::Rtmp => Host::start_peer(peer, args.tls).await,
+                _ => Err(Failure::usage("--peer needs --via rtmp")),
+            };
+        }
+        let options = Options {
+            tls: args.tls,
+            binary: args.binary.clone(),
+        };
+        let backbone = LocalBackbone::start_with(1, &std::env::temp_dir(), &options).await?;
+        let server = match (protocol, &backbone.tls) {
+            (Protocol::Rtmp, Some(tls)) => tls.rtmp.clone(),
+            (Protocol::Rtmp, None) => Server::plain(&backbone.rtmp[0]),
+            (_, Some(tls)) => tls.http.clone(),
+            (_, None) => Server::plain(&backbone.edges[0]),
+        };
+        let ingest = backbone.rtmp[0].clone();
+        Ok((Host::Edge(Box::new(backbone)), ingest, server))
+    }
+
+    #[cfg(not(feature = "peers"))]
+    async fn start_peer(_: PeerName, _: bool) -> Outcome<(Host, String, Server)> {
+        Err(crate::missing_feature("--peer", "peers"))
+    }
+
+    #[cfg(feature = "peers")]
+    async fn start_peer(name: PeerName, tls: bool) -> Outcome<(Host, String, Server)> {
+        let peer = match name {
+            PeerName::Nginx => PeerServer::start(Peer::Nginx).await?,
+            PeerName::Mediamtx => PeerServer::start(Peer::MediaMtx).await?,
+        };
+        let server = match tls {
+            true => peer.rtmps.clone(),
+            false => Some(Server::plain(&peer.rtmp)),
+        };
+        let server = server.ok_or_else(|| Failure::usage("nginx-rtmp does not support TLS"))?;
+        let ingest = peer.rtmp.clone();
+        Ok((Host::Peer(Box::new(peer)), ingest, server))
+    }
+
+    async fn set_mode(&self, room: &str, mode: &str) -> Outcome {
+        match self {
+            Host::Edge(backbone) => backbone.set_mode(room, mode).await,
+            #[cfg(feature = "peers")]
+            Host::Peer(_) => Ok(()),
+        }
+    }
+
+    fn usage(&self) -> Outcome<Usage> {
+        match self {
+            Host::Edge(backbone) => backbone.edge_usage(0),
+            #[cfg(feature = "peers")]
+            Host::Peer(peer) => peer.usage(),
+        }
+    }
+}

@@ -1,0 +1,18 @@
+//! An RTMP viewer.
+
+use longspan_command::Outcome;
+
+use super::{Arrival, Server};
+use crate::rtmp_client::Connection;
+
+/// Plays `ROOM/STREAM` over RTMP.
+pub async fn rtmp(server: &Server, stream: &str, mut arrived: impl FnMut(Arrival)) -> Outcome {
+    let mut connection = Connection::open(server).await?;
+    connection.play(stream).await?;
+    loop {
+        let message = connection.next().await?;
+        if let Some(arrival) = Arrival::of_tag(message.kind, &message.payload) {
+            arrived(arrival);
+        }
+    }
+}
