@@ -212,6 +212,8 @@ pub struct Limits {
     /// Relays an edge keeps connections to: the best one and standbys, the first of them in another zone if there is
     /// one.
     pub attachments: usize,
+    /// A link gets another connection and thread when each of its connections carries more than this, in bit/s.
+    pub lane_rate: u64,
     /// Calls that wait for a server inside this node, for each verb; more are answered `busy`.
     pub waiting_calls: usize,
     /// How long this node searches for a track that was lost, or is not published yet, before its own subscriptions
@@ -230,6 +232,8 @@ impl Default for Limits {
             handshakes: 1_024,
             calls_per_peer: 16_384,
             attachments: 2,
+            // A third of what one thread forwards, and more than a link of the default capacity carries.
+            lane_rate: 250_000_000,
             waiting_calls: 256,
             search: Duration::from_secs(10),
             leave: Duration::from_secs(10),
@@ -253,7 +257,7 @@ pub type WrapStream = Arc<dyn Fn(tokio::net::TcpStream) -> Box<dyn Io> + Send + 
 /// Places an emulated network between the node and the real one. By default there is none.
 #[derive(Clone, Default)]
 pub struct Hooks {
-    /// For each UDP socket of QUIC and probes. A node with it uses no TCP between nodes, which would bypass it.
+    /// For each UDP socket of QUIC and probes. A node with it uses no TCP and no lanes, which would bypass it.
     pub socket: Option<WrapSocket>,
     /// For TCP connections to controllers.
     pub connect: Option<WrapStream>,

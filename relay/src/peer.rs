@@ -38,6 +38,8 @@ pub(crate) struct Peer {
     /// The feature bits of its hello.
     pub features: u64,
     pub conn: quinn::Connection,
+    /// Of a lane: the first connection of its link.
+    pub primary: Option<Arc<Peer>>,
     /// The socket under `conn`, with its net and transport.
     pub worker: Arc<Worker>,
     pub state: Mutex<PeerState>,
@@ -66,8 +68,9 @@ pub(crate) struct Peer {
     pub padding: [AtomicU64; 2],
     /// Bytes of probes that were sent, which QUIC does not count.
     pub probe_bytes: AtomicU64,
-    /// What arrived over it lately, in bit/s.
+    /// What arrived and left over it lately, in bit/s.
     pub received_bps: AtomicU64,
+    pub sent_bps: AtomicU64,
     /// It was refused for want of a ticket, which is logged once a connection.
     pub is_refused: AtomicBool,
     /// Bytes of frames that arrived in part.
@@ -126,6 +129,17 @@ impl Peer {
     /// Whether it is open and its link is not down.
     pub fn works(&self) -> bool {
         !self.link.is_down() && self.conn.close_reason().is_none()
+    }
+
+    pub fn is_lane(&self) -> bool {
+        self.primary.is_some()
+    }
+
+    /// The key of its link's first connection.
+    pub fn link_key(&self) -> PeerKey {
+        self.primary
+            .as_ref()
+            .map_or(self.key, |primary| primary.key)
     }
 
     pub fn is_standby(&self) -> bool {

@@ -33,7 +33,7 @@ struct State {
     closing: bool,
 }
 
-/// At most one connection for each neighbour, net and transport.
+/// At most one connection for each neighbour, net and transport, and its lanes.
 pub(crate) struct Peers {
     me: (NodeId, Role),
     limit: usize,
@@ -69,7 +69,7 @@ impl Peers {
                 state.preference,
                 &peer.worker.net,
             );
-            (!state.is_standby).then_some((rank, peer))
+            (!state.is_standby && !peer.is_lane()).then_some((rank, peer))
         });
         ranked
             .min_by(|a, b| a.0.cmp(&b.0))
@@ -81,10 +81,19 @@ impl Peers {
         self.lock().peers.get(node).cloned().unwrap_or_default()
     }
 
+    /// The connections of one link: the first one, then its lanes.
+    pub fn of_link(&self, peer: &Peer) -> Vec<Arc<Peer>> {
+        let mut peers = self.to(&peer.node);
+        peers.retain(|other| other.link_key() == peer.link_key());
+        peers
+    }
+
+    /// The first connection of a link.
     pub fn on(&self, node: &NodeId, net: &Net, protocol: Protocol) -> Option<Arc<Peer>> {
         let state = self.lock();
-        let mut peers = state.peers.get(node)?.iter();
+        let peers = state.peers.get(node)?.iter();
         peers
+            .filter(|peer| !peer.is_lane())
             .find(|peer| peer.worker.net == *net && peer.worker.protocol == protocol)
             .cloned()
     }
@@ -117,7 +126,9 @@ impl Peers {
         }
         let held = state.peers.entry(peer.node.clone()).or_default();
         let place = (&peer.worker.net, peer.worker.protocol);
-        let is_rival = |old: &Peer| (&old.worker.net, old.worker.protocol) == place;
+        let is_rival = |old: &Peer| {
+            (&old.worker.net, old.worker.protocol) == place && !old.is_lane() && !peer.is_lane()
+        };
         let is_first = |p: &Peer| p.dialed == dials((&self.me.0, self.me.1), (&p.node, p.role));
         let is_better =
             |old: &Peer| old.works() && old.boot == peer.boot && is_first(old) && !is_first(&peer);

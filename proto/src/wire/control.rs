@@ -284,6 +284,10 @@ const POLICY: u64 = IGNORABLE + 3;
 
 /// The bit in a hello's features by which a node announces that it reads [`LinkStatus`].
 pub const FEATURE_LINK_STATUS: u64 = 1 << 1;
+/// The bit by which a node announces that it accepts lanes (WIRE.md, "Lanes").
+pub const FEATURE_LANES: u64 = 1 << 3;
+/// The bit by which a dialer marks its connection as a lane.
+pub const IS_LANE: u64 = 1 << 4;
 
 impl Message {
     /// Appends the length, the type and the body.

@@ -88,7 +88,7 @@ impl Forwarder {
     fn is_sent_to(&self, track: &Track, peer: PeerKey) -> bool {
         let attached = track.receivers.attached.iter();
         let mut receivers = attached.filter_map(|key| self.receivers.get(*key));
-        receivers.any(|receiver| matches!(receiver.to, To::Peer(to, _) if to == peer))
+        receivers.any(|receiver| matches!(receiver.to, To::Peer(to, _) if self.link_of(to) == self.link_of(peer)))
     }
 
     /// The bitrate of the tracks that a peer subscribes to, in bit/s.

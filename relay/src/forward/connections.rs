@@ -33,6 +33,7 @@ impl Forwarder {
         let mut usable = keys
             .filter_map(|key| Some((*key, self.peers.get(key)?)))
             .filter(|(_, peer)| peer.life != LinkState::Down && !peer.is_standby)
+            .map(|primary| self.lane(track, primary))
             .peekable();
         let first = usable.next()?;
         if usable.peek().is_none() {
@@ -70,16 +71,21 @@ impl Forwarder {
             return;
         };
         peer.is_standby = is_standby;
+        let lanes = peer.lanes.clone();
         if is_standby {
             peer.failover_cause
                 .get_or_insert((FailoverCause::Degraded, now));
-            return self.migrate_from_peer(now, key);
+            self.migrate_from_peer(now, key);
+        } else {
+            if !peer.is_failing() {
+                peer.failover_cause = None;
+                self.peer_recovered(now, key);
+            }
+            self.paths_changed(now);
         }
-        if !peer.is_failing() {
-            peer.failover_cause = None;
-            self.peer_recovered(now, key);
+        for lane in lanes {
+            self.set_standby(now, lane, is_standby);
         }
-        self.paths_changed(now);
     }
 
     /// Whether no track crosses a connection in either direction.

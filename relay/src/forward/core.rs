@@ -131,6 +131,7 @@ impl Forwarder {
             } => {
                 self.peer_up(now, peer, Peer::new(node, role, net, is_standby));
             }
+            Input::LaneUp { peer, primary } => self.lane_up(now, peer, primary),
             Input::Standby { peer, is_standby } => self.set_standby(now, peer, is_standby),
             Input::PeerDown { peer } => self.peer_down(now, peer),
             Input::Control { peer, message } => self.control(now, peer, message),
@@ -307,6 +308,9 @@ impl Forwarder {
             if connections.is_empty() {
                 self.by_node.remove(&peer.node);
             }
+        }
+        if let Some(primary) = peer.primary.and_then(|key| self.peers.get_mut(&key)) {
+            primary.lanes.retain(|lane| *lane != key);
         }
         for receiver in peer.serving.into_values() {
             self.remove_receiver(now, receiver);

@@ -33,6 +33,7 @@ mod core;
 mod downstream;
 mod failover;
 mod feed;
+mod lanes;
 mod link_events;
 mod load;
 mod load_shedding;
@@ -94,6 +95,13 @@ pub enum Input {
         net: Net,
         /// See [`Input::Standby`].
         is_standby: bool,
+    },
+    /// A lane is ready: a further connection of a busy link, which carries a share of its tracks.
+    LaneUp {
+        /// The driver's number for it.
+        peer: PeerKey,
+        /// The link's first connection.
+        primary: PeerKey,
     },
     /// Whether the net's other transport replaces a connection. Tracks leave a standby, and none is requested over it.
     Standby {

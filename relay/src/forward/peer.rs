@@ -12,7 +12,7 @@ use longspan_proto::{
 };
 use longspan_topology::link::LinkState;
 
-use super::{FailoverCause, Numbered, StreamKey, load::Load, receiver, track};
+use super::{FailoverCause, Numbered, PeerKey, StreamKey, load::Load, receiver, track};
 
 /// How many entries a queue may hold beyond two for each receiver before those of removed receivers are deleted.
 const SWEEP_SLACK: usize = 64;
@@ -35,6 +35,10 @@ pub(super) struct Peer {
     pub(super) net: Net,
     /// The net's other transport is in use.
     pub(super) is_standby: bool,
+    /// Of a lane: the link's first connection.
+    pub(super) primary: Option<PeerKey>,
+    /// Of a link's first connection: the others.
+    pub(super) lanes: Vec<PeerKey>,
     /// The direction from the peer, as it has reported it.
     pub(super) incoming_status: LinkStatus,
     pub(super) rtt: Option<Duration>,
@@ -71,6 +75,8 @@ impl Peer {
             role,
             net,
             is_standby,
+            primary: None,
+            lanes: Vec::new(),
             incoming_status: LinkStatus::default(),
             rtt: None,
             life: LinkState::Up,

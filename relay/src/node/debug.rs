@@ -18,12 +18,8 @@ impl Handle {
     pub fn debug(&self) -> Value {
         let shared = &self.shared;
         let now = shared.engine.clock().now();
-        let connections = |is_standby: bool| {
-            let peers = shared
-                .peers
-                .all()
-                .into_iter()
-                .filter(|it| it.is_standby() == is_standby);
+        let connections = |is_wanted: fn(&Peer) -> bool| {
+            let peers = shared.peers.all().into_iter().filter(|it| is_wanted(it));
             peers.map(|it| connection(&it, now)).collect::<Vec<_>>()
         };
         let peers = shared.peers.all().into_iter();
@@ -98,8 +94,9 @@ impl Handle {
             "ready": self.ready().err(),
             "controller": shared.control.state().err(),
             "warnings": self.warnings(),
-            "peers": connections(false),
-            "standbys": connections(true),
+            "peers": connections(|it| !it.is_standby() && !it.is_lane()),
+            "standbys": connections(Peer::is_standby),
+            "lanes": connections(Peer::is_lane),
             "tracks": tracks,
             "failovers": failovers,
             "rooms": shared.rooms.len(),
@@ -156,6 +153,7 @@ fn connection(peer: &Peer, now: Time) -> Value {
                 "address": peer.shown_address().to_string(),
     "net": peer.worker.net,
     "transport": peer.worker.protocol.as_str(),
+                "thread": peer.worker.thread.index,
                 "dialed": peer.dialed,
                 "leaving": peer.is_leaving(),
                 "up_seconds": now.saturating_since(peer.since).as_secs(),

@@ -73,6 +73,9 @@ fn state_changed(shared: &Shared, peer: &Peer, event: Event, before: LinkState, 
         Event::Up if before == LinkState::Down => peer.state.lock().up_since = now,
         Event::Up | Event::Down(_) => {}
     }
+    if peer.is_lane() {
+        return tracing::debug!(peer = %peer.node, net = %peer.worker.net, ?event, "lane changed");
+    }
     match (event, peer.is_standby()) {
         (_, true) => {
             tracing::debug!(peer = %peer.node, net = %peer.worker.net, ?event, "standby changed")

@@ -19,6 +19,7 @@ use crate::{
     forward,
     neighbours::Protocol,
     peer::{Peer, Preference},
+    quic::capacity_share,
     repair::{Measured, policy::SecondPath},
     shared::Shared,
 };
@@ -41,6 +42,8 @@ pub(super) struct Outgoing {
     estimate: Estimate,
     /// The highest sending rate outside of tests, in bit/s.
     limit: u64,
+    /// This connection's part of the link's capacity, if the link has lanes.
+    lane_capacity: Option<u64>,
     second_path: Option<SecondPath>,
     rates: Rates<2>,
     starved_until: Time,
@@ -58,6 +61,7 @@ impl Outgoing {
             is_priced: false,
             estimate: Estimate::default(),
             limit: 0,
+            lane_capacity: None,
             second_path: None,
             rates: Rates::new(peer.since, payload(peer)),
             starved_until: Time::ZERO,
@@ -132,6 +136,7 @@ impl Outgoing {
         let is_paced = state.capacity <= PACED_UP_TO || state.share.is_some();
         let [rate, room] = (state.share).map_or([u64::MAX; 2], |share| [share.rate, share.room]);
         let [rate, room] = [rate, room].map(|it| it.min(state.capacity));
+        let rate = self.lane_capacity.map_or(rate, |share| share.min(rate));
         let probe_loss = peer.link.outgoing_loss();
         let (is_down, is_starved) = (peer.link.is_down(), now < self.starved_until);
         self.estimate = peer.flow.change(|sender, now| {
@@ -202,8 +207,13 @@ impl Outgoing {
             self.next_load = now + LOAD_INTERVAL;
             let [received_bps, sent_bps] = self.rates.take(now, payload(peer));
             peer.received_bps.store(received_bps, Ordering::Relaxed);
+            peer.sent_bps.store(sent_bps, Ordering::Relaxed);
+            let link = shared.peers.of_link(peer);
+            let all = Vec::from_iter(link.iter().map(|it| it.sent_bps.load(Ordering::Relaxed)));
+            self.lane_capacity =
+                (all.len() > 1).then(|| capacity_share(state.capacity, sent_bps, &all));
             let (sent_bps, capacity_bps) = match status.limit {
-                0 => (sent_bps, state.capacity),
+                0 => (sent_bps, self.lane_capacity.unwrap_or(state.capacity)),
                 // What waits for a narrow link is load, too. Its limit is without headers.
                 limit => (demand.max(sent_bps.min(limit) * 7 / 8), limit),
             };

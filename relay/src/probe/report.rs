@@ -83,7 +83,12 @@ fn collect(shared: &Shared) -> Vec<LinkReport> {
             );
         }
     }
-    for peer in shared.peers.all().iter().filter(|peer| !peer.is_standby()) {
+    for peer in shared
+        .peers
+        .all()
+        .iter()
+        .filter(|peer| !peer.is_standby() && !peer.is_lane())
+    {
         links.insert(
             (peer.node.clone(), peer.worker.net.clone()),
             measure(shared, peer),
@@ -118,14 +123,24 @@ fn measure(shared: &Shared, peer: &Peer) -> Option<LinkReport> {
         }
         condition => condition,
     };
+    // Each lane measures its own part of the link.
+    let (mut rate_bps, mut estimated_bps, mut is_estimated) = (0, 0, false);
+    for connection in shared.peers.of_link(peer) {
+        let rate = connection.received_bps.load(Ordering::Relaxed);
+        let estimate = connection.state.lock().incoming.map_or(0, |it| it.estimate);
+        rate_bps += rate;
+        estimated_bps =
+            u64::saturating_add(estimated_bps, if estimate > 0 { estimate } else { rate });
+        is_estimated |= estimate > 0;
+    }
     Some(LinkReport {
         up: life != LinkState::Down,
         raw_delay_us: metrics.raw_delay_us,
         rtt_us: metrics.rtt_us,
         jitter_p95_us: metrics.jitter_p95_us,
         loss: metrics.loss,
-        rate_bps: peer.received_bps.load(Ordering::Relaxed),
-        estimated_bps: status.map_or(0, |status| status.estimate),
+        rate_bps,
+        estimated_bps: if is_estimated { estimated_bps } else { 0 },
         state: condition
             .map(LinkCondition::as_str)
             .unwrap_or_default()

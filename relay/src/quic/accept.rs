@@ -131,7 +131,7 @@ async fn greet(
             .await
             .ok_or(quinn::ConnectionError::LocallyClosed)?;
         let conn = incoming.accept()?.await?;
-        let greeted = hello::acceptor(&conn, &shared.config).await;
+        let greeted = hello::acceptor(&conn, shared, worker).await;
         Ok::<_, Refusal>((conn, greeted))
     };
     match tokio::time::timeout(limits::HANDSHAKE, greet).await {

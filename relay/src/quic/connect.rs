@@ -77,7 +77,7 @@ pub(super) async fn connect(
 
     let greet = async {
         let (worker, conn) = first_handshake(shared, target, &addresses).await?;
-        let greeted = hello::dialer(&conn, &shared.config, &target.node).await;
+        let greeted = hello::dialer(&conn, &shared.config, &target.node, None).await;
         let begun =
             greeted.and_then(|g| peer::begin(shared, tasks, &worker, conn.clone(), g, true));
         begun.map_err(|refusal| {

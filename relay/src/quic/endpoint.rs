@@ -109,6 +109,27 @@ impl Endpoint {
         }))
     }
 
+    /// An endpoint on a port of its own, which dials one lane. Its socket sends until `broken` is cancelled.
+    pub fn for_lane(&self, port: &Port, thread: &Thread) -> io::Result<Arc<Worker>> {
+        let at = sockets::Binding {
+            address: SocketAddr::new(port.config.listen.ip(), 0),
+            device: None,
+            is_free: false,
+        };
+        let broken = CancellationToken::new();
+        let socket = thread.socket(sockets::bind(at, false)?, broken.clone())?;
+        let runtime = Pinned::of_connection(thread.runtime.clone());
+        let (quic, probes) = self.quic(socket, runtime, false)?;
+        Ok(Arc::new(Worker {
+            net: port.net.clone(),
+            protocol: Protocol::Udp,
+            thread: thread.clone(),
+            quic,
+            probes,
+            broken,
+        }))
+    }
+
     fn quic(
         &self,
         socket: Arc<dyn AsyncUdpSocket>,
@@ -152,7 +173,7 @@ impl Endpoint {
         let bound = Mutex::new(bound.collect::<io::Result<_>>()?);
         config.listen = sockets[0].local_addr()?;
         let worker = |(socket, thread): (UdpSocket, &Thread)| {
-            let mut socket = thread.socket(socket)?;
+            let mut socket = thread.socket(socket, CancellationToken::new())?;
             if let Some(wrap) = &node.hooks.socket {
                 socket = wrap(socket);
             }
@@ -320,13 +341,17 @@ impl Thread {
         Ok((Thread { runtime, index, id }, Arc::downgrade(&writers)))
     }
 
-    fn socket(&self, socket: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
+    fn socket(
+        &self,
+        socket: UdpSocket,
+        end: CancellationToken,
+    ) -> io::Result<Arc<dyn AsyncUdpSocket>> {
         let fd = socket.as_raw_fd();
         let socket = Pinned::new(self.runtime.clone()).wrap_udp_socket(socket)?;
         let Some(id) = self.id else { return Ok(socket) };
         let socket = Batching::new(socket, fd, id);
-        self.runtime
-            .spawn(essential("UDP batching", socket.clone().run()));
+        let sending = essential("UDP batching", socket.clone().run());
+        self.runtime.spawn(end.run_until_cancelled_owned(sending));
         Ok(socket)
     }
 }

@@ -1,19 +1,21 @@
 //! The hellos, the first messages on the dialer's first bidirectional stream (WIRE.md, "Connections").
 
+use std::sync::Arc;
+
 use bytes::BytesMut;
 use longspan_proto::{
     ids::{BootId, NodeId, Region},
     wire::{
-        FEATURE_LINK_STATUS, Hello, MAX_MESSAGE, Message, Role, call::MessageReader, datagram,
-        tunnel,
+        FEATURE_LANES, FEATURE_LINK_STATUS, Hello, IS_LANE, MAX_MESSAGE, Message, Role,
+        call::MessageReader, datagram, tunnel,
     },
 };
 use longspan_tls::PeerCertificate;
 use quinn::{Connection, RecvStream, SendStream};
 use rustls::pki_types::CertificateDer;
 
-use super::{limits, refusal::Refusal};
-use crate::{config::Config, tls};
+use super::{lanes, limits, refusal::Refusal, worker::Worker};
+use crate::{config::Config, peer::Peer, shared::Shared, tls};
 
 /// The control stream after the hellos. `reader` may already hold later messages.
 pub(crate) struct Greeted {
@@ -26,13 +28,21 @@ pub(crate) struct Greeted {
     pub features: u64,
     pub region: Region,
     pub certificate: PeerCertificate,
+    /// Of a lane: the first connection of its link.
+    pub primary: Option<Arc<Peer>>,
 }
 
-fn own_hello(config: &Config) -> Message {
+fn own_hello(config: &Config, is_lane: bool) -> Message {
+    let lanes = if config.hooks.socket.is_none() {
+        FEATURE_LANES
+    } else {
+        0
+    };
+    let lane = if is_lane { IS_LANE } else { 0 };
     Message::Hello(Hello {
         version: limits::VERSION,
         min_version: limits::MIN_VERSION,
-        features: datagram::FEATURE | FEATURE_LINK_STATUS | tunnel::FEATURE,
+        features: datagram::FEATURE | FEATURE_LINK_STATUS | tunnel::FEATURE | lanes | lane,
         node: config.node.clone(),
         role: config.role,
         boot: config.boot,
@@ -40,9 +50,9 @@ fn own_hello(config: &Config) -> Message {
     })
 }
 
-async fn send_hello(send: &mut SendStream, config: &Config) -> Result<(), Refusal> {
+async fn send_hello(send: &mut SendStream, config: &Config, is_lane: bool) -> Result<(), Refusal> {
     let mut out = BytesMut::new();
-    own_hello(config).encode(&mut out);
+    own_hello(config, is_lane).encode(&mut out);
     send.write_chunk(out.freeze())
         .await
         .map_err(|e| Refusal::Lost(format!("cannot send hello: {e}")))
@@ -53,9 +63,10 @@ pub(crate) async fn dialer(
     conn: &Connection,
     config: &Config,
     expected: &NodeId,
+    primary: Option<Arc<Peer>>,
 ) -> Result<Greeted, Refusal> {
     let (mut send, recv) = conn.open_bi().await?;
-    send_hello(&mut send, config).await?;
+    send_hello(&mut send, config, primary.is_some()).await?;
     let greeted = receive_hello(conn, config, send, recv).await?;
     if greeted.node != *expected {
         return Err(Refusal::Identity(format!(
@@ -63,14 +74,29 @@ pub(crate) async fn dialer(
             greeted.node
         )));
     }
-    Ok(greeted)
+    if primary
+        .as_ref()
+        .is_some_and(|primary| primary.boot != greeted.boot)
+    {
+        return Err(Refusal::Lost("the node has restarted".into()));
+    }
+    Ok(Greeted { primary, ..greeted })
 }
 
 /// Exchanges hellos with a node that dialed this one.
-pub(crate) async fn acceptor(conn: &Connection, config: &Config) -> Result<Greeted, Refusal> {
+pub(crate) async fn acceptor(
+    conn: &Connection,
+    shared: &Shared,
+    worker: &Worker,
+) -> Result<Greeted, Refusal> {
+    let config = &shared.config;
     let (send, recv) = conn.accept_bi().await?;
     let mut greeted = receive_hello(conn, config, send, recv).await?;
-    send_hello(&mut greeted.send, config).await?;
+    // Before the answer, after which the dialer requests tracks over it.
+    if greeted.features & IS_LANE != 0 {
+        greeted.primary = Some(lanes::admit(shared, worker, &greeted)?);
+    }
+    send_hello(&mut greeted.send, config, false).await?;
     Ok(greeted)
 }
 
@@ -110,6 +136,7 @@ async fn receive_hello(
         features: hello.features,
         region: hello.region,
         certificate,
+        primary: None,
     })
 }
 

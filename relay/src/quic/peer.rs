@@ -23,6 +23,7 @@ use tokio_util::task::TaskTracker;
 use super::{
     datagrams,
     hello::Greeted,
+    lanes,
     limits::close,
     pace,
     packet_queue::PacketQueue,
@@ -101,6 +102,7 @@ pub(super) fn begin(
         address: conn.remote_address(),
         local_ip: conn.local_ip(),
         conn,
+        primary: greeted.primary,
         dialed,
         features: greeted.features,
         since: now,
@@ -114,6 +116,7 @@ pub(super) fn begin(
         uses_ecn: Arc::default(),
         padding: Default::default(),
         received_bps: AtomicU64::new(0),
+        sent_bps: AtomicU64::new(0),
         is_refused: AtomicBool::new(false),
         probe_bytes: Default::default(),
         half_frames: AtomicUsize::new(0),
@@ -141,6 +144,9 @@ pub(super) fn begin(
     }
     let (address, net) = (peer.shown_address(), &worker.net);
     match is_tcp {
+        false if peer.is_lane() => {
+            tracing::info!(peer = %peer.node, %address, %net, "opened a lane for the busy link")
+        }
         false => tracing::info!(peer = %peer.node, %address, %net, dialed, "connected"),
         true => tracing::debug!(peer = %peer.node, %address, %net, dialed, "connected over TCP"),
     }
@@ -161,12 +167,18 @@ pub(super) fn begin(
             kick,
             reading: HashMap::new(),
         },
-        Input::PeerUp {
-            peer: peer.key,
-            node: peer.node.clone(),
-            role: peer.role,
-            net: worker.net.clone(),
-            is_standby: is_tcp,
+        match &peer.primary {
+            Some(primary) => Input::LaneUp {
+                peer: peer.key,
+                primary: primary.key,
+            },
+            None => Input::PeerUp {
+                peer: peer.key,
+                node: peer.node.clone(),
+                role: peer.role,
+                net: worker.net.clone(),
+                is_standby: is_tcp,
+            },
         },
     );
     drop(choosing);
@@ -229,11 +241,14 @@ async fn run(shared: Arc<Shared>, tasks: TaskTracker, peer: Arc<Peer>, streams: 
         _ = work => {}
         Some(reason) = kicked.recv() => peer.disconnect(&reason),
         () = peer.worker.broken.cancelled() => peer.conn.close(close::DONE.into(), b"the TCP connection has ended"),
+        () = lanes::manage(&shared, &tasks, &peer) => peer.conn.close(close::DONE.into(), b"the lane is not needed"),
         _ = peer.conn.closed() => {}
     }
 
     let why = peer.conn.closed().await;
-    if peer.is_standby() {
+    if peer.is_lane() {
+        tracing::info!(peer = %peer.node, net = %peer.worker.net, "closed a lane: {why}");
+    } else if peer.is_standby() {
         tracing::debug!(peer = %peer.node, net = %peer.worker.net, "standby disconnected: {why}");
     } else {
         tracing::info!(peer = %peer.node, net = %peer.worker.net, "disconnected: {why}");

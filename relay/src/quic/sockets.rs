@@ -143,7 +143,7 @@ pub(super) fn new(address: SocketAddr, device: Option<&str>, kind: Type) -> io::
     Ok(socket)
 }
 
-fn bind(at: Binding<'_>, is_shared: bool) -> io::Result<UdpSocket> {
+pub(super) fn bind(at: Binding<'_>, is_shared: bool) -> io::Result<UdpSocket> {
     let socket = at.socket(Type::DGRAM)?;
     if is_shared {
         setsockopt(&socket, sockopt::ReusePort, &true)?;

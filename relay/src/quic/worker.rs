@@ -15,7 +15,7 @@ pub(crate) struct Worker {
     pub thread: Thread,
     pub quic: quinn::Endpoint,
     pub probes: Arc<probe::Socket>,
-    /// Cancelled when a TCP connection has ended.
+    /// Cancelled when its TCP connection or its lane has ended.
     pub broken: CancellationToken,
 }
 
