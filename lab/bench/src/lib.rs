@@ -41,6 +41,7 @@ mod rtmp_client;
 mod rtmp_publisher;
 mod testbed;
 mod transcode;
+mod trunk;
 mod usage;
 mod viewer_fanout;
 mod viewers;
@@ -72,6 +73,8 @@ enum Verb {
     Floor(floor::Args),
     /// Measure fan-out through one relay or edge: CPU per delivered frame, latency, memory
     Fanout(fanout::Args),
+    /// Measure many lessons over one link: CPU per Gbit and per thread, latency, memory
+    Trunk(trunk::Args),
     /// Measure the overhead of each additional relay on a path
     Chain(chain::Args),
     /// Measure the time from subscribing to the latest key frame, at a cold and a warm edge
@@ -122,6 +125,7 @@ pub fn run(bench: &Bench, context: &Context) -> Outcome {
         Verb::Floor(args) if args.quic => block_on(floor::quic(args))?,
         Verb::Floor(args) => floor::run(args)?,
         Verb::Fanout(args) => block_on(fanout::run(args))?,
+        Verb::Trunk(args) => block_on(trunk::run(args))?,
         Verb::Chain(args) => block_on(chain::run(args))?,
         Verb::Join(args) => block_on(join::run(args))?,
         Verb::EdgeLost(args) => edge_lost::run(args)?,

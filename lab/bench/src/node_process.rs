@@ -93,6 +93,10 @@ impl NodeProcess {
         std::mem::take(&mut lock(&self.link_reports))
     }
 
+    pub fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
     /// CPU time and memory of the process.
     pub fn usage(&self) -> Outcome<Usage> {
         Usage::of(self.child.id())

@@ -58,6 +58,18 @@ pub struct Spec {
     pub repair: repair::Config,
     /// Prints link statistics every [`REPORT_INTERVAL`].
     pub report_links: bool,
+    #[serde(default)]
+    pub sizing: Option<Sizing>,
+}
+
+/// The threads and links of a node under heavy load.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct Sizing {
+    pub threads: usize,
+    /// In bit/s.
+    pub link_capacity: u64,
+    /// The rate of a connection from which its link gets another one, in bit/s.
+    pub lane_rate: u64,
 }
 
 /// A congestion controller by name.
@@ -107,6 +119,11 @@ impl Spec {
             routes: self.routes(),
         });
         config.repair = self.repair;
+        if let Some(sizing) = self.sizing {
+            config.threads = sizing.threads;
+            config.transport.link_capacity = sizing.link_capacity;
+            config.limits.lane_rate = sizing.lane_rate;
+        }
         config.transport.controller = match self.controller {
             Controller::Ours => transport::Controller::Ours,
             Controller::Cubic => transport::Controller::Cubic,

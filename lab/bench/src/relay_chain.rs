@@ -25,7 +25,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
     node_process::NodeProcess,
-    node_spec::{Controller, KnownNode, Spec},
+    node_spec::{Controller, KnownNode, Sizing, Spec},
     usage::Usage,
 };
 
@@ -45,6 +45,7 @@ pub struct RelayChain {
     controller: Controller,
     repair: repair::Config,
     has_second_path: bool,
+    sizing: Option<Sizing>,
 }
 
 struct Relay {
@@ -86,6 +87,15 @@ pub struct Edge {
 impl RelayChain {
     /// Starts one relay in each region, each connected to the next one.
     pub fn start(regions: &[Region], emulation: Option<EmulationOptions>) -> Outcome<RelayChain> {
+        RelayChain::sized(regions, emulation, None)
+    }
+
+    /// The same, with this sizing for all relays and edges.
+    pub fn sized(
+        regions: &[Region],
+        emulation: Option<EmulationOptions>,
+        sizing: Option<Sizing>,
+    ) -> Outcome<RelayChain> {
         let authority = Authority::new()?;
         let folder = tempfile::tempdir().map_err(Failure::failed)?;
         let count = regions.len()
@@ -127,6 +137,7 @@ impl RelayChain {
             controller,
             repair,
             has_second_path: second_path.is_some(),
+            sizing,
         };
         // Nodes connect to nodes with higher names, so those must listen already.
         for (i, (node, region, address)) in nodes_and_addresses.iter().enumerate().rev() {
@@ -200,6 +211,7 @@ impl RelayChain {
             world: self.emulated.as_ref().map(|emulated| emulated.path.clone()),
             controller: self.controller,
             report_links: self.emulated.is_some(),
+            sizing: self.sizing,
         })
     }
 
@@ -240,9 +252,10 @@ impl RelayChain {
             repair: repair::Config::default(),
             controller: self.controller,
             report_links: false,
+            sizing: self.sizing,
         };
         let mut config = spec.config();
-        config.threads = 0;
+        config.threads = self.sizing.map_or(0, |sizing| sizing.threads);
         if let Some(emulated) = &self.emulated {
             spec.use_emulated_network(&mut config, &emulated.live);
         }
@@ -286,6 +299,11 @@ impl RelayChain {
     /// CPU time and memory of the relay with index `at`.
     pub fn usage(&self, at: usize) -> Outcome<Usage> {
         self.relays[at].process.usage()
+    }
+
+    /// The process id of the relay with index `at`.
+    pub fn pid(&self, at: usize) -> u32 {
+        self.relays[at].process.pid()
     }
 
     /// Link statistics of the relay with index `at` since the last call. Only with an emulated network.

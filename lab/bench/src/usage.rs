@@ -1,6 +1,6 @@
 //! CPU time and memory of a process, from `/proc/PID/stat` and `status` (proc(5)).
 
-use std::fs;
+use std::{collections::BTreeMap, fs};
 
 #[derive(Debug, Clone, Copy)]
 pub struct Usage {
@@ -31,6 +31,21 @@ impl Usage {
             rss_bytes: kib << 10,
         })
     }
+}
+
+/// CPU time of the process's threads in µs, by name (`schedstat`, which counts ns). Threads of one name are added up.
+pub fn cpu_us_by_thread(pid: u32) -> BTreeMap<String, u64> {
+    let mut threads = BTreeMap::new();
+    let tasks = fs::read_dir(format!("/proc/{pid}/task"));
+    for task in tasks.into_iter().flatten().flatten() {
+        let read = |file| fs::read_to_string(task.path().join(file)).unwrap_or_default();
+        let ns = read("schedstat")
+            .split(' ')
+            .next()
+            .and_then(|ns| ns.parse::<u64>().ok());
+        *threads.entry(read("comm").trim().to_owned()).or_default() += ns.unwrap_or(0) / 1_000;
+    }
+    threads
 }
 
 #[cfg(test)]
