@@ -110,6 +110,21 @@ fn fanout_delivers_every_frame_once() {
     assert!(number(&report, "/rss_bytes_per_receiver") > 0.0, "{report}");
 }
 
+/// Enough viewers for an edge to send them frames in batches.
+#[test]
+fn fanout_delivers_every_frame_to_players_once() {
+    for via in ["rtmp --tls", "flv --mode lecture", "hls"] {
+        let report = bench(&format!(
+            "fanout --subscribers 16 --kbps 200 --seconds 1 --via {via}"
+        ));
+        assert!(number(&report, "/latency_ms/n") > 0.0, "{report}");
+        assert_eq!(number(&report, "/lost"), 0.0, "{report}");
+        assert_eq!(number(&report, "/repeated"), 0.0, "{report}");
+        number(&report, "/cpu_s_per_gbit");
+        number(&report, "/rss_bytes_per_receiver");
+    }
+}
+
 #[test]
 fn chain_crosses_all_relays() {
     let report = bench("chain --hops 3 --subscribers 2 --seconds 1");
@@ -319,6 +334,7 @@ fn options_of_optional_features_name_the_feature() {
         ("border --guest true", "peers"),
         ("failover --fault kill --guest true", "peers"),
         ("fanout --via janus", "peers"),
+        ("fanout --via rtmp --peer nginx", "peers"),
         ("overlay --svg plot.svg", "plots"),
         ("log --svg plot.svg", "plots"),
     ] {

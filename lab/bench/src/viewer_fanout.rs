@@ -101,10 +101,11 @@ pub async fn run(protocol: Protocol, viewers: u32, seconds: u64, args: &Args) ->
     let mut tasks = JoinSet::new();
     let stream = |n: u32| format!("class-{}/teacher", n % args.streams);
     for n in 0..args.streams {
+        // A stream keeps the mode that its room had when it began.
+        host.set_mode(&format!("class-{n}"), &args.mode).await?;
         let mut publisher = Publisher::start(&ingest, &stream(n)).await?;
         publisher.pad_to(f64::from(args.kbps) * 1e3)?;
         tasks.spawn(async move { publisher.publish(|| {}).await });
-        host.set_mode(&format!("class-{n}"), &args.mode).await?;
     }
     sleep(SETTLE).await;
     let empty = host.usage()?.rss_bytes;
@@ -142,7 +143,13 @@ pub async fn run(protocol: Protocol, viewers: u32, seconds: u64, args: &Args) ->
     let own_usage = || Usage::of(std::process::id()).map_or(0, |usage| usage.cpu_us);
     let (before, own_before, began) = (host.usage()?, own_usage(), Instant::now());
     *received.lock() = Received::default();
-    unless_ended(&mut tasks, sleep(duration)).await?;
+    // Figures per frame need a frame, however busy the machine is.
+    while began.elapsed() < duration || received.lock().latency.count() == 0 {
+        if began.elapsed() > duration + FIRST_FRAME_TIMEOUT {
+            return Err(Failure::failed("no video arrived during the measurement"));
+        }
+        unless_ended(&mut tasks, sleep(Duration::from_secs(1))).await?;
+    }
     let received = std::mem::take(&mut *received.lock());
     let (after, own_after, took) = (host.usage()?, own_usage(), began.elapsed().as_secs_f64());
 
