@@ -1,4 +1,4 @@
-//! One stream as WebRTC needs it: Annex B video and Opus, each frame as soon as it is here.
+//! One stream as WebRTC needs it: H.264 and Opus in RTP payloads, each frame as soon as it is here.
 //!
 //! Unlike the muxed formats it holds no frames back to interleave the tracks, and fills no gaps: WebRTC players do both.
 
@@ -260,7 +260,7 @@ impl State {
                 self.recent.clear();
                 self.recent_bytes = 0;
             }
-            self.recent_bytes += frame.data.len();
+            self.recent_bytes += frame.size();
             if self.recent_bytes > MAX_RECENT {
                 self.recent.clear();
             } else if frame.key || !self.recent.is_empty() {

@@ -9,6 +9,8 @@ use bytes::Bytes;
 use longspan_media::{Catalog, Kind, Sample, Timeline, TrackEvent, TrackInfo, h264};
 use longspan_proto::ids::Track;
 
+use crate::packetizer;
+
 /// Audio that comes this soon after the first is from a cache, and old. Browsers would play it, and stay late.
 const CACHED_AUDIO: Duration = Duration::from_millis(200);
 
@@ -37,8 +39,16 @@ pub struct RtcFrame {
     pub at: Instant,
     /// When it came.
     pub arrived: Instant,
-    /// An Annex B stream with its parameter sets, or an Opus packet.
-    pub data: Arc<[u8]>,
+    /// The payloads of its packets: H.264 with its parameter sets, or Opus. All viewers share them, also in their
+    /// retransmission buffers.
+    pub payloads: Vec<Arc<[u8]>>,
+}
+
+impl RtcFrame {
+    /// Of all payloads, in bytes.
+    pub fn size(&self) -> usize {
+        self.payloads.iter().map(|it| it.len()).sum()
+    }
 }
 
 /// Makes the frames of one stream.
@@ -216,7 +226,7 @@ impl Converter {
         let data = config.to_annex_b(sample.key, &sample.data)?;
         layer.rate.add(sample.timestamp, data.len());
         let number = layer.number;
-        Some(self.frame(at, number, &sample, data.into(), now))
+        Some(self.frame(at, number, &sample, packetizer::payloads(&data), now))
     }
 
     fn convert_audio(&mut self, event: TrackEvent, now: Instant) -> Option<RtcFrame> {
@@ -225,7 +235,7 @@ impl Converter {
         };
         let first = *self.first_audio.get_or_insert(now);
         let is_cached = now.duration_since(first) < CACHED_AUDIO;
-        (!is_cached).then(|| self.frame(0, 0, &sample, Arc::from(&sample.data[..]), now))
+        (!is_cached).then(|| self.frame(0, 0, &sample, vec![Arc::from(&sample.data[..])], now))
     }
 
     fn frame(
@@ -233,7 +243,7 @@ impl Converter {
         layer: usize,
         number: u64,
         sample: &Sample,
-        data: Arc<[u8]>,
+        payloads: Vec<Arc<[u8]>>,
         now: Instant,
     ) -> RtcFrame {
         let decoded = self.timeline.map(sample.timestamp);
@@ -247,7 +257,7 @@ impl Converter {
             time,
             at: self.at(time, now),
             arrived: now,
-            data,
+            payloads,
         }
     }
 

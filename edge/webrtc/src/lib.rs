@@ -19,6 +19,7 @@ mod layer_choice;
 mod layers;
 mod offer;
 mod outbox;
+mod packetizer;
 mod playable;
 mod player;
 mod receiver;

@@ -8,9 +8,10 @@ use std::{
 use longspan_media::Kind;
 use longspan_streams::metrics::dropped;
 use str0m::{
-    Rtc, RtcError,
+    Rtc,
     bwe::Bitrate,
-    media::{Frequency, MediaTime},
+    media::Frequency,
+    rtp::{RtpWrite, SeqNo},
 };
 
 use super::offer::Line;
@@ -37,6 +38,8 @@ pub(super) struct Player {
     viewer: RtcViewer,
     video: Option<Line>,
     audio: Option<Line>,
+    /// The sequence number of the next packet, by [`Kind`].
+    sequences: [SeqNo; 2],
     position: Option<Position>,
     choice: LayerChoice,
     /// Bits per second that the connection carries.
@@ -90,6 +93,8 @@ impl Player {
             viewer,
             video,
             audio,
+            // Random, as RFC 3550 §5.1 asks.
+            sequences: Default::default(),
             position: None,
             choice: LayerChoice::of_viewer(),
             estimate: None,
@@ -114,7 +119,7 @@ impl Player {
             Some(RtcFrame {
                 time: newest.time.saturating_sub(before),
                 at: newest.at.checked_sub(Duration::from_micros(before))?,
-                data: frame.data.clone(),
+                payloads: frame.payloads.clone(),
                 ..**frame
             })
         };
@@ -158,13 +163,13 @@ impl Player {
     }
 
     /// Sends a frame, unless the viewer cannot use it.
-    pub(super) fn write(&mut self, rtc: &mut Rtc, frame: &RtcFrame) -> Result<(), RtcError> {
+    pub(super) fn write(&mut self, rtc: &mut Rtc, frame: &RtcFrame) {
         let (line, rate) = match frame.kind {
             Kind::Video => (self.video, Frequency::NINETY_KHZ),
             Kind::Audio => (self.audio, Frequency::FORTY_EIGHT_KHZ),
         };
         let Some(line) = line else {
-            return Ok(());
+            return;
         };
         let mut time = frame.time;
         if frame.kind == Kind::Video {
@@ -179,20 +184,24 @@ impl Player {
                 }
                 None => {
                     self.miss(frame);
-                    return Ok(());
+                    return;
                 }
             }
         }
-        if frame.kind == Kind::Video
-            && let Some(stream) = rtc.direct_api().stream_tx_by_mid(line.mid, None)
-        {
-            stream.set_unpaced(frame.data.len() <= SMALL);
+        let mut api = rtc.direct_api();
+        let Some(stream) = api.stream_tx_by_mid(line.mid, None) else {
+            return;
+        };
+        let is_video = frame.kind == Kind::Video;
+        if is_video {
+            stream.set_unpaced(frame.size() <= SMALL);
         }
-        let units = u128::from(time) * u128::from(rate.get()) / 1_000_000;
-        let time = MediaTime::new(units as u64, rate);
-        match rtc.writer(line.mid) {
-            Some(writer) => writer.write(line.pt, frame.at, time, frame.data.clone()),
-            None => Ok(()),
+        let units = (u128::from(time) * u128::from(rate.get()) / 1_000_000) as u32;
+        for (count, payload) in (1..).zip(&frame.payloads) {
+            let number = self.sequences[frame.kind as usize].inc();
+            let packet = RtpWrite::new(line.pt, number, units, frame.at, payload.clone());
+            let is_last = count == frame.payloads.len();
+            stream.write_rtp(packet.marker(is_video && is_last).nackable(is_video));
         }
     }
 

@@ -28,7 +28,7 @@ use super::{
     offer::{Direction, Line, OfferError, accept},
     routes::{Routes, SessionId, named_by},
     session::{Session, Side},
-    socket::{Datagram, Socket, canonical},
+    socket::{Datagram, READ_SIZE, Socket, canonical},
     tcp::{self, TcpSender},
     worker::{Command, Entry, MAX_COMMANDS, Worker},
 };
@@ -204,8 +204,9 @@ impl Server {
 
     /// Hands datagrams to the workers. Never returns.
     async fn receive(&self) {
+        let mut buffer = vec![0; READ_SIZE];
         loop {
-            let datagrams = match self.socket.receive().await {
+            let datagrams = match self.socket.receive(&mut buffer).await {
                 Ok(datagrams) => datagrams,
                 Err(error) => {
                     // Such as an ICMP message about an earlier datagram.

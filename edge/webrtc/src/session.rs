@@ -29,6 +29,13 @@ use crate::frame::RtcFrame;
 /// How long a client may be gone: a phone changes from Wi-Fi to mobile data, or drives through a tunnel.
 const ABSENCE: Duration = Duration::from_secs(20);
 
+/// str0m gives a frame's packets one by one, each a microsecond after the last one. A timer would take a millisecond for
+/// each, and the packets would not leave together.
+pub(super) const SOON: Duration = Duration::from_micros(100);
+
+/// How many timeouts are handled at once: as many as a small frame has packets.
+const MAX_TIMEOUTS: usize = 16;
+
 /// What a client does here.
 pub(super) enum Side {
     Publisher(Receiver),
@@ -165,15 +172,23 @@ impl Session {
         }
     }
 
-    pub(super) fn handle_timeout(&mut self, now: Instant, outbox: &mut Outbox) {
+    /// Also handles the timeouts that follow [at once](SOON), while the session is in the CPU's cache.
+    pub(super) fn handle_timeout(&mut self, mut now: Instant, outbox: &mut Outbox) {
         if self.has_timed_out(now) {
             self.is_over = true;
-        } else {
-            // A static screen sends no frame that would trigger the request.
-            if let (Side::Publisher(receiver), true) = (&mut self.side, self.has_connected) {
-                receiver.request_key_frame(&mut self.rtc, now);
-            }
+            return;
+        }
+        // A static screen sends no frame that would trigger the request.
+        if let (Side::Publisher(receiver), true) = (&mut self.side, self.has_connected) {
+            receiver.request_key_frame(&mut self.rtc, now);
+        }
+        let soon = now + SOON;
+        for _ in 0..MAX_TIMEOUTS {
             self.handle(Input::Timeout(now), now, outbox);
+            if self.is_over || self.timeout > soon {
+                break;
+            }
+            now = now.max(self.timeout);
         }
     }
 
@@ -183,13 +198,10 @@ impl Session {
             return;
         };
         if self.has_connected {
-            match player.write(&mut self.rtc, frame) {
-                Ok(()) => {
-                    self.needs_key_frame |= player.choose_layer(&mut self.rtc, now);
-                    self.drain(now, outbox);
-                }
-                Err(error) => self.fail(&error),
-            }
+            player.write(&mut self.rtc, frame);
+            self.needs_key_frame |= player.choose_layer(&mut self.rtc, now);
+            // str0m takes new packets at a timeout.
+            self.handle_timeout(now, outbox);
         }
     }
 

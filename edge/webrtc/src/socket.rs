@@ -16,7 +16,7 @@ use super::tcp::TcpSender;
 const KERNEL_BUFFER: usize = 4 << 20;
 
 /// The most bytes that one read returns, of several datagrams.
-const READ_SIZE: usize = 64 * 1024;
+pub(super) const READ_SIZE: usize = 64 * 1024;
 
 /// A datagram that has come.
 #[derive(Debug)]
@@ -76,12 +76,11 @@ impl Socket {
         self.state.max_gso_segments()
     }
 
-    /// Waits for datagrams. Cancel-safe.
-    pub(super) async fn receive(&self) -> io::Result<Vec<Datagram>> {
-        let mut buffer = vec![0; READ_SIZE];
+    /// Waits for datagrams. `buffer` has [`READ_SIZE`] bytes. Cancel-safe.
+    pub(super) async fn receive(&self, buffer: &mut [u8]) -> io::Result<Vec<Datagram>> {
         let mut meta = [RecvMeta::default()];
         let read = || {
-            let mut buffers = [IoSliceMut::new(&mut buffer)];
+            let mut buffers = [IoSliceMut::new(buffer)];
             self.state
                 .recv(UdpSockRef::from(&self.socket), &mut buffers, &mut meta)
         };
@@ -167,7 +166,8 @@ mod tests {
                 .await
                 .unwrap();
             client.send(b"?").await.unwrap();
-            let Datagram { from, to, .. } = server.receive().await.unwrap().remove(0);
+            let mut buffer = vec![0; READ_SIZE];
+            let Datagram { from, to, .. } = server.receive(&mut buffer).await.unwrap().remove(0);
             assert_eq!(
                 (from, to),
                 (client.local_addr().unwrap(), servers.parse().ok())

@@ -19,7 +19,7 @@ use super::{
     offer::OfferError,
     outbox::Outbox,
     routes::{Routes, SessionId},
-    session::{Session, Side},
+    session::{SOON, Session, Side},
     socket::{Datagram, Socket},
 };
 use crate::{
@@ -36,12 +36,8 @@ const MAX_FRAMES: usize = 4_096;
 /// A frame that waits longer for its turn is lost: viewers would be later and later.
 const LATE: Duration = Duration::from_millis(500);
 
-/// str0m gives a frame's packets one by one, each a microsecond after the last one. A timer would take a millisecond for
-/// each, and the packets would not leave together.
-const SOON: Duration = Duration::from_micros(100);
-
-/// How many timeouts of a session are handled at once.
-const MAX_TIMEOUTS: usize = 16;
+/// How many viewers get a frame before their packets are sent, while these are still in the CPU's cache.
+const VIEWERS_PER_FLUSH: usize = 16;
 
 /// How much is taken in before it is sent.
 const BATCH: usize = 64;
@@ -130,7 +126,7 @@ impl Worker {
                     Some(command) => worker.command(command),
                     None => break,
                 },
-                Some((feed, frame)) = new_frames.recv() => worker.frame(feed, &frame),
+                Some((feed, frame)) = new_frames.recv() => worker.frame(feed, &frame).await,
                 () = sleep_until_some(timeout.map(Into::into)) => {}
                 () = stop.cancelled() => break,
             }
@@ -139,9 +135,9 @@ impl Worker {
                     (Err(_), Err(_)) => break,
                     (command, frame) => {
                         command.into_iter().for_each(|it| worker.command(it));
-                        frame
-                            .iter()
-                            .for_each(|(feed, frame)| worker.frame(*feed, frame));
+                        if let Ok((feed, frame)) = frame {
+                            worker.frame(feed, &frame).await;
+                        }
                     }
                 }
             }
@@ -232,24 +228,28 @@ impl Worker {
         running.is_some_and(|running| running.session.has_connected())
     }
 
-    fn frame(&mut self, feed: FeedId, frame: &RtcFrame) {
+    async fn frame(&mut self, feed: FeedId, frame: &RtcFrame) {
         let Some(feed) = self.feeds.get(&feed) else {
             return;
         };
-        let now = Instant::now();
-        if now.duration_since(frame.arrived) > LATE {
+        if frame.arrived.elapsed() > LATE {
             return rejected("webrtc_overload");
         }
         // A session that fails leaves the list.
-        for viewer in feed.viewers.clone() {
-            self.with(viewer, |session, outbox| session.write(frame, now, outbox));
+        let viewers = feed.viewers.clone();
+        for viewers in viewers.chunks(VIEWERS_PER_FLUSH) {
+            let now = Instant::now();
+            for viewer in viewers {
+                self.with(*viewer, |session, outbox| session.write(frame, now, outbox));
+            }
+            self.flush().await;
         }
     }
 
     fn handle_timeouts(&mut self) {
         let now = Instant::now();
-        // Each session as often as a frame has packets, so that none holds up the others.
-        for _ in 0..MAX_TIMEOUTS * self.sessions.len() {
+        // Bounded, so that no session holds up the others.
+        for _ in 0..self.sessions.len() {
             match self.timeouts.first().copied() {
                 Some((at, id)) if at <= now + SOON => {
                     let now = now.max(at);

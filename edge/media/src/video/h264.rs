@@ -5,7 +5,7 @@ mod sps;
 
 use bytes::{Bytes, BytesMut};
 
-pub use self::annex_b::{AccessUnit, picture_size};
+pub use self::annex_b::{AccessUnit, picture_size, units as annex_b_units};
 use self::sps::Sps;
 use super::{Invalid, VideoConfig, check_size, nal};
 

@@ -77,7 +77,7 @@ impl Config {
 }
 
 /// The NAL units between start codes, which have two or more zeros.
-fn units(mut left: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub fn units(mut left: &[u8]) -> impl Iterator<Item = &[u8]> {
     left = next_start(left).map_or(&[], |(_, unit)| unit);
     std::iter::from_fn(move || {
         if left.is_empty() {
