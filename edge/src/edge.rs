@@ -216,7 +216,7 @@ impl Edge {
 
 async fn serve_rtmp(streams: Arc<Streams>, accepted: Accepted) {
     let peer = accepted.peer;
-    if let Some((socket, _permit)) = accepted.open().await {
+    if let Some((socket, _permit)) = Box::pin(accepted.open()).await {
         longspan_rtmp::serve(streams, socket, peer).await;
     }
 }

@@ -28,6 +28,7 @@ use hyper_util::{
     service::TowerToHyperService,
 };
 use longspan_messages::shared_socket::{OwnedSocket, SharedSocket};
+use longspan_streams::rare;
 use longspan_webrtc::is_webrtc;
 use tokio::time::{sleep, timeout};
 use tokio_util::{either::Either, task::TaskTracker};
@@ -42,7 +43,8 @@ const WRITE_BUFFER: usize = 64 * 1024;
 /// How long connections may take to end when the edge stops, or they are idle.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Serves it until it ends or the edge stops.
+/// Serves it until it ends or the edge stops. Each protocol's future is boxed, so that a connection takes only the
+/// memory of its own.
 pub(crate) async fn serve(shared: Arc<Shared>, accepted: Accepted, router: Router) {
     let peer = accepted.peer;
     if let Some(webrtc) = &shared.webrtc
@@ -50,9 +52,9 @@ pub(crate) async fn serve(shared: Arc<Shared>, accepted: Accepted, router: Route
         && is_webrtc(first)
     {
         let (tcp, _permit) = accepted.into_tcp();
-        return webrtc.serve_tcp(tcp).await;
+        return Box::pin(webrtc.serve_tcp(tcp)).await;
     }
-    let Some((socket, _permit)) = accepted.open().await else {
+    let Some((socket, _permit)) = Box::pin(accepted.open()).await else {
         return;
     };
     let stall = shared.streams.limits.stall;
@@ -63,7 +65,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, accepted: Accepted, router: Route
             let io = TokioIo::new(WriteTimeout::new(owned, stall));
             let connection = http1(&shared).serve_connection(io, service).with_upgrades();
             let end = http1::UpgradeableConnection::graceful_shutdown;
-            run(&shared, peer, connection, end, pending()).await;
+            Box::pin(run(&shared, peer, connection, end, pending())).await;
         }
         Either::Right(tls) => {
             let is_http2 = tls.get_ref().1.alpn_protocol() == Some(b"h2");
@@ -75,11 +77,11 @@ pub(crate) async fn serve(shared: Arc<Shared>, accepted: Accepted, router: Route
                 let connection = http2(&shared).serve_connection(io, service);
                 let idle = idle(&activity, 2 * stall);
                 let end = http2::Connection::graceful_shutdown;
-                run(&shared, peer, connection, end, idle).await;
+                Box::pin(run(&shared, peer, connection, end, idle)).await;
             } else {
                 let connection = http1(&shared).serve_connection(io, service).with_upgrades();
                 let end = http1::UpgradeableConnection::graceful_shutdown;
-                run(&shared, peer, connection, end, pending()).await;
+                Box::pin(run(&shared, peer, connection, end, pending())).await;
             }
         }
     }
@@ -141,7 +143,7 @@ async fn run<C: Future<Output = hyper::Result<()>>>(
     let mut connection = pin!(connection);
     let ended = tokio::select! {
         result = connection.as_mut() => Some(result),
-        () = shared.streams.stop.cancelled() => None,
+        () = rare(shared.streams.stop.cancelled()) => None,
         () = idle => None,
     };
     let result = match ended {

@@ -16,6 +16,7 @@ use longspan_streams::{
     auth::Denied,
     metrics::rejected,
     muxed::{Format, Viewer},
+    rare,
 };
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -109,7 +110,7 @@ fn pieces(
     viewer: Viewer,
     ended: impl Future<Output = Denied> + Send + 'static,
 ) -> impl Stream<Item = Piece> + Send + 'static {
-    let ended = async { rejected(ended.await.slug()) };
+    let ended = async { rejected(rare(ended).await.slug()) };
     let pieces = stream::unfold(viewer, |mut viewer| async move {
         let bytes = viewer.next_bytes().await?;
         viewer.sent(bytes.len());

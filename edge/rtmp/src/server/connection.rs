@@ -1,8 +1,9 @@
 //! One RTMP connection: its socket, its session, and its first request.
 
-use std::{fmt::Display, io, net::SocketAddr, sync::Arc};
+use std::{fmt::Display, io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
-use bytes::BytesMut;
+use bytes::{Buf, BytesMut};
+use futures_util::FutureExt;
 use longspan_proto::ids::{Room, Stream};
 use longspan_streams::{
     Action, Credential, Permit, Protocol, Streams, auth::Denied, metrics::rejected,
@@ -23,8 +24,9 @@ pub(super) const RTMP: Protocol = Protocol {
     url: |edge| &edge.rtmp_url,
 };
 
-/// The most bytes read at a time.
+/// The most bytes read at a time, of a publisher and of other clients, which send only commands.
 const READ_SIZE: usize = 64 * 1024;
+const COMMAND_READ_SIZE: usize = 2 * 1024;
 
 /// TCP, with TLS or without.
 pub(super) trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -42,6 +44,7 @@ pub(super) struct Connection {
     pub(super) peer: SocketAddr,
     socket: Box<dyn Socket>,
     input: BytesMut,
+    read_size: usize,
     output: BytesMut,
     /// An ignored message was logged.
     logged_ignored: bool,
@@ -61,6 +64,7 @@ impl Connection {
             peer,
             socket,
             input: BytesMut::new(),
+            read_size: COMMAND_READ_SIZE,
             output: BytesMut::new(),
             logged_ignored: false,
             _movable: None,
@@ -72,7 +76,10 @@ impl Connection {
         loop {
             while let Some(event) = self.next_event() {
                 match event {
-                    Event::Publish(target) => return Ok(Some(Request::Publish(target))),
+                    Event::Publish(target) => {
+                        self.read_size = READ_SIZE;
+                        return Ok(Some(Request::Publish(target)));
+                    }
                     Event::Play(target) => return Ok(Some(Request::Play(target))),
                     Event::Closed => return Ok(None),
                     Event::Metadata(_) | Event::Media { .. } | Event::Ignored(_) => {}
@@ -168,7 +175,7 @@ impl Connection {
 
     /// Reads some bytes and passes them to the session. Returns how many; 0 at the end. Cancel-safe.
     pub(super) async fn read(&mut self) -> Result<usize, Closed> {
-        self.input.reserve(READ_SIZE);
+        self.input.reserve(self.read_size);
         let read = self.socket.read_buf(&mut self.input).await?;
         self.session
             .handle(Input::Bytes(self.input.split().freeze()))?;
@@ -180,21 +187,21 @@ impl Connection {
         self.output.len()
     }
 
-    /// Sends the queued bytes.
+    /// Sends the queued bytes, and frees their buffer: a player needs it only to catch up.
     pub(super) async fn flush(&mut self) -> Result<(), Closed> {
-        let stall = self.streams.limits.stall;
-        while !self.output.is_empty() {
-            match timeout(stall, self.socket.write_buf(&mut self.output)).await {
-                Err(_) => return Err(Closed::Stalled(stall)),
-                Ok(Ok(0)) => return Err(Closed::Io(io::ErrorKind::WriteZero.into())),
-                Ok(written) => drop(written?),
-            }
-        }
-        // TLS holds back what the socket did not take.
-        match timeout(stall, self.socket.flush()).await {
-            Err(_) => Err(Closed::Stalled(stall)),
-            Ok(flushed) => Ok(flushed?),
-        }
+        write(
+            &mut self.socket,
+            &mut self.output,
+            self.streams.limits.stall,
+        )
+        .await?;
+        self.output = BytesMut::new();
+        Ok(())
+    }
+
+    /// Sends whole chunks, while none are queued.
+    pub(super) async fn write(&mut self, mut chunks: &[u8]) -> Result<(), Closed> {
+        write(&mut self.socket, &mut chunks, self.streams.limits.stall).await
     }
 
     /// Sends the queued bytes, and waits until the client has closed the connection. Ignores what it sends.
@@ -207,5 +214,34 @@ impl Connection {
             self.input.clear();
         }
         Ok(())
+    }
+}
+
+/// Writes all bytes. Fails if the client accepts none for `stall`.
+async fn write(
+    socket: &mut Box<dyn Socket>,
+    bytes: &mut impl Buf,
+    stall: Duration,
+) -> Result<(), Closed> {
+    while bytes.has_remaining() {
+        if unless_stalled(stall, socket.write_buf(bytes)).await? == 0 {
+            return Err(Closed::Io(io::ErrorKind::WriteZero.into()));
+        }
+    }
+    // TLS holds back what the socket did not take.
+    unless_stalled(stall, socket.flush()).await
+}
+
+/// Nearly every write completes at once, and needs no timer.
+async fn unless_stalled<T>(
+    stall: Duration,
+    work: impl Future<Output = io::Result<T>>,
+) -> Result<T, Closed> {
+    let mut work = pin!(work);
+    match work.as_mut().now_or_never() {
+        Some(done) => Ok(done?),
+        None => Ok(timeout(stall, work)
+            .await
+            .map_err(|_| Closed::Stalled(stall))??),
     }
 }

@@ -51,7 +51,8 @@ async fn run(mut connection: Connection) -> Result<(), Closed> {
         Err(_) => Err(Closed::Setup),
         Ok(Err(reason)) => Err(reason),
         Ok(Ok(None)) => Ok(()),
-        Ok(Ok(Some(Request::Publish(target)))) => connection.publish(target).await,
+        // Boxed, so that players do not take the memory of its future.
+        Ok(Ok(Some(Request::Publish(target)))) => Box::pin(connection.publish(target)).await,
         Ok(Ok(Some(Request::Play(target)))) => connection.play(target).await,
     };
     if !matches!(result, Err(Closed::Io(_) | Closed::Stalled(_))) {

@@ -2,11 +2,13 @@
 
 use std::{pin::pin, sync::Arc};
 
+use bytes::Bytes;
 use futures_util::FutureExt;
 use longspan_media::{VideoCodec, flv};
 use longspan_streams::{
     Action,
-    muxed::{Format, Frame, Header, Viewer},
+    muxed::{Batch, Format, Frame, Header, Viewer},
+    rare,
     subscribe::WatchError,
 };
 
@@ -15,10 +17,7 @@ use super::{
     connection::{Connection, RTMP},
     status_code::{NOT_FOUND, PLAY_FAILED},
 };
-use crate::{Event, Input, Target};
-
-/// About how many bytes are collected for one write.
-const WRITE_SIZE: usize = 64 * 1024;
+use crate::{Event, Input, Session, Target};
 
 /// What the player received last.
 #[derive(Default)]
@@ -28,14 +27,21 @@ struct Sent {
     timestamp: u32,
 }
 
+impl Sent {
+    fn has(&self, header: &Arc<Header>) -> bool {
+        self.header
+            .as_ref()
+            .is_some_and(|known| Arc::ptr_eq(known, header))
+    }
+}
+
 impl Connection {
     pub(super) async fn play(&mut self, target: Target) -> Result<(), Closed> {
         let (room, stream) = self.names(&target, NOT_FOUND)?;
-        let permit = self
-            .authorize(target.token(), RTMP, Action::Watch(room, stream))
-            .await;
+        let permit =
+            Box::pin(self.authorize(target.token(), RTMP, Action::Watch(room, stream))).await;
         let permit = permit.map_err(|denied| self.reject(PLAY_FAILED, denied.slug(), denied))?;
-        let viewer = self.streams.watch(&permit, None, Format::Rtmp).await;
+        let viewer = Box::pin(self.streams.watch(&permit, None, Format::Rtmp)).await;
         let mut viewer = viewer.map_err(|error| {
             let code = match error {
                 WatchError::UnknownStream { .. } => NOT_FOUND,
@@ -44,59 +50,63 @@ impl Connection {
             self.reject(code, error.slug(), error)
         })?;
         let _ = self.session.handle(Input::Accept);
-        let stop = self.streams.stop.clone();
+        let mut stop = pin!(rare(self.streams.stop.clone().cancelled_owned()).fuse());
         let mut sent = Sent::default();
-        let mut ended = pin!(permit.ended());
-        let mut elsewhere = pin!(self.elsewhere().fuse());
+        let mut ended = pin!(rare(permit.ended()));
+        let mut elsewhere = pin!(rare(self.elsewhere()).fuse());
         loop {
             while let Some(event) = self.next_event() {
                 if matches!(event, Event::Closed) {
                     return Ok(());
                 }
             }
-            viewer.sent(self.queued());
-            self.flush().await?;
+            if self.queued() > 0 {
+                viewer.sent(self.queued());
+                self.flush().await?;
+            }
             tokio::select! {
                 read = self.read() => if read? == 0 {
                     return Ok(());
                 },
-                frame = viewer.next() => match frame {
-                    Some(frame) => self.queue_frames(frame, &mut viewer, &mut sent)?,
+                batch = viewer.next_batch() => match batch {
+                    Some(batch) => self.send_batch(&batch, &viewer, &mut sent).await?,
                     None => {
                         let _ = self.session.handle(Input::End);
                     }
                 },
                 server = &mut elsewhere => self.redirect(server),
                 denied = &mut ended => return Err(self.reject(PLAY_FAILED, denied.slug(), denied)),
-                () = stop.cancelled() => {
+                () = &mut stop => {
                     let _ = self.session.handle(Input::End);
                 }
             }
         }
     }
 
-    /// Queues a frame, and those that are here already, for one write.
-    fn queue_frames(
+    /// Sends the chunks that all players share, or queues this player's own. Nothing may be queued before.
+    async fn send_batch(
         &mut self,
-        first: Frame,
-        viewer: &mut Viewer,
+        batch: &Batch,
+        viewer: &Viewer,
         sent: &mut Sent,
     ) -> Result<(), Closed> {
-        self.queue_frame(first, sent)?;
-        let mut queued = 0;
-        while queued < WRITE_SIZE
-            && let Some(frame) = viewer.try_next()
+        let frames = batch.frames();
+        if sent.has(batch.header())
+            && self.session.takes_shared_chunks()
+            && let Some(chunks) = batch.encoded(shared_chunks)
         {
-            queued += frame.bytes.len();
-            self.queue_frame(frame, sent)?;
+            sent.timestamp = frames.last().map_or(sent.timestamp, timestamp);
+            viewer.sent(chunks.len());
+            return self.write(chunks).await;
         }
-        Ok(())
+        frames
+            .iter()
+            .try_for_each(|frame| self.queue_frame(frame, sent))
     }
 
     /// Queues a frame, after its metadata and decoder configs if the player does not have them.
-    fn queue_frame(&mut self, frame: Frame, sent: &mut Sent) -> Result<(), Closed> {
-        let known = sent.header.as_ref();
-        if !known.is_some_and(|known| Arc::ptr_eq(known, &frame.header)) {
+    fn queue_frame(&mut self, frame: &Frame, sent: &mut Sent) -> Result<(), Closed> {
+        if !sent.has(&frame.header) {
             let catalog = &frame.header.catalog;
             self.check_codec(catalog.video_codec())?;
             self.queue(Input::Metadata(flv::metadata(catalog)));
@@ -107,14 +117,13 @@ impl Connection {
                     body,
                 });
             }
-            sent.header = Some(frame.header);
+            sent.header = Some(frame.header.clone());
         }
-        // Timestamps wrap at 2^32 ms (§5.3.1.3).
-        sent.timestamp = (frame.timestamp / 1_000) as u32;
+        sent.timestamp = timestamp(frame);
         self.queue(Input::Media {
             kind: frame.kind,
             timestamp: sent.timestamp,
-            body: frame.bytes,
+            body: frame.bytes.clone(),
         });
         Ok(())
     }
@@ -137,4 +146,17 @@ impl Connection {
         // Only received bytes can be invalid.
         let _ = self.session.handle(input);
     }
+}
+
+fn shared_chunks(frames: &[Frame]) -> Bytes {
+    Session::shared_chunks(
+        frames
+            .iter()
+            .map(|it| (it.kind, timestamp(it), it.bytes.clone())),
+    )
+}
+
+/// In ms; wraps at 2^32 (§5.3.1.3).
+fn timestamp(frame: &Frame) -> u32 {
+    (frame.timestamp / 1_000) as u32
 }

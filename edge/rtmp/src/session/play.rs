@@ -1,6 +1,6 @@
 //! Playing: what a player receives, and its commands for it.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use longspan_media::{
     Kind,
     flv::{
@@ -10,9 +10,13 @@ use longspan_media::{
 };
 
 use super::{
-    Message, Session, State, chunk_stream, message_type,
+    CHUNK_SIZE, Message, Session, State, chunk_stream, message_type,
     reply::{STREAM_BEGIN, STREAM_EOF},
 };
+use crate::chunk;
+
+/// The message stream of nearly all players: the first one that they create.
+const USUAL_STREAM: u32 = 1;
 
 /// The state of a player.
 #[derive(Debug)]
@@ -60,6 +64,28 @@ impl Playing {
 }
 
 impl Session {
+    /// Whether this player gets each frame as [`Session::shared_chunks`] has it, so that the driver may send those
+    /// in place of [`Input::Media`](super::Input::Media).
+    pub fn takes_shared_chunks(&self) -> bool {
+        let State::Playing(playing) = &self.state else {
+            return false;
+        };
+        let takes_all = playing.audio && playing.video && !playing.paused && !playing.need_key;
+        takes_all && playing.stream == USUAL_STREAM && self.chunk_size == CHUNK_SIZE as usize
+    }
+
+    /// The chunks of tag bodies with these timestamps, once for many players.
+    pub fn shared_chunks(media: impl Iterator<Item = (Kind, u32, Bytes)>) -> Bytes {
+        let mut chunks = BytesMut::new();
+        for (kind, timestamp, body) in media {
+            let message = media_message(USUAL_STREAM, kind, timestamp, body);
+            chunk::write(&message, CHUNK_SIZE as usize, |part| {
+                chunks.extend_from_slice(&part)
+            });
+        }
+        chunks.freeze()
+    }
+
     /// Tells the player that its stream begins.
     pub(super) fn reply_play_start(&mut self, playing: &Playing) {
         let stream = playing.stream;
@@ -99,18 +125,8 @@ impl Session {
         if !playing.receives(kind, &body) {
             return;
         }
-        let stream = playing.stream;
-        let (chunk_stream, kind) = match kind {
-            Kind::Audio => (chunk_stream::AUDIO, message_type::AUDIO),
-            Kind::Video => (chunk_stream::VIDEO, message_type::VIDEO),
-        };
-        self.send(&Message {
-            chunk_stream,
-            timestamp,
-            kind,
-            stream,
-            payload: body,
-        });
+        let message = media_message(playing.stream, kind, timestamp, body);
+        self.send(&message);
     }
 
     pub(super) fn play_end(&mut self) {
@@ -153,5 +169,19 @@ impl Session {
         if let State::Playing(playing) = &mut self.state {
             playing.video = receive;
         }
+    }
+}
+
+fn media_message(stream: u32, kind: Kind, timestamp: u32, payload: Bytes) -> Message {
+    let (chunk_stream, kind) = match kind {
+        Kind::Audio => (chunk_stream::AUDIO, message_type::AUDIO),
+        Kind::Video => (chunk_stream::VIDEO, message_type::VIDEO),
+    };
+    Message {
+        chunk_stream,
+        timestamp,
+        kind,
+        stream,
+        payload,
     }
 }

@@ -348,6 +348,46 @@ fn a_paused_player_continues_at_a_key_frame() {
 }
 
 #[test]
+fn shared_chunks_are_those_of_a_player_that_takes_everything() {
+    let mut client = Client::playing();
+    assert!(client.session.takes_shared_chunks());
+    let key = Bytes::from([&[0x17, 1][..], &[7; 70_000]].concat());
+    let media = |kind, timestamp, body| Input::Media {
+        kind,
+        timestamp,
+        body,
+    };
+    let frames = [
+        (Kind::Video, 0x0100_0000, key.clone()),
+        (Kind::Audio, 5, Bytes::from_static(&[0xaf, 1])),
+    ];
+    let mut own = Vec::new();
+    for (kind, timestamp, body) in frames.clone() {
+        client.session.handle(media(kind, timestamp, body)).unwrap();
+        while let Some(Output::Send(bytes)) = client.session.poll_output() {
+            own.extend(bytes);
+        }
+    }
+    assert_eq!(Session::shared_chunks(frames.into_iter()), own);
+
+    // After a pause it has its own chunks until the next key frame.
+    for pause in [true, false] {
+        client
+            .command("pause", 0.0, &[Value::Null, Value::Boolean(pause)])
+            .unwrap();
+        let delta = Bytes::from_static(&[0x27, 1, 0]);
+        client.session.handle(media(Kind::Video, 0, delta)).unwrap();
+        assert!(!client.session.takes_shared_chunks());
+    }
+    client.session.handle(media(Kind::Video, 0, key)).unwrap();
+    assert!(client.session.takes_shared_chunks());
+    client
+        .command("receiveAudio", 0.0, &[Value::Null, Value::Boolean(false)])
+        .unwrap();
+    assert!(!client.session.takes_shared_chunks());
+}
+
+#[test]
 fn flash_media_server_and_unknown_commands_are_answered() {
     let mut client = Client::connected(4096);
     for name in [

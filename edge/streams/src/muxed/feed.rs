@@ -7,7 +7,7 @@ use longspan_media::{AudioCodec, Catalog, Interleaver, Kind, opus};
 use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::{format::Format, muxing::Muxing, shared_ring::SharedRing};
+use super::{coalescing::Coalescing, format::Format, muxing::Muxing, shared_ring::SharedRing};
 use crate::{
     clock::{Clock, sleep_until_some},
     metrics::dropped_by_feed,
@@ -65,24 +65,28 @@ impl MuxedFeed {
         }
     }
 
-    /// Muxes all samples that need not wait any longer.
-    fn mux(&self, interleaver: &mut Interleaver) {
+    /// Muxes all samples that need not wait any longer, and wakes the viewers when that is due. `budget` is that of
+    /// the room's mode.
+    fn mux(
+        &self,
+        interleaver: &mut Interleaver,
+        coalescing: &mut Coalescing,
+        budget: Option<Duration>,
+    ) {
         let now = self.clock.now();
-        let Some(first) = interleaver.poll(now) else {
-            return;
-        };
-        self.with(|muxing| {
-            let mut next = Some(first);
-            while let Some(sample) = next {
-                let (kind, timestamp) = (sample.kind, sample.timestamp);
+        while let Some(sample) = interleaver.poll(now) {
+            let (kind, timestamp) = (sample.kind, sample.timestamp);
+            self.with(|muxing| {
                 muxing.push(now, sample);
                 if kind == Kind::Audio && interleaver.is_video_interrupted() {
                     muxing.hold_video(now, timestamp);
                 }
-                next = interleaver.poll(now);
-            }
-            muxing.wake();
-        });
+                coalescing.add(now, kind, muxing.viewers(), budget);
+            });
+        }
+        if coalescing.poll(now) {
+            self.with(|muxing| muxing.wake());
+        }
     }
 
     fn with<T>(&self, work: impl FnOnce(&mut Muxing) -> T) -> Option<T> {
@@ -99,8 +103,13 @@ impl Feed for MuxedFeed {
         let mut fill = interval(FILL);
         fill.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut interleaver = Interleaver::new(true, true);
+        let mut coalescing = Coalescing::default();
         loop {
-            let due = interleaver.poll_timeout().map(|at| self.clock.instant(at));
+            let due = interleaver
+                .poll_timeout()
+                .into_iter()
+                .chain(coalescing.poll_timeout());
+            let due = due.min().map(|at| self.clock.instant(at));
             let is_screen = self.with(|muxing| muxing.is_screen()) == Some(true);
             tokio::select! {
                 event = reader.next() => match event {
@@ -113,7 +122,7 @@ impl Feed for MuxedFeed {
                 _ = prune.tick() => self.with(Muxing::prune).unwrap_or(()),
             }
             interleaver.set_max_delay(reader.deadline().max(reader.recovery_time()));
-            self.mux(&mut interleaver);
+            self.mux(&mut interleaver, &mut coalescing, reader.mode_budget());
             interleaver.take_dropped().for_each(dropped_by_feed);
         }
     }

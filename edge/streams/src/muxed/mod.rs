@@ -5,9 +5,11 @@
 //! ```
 //!
 //! A stream is muxed once for each format, for any number of viewers: a [`Viewer`] is a [cursor](ring::Cursor) into
-//! a [ring](ring::Ring) of frames. When another generation replaces the current one, viewers stay connected and
-//! continue at its first key frame.
+//! a [ring](ring::Ring) of frames, and viewers at the same position share a [`Batch`] of them. When another
+//! generation replaces the current one, viewers stay connected and continue at its first key frame.
 
+mod batch;
+mod coalescing;
 mod feed;
 mod format;
 mod muxing;
@@ -16,6 +18,7 @@ mod shared_ring;
 mod viewer;
 
 pub use self::{
+    batch::Batch,
     format::{Format, Frame, Header},
     viewer::Viewer,
 };

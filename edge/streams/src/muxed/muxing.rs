@@ -249,6 +249,11 @@ impl Muxing {
         self.outputs.iter().for_each(|output| output.ring.wake());
     }
 
+    /// The number of viewers of all formats.
+    pub(super) fn viewers(&self) -> usize {
+        self.outputs.iter().map(|it| it.ring.viewers()).sum()
+    }
+
     /// Removes the formats that nobody watches.
     pub(super) fn prune(&mut self) {
         self.outputs

@@ -49,6 +49,13 @@ pub struct Cursor {
     needs_key: bool,
 }
 
+impl Cursor {
+    /// Puts back the last frames that were read.
+    pub(super) fn unread(&mut self, frames: usize) {
+        self.next -= frames as u64;
+    }
+}
+
 /// The newest frames. They are numbered from 0.
 #[derive(Debug)]
 pub struct Ring {

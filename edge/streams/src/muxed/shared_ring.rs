@@ -1,15 +1,22 @@
 //! The frames of one format, shared by the task that muxes them and the viewers.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
 use longspan_proto::time::Time;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{
+    batch::Batch,
     format::Frame,
     ring::{Cursor, Limits, Ring},
 };
+
+/// How many bytes a viewer takes from the ring at a time. They stay in memory while the viewer stalls.
+const BATCH: usize = 128 * 1024;
+
+/// How many reads are kept for further viewers. Beyond it the oldest one is forgotten.
+const MAX_READS: usize = 8;
 
 /// How far a ring has been written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,8 +30,23 @@ pub(super) struct Tail {
 /// A [`Ring`] whose readers can wait for frames.
 #[derive(Debug)]
 pub(super) struct SharedRing {
-    ring: Mutex<Ring>,
+    state: Mutex<State>,
     tail: watch::Sender<Tail>,
+}
+
+#[derive(Debug)]
+struct State {
+    ring: Ring,
+    /// Since the last frame was pushed.
+    reads: VecDeque<Read>,
+}
+
+/// What a viewer at the position `from` has read.
+#[derive(Debug)]
+struct Read {
+    from: Cursor,
+    to: Cursor,
+    batch: Arc<Batch>,
 }
 
 impl SharedRing {
@@ -34,18 +56,23 @@ impl SharedRing {
             closed: false,
         });
         SharedRing {
-            ring: Mutex::new(Ring::new(limits)),
+            state: Mutex::new(State {
+                ring: Ring::new(limits),
+                reads: VecDeque::new(),
+            }),
             tail,
         }
     }
 
     pub(super) fn push(&self, frame: Frame) {
-        self.ring.lock().push(frame);
+        let mut state = self.state.lock();
+        state.ring.push(frame);
+        state.reads.clear();
     }
 
     /// Wakes the viewers if frames were pushed since the last call.
     pub(super) fn wake(&self) {
-        let end = self.ring.lock().end();
+        let end = self.state.lock().ring.end();
         self.tail.send_if_modified(|tail| {
             let moved = tail.end != end;
             tail.end = end;
@@ -55,13 +82,13 @@ impl SharedRing {
 
     /// No frame will follow. Viewers end when they have read the rest.
     pub(super) fn close(&self) {
-        let end = self.ring.lock().end();
+        let end = self.state.lock().ring.end();
         self.tail.send_replace(Tail { end, closed: true });
     }
 
     /// The position of a new viewer.
     pub(super) fn newcomer(&self) -> Cursor {
-        self.ring.lock().newcomer()
+        self.state.lock().ring.newcomer()
     }
 
     /// Changes when frames were pushed, and at the end.
@@ -69,14 +96,105 @@ impl SharedRing {
         self.tail.subscribe()
     }
 
-    /// See [`Ring::read`].
-    pub(super) fn read(
-        &self,
-        cursor: &mut Cursor,
-        now: Time,
-        budget: usize,
-        out: &mut VecDeque<Frame>,
-    ) -> u64 {
-        self.ring.lock().read(cursor, now, budget, out)
+    /// The number of viewers.
+    pub(super) fn viewers(&self) -> usize {
+        self.tail.receiver_count()
+    }
+
+    /// A viewer's next frames, and how many it has skipped by falling behind. See [`Ring::read`].
+    pub(super) fn read(&self, cursor: &mut Cursor, now: Time) -> (Option<Arc<Batch>>, u64) {
+        let (mut state, from) = (self.state.lock(), *cursor);
+        if let Some(read) = state.reads.iter().find(|read| read.from == from) {
+            *cursor = read.to;
+            return (Some(read.batch.clone()), 0);
+        }
+        let mut frames = VecDeque::new();
+        let skipped = state.ring.read(cursor, now, BATCH, &mut frames);
+        let has_first_header = |frame: &&Frame| Arc::ptr_eq(&frame.header, &frames[0].header);
+        let len = frames.iter().take_while(has_first_header).count();
+        cursor.unread(frames.len() - len);
+        frames.truncate(len);
+        let batch = Batch::new(frames.into()).map(Arc::new);
+        if let Some(batch) = batch.clone().filter(|_| skipped == 0) {
+            state.reads.truncate(MAX_READS - 1);
+            let to = *cursor;
+            state.reads.push_front(Read { from, to, batch });
+        }
+        (batch, skipped)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use longspan_media::Kind;
+
+    use super::*;
+    use crate::muxed::Header;
+
+    fn header() -> Arc<Header> {
+        Arc::new(Header {
+            catalog: Arc::default(),
+            file_start: Bytes::new(),
+            update: Bytes::new(),
+        })
+    }
+
+    /// Only frame 0 is a key frame.
+    fn frame(header: &Arc<Header>, number: u64, size: usize) -> Frame {
+        Frame {
+            header: header.clone(),
+            kind: Kind::Video,
+            timestamp: number,
+            key: number == 0,
+            bytes: vec![0; size].into(),
+            muxed_at: Time::ZERO,
+            offset: 0,
+        }
+    }
+
+    fn read(ring: &SharedRing, cursor: &mut Cursor) -> Option<Arc<Batch>> {
+        ring.read(cursor, Time::ZERO).0
+    }
+
+    fn numbers(batch: Option<Arc<Batch>>) -> Vec<u64> {
+        let frames = batch.iter().flat_map(|batch| batch.frames());
+        frames.map(|frame| frame.timestamp).collect()
+    }
+
+    #[test]
+    fn viewers_at_one_position_share_a_batch_and_a_later_one_gets_all_frames() {
+        let (ring, header) = (SharedRing::new(Limits::default()), header());
+        let [mut first, mut second, mut late] = [ring.newcomer(); 3];
+        (0..2).for_each(|number| ring.push(frame(&header, number, 10)));
+        let batches = [&mut first, &mut second].map(|cursor| read(&ring, cursor).unwrap());
+        let encoded = Bytes::from_static(b"once");
+        assert_eq!(batches[0].encoded(|_| encoded.clone()), Some(&encoded));
+        assert_eq!(batches[1].encoded(|_| Bytes::new()), Some(&encoded));
+        assert!(read(&ring, &mut second).is_none());
+        ring.push(frame(&header, 2, 10));
+        assert_eq!(numbers(read(&ring, &mut second)), [2]);
+        assert_eq!(numbers(read(&ring, &mut late)), [0, 1, 2]);
+        assert_eq!(numbers(read(&ring, &mut first)), [2]);
+    }
+
+    #[test]
+    fn a_batch_ends_before_another_header() {
+        let (ring, old, new) = (SharedRing::new(Limits::default()), header(), header());
+        let mut cursor = ring.newcomer();
+        for (number, header) in (0..).zip([&old, &old, &new]) {
+            ring.push(frame(header, number, 10));
+        }
+        assert_eq!(numbers(read(&ring, &mut cursor)), [0, 1]);
+        assert_eq!(numbers(read(&ring, &mut cursor)), [2]);
+    }
+
+    #[test]
+    fn a_backlog_is_not_copied() {
+        let (ring, header) = (SharedRing::new(Limits::default()), header());
+        (0..3).for_each(|number| ring.push(frame(&header, number, 30_000)));
+        let batch = read(&ring, &mut ring.newcomer()).unwrap();
+        assert_eq!(batch.frames().len(), 3);
+        assert_eq!(batch.encoded(|_| Bytes::new()), None);
     }
 }

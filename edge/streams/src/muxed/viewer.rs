@@ -1,8 +1,8 @@
 //! One viewer of a stream: a cursor into the frames that its feed shares.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use longspan_proto::ids::Track;
 use tokio::{
     sync::watch,
@@ -10,6 +10,7 @@ use tokio::{
 };
 
 use super::{
+    batch::Batch,
     feed::MuxedFeed,
     format::{Format, Frame, Header},
     ring::Cursor,
@@ -20,9 +21,6 @@ use crate::{
     subscribe::WatchError, watch::Seat,
 };
 
-/// How many bytes a viewer takes from the ring at a time. They stay in memory while the viewer stalls.
-const BATCH: usize = 128 * 1024;
-
 /// One viewer, counted until dropped.
 pub struct Viewer {
     clock: Clock,
@@ -31,8 +29,10 @@ pub struct Viewer {
     ring: Arc<SharedRing>,
     cursor: Cursor,
     tail: watch::Receiver<Tail>,
-    /// Read from the ring, not sent yet.
-    frames: VecDeque<Frame>,
+    /// Read from the ring, and not sent completely.
+    batch: Option<Arc<Batch>>,
+    /// How many of its frames were sent.
+    taken: usize,
     /// The last header that [`next_bytes`](Viewer::next_bytes) returned.
     header: Option<Arc<Header>>,
     seat: Seat,
@@ -73,7 +73,8 @@ impl Streams {
             cursor: ring.newcomer(),
             tail: ring.tail(),
             ring,
-            frames: VecDeque::new(),
+            batch: None,
+            taken: 0,
             header: None,
             seat,
             skipped: 0,
@@ -108,12 +109,24 @@ impl Viewer {
         self.pop()
     }
 
-    /// The next bytes of an endless file: a header or a frame. `None` when the stream has ended.
+    /// In place of [`next`](Viewer::next): the next frames, as other viewers get them. Cancel-safe.
+    pub async fn next_batch(&mut self) -> Option<Arc<Batch>> {
+        self.wait().await;
+        self.take_batch()
+    }
+
+    /// The next bytes of an endless file: a header or frames. `None` when the stream has ended.
     pub async fn next_bytes(&mut self) -> Option<Bytes> {
         self.wait().await;
-        let next = &self.frames.front()?.header;
+        let batch = self.batch.as_ref()?;
+        let next = batch.header();
         match &self.header {
-            Some(header) if Arc::ptr_eq(header, next) => self.pop().map(|frame| frame.bytes),
+            Some(header) if Arc::ptr_eq(header, next) => {
+                match batch.encoded(concatenate).cloned() {
+                    Some(bytes) if self.taken == 0 => self.take_batch().map(|_| bytes),
+                    _ => self.pop().map(|frame| frame.bytes),
+                }
+            }
             known => {
                 let bytes = match known {
                     None => next.file_start.clone(),
@@ -136,11 +149,27 @@ impl Viewer {
     }
 
     fn pop(&mut self) -> Option<Frame> {
-        let frame = self.frames.pop_front()?;
+        let frames = self.batch.as_ref()?.frames();
+        let frame = frames[self.taken].clone();
+        self.taken += 1;
+        if self.taken == frames.len() {
+            self.take_batch();
+        }
+        self.count_first_frame();
+        Some(frame)
+    }
+
+    fn take_batch(&mut self) -> Option<Arc<Batch>> {
+        let batch = self.batch.take()?;
+        self.taken = 0;
+        self.count_first_frame();
+        Some(batch)
+    }
+
+    fn count_first_frame(&mut self) {
         if let Some(joined) = self.joined.take() {
             self.seat.session.first_frame(joined.elapsed());
         }
-        Some(frame)
     }
 
     /// Waits for a frame. Returns `false` if the stream has ended.
@@ -148,7 +177,7 @@ impl Viewer {
         loop {
             let closed = self.tail.borrow_and_update().closed;
             self.read();
-            if !self.frames.is_empty() {
+            if self.batch.is_some() {
                 return true;
             }
             if closed || self.tail.changed().await.is_err() {
@@ -159,18 +188,28 @@ impl Viewer {
     }
 
     fn read(&mut self) {
-        if self.frames.is_empty() {
+        if self.batch.is_none() {
             let now = self.clock.now();
-            let skipped = self
-                .ring
-                .read(&mut self.cursor, now, BATCH, &mut self.frames);
+            let skipped;
+            (self.batch, skipped) = self.ring.read(&mut self.cursor, now);
             self.seat.session.skipped(skipped);
             self.skipped += skipped;
             let now_ms = (now.as_micros() / 1_000).wrapping_add(self.log_offset_ms);
             self.seat
                 .session
                 .log()
-                .progress(now_ms, !self.frames.is_empty());
+                .progress(now_ms, self.batch.is_some());
         }
     }
+}
+
+fn concatenate(frames: &[Frame]) -> Bytes {
+    if let [frame] = frames {
+        return frame.bytes.clone();
+    }
+    let mut bytes = BytesMut::with_capacity(frames.iter().map(|it| it.bytes.len()).sum());
+    frames
+        .iter()
+        .for_each(|it| bytes.extend_from_slice(&it.bytes));
+    bytes.freeze()
 }

@@ -85,6 +85,8 @@ pub struct Reader {
     arrivals: Option<Arc<Arrivals>>,
     /// The room's, in the current generation.
     deadline: Duration,
+    /// The latency budget of the room's mode, unless that is `interactive`.
+    mode_budget: Option<Duration>,
     next: Option<Source>,
     /// The path of `next`.
     next_path: Option<Vec<NodeId>>,
@@ -130,6 +132,7 @@ impl Reader {
             current: None,
             arrivals: None,
             deadline: Duration::ZERO,
+            mode_budget: None,
             next: None,
             held: VecDeque::new(),
             held_since: Instant::now(),
@@ -169,6 +172,11 @@ impl Reader {
     /// The age up to which the room's frames are on time.
     pub fn deadline(&self) -> Duration {
         self.deadline
+    }
+
+    /// The latency budget of the room's mode; `None` in an interactive room.
+    pub(crate) fn mode_budget(&self) -> Option<Duration> {
+        self.mode_budget
     }
 
     /// By how much packet loss may delay a frame on the current path.
@@ -402,10 +410,11 @@ impl Reader {
             catalog,
         });
         self.ready.append(&mut self.held);
-        self.deadline = match Terms::read(&next.origin().ticket) {
-            Ok(terms) if terms.deadline_ms > 0 => Duration::from_millis(terms.deadline_ms.into()),
-            _ => repair::Config::default().deadline,
-        };
+        let deadline_ms = Terms::read(&next.origin().ticket).map_or(0, |terms| terms.deadline_ms);
+        self.mode_budget = (deadline_ms > 0).then(|| Duration::from_millis(deadline_ms.into()));
+        self.deadline = self
+            .mode_budget
+            .unwrap_or(repair::Config::default().deadline);
         self.arrivals = Some(self.room.arrivals(&self.selection.stream, next.origin()));
         self.current = Some(next);
         self.begun = true;

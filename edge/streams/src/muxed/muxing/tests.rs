@@ -1,5 +1,3 @@
-use std::collections::VecDeque;
-
 use bytes::Bytes;
 use longspan_media::{
     GroupStart, Grouper, GrouperOutput, Ingest, Ingested, TrackInfo, VideoCodec, black_frame,
@@ -67,9 +65,8 @@ fn lesson() -> (Arc<Catalog>, Vec<Sample>) {
 }
 
 fn read(ring: &SharedRing, cursor: &mut Cursor) -> Vec<Frame> {
-    let mut out = VecDeque::new();
-    ring.read(cursor, Time::ZERO, usize::MAX, &mut out);
-    out.into()
+    let batches = std::iter::from_fn(|| ring.read(cursor, Time::ZERO).0);
+    batches.flat_map(|it| it.frames().to_vec()).collect()
 }
 
 /// The file of a new viewer.
