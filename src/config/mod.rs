@@ -14,7 +14,7 @@ use std::{
 };
 
 use longspan_proto::ids::{Net, NodeId, Region, Room, Stream, Tenant, Zone};
-use longspan_relay::{forward::CacheConfig, quic::limits::LINK_CAPACITY};
+use longspan_relay::quic::limits::LINK_CAPACITY;
 use serde::{Deserialize, Deserializer, de::Error as _};
 
 pub use document::Document;
@@ -30,6 +30,8 @@ pub struct Relay {
     pub nets: BTreeMap<Net, NetConfig>,
     #[serde(default)]
     pub cache: Cache,
+    #[serde(default)]
+    pub overload: Overload,
     pub tls: Tls,
     pub controller: Controllers,
     #[serde(default)]
@@ -172,11 +174,20 @@ fn default_tcp() -> bool {
 }
 
 /// `[cache]`, which has the last seconds of streams.
+#[derive(Debug, Clone, Default, Deserialize)]
+pub struct Cache {
+    /// Limit for all streams together, in MB. Default: by the memory.
+    pub size_mb: Option<f64>,
+}
+
+/// `[overload]`
 #[derive(Debug, Clone, Deserialize)]
 #[serde(default)]
-pub struct Cache {
-    /// Limit for all streams together, in MB.
-    pub size_mb: f64,
+pub struct Overload {
+    /// The CPU use from which new work is limited; 0: never.
+    pub cpu_percent: f64,
+    /// How long tasks must also wait to run. Default: by role.
+    pub delay_ms: Option<f64>,
 }
 
 /// `[tls]`: PEM files.
@@ -524,10 +535,11 @@ impl Default for Quic {
     }
 }
 
-impl Default for Cache {
-    fn default() -> Cache {
-        Cache {
-            size_mb: CacheConfig::default().node_bytes as f64 / 1e6,
+impl Default for Overload {
+    fn default() -> Overload {
+        Overload {
+            cpu_percent: 90.0,
+            delay_ms: None,
         }
     }
 }

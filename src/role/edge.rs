@@ -22,8 +22,8 @@ use tokio::net::lookup_host;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    BoundRole, edge_limits::limits, edge_steering, node, public_tls::PublicTls, records::Records,
-    user_keys,
+    BoundRole, edge_limits::limits, edge_steering, node, overload::Monitor, public_tls::PublicTls,
+    records::Records, user_keys,
 };
 use crate::config;
 
@@ -46,6 +46,7 @@ pub async fn bind(
     let webrtc = webrtc(&config).await;
     let records = config.relay.records.clone();
     let full_addresses = records.full_addresses;
+    let monitor = Monitor::new(&config.relay.overload, wire::Role::Edge)?;
     let mut node = node::prepare(config.relay, wire::Role::Edge, admin_url)?;
     let mut records = Records::new(&records, &node)?;
     let base = |url: Option<String>| url.unwrap_or_default().trim_end_matches('/').to_owned();
@@ -81,6 +82,8 @@ pub async fn bind(
         all.extend(streams.rooms.take_records(at_ms, span_ms));
         all
     }));
+    let limited = handle.clone();
+    monitor.start(&shutdown, move |it| limited.streams().set_headroom(it));
     let current = Arc::new(Mutex::new(config.auth.clone()));
     keep_user_keys(&handle, &config.auth, &current, &shutdown);
     let (ready, state, reloaded) = (handle.clone(), handle.clone(), handle.clone());

@@ -9,6 +9,7 @@ mod edge_limits;
 mod edge_steering;
 pub mod etcd;
 mod node;
+mod overload;
 mod public_tls;
 mod records;
 mod relay;

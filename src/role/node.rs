@@ -5,6 +5,7 @@ use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 use longspan_command::{Failure, Outcome};
 use longspan_lab::{shim::Shim, world::LiveWorld};
 use longspan_proto::{ids::Zone, wire};
+use longspan_records::memory_bytes;
 use longspan_relay::{
     forward::CacheConfig,
     node::{Config, Handle, Hooks, NetConfig},
@@ -13,6 +14,7 @@ use longspan_relay::{
     tls::Identity,
 };
 
+use super::overload::Monitor;
 use crate::{admin::Ready, config};
 
 /// Limit for `lab.clock_ahead_s`: 100 years.
@@ -71,13 +73,18 @@ pub fn convert(config: config::Relay, role: wire::Role, admin_url: String) -> Ou
     check_range("lab.clock_ahead_s", lab.clock_ahead_s, &CLOCK_AHEAD_S)?;
     let capacity_mbps = config.quic.link_capacity_mbps;
     check_range("quic.link_capacity_mbps", capacity_mbps, &LINK_MBPS)?;
-    check_range("cache.size_mb", config.cache.size_mb, &CACHE_MB)?;
+    let cache_mb = config
+        .cache
+        .size_mb
+        .unwrap_or_else(|| default_cache_mb(memory_bytes()));
+    check_range("cache.size_mb", cache_mb, &CACHE_MB)?;
+    Monitor::new(&config.overload, role)?;
     let transport = Transport {
         link_capacity: (capacity_mbps * 1e6) as u64,
         ..Transport::default()
     };
     let cache = CacheConfig {
-        node_bytes: (config.cache.size_mb * 1e6) as usize,
+        node_bytes: (cache_mb * 1e6) as usize,
         ..CacheConfig::default()
     };
     let zone = match zone {
@@ -150,6 +157,12 @@ pub fn convert(config: config::Relay, role: wire::Role, admin_url: String) -> Ou
     })
 }
 
+/// An eighth of the memory: the rest is for connections, the edge's buffers, and the kernel's.
+fn default_cache_mb(memory_bytes: Option<u64>) -> f64 {
+    let bytes = memory_bytes.map_or(CacheConfig::default().node_bytes as u64, |it| it / 8);
+    (bytes as f64 / 1e6).clamp(*CACHE_MB.start(), *CACHE_MB.end())
+}
+
 /// For `/readyz`. `warnings`: those of the configuration.
 pub fn ready(node: Handle, warnings: Vec<String>) -> Ready {
     Arc::new(move || {
@@ -184,6 +197,12 @@ fn hooks(shim: Shim) -> Hooks {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_default_cache_follows_the_memory() {
+        let sizes = [Some(100_000_000), Some(16_000_000_000), None].map(default_cache_mb);
+        assert_eq!(sizes, [17.0, 2_000.0, 256.0]);
+    }
 
     #[test]
     fn errors_show_the_allowed_range() {

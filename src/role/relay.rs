@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     BoundRole, node,
+    overload::Monitor,
     records::{Records, stored::StoredLogs},
 };
 use crate::config;
@@ -19,6 +20,7 @@ pub async fn bind(
     shutdown: CancellationToken,
 ) -> Outcome<BoundRole> {
     let records = config.records.clone();
+    let monitor = Monitor::new(&config.overload, wire::Role::Relay)?;
     let config = node::prepare(config, wire::Role::Relay, admin_url)?;
     let mut records = Records::new(&records, &config)?;
     let warnings: Vec<String> = lacks_disk(config.data_dir.as_deref()).into_iter().collect();
@@ -32,6 +34,8 @@ pub async fn bind(
     let (host, mut logs) = (node.handle(), StoredLogs::default());
     let stored = move |at_ms, span_ms| logs.take(host.take_stored_rooms(), at_ms, span_ms);
     records.sources.push(Box::new(stored));
+    let limited = node.handle();
+    monitor.start(&shutdown, move |headroom| limited.set_headroom(headroom));
     tracing::info!(quic = %state.address(), "listening");
     Ok(BoundRole {
         run: Box::pin(records.during(node.handle(), node.run(shutdown))?),

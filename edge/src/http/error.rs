@@ -27,8 +27,9 @@ pub(super) struct Elsewhere(pub(super) String);
 pub(super) struct Full;
 
 /// The errors that are [`Full`]. Not `too_many_rooms`: the room's residency is unknown then.
-const FULL: [&str; 5] = [
+const FULL: [&str; 6] = [
     "outside_residency",
+    "overloaded",
     "too_many_viewers",
     "too_many_streams",
     "too_many_publishers",
@@ -140,9 +141,10 @@ impl From<Denied> for ApiError {
             | Denied::Refused(_)
             | Denied::KeyMismatch { .. } => StatusCode::FORBIDDEN,
             Denied::RoomFull { .. } | Denied::Quota { .. } => StatusCode::TOO_MANY_REQUESTS,
-            Denied::Unanswered | Denied::KeysUnavailable | Denied::KeyUnchecked(_) => {
-                StatusCode::SERVICE_UNAVAILABLE
-            }
+            Denied::Unanswered
+            | Denied::Overloaded
+            | Denied::KeysUnavailable
+            | Denied::KeyUnchecked(_) => StatusCode::SERVICE_UNAVAILABLE,
         };
         ApiError::new(status, denied.slug(), denied.to_string())
     }
@@ -169,6 +171,7 @@ impl From<Refused> for ApiError {
     fn from(refused: Refused) -> ApiError {
         let status = match &refused {
             Refused::Held(_) => StatusCode::CONFLICT,
+            Refused::Denied(Denied::Overloaded) => StatusCode::SERVICE_UNAVAILABLE,
             Refused::Refused(_) | Refused::Reserved(_) | Refused::Denied(_) => {
                 StatusCode::FORBIDDEN
             }
@@ -191,6 +194,7 @@ impl From<WatchError> for ApiError {
             WatchError::UnknownStream { .. } | WatchError::UnknownTrack { .. } => {
                 (StatusCode::NOT_FOUND, None)
             }
+            WatchError::Denied(Denied::Overloaded) => (StatusCode::SERVICE_UNAVAILABLE, None),
             WatchError::Denied(_) => (StatusCode::FORBIDDEN, None),
             WatchError::Silent { .. } => (StatusCode::GATEWAY_TIMEOUT, None),
             WatchError::Unavailable { .. } | WatchError::Stopping | WatchError::GoingAway(_) => {

@@ -131,6 +131,9 @@ async fn answer(
     let permit = streams
         .authorize(caller.credential(Protocol::http("hls")), action)
         .await?;
+    if matches!(Name::parse(file), Some(Name::Playlist | Name::Multivariant)) {
+        streams.admit_hls_viewer(&permit)?;
+    }
     if let Some(location) = at_cdn(streams, &permit, track.as_ref(), file, caller) {
         let headers = [
             (header::LOCATION, &*location),

@@ -44,6 +44,7 @@ pub(super) async fn open(
         .streams
         .authorize(caller.credential(WEBSOCKET), action)
         .await?;
+    shared.streams.admit_unless_saturated(&permit)?;
     let upgrade =
         upgrade.map_err(|e| ApiError::new(e.status(), "not_a_websocket", e.body_text()))?;
     let socket = socket.map(|Extension(socket)| socket);

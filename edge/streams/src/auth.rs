@@ -206,6 +206,9 @@ pub enum Denied {
         /// Its value.
         limit: String,
     },
+    /// The edge is short of CPU.
+    #[error("this edge is overloaded (overload.cpu_percent); try another one, or again later")]
+    Overloaded,
 }
 
 impl Access {
@@ -250,6 +253,7 @@ impl Denied {
             Denied::Forbidden(_) | Denied::KeyMismatch { .. } => "forbidden",
             Denied::KeyInvalid(_) => "stream_key_invalid",
             Denied::KeyUnchecked(_) | Denied::KeysUnavailable => "unavailable",
+            Denied::Overloaded => "overloaded",
             Denied::Refused(_) => "webhook_denied",
             Denied::Unanswered => "webhook_unanswered",
         }

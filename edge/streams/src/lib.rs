@@ -30,6 +30,7 @@ mod key_frame;
 mod limits;
 pub mod metrics;
 pub mod muxed;
+mod overload;
 pub mod participants;
 mod permit;
 mod protocol;

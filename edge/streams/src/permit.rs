@@ -12,6 +12,7 @@ use longspan_proto::{
 };
 use longspan_relay::node::RoomView;
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     auth::{Access, Denied, Verb},
@@ -41,6 +42,8 @@ pub struct Permit {
     pub(crate) address: Option<IpAddr>,
     /// Set when its session begins.
     pub(crate) log: Arc<OnceLock<Arc<SessionLog>>>,
+    /// Cancelled when an overloaded edge disconnects the viewer.
+    pub(crate) shed: Arc<CancellationToken>,
 }
 
 /// Follows what a user may publish.
@@ -98,6 +101,7 @@ impl Permit {
             attendance: None,
             address: None,
             log: Arc::default(),
+            shed: Arc::default(),
         }
     }
 
@@ -128,7 +132,8 @@ impl Permit {
         self.log.get().inspect(|log| log.set_end(reason));
     }
 
-    /// Completes when the session must end: its token has expired, or the room's control or residency ends it.
+    /// Completes when the session must end: its token has expired, the room's control or residency ends it, or the
+    /// edge sheds it.
     pub fn ended(&self) -> impl Future<Output = Denied> + Send + use<> {
         let left = self.access.time_left(Duration::from_micros(wall_micros()));
         let expired = async move {
@@ -140,7 +145,7 @@ impl Permit {
             let denied = tokio::select! {
                 Some(denied) = expired => denied,
                 Some(denied) = permit.withdrawn() => denied,
-                else => std::future::pending().await,
+                () = permit.shed.cancelled() => Denied::Overloaded,
             };
             permit.set_end(denied.slug());
             denied

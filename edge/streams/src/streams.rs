@@ -21,6 +21,7 @@ use crate::{
     jobs::Jobs,
     key_frame,
     limits::Limits,
+    overload::ViewerGate,
     publish::Publications,
     quality::Quality,
     registry::Registry,
@@ -81,6 +82,7 @@ pub struct Streams {
     pub(crate) catalogs: CatalogCache,
     /// One permit for each viewer.
     pub(crate) viewers: Arc<Semaphore>,
+    pub(crate) gate: ViewerGate,
 }
 
 impl Streams {
@@ -116,6 +118,7 @@ impl Streams {
             registry: Registry::new(limits.streams),
             catalogs: CatalogCache::default(),
             viewers: Arc::new(Semaphore::new(limits.viewers)),
+            gate: ViewerGate::default(),
             node,
         }
     }

@@ -105,12 +105,13 @@ impl Streams {
         Ok(shared)
     }
 
-    /// Admits a viewer, unless the edge is full or going away.
+    /// Admits a viewer, unless the edge is full, overloaded or going away.
     pub fn admit_viewer(&self, permit: &Permit) -> Result<Seat, WatchError> {
         self.admission.admit(permit.protocol)?;
         let limit = self.limits.viewers;
         let slot = self.viewers.clone().try_acquire_owned();
         let slot = slot.map_err(|_| WatchError::TooManyViewers { limit })?;
+        self.admit_within_headroom(permit)?;
         let room = self.rooms.get(&permit.access.room)?;
         Ok(Seat {
             _in_room: room.viewer(),

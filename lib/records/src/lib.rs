@@ -5,10 +5,12 @@
 //! * [`block`]: the file format; [`read_page`]: answers a query from the files.
 //! * [`usage`]: their sums, until the controller has counted them.
 //! * [`otlp`]: encodes them for a collector; [`Stalls`]: measures interruptions for them.
+//! * [`cpu_seconds`], [`cores`], [`memory_bytes`]: what the process uses and may use.
 
 pub mod block;
 mod files;
 mod link;
+mod machine;
 pub mod otlp;
 mod query;
 mod record;
@@ -21,6 +23,7 @@ pub mod usage;
 use std::time::Duration;
 
 pub use files::Config;
+pub use machine::{cores, cpu_seconds, memory_bytes};
 pub use query::{Filter, read_page};
 pub use record::{
     Body, Failover, Feed, Kind, Link, Lost, Node, Player, Record, Room, Session, Stored, Traffic,
@@ -30,15 +33,3 @@ pub use stalls::{STALL_MS, Stalls};
 
 /// How often a node records.
 pub const INTERVAL: Duration = Duration::from_secs(10);
-
-/// The CPU time of this process; 0 where there is no `/proc`.
-pub fn cpu_seconds() -> f64 {
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // proc_pid_stat(5): `utime` and `stime` in 1/100 s, fields 14 and 15. The second, in brackets, may hold spaces.
-    let fields = stat.rsplit(") ").next().unwrap_or_default().split(' ');
-    let ticks = fields
-        .skip(11)
-        .take(2)
-        .filter_map(|it| it.parse::<f64>().ok());
-    ticks.sum::<f64>() / 100.0
-}

@@ -146,6 +146,14 @@ groups:
           description: Add an edge or direct users to other edges. For `unavailable`, check that a controller is the leader.
           runbook: docs/operating.md#an-encoder-cannot-publish
 
+      - alert: LongspanOverloaded
+        expr: avg_over_time(longspan_overloaded[5m]) > 0.2
+        labels: { severity: warning }
+        annotations:
+          summary: Node {{ or $labels.node $labels.instance }} is short of CPU and limits new work
+          description: Add a node in its region, or give it more CPU.
+          runbook: docs/operating.md#a-node-is-overloaded
+
       - alert: LongspanTracksShed
         expr: increase(longspan_tracks_shed_total[10m]) > 0
         labels: { severity: warning }

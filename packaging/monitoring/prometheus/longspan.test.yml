@@ -23,6 +23,7 @@ tests:
       - { series: 'longspan_cert_expiry_seconds{instance="relay:9090"}', values: '530000x480' }
       - { series: 'longspan_log_disk_up{instance="relay:9090"}', values: '1x480' }
       - { series: 'longspan_tracks_shed_total{instance="relay:9090"}', values: '7x480' }
+      - { series: 'longspan_overloaded{instance="edge:9090"}', values: '0x470 1x1 0x8' }
       # Invalid tokens and duplicate frames.
       - { series: 'longspan_rejected_total{instance="edge:9090",reason="token_invalid"}', values: '0+9x480' }
       - { series: 'longspan_frames_dropped_total{instance="edge:9090",reason="duplicate"}', values: '0+900x480' }
@@ -106,6 +107,7 @@ tests:
       - { series: 'longspan_config_age_seconds{instance="r"}', values: '0+15x200' }
       - { series: 'longspan_cert_expiry_seconds{instance="r"}', values: '400000-15x200' }
       - { series: 'longspan_log_disk_up{instance="r"}', values: '0x200' }
+      - { series: 'longspan_overloaded{instance="r"}', values: '1x200' }
       - { series: 'longspan_tracks_shed_total{instance="r"}', values: '0+1x200' }
       - { series: 'longspan_rejected_total{instance="e",reason="too_many_publishers"}', values: '0+1x200' }
       - { series: 'longspan_frames_dropped_total{instance="e",reason="viewer_lag"}', values: '0+60x200' }
@@ -117,6 +119,7 @@ tests:
           - { labels: '{alertname="LongspanDiskFailing"}', value: 1 }
           - { labels: '{alertname="LongspanEdgeRejecting"}', value: 1 }
           - { labels: '{alertname="LongspanFramesDropped"}', value: 1 }
+          - { labels: '{alertname="LongspanOverloaded"}', value: 1 }
           - { labels: '{alertname="LongspanRoomLogReduced"}', value: 1 }
           - { labels: '{alertname="LongspanRoomLogStopped"}', value: 1 }
           - { labels: '{alertname="LongspanRoutesStale"}', value: 1 }

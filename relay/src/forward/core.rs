@@ -1,6 +1,6 @@
 //! The core's interface and state. Its other modules:
 //!
-//! * `downstream`: subscriptions of peers to this node; `admission`: whether their links have room; `local`: subscriptions
+//! * `downstream`: subscriptions of peers to this node; `admission`: whether their links and the CPU have room; `local`: subscriptions
 //!   of its own consumers, and what it publishes.
 //! * `selection`: which neighbour a track is requested from; `candidates` collects the input for that;
 //!   `connections`: over which net.
@@ -28,6 +28,7 @@ use super::{
     Config, FailoverCause, Input, LocalKey, Numbered, Output, PeerKey, Stats, StreamKey, TrackView,
     cache::Group,
     failover::{Failover, Failovers},
+    gate::Gate,
     load_shedding::LoadShedding,
     local::Source,
     peer::Peer,
@@ -67,6 +68,8 @@ pub struct Forwarder {
     pub(super) rescues: usize,
     pub(super) failovers: Failovers,
     pub(super) load_shedding: LoadShedding,
+    /// Limits the video subscriptions of peers while the node is short of CPU.
+    pub(super) gate: Gate<receiver::Key>,
     /// Streams to be reset once the frames in flight have had time to arrive.
     pub(super) late_resets: VecDeque<(Time, PeerKey, StreamKey)>,
     timers: BTreeSet<(Time, track::Key)>,
@@ -102,6 +105,7 @@ impl Forwarder {
             rescues: 0,
             failovers: Failovers::default(),
             load_shedding: LoadShedding::default(),
+            gate: Gate::default(),
             late_resets: VecDeque::new(),
             timers: BTreeSet::new(),
             touched: Vec::new(),
@@ -133,6 +137,7 @@ impl Forwarder {
             }
             Input::LaneUp { peer, primary } => self.lane_up(now, peer, primary),
             Input::Standby { peer, is_standby } => self.set_standby(now, peer, is_standby),
+            Input::Headroom(headroom) => self.set_headroom(now, headroom),
             Input::PeerDown { peer } => self.peer_down(now, peer),
             Input::Control { peer, message } => self.control(now, peer, message),
             Input::GroupOpened {

@@ -133,6 +133,10 @@ impl Forwarder {
             crossed.clone(),
             Some(deadline),
         ));
+        if admitted.may_be_video {
+            self.gate.admit();
+            self.gate.remember(now, receiver);
+        }
         if let Some(peer) = self.peers.get_mut(&key) {
             peer.serving.insert(subscribe.id, receiver);
             if let Some(receiver) = self.receivers.get_mut(receiver) {

@@ -34,6 +34,7 @@ mod downstream;
 mod failover;
 mod feed;
 mod lanes;
+mod gate;
 mod link_events;
 mod load;
 mod load_shedding;
@@ -59,6 +60,7 @@ mod upstreams;
 pub use config::{CacheConfig, Config, Limits};
 pub use core::Forwarder;
 pub use failover::Failover;
+pub use gate::{Gate, Headroom};
 pub use policy::RoomTickets;
 pub use stats::{GroupView, Rejected, Stats, TrackView};
 pub use tally::Sent;
@@ -110,6 +112,8 @@ pub enum Input {
         /// Whether it is replaced.
         is_standby: bool,
     },
+    /// How much more video the CPU allows.
+    Headroom(Headroom),
     /// The connection is gone.
     PeerDown {
         /// The connection.

@@ -25,7 +25,12 @@ use super::{
     Call, CallError, Claim, ClaimError, Clock, Directory, Fixed, IncomingCall, IncomingQuery,
     Publisher, RoomWatch, Subscription, count_lost_packet, media::Subscribe,
 };
-use crate::{calls, control, shared::Shared, tls};
+use crate::{
+    calls, control,
+    forward::{Headroom, Input},
+    shared::Shared,
+    tls,
+};
 
 /// A running node. Cheap to clone, and harmless when the node has ended.
 #[derive(Clone)]
@@ -279,6 +284,12 @@ impl Handle {
     /// Sets the load that an edge reports to the controller.
     pub fn set_load(&self, load: EdgeLoad) {
         *self.shared.load.lock() = Some(load);
+    }
+
+    /// Limits the video that a relay takes while it is short of CPU.
+    pub fn set_headroom(&self, headroom: Headroom) {
+        let engine = &self.shared.engine;
+        engine.with_core(|core, now| core.handle(now, Input::Headroom(headroom)));
     }
 
     /// The paths to a node, best first. Each has the nodes after this one.

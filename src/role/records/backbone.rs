@@ -1,9 +1,9 @@
 //! The records of a forwarding node: its load, its links, its failovers and its traffic.
 
-use std::{collections::BTreeMap, num::NonZero, thread::available_parallelism, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use longspan_proto::ids::{Net, NodeId, RoomName, Stream};
-use longspan_records::{Body, Failover, Link, Node, Record, Traffic, cpu_seconds};
+use longspan_records::{Body, Failover, Link, Node, Record, Traffic, cores, cpu_seconds};
 use longspan_relay::{
     forward::{FailoverCause, Sent},
     node::{Handle, Sampler, Wire},
@@ -77,10 +77,9 @@ impl Backbone {
 
     pub fn take(&mut self, at_ms: u64, span_ms: u64) -> Vec<Record> {
         let before = std::mem::replace(&mut self.cpu_time, cpu_time());
-        let cores = available_parallelism().map_or(1, NonZero::get) as u64;
-        let cpu_ms = self.cpu_time.saturating_sub(before).as_millis() as u64;
+        let cpu_ms = self.cpu_time.saturating_sub(before).as_millis() as f64;
         let node = Node {
-            cpu_percent: (cpu_ms * 100 / (span_ms * cores).max(1)) as u32,
+            cpu_percent: (cpu_ms * 100.0 / span_ms.max(1) as f64 / cores()) as u32,
             lag_ms: std::mem::take(&mut self.node.lag_ms),
             stalled_ms: std::mem::take(&mut self.node.stalled_ms),
             ..self.node.clone()

@@ -72,6 +72,7 @@ impl Streams {
     ) -> Result<Publisher, Refused> {
         let (stream, protocol) = (permit.stream(Verb::Publish)?, permit.protocol);
         self.admission.admit(protocol)?;
+        self.admit_unless_saturated(&permit)?;
         let room = self.rooms.get(&permit.access.room)?;
         let identity = permit.access.identity.clone();
         let claim = Claim::new(self.clone(), &room, stream.clone(), identity.clone()).await;

@@ -47,6 +47,13 @@ enum Key {
     Requests(RoomName, Option<Stream>, String, Option<IpAddr>),
 }
 
+impl Key {
+    fn requests(permit: &Permit) -> Key {
+        let (room, identity) = (permit.access.room.clone(), permit.access.identity.clone());
+        Key::Requests(room, permit.stream.clone(), identity, permit.address)
+    }
+}
+
 /// A monotonic clock, in ms.
 pub(crate) fn now_ms() -> u64 {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -64,12 +71,7 @@ impl Quality {
             &permit.access,
         );
         let key = match permit.protocol.name {
-            "hls" => Key::Requests(
-                access.room.clone(),
-                permit.stream.clone(),
-                access.identity.clone(),
-                permit.address,
-            ),
+            "hls" => Key::requests(permit),
             _ => Key::Connection(id),
         };
         let mut sessions = self.sessions.lock();
@@ -91,6 +93,20 @@ impl Quality {
             log
         });
         Open::new(permit.log.get_or_init(|| log).clone())
+    }
+
+    /// Whether the permit's viewer has recently got a file of HLS.
+    pub(crate) fn has_hls_session(&self, permit: &Permit) -> bool {
+        self.sessions.lock().contains_key(&Key::requests(permit))
+    }
+
+    /// The number of such viewers.
+    pub(crate) fn hls_sessions(&self) -> usize {
+        let sessions = self.sessions.lock();
+        sessions
+            .keys()
+            .filter(|it| matches!(it, Key::Requests(..)))
+            .count()
     }
 
     pub(crate) fn add_report(&self, permit: Permit, report: PlayerReport) {

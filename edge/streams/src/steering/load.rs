@@ -1,6 +1,6 @@
 //! Measures this edge's load, and checks that its public URL leads to it.
 
-use std::{net::IpAddr, num::NonZero, thread::available_parallelism, time::Duration};
+use std::{net::IpAddr, time::Duration};
 
 use bytes::Bytes;
 use http::Uri;
@@ -8,7 +8,7 @@ use http_body_util::{BodyExt, Empty, Limited};
 use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use longspan_proto::control::EdgeLoad;
-use longspan_records::cpu_seconds;
+use longspan_records::{cores, cpu_seconds};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -38,7 +38,7 @@ impl Streams {
             }
         };
         let measure = async {
-            let cores = available_parallelism().map_or(1, NonZero::get) as f64;
+            let cores = cores();
             let mut before = (Instant::now(), cpu_seconds());
             loop {
                 sleep(INTERVAL).await;
@@ -68,7 +68,11 @@ impl Streams {
         EdgeLoad {
             sessions: viewers + publishers + members,
             viewers,
-            max_viewers: self.limits.viewers as u32,
+            // Other edges, also those of older releases, then take it for full.
+            max_viewers: match self.is_overloaded() {
+                true => viewers,
+                false => self.limits.viewers as u32,
+            },
             bps,
             cpu_percent,
             busy_percent: percents.into_iter().fold(cpu_percent, u32::max),

@@ -1,0 +1,62 @@
+//! Which users an edge refuses while it is short of CPU (docs/deploying.md, "Overload").
+//!
+//! Viewers are refused first. Publishers and members are refused only while the edge is saturated: a class depends on
+//! its teacher, and a student without video still has the chat.
+
+use std::sync::{Arc, Weak};
+
+use longspan_relay::forward::{Gate, Headroom};
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+use crate::{auth::Denied, permit::Permit, streams::Streams};
+
+/// Knows recent viewers by what ends their permits.
+pub(crate) type ViewerGate = Mutex<Gate<Weak<CancellationToken>>>;
+
+impl Streams {
+    /// Takes the result of a measurement of the CPU. Viewers that it disconnects are redirected when they reconnect.
+    pub fn set_headroom(&self, headroom: Headroom) {
+        let viewers =
+            || self.limits.viewers - self.viewers.available_permits() + self.quality.hls_sessions();
+        let mut gate = self.gate.lock();
+        let excess = gate.set(self.clock.now(), headroom, viewers);
+        let newest = std::iter::from_fn(|| gate.take_newest());
+        for viewer in newest.filter_map(|it| it.upgrade()).take(excess) {
+            viewer.cancel();
+        }
+    }
+
+    /// Admits a publisher or a member, unless the edge is saturated.
+    pub fn admit_unless_saturated(&self, permit: &Permit) -> Result<(), Denied> {
+        match self.gate.lock().headroom() {
+            Headroom::Shed(_) if permit.address.is_some() => Err(Denied::Overloaded),
+            _ => Ok(()),
+        }
+    }
+
+    /// Admits a request for an HLS playlist. Viewers that the edge knows from earlier requests are always admitted.
+    pub fn admit_hls_viewer(&self, permit: &Permit) -> Result<(), Denied> {
+        let is_admitted = !self.is_overloaded()
+            || self.quality.has_hls_session(permit)
+            || self.gate.lock().admit();
+        is_admitted.then_some(()).ok_or(Denied::Overloaded)
+    }
+
+    /// Admits a viewer with a connection. The edge's own jobs are always admitted.
+    pub(crate) fn admit_within_headroom(&self, permit: &Permit) -> Result<(), Denied> {
+        if permit.address.is_none() {
+            return Ok(());
+        }
+        let mut gate = self.gate.lock();
+        if !gate.admit() {
+            return Err(Denied::Overloaded);
+        }
+        gate.remember(self.clock.now(), Arc::downgrade(&permit.shed));
+        Ok(())
+    }
+
+    pub(crate) fn is_overloaded(&self) -> bool {
+        self.gate.lock().headroom() != Headroom::Unlimited
+    }
+}

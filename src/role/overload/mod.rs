@@ -1,0 +1,119 @@
+//! Measures the process's CPU use, and tells its node how much new work to take (docs/deploying.md, "Overload").
+
+mod policy;
+
+use std::{ops::RangeInclusive, time::Duration};
+
+use longspan_command::Outcome;
+use longspan_proto::wire::Role;
+use longspan_records::{cores, cpu_seconds};
+use longspan_relay::forward::Headroom;
+use longspan_task::essential;
+use metrics::{describe_gauge, gauge};
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
+use tokio_util::sync::CancellationToken;
+
+use self::policy::{Load, Policy};
+use super::node::check_range;
+use crate::config;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// How often the delay is measured in an interval.
+const PROBES: u32 = 10;
+
+const CPU_PERCENT: RangeInclusive<f64> = 0.0..=100.0;
+const DELAY_MS: RangeInclusive<f64> = 0.0..=10_000.0;
+/// The default at an edge. A relay has none: its work waits in sockets, where a task's delay does not show it.
+const EDGE_DELAY_MS: f64 = 50.0;
+
+/// The limits of a node that does not run yet.
+pub struct Monitor {
+    /// None: the node takes all work.
+    policy: Option<Policy>,
+}
+
+impl Monitor {
+    pub fn new(config: &config::Overload, role: Role) -> Outcome<Monitor> {
+        let delay_ms = config.delay_ms.unwrap_or(match role {
+            Role::Edge => EDGE_DELAY_MS,
+            Role::Relay => 0.0,
+        });
+        check_range("overload.cpu_percent", config.cpu_percent, &CPU_PERCENT)?;
+        check_range("overload.delay_ms", delay_ms, &DELAY_MS)?;
+        let limit = Load {
+            cpu: config.cpu_percent / 100.0,
+            delay: Duration::from_secs_f64(delay_ms / 1e3),
+        };
+        let policy = (limit.cpu > 0.0).then(|| Policy::new(limit));
+        Ok(Monitor { policy })
+    }
+
+    /// Calls `apply` once a second until `shutdown`.
+    pub fn start(self, shutdown: &CancellationToken, apply: impl Fn(Headroom) + Send + 'static) {
+        describe_gauge!(
+            "longspan_cpu_ratio",
+            "CPU use of a relay or edge in the last second, as a ratio of what its affinity and its cgroup's quota allow"
+        );
+        describe_gauge!(
+            "longspan_overloaded",
+            "1 while a relay or edge limits new work because it is short of CPU, otherwise 0"
+        );
+        let run = essential("overload monitor", self.run(apply));
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(run));
+    }
+
+    async fn run(mut self, apply: impl Fn(Headroom)) {
+        let mut before = (Instant::now(), cpu_seconds());
+        let mut was_overloaded = false;
+        loop {
+            let delay = match self.policy.as_ref().is_some_and(Policy::needs_delay) {
+                true => mean_delay().await,
+                false => {
+                    sleep(INTERVAL).await;
+                    Duration::ZERO
+                }
+            };
+            // A container's quota can change while it runs.
+            let (now, cores) = ((Instant::now(), cpu_seconds()), cores());
+            let cpu = (now.1 - before.1) / (now.0 - before.0).as_secs_f64() / cores;
+            before = now;
+            let policy = self.policy.as_mut();
+            let headroom = policy.map_or(Headroom::Unlimited, |it| it.sample(Load { cpu, delay }));
+            apply(headroom);
+            let is_overloaded = headroom != Headroom::Unlimited;
+            gauge!("longspan_cpu_ratio").set(cpu);
+            gauge!("longspan_overloaded").set(u8::from(is_overloaded));
+            tracing::debug!(cpu, ?delay, ?headroom, "CPU use");
+            match (
+                std::mem::replace(&mut was_overloaded, is_overloaded),
+                is_overloaded,
+            ) {
+                (false, true) => tracing::warn!(
+                    cpu_percent = (cpu * 100.0).round(),
+                    cores,
+                    "overloaded: limiting new work (see overload.cpu_percent)"
+                ),
+                (true, false) => tracing::info!("no longer overloaded"),
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Measures for an interval how long a task waits to run.
+async fn mean_delay() -> Duration {
+    let (start, pause) = (Instant::now(), INTERVAL / PROBES);
+    let mut probes = 0;
+    while start.elapsed() < INTERVAL {
+        sleep(pause).await;
+        // From another thread a task joins the end of the runtime's shared queue. One from here would run next.
+        if let Ok(probe) = spawn_blocking(|| tokio::spawn(async {})).await {
+            let _ = probe.await;
+        }
+        probes += 1;
+    }
+    (start.elapsed() / probes.max(1)).saturating_sub(pause)
+}
