@@ -18,6 +18,7 @@ mod grants;
 mod leaders;
 mod logs;
 mod moves;
+mod overload;
 mod presence;
 mod publishers;
 mod refused;

@@ -137,6 +137,26 @@ async fn three_times_an_edges_limit_ask_it_at_once_and_all_are_served() {
     .await;
 }
 
+/// The limit is so low that the sample lesson and this test's requests exceed it.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_edge_at_its_cpu_limit_refuses_viewers_and_reports_that_it_is_full() {
+    let env = [
+        ("LONGSPAN_OVERLOAD_CPU_PERCENT", "0.001"),
+        ("LONGSPAN_OVERLOAD_DELAY_MS", "0"),
+    ];
+    let backbone = Backbone::start_with(&["--regions", "hk"], &env);
+    let url = format!("{}/live/lesson/teacher.flv", backbone.region("hk").http);
+    eventually("a refusal", BOUND, async || {
+        let response = send("GET", &url, &[], "").await;
+        let is_refused =
+            response.status() == 503 && json_of(response).await["error"] == "overloaded";
+        let load = loads(&backbone).await.pop()?;
+        (is_refused && load["viewers"].is_u64() && load["max_viewers"] == load["viewers"])
+            .then_some(())
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_redirect_leads_to_the_users_edge_and_allows_what_the_token_does() {
     let env = [

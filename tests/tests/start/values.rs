@@ -51,6 +51,7 @@ fn validation_and_startup_refuse_what_cannot_work() {
         ("relay", "controller.urls=127.0.0.1:7440"),
         ("relay", "controller.urls=http://127.0.0.1:74400"),
         ("relay", "cache.size_mb=0"),
+        ("edge", "overload.cpu_percent=101"),
         ("edge", "http.public_url=sg.example.org"),
         ("edge", "http.public_url=https://"),
         ("edge", "http.public_url=https://sg example.org"),

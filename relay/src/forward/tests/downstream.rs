@@ -9,6 +9,7 @@ use longspan_proto::{
 use longspan_topology::link::Event;
 
 use super::{
+    super::Headroom,
     Input, LocalKey, Output, PeerKey, StreamKey, TestCore, frame,
     link_events::{WHY, between, link},
     nodes, track, with_upstream,
@@ -323,6 +324,43 @@ fn simultaneous_subscriptions_are_accepted_up_to_the_capacity() {
     assert_eq!(gets(&mut core, a, 500..600, 1_500_000), 0);
     load(&mut core, 186_000_000);
     assert_eq!(gets(&mut core, a, 600..700, 1_500_000), 2);
+}
+
+#[test]
+fn a_relay_that_is_short_of_cpu_refuses_video_and_ends_the_newest() {
+    let mut core = TestCore::new();
+    let a = core.peer(1, "a");
+    core.peer(2, "up");
+    let names = ["old", "first", "second", "audio", "refused", "late-audio"];
+    for name in names {
+        core.publish(name);
+        core.publish_group(name, 0);
+        let is_audio = name.ends_with("audio");
+        let priority = if is_audio {
+            Priority::Realtime
+        } else {
+            Priority::VideoKey
+        };
+        core.publish_frame(name, priority, 10);
+    }
+    let subscribe = |core: &mut TestCore, id: usize| subscribe_at(core, a, id as u64, names[id], 0);
+    subscribe(&mut core, 0);
+    core.advance(Duration::from_secs(30));
+    (1..4).for_each(|id| subscribe(&mut core, id));
+    core.input(Input::Headroom(Headroom::Grow(0.0)));
+    (4..6).for_each(|id| subscribe(&mut core, id));
+    let ended = |id| [(1, id, EndReason::OverCapacity)];
+    assert_eq!(core.ends(), ended(4));
+
+    for expected in [&ended(2)[..], &ended(1), &[]] {
+        core.input(Input::Headroom(Headroom::Shed(0.1)));
+        assert_eq!(core.ends(), expected);
+    }
+    // One video is left.
+    core.input(Input::Headroom(Headroom::Grow(2.0)));
+    assert_eq!(gets(&mut core, a, 10..20, 1_000_000), 2);
+    core.input(Input::Headroom(Headroom::Unlimited));
+    assert_eq!(gets(&mut core, a, 20..30, 1_000_000), 10);
 }
 
 #[test]
