@@ -235,6 +235,43 @@ fn a_room_s_messages_reach_all_members_also_when_its_leader_is_killed() {
     }
 }
 
+#[test]
+fn class() {
+    let _turn = large_backbone();
+    let report =
+        bench("class --students 12 --hls-percent 50 --join-seconds 2 --seconds 2 --kill-after 1");
+    for protocol in ["flv", "hls"] {
+        assert_eq!(
+            number(&report, &format!("/video/{protocol}/viewers")),
+            6.0,
+            "{report}"
+        );
+    }
+    assert!(
+        number(&report, "/video/flv/first_frame_ms/n") > 0.0,
+        "{report}"
+    );
+    assert_eq!(number(&report, "/chat/join_ms/n"), 12.0, "{report}");
+    for wrong in ["lost", "gaps", "duplicates"] {
+        assert_eq!(number(&report, &format!("/chat/{wrong}")), 0.0, "{report}");
+    }
+}
+
+#[test]
+fn overload() {
+    let report = bench("overload --cores 1 --kbps 100 --peak 2 --settle 1 --seconds 1");
+    assert_eq!(number(&report, "/peak/load"), 2.0, "{report}");
+    for trial in ["unprotected", "protected"] {
+        let figure = |name: &str| number(&report, &format!("/{trial}/{name}"));
+        assert_eq!(
+            (figure("load"), figure("lost_messages")),
+            (4.0, 0.0),
+            "{report}"
+        );
+        assert!(figure("rss_bytes") > 0.0, "{report}");
+    }
+}
+
 /// Half a minute of faults; the figures of ten are the bench's.
 #[test]
 fn a_history_under_faults_keeps_every_law() {

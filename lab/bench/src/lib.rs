@@ -8,14 +8,17 @@
 //! * `load`: publishes frames and measures what arrives; `webrtc` does both for browsers' protocol, and
 //!   `rtmp_publisher` publishes as an encoder does.
 //! * `viewers`: light RTMP, FLV and HLS viewers; `viewer_fanout` measures them at an edge or a `peer_server`.
+//! * `audience`: viewers that retry and stall as players do.
 //! * `broadcast`: the server of `floor --quic`, and its load.
 //! * `report`, `usage`, `disk`: figures, CPU time and memory, disk writes.
 //! * `assertion`: the option `--assert`.
 
 mod assertion;
+mod audience;
 mod border;
 mod broadcast;
 mod chain;
+mod class;
 mod congestion;
 mod disk;
 mod economy;
@@ -30,6 +33,7 @@ mod load;
 mod node_process;
 mod node_spec;
 mod overlay;
+mod overload;
 #[cfg(feature = "peers")]
 mod peer_server;
 mod record;
@@ -93,6 +97,10 @@ enum Verb {
     Economy(economy::Args),
     /// Measure one large room across several edges: acks, deliveries, joins, CPU and memory
     Log(room_log::Args),
+    /// Measure a large class with video and chat across three regions while a relay is killed
+    Class(class::Args),
+    /// Measure goodput and latency at twice the load that a node can carry, with and without overload protection
+    Overload(overload::Args),
     /// Measure full route computation and incremental updates after a link change
     Routes(routes::Args),
     /// Measure the CPU time and memory of an edge that records many streams
@@ -107,6 +115,15 @@ enum Verb {
         /// Specification file
         #[arg(long)]
         spec: PathBuf,
+    },
+    /// Run the viewers for `class`
+    #[command(hide = true)]
+    ClassViewers {
+        #[command(flatten)]
+        students: class::Students,
+        /// HTTP addresses of the edges
+        #[arg(required = true)]
+        edges: Vec<String>,
     },
     /// Run a node for a benchmark
     #[command(hide = true)]
@@ -139,6 +156,9 @@ pub fn run(bench: &Bench, context: &Context) -> Outcome {
         Verb::Border(args) => block_on(border::run(args))?,
         Verb::Economy(args) => economy::run(args)?,
         Verb::Log(args) => block_on(room_log::run(args))?,
+        Verb::Class(args) => block_on(class::run(args))?,
+        Verb::ClassViewers { students, edges } => block_on(students.watch(edges))?,
+        Verb::Overload(args) => block_on(overload::run(args))?,
         Verb::Routes(args) => routes::run(args),
         Verb::Record(args) => block_on(record::run(args))?,
         Verb::Transcode(args) => transcode::run(args)?,

@@ -23,6 +23,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const FILLER: u8 = 12;
 /// The `AVCPacketType` of a frame (FLV §E.4.3.1).
 const NAL_UNITS: u8 = 1;
+/// The `AACPacketType` of a frame (FLV §E.4.2.1).
+const AAC_RAW: u8 = 1;
 
 /// The published media, the same as in `longspan up`: 25 frames a second and AAC, 94 kbit/s in all.
 const LESSON: &[u8] = include_bytes!("../../sample/sample-lesson.flv");
@@ -33,6 +35,7 @@ pub struct Publisher {
     lesson: flv::Loop,
     /// Bytes of filler data in each video frame.
     filler: Option<usize>,
+    stamps_audio: bool,
 }
 
 impl Publisher {
@@ -49,6 +52,7 @@ impl Publisher {
             connection,
             lesson: flv::Loop::new(LESSON, None).map_err(Failure::failed)?,
             filler: None,
+            stamps_audio: false,
         })
     }
 
@@ -62,6 +66,11 @@ impl Publisher {
         let bytes = (missing / frames.max(1) as f64) as usize;
         self.filler = Some(bytes.saturating_sub(Stamp::SIZE));
         Ok(())
+    }
+
+    /// Also ends each audio frame with a [`Stamp`], whose number is that of the next video frame.
+    pub fn stamp_audio(&mut self) {
+        self.stamps_audio = true;
     }
 
     /// Publishes in real time until the connection breaks or this is dropped; `first_key` is
@@ -85,6 +94,10 @@ impl Publisher {
                     tag.body = padded(&tag.body, filler, number);
                     number += 1;
                 }
+            } else if self.stamps_audio && !is_video && tag.body.get(1) == Some(&AAC_RAW) {
+                let (mut body, sent_us) = (tag.body.to_vec(), wall_us());
+                Stamp { number, sent_us }.write(&mut body);
+                tag.body = body.into();
             }
             let channel = if is_video { 6 } else { 4 };
             self.connection

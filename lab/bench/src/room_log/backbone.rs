@@ -1,5 +1,5 @@
-//! A backbone in one region of this machine: a controller with an embedded store, three relays, and edges, each a
-//! process of its own. There are no delays between them.
+//! A backbone on this machine: a controller with an embedded store, relays and edges, each a process of its own. By
+//! default it has three relays in one region, and no delays.
 
 use std::{
     fs,
@@ -22,7 +22,7 @@ use longspan_command::{
         ports::{Ports, Purpose},
     },
 };
-use longspan_lab::matrix::Matrix;
+use longspan_lab::{matrix::Matrix, wan::Profile, world::Everywhere};
 use longspan_proto::ids::{NodeId, Region};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -52,6 +52,25 @@ pub struct Options {
     pub tls: bool,
     /// Another build of this program for the nodes.
     pub binary: Option<PathBuf>,
+}
+
+/// Where the nodes are, and how they are configured.
+pub struct Layout<'a> {
+    /// Relays and edges take these in turn. Between several the nodes emulate the delays.
+    pub regions: &'a [&'a str],
+    pub relays: usize,
+    /// TOML sections to add to the configuration of each relay and edge.
+    pub config: &'a str,
+}
+
+impl Default for Layout<'_> {
+    fn default() -> Self {
+        Layout {
+            regions: &[REGION],
+            relays: RELAYS,
+            config: "",
+        }
+    }
 }
 
 /// The listeners of an edge with TLS.
@@ -89,6 +108,16 @@ impl LocalBackbone {
         parent: &Path,
         options: &Options,
     ) -> Outcome<LocalBackbone> {
+        LocalBackbone::start_in(&Layout::default(), edges, parent, options).await
+    }
+
+    /// The same in another layout.
+    pub async fn start_in(
+        layout: &Layout<'_>,
+        edges: usize,
+        parent: &Path,
+        options: &Options,
+    ) -> Outcome<LocalBackbone> {
         let folder = tempfile::tempdir_in(parent).map_err(|error| {
             let dir = parent.display();
             Failure::failed(format!("cannot create a directory in {dir}: {error}"))
@@ -96,14 +125,15 @@ impl LocalBackbone {
         let dir = DataDir::take(folder.path())?;
         let matrix = Matrix::bundled();
         let mut ports = Ports::auto()?;
-        let plan = plan(edges, &matrix, &mut ports)?;
+        let plan = plan(layout, edges, &matrix, &mut ports)?;
+        let delays = (layout.regions.len() > 1).then(|| Everywhere::Same(Profile::clean()));
         let credentials = files::write(
             &dir,
             &BackboneOptions {
                 plan: &plan,
                 nets: &[],
                 matrix: &matrix,
-                everywhere: None,
+                everywhere: delays.as_ref(),
                 etcd: None,
                 open: true,
                 sample: false,
@@ -111,6 +141,15 @@ impl LocalBackbone {
                 users: LOOPBACK,
             },
         )?;
+        for id in plan
+            .regions
+            .iter()
+            .flat_map(|area| [&area.relay.id, &area.edge.id])
+        {
+            let file = dir.node(id).join("config.toml");
+            let text = fs::read_to_string(&file).map_err(Failure::failed)?;
+            fs::write(file, text + layout.config).map_err(Failure::failed)?;
+        }
         let first_edge = dir.node(&plan.regions[0].edge.id);
         let tls = options
             .tls
@@ -134,7 +173,9 @@ impl LocalBackbone {
         nodes
             .start("controller", specs(Role::Controller, 1))
             .await?;
-        nodes.start("relays", specs(Role::Relay, RELAYS)).await?;
+        nodes
+            .start("relays", specs(Role::Relay, layout.relays))
+            .await?;
         nodes.start("edges", specs(Role::Edge, edges)).await?;
         let http = plan.regions.iter().take(edges);
         Ok(LocalBackbone {
@@ -158,19 +199,34 @@ impl LocalBackbone {
     /// The relay that leads the placement group of the room, according to itself. If several say so, the one with
     /// the newest generation.
     pub async fn leader(&self) -> Option<String> {
-        let mut found = None;
+        let states = self.states(Role::Relay).await.into_iter();
+        let leaders = states.filter_map(|(id, state)| Some((leading_generation(&state)?, id)));
+        leaders.max().map(|(_, id)| id)
+    }
+
+    /// The name and the `/debug/state` of each node of a role that responds.
+    pub async fn states(&self, role: Role) -> Vec<(String, Value)> {
+        let mut states = Vec::new();
         for (spec, _, _) in self.nodes.list() {
-            if spec.role != Role::Relay {
+            if spec.role != role {
                 continue;
             }
             let url = format!("http://{}/debug/state", spec.admin);
             let answer = http::request(Method::GET, &url, None, None, ADMIN_TIMEOUT).await;
             let Ok(answer) = answer else { continue };
             let state: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-            let led = leading_generation(&state["state"]);
-            found = found.max(led.map(|generation| (generation, spec.id.to_string())));
+            states.push((spec.id.to_string(), state["state"].clone()));
         }
-        found.map(|(_, id)| id)
+        states
+    }
+
+    /// The process of a node.
+    pub fn pid(&self, id: &str) -> Outcome<u32> {
+        let mut nodes = self.nodes.list().into_iter();
+        match nodes.find(|(spec, ..)| spec.id.as_str() == id) {
+            Some((.., State::Running { pid })) => Ok(pid),
+            _ => Err(Failure::failed(format!("{id} is not running"))),
+        }
     }
 
     /// Calls the operator API: POST with a body, else GET.
@@ -296,8 +352,7 @@ pub fn generation(value: &Value) -> (u64, u64) {
 
 /// A plan with as many regions as there are relays or edges, whichever are more. The surplus nodes are not
 /// started.
-fn plan(edges: usize, matrix: &Matrix, ports: &mut Ports) -> Outcome<Plan> {
-    let region = Region::new(REGION).map_err(Failure::failed)?;
+fn plan(layout: &Layout<'_>, edges: usize, matrix: &Matrix, ports: &mut Ports) -> Outcome<Plan> {
     let id = |name: String| NodeId::new(&name).map_err(Failure::failed);
     let controller = Controller {
         id: id("controller-1".to_owned())?,
@@ -306,7 +361,9 @@ fn plan(edges: usize, matrix: &Matrix, ports: &mut Ports) -> Outcome<Plan> {
         admin: ports.take(Purpose::ControllerAdmin, 0, LOOPBACK)?,
     };
     let control = ports.take(Purpose::Control, 0, LOOPBACK)?;
-    let areas = (0..edges.max(RELAYS)).map(|index| {
+    let areas = (0..edges.max(layout.relays)).map(|index| {
+        let region = layout.regions[index % layout.regions.len()];
+        let region = Region::new(region).map_err(Failure::failed)?;
         let mut take = |what| ports.take(what, index, LOOPBACK);
         Ok(Area {
             region: region.clone(),

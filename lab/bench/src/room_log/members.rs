@@ -17,7 +17,6 @@ use tokio::{
 };
 
 use super::{
-    super::report::Distribution,
     connection::{Connection, ConnectionError},
     counters::Counters,
     low_priority::{self, LowPriorityRuntime},
@@ -75,8 +74,8 @@ pub struct Members {
 pub struct Joined {
     /// For all members together.
     pub took: Duration,
-    /// For each member.
-    pub join: Distribution,
+    /// Of that time.
+    pub counters: Counters,
 }
 
 impl Members {
@@ -124,8 +123,8 @@ impl Members {
             members,
             _threads: threads,
         };
-        let join = members.take().join;
-        Ok((members, Joined { took, join }))
+        let counters = members.take();
+        Ok((members, Joined { took, counters }))
     }
 
     pub fn count(&self) -> usize {

@@ -12,10 +12,10 @@ pub mod backbone;
 #[cfg(feature = "plots")]
 mod chart;
 mod connection;
-mod counters;
+pub mod counters;
 mod frames;
 mod low_priority;
-mod members;
+pub mod members;
 mod reader_threads;
 mod receive_time;
 mod receiver;
@@ -207,7 +207,7 @@ async fn run_size(args: &Args, members: u32) -> Outcome<Value> {
         "size_bytes": args.size,
         "state_bytes": args.state,
         "joins_per_s": report::round(joins_per_s, 1),
-        "snapshot_ms": joined.join.json(),
+        "snapshot_ms": joined.counters.join.json(),
         "rss_bytes_per_member": member_memory / u64::from(members),
         "rss_bytes_edges": full.rss_bytes,
         "floor_tcp_us_per_write": report::round(floor, 2),
