@@ -49,6 +49,9 @@ pub struct Limits {
     pub traces: usize,
     /// Route tables are computed at most this often.
     pub recompute_every: Duration,
+    /// Routes are computed in the controller's loop up to this product of nodes and relays, which takes about 20 ms.
+    /// Above it they are computed on another thread.
+    pub inline_pairs: usize,
     /// How long one call on the store may take. Afterwards its result is unknown, and the store counts as
     /// lost.
     pub store_timeout: Duration,
@@ -78,6 +81,7 @@ impl Default for Limits {
             policies: 4_096,
             traces: 64,
             recompute_every: Duration::from_millis(250),
+            inline_pairs: 10_000,
             store_timeout: Duration::from_secs(3),
             store_history: Duration::from_secs(300),
         }

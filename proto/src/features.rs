@@ -95,6 +95,13 @@ pub const TENANT_EDGES: Feature = Feature {
     concerns_relays: true,
 };
 
+/// Changes of the directory instead of all of it.
+pub const DIRECTORY_CHANGES: Feature = Feature {
+    bit: 1 << 12,
+    name: "directory_changes",
+    concerns_relays: true,
+};
+
 /// The features of this release.
 pub const SUPPORTED: &[Feature] = &[
     ROOM_CONTROL,
@@ -109,6 +116,7 @@ pub const SUPPORTED: &[Feature] = &[
     CDN,
     P2P,
     TENANT_EDGES,
+    DIRECTORY_CHANGES,
 ];
 
 /// The bits that this release announces.

@@ -6,6 +6,7 @@
 //! * [`wire`]: the binary format between nodes; `proto/WIRE.md` is normative.
 //! * [`allow_list`]: where nodes may connect for tenants; [`destination`]: where a stream is restreamed to.
 //! * [`backoff`]: pauses between retries.
+//! * [`directory`]: versions of the directory, and the changes between them.
 //! * [`features`]: what nodes announce that they support.
 //! * [`hash`]: hashes that are the same in every version.
 //! * [`text`]: decoding of text files that people write.
@@ -17,6 +18,7 @@
 pub mod allow_list;
 pub mod backoff;
 pub mod destination;
+pub mod directory;
 pub mod features;
 pub mod hash;
 pub mod ids;

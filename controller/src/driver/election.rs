@@ -3,6 +3,7 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
+use futures_util::{StreamExt, stream};
 use longspan_proto::ids::NodeId;
 use tokio::{sync::watch, time::Instant};
 
@@ -74,6 +75,12 @@ pub struct Contents {
 /// revisions, and its watch reports nothing until they exceed those seen before.
 const CHECK_LEADER_EVERY: Duration = Duration::from_secs(2);
 
+/// With more nodes than this, a new leader renews their leases once. Until the last of thousands has reconnected, more
+/// time may pass than its lease has left.
+const MANY_NODES: usize = 256;
+/// Such renewals at once.
+const RENEWALS: usize = 32;
+
 /// Waits until nobody leads, then leads. An earlier run of this controller is replaced at once.
 pub async fn campaign(
     shared: &Arc<dyn Store>,
@@ -113,7 +120,7 @@ pub async fn campaign(
                         if clear {
                             clear_leases(store).await?;
                         }
-                        read_all(store).await
+                        read_all(store, |nodes| extend_leases(shared, nodes)).await
                     };
                     return renew_while_reading(shared, won, ttl, reading).await;
                 }
@@ -154,7 +161,7 @@ pub async fn resume(
                     revision,
                     renewed,
                 };
-                return renew_while_reading(shared, held, ttl, read_all(store))
+                return renew_while_reading(shared, held, ttl, read_all(store, |_| {}))
                     .await
                     .map(Some);
             }
@@ -173,7 +180,7 @@ pub async fn resume(
             Err(Error::Conflict)
         }
         (_, None) => match stand(store, candidate, ttl).await {
-            Ok(won) => renew_while_reading(shared, won, ttl, read_all(store))
+            Ok(won) => renew_while_reading(shared, won, ttl, read_all(store, |_| {}))
                 .await
                 .map(Some),
             Err(Error::Conflict) => Ok(None),
@@ -312,7 +319,22 @@ async fn renew_while_reading(
     }
 }
 
-async fn read_all(store: &dyn Store) -> Result<Contents, Error> {
+fn extend_leases(store: &Arc<dyn Store>, nodes: &[Entry]) {
+    if nodes.len() <= MANY_NODES {
+        return;
+    }
+    let leases: Vec<LeaseId> = nodes.iter().filter_map(|it| it.lease).collect();
+    let store = store.clone();
+    let renew = move |lease| {
+        let store = store.clone();
+        // A lease that has ended is created again when its node joins.
+        async move { store.keep_alive(lease).await.unwrap_or_default() }
+    };
+    tokio::spawn(stream::iter(leases).for_each_concurrent(RENEWALS, renew));
+}
+
+/// `with_nodes` gets the records of nodes before the rooms are read, which takes longest.
+async fn read_all(store: &dyn Store, with_nodes: impl Fn(&[Entry])) -> Result<Contents, Error> {
     let read = async |below: &str, at| {
         // Lets renewals be processed between two reads even if the store answers at once.
         tokio::task::yield_now().await;
@@ -324,6 +346,9 @@ async fn read_all(store: &dyn Store) -> Result<Contents, Error> {
     let mut snapshot = read(first, None).await?;
     for below in rest {
         let part = read(below, Some(snapshot.revision)).await?;
+        if below == "nodes/" {
+            with_nodes(&part.entries);
+        }
         snapshot.entries.extend(part.entries);
     }
     let watch = store.watch(ROOT, snapshot.revision + 1);

@@ -28,6 +28,12 @@ impl Term<'_> {
                     self.eras
                         .spawn(async move { era::at_least(&*store, era, Some(leads)).await });
                 }
+                Output::Compute(mut computation) => {
+                    self.computing.spawn_blocking(move || {
+                        computation.run();
+                        computation
+                    });
+                }
                 Output::Push(conn, message) => self.push(conn, |to| to.push(message)),
                 Output::Directory(conn, directory) => {
                     self.push(conn, |to| to.push_directory(directory));

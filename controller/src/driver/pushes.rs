@@ -1,57 +1,72 @@
 //! The queue of messages to one node.
 //!
-//! Messages keep their order. Of directories only the newest is sent: it names every node and replaces all
-//! earlier ones. All sessions share one directory, which is copied when a session sends it, not in the loop.
+//! Messages keep their order. Of directories only the newest is sent, as a change of the one that the node holds if it
+//! understands that. All sessions share one directory, which is compared and copied when a session sends it, not in the
+//! loop.
 
 use std::{
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
-use longspan_proto::control::{Directory, ToNode, to_node};
+use longspan_proto::{
+    control::{ToNode, to_node},
+    directory::Snapshot,
+};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-/// A queue that holds up to `limit` messages.
-pub fn channel(limit: usize) -> (Sender, Receiver) {
+/// A queue that holds up to `limit` messages. `held`: the digest of the node's directory; none: it gets only whole
+/// ones.
+pub fn channel(limit: usize, held: Option<u64>) -> (Sender, Receiver) {
     let (send, queue) = mpsc::channel(limit);
-    let directory = WaitingDirectory::default();
+    let directories = Arc::<Mutex<Directories>>::default();
     let sender = Sender {
         queue: send,
-        directory: directory.clone(),
+        directories: directories.clone(),
+        held,
     };
-    (sender, Receiver { queue, directory })
+    let receiver = Receiver {
+        queue,
+        directories,
+        sends_changes: held.is_some(),
+    };
+    (sender, receiver)
 }
 
 /// The loop's end.
 #[derive(Debug)]
 pub struct Sender {
     queue: mpsc::Sender<Queued>,
-    directory: WaitingDirectory,
+    directories: Arc<Mutex<Directories>>,
+    held: Option<u64>,
 }
 
 /// The session's end.
 #[derive(Debug)]
 pub struct Receiver {
     queue: mpsc::Receiver<Queued>,
-    directory: WaitingDirectory,
+    directories: Arc<Mutex<Directories>>,
+    sends_changes: bool,
 }
 
 /// None: the directory that waits when this is read.
 type Queued = Option<ToNode>;
 
-/// The directory to be sent, if one waits. It has one place in the queue.
-#[derive(Debug, Clone, Default)]
-struct WaitingDirectory(Arc<Mutex<Option<Arc<Directory>>>>);
-
-impl WaitingDirectory {
-    fn replace(&self, by: Option<Arc<Directory>>) -> Option<Arc<Directory>> {
-        let mut waiting = self.0.lock();
-        std::mem::replace(&mut *waiting, by)
-    }
+#[derive(Debug, Default)]
+struct Directories {
+    /// To be sent. It has one place in the queue.
+    waiting: Option<Arc<Snapshot>>,
+    /// The base of the next change.
+    held: Option<Arc<Snapshot>>,
 }
 
 impl Sender {
+    /// Looks up the directory that the node holds from an earlier session.
+    pub fn resume(&self, find: impl FnOnce(u64) -> Option<Arc<Snapshot>>) {
+        self.directories.lock().held = self.held.and_then(find);
+    }
+
     /// Returns false if the queue is full.
     pub fn push(&self, message: ToNode) -> bool {
         self.queue.try_send(Some(message)).is_ok()
@@ -60,8 +75,14 @@ impl Sender {
     /// Returns false if the queue is full. A directory that waits is replaced at its place, so messages
     /// behind it find the nodes that they name. A route table that names a node which is gone since is
     /// refused and sent again.
-    pub fn push_directory(&self, directory: Arc<Directory>) -> bool {
-        let is_queued = self.directory.replace(Some(directory)).is_some();
+    pub fn push_directory(&self, directory: Arc<Snapshot>) -> bool {
+        let mut directories = self.directories.lock();
+        let held = directories.held.as_ref().map(|it| it.digest());
+        if directories.waiting.is_none() && held == Some(directory.digest()) {
+            return true;
+        }
+        let is_queued = directories.waiting.replace(directory).is_some();
+        drop(directories);
         is_queued || self.queue.try_send(None).is_ok()
     }
 }
@@ -69,8 +90,11 @@ impl Sender {
 impl Receiver {
     /// The next message; none: the loop has ended the session.
     pub fn poll_recv(&mut self, cx: &mut Context<'_>) -> Poll<Option<ToNode>> {
-        let queued = self.queue.poll_recv(cx);
-        queued.map(|queued| queued.map(|queued| self.message(queued)))
+        let queued = ready!(self.queue.poll_recv(cx));
+        let directory = || ToNode {
+            message: self.directory(),
+        };
+        Poll::Ready(queued.map(|queued| queued.unwrap_or_else(directory)))
     }
 
     /// Accepts no further messages.
@@ -78,11 +102,16 @@ impl Receiver {
         self.queue.close();
     }
 
-    fn message(&self, queued: Queued) -> ToNode {
-        queued.unwrap_or_else(|| {
-            let directory = self.directory.replace(None).map(Arc::unwrap_or_clone);
-            let message = directory.map(to_node::Message::Directory);
-            ToNode { message }
+    fn directory(&self) -> Option<to_node::Message> {
+        let mut directories = self.directories.lock();
+        let next = directories.waiting.take()?;
+        let held = self
+            .sends_changes
+            .then(|| directories.held.replace(next.clone()));
+        drop(directories);
+        Some(match held.flatten() {
+            Some(held) => to_node::Message::DirectoryChange(next.change_from(&held)),
+            None => to_node::Message::Directory(next.whole()),
         })
     }
 }
@@ -91,16 +120,20 @@ impl Receiver {
 mod tests {
     use std::task::Waker;
 
-    use longspan_proto::control::{Node, Welcome};
+    use longspan_proto::{
+        control::{Directory, Node, Welcome},
+        directory::Entry,
+    };
 
     use super::*;
 
-    fn directory(nodes: usize) -> Arc<Directory> {
-        let nodes = vec![Node::default(); nodes];
-        Arc::new(Directory {
-            nodes,
-            ..Directory::default()
-        })
+    fn directory(nodes: usize) -> Arc<Snapshot> {
+        let node = |n| Node {
+            id: format!("n{n:03}"),
+            ..Node::default()
+        };
+        let entries = (0..nodes).map(node).map(Entry::new).collect();
+        Arc::new(Snapshot::new(entries, Directory::default()))
     }
 
     fn welcome() -> ToNode {
@@ -108,12 +141,13 @@ mod tests {
         ToNode { message }
     }
 
-    /// Reads the whole queue: the number of nodes of a directory, none for another message.
+    /// Reads the whole queue: the number of nodes in a directory or a change, none for another message.
     fn read(receiver: &mut Receiver) -> Vec<Option<usize>> {
         let mut cx = Context::from_waker(Waker::noop());
         let next = || match receiver.poll_recv(&mut cx) {
             Poll::Ready(Some(message)) => Some(match message.message {
                 Some(to_node::Message::Directory(directory)) => Some(directory.nodes.len()),
+                Some(to_node::Message::DirectoryChange(it)) => it.changed.map(|it| it.nodes.len()),
                 _ => None,
             }),
             _ => None,
@@ -123,7 +157,7 @@ mod tests {
 
     #[test]
     fn newest_directory_takes_the_place_of_the_waiting_one() {
-        let (sender, mut receiver) = channel(3);
+        let (sender, mut receiver) = channel(3, None);
         assert!(sender.push(welcome()));
         assert!(sender.push_directory(directory(1)));
         assert!(sender.push(welcome()));
@@ -134,5 +168,25 @@ mod tests {
         assert_eq!(read(&mut receiver), [None, Some(99), None]);
         assert!(sender.push_directory(directory(5)));
         assert_eq!(read(&mut receiver), [Some(5)]);
+    }
+
+    #[test]
+    fn a_node_gets_the_changes_to_the_directory_that_it_holds() {
+        for (held, first) in [(directory(7), 2), (directory(8), 9)] {
+            let (sender, mut receiver) = channel(3, Some(held.digest()));
+            sender.resume(|digest| Some(directory(7)).filter(|it| it.digest() == digest));
+            let mut sent = |versions: &[usize]| {
+                assert!(
+                    versions
+                        .iter()
+                        .all(|it| sender.push_directory(directory(*it)))
+                );
+                read(&mut receiver)
+            };
+            assert_eq!(sent(&[9]), [Some(first)]);
+            assert_eq!(sent(&[9]), []);
+            assert_eq!(sent(&[10, 12]), [Some(3)]);
+            assert_eq!(sent(&[20, 12]), [Some(0)]);
+        }
     }
 }

@@ -27,16 +27,21 @@ use super::{
 use crate::{
     clock::unix_ms,
     state::{
-        CallId, ClaimError, Conn, Granted, Input, MoveStarted, NodeMessage, Now, RequestError,
-        RequestId, RoomPolicy, RoomTrace, State, StoreReply, key::Key,
+        CallId, ClaimError, Computation, Conn, Granted, Input, MoveStarted, NodeMessage, Now,
+        RequestError, RequestId, RoomPolicy, RoomTrace, State, StoreReply, key::Key,
     },
     store::{Error, LeaseId, Revision, Store, Watch},
 };
 
 /// Calls on the store at once; further ones wait. etcd commits some hundreds together.
 const MAX_CALLS: usize = 128;
+/// Inputs that wait for a computation of routes: some seconds of 4,096 nodes. Then no more messages are read.
+const MAX_POSTPONED: usize = 32_768;
 /// How often gauges are set.
 const GAUGES_EVERY: Duration = Duration::from_secs(1);
+
+/// Reads the state.
+type View = Box<dyn FnOnce(&State) + Send>;
 
 /// Requests that wait for their answer.
 type Requests<T> = HashMap<RequestId, oneshot::Sender<T>>;
@@ -58,6 +63,11 @@ pub(super) struct Term<'a> {
     pub(super) policies: Requests<Result<RoomPolicy, RequestError>>,
     /// Queries that nodes have not answered yet.
     pub(super) queries: HashMap<RequestId, (Conn, Replier)>,
+
+    /// The computation of routes, while the router is lent.
+    pub(super) computing: JoinSet<Box<Computation>>,
+    /// Views that wait for it.
+    views: Vec<View>,
 
     /// None while the store is lost.
     pub(super) watch: Option<Watch>,
@@ -105,6 +115,8 @@ pub async fn lead(driver: &mut Driver, elected: Elected, shutdown: &Cancellation
         moves: HashMap::new(),
         policies: HashMap::new(),
         queries: HashMap::new(),
+        computing: JoinSet::new(),
+        views: Vec::new(),
         watch: None,
         renewals: None,
         calls: JoinSet::new(),
@@ -142,12 +154,14 @@ impl Term<'_> {
         let mut gauges = tokio::time::interval(GAUGES_EVERY);
         loop {
             self.carry_out_outputs();
+            let has_router = !self.state.is_computing();
+            let has_room = self.state.postponed() + self.views.len() < MAX_POSTPONED;
             let timeout = self.state.poll_timeout();
             let timeout = timeout.map(|at| self.started + at.saturating_since(Time::ZERO));
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return,
-                recovered = optional(&mut self.recovery) => {
+                recovered = optional(&mut self.recovery), if has_router => {
                     self.recovery = None;
                     match recovered {
                         Some(elected) => self.begin(elected),
@@ -156,6 +170,12 @@ impl Term<'_> {
                 }
                 // Before everything that may come without a pause.
                 (at, result) = next_renewal(&mut self.renewals) => self.election_renewed(at, result),
+                Some(computed) = self.computing.join_next() => match computed {
+                    Ok(computation) => self.computed(computation),
+                    Err(failed) if failed.is_panic() => std::panic::resume_unwind(failed.into_panic()),
+                    // The runtime stops.
+                    Err(_) => return,
+                },
                 Some(Ok((call, result))) = self.calls.join_next() => {
                     self.check_store(&call, &result);
                     self.input(Input::StoreReplied(call.id, result));
@@ -173,7 +193,7 @@ impl Term<'_> {
                     }
                     Err(why) => tracing::warn!(%why, "cannot write audit record; dropping it"),
                 },
-                batch = next_batch(&mut self.watch) => match batch {
+                batch = next_batch(&mut self.watch), if has_router => match batch {
                     Ok(batch) => {
                         let revision = batch.revision;
                         self.input(Input::StoreChanged(batch));
@@ -182,7 +202,7 @@ impl Term<'_> {
                     // The watch is too far behind, or closed: all records are read again.
                     Err(why) => self.recover(&why),
                 },
-                message = self.driver.messages.recv() => match message {
+                message = self.driver.messages.recv(), if has_room => match message {
                     Some(message) => self.message(message),
                     None => return,
                 },
@@ -212,6 +232,13 @@ impl Term<'_> {
     pub(super) fn input(&mut self, input: Input) {
         let now = self.now();
         self.state.handle(now, input);
+    }
+
+    fn computed(&mut self, computation: Box<Computation>) {
+        self.input(Input::Computed(computation));
+        for read in self.views.drain(..) {
+            read(&self.state);
+        }
     }
 
     /// Begins to lead, or continues after the store was lost.
@@ -315,6 +342,7 @@ impl Term<'_> {
                 if reply.send(Ok(conn)).is_err() {
                     return;
                 }
+                to.pushes.resume(|it| self.state.recent_directory(it));
                 self.sessions.insert(conn, to);
                 self.input(Input::Joined {
                     conn,
@@ -376,6 +404,7 @@ impl Term<'_> {
             }
             Message::UserKeys(keys) => self.input(Input::UserKeys(keys)),
             Message::Report(event) => self.event(&event),
+            Message::Inspect(read) if self.state.is_computing() => self.views.push(read),
             Message::Inspect(read) => {
                 self.input(Input::Time);
                 read(&self.state);

@@ -321,7 +321,7 @@ async fn store_without_writes_is_retried_with_backoff() {
     let (store, mut refused) = SlowStore::new(0).await;
     let (handle, shutdown) = leading(&store, Duration::from_secs(3)).await;
     let join = async |id, role| {
-        let (pushes, queue) = pushes::channel(4_096);
+        let (pushes, queue) = pushes::channel(4_096, None);
         let (close, closed) = oneshot::channel();
         let joined = handle.request(|reply| Message::Join {
             join: Box::new(new_node(id, role)),

@@ -28,6 +28,7 @@ use longspan_proto::{
         ReleaseRequest, StreamKeyReply, StreamKeyRequest, ToNode, VerifyTokenReply,
         VerifyTokenRequest, from_node, nodes_server::Nodes,
     },
+    features::DIRECTORY_CHANGES,
 };
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status, Streaming};
@@ -125,6 +126,7 @@ impl Nodes for Service {
         let Some(from_node::Message::Join(join)) = first.and_then(|m| m.message) else {
             return Err(rejected("not_joined", "the first message must be join"));
         };
+        let directory = join.directory;
         let mut join = parse::join(join).map_err(|why| rejected("bad_join", &why))?;
         let certificates = certificates.as_deref().map(Vec::as_slice);
         let peer = certificate::identify(certificates, &join.node.id, Some(join.node.role))?;
@@ -141,7 +143,10 @@ impl Nodes for Service {
             address: address.map(|ip| ip.to_string()).unwrap_or_default(),
         };
 
-        let (pushes, queue) = pushes::channel(self.limits.session_queue);
+        // A tenant's edge begins with a whole directory, from which its filter learns what it may see.
+        let held = if tenant.is_none() { directory } else { 0 };
+        let held = DIRECTORY_CHANGES.is_in(join.node.features).then_some(held);
+        let (pushes, queue) = pushes::channel(self.limits.session_queue, held);
         let (close, closed) = oneshot::channel();
         let to = Session { pushes, close };
         let conn = self

@@ -1,60 +1,104 @@
 //! The directory: all nodes, as they are sent to each other.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
 
 use longspan_api::EdgeLoad;
-use longspan_proto::{control, features::STEERING, ids::NodeId, wire::Role};
+use longspan_proto::{
+    control,
+    directory::{Entry, Snapshot},
+    features::STEERING,
+    ids::NodeId,
+    wire::Role,
+};
 
 use super::{Conn, Now, Output, State, edge_drain, record};
 
 /// Changes of the directory are gathered for this long before it is sent to all nodes.
 const DIRECTORY_DELAY: Duration = Duration::from_millis(100);
 
+/// Versions that are kept for nodes that reconnect. A node that holds an older one gets the whole directory.
+const KEPT: usize = 16;
+
+/// What the directory was and is.
+#[derive(Debug, Default)]
+pub(super) struct Directories {
+    /// All nodes without their overrides, in the order of their names; empty: to be built.
+    entries: Vec<Entry>,
+    /// The versions that all nodes were sent, the newest last.
+    recent: VecDeque<Arc<Snapshot>>,
+}
+
 impl State {
     pub(super) fn directory_changed(&mut self, now: Now) {
-        self.directory = Default::default();
+        self.directories.entries.clear();
         self.directory_due.get_or_insert(now.time + DIRECTORY_DELAY);
     }
 
     /// All nodes as they are sent to each other, without overrides.
-    fn directory(&mut self) -> &[control::Node] {
-        if self.directory.is_empty() {
-            let nodes = self.nodes.values();
-            let entries = nodes.map(|node| to_control(&node.info, self.attached(&node.info.id)));
-            self.directory = Arc::new(entries.collect());
-        }
-        &self.directory
+    fn directory_entries(&self) -> Vec<Entry> {
+        let relays = self.nodes.values().filter(|it| it.is_relay());
+        let lost = relays.flat_map(|relay| self.router.lost(&relay.info.id));
+        let lost: BTreeSet<&NodeId> = lost.collect();
+        let entries = self.nodes.iter().map(|(id, node)| match lost.contains(id) {
+            true => Entry::new(to_control(&node.info, &self.attached(id))),
+            false => node.entry.clone(),
+        });
+        entries.collect()
     }
 
     /// The directory with the overrides in force.
-    pub(super) fn current_directory(&mut self) -> Arc<control::Directory> {
+    pub(super) fn current_directory(&mut self) -> Arc<Snapshot> {
+        if self.directories.entries.is_empty() {
+            self.directories.entries = self.directory_entries();
+        }
         let unix_ms = self.now.unix_ms;
-        let mut nodes = self.directory().to_vec();
+        let mut entries = self.directories.entries.clone();
         for (id, set) in self.overrides.of_nodes() {
-            if let Some(entry) = nodes.iter_mut().find(|entry| entry.id == id.as_str()) {
-                edge_drain::apply_override(entry, set, unix_ms);
+            if let Ok(at) = entries.binary_search_by(|it| it.id().cmp(id.as_str())) {
+                entries[at] = entries[at].with(|it| edge_drain::apply_override(it, set, unix_ms));
             }
         }
-        Arc::new(control::Directory {
-            nodes,
+        let rest = control::Directory {
             revoked: self.membership.to_control(),
             controllers: self.membership.controllers(unix_ms),
             ticket_keys: self.ticket_keys(),
-        })
+            ..control::Directory::default()
+        };
+        Arc::new(Snapshot::new(entries, rest))
+    }
+
+    /// The current directory, which is kept for nodes that reconnect with it.
+    pub(super) fn keep_directory(&mut self) -> Arc<Snapshot> {
+        let directory = self.current_directory();
+        let recent = &mut self.directories.recent;
+        recent.retain(|it| it.digest() != directory.digest());
+        if recent.len() == KEPT {
+            recent.pop_front();
+        }
+        recent.push_back(directory.clone());
+        directory
+    }
+
+    /// The directory of this digest, if it is a recent one.
+    pub fn recent_directory(&self, digest: u64) -> Option<Arc<Snapshot>> {
+        let mut recent = self.directories.recent.iter();
+        recent.find(|it| it.digest() == digest).cloned()
     }
 
     /// All relays as they are sent to nodes, without overrides.
     pub fn relays_for_nodes(&self) -> Vec<control::Node> {
         let relays = self.nodes.values().filter(|node| node.is_relay());
-        relays
-            .map(|relay| to_control(&relay.info, Vec::new()))
-            .collect()
+        relays.map(|relay| to_control(&relay.info, &[])).collect()
     }
 
     /// Sends the directory to all nodes.
     pub(super) fn push_directory(&mut self) {
         self.directory_due = None;
-        let directory = self.current_directory();
+        let directory = self.keep_directory();
         let conns = self.conns.keys();
         let outputs = conns.map(|conn| Output::Directory(*conn, directory.clone()));
         self.outputs.extend(outputs);
@@ -92,8 +136,13 @@ impl State {
     }
 }
 
+/// A node's entry while it has no override and no relay has lost it.
+pub(super) fn entry(info: &record::Node) -> Entry {
+    Entry::new(to_control(info, &info.attached))
+}
+
 /// A node as other nodes are sent it, without overrides.
-fn to_control(info: &record::Node, attached: Vec<NodeId>) -> control::Node {
+fn to_control(info: &record::Node, attached: &[NodeId]) -> control::Node {
     let role = match info.role {
         Role::Relay => control::Role::Relay,
         Role::Edge => control::Role::Edge,

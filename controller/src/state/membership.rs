@@ -156,7 +156,7 @@ impl State {
             self.outputs.push_back(Output::Close(conn, why));
         }
         self.end_run(now, id);
-        self.place_rooms(now);
+        self.place_waiting_rooms(now);
     }
 
     /// Forgets a node's present run, and ends its lease in the store.
@@ -183,7 +183,7 @@ impl State {
             self.membership.gone.insert(id.clone(), seen_ms);
         }
         self.remove_node(now, id);
-        self.place_rooms(now);
+        self.place_waiting_rooms(now);
         self.record_down(now);
     }
 
@@ -361,7 +361,7 @@ impl State {
             let is_gone = self.nodes.get(node).is_some_and(|node| node.conn.is_none());
             if is_gone {
                 self.end_run(now, node);
-                self.place_rooms(now);
+                self.place_waiting_rooms(now);
             }
         }
         let answer = result.map(|()| true);

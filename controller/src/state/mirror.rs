@@ -79,11 +79,10 @@ impl State {
         self.remove_expired(now);
         self.sync_all();
         self.resume_claims();
-        let rooms: Vec<RoomName> = self.rooms.keys().cloned().collect();
-        for room in rooms {
-            self.place_room(now, &room);
-        }
+        self.place_rooms(now);
         self.membership_changed(now);
+        // Most likely the last leader has sent the same.
+        self.keep_directory();
         // Nodes get a new version even if no path has changed: it shows them that somebody leads.
         self.router.push_all(now.time);
     }

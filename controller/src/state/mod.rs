@@ -19,6 +19,7 @@ mod calls;
 pub mod cdns;
 mod claims;
 mod commit;
+mod computation;
 pub mod controls;
 mod directory;
 mod edge_drain;
@@ -53,12 +54,11 @@ mod user_keys;
 mod view;
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
 };
 
 use longspan_proto::{
-    control,
     ids::{NodeId, RoomName},
     time::Time,
     wire::ticket::Signer,
@@ -72,6 +72,7 @@ use self::{
     rooms::{PublishedStream, Room, RoomEdge},
 };
 use crate::{limits::Limits, store::Revision};
+pub use computation::Computation;
 pub use io::*;
 pub(crate) use membership::CONTROLLER_KEPT;
 pub use overrides::tariffs::Tariff;
@@ -111,12 +112,15 @@ pub struct State {
 
     nodes: BTreeMap<NodeId, Node>,
     conns: BTreeMap<Conn, NodeId>,
-    /// All nodes without their overrides; empty: to be built.
-    directory: Arc<Vec<control::Node>>,
+    directories: directory::Directories,
     /// When the directory is sent to all nodes.
     directory_due: Option<Time>,
 
     rooms: BTreeMap<RoomName, Room>,
+    /// Rooms in use that may lack their record or their group.
+    unplaced: BTreeSet<RoomName>,
+    /// Rooms that were withheld during the grace period and are still to be sent.
+    withheld: VecDeque<RoomName>,
     /// When deferred updates of rooms are sent.
     deferred_due: Option<Time>,
     sweep_due: Time,
@@ -125,7 +129,12 @@ pub struct State {
     /// Signs room tickets; none: none are given, and relays demand none.
     ticket_signer: Option<Arc<Signer>>,
 
+    /// An empty one while it is lent.
     router: Router,
+    /// The inputs that wait while the router is lent; none: it is not.
+    postponed: Option<Vec<Input>>,
+    /// No computation begins before this.
+    next_computation: Time,
     /// Numbers the route tables of one election.
     table_n: u64,
 
@@ -165,14 +174,18 @@ impl State {
             next_call: 0,
             nodes: BTreeMap::new(),
             conns: BTreeMap::new(),
-            directory: Arc::default(),
+            directories: directory::Directories::default(),
             directory_due: None,
             rooms: BTreeMap::new(),
+            unplaced: BTreeSet::new(),
+            withheld: VecDeque::new(),
             deferred_due: None,
             sweep_due: Time::ZERO,
             claims: claims::Claims::default(),
             ticket_signer: None,
             router,
+            postponed: None,
+            next_computation: Time::ZERO,
             table_n: 0,
             overrides: overrides::Overrides::default(),
             membership: membership::Membership::default(),
@@ -189,7 +202,11 @@ impl State {
     /// Processes an input.
     pub fn handle(&mut self, now: Now, input: Input) {
         self.now = now;
+        if self.is_computing() && !self.is_independent_of_routing(&input) {
+            return self.postponed.get_or_insert_default().push(input);
+        }
         match input {
+            Input::Computed(computation) => self.computed(now, *computation),
             Input::Leading {
                 election,
                 era,
@@ -230,12 +247,12 @@ impl State {
 
     /// When [`handle_timeout`](State::handle_timeout) is to be called.
     pub fn poll_timeout(&self) -> Option<Time> {
-        if self.election == 0 {
+        if self.election == 0 || self.is_computing() {
             return None;
         }
         let grace_ends = self.grace.until();
         let after_grace = |due: Time| grace_ends.map_or(due, |ends| due.max(ends));
-        let router_due = self.router.due().filter(|_| !self.routing_paused);
+        let router_due = self.routing_due().filter(|_| !self.routing_paused);
         [
             grace_ends,
             self.overrides.due(),
@@ -244,6 +261,7 @@ impl State {
             Some(self.sweep_due),
             self.directory_due.map(after_grace),
             self.deferred_due.map(after_grace),
+            (!self.withheld.is_empty()).then(|| after_grace(self.now.time)),
             router_due.map(after_grace),
             self.groups.due().map(after_grace),
             self.moves.due().map(after_grace),
@@ -256,6 +274,9 @@ impl State {
 
     /// Does everything that is due.
     pub fn handle_timeout(&mut self, now: Now) {
+        if self.is_computing() {
+            return;
+        }
         self.now = now;
         self.expire_overrides(now);
         self.end_traces(now);
@@ -268,6 +289,7 @@ impl State {
             self.push_directory();
         }
         self.send_deferred_rooms(now.time);
+        self.send_withheld_rooms();
         if self.sweep_due <= now.time {
             self.sweep(now);
         }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_proto::{
     control::{self, ToNode, to_node},
+    directory::Entry,
     features::ROOM_CONTROL,
     ids::{Net, NodeId, Region, RoomName},
     time::Time,
@@ -13,7 +14,7 @@ use longspan_routing::Report;
 
 use super::{
     CallId, Caller, CloseReason, Conn, Event, GroupStatus, Join, NodeMessage, NodeStatus, Now,
-    Output, RetentionLimits, State,
+    Output, RetentionLimits, State, directory,
     key::{GroupId, Key},
     record,
     tables::TableState,
@@ -26,6 +27,8 @@ use crate::store::LeaseId;
 #[derive(Debug)]
 pub(super) struct Node {
     pub info: record::Node,
+    /// `info` as it is in the directory.
+    pub entry: Entry,
     /// The session.
     pub lease: LeaseId,
     /// The session's connection, while there is one.
@@ -100,6 +103,7 @@ impl Node {
 
     pub(super) fn new(info: record::Node, lease: LeaseId, now: Time) -> Node {
         Node {
+            entry: directory::entry(&info),
             info,
             lease,
             conn: None,
@@ -219,7 +223,7 @@ impl State {
         self.push_moves();
         self.push_policies_soon(now);
         self.router.push_to(now.time, &id);
-        self.place_rooms(now);
+        self.place_waiting_rooms(now);
     }
 
     /// Raises the era if a node has seen more than this store ever assigned: the store was restored from a
@@ -349,6 +353,7 @@ impl State {
             NodeMessage::Attached(relays) => {
                 if node.info.attached != relays {
                     node.info.attached = relays;
+                    node.entry = directory::entry(&node.info);
                     node.dirty.insert(Key::Node(id.clone()));
                     self.sync(&id);
                     self.directory_changed(now);
@@ -387,9 +392,9 @@ impl State {
         let mut renewed = Vec::new();
         for (id, node) in &mut self.nodes {
             let is_reached =
-                heard.contains(id) || node.info.attached.iter().any(|it| heard.contains(it));
+                || heard.contains(id) || node.info.attached.iter().any(|it| heard.contains(it));
             let is_due = now.time >= node.reported + self.limits.lease_ttl / 3;
-            if node.conn.is_none() && node.has_lease && is_reached && is_due {
+            if node.conn.is_none() && node.has_lease && is_due && is_reached() {
                 (node.renew_lease, node.reported) = (true, now.time);
                 renewed.push(id.clone());
             }

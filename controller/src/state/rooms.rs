@@ -232,6 +232,7 @@ impl State {
         }
         self.remove_expired(now);
         self.record_down(now);
+        self.unplaced.clear();
         self.place_rooms(now);
         self.renew_tickets(now);
         self.delete_reset_policies();

@@ -15,6 +15,8 @@ use crate::store::LeaseId;
 /// A node notices after 5 s that its controller has stopped (a ping every 2 s, answered within 3 s), may try
 /// it once more (2 s for a welcome), and tries another one at least every 2 s.
 const GRACE: Duration = Duration::from_secs(10);
+/// Withheld rooms that are sent between two inputs. Each needs a signed ticket, so 100,000 take seconds.
+const ROOMS_AT_ONCE: usize = 1_024;
 
 #[derive(Debug, Default)]
 pub(super) struct TakeoverGrace {
@@ -103,6 +105,7 @@ impl State {
             let session = lease;
             self.set_stream(&room, &stream, PublishedStream { record, session });
             self.notify_room(&room);
+            self.unplaced.insert(room);
         }
     }
 
@@ -112,10 +115,18 @@ impl State {
         self.grace.awaited.clear();
         // First the directory: rooms and tables name nodes.
         self.push_directory();
-        let rooms: Vec<_> = self.rooms.keys().cloned().collect();
-        for room in rooms {
-            self.notify_room(&room);
-        }
+        self.withheld = self.rooms.keys().cloned().collect();
+        self.send_withheld_rooms();
         self.place_rooms(now);
+    }
+
+    /// Sends the next of the rooms that were withheld.
+    pub(super) fn send_withheld_rooms(&mut self) {
+        if self.grace.until().is_none() {
+            let count = self.withheld.len().min(ROOMS_AT_ONCE);
+            for room in self.withheld.drain(..count).collect::<Vec<_>>() {
+                self.notify_room(&room);
+            }
+        }
     }
 }

@@ -1,5 +1,7 @@
 //! Nodes, links and rooms as operators see them.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use longspan_api::{
     self as api, ClientCounts, Explained, LinkMetrics, MemberRole, NodeState, RelayDrainPlan,
     StreamPath,
@@ -46,12 +48,13 @@ impl State {
         let mut nodes = self.view_nodes();
         let gone = self.membership.known();
         let gone = gone.filter(|(id, _)| !self.nodes.contains_key(*id));
-        nodes.extend(gone.map(|(_, known)| self.view_gone(known)));
+        let heard = self.heard_nodes();
+        nodes.extend(gone.map(|(id, known)| self.view_gone(known, heard.contains(id))));
         nodes.sort_by(|a, b| a.info.id.cmp(&b.info.id));
         nodes
     }
 
-    fn view_gone(&self, known: &record::KnownNode) -> api::Node {
+    fn view_gone(&self, known: &record::KnownNode, links_up: bool) -> api::Node {
         let id = &known.info.id;
         let revoked = self.membership.revocation(id).cloned();
         let is_out = revoked.as_ref().is_some_and(|it| it.accepted_key.is_none());
@@ -59,7 +62,7 @@ impl State {
             info: (&known.info).into(),
             up: false,
             session_ip: None,
-            links_up: self.has_links_up(id),
+            links_up,
             state: if is_out {
                 NodeState::Revoked
             } else {
@@ -85,6 +88,12 @@ impl State {
     /// All nodes with a session or a lease, ordered by name.
     pub fn view_nodes(&self) -> Vec<api::Node> {
         let mut memberships = self.group_memberships();
+        let heard = self.heard_nodes();
+        let mut edges = BTreeMap::<&NodeId, usize>::new();
+        let connected = self.nodes.values().filter(|it| it.conn.is_some());
+        for relay in connected.filter_map(|it| it.info.attached.first()) {
+            *edges.entry(relay).or_default() += 1;
+        }
         let nodes = self.nodes.values().map(|node| {
             let groups = memberships.remove(&node.info.id).unwrap_or_default();
             let TableState {
@@ -97,7 +106,7 @@ impl State {
                 info: (&node.info).into(),
                 up: node.conn.is_some(),
                 session_ip: node.conn.map(|_| node.caller.address.clone()),
-                links_up: self.has_links_up(&node.info.id),
+                links_up: heard.contains(&node.info.id),
                 state: self.node_state(node),
                 set: self.overrides.node(&node.info.id).map(Into::into),
                 status: node.status.clone(),
@@ -110,7 +119,7 @@ impl State {
                     .filter(|group| group.role == MemberRole::Leader)
                     .count(),
                 groups,
-                edges: self.edges_at(&node.info.id).count(),
+                edges: edges.get(&node.info.id).copied().unwrap_or(0),
                 rooms: node.rooms.len(),
                 load: self.client_counts(node),
                 table_sent: sent.map(format_version),
@@ -126,9 +135,10 @@ impl State {
         nodes.collect()
     }
 
-    fn has_links_up(&self, id: &NodeId) -> bool {
-        let mut others = self.nodes.values();
-        others.any(|other| other.conn.is_some() && other.hears.contains(id))
+    /// The nodes from which a node with a session has a link that is up.
+    fn heard_nodes(&self) -> BTreeSet<&NodeId> {
+        let connected = self.nodes.values().filter(|it| it.conn.is_some());
+        connected.flat_map(|it| &it.hears).collect()
     }
 
     fn certificate_end(&self, node: &Node) -> Option<String> {

@@ -442,6 +442,10 @@ impl World {
                     let era = self.control_plane.era;
                     self.control(c, Input::EraRaised(era));
                 }
+                Output::Compute(mut computation) => {
+                    computation.run();
+                    self.control(c, Input::Computed(computation));
+                }
                 Output::Push(conn, message) => {
                     if let (Some(node), Some(message)) =
                         (controller.conns.get(&conn).copied(), message.message)
@@ -451,7 +455,7 @@ impl World {
                 }
                 Output::Directory(conn, directory) => {
                     if let Some(node) = controller.conns.get(&conn).copied() {
-                        let message = to_node::Message::Directory((*directory).clone());
+                        let message = to_node::Message::Directory(directory.whole());
                         self.send_to_node(node, conn, ToNode::Message(Box::new(message)));
                     }
                 }

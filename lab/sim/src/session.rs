@@ -298,8 +298,9 @@ impl World {
             to_node::Message::Groups(received) => self.receive_groups(node, received),
             to_node::Message::Moves(received) => self.nodes[node].log.moves = received.moves,
             to_node::Message::Policies(received) => self.receive_policies(node, received),
-            // There are neither traces nor strangers here.
+            // There are neither traces nor strangers here, and directories are whole.
             to_node::Message::Trace(_)
+            | to_node::Message::DirectoryChange(_)
             | to_node::Message::Ticket(_)
             | to_node::Message::Keyring(_)
             | to_node::Message::Query(_)

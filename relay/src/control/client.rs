@@ -4,9 +4,9 @@ use std::{collections::BTreeMap, time::Duration};
 
 use longspan_proto::{
     control::{
-        ClaimRequest, ControlRequest, FindRecordingsRequest, FoundRecordings, HeldStream,
-        HttpReply, HttpRequest, Keyring, RefreshKeysRequest, ReleaseRequest, StreamKeyReply,
-        StreamKeyRequest, VerifyTokenRequest, nodes_client::NodesClient,
+        ClaimRequest, ControlRequest, Directory, FindRecordingsRequest, FoundRecordings,
+        HeldStream, HttpReply, HttpRequest, Keyring, RefreshKeysRequest, ReleaseRequest,
+        StreamKeyReply, StreamKeyRequest, VerifyTokenRequest, nodes_client::NodesClient,
     },
     ids::{Generation, NodeId, RoomName, Stream},
 };
@@ -45,6 +45,8 @@ pub(crate) struct Client {
     /// The version of the last table that this process took from a controller. A table read from disk does not
     /// count: after a store was created anew its versions may be lower.
     pub(super) table_version: watch::Sender<Option<Version>>,
+    /// The directory that this process last got from a controller, to which changes apply.
+    pub(super) directory: Mutex<Directory>,
     /// The neighbour that the last connection led through.
     via: Mutex<Option<NodeId>>,
     /// The streams this node has claimed and not released; each controller gets them.
@@ -60,6 +62,7 @@ impl Client {
             current: watch::Sender::new(None),
             error: watch::Sender::new("no controller has been contacted yet".into()),
             table_version: watch::Sender::new(None),
+            directory: Mutex::default(),
             via: Mutex::default(),
             claimed: Mutex::default(),
         })

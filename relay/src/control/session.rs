@@ -12,6 +12,7 @@ use longspan_proto::{
         self, Attached, FromNode, Heartbeat, Join, LinkReports, NodeStatus, TableAck, TableNack,
         ToNode, Traced, UnwatchRoom, WatchRoom, from_node, nodes_client::NodesClient, to_node,
     },
+    directory,
     ids::RoomName,
     wire::Role,
 };
@@ -165,6 +166,7 @@ async fn run(
     let has_table = routes.version != Version::default();
     let streams = shared.control.held_streams(MAX_STREAMS);
     let room_log = shared.room_log.get();
+    let directory = shared.control.directory.lock().digest;
     session
         .send(from_node::Message::Join(Join {
             node: Some(node.to_control()),
@@ -174,6 +176,7 @@ async fn run(
             table: table_version.map(encoding::encode_version),
             held: has_table.then(|| encoding::encode(&routes)),
             streams,
+            directory,
             disk: room_log.map_or(0, |log| log.disk()),
             groups: room_log.map_or_else(Vec::new, |log| log.records()),
             carries: shared.engine.view(|core| core.stats().tracks) > 0,
@@ -262,18 +265,12 @@ impl Session<'_> {
             // A message that only newer nodes know.
             None => {}
             Some(to_node::Message::Welcome(_)) => return Err("duplicate welcome message".into()),
-            Some(to_node::Message::Directory(directory)) => {
-                self.shared.control.last_good.keep_directory(&directory);
-                self.shared
-                    .control
-                    .controllers
-                    .set_told(&directory.controllers);
-                self.shared.revocations.replace(&directory);
-                quic::close_revoked(self.shared);
-                let directory = Directory::from_control(directory);
-                self.shared.directory.send_replace(Arc::new(directory));
-                // The order of attached relays depends on which of them drain.
-                self.send_attached().await?;
+            Some(to_node::Message::Directory(directory)) => self.take_directory(directory).await?,
+            Some(to_node::Message::DirectoryChange(change)) => {
+                // After an error the node holds none, so its next session begins with a whole one.
+                let held = std::mem::take(&mut *self.shared.control.directory.lock());
+                let directory = directory::apply(held, change).map_err(|why| why.to_string())?;
+                self.take_directory(directory).await?;
             }
             Some(to_node::Message::Table(table)) => self.take_table(table).await?,
             Some(to_node::Message::Room(room)) => self.shared.set_room(room),
@@ -316,6 +313,19 @@ impl Session<'_> {
             }
         }
         Ok(())
+    }
+
+    async fn take_directory(&mut self, directory: control::Directory) -> Result<(), String> {
+        let client = &self.shared.control;
+        client.last_good.keep_directory(&directory);
+        client.controllers.set_told(&directory.controllers);
+        self.shared.revocations.replace(&directory);
+        quic::close_revoked(self.shared);
+        let decoded = Directory::from_control(directory.clone());
+        *client.directory.lock() = directory;
+        self.shared.directory.send_replace(Arc::new(decoded));
+        // The order of attached relays depends on which of them drain.
+        self.send_attached().await
     }
 
     async fn take_table(&mut self, table: control::Table) -> Result<(), String> {

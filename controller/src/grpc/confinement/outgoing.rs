@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use longspan_proto::{
     control::{
-        Confirm, Directory, Keyring, Loads, Node, Query, RecordsQuery, Revoked, RoomControl,
-        RoomState, RoomUsage, StreamState, Table, ToNode, Usage, UsageQuery, query::Request,
-        to_node::Message, user_key::Material,
+        Confirm, Directory, DirectoryChange, Keyring, Loads, Node, Query, RecordsQuery, Revoked,
+        RoomControl, RoomState, RoomUsage, StreamState, Table, ToNode, Usage, UsageQuery,
+        query::Request, to_node::Message, user_key::Material,
     },
     wire::envelope::Envelope,
 };
@@ -24,7 +24,7 @@ macro_rules! only {
 /// Filters the messages of one session.
 pub struct Outgoing {
     tenant: String,
-    /// The nodes in the last directory that the edge was sent.
+    /// The nodes in the directory that the edge holds.
     visible: BTreeSet<String>,
 }
 
@@ -38,7 +38,11 @@ impl Outgoing {
     pub fn pass(&mut self, message: ToNode) -> Option<ToNode> {
         let message = match message.message? {
             Message::Welcome(it) => Message::Welcome(it),
-            Message::Directory(it) => Message::Directory(self.directory(it)),
+            Message::Directory(it) => {
+                self.visible.clear();
+                Message::Directory(self.directory(it))
+            }
+            Message::DirectoryChange(it) => Message::DirectoryChange(self.change(it)?),
             Message::Table(it) => Message::Table(only!(Table {
                 version, base, nodes, nets, neighbours, classes, full, classes_gone, capacities, cordoned,
                 extra, extra_numbers
@@ -61,15 +65,30 @@ impl Outgoing {
         Some(ToNode { message })
     }
 
-    /// Relays, public edges and the tenant's own edges.
+    /// Relays, public edges and the tenant's own edges. The digest is left out: it depends on what is hidden.
     fn directory(&mut self, mut all: Directory) -> Directory {
         let is_visible =
             |it: &Node| (it.tenant_edge.as_ref()).is_none_or(|it| it.tenant == self.tenant);
         all.nodes = all.nodes.into_iter().filter(is_visible).map(node).collect();
         let revoked = all.revoked.into_iter();
         all.revoked = (revoked.map(|it| only!(Revoked { node, accepted_key } of it))).collect();
-        self.visible = all.nodes.iter().map(|it| it.id.clone()).collect();
+        self.visible
+            .extend(all.nodes.iter().map(|it| it.id.clone()));
         only!(Directory { nodes, ticket_keys, revoked, controllers } of all)
+    }
+
+    fn change(&mut self, change: DirectoryChange) -> Option<DirectoryChange> {
+        let (all, mut gone) = (change.changed?, change.gone);
+        // A name may have passed to another tenant's edge.
+        gone.extend(all.nodes.iter().map(|it| it.id.clone()));
+        gone.retain(|it| self.visible.remove(it));
+        let changed = Some(self.directory(all));
+        gone.retain(|it| !self.visible.contains(it));
+        Some(DirectoryChange {
+            base: 0,
+            changed,
+            gone,
+        })
     }
 
     fn request(&self, request: Request) -> Option<Request> {

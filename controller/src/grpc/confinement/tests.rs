@@ -1,8 +1,8 @@
 use longspan_proto::control::{
-    self, Answer, Confirm, Directory, HeldStream, Jobs, Keyring, Loads, Node, ParticipantsQuery,
-    Query, RecordsQuery, Revoked, RoomState, RoomTicket, RoomUsage, TenantEdge, ToNode, Usage,
-    UsageBacklog, UsageBatch, UsageQuery, UsageRow, UserKey, UserKeys, answer::Reply,
-    query::Request, to_node::Message, user_key::Material,
+    self, Answer, Confirm, Directory, DirectoryChange, HeldStream, Jobs, Keyring, Loads, Node,
+    ParticipantsQuery, Query, RecordsQuery, Revoked, RoomState, RoomTicket, RoomUsage, TenantEdge,
+    ToNode, Usage, UsageBacklog, UsageBatch, UsageQuery, UsageRow, UserKey, UserKeys,
+    answer::Reply, query::Request, to_node::Message, user_key::Material,
 };
 use longspan_tls::TenantScope;
 
@@ -94,6 +94,46 @@ fn it_is_sent_no_secret_and_nothing_of_another_tenant() {
     for needed in ["relay", "own-edge", "stolen", "own-key", "own-room"] {
         assert!(sent.contains(needed), "{needed} is not in {sent}");
     }
+}
+
+#[test]
+fn changes_of_the_directory_name_only_what_it_may_see() {
+    let edge = |id: &str, tenant: &str| {
+        with!(Node {
+            id: id,
+            tenant_edge: with!(TenantEdge { tenant: tenant })
+        })
+    };
+    let mut filter = Outgoing::new("north".into());
+    let mut pass = |it: Message| filter.pass(with!(ToNode { message: it }))?.message;
+    let owners = [
+        ("a", "north"),
+        ("b", "north"),
+        ("c", "north"),
+        ("x", "south"),
+    ];
+    let nodes = owners.map(|(id, tenant)| edge(id, tenant));
+    pass(Message::Directory(with!(Directory { nodes: nodes })));
+    let mut private = edge("a", "north");
+    private.admin_url = "secret".into();
+    let change = with!(DirectoryChange {
+        base: 1u64,
+        changed: with!(Directory {
+            nodes: [private, edge("b", "south"), edge("y", "south")],
+            digest: 2u64
+        }),
+        gone: ["c", "x"].map(String::from)
+    });
+    let expected = with!(DirectoryChange {
+        changed: with!(Directory {
+            nodes: [edge("a", "north")]
+        }),
+        gone: ["c", "b"].map(String::from)
+    });
+    assert_eq!(
+        pass(Message::DirectoryChange(change)),
+        Some(Message::DirectoryChange(expected))
+    );
 }
 
 #[test]

@@ -42,6 +42,15 @@ impl State {
         }
     }
 
+    /// Tries again to place the rooms that could not be placed, without looking at all others.
+    pub(in super::super) fn place_waiting_rooms(&mut self, now: Now) {
+        if self.store_up && self.grace.until().is_none() {
+            for name in std::mem::take(&mut self.unplaced) {
+                self.place_room(now, &name);
+            }
+        }
+    }
+
     /// Creates the record of a room in use if there is none, and places the room in a group if it is in
     /// none. Where groups are missing, they are requested; the room is placed when they exist.
     pub(in super::super) fn place_room(&mut self, now: Now, name: &RoomName) {
@@ -49,19 +58,18 @@ impl State {
     }
 
     fn try_to_place(&mut self, now: Now, name: &RoomName, attempt: u32) {
-        if !self.store_up || self.grace.until().is_some() {
-            return;
-        }
-        let Some(room) = self.rooms.get(name) else {
+        let Some(room) = self.rooms.get(name).filter(|room| room.is_used()) else {
             return;
         };
-        if room.commit_pending || !room.is_used() {
-            return;
-        }
         let key = Key::Room(name.clone());
         let is_stored = self.mirror.contains_key(&key);
         let old_group = room.group;
         if old_group.is_some() && is_stored {
+            self.unplaced.remove(name);
+            return;
+        }
+        self.unplaced.insert(name.clone());
+        if room.commit_pending || !self.store_up || self.grace.until().is_some() {
             return;
         }
         let group = old_group.or_else(|| self.group_for(now, name));
@@ -145,12 +153,12 @@ impl State {
             .nodes
             .get(first_edge.or(publisher).or_else(leader)?)?
             .info;
+        if relays.clone().any(|relay| relay.region == at.region) {
+            let region = at.region.clone();
+            return Some(Pool { region, residency });
+        }
         let nearest = relays.min_by(|a, b| {
-            let elsewhere = |n: &record::Node| n.region != at.region;
-            elsewhere(a)
-                .cmp(&elsewhere(b))
-                .then(at.distance_km(a).total_cmp(&at.distance_km(b)))
-                .then_with(|| a.id.cmp(&b.id))
+            (at.distance_km(a).total_cmp(&at.distance_km(b))).then_with(|| a.id.cmp(&b.id))
         });
         let region = nearest?.region.clone();
         Some(Pool { region, residency })

@@ -13,7 +13,8 @@ pub use longspan_api::{
     RoomPolicy, RoomTrace,
 };
 use longspan_proto::{
-    control::{Directory, ToNode},
+    control::ToNode,
+    directory,
     ids::{Generation, NodeId, RoomName, Stream},
     time::Time,
 };
@@ -53,6 +54,8 @@ pub enum Input {
     StoreChanged(Batch),
     /// The store answered a call.
     StoreReplied(CallId, Result<StoreReply, store::Error>),
+    /// The computation of [`Output::Compute`] has run.
+    Computed(Box<super::Computation>),
     /// The keys of users' tokens.
     UserKeys(super::Keys),
     /// A node opened its session.
@@ -101,10 +104,12 @@ pub enum Output {
     /// Raise the store's era at least to this while leading; the result returns as
     /// [`Input::EraRaised`].
     RaiseEra(u16),
+    /// Run this computation on another thread, and return it as [`Input::Computed`].
+    Compute(Box<super::Computation>),
     /// Send a message to a node.
     Push(Conn, ToNode),
     /// Send the directory to a node. It replaces any earlier one that was not sent yet.
-    Directory(Conn, Arc<Directory>),
+    Directory(Conn, Arc<directory::Snapshot>),
     /// End a session.
     Close(Conn, CloseReason),
     /// Answer a claim.

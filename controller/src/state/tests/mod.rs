@@ -10,6 +10,7 @@ mod overrides;
 mod path_policies;
 mod policies;
 mod residency;
+mod scale;
 mod takeover;
 mod tenants;
 mod tickets;
@@ -128,6 +129,8 @@ pub fn join(id: &str, boot: u64, session: LeaseId) -> Join {
 /// One controller and its outputs.
 pub struct Controller {
     pub state: State,
+    /// Has the router until the test returns it.
+    pub computation: Option<Box<Computation>>,
     election: LeaseId,
     calls: VecDeque<(CallId, StoreCall)>,
     /// Results that have not been delivered.
@@ -184,6 +187,7 @@ impl World {
         self.controllers.push(Controller {
             state: State::new(Limits::default()),
             election: lease,
+            computation: None,
             calls: VecDeque::new(),
             results: VecDeque::new(),
             watched: 0,
@@ -525,13 +529,14 @@ impl Controller {
         while let Some(output) = self.state.poll_output() {
             match output {
                 Output::Call(id, call) => self.calls.push_back((id, call)),
+                Output::Compute(computation) => self.computation = Some(computation),
                 Output::RaiseEra(era) => self.eras.push(era),
                 Output::Push(conn, message) => {
                     let message = message.message.expect("a message");
                     self.pushed.entry(conn).or_default().push(message);
                 }
                 Output::Directory(conn, directory) => {
-                    let message = to_node::Message::Directory((*directory).clone());
+                    let message = to_node::Message::Directory(directory.whole());
                     self.pushed.entry(conn).or_default().push(message);
                 }
                 Output::Close(conn, why) => {

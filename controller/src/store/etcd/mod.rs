@@ -31,8 +31,12 @@ pub use self::{
 };
 use super::{Entry, Error, LeaseId, Revision, Snapshot, Store, Txn, Watch, Write};
 
-/// Keys per answer. Larger reads consist of several calls at one revision.
-const PAGE: i64 = 1_000;
+/// Keys in the first answer. Larger reads consist of several calls at one revision.
+const PAGE: usize = 1_000;
+/// etcd counts all remaining keys for each answer, so further answers are larger: up to this many keys …
+const MAX_PAGE: usize = 16_000;
+/// … or about this many bytes, by the size of the records so far.
+const PAGE_BYTES: usize = 4 << 20;
 /// Batches that wait for one watcher; further ones wait in etcd.
 const WATCH_QUEUE: usize = 1_024;
 
@@ -66,6 +70,7 @@ impl Etcd {
         let mut revision = at;
         let below = self.keys.full(prefix);
         let mut from = below.clone().into_bytes();
+        let mut page = PAGE;
         loop {
             let known = self.history.newest();
             let answer = self
@@ -75,7 +80,7 @@ impl Etcd {
                     // Keys are ordered anyway. With a sort option, etcd would read all following keys for each page.
                     let mut options = GetOptions::new()
                         .with_range(range_end(&below))
-                        .with_limit(PAGE);
+                        .with_limit(page as i64);
                     if let Some(revision) = revision {
                         options = options.with_revision(revision as i64);
                     }
@@ -97,6 +102,12 @@ impl Etcd {
                 Some(last) if answer.more() => {
                     from = last.key().to_vec();
                     from.push(0);
+                    let sizes = answer
+                        .kvs()
+                        .iter()
+                        .map(|kv| kv.key().len() + kv.value().len());
+                    let size = sizes.sum::<usize>() / answer.kvs().len();
+                    page = (PAGE_BYTES / size.max(1)).clamp(PAGE, MAX_PAGE);
                 }
                 _ => {
                     return Ok(Snapshot {

@@ -1,0 +1,68 @@
+//! What only a large backbone needs: routes that are computed elsewhere, and a directory that outlives its leader.
+
+use super::*;
+
+#[test]
+fn publishers_are_accepted_while_routes_are_computed_and_joins_wait() {
+    let mut world = World::new();
+    let relay = world.join("hk-relay-1", 1, 0);
+    let edge = world.join("hk-edge-1", 1, 0);
+    world.advance(Duration::from_millis(300));
+    world.controllers[0].state.limits.inline_pairs = 0;
+    world.receive(relay, NodeMessage::Links(vec![report("hk-edge-1", 1)]));
+    world.receive(edge, NodeMessage::Links(vec![report("hk-relay-1", 1)]));
+    world.advance(Duration::from_millis(300));
+    assert!(world.state().is_computing());
+
+    let watch = NodeMessage::Watch {
+        room: room("class"),
+        viewers: 1,
+        members: 0,
+    };
+    world.receive(edge, watch);
+    assert!(
+        world
+            .claim("hk-edge-1", ("class", "teacher"), "ann")
+            .is_ok()
+    );
+    assert_eq!(world.room_sent(edge, "class").unwrap().streams.len(), 1);
+    let late = world.join("sg-relay-1", 1, 0);
+    world.receive(late, NodeMessage::Heartbeat);
+    assert_eq!(world.state().postponed(), 2);
+    assert!(world.table(edge).unwrap().paths.is_empty());
+
+    let finish = |world: &mut World| {
+        let mut computation = world.controllers[0].computation.take().unwrap();
+        computation.run();
+        world.input(0, Input::Computed(computation));
+        world.settle();
+    };
+    finish(&mut world);
+    assert_eq!(world.table(edge).unwrap().paths.len(), 1);
+    assert!(world.state().nodes.contains_key(&node("sg-relay-1")));
+    world.advance(Duration::from_millis(300));
+    finish(&mut world);
+    assert_eq!(world.table(late).unwrap().neighbours, [node("hk-relay-1")]);
+    assert_eq!(world.table(edge).unwrap().paths.len(), 1);
+}
+
+#[test]
+fn a_new_leader_knows_the_directory_that_nodes_hold() {
+    let mut world = World::new();
+    world.join("hk-relay-1", 1, 0);
+    let edge = world.join("hk-edge-1", 1, 0);
+    world.receive(edge, NodeMessage::Attached(vec![node("hk-relay-1")]));
+    world.advance(Duration::from_millis(300));
+    let mut pushed = world.controllers[0].pushed[&edge].iter().rev();
+    let held = pushed.find_map(|message| match message {
+        to_node::Message::Directory(directory) => Some(directory.clone()),
+        _ => None,
+    });
+    let held = held.unwrap();
+    let second = world.elect();
+    world.settle();
+    let known = world.controllers[second]
+        .state
+        .recent_directory(held.digest);
+    assert_eq!(known.map(|it| it.whole()), Some(held));
+}

@@ -1,0 +1,177 @@
+//! Versions of the directory, and the changes between them (WIRE.md, "Directory").
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use aws_lc_rs::digest::{Context, SHA256, digest};
+use prost::Message;
+
+use crate::control::{Directory, DirectoryChange, Node};
+
+/// A node in the directory. Versions share the entries that have not changed, which makes comparing them cheap.
+#[derive(Debug, Clone)]
+pub struct Entry {
+    node: Arc<Node>,
+    hash: u64,
+}
+
+impl Entry {
+    /// The entry of this node.
+    pub fn new(node: Node) -> Entry {
+        Entry {
+            hash: prefix(digest(&SHA256, &node.encode_to_vec()).as_ref()),
+            node: Arc::new(node),
+        }
+    }
+
+    /// The node's name.
+    pub fn id(&self) -> &str {
+        &self.node.id
+    }
+
+    /// A copy with a change.
+    pub fn with(&self, change: impl FnOnce(&mut Node)) -> Entry {
+        let mut node = Node::clone(&self.node);
+        change(&mut node);
+        Entry::new(node)
+    }
+}
+
+/// One version of the directory, as a controller keeps it.
+#[derive(Debug)]
+pub struct Snapshot {
+    entries: Vec<Entry>,
+    /// All fields but the nodes.
+    rest: Directory,
+}
+
+impl Snapshot {
+    /// `entries` are ordered by name. `rest` has neither nodes nor a digest.
+    pub fn new(entries: Vec<Entry>, mut rest: Directory) -> Snapshot {
+        let hashes: Vec<_> = entries.iter().map(|it| it.hash.to_le_bytes()).collect();
+        let mut all = Context::new(&SHA256);
+        all.update(hashes.as_flattened());
+        all.update(&rest.encode_to_vec());
+        rest.digest = prefix(all.finish().as_ref());
+        Snapshot { entries, rest }
+    }
+
+    /// Identifies its content, at any controller.
+    pub fn digest(&self) -> u64 {
+        self.rest.digest
+    }
+
+    /// The message with all nodes.
+    pub fn whole(&self) -> Directory {
+        let nodes = self.entries.iter().map(|it| Node::clone(&it.node));
+        Directory {
+            nodes: nodes.collect(),
+            ..self.rest.clone()
+        }
+    }
+
+    /// The message that changes `base` into this version.
+    pub fn change_from(&self, base: &Snapshot) -> DirectoryChange {
+        let (mut changed, mut gone) = (self.rest.clone(), Vec::new());
+        let mut old = base.entries.iter().peekable();
+        for Entry { node, hash } in &self.entries {
+            let is_gone = |it: &&Entry| it.hash != *hash && it.node.id < node.id;
+            while let Some(entry) = old.next_if(is_gone) {
+                gone.push(entry.node.id.clone());
+            }
+            let before = old.next_if(|it| it.hash == *hash || it.node.id == node.id);
+            if before.is_none_or(|it| it.hash != *hash) {
+                changed.nodes.push(Node::clone(node));
+            }
+        }
+        gone.extend(old.map(|it| it.node.id.clone()));
+        DirectoryChange {
+            base: base.digest(),
+            changed: Some(changed),
+            gone,
+        }
+    }
+}
+
+fn prefix(hash: &[u8]) -> u64 {
+    u64::from_le_bytes(hash.first_chunk().copied().unwrap_or_default())
+}
+
+/// A change is not for the directory that the node holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("a change of directory {base:016x} does not apply to directory {held:016x}")]
+pub struct OtherBase {
+    /// The digest in the change.
+    pub base: u64,
+    /// The digest of the node's directory.
+    pub held: u64,
+}
+
+/// The directory after a change, its nodes ordered by name.
+pub fn apply(held: Directory, change: DirectoryChange) -> Result<Directory, OtherBase> {
+    let (base, digest) = (change.base, held.digest);
+    let Some(mut directory) = change.changed.filter(|_| base == digest) else {
+        return Err(OtherBase { base, held: digest });
+    };
+    let changed = directory.nodes.iter().map(|it| &it.id);
+    let outdated: BTreeSet<&String> = changed.chain(&change.gone).collect();
+    let mut kept = held.nodes;
+    kept.retain(|it| !outdated.contains(&it.id));
+    directory.nodes.append(&mut kept);
+    directory.nodes.sort_by(|a, b| a.id.cmp(&b.id));
+    Ok(directory)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::{collection, prelude::*, test_runner::RngSeed};
+
+    use super::*;
+
+    /// The boot IDs of nodes by name, and a controller's port.
+    type Content = (BTreeMap<String, u64>, u8);
+
+    fn snapshot((nodes, port): &Content) -> Snapshot {
+        let entry = |(id, boot_id): (&String, &u64)| {
+            Entry::new(Node {
+                id: id.clone(),
+                boot_id: *boot_id,
+                ..Node::default()
+            })
+        };
+        let rest = Directory {
+            controllers: vec![format!("https://controller:{port}")],
+            ..Directory::default()
+        };
+        Snapshot::new(nodes.iter().map(entry).collect(), rest)
+    }
+
+    fn content() -> impl Strategy<Value = Content> {
+        let name = (0..12u8).prop_map(|n| format!("n{n}"));
+        (collection::btree_map(name, 0..2u64, 0..10), 0..2u8)
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn changes_name_only_what_differs_and_lead_to_each_version(
+            versions in collection::vec(content(), 2..8),
+        ) {
+            let mut held = snapshot(&versions[0]).whole();
+            for (old, new) in versions.iter().zip(&versions[1..]) {
+                let (base, next) = (snapshot(old), snapshot(new));
+                prop_assert_eq!(base.digest() == next.digest(), old == new);
+                let change = next.change_from(&base);
+                let differing = new.0.iter().filter(|(id, boot)| old.0.get(*id) != Some(*boot));
+                let changed = change.changed.iter().flat_map(|it| &it.nodes);
+                prop_assert!(changed.map(|it| &it.id).eq(differing.map(|it| it.0)));
+                prop_assert!(change.gone.iter().eq(old.0.keys().filter(|id| !new.0.contains_key(*id))));
+                prop_assert_eq!(apply(next.whole(), change.clone()).is_ok(), old == new);
+                held = apply(held, change).unwrap();
+                prop_assert_eq!(&held, &next.whole());
+            }
+        }
+    }
+}
