@@ -20,6 +20,7 @@ mod broadcast;
 mod chain;
 mod class;
 mod congestion;
+mod control;
 mod disk;
 mod economy;
 mod edge_lost;
@@ -103,6 +104,8 @@ enum Verb {
     Overload(overload::Args),
     /// Measure full route computation and incremental updates after a link change
     Routes(routes::Args),
+    /// Measure controllers and etcd under thousands of nodes and rooms: publisher latency, failover, memory
+    Control(control::Args),
     /// Measure the CPU time and memory of an edge that records many streams
     Record(record::Args),
     /// Measure audio transcoding between AAC and Opus
@@ -160,6 +163,7 @@ pub fn run(bench: &Bench, context: &Context) -> Outcome {
         Verb::ClassViewers { students, edges } => block_on(students.watch(edges))?,
         Verb::Overload(args) => block_on(overload::run(args))?,
         Verb::Routes(args) => routes::run(args),
+        Verb::Control(args) => block_on(control::run(args))?,
         Verb::Record(args) => block_on(record::run(args))?,
         Verb::Transcode(args) => transcode::run(args)?,
         Verb::Overlay(args) => overlay::run(args)?,

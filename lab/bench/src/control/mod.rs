@@ -1,0 +1,291 @@
+//! The control plane of a large backbone: real controllers and a real etcd against light nodes.
+//!
+//! The phases of a run: the nodes join; rooms are filled in; nothing happens; classes start; the leader is killed.
+//!
+//! * `cluster`: etcd and the controllers. `meter`: what a phase has cost them.
+//! * `node`, `session`: a light node. `layout`: where nodes are.
+
+mod cluster;
+mod layout;
+mod meter;
+mod node;
+mod session;
+
+use std::{
+    path::PathBuf,
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
+
+use clap::value_parser;
+use futures_util::{StreamExt, stream};
+use longspan_command::{Failure, Outcome, local::pki::Authority, open_files};
+use serde_json::{Value, json};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep, sleep_until, timeout, timeout_at},
+};
+
+use self::{
+    cluster::Cluster,
+    layout::Layout,
+    meter::Reading,
+    node::{Connection, Node, State, Until},
+};
+use crate::report::{self, Distribution};
+
+/// Between the starts of two nodes.
+const JOIN_PAUSE: Duration = Duration::from_millis(5);
+/// Rooms that are being filled in at once.
+const FILLING: usize = 256;
+/// An edge refuses a publisher after this.
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Clone, clap::Args)]
+pub struct Args {
+    /// Number of relays, spread over the bundled regions
+    #[arg(long, default_value_t = 200, value_parser = value_parser!(u16).range(3..=1_024))]
+    relays: u16,
+    /// Number of edges
+    #[arg(long, default_value_t = 2_000, value_parser = value_parser!(u16).range(1..))]
+    edges: u16,
+    /// Number of rooms, each served by one edge
+    #[arg(long, default_value_t = 100_000)]
+    rooms: u32,
+    /// Number of those rooms that open with a publisher during the measurement
+    #[arg(long, default_value_t = 10_000)]
+    publishers: u32,
+    /// Publishers per second
+    #[arg(long, default_value_t = 500, value_parser = value_parser!(u32).range(1..))]
+    rate: u32,
+    /// Links between relays whose delay changes, per second; at most one per relay
+    #[arg(long, default_value_t = 10)]
+    link_changes: u16,
+    /// Number of controllers
+    #[arg(long, default_value_t = 2, value_parser = value_parser!(u8).range(2..=7))]
+    controllers: u8,
+    /// Duration of the idle phase, in seconds
+    #[arg(long, default_value_t = 10, value_parser = value_parser!(u16).range(1..))]
+    seconds: u16,
+    /// Time limit of each other phase, in seconds
+    #[arg(long, default_value_t = 180)]
+    timeout: u16,
+    /// The etcd binary
+    #[arg(long, default_value = "etcd")]
+    etcd: PathBuf,
+    /// The longspan binary of the controllers [default: this one]
+    #[arg(long)]
+    program: Option<PathBuf>,
+}
+
+/// What all light nodes share.
+struct Backbone {
+    layout: Layout,
+    /// Of the controllers.
+    urls: Vec<String>,
+    /// The chance that a relay's report has a changed link.
+    change_chance: f64,
+    /// Received in directories, in route tables, and in other messages.
+    bytes: [AtomicU64; 3],
+    /// Sessions that have begun.
+    sessions: AtomicU64,
+}
+
+struct Run<'a> {
+    args: &'a Args,
+    /// Stops the nodes when it is dropped.
+    tasks: JoinSet<()>,
+    nodes: Vec<Arc<Node>>,
+    backbone: Arc<Backbone>,
+    cluster: Cluster,
+}
+
+pub async fn run(args: &Args) -> Outcome<Value> {
+    if args.publishers > args.rooms {
+        return Err(Failure::usage("--publishers must not exceed --rooms"));
+    }
+    let mut run = Run::start(args).await?;
+    let began = run.reading(0).await?;
+    run.join().await?;
+    let joined = run.reading(0).await?;
+    run.fill().await?;
+    let filled = run.reading(0).await?;
+    sleep(Duration::from_secs(args.seconds.into())).await;
+    let rested = run.reading(0).await?;
+    let accepted = run.open_classes().await;
+    let opened = run.reading(0).await?;
+    let failover = run.fail_over().await?;
+    let [db_bytes, ..] = (run.cluster.etcd_metric("etcd_mvcc_db_total_size_in_bytes")).await?;
+    let expired = run
+        .cluster
+        .etcd_metric("etcd_debugging_server_lease_expired_total");
+    let figures = json!({
+        "relays": args.relays,
+        "edges": args.edges,
+        "rooms": args.rooms,
+        "join": joined.since(&began),
+        "fill": filled.since(&joined),
+        "idle": rested.since(&filled),
+        "opening": opened.since(&rested),
+        // From the edge's first message about the room to the granted claim.
+        "accept_ms": accepted.json(),
+        "refused": u64::from(args.publishers) - accepted.count(),
+        "failover": failover,
+        // Without that of the killed leader's election.
+        "expired_leases": (expired.await?.iter().sum::<f64>() as u64).saturating_sub(1),
+        "etcd_db_mb": (db_bytes / 1e6).round(),
+    });
+    Ok(report::report(0, figures))
+}
+
+impl Run<'_> {
+    async fn start(args: &Args) -> Outcome<Run<'_>> {
+        let layout = Layout::new(args.relays.into(), args.edges.into());
+        let count = layout.relays + layout.edges;
+        open_files::raise();
+        if let Some(why) = open_files::shortfall(count) {
+            return Err(Failure::failed(why));
+        }
+        let authority = Authority::new()?;
+        let node = |number| {
+            let info = layout.node(number);
+            let pair = authority.issue(&info.id)?;
+            Ok(Arc::new(Node::new(number, info, &authority.pem(), pair)))
+        };
+        let nodes = (0..count).map(node).collect::<Outcome<_>>()?;
+        let cluster = Cluster::start(args, &authority).await?;
+        let backbone = Arc::new(Backbone {
+            layout,
+            urls: cluster.urls.clone(),
+            change_chance: (f64::from(args.link_changes) / f64::from(args.relays)).min(1.0),
+            bytes: Default::default(),
+            sessions: AtomicU64::new(0),
+        });
+        Ok(Run {
+            args,
+            tasks: JoinSet::new(),
+            nodes,
+            backbone,
+            cluster,
+        })
+    }
+
+    async fn reading(&self, controller: usize) -> Outcome<Reading> {
+        Reading::take(&self.cluster, controller, &self.backbone).await
+    }
+
+    fn limit(&self) -> Duration {
+        Duration::from_secs(self.args.timeout.into())
+    }
+
+    /// The name of a room, and its edge.
+    fn room(&self, n: u32) -> (String, Arc<Node>) {
+        let edges = &self.nodes[self.backbone.layout.relays..];
+        (format!("room-{n}"), edges[n as usize % edges.len()].clone())
+    }
+
+    /// When the last node reached a stage; none: some have not.
+    fn reached(&self, stage: impl Fn(&State, &Connection) -> Option<Instant>) -> Option<Instant> {
+        let times = self.nodes.iter().map(|node| {
+            let state = node.state.lock();
+            stage(&state, state.connection.as_ref()?)
+        });
+        times.collect::<Option<Vec<_>>>()?.into_iter().max()
+    }
+
+    fn late(&self, what: &str) -> Failure {
+        let mut errors = self.nodes.iter().map(|it| it.state.lock().error.clone());
+        let error = errors.find(|it| !it.is_empty());
+        let error = error.map(|it| format!("; a session ended with: {it}"));
+        let (limit, error) = (self.limit(), error.unwrap_or_default());
+        Failure::failed(format!(
+            "timed out after {limit:?} waiting until {what}{error}"
+        ))
+    }
+
+    async fn join(&mut self) -> Outcome {
+        let began = Instant::now();
+        for (n, node) in (0..).zip(&self.nodes) {
+            sleep_until(began + JOIN_PAUSE * n).await;
+            self.tasks.spawn(node.clone().run(self.backbone.clone()));
+        }
+        let is_routed = async || self.reached(|_, it| it.routed).is_some();
+        let routed = wait_until(self.limit(), is_routed).await.then_some(());
+        routed.ok_or_else(|| self.late("all nodes have routes"))
+    }
+
+    /// Opens the rooms that have no publisher, as fast as they are stored.
+    async fn fill(&self) -> Outcome {
+        let rooms = stream::iter(self.args.publishers..self.args.rooms);
+        let filled = rooms.for_each_concurrent(FILLING, async |n| {
+            let (room, edge) = self.room(n);
+            edge.open(&room, Until::Placed).await;
+        });
+        let filled = timeout(self.limit(), filled).await;
+        filled.map_err(|_| self.late("all rooms are open"))
+    }
+
+    /// Returns how long each accepted publisher has waited. They come on time, whether or not earlier ones still wait.
+    async fn open_classes(&self) -> Distribution {
+        let (began, mut publishers) = (Instant::now(), JoinSet::new());
+        for n in 0..self.args.publishers {
+            let due = began + Duration::from_secs(n.into()) / self.args.rate;
+            sleep_until(due).await;
+            let (room, edge) = self.room(n);
+            publishers.spawn(timeout_at(due + ACCEPT_TIMEOUT, async move {
+                edge.open(&room, Until::Known).await;
+                edge.claim(&room).await.map(|()| due.elapsed())
+            }));
+        }
+        let mut accepted = Distribution::new();
+        for waited in publishers.join_all().await.into_iter().flatten().flatten() {
+            accepted.record_us(waited.as_micros() as u64);
+        }
+        accepted
+    }
+
+    /// Kills the leader. A time is null if some node did not get that far.
+    async fn fail_over(&mut self) -> Outcome<Value> {
+        if self.cluster.leader().await != Some(0) {
+            return Err(Failure::failed(
+                "the leader lost its election under the load",
+            ));
+        }
+        let mut before = Vec::new();
+        for standby in 1..self.cluster.urls.len() {
+            before.push(self.reading(standby).await?);
+        }
+        let killed = Instant::now();
+        self.cluster.kill(0).await?;
+        let stages = || {
+            let stages = [
+                self.reached(|_, it| Some(it.welcomed).filter(|at| *at > killed)),
+                self.reached(|_, it| it.routed.filter(|at| *at > killed)),
+                self.reached(|state, it| {
+                    (state.missing.is_empty() && it.welcomed > killed).then_some(it.rooms_complete)
+                }),
+            ];
+            stages.map(|at| Some(report::round((at? - killed).as_secs_f64(), 1)))
+        };
+        wait_until(self.limit(), async || stages().iter().all(Option::is_some)).await;
+        let [sessions, routes, rooms] = stages();
+        let leader = self.cluster.leader().await;
+        let leader = leader.ok_or_else(|| self.late("another controller leads"))?;
+        let mut figures = self.reading(leader).await?.since(&before[leader - 1]);
+        figures["sessions_s"] = sessions.into();
+        figures["routes_s"] = routes.into();
+        figures["rooms_s"] = rooms.into();
+        Ok(figures)
+    }
+}
+
+/// Returns whether the condition was met within the limit.
+async fn wait_until(limit: Duration, condition: impl AsyncFn() -> bool) -> bool {
+    let met = async {
+        while !condition().await {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    timeout(limit, met).await.is_ok()
+}

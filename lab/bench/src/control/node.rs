@@ -1,0 +1,206 @@
+//! A light node: it keeps a session with the controllers as a real one does, and carries nothing.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use longspan_command::local::pki::Pair;
+use longspan_proto::{
+    LEADER_METADATA,
+    control::{
+        self, ClaimRequest, HeldStream, PingRequest, RoomState, WatchRoom, from_node::Message,
+        nodes_client::NodesClient,
+    },
+};
+use longspan_relay::control::rotation::{PING_INTERVAL, PING_TIMEOUT, Rotation};
+use parking_lot::Mutex;
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::{Instant, sleep},
+};
+use tonic::{
+    Status,
+    transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity},
+};
+
+use super::{Backbone, session::Session};
+
+const TENANT: &str = "default";
+const STREAM: &str = "teacher";
+/// As in a real node: the pause between its pings, and its time limit for connecting.
+const PING_PAUSE: Duration = Duration::from_millis(500);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
+
+pub struct Node {
+    pub number: usize,
+    pub info: control::Node,
+    tls: ClientTlsConfig,
+    pub state: Mutex<State>,
+}
+
+/// What a node shares with the bench.
+#[derive(Default)]
+pub struct State {
+    pub connection: Option<Connection>,
+    pub streams: Vec<HeldStream>,
+    pub rooms: Vec<String>,
+    /// Its rooms that this session has not brought with their placement group yet.
+    pub missing: BTreeSet<String>,
+    waiting: BTreeMap<String, (Until, oneshot::Sender<()>)>,
+    /// Why its last session ended.
+    pub error: String,
+}
+
+/// An open session.
+pub struct Connection {
+    pub client: NodesClient<Channel>,
+    pub sender: mpsc::UnboundedSender<Message>,
+    pub welcome: control::Welcome,
+    pub welcomed: Instant,
+    /// Since when it has a table of this session with paths to all relays.
+    pub routed: Option<Instant>,
+    /// When the last missing room came.
+    pub rooms_complete: Instant,
+}
+
+/// What is awaited of a room.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Until {
+    /// Its state.
+    Known,
+    /// Its placement group, which is in the store then.
+    Placed,
+}
+
+impl Node {
+    pub fn new(number: usize, info: control::Node, ca: &str, pair: Pair) -> Node {
+        let tls = ClientTlsConfig::new()
+            .ca_certificate(Certificate::from_pem(ca))
+            .identity(Identity::from_pem(pair.certificate, pair.key));
+        Node {
+            number,
+            info,
+            tls,
+            state: Mutex::default(),
+        }
+    }
+
+    /// Keeps a session with one of the controllers.
+    pub async fn run(self: Arc<Self>, backbone: Arc<Backbone>) {
+        let mut rotation = Rotation::<String>::default();
+        let mut session = Session::new(&self, &backbone);
+        let urls = &backbone.urls;
+        loop {
+            let leader = rotation.take_leader();
+            let url = leader.unwrap_or_else(|| urls[rotation.next_listed() % urls.len()].clone());
+            let ended = match self.connect(url).await {
+                Ok(channel) => tokio::select! {
+                    ended = ping(channel.clone()) => ended,
+                    Err(ended) = session.hold(channel) => ended,
+                },
+                Err(why) => Status::from_error(why.into()),
+            };
+            let leader = ended.metadata().get(LEADER_METADATA);
+            let leader = leader.and_then(|url| Some(url.to_str().ok()?.to_owned()));
+            let was_welcomed = {
+                let mut state = self.state.lock();
+                state.error = ended.message().to_owned();
+                state.connection.take().is_some()
+            };
+            sleep(rotation.ended(was_welcomed, leader, rand::random())).await;
+        }
+    }
+
+    async fn connect(&self, url: String) -> Result<Channel, tonic::transport::Error> {
+        let endpoint = Endpoint::from_shared(url)?
+            .connect_timeout(CONNECT_TIMEOUT)
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PING_TIMEOUT)
+            .keep_alive_while_idle(true);
+        endpoint.tls_config(self.tls.clone())?.connect().await
+    }
+
+    /// Begins to serve a room.
+    pub async fn open(&self, room: &str, until: Until) {
+        let (done, opened) = oneshot::channel();
+        {
+            let mut state = self.state.lock();
+            state.rooms.push(room.to_owned());
+            state.missing.insert(room.to_owned());
+            state.waiting.insert(room.to_owned(), (until, done));
+            if let Some(connection) = &state.connection {
+                // The next session names all rooms again.
+                let _ = connection.sender.send(watch(room));
+            }
+        }
+        let _ = opened.await;
+    }
+
+    /// Claims a stream for a publisher; none: it was not granted.
+    pub async fn claim(&self, room: &str) -> Option<()> {
+        let (mut client, welcome) = {
+            let state = self.state.lock();
+            let connection = state.connection.as_ref()?;
+            (connection.client.clone(), connection.welcome.clone())
+        };
+        let request = ClaimRequest {
+            session: welcome.session,
+            connection: welcome.connection,
+            edge: self.info.id.clone(),
+            tenant: TENANT.into(),
+            room: room.into(),
+            stream: STREAM.into(),
+            identity: STREAM.into(),
+        };
+        let granted = client.claim(request).await.ok()?.into_inner();
+        self.state.lock().streams.push(HeldStream {
+            tenant: TENANT.into(),
+            room: room.into(),
+            stream: STREAM.into(),
+            generation: granted.generation,
+            hls_base: granted.hls_base,
+            identity: STREAM.into(),
+        });
+        Some(())
+    }
+}
+
+impl State {
+    pub fn room_received(&mut self, room: &RoomState) {
+        let is_placed = room.group != 0;
+        let until = self.waiting.get(&room.room).map(|it| it.0);
+        if (is_placed || until == Some(Until::Known))
+            && let Some((_, done)) = self.waiting.remove(&room.room)
+        {
+            let _ = done.send(());
+        }
+        if is_placed
+            && self.missing.remove(&room.room)
+            && let Some(connection) = &mut self.connection
+        {
+            connection.rooms_complete = Instant::now();
+        }
+    }
+}
+
+pub fn watch(room: &str) -> Message {
+    Message::WatchRoom(WatchRoom {
+        tenant: TENANT.into(),
+        room: room.into(),
+        viewers: 10,
+        members: 10,
+    })
+}
+
+/// Returns when the connection breaks.
+async fn ping(channel: Channel) -> Status {
+    let mut client = NodesClient::new(channel);
+    loop {
+        if let Err(why) = client.ping(PingRequest::default()).await {
+            return why;
+        }
+        sleep(PING_PAUSE).await;
+    }
+}
