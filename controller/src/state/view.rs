@@ -275,7 +275,7 @@ impl State {
         let names = self.rooms.keys().chain(self.controls.rooms.keys());
         let names = names
             .filter(|it| tenant.is_none_or(|tenant| it.tenant == *tenant) && Some(*it) > after);
-        let names = names.collect::<std::collections::BTreeSet<_>>().into_iter();
+        let names = names.collect::<BTreeSet<_>>().into_iter();
         names
             .filter_map(|name| self.view(name, false))
             .take(limit)

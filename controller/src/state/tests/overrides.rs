@@ -572,7 +572,7 @@ fn nets_are_stored_and_distributed() {
         state.relays_for_nodes()[0].nets[0].addresses,
         nets[0].addresses
     );
-    assert!(state.current_directory().nodes[0].nets[0].tcp);
+    assert!(state.current_directory().whole().nodes[0].nets[0].tcp);
 }
 
 #[test]
