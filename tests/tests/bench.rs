@@ -140,6 +140,17 @@ fn fanout_delivers_every_frame_to_players_once() {
 }
 
 #[test]
+fn trunk_delivers_every_frame() {
+    let report = bench("trunk --lessons 2 --seconds 1");
+    assert_eq!(number(&report, "/latency_ms/audio/n"), 100.0, "{report}");
+    assert_eq!(number(&report, "/lost"), 0.0, "{report}");
+    assert!(
+        number(&report, "/relays/1/cpu_s_per_gbit_by_thread/0") > 0.0,
+        "{report}"
+    );
+}
+
+#[test]
 fn chain_crosses_all_relays() {
     let report = bench("chain --hops 3 --subscribers 2 --seconds 1");
     assert_eq!(number(&report, "/added_ms_per_hop/n"), 100.0, "{report}");

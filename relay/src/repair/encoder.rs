@@ -25,13 +25,13 @@ pub(super) const MAX_IN_FLIGHT: usize = 16_384;
 /// The pause after which a report is asked for. It grows with the pause itself, up to the second value.
 const PING: (Duration, Duration) = (Duration::from_millis(25), Duration::from_millis(200));
 
-/// Indices of `lanes`.
+/// Indices of `classes`.
 const SMALL: usize = 0;
 const LARGE: usize = 1;
 
 #[derive(Debug, Default)]
 pub(super) struct Encoder {
-    lanes: [Lane; 2],
+    classes: [SizeClass; 2],
     /// Bytes of the records that wait in them.
     pub waiting: usize,
     blocks: BTreeMap<u64, Block>,
@@ -54,7 +54,7 @@ pub(super) struct Encoder {
 
 /// Records of one size.
 #[derive(Debug, Default)]
-struct Lane {
+struct SizeClass {
     /// Each with whether it takes the second path, too.
     queue: VecDeque<(Bytes, Protection, bool)>,
     /// The block that takes them.
@@ -64,9 +64,9 @@ struct Lane {
 impl Encoder {
     pub fn push(&mut self, record: Bytes, protection: Protection, is_copied: bool) {
         self.waiting += record.len();
-        let lane = if protection.is_small { SMALL } else { LARGE };
+        let class = if protection.is_small { SMALL } else { LARGE };
         self.small_bytes += u64::from(protection.is_small) * record.len() as u64;
-        self.lanes[lane]
+        self.classes[class]
             .queue
             .push_back((record, protection, is_copied));
     }
@@ -104,9 +104,9 @@ impl Encoder {
 
     pub fn poll_timeout(&self) -> Option<Time> {
         let open = self
-            .lanes
+            .classes
             .iter()
-            .filter_map(|lane| self.blocks.get(&lane.open?));
+            .filter_map(|class| self.blocks.get(&class.open?));
         let repair = self.repairs.peek().map(|Reverse((at, _))| *at);
         let ping = (!self.blocks.is_empty()).then_some(self.ping_at);
         open.map(|block| block.close_at)
@@ -137,9 +137,9 @@ impl Encoder {
         while let Some(oldest) = self.blocks.first_entry()
             && oldest.get().missing() == 0
             && self
-                .lanes
+                .classes
                 .iter()
-                .all(|lane| lane.open != Some(*oldest.key()))
+                .all(|class| class.open != Some(*oldest.key()))
         {
             self.in_flight -= oldest.remove().records.len();
         }
@@ -155,25 +155,25 @@ impl Encoder {
     }
 
     fn close_if(&mut self, now: Time, link: &Link, is_due: impl Fn(&Block) -> bool) {
-        for lane in &mut self.lanes {
-            if let Some(number) = lane.open
+        for class in &mut self.classes {
+            if let Some(number) = class.open
                 && let Some(block) = self.blocks.get_mut(&number)
                 && is_due(block)
             {
-                lane.open = None;
+                class.open = None;
                 let parity = block.in_advance(link);
                 schedule(&mut self.repairs, now, number, block, parity);
             }
         }
     }
 
-    fn next_record(&mut self, now: Time, lane: usize) -> Option<Symbol> {
-        let number = self.lanes[lane].open.unwrap_or(self.next_block);
+    fn next_record(&mut self, now: Time, class: usize) -> Option<Symbol> {
+        let number = self.classes[class].open.unwrap_or(self.next_block);
         if self.in_flight >= MAX_IN_FLIGHT || number - self.floor() >= MAX_BLOCKS {
             return None;
         }
-        let (data, protection, is_copied) = self.lanes[lane].queue.pop_front()?;
-        self.lanes[lane].open = Some(number);
+        let (data, protection, is_copied) = self.classes[class].queue.pop_front()?;
+        self.classes[class].open = Some(number);
         self.next_block = self.next_block.max(number + 1);
         self.waiting -= data.len();
         self.record_bytes += data.len() as u64;

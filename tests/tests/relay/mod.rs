@@ -7,6 +7,7 @@ mod control;
 mod controller;
 mod failure;
 mod heal;
+mod lanes;
 mod logs;
 mod nets;
 mod probes;

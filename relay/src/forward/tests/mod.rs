@@ -4,6 +4,7 @@ mod branches;
 mod downstream;
 mod feed;
 mod hostile;
+mod lanes;
 mod link_events;
 mod load_shedding;
 mod migration;
