@@ -2,7 +2,7 @@
 //! its tasks.
 //!
 //! * [`limits`]: every number of the transport.
-//! * `endpoint`: puts together `thread`, `sockets` on one port, their kernel `buffers`, and `batch`, which sends for
+//! * `endpoint`: puts together `thread` with its `moderation`, `sockets` on one port, their kernel `buffers`, and `batch`, which sends for
 //!   many connections at once.
 //! * `tcp`: the fallback transport.
 //! * [`transport`]: QUIC's configuration; `controller`: the adapter of our congestion controller; `pace`: its pacer.
@@ -28,6 +28,7 @@ pub(crate) mod endpoint;
 mod hello;
 mod lanes;
 pub mod limits;
+mod moderation;
 mod pace;
 pub(crate) mod packet_queue;
 mod packets;

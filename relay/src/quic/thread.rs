@@ -16,9 +16,12 @@ use std::{
 };
 
 use longspan_task::essential;
+use parking_lot::Mutex;
 use quinn::{AsyncTimer, AsyncUdpSocket, TokioRuntime};
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::CancellationToken;
+
+use super::moderation::Moderation;
 
 /// Tasks that run between two looks at socket and timers: the drivers of a few batches.
 const TASKS_BETWEEN_EVENTS: u32 = 256;
@@ -28,7 +31,11 @@ pub(super) fn start(
     index: usize,
     end: CancellationToken,
 ) -> io::Result<(Handle, thread::ThreadId)> {
+    let moderation = Arc::new(Mutex::new(Moderation::new(Instant::now())));
+    let woken = moderation.clone();
     let runtime = Builder::new_current_thread()
+        .on_thread_unpark(move || woken.lock().begin_pass(Instant::now()))
+        .on_thread_park(move || thread::sleep(moderation.lock().pause(Instant::now())))
         .enable_all()
         .event_interval(TASKS_BETWEEN_EVENTS)
         .build()?;
