@@ -1,4 +1,5 @@
-//! A socket that gathers the datagrams of all connections of its thread, and sends them with one system call.
+//! A socket that gathers the datagrams of all connections of its thread, and sends them with few system calls: a run of one
+//! length to one address by segmentation offload (GSO), and single ones by `sendmmsg`.
 
 use std::{
     io::{self, IoSlice, IoSliceMut},
@@ -27,6 +28,9 @@ use quinn::{
 /// Datagrams that wait at most. With more, the first would wait longer and the call would be no cheaper.
 pub(super) const BATCH: usize = 64;
 
+/// The longest run: the kernel first treats it as one UDP datagram, with the headers of IPv6.
+const MAX_RUN_BYTES: usize = 65_535 - 48;
+
 #[derive(Debug)]
 pub(super) struct Batching {
     inner: Arc<dyn AsyncUdpSocket>,
@@ -47,11 +51,31 @@ struct Batch {
     is_blocked: bool,
 }
 
+/// A single datagram, or a run.
 #[derive(Debug)]
 struct Datagram {
     to: SocketAddr,
     options: Options,
     contents: Range<usize>,
+    /// The length of each datagram; the last one of a run may be shorter.
+    segment: usize,
+}
+
+impl Datagram {
+    fn is_run(&self) -> bool {
+        self.contents.len() > self.segment
+    }
+
+    /// Whether `next` may continue it. A shorter datagram only ends a run: a single one may be a probe for a larger MTU, and
+    /// the kernel would reject both.
+    fn takes(&self, next: &Datagram, max_segments: usize) -> bool {
+        let len = self.contents.len() + next.contents.len();
+        let is_end = self.is_run() && !next.is_run() && next.segment < self.segment;
+        (self.to, self.options) == (next.to, next.options)
+            && (next.segment == self.segment || is_end)
+            && self.contents.len().is_multiple_of(self.segment)
+            && len <= MAX_RUN_BYTES.min(self.segment * max_segments)
+    }
 }
 
 /// What all datagrams of one system call have in common.
@@ -92,17 +116,12 @@ impl Batching {
     }
 
     fn send(&self, batch: &mut Batch, transmit: &Transmit<'_>) -> io::Result<()> {
-        // Segments are a batch already, and too long to copy. They must not overtake what waits.
-        if transmit.segment_size.is_some() {
-            self.flush(batch)?;
-            return self.inner.try_send(transmit);
-        }
-        if batch.is_blocked || batch.datagrams.len() == BATCH {
+        if batch.is_blocked || batch.datagrams.len() == BATCH || batch.bytes.len() > MAX_RUN_BYTES {
             self.flush(batch)?;
         }
         let start = batch.bytes.len();
         batch.bytes.extend_from_slice(transmit.contents);
-        batch.datagrams.push(Datagram {
+        let next = Datagram {
             to: transmit.destination,
             options: Options {
                 is_ipv4: transmit.destination.ip().to_canonical().is_ipv4(),
@@ -110,7 +129,14 @@ impl Batching {
                 from: transmit.src_ip,
             },
             contents: start..batch.bytes.len(),
-        });
+            segment: transmit.segment_size.unwrap_or(transmit.contents.len()),
+        };
+        match batch.datagrams.last_mut() {
+            Some(last) if last.takes(&next, self.inner.max_transmit_segments()) => {
+                last.contents.end = next.contents.end;
+            }
+            _ => batch.datagrams.push(next),
+        }
         if let Some(waker) = batch.waker.take() {
             waker.wake();
         }
@@ -121,7 +147,7 @@ impl Batching {
     fn flush(&self, batch: &mut Batch) -> io::Result<()> {
         while let Some(alike) = batch
             .datagrams
-            .chunk_by(|a, b| a.options == b.options)
+            .chunk_by(|a, b| a.options == b.options && !a.is_run() && !b.is_run())
             .next()
         {
             let together = (alike.len() > 1).then(|| send_all(self.fd, alike, &batch.bytes));
@@ -135,7 +161,7 @@ impl Batching {
                 destination: first.to,
                 ecn: first.options.ecn,
                 contents: &batch.bytes[first.contents.clone()],
-                segment_size: None,
+                segment_size: first.is_run().then_some(first.segment),
                 src_ip: first.options.from,
             });
             if alone
@@ -311,7 +337,7 @@ mod tests {
     }
 
     async fn receive(socket: &Batching) -> (Vec<u8>, RecvMeta) {
-        let (mut buffer, mut meta) = ([0; 64], [RecvMeta::default()]);
+        let (mut buffer, mut meta) = ([0; 256], [RecvMeta::default()]);
         let next =
             poll_fn(|cx| socket.poll_recv(cx, &mut [IoSliceMut::new(&mut buffer)], &mut meta));
         tokio::time::timeout(Duration::from_secs(20), next)
@@ -331,7 +357,7 @@ mod tests {
         for [listen, from, to] in cases {
             let (sender, receiver) = (socket(listen), socket(to));
             let (to, src_ip) = (receiver.local_addr().unwrap(), from.parse().ok());
-            for contents in [b"a", b"b"] {
+            for contents in [&b"a"[..], b"bb"] {
                 sender
                     .try_send(&Transmit {
                         src_ip,
@@ -341,7 +367,7 @@ mod tests {
             }
             let batch = std::mem::take(&mut *sender.lock());
             assert_eq!(send_all(sender.fd, &batch.datagrams, &batch.bytes), Ok(2));
-            for contents in [b"a", b"b"] {
+            for contents in [&b"a"[..], b"bb"] {
                 let (received, meta) = receive(&receiver).await;
                 assert_eq!(received, contents);
                 assert_eq!(
@@ -368,8 +394,43 @@ mod tests {
                 sender.try_send(&transmit(to, &too_long)).unwrap();
             }
         }
-        for n in 0..100 {
-            assert_eq!(receive(&receiver).await.0, [n]);
+        let mut received = Vec::new();
+        while received.len() < 100 {
+            received.extend(receive(&receiver).await.0);
+        }
+        assert_eq!(received, Vec::from_iter(0..100));
+    }
+
+    #[tokio::test]
+    async fn runs_arrive_as_the_datagrams_that_they_were() {
+        let (sender, receiver) = (
+            socket("127.0.0.1:0"),
+            UdpSocket::bind("127.0.0.1:0").unwrap(),
+        );
+        let mut writable = sender.inner.clone().create_io_poller();
+        poll_fn(|cx| writable.as_mut().poll_writable(cx))
+            .await
+            .unwrap();
+        let to = receiver.local_addr().unwrap();
+        let lengths = [9, 5, 5, 5, 3, 3, 3, 4];
+        for len in lengths {
+            sender
+                .try_send(&transmit(to, &vec![len as u8; len]))
+                .unwrap();
+        }
+        let mut batch = sender.lock();
+        if sender.max_transmit_segments() > 1 {
+            let runs = Vec::from_iter(batch.datagrams.iter().map(|it| it.contents.len()));
+            assert_eq!(runs, [9, 5 + 5 + 5 + 3, 3 + 3, 4]);
+        }
+        sender.flush(&mut batch).unwrap();
+        receiver
+            .set_read_timeout(Some(Duration::from_secs(20)))
+            .unwrap();
+        for len in lengths {
+            let mut buffer = [0; 64];
+            let received = receiver.recv(&mut buffer).unwrap();
+            assert_eq!(buffer[..received], vec![len as u8; len]);
         }
     }
 }
