@@ -130,7 +130,8 @@ impl Streams {
         let key = parse_key(credential.secret.filter(|_| verb == Verb::Publish))?;
         let (mut access, stream) = match (&key, room) {
             (Some(key), room) => {
-                let (access, stream) = self.check_key(key, room.zip(stream)).await?;
+                // Calls to a controller are boxed: each HLS request would otherwise copy and hold their 19 KB.
+                let (access, stream) = Box::pin(self.check_key(key, room.zip(stream))).await?;
                 (access, Some(stream))
             }
             (None, Some(room)) => (self.check_token(credential, &room, verb).await?, stream),
@@ -232,7 +233,7 @@ impl Streams {
         match admit() {
             Err(Denied::UnknownKey) if self.auth.needs_controller(token) => {
                 let access = (self.auth).admit_unverified(token, room, verb, wall_seconds())?;
-                let ask = self.node.verify_token(token);
+                let ask = Box::pin(self.node.verify_token(token));
                 self.verdicts.check(token, ask).await?;
                 Ok(access)
             }
@@ -242,7 +243,7 @@ impl Streams {
                 Err(Denied::KeysUnavailable)
             }
             Err(Denied::UnknownKey) => {
-                self.find_keys().await;
+                Box::pin(self.find_keys()).await;
                 admit()
             }
             result => result,

@@ -102,7 +102,7 @@ impl Webhook {
         auth_request: impl FnOnce() -> AuthRequest,
     ) -> Result<(), Denied> {
         match self.0.load_full() {
-            Some(hook) => hook.check(auth_request()).await,
+            Some(hook) => Box::pin(hook.check(auth_request())).await,
             None => Ok(()),
         }
     }

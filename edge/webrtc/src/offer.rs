@@ -20,8 +20,13 @@ const STATS_INTERVAL: Duration = Duration::from_secs(2);
 /// What a link carries at least, until it was measured: enough for a lesson of 720p.
 const FIRST_ESTIMATE: u64 = 2_500_000;
 
-/// How many packets a viewer's connection keeps to send again: 2 s of 5 Mbit/s.
+/// How many packets a viewer's connection keeps to send again, and for how long: three round trips between
+/// continents. Each takes about 500 bytes beside its shared payload.
 const RESENDABLE: usize = 1_000;
+const RESENDABLE_FOR: Duration = Duration::from_secs(1);
+
+/// The largest share of retransmissions in a viewer's video: str0m's default.
+const MAX_RESENT: f32 = 0.15;
 
 /// How many packets to wait for one that is missing. With 20 ms a packet of audio, 200 ms.
 const AUDIO_REORDERING: usize = 10;
@@ -140,6 +145,11 @@ pub(super) fn accept(
     };
     let video = line(MediaKind::Video, Codec::H264);
     let audio = line(MediaKind::Audio, Codec::Opus);
+    if let Some(video) = video
+        && let Some(stream) = rtc.direct_api().stream_tx_by_mid(video.mid, None)
+    {
+        stream.set_rtx_cache(RESENDABLE, RESENDABLE_FOR, Some(MAX_RESENT));
+    }
     match (video, audio) {
         (None, None) => Err(OfferError::Codecs(direction.verb())),
         (None, _) if has_video => Err(OfferError::VideoCodec(direction.verb())),
@@ -196,9 +206,7 @@ fn config(direction: Direction, credentials: IceCreds) -> RtcConfig {
         .add_h264(number.into(), Some(resent.into()), true, 0x64_0c1f);
     match direction {
         Direction::In => config,
-        Direction::Out => config
-            .enable_bwe(Some(Bitrate::from(FIRST_ESTIMATE)))
-            .set_send_buffer_video(RESENDABLE),
+        Direction::Out => config.enable_bwe(Some(Bitrate::from(FIRST_ESTIMATE))),
     }
 }
 

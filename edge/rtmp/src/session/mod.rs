@@ -26,6 +26,9 @@ const CHUNK_SIZE: u32 = 60_000;
 /// servers.
 pub(crate) const WINDOW: u32 = 2_500_000;
 
+/// The capacity that the empty queue of outputs keeps. A new player's first frames fill it with hundreds.
+const KEPT_OUTPUTS: usize = 16;
+
 /// The chunk streams for sending. 2 is reserved for control messages (§5.3.1.1).
 pub(crate) mod chunk_stream {
     pub const CONTROL: u32 = 2;
@@ -149,7 +152,11 @@ impl Session {
 
     /// The next output.
     pub fn poll_output(&mut self) -> Option<Output> {
-        self.outputs.pop_front()
+        let output = self.outputs.pop_front();
+        if output.is_none() {
+            self.outputs.shrink_to(KEPT_OUTPUTS);
+        }
+        output
     }
 
     fn receive(&mut self, bytes: &[u8]) -> Result<(), Error> {
