@@ -28,6 +28,8 @@ const MAX_CONNECTING: u32 = 400;
 const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(60);
 /// Until the server knows a new stream, and until new viewers have caught up.
 const SETTLE: Duration = Duration::from_secs(1);
+/// MediaMTX refuses viewers while it analyzes a new stream.
+const MEDIAMTX_ANALYSIS: Duration = Duration::from_secs(2);
 
 /// The options for viewers of an edge.
 #[derive(Debug, Clone, clap::Args)]
@@ -107,7 +109,11 @@ pub async fn run(protocol: Protocol, viewers: u32, seconds: u64, args: &Args) ->
         publisher.pad_to(f64::from(args.kbps) * 1e3)?;
         tasks.spawn(async move { publisher.publish(|| {}).await });
     }
-    sleep(SETTLE).await;
+    sleep(match args.peer {
+        Some(PeerName::Mediamtx) => MEDIAMTX_ANALYSIS + SETTLE,
+        _ => SETTLE,
+    })
+    .await;
     let empty = host.usage()?.rss_bytes;
 
     eprintln!("connecting {viewers} viewers");
