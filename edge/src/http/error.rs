@@ -16,6 +16,8 @@ use utoipa::{IntoResponses, ToSchema};
 
 /// After how many seconds a client may ask again: an edge that restarts is back, or others know that it is gone.
 const RETRY_AFTER_S: &str = "2";
+/// The same at an overloaded edge: a refusal costs as much CPU time as serving a viewer for a second.
+const RETRY_OVERLOADED_AFTER_S: &str = "10";
 
 /// In the extensions of a response: the URL of the edge that serves what this one refuses.
 #[derive(Debug, Clone)]
@@ -95,7 +97,11 @@ impl IntoResponse for ApiError {
         let no_store = HeaderValue::from_static("no-store");
         headers.insert(header::CACHE_CONTROL, no_store);
         if self.status == StatusCode::SERVICE_UNAVAILABLE {
-            headers.insert(header::RETRY_AFTER, HeaderValue::from_static(RETRY_AFTER_S));
+            let seconds = match self.error {
+                "overloaded" => RETRY_OVERLOADED_AFTER_S,
+                _ => RETRY_AFTER_S,
+            };
+            headers.insert(header::RETRY_AFTER, HeaderValue::from_static(seconds));
         }
         if FULL.contains(&self.error) {
             response.extensions_mut().insert(Full);

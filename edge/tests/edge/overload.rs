@@ -28,7 +28,7 @@ async fn assert_refused(backbone: &Backbone, path: &str) {
     let answer = get(backbone, path).await;
     assert_eq!(answer.status, 503, "{path}");
     assert_eq!(answer.json()["error"], "overloaded", "{path}");
-    assert!(answer.headers.contains("retry-after"), "{path}");
+    assert!(answer.headers.contains("retry-after: 10"), "{path}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,8 +12,10 @@ use crate::{
     viewers::{self, Arrival, Server},
 };
 
-/// An edge's `Retry-After`. A viewer waits 0.5 to 1.5 times as long.
+/// An edge's `Retry-After`: usually, and while it is overloaded. A viewer waits up to twice as long. It follows no
+/// redirect, so that its load stays at its edge.
 const RETRY: Duration = Duration::from_secs(2);
+const RETRY_OVERLOADED: Duration = Duration::from_secs(10);
 
 /// What the viewers have experienced.
 #[derive(Default)]
@@ -76,7 +78,12 @@ impl Audience {
                 };
                 let why = ended.err().map(|it| it.to_string()).unwrap_or_default();
                 player.ended(&why, &mut counts.lock());
-                sleep(RETRY.mul_f64(rand::random_range(0.5..1.5))).await;
+                let retry = if why.contains("overloaded") {
+                    RETRY_OVERLOADED
+                } else {
+                    RETRY
+                };
+                sleep(retry.mul_f64(rand::random_range(1.0..2.0))).await;
                 player.connected_us = wall_us();
             }
         });

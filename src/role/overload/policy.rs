@@ -14,6 +14,11 @@ const SUSTAINED: u32 = 3;
 const RECOVERED: u32 = 30;
 /// The share of its work that a saturated node ends after each sample: half of it in five.
 const SHED: f64 = 0.125;
+/// The share of its work that a node keeps even if it stays saturated. The cause is then something else, such as the
+/// retries of those who were disconnected, and shedding would end all work.
+const MIN_KEPT: f64 = 0.4;
+/// A node is saturated at this multiple of its delay limit. Samples of a node that is on time reach twice the limit.
+const SATURATED_DELAYS: u32 = 3;
 /// The growth after each sample of a node that is on time at its CPU limit. It can be, because a busy node handles
 /// more frames in each pass.
 const MIN_GROWTH: f64 = 0.02;
@@ -33,6 +38,8 @@ pub struct Policy {
     busy: u32,
     /// While new work is limited: consecutive samples within the limits.
     calm: Option<u32>,
+    /// The share of its work that shedding has left.
+    kept: f64,
 }
 
 impl Policy {
@@ -41,6 +48,7 @@ impl Policy {
             limit,
             busy: 0,
             calm: None,
+            kept: 1.0,
         }
     }
 
@@ -62,14 +70,22 @@ impl Policy {
             Some(_) if is_over => Some(0),
             Some(calm) => Some(calm + 1).filter(|it| *it < RECOVERED && cpu >= limit.cpu / 2.0),
         };
-        let is_saturated = cpu >= limit.cpu.midpoint(1.0) && delay >= 2 * limit.delay;
-        match self.calm {
+        let is_saturated =
+            cpu >= limit.cpu.midpoint(1.0) && delay >= SATURATED_DELAYS * limit.delay;
+        let may_shed = self.kept * (1.0 - SHED) >= MIN_KEPT;
+        let headroom = match self.calm {
             None => Headroom::Unlimited,
-            Some(_) if is_over && is_saturated => Headroom::Shed(SHED),
+            Some(_) if is_over && is_saturated => Headroom::Shed(if may_shed { SHED } else { 0.0 }),
             Some(_) if is_over => Headroom::Grow(0.0),
             // Half of what fits: the last admissions are only partly in the sample.
             Some(_) => Headroom::Grow(((limit.cpu / cpu - 1.0) / 2.0).max(MIN_GROWTH)),
-        }
+        };
+        self.kept = match headroom {
+            Headroom::Unlimited => 1.0,
+            Headroom::Grow(share) => (self.kept * (1.0 + share)).min(1.0),
+            Headroom::Shed(share) => self.kept * (1.0 - share),
+        };
+        headroom
     }
 }
 
@@ -105,11 +121,14 @@ mod tests {
     }
 
     #[test]
-    fn only_a_saturated_node_sheds_work() {
+    fn only_a_saturated_node_sheds_work_and_never_all() {
         let mut policy = overloaded();
         assert_eq!(policy.sample(load(0.94, 500)), Grow(0.0));
-        assert_eq!(policy.sample(load(1.0, 99)), Grow(0.0));
-        assert_eq!(policy.sample(load(0.96, 100)), Shed(SHED));
+        assert_eq!(policy.sample(load(1.0, 149)), Grow(0.0));
+        for _ in 0..6 {
+            assert_eq!(policy.sample(load(0.96, 150)), Shed(SHED));
+        }
+        assert_eq!(policy.sample(load(1.0, 500)), Shed(0.0));
     }
 
     #[test]
