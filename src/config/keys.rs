@@ -187,7 +187,7 @@ pub const KEYS: &[Key] = &[
     key("nets.NAME.tcp", Kind::Flag, NODES, "Also listen on TCP, on the same port, and use TCP with TLS where UDP is blocked or policed").or("true"),
     key("cache.size_mb", Kind::Number, NODES, "Cache size for the last seconds of all streams, in MB; used when viewers join or resume after a fault. A full cache keeps less history, and frames are dropped if the latest group of each stream does not fit. Caching 10 s takes 1250 MB per Gbit/s of throughput (default: an eighth of the machine's memory, or of the cgroup's limit)"),
     key("overload.cpu_percent", Kind::Number, NODES, "CPU use at which the node limits new work, in percent of what its affinity and its cgroup's quota allow, once it has lasted 3 s; 0 disables the limit").or("90"),
-    key("overload.delay_ms", Kind::Number, NODES, "How long tasks must also wait to run before the node limits new work, in ms (default: 50 on an edge, 0 on a relay)"),
+    key("overload.delay_ms", Kind::Number, NODES, "How long an edge's tasks or a relay's packets must also wait before the node limits new work, in ms (default: 50 on an edge, 6 on a relay)"),
     key("tls.ca", Kind::Path, ALL, "CA certificate that signs node certificates (PEM)").required(),
     key("tls.ca_key", Kind::Path, CONTROLLER, "Private key of tls.ca (PEM); lets the controller sign certificates for machines that join (`longspan token create`)"),
     key("tls.cert", Kind::Path, ALL, "Certificate chain of this node or controller (PEM)").required(),

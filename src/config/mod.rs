@@ -186,7 +186,7 @@ pub struct Cache {
 pub struct Overload {
     /// The CPU use from which new work is limited; 0: never.
     pub cpu_percent: f64,
-    /// How long tasks must also wait to run. Default: by role.
+    /// How long work must also wait. Default: by role.
     pub delay_ms: Option<f64>,
 }
 

@@ -83,7 +83,9 @@ pub async fn bind(
         all
     }));
     let limited = handle.clone();
-    monitor.start(&shutdown, move |it| limited.streams().set_headroom(it));
+    monitor.start(&shutdown, None, move |it| {
+        limited.streams().set_headroom(it)
+    });
     let current = Arc::new(Mutex::new(config.auth.clone()));
     keep_user_keys(&handle, &config.auth, &current, &shutdown);
     let (ready, state, reloaded) = (handle.clone(), handle.clone(), handle.clone());

@@ -35,7 +35,9 @@ pub async fn bind(
     let stored = move |at_ms, span_ms| logs.take(host.take_stored_rooms(), at_ms, span_ms);
     records.sources.push(Box::new(stored));
     let limited = node.handle();
-    monitor.start(&shutdown, move |headroom| limited.set_headroom(headroom));
+    monitor.start(&shutdown, Some(node.handle()), move |headroom| {
+        limited.set_headroom(headroom)
+    });
     tracing::info!(quic = %state.address(), "listening");
     Ok(BoundRole {
         run: Box::pin(records.during(node.handle(), node.run(shutdown))?),

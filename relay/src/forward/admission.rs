@@ -1,5 +1,5 @@
-//! Whether the link to a peer and the CPU have room for a subscription. Audio and messages are refused last: they are sent
-//! first, and only the video behind them suffers.
+//! Whether the link to a peer has room for a subscription. Audio and messages are refused last: they are sent first, and
+//! only the video behind them suffers.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use longspan_proto::{
     wire::{EndReason, Priority, Subscribe},
 };
 
-use super::{Forwarder, Headroom, PeerKey, receiver::To, track::Track};
+use super::{Forwarder, PeerKey, receiver::To, track::Track};
 
 /// A link that carries more than this share of its capacity takes no further video, even if there is no other path. The
 /// rest is for varying rates and retransmissions. Route tables avoid a link from 80 % on.
@@ -19,18 +19,12 @@ const MAX_AUDIO_RATE: u64 = 512_000;
 /// paths, and they lose nothing.
 const OVERLOAD_FOR: Duration = Duration::from_secs(1);
 
-/// Why a relay that is short of CPU ends or refuses a subscription.
-const OVERLOADED: &str = "is overloaded and takes no further video";
-
 /// A subscription that may cross its link.
-#[derive(Default)]
 pub(super) struct Admitted {
     /// The rate that it adds, in bit/s.
     pub rate: u64,
-    /// The link or the CPU is full and the track is unknown: the subscription ends if it turns out to be video.
+    /// The link is full and the track is unknown: the subscription ends if it turns out to be video.
     pub is_provisional: bool,
-    /// It may add a video track to the node's work.
-    pub may_be_video: bool,
 }
 
 impl Forwarder {
@@ -46,67 +40,39 @@ impl Forwarder {
         let rate = track
             .and_then(|track| track.cache.rate())
             .unwrap_or(subscribe.rate);
-        // It fetches what it lacks, or changes its path.
-        if track.is_some_and(|track| self.is_sent_to(track, key)) {
-            return Ok(Admitted::default());
-        }
-        let priority = track.and_then(|track| track.cache.priority());
-        let is_video = priority.map_or(rate > MAX_AUDIO_RATE, |it| it >= Priority::VideoKey);
-        let admitted = |is_full: bool| match is_full && is_video {
-            true => Err((EndReason::OverCapacity, self.over_capacity(key, rate))),
-            false => Ok(Admitted {
+        let admitted = |rate, is_provisional| {
+            Ok(Admitted {
                 rate,
-                is_provisional: is_full && priority.is_none(),
-                may_be_video: is_video || priority.is_none(),
-            }),
+                is_provisional,
+            })
         };
         let Some((peer, capacity)) = self
             .peers
             .get(&key)
             .and_then(|peer| Some((peer, peer.load.capacity()?)))
         else {
-            return admitted(self.gate.is_closed());
+            return admitted(rate, false);
         };
+        // It fetches what it lacks, or changes its path.
+        if track.is_some_and(|track| self.is_sent_to(track, key)) {
+            return admitted(0, false);
+        }
         let fits = |rate: u64| rate as f64 <= capacity as f64 * FULL_SHARE;
         // The first video track is better in part than not at all.
         let has_video = peer.load.with(0).saturating_sub(peer.load.without_video) > capacity / 4;
         if fits(peer.load.with(rate)) || !has_video && peer.load.with(0) < capacity / 2 {
-            return admitted(self.gate.is_closed());
+            return admitted(rate, false);
         }
-        if fits(peer.load.without_video.saturating_add(rate)) {
-            return admitted(true);
+        let priority = track.and_then(|track| track.cache.priority());
+        let is_video = priority.map_or(rate > MAX_AUDIO_RATE, |it| it >= Priority::VideoKey);
+        if !is_video && fits(peer.load.without_video.saturating_add(rate)) {
+            return admitted(rate, priority.is_none());
         }
         Err((EndReason::OverCapacity, self.over_capacity(key, rate)))
     }
 
-    /// Takes a measurement of the CPU. The subscribers of video that it ends look for another path, or go on with audio.
-    pub(super) fn set_headroom(&mut self, now: Time, headroom: Headroom) {
-        let is_video = |track: &Track| track.cache.priority() >= Some(Priority::VideoKey);
-        let videos = || {
-            let tracks = self.tracks.iter().filter(|(_, track)| is_video(track));
-            tracks.map(|(_, track)| track.receivers.len()).sum()
-        };
-        let mut excess = self.gate.set(now, headroom, videos);
-        while excess > 0
-            && let Some(key) = self.gate.take_newest()
-        {
-            let track = self
-                .receivers
-                .get(key)
-                .and_then(|it| self.tracks.get(it.track));
-            if track.is_some_and(is_video) {
-                let message = format!("{} {OVERLOADED}", self.config.node);
-                self.end_receiver(now, key, EndReason::OverCapacity, &message);
-                excess -= 1;
-            }
-        }
-    }
-
-    /// Why a peer gets no track of this rate.
+    /// Why the link to a peer takes no track of this rate.
     pub(super) fn over_capacity(&self, key: PeerKey, rate: u64) -> String {
-        if self.gate.is_closed() {
-            return format!("{} {OVERLOADED}", self.config.node);
-        }
         let mbps = |bps: u64| bps as f64 / 1e6;
         self.peers.get(&key).map_or_else(String::new, |peer| {
             format!(

@@ -1,6 +1,7 @@
 //! The core's interface and state. Its other modules:
 //!
-//! * `downstream`: subscriptions of peers to this node; `admission`: whether their links and the CPU have room; `local`: subscriptions
+//! * `downstream`: subscriptions of peers to this node; `admission`: whether their links have room;
+//!   `overload`: whether the CPU has; `local`: subscriptions
 //!   of its own consumers, and what it publishes.
 //! * `selection`: which neighbour a track is requested from; `candidates` collects the input for that;
 //!   `connections`: over which net.
@@ -28,9 +29,9 @@ use super::{
     Config, FailoverCause, Input, LocalKey, Numbered, Output, PeerKey, Stats, StreamKey, TrackView,
     cache::Group,
     failover::{Failover, Failovers},
-    gate::Gate,
     load_shedding::LoadShedding,
     local::Source,
+    overload::Overload,
     peer::Peer,
     receiver::{self, Receiver},
     slab::Slab,
@@ -68,8 +69,7 @@ pub struct Forwarder {
     pub(super) rescues: usize,
     pub(super) failovers: Failovers,
     pub(super) load_shedding: LoadShedding,
-    /// Limits the video subscriptions of peers while the node is short of CPU.
-    pub(super) gate: Gate<receiver::Key>,
+    pub(super) overload: Overload,
     /// Streams to be reset once the frames in flight have had time to arrive.
     pub(super) late_resets: VecDeque<(Time, PeerKey, StreamKey)>,
     timers: BTreeSet<(Time, track::Key)>,
@@ -105,7 +105,7 @@ impl Forwarder {
             rescues: 0,
             failovers: Failovers::default(),
             load_shedding: LoadShedding::default(),
-            gate: Gate::default(),
+            overload: Overload::default(),
             late_resets: VecDeque::new(),
             timers: BTreeSet::new(),
             touched: Vec::new(),

@@ -60,6 +60,7 @@ impl Forwarder {
         self.offer_terms(now, &subscribe.track, &subscribe.ticket, false);
         let terms = self.check_terms(&subscribe.track, &subscribe.ticket, Some(key))?;
         let limit = self.config.limits.subscriptions_per_peer;
+        self.admit_flow(key, &subscribe.track)?;
         let Some(peer) = self.peers.get(&key) else {
             return Ok(());
         };
@@ -133,10 +134,7 @@ impl Forwarder {
             crossed.clone(),
             Some(deadline),
         ));
-        if admitted.may_be_video {
-            self.gate.admit();
-            self.gate.remember(now, receiver);
-        }
+        self.remember_subscription(now, receiver);
         if let Some(peer) = self.peers.get_mut(&key) {
             peer.serving.insert(subscribe.id, receiver);
             if let Some(receiver) = self.receivers.get_mut(receiver) {

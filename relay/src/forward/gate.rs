@@ -1,4 +1,4 @@
-//! Limits new work while a node is short of CPU. A relay's work is video subscriptions, and an edge's is viewers.
+//! Limits new work while a node is short of CPU. A relay's work is streams to its neighbours, and an edge's is viewers.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -68,14 +68,9 @@ impl<K> Gate<K> {
         self.headroom
     }
 
-    /// Whether new work is refused.
-    pub fn is_closed(&self) -> bool {
-        self.allowance == Some(0)
-    }
-
     /// Counts new work, unless it is refused.
     pub fn admit(&mut self) -> bool {
-        let is_open = !self.is_closed();
+        let is_open = self.allowance != Some(0);
         self.allowance = self.allowance.map(|left| left.saturating_sub(1));
         is_open
     }
@@ -89,6 +84,11 @@ impl<K> Gate<K> {
     }
 
     /// The work to end next. It may have ended already.
+    pub fn newest(&self) -> Option<&K> {
+        self.recent.back().map(|(_, work)| work)
+    }
+
+    /// Forgets and returns that work.
     pub fn take_newest(&mut self) -> Option<K> {
         self.recent.pop_back().map(|(_, work)| work)
     }

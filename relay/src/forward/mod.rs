@@ -40,6 +40,7 @@ mod load;
 mod load_shedding;
 mod local;
 mod migration;
+mod overload;
 mod path_reversal;
 mod peer;
 mod policy;
@@ -112,7 +113,7 @@ pub enum Input {
         /// Whether it is replaced.
         is_standby: bool,
     },
-    /// How much more video the CPU allows.
+    /// How many more streams the CPU allows.
     Headroom(Headroom),
     /// The connection is gone.
     PeerDown {

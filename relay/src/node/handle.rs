@@ -286,7 +286,23 @@ impl Handle {
         *self.shared.load.lock() = Some(load);
     }
 
-    /// Limits the video that a relay takes while it is short of CPU.
+    /// How long packets wait on their way to this node's connections: the median of their round trips above the
+    /// shortest one. Acknowledgements wait in the same socket as media.
+    pub fn packet_delay(&self) -> Duration {
+        let paths = self
+            .shared
+            .peers
+            .all()
+            .into_iter()
+            .map(|peer| peer.conn.stats().path);
+        let mut delays: Vec<_> = paths
+            .map(|path| path.rtt.saturating_sub(path.min_rtt))
+            .collect();
+        delays.sort_unstable();
+        delays.get(delays.len() / 2).copied().unwrap_or_default()
+    }
+
+    /// Limits the streams that a relay takes while it is short of CPU.
     pub fn set_headroom(&self, headroom: Headroom) {
         let engine = &self.shared.engine;
         engine.with_core(|core, now| core.handle(now, Input::Headroom(headroom)));

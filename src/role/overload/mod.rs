@@ -7,7 +7,7 @@ use std::{ops::RangeInclusive, time::Duration};
 use longspan_command::Outcome;
 use longspan_proto::wire::Role;
 use longspan_records::{cores, cpu_seconds};
-use longspan_relay::forward::Headroom;
+use longspan_relay::{forward::Headroom, node::Handle};
 use longspan_task::essential;
 use metrics::{describe_gauge, gauge};
 use tokio::{
@@ -26,8 +26,9 @@ const PROBES: u32 = 10;
 
 const CPU_PERCENT: RangeInclusive<f64> = 0.0..=100.0;
 const DELAY_MS: RangeInclusive<f64> = 0.0..=10_000.0;
-/// The default at an edge. A relay has none: its work waits in sockets, where a task's delay does not show it.
+/// The defaults. In `bench overload` frames begin to be late at about three times these delays.
 const EDGE_DELAY_MS: f64 = 50.0;
+const RELAY_DELAY_MS: f64 = 6.0;
 
 /// The limits of a node that does not run yet.
 pub struct Monitor {
@@ -39,7 +40,7 @@ impl Monitor {
     pub fn new(config: &config::Overload, role: Role) -> Outcome<Monitor> {
         let delay_ms = config.delay_ms.unwrap_or(match role {
             Role::Edge => EDGE_DELAY_MS,
-            Role::Relay => 0.0,
+            Role::Relay => RELAY_DELAY_MS,
         });
         check_range("overload.cpu_percent", config.cpu_percent, &CPU_PERCENT)?;
         check_range("overload.delay_ms", delay_ms, &DELAY_MS)?;
@@ -51,8 +52,13 @@ impl Monitor {
         Ok(Monitor { policy })
     }
 
-    /// Calls `apply` once a second until `shutdown`.
-    pub fn start(self, shutdown: &CancellationToken, apply: impl Fn(Headroom) + Send + 'static) {
+    /// Calls `apply` once a second until `shutdown`. A `relay`'s work waits in its sockets, and an edge's in its tasks.
+    pub fn start(
+        self,
+        shutdown: &CancellationToken,
+        relay: Option<Handle>,
+        apply: impl Fn(Headroom) + Send + 'static,
+    ) {
         describe_gauge!(
             "longspan_cpu_ratio",
             "CPU use of a relay or edge in the last second, as a ratio of what its affinity and its cgroup's quota allow"
@@ -61,20 +67,21 @@ impl Monitor {
             "longspan_overloaded",
             "1 while a relay or edge limits new work because it is short of CPU, otherwise 0"
         );
-        let run = essential("overload monitor", self.run(apply));
+        let run = essential("overload monitor", self.run(relay, apply));
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(run));
     }
 
-    async fn run(mut self, apply: impl Fn(Headroom)) {
+    async fn run(mut self, relay: Option<Handle>, apply: impl Fn(Headroom)) {
         let mut before = (Instant::now(), cpu_seconds());
         let mut was_overloaded = false;
         loop {
-            let delay = match self.policy.as_ref().is_some_and(Policy::needs_delay) {
-                true => mean_delay().await,
-                false => {
-                    sleep(INTERVAL).await;
-                    Duration::ZERO
-                }
+            let needs_delay = self.policy.as_ref().is_some_and(Policy::needs_delay);
+            let delay = if needs_delay && relay.is_none() {
+                task_delay().await
+            } else {
+                sleep(INTERVAL).await;
+                let relay = relay.as_ref().filter(|_| needs_delay);
+                relay.map_or(Duration::ZERO, Handle::packet_delay)
             };
             // A container's quota can change while it runs.
             let (now, cores) = ((Instant::now(), cpu_seconds()), cores());
@@ -104,7 +111,7 @@ impl Monitor {
 }
 
 /// Measures for an interval how long a task waits to run.
-async fn mean_delay() -> Duration {
+async fn task_delay() -> Duration {
     let (start, pause) = (Instant::now(), INTERVAL / PROBES);
     let mut probes = 0;
     while start.elapsed() < INTERVAL {

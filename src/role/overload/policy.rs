@@ -28,7 +28,7 @@ const MIN_GROWTH: f64 = 0.02;
 pub struct Load {
     /// The share of the CPU that the process may use.
     pub cpu: f64,
-    /// How long a task waits to run.
+    /// How long work waits for the CPU.
     pub delay: Duration,
 }
 

@@ -327,40 +327,53 @@ fn simultaneous_subscriptions_are_accepted_up_to_the_capacity() {
 }
 
 #[test]
-fn a_relay_that_is_short_of_cpu_refuses_video_and_ends_the_newest() {
+fn a_relay_that_is_short_of_cpu_refuses_new_streams_and_ends_the_newest() {
     let mut core = TestCore::new();
     let a = core.peer(1, "a");
-    core.peer(2, "up");
-    let names = ["old", "first", "second", "audio", "refused", "late-audio"];
-    for name in names {
-        core.publish(name);
-        core.publish_group(name, 0);
-        let is_audio = name.ends_with("audio");
-        let priority = if is_audio {
-            Priority::Realtime
-        } else {
-            Priority::VideoKey
+    let subscribe = |core: &mut TestCore, id, stream: &str, name| {
+        let mut track = track(name);
+        track.stream = stream.parse().unwrap();
+        core.input(Input::Publish {
+            track: track.clone(),
+        });
+        let subscribe = Subscribe {
+            id,
+            track,
+            path: Vec::new(),
+            crossed: nodes(&["a"]),
+            start: Start::Latest,
+            rate: 0,
+            budget_ms: 0,
+            ticket: bytes::Bytes::new(),
         };
-        core.publish_frame(name, priority, 10);
-    }
-    let subscribe = |core: &mut TestCore, id: usize| subscribe_at(core, a, id as u64, names[id], 0);
-    subscribe(&mut core, 0);
+        core.receive(a, Message::Subscribe(subscribe));
+    };
+    let ended = |core: &mut TestCore| -> Vec<u64> {
+        let ends = core.ends();
+        assert!(ends.iter().all(|(.., why)| *why == EndReason::OverCapacity));
+        ends.iter().map(|(_, id, _)| *id).collect()
+    };
+    subscribe(&mut core, 0, "old", "video");
     core.advance(Duration::from_secs(30));
-    (1..4).for_each(|id| subscribe(&mut core, id));
+    subscribe(&mut core, 1, "first", "video");
+    subscribe(&mut core, 2, "second", "video");
     core.input(Input::Headroom(Headroom::Grow(0.0)));
-    (4..6).for_each(|id| subscribe(&mut core, id));
-    let ended = |id| [(1, id, EndReason::OverCapacity)];
-    assert_eq!(core.ends(), ended(4));
+    subscribe(&mut core, 3, "second", "audio");
+    subscribe(&mut core, 4, "third", "audio");
+    subscribe(&mut core, 5, "@room", "log");
+    assert_eq!(ended(&mut core), [4]);
 
-    for expected in [&ended(2)[..], &ended(1), &[]] {
+    for expected in [&[3, 2][..], &[1], &[]] {
         core.input(Input::Headroom(Headroom::Shed(0.1)));
-        assert_eq!(core.ends(), expected);
+        assert_eq!(ended(&mut core), expected);
     }
-    // One video is left.
-    core.input(Input::Headroom(Headroom::Grow(2.0)));
-    assert_eq!(gets(&mut core, a, 10..20, 1_000_000), 2);
+    core.input(Input::Headroom(Headroom::Grow(1.0)));
+    subscribe(&mut core, 6, "second", "video");
+    subscribe(&mut core, 7, "second", "audio");
+    subscribe(&mut core, 8, "first", "video");
     core.input(Input::Headroom(Headroom::Unlimited));
-    assert_eq!(gets(&mut core, a, 20..30, 1_000_000), 10);
+    subscribe(&mut core, 9, "first", "video");
+    assert_eq!(ended(&mut core), [8]);
 }
 
 #[test]

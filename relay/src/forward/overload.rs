@@ -1,0 +1,99 @@
+//! Which subscriptions a relay refuses or ends while it is short of CPU.
+//!
+//! Its work is counted in flows: all tracks of a stream that one neighbour gets. They are admitted and ended together,
+//! because a frame of audio costs about as much as one of video. A room's messages are always admitted.
+
+use std::{
+    collections::HashSet,
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+};
+
+use longspan_proto::{ids::TrackId, time::Time, wire::EndReason};
+
+use super::{
+    Forwarder, Gate, Headroom, PeerKey,
+    receiver::{self, To},
+};
+
+/// A hash of a flow's link, room and stream.
+type Flow = u64;
+
+#[derive(Debug, Default)]
+pub(super) struct Overload {
+    gate: Gate<receiver::Key>,
+    /// While new work is limited: the flows that are served.
+    flows: HashSet<Flow>,
+}
+
+impl Forwarder {
+    /// Takes a measurement of the CPU. The subscribers of flows that it ends look for another path.
+    pub(super) fn set_headroom(&mut self, now: Time, headroom: Headroom) {
+        let mut flows = HashSet::new();
+        if headroom != Headroom::Unlimited {
+            flows.extend(
+                self.receivers
+                    .iter()
+                    .filter_map(|(key, _)| self.flow_of(key)),
+            );
+        }
+        let excess = self.overload.gate.set(now, headroom, || flows.len());
+        let mut ended = HashSet::new();
+        while excess > 0
+            && let Some(&key) = self.overload.gate.newest()
+        {
+            if let Some(flow) = self.flow_of(key) {
+                if ended.len() == excess && !ended.contains(&flow) {
+                    break;
+                }
+                ended.insert(flow);
+                flows.remove(&flow);
+                let message = self.overloaded();
+                self.end_receiver(now, key, EndReason::OverCapacity, &message);
+            }
+            self.overload.gate.take_newest();
+        }
+        self.overload.flows = flows;
+    }
+
+    /// Counts a peer's subscription, unless it begins a flow beyond the headroom.
+    pub(super) fn admit_flow(
+        &mut self,
+        peer: PeerKey,
+        track: &TrackId,
+    ) -> Result<(), (EndReason, String)> {
+        if self.overload.gate.headroom() == Headroom::Unlimited {
+            return Ok(());
+        }
+        let flow = self.flow(peer, track);
+        if let Some(flow) = flow.filter(|flow| !self.overload.flows.contains(flow)) {
+            if !self.overload.gate.admit() {
+                return Err((EndReason::OverCapacity, self.overloaded()));
+            }
+            self.overload.flows.insert(flow);
+        }
+        Ok(())
+    }
+
+    /// A peer has subscribed.
+    pub(super) fn remember_subscription(&mut self, now: Time, key: receiver::Key) {
+        self.overload.gate.remember(now, key);
+    }
+
+    fn flow(&self, peer: PeerKey, track: &TrackId) -> Option<Flow> {
+        let hasher = BuildHasherDefault::<DefaultHasher>::default();
+        let flow = (self.link_of(peer), &track.room, &track.stream);
+        (!track.stream.is_reserved()).then(|| hasher.hash_one(flow))
+    }
+
+    fn flow_of(&self, key: receiver::Key) -> Option<Flow> {
+        let receiver = self.receivers.get(key)?;
+        match receiver.to {
+            To::Peer(peer, _) => self.flow(peer, &self.tracks.get(receiver.track)?.id),
+            To::Local(_) => None,
+        }
+    }
+
+    fn overloaded(&self) -> String {
+        format!("{} is overloaded (overload.cpu_percent)", self.config.node)
+    }
+}
