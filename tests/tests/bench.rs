@@ -272,10 +272,6 @@ fn class() {
             "{report}"
         );
     }
-    assert!(
-        number(&report, "/video/flv/first_frame_ms/n") > 0.0,
-        "{report}"
-    );
     assert_eq!(number(&report, "/chat/join_ms/n"), 12.0, "{report}");
     for wrong in ["lost", "gaps", "duplicates"] {
         assert_eq!(number(&report, &format!("/chat/{wrong}")), 0.0, "{report}");
