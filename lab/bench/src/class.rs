@@ -19,6 +19,7 @@ use crate::{
     room_log::{
         backbone::{Layout, LocalBackbone, Options},
         counters::Counters,
+        low_priority::lower_priority,
         members::Members,
     },
     rtmp_publisher::Publisher,
@@ -90,6 +91,9 @@ pub async fn run(args: &Args) -> Outcome<Value> {
         regions: &REGIONS,
         ..Layout::default()
     };
+    // The nodes inherit it, and so have the priority of the members. Otherwise their many threads starve the load on a
+    // small machine, and the figures are those of late clients.
+    lower_priority();
     let dir = std::env::temp_dir();
     let backbone = LocalBackbone::start_in(&layout, EDGES, &dir, &Options::default()).await?;
     let mut teacher = Publisher::start(&backbone.rtmp[0], STREAM).await?;
@@ -202,7 +206,8 @@ async fn wait_for_lesson(edge: &str) -> Outcome {
 impl Students {
     /// Runs [`Students::watch`] in another process.
     async fn spawn(&self, edges: &[String]) -> Outcome<Value> {
-        let child = Command::new("/proc/self/exe")
+        let mut command = Command::new("/proc/self/exe");
+        command
             .args(["bench", "-o", "json", "class-viewers"])
             .arg(format!("--students={}", self.students))
             .arg(format!("--hls-percent={}", self.hls_percent))
@@ -210,8 +215,10 @@ impl Students {
             .arg(format!("--seconds={}", self.seconds))
             .args(edges)
             .stdout(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn();
+            .kill_on_drop(true);
+        // A worker thread still has the normal priority, which the process inherits.
+        let child = tokio::spawn(async move { command.spawn() }).await;
+        let child = child.map_err(Failure::failed)?;
         let output = child.map_err(Failure::failed)?.wait_with_output().await;
         let output = output.map_err(Failure::failed)?;
         serde_json::from_slice(&output.stdout)

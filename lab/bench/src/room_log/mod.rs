@@ -14,7 +14,7 @@ mod chart;
 mod connection;
 pub mod counters;
 mod frames;
-mod low_priority;
+pub mod low_priority;
 pub mod members;
 mod reader_threads;
 mod receive_time;
