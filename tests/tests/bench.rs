@@ -56,7 +56,7 @@ fn record() {
 #[test]
 fn control_accepts_every_publisher_and_outlives_its_leader() {
     let etcd = std::env::var("LONGSPAN_TEST_ETCD").unwrap_or_else(|_| "/usr/bin/etcd".into());
-    let size = "--relays 3 --edges 4 --rooms 20 --publishers 5 --seconds 1";
+    let size = "--relays 3 --edges 4 --rooms 20 --publishers 5 --seconds 1 --no-fsync";
     let report = bench(&format!("control {size} --etcd {etcd}"));
     assert_eq!(number(&report, "/accept_ms/n"), 5.0, "{report}");
     for stage in ["sessions_s", "routes_s", "rooms_s"] {

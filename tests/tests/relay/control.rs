@@ -336,6 +336,40 @@ async fn a_node_finds_controllers_that_replaced_all_it_knew() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_applies_changes_of_the_directory_or_joins_again_without_one() {
+    let mut controller = Controller::start(free()).await;
+    let running = Running::start(node(controller.address)).await;
+    let url = format!("http://{}", controller.address);
+    let version = |digest, controllers| control::Directory {
+        digest,
+        controllers,
+        ..control::Directory::default()
+    };
+    let change = |base| {
+        to_node::Message::DirectoryChange(control::DirectoryChange {
+            base,
+            changed: Some(version(2, vec![format!("{url}/")])),
+            gone: Vec::new(),
+        })
+    };
+    let mut seen = controller.session().await;
+    assert_eq!(seen.welcome(7).await.directory, 0);
+    seen.say(to_node::Message::Directory(version(1, Vec::new())))
+        .await;
+    seen.say(change(1)).await;
+    eventually("it has applied the change", PATIENCE, async || {
+        running.handle.controllers().len() == 2
+    })
+    .await;
+    drop(seen);
+    let mut seen = controller.session().await;
+    assert_eq!(seen.welcome(7).await.directory, 2);
+    seen.say(change(1)).await;
+    assert_eq!(controller.session().await.welcome(7).await.directory, 0);
+    soon("the end", running.stop()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_runs_without_a_controller_and_is_not_ready() {
     let address = free_address();
     let running = Running::start(node(address)).await;

@@ -28,7 +28,7 @@ fn publishers_are_accepted_while_routes_are_computed_and_joins_wait() {
     assert_eq!(world.room_sent(edge, "class").unwrap().streams.len(), 1);
     let late = world.join("sg-relay-1", 1, 0);
     world.receive(late, NodeMessage::Heartbeat);
-    assert_eq!(world.state().postponed(), 2);
+    assert!(!world.state().nodes.contains_key(&node("sg-relay-1")));
     assert!(world.table(edge).unwrap().paths.is_empty());
 
     let finish = |world: &mut World| {

@@ -56,7 +56,7 @@ impl Cluster {
             dir: tempfile::tempdir().map_err(Failure::failed)?,
             ports: Ports::auto()?,
         };
-        cluster.start_etcd(&args.etcd)?;
+        cluster.start_etcd(args)?;
         for member in &cluster.etcd {
             member.reaches("etcd_server_has_leader").await?;
         }
@@ -85,7 +85,7 @@ impl Cluster {
         Ok(path)
     }
 
-    fn start_etcd(&mut self, program: &Path) -> Outcome {
+    fn start_etcd(&mut self, args: &Args) -> Outcome {
         let mut peers = Vec::new();
         for n in 0..MEMBERS {
             peers.push(format!("http://{}", self.address(Purpose::EdgeRtmp, n)?));
@@ -95,8 +95,9 @@ impl Cluster {
         for (n, peer) in peers.iter().enumerate() {
             let name = format!("etcd-{n}");
             let url = format!("http://{}", self.address(Purpose::EdgeHttp, n)?);
-            let mut command = Command::new(program);
+            let mut command = Command::new(&args.etcd);
             command
+                .args(args.no_fsync.then_some("--unsafe-no-fsync"))
                 .args(["--name", &name, "--initial-cluster", &all])
                 .args([
                     "--listen-client-urls",

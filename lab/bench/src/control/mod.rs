@@ -59,9 +59,12 @@ pub struct Args {
     /// Publishers per second
     #[arg(long, default_value_t = 500, value_parser = value_parser!(u32).range(1..))]
     rate: u32,
-    /// Links between relays whose delay changes, per second; at most one per relay
+    /// Links between relays whose delay changes, per second; at most one per link report
     #[arg(long, default_value_t = 10)]
     link_changes: u16,
+    /// Lengthen the intervals of nodes' pings and link reports by this factor, for a machine with few cores
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..=100))]
+    stretch: u32,
     /// Number of controllers
     #[arg(long, default_value_t = 2, value_parser = value_parser!(u8).range(2..=7))]
     controllers: u8,
@@ -74,6 +77,9 @@ pub struct Args {
     /// The etcd binary
     #[arg(long, default_value = "etcd")]
     etcd: PathBuf,
+    /// Run etcd without fsync, for a disk that is too slow for three members
+    #[arg(long)]
+    no_fsync: bool,
     /// The longspan binary of the controllers [default: this one]
     #[arg(long)]
     program: Option<PathBuf>,
@@ -86,6 +92,8 @@ struct Backbone {
     urls: Vec<String>,
     /// The chance that a relay's report has a changed link.
     change_chance: f64,
+    /// The factor on the intervals of pings and link reports.
+    stretch: u32,
     /// Received in directories, in route tables, and in other messages.
     bytes: [AtomicU64; 3],
     /// Sessions that have begun.
@@ -155,10 +163,12 @@ impl Run<'_> {
         };
         let nodes = (0..count).map(node).collect::<Outcome<_>>()?;
         let cluster = Cluster::start(args, &authority).await?;
+        let changes = f64::from(u32::from(args.link_changes) * args.stretch);
         let backbone = Arc::new(Backbone {
             layout,
             urls: cluster.urls.clone(),
-            change_chance: (f64::from(args.link_changes) / f64::from(args.relays)).min(1.0),
+            change_chance: (changes / f64::from(args.relays)).min(1.0),
+            stretch: args.stretch,
             bytes: Default::default(),
             sessions: AtomicU64::new(0),
         });

@@ -97,7 +97,7 @@ impl Node {
             let url = leader.unwrap_or_else(|| urls[rotation.next_listed() % urls.len()].clone());
             let ended = match self.connect(url).await {
                 Ok(channel) => tokio::select! {
-                    ended = ping(channel.clone()) => ended,
+                    ended = ping(channel.clone(), PING_PAUSE * backbone.stretch) => ended,
                     Err(ended) = session.hold(channel) => ended,
                 },
                 Err(why) => Status::from_error(why.into()),
@@ -195,12 +195,12 @@ pub fn watch(room: &str) -> Message {
 }
 
 /// Returns when the connection breaks.
-async fn ping(channel: Channel) -> Status {
+async fn ping(channel: Channel, pause: Duration) -> Status {
     let mut client = NodesClient::new(channel);
     loop {
         if let Err(why) = client.ping(PingRequest::default()).await {
             return why;
         }
-        sleep(PING_PAUSE).await;
+        sleep(pause).await;
     }
 }

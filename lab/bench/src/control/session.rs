@@ -121,8 +121,10 @@ impl<'a> Session<'a> {
         self.lease = welcome.session;
         self.backbone.sessions.fetch_add(1, Relaxed);
         let ttl = Duration::from_millis(welcome.ttl_ms.into());
-        let (mut heartbeats, mut reports) =
-            (ticks(heartbeat_interval(ttl)), ticks(REPORT_INTERVAL));
+        let (mut heartbeats, mut reports) = (
+            ticks(heartbeat_interval(ttl)),
+            ticks(REPORT_INTERVAL * self.backbone.stretch),
+        );
         {
             let mut state = self.node.state.lock();
             state.rooms.iter().for_each(|room| send(watch(room)));
@@ -141,7 +143,12 @@ impl<'a> Session<'a> {
             tokio::select! {
                 received = incoming.message() => {
                     let received = received?.ok_or_else(|| Status::aborted("the session was closed"))?;
+                    let neighbours = self.neighbours.len();
                     self.receive(received).map_err(Status::data_loss)?.into_iter().for_each(send);
+                    // A real node reports new links at once, too.
+                    if self.neighbours.len() != neighbours {
+                        reports.reset_immediately();
+                    }
                 }
                 _ = heartbeats.tick() => send(Message::Heartbeat(Heartbeat {})),
                 _ = reports.tick() => send(self.links()),
