@@ -37,6 +37,8 @@ const ROOM: &str = "class";
 const STREAM: &str = "class/teacher";
 /// The buffers of an FLV player, and of a player of low-latency HLS.
 const BUFFERS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(3)];
+/// From this many students on, the load competes with the nodes for the CPU.
+const LARGE_CLASS: u32 = 1_000;
 const MESSAGE_BYTES: usize = 100;
 /// Time limit until the lesson plays at an edge.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -93,7 +95,9 @@ pub async fn run(args: &Args) -> Outcome<Value> {
     };
     // The nodes inherit it, and so have the priority of the members. Otherwise their many threads starve the load on a
     // small machine, and the figures are those of late clients.
-    lower_priority();
+    if students.students >= LARGE_CLASS {
+        lower_priority();
+    }
     let dir = std::env::temp_dir();
     let backbone = LocalBackbone::start_in(&layout, EDGES, &dir, &Options::default()).await?;
     let mut teacher = Publisher::start(&backbone.rtmp[0], STREAM).await?;
