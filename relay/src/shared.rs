@@ -79,6 +79,8 @@ pub(crate) struct Shared {
     pub special_queries: Mutex<Vec<(Wanted, mpsc::Sender<IncomingQuery>)>>,
     /// An edge's load, as it was measured last.
     pub load: Mutex<Option<control::EdgeLoad>>,
+    /// The process is short of CPU and limits new work.
+    pub is_overloaded: AtomicBool,
     /// Another node has this node's name: this one keeps away from others, which would take it for that one.
     pub name_in_use: watch::Sender<bool>,
     /// The room log that this node hosts, if it does.
@@ -225,7 +227,12 @@ impl Shared {
                 more.unwrap_or_default()
             )
         });
-        udp.into_iter().chain(self.control.warning()).collect()
+        let cpu = (self.is_overloaded.load(Ordering::Relaxed))
+            .then(|| "overloaded: short of CPU and limiting new work".to_owned());
+        [udp, cpu, self.control.warning()]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     /// Counts the bytes that this node sends to a neighbour.

@@ -83,7 +83,7 @@ pub async fn bind(
         all
     }));
     let limited = handle.clone();
-    monitor.start(&shutdown, None, move |it| {
+    monitor.start(&shutdown, handle.node().clone(), move |it| {
         limited.streams().set_headroom(it)
     });
     let current = Arc::new(Mutex::new(config.auth.clone()));

@@ -35,7 +35,7 @@ pub async fn bind(
     let stored = move |at_ms, span_ms| logs.take(host.take_stored_rooms(), at_ms, span_ms);
     records.sources.push(Box::new(stored));
     let limited = node.handle();
-    monitor.start(&shutdown, Some(node.handle()), move |headroom| {
+    monitor.start(&shutdown, node.handle(), move |headroom| {
         limited.set_headroom(headroom)
     });
     tracing::info!(quic = %state.address(), "listening");

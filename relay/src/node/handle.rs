@@ -302,6 +302,12 @@ impl Handle {
         delays.get(delays.len() / 2).copied().unwrap_or_default()
     }
 
+    /// Whether the node reports, as a warning, that it is short of CPU.
+    pub fn set_overloaded(&self, is_overloaded: bool) {
+        let flag = &self.shared.is_overloaded;
+        flag.store(is_overloaded, std::sync::atomic::Ordering::Relaxed);
+    }
+
     /// Limits the streams that a relay takes while it is short of CPU.
     pub fn set_headroom(&self, headroom: Headroom) {
         let engine = &self.shared.engine;

@@ -122,6 +122,7 @@ impl Node {
             queries: OnceLock::new(),
             special_queries: Mutex::default(),
             load: Mutex::default(),
+            is_overloaded: false.into(),
             name_in_use: watch::Sender::new(false),
             room_log: OnceLock::new(),
             has_confined_group: true.into(),

@@ -34,6 +34,7 @@ const RELAY_DELAY_MS: f64 = 6.0;
 pub struct Monitor {
     /// None: the node takes all work.
     policy: Option<Policy>,
+    role: Role,
 }
 
 impl Monitor {
@@ -49,14 +50,14 @@ impl Monitor {
             delay: Duration::from_secs_f64(delay_ms / 1e3),
         };
         let policy = (limit.cpu > 0.0).then(|| Policy::new(limit));
-        Ok(Monitor { policy })
+        Ok(Monitor { policy, role })
     }
 
-    /// Calls `apply` once a second until `shutdown`. A `relay`'s work waits in its sockets, and an edge's in its tasks.
+    /// Calls `apply` once a second until `shutdown`. A relay's work waits in its sockets, and an edge's in its tasks.
     pub fn start(
         self,
         shutdown: &CancellationToken,
-        relay: Option<Handle>,
+        node: Handle,
         apply: impl Fn(Headroom) + Send + 'static,
     ) {
         describe_gauge!(
@@ -67,20 +68,20 @@ impl Monitor {
             "longspan_overloaded",
             "1 while a relay or edge limits new work because it is short of CPU, otherwise 0"
         );
-        let run = essential("overload monitor", self.run(relay, apply));
+        let run = essential("overload monitor", self.run(node, apply));
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(run));
     }
 
-    async fn run(mut self, relay: Option<Handle>, apply: impl Fn(Headroom)) {
+    async fn run(mut self, node: Handle, apply: impl Fn(Headroom)) {
         let mut before = (Instant::now(), cpu_seconds());
         let mut was_overloaded = false;
         loop {
             let needs_delay = self.policy.as_ref().is_some_and(Policy::needs_delay);
-            let delay = if needs_delay && relay.is_none() {
+            let delay = if needs_delay && self.role == Role::Edge {
                 task_delay().await
             } else {
                 sleep(INTERVAL).await;
-                let relay = relay.as_ref().filter(|_| needs_delay);
+                let relay = needs_delay.then_some(&node);
                 relay.map_or(Duration::ZERO, Handle::packet_delay)
             };
             // A container's quota can change while it runs.
@@ -91,6 +92,7 @@ impl Monitor {
             let headroom = policy.map_or(Headroom::Unlimited, |it| it.sample(Load { cpu, delay }));
             apply(headroom);
             let is_overloaded = headroom != Headroom::Unlimited;
+            node.set_overloaded(is_overloaded);
             gauge!("longspan_cpu_ratio").set(cpu);
             gauge!("longspan_overloaded").set(u8::from(is_overloaded));
             tracing::debug!(cpu, ?delay, ?headroom, "CPU use");
