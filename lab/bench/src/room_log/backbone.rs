@@ -24,6 +24,7 @@ use longspan_command::{
 };
 use longspan_lab::{matrix::Matrix, wan::Profile, world::Everywhere};
 use longspan_proto::ids::{NodeId, Region};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -304,6 +305,24 @@ impl LocalBackbone {
     /// Stops all nodes in order.
     pub async fn end(self) -> Outcome {
         self.nodes.stop().await
+    }
+}
+
+/// Nodes that still run would write into their directory while it is being removed.
+impl Drop for LocalBackbone {
+    fn drop(&mut self) {
+        for (.., state) in self.nodes.list() {
+            if let State::Running { pid } = state
+                && let Some(pid) = Pid::from_raw(pid as i32)
+                && kill_process(pid, Signal::KILL).is_ok()
+            {
+                // The node's own task collects its exit status.
+                let _ = waitid(
+                    WaitId::Pid(pid),
+                    WaitIdOptions::EXITED | WaitIdOptions::NOWAIT,
+                );
+            }
+        }
     }
 }
 
