@@ -137,7 +137,10 @@ fn it_stays_within_the_residency_and_off_older_edges() {
     world.step();
     world.report("", false);
     world.room.countries = ["AT".to_owned()].into();
-    world.edge("at-1").info.features &= features::announced() >> 3;
+    let older = &mut world.edge("at-1").info.features;
+    while features::RESTREAMING.is_in(*older) {
+        *older >>= 1;
+    }
     assert_eq!(world.step(), "none");
     let error = world.restream.progress.error.clone().unwrap();
     assert!(error.contains("at-1: it runs an older release"), "{error}");
