@@ -3,16 +3,11 @@
 //! Viewers are refused first. Publishers and members are refused only while the edge is saturated: a class depends on
 //! its teacher, and a student without video still has the chat.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
-use longspan_relay::forward::{Gate, Headroom};
-use parking_lot::Mutex;
-use tokio_util::sync::CancellationToken;
+use longspan_relay::forward::Headroom;
 
 use crate::{auth::Denied, permit::Permit, streams::Streams};
-
-/// Knows recent viewers by what ends their permits.
-pub(crate) type ViewerGate = Mutex<Gate<Weak<CancellationToken>>>;
 
 impl Streams {
     /// Takes the result of a measurement of the CPU. Viewers that it disconnects are redirected when they reconnect.

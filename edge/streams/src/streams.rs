@@ -1,13 +1,16 @@
 //! The state that all protocols of an edge share, and its background work.
 
 use std::{
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
 
 use bytes::Bytes;
 use longspan_proto::control::{Keyring, answer::Reply, query::Request};
-use longspan_relay::node::{Handle, Verb};
+use longspan_relay::{
+    forward::Gate,
+    node::{Handle, Verb},
+};
 use tokio::{
     sync::{Mutex, Semaphore, watch},
     time::{Instant, sleep, timeout},
@@ -21,7 +24,6 @@ use crate::{
     jobs::Jobs,
     key_frame,
     limits::Limits,
-    overload::ViewerGate,
     publish::Publications,
     quality::Quality,
     registry::Registry,
@@ -82,7 +84,8 @@ pub struct Streams {
     pub(crate) catalogs: CatalogCache,
     /// One permit for each viewer.
     pub(crate) viewers: Arc<Semaphore>,
-    pub(crate) gate: ViewerGate,
+    /// Knows recent viewers by what ends their permits.
+    pub(crate) gate: parking_lot::Mutex<Gate<Weak<CancellationToken>>>,
 }
 
 impl Streams {
@@ -118,7 +121,7 @@ impl Streams {
             registry: Registry::new(limits.streams),
             catalogs: CatalogCache::default(),
             viewers: Arc::new(Semaphore::new(limits.viewers)),
-            gate: ViewerGate::default(),
+            gate: Default::default(),
             node,
         }
     }

@@ -39,7 +39,7 @@ const MAX_TIMEOUTS: usize = 16;
 /// What a client does here.
 pub(super) enum Side {
     Publisher(Receiver),
-    Viewer(Player),
+    Viewer(Box<Player>),
 }
 
 /// See the [module](self).

@@ -42,8 +42,9 @@ impl Server {
             selection.check_transcoding(&catalog)?;
         }
         let feed_closed = feed.closed();
-        let side =
-            |video, audio| Side::Viewer(Player::new(RtcViewer::new(feed, seat), video, audio));
+        let side = |video, audio| {
+            Side::Viewer(Player::new(RtcViewer::new(feed, seat), video, audio).into())
+        };
         let (opened, session) = self.open(&permit, offer, Direction::Out, side).await?;
         streams.tasks.spawn(async move {
             tokio::select! {

@@ -13,7 +13,7 @@
 //! * `feed`: puts frames into the caches, and evicts old ones; `transmit`: sends them to receivers.
 
 use std::{
-    collections::{BTreeSet, HashMap, VecDeque},
+    collections::{BTreeSet, HashMap, HashSet, VecDeque},
     sync::Arc,
     time::Duration,
 };
@@ -26,12 +26,12 @@ use longspan_proto::{
 use longspan_topology::routes::Routes;
 
 use super::{
-    Config, FailoverCause, Input, LocalKey, Numbered, Output, PeerKey, Stats, StreamKey, TrackView,
+    Config, FailoverCause, Gate, Input, LocalKey, Numbered, Output, PeerKey, Stats, StreamKey,
+    TrackView,
     cache::Group,
     failover::{Failover, Failovers},
     load_shedding::LoadShedding,
     local::Source,
-    overload::Overload,
     peer::Peer,
     receiver::{self, Receiver},
     slab::Slab,
@@ -69,7 +69,9 @@ pub struct Forwarder {
     pub(super) rescues: usize,
     pub(super) failovers: Failovers,
     pub(super) load_shedding: LoadShedding,
-    pub(super) overload: Overload,
+    pub(super) gate: Gate<receiver::Key>,
+    /// While new work is limited: hashes of the flows that are served (see `overload`).
+    pub(super) flows: HashSet<u64>,
     /// Streams to be reset once the frames in flight have had time to arrive.
     pub(super) late_resets: VecDeque<(Time, PeerKey, StreamKey)>,
     timers: BTreeSet<(Time, track::Key)>,
@@ -105,7 +107,8 @@ impl Forwarder {
             rescues: 0,
             failovers: Failovers::default(),
             load_shedding: LoadShedding::default(),
-            overload: Overload::default(),
+            gate: Gate::default(),
+            flows: HashSet::new(),
             late_resets: VecDeque::new(),
             timers: BTreeSet::new(),
             touched: Vec::new(),

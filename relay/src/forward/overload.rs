@@ -11,19 +11,12 @@ use std::{
 use longspan_proto::{ids::TrackId, time::Time, wire::EndReason};
 
 use super::{
-    Forwarder, Gate, Headroom, PeerKey,
+    Forwarder, Headroom, PeerKey,
     receiver::{self, To},
 };
 
 /// A hash of a flow's link, room and stream.
 type Flow = u64;
-
-#[derive(Debug, Default)]
-pub(super) struct Overload {
-    gate: Gate<receiver::Key>,
-    /// While new work is limited: the flows that are served.
-    flows: HashSet<Flow>,
-}
 
 impl Forwarder {
     /// Takes a measurement of the CPU. The subscribers of flows that it ends look for another path.
@@ -36,10 +29,10 @@ impl Forwarder {
                     .filter_map(|(key, _)| self.flow_of(key)),
             );
         }
-        let excess = self.overload.gate.set(now, headroom, || flows.len());
+        let excess = self.gate.set(now, headroom, || flows.len());
         let mut ended = HashSet::new();
         while excess > 0
-            && let Some(&key) = self.overload.gate.newest()
+            && let Some(&key) = self.gate.newest()
         {
             if let Some(flow) = self.flow_of(key) {
                 if ended.len() == excess && !ended.contains(&flow) {
@@ -50,9 +43,9 @@ impl Forwarder {
                 let message = self.overloaded();
                 self.end_receiver(now, key, EndReason::OverCapacity, &message);
             }
-            self.overload.gate.take_newest();
+            self.gate.take_newest();
         }
-        self.overload.flows = flows;
+        self.flows = flows;
     }
 
     /// Counts a peer's subscription, unless it begins a flow beyond the headroom.
@@ -61,22 +54,22 @@ impl Forwarder {
         peer: PeerKey,
         track: &TrackId,
     ) -> Result<(), (EndReason, String)> {
-        if self.overload.gate.headroom() == Headroom::Unlimited {
+        if self.gate.headroom() == Headroom::Unlimited {
             return Ok(());
         }
         let flow = self.flow(peer, track);
-        if let Some(flow) = flow.filter(|flow| !self.overload.flows.contains(flow)) {
-            if !self.overload.gate.admit() {
+        if let Some(flow) = flow.filter(|flow| !self.flows.contains(flow)) {
+            if !self.gate.admit() {
                 return Err((EndReason::OverCapacity, self.overloaded()));
             }
-            self.overload.flows.insert(flow);
+            self.flows.insert(flow);
         }
         Ok(())
     }
 
     /// A peer has subscribed.
     pub(super) fn remember_subscription(&mut self, now: Time, key: receiver::Key) {
-        self.overload.gate.remember(now, key);
+        self.gate.remember(now, key);
     }
 
     fn flow(&self, peer: PeerKey, track: &TrackId) -> Option<Flow> {

@@ -19,7 +19,6 @@ use crate::{
     forward,
     neighbours::Protocol,
     peer::{Peer, Preference},
-    quic::capacity_share,
     repair::{Measured, policy::SecondPath},
     shared::Shared,
 };
@@ -290,4 +289,31 @@ fn payload(peer: &Peer) -> [u64; 2] {
     let stats = peer.conn.stats();
     let all = [stats.udp_rx.bytes, stats.udp_tx.bytes];
     [0, 1].map(|at| all[at].saturating_sub(peer.padding[at].load(Ordering::Relaxed)))
+}
+
+/// The part of a link's capacity for the connection that sends at the rate `own`, of those in `all`: that rate and an equal
+/// share of what is unused. It is never below an equal share of the whole, which a new lane soon needs.
+fn capacity_share(capacity: u64, own: u64, all: &[u64]) -> u64 {
+    let (total, count) = (all.iter().sum::<u64>(), all.len().max(1) as u64);
+    let share = match capacity.checked_sub(total) {
+        Some(unused) => own + unused / count,
+        None => (u128::from(own) * u128::from(capacity) / u128::from(total)) as u64,
+    };
+    share.clamp(capacity / count, capacity)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_connections_of_a_link_share_its_capacity() {
+        let shares =
+            |all: &[u64]| Vec::from_iter(all.iter().map(|own| capacity_share(900, *own, all)));
+        assert_eq!(shares(&[0]), [900]);
+        assert_eq!(shares(&[5_000]), [900]);
+        assert_eq!(shares(&[200, 200, 200]), [300, 300, 300]);
+        assert_eq!(shares(&[600, 0]), [750, 450], "a new lane");
+        assert_eq!(shares(&[600, 600]), [450, 450], "an overload");
+    }
 }

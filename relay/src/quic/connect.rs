@@ -13,7 +13,7 @@ use tokio::{
 use tokio_util::task::TaskTracker;
 
 use super::{
-    hello, limits, peer,
+    hello, lane_dial, limits, peer,
     refusal::{Refusal, refuse},
     tcp,
     worker::Worker,
@@ -80,10 +80,12 @@ pub(super) async fn connect(
         let greeted = hello::dialer(&conn, &shared.config, &target.node, None).await;
         let begun =
             greeted.and_then(|g| peer::begin(shared, tasks, &worker, conn.clone(), g, true));
-        begun.map_err(|refusal| {
+        let peer = begun.map_err(|refusal| {
             refuse(&conn, &refusal);
             format!("{}: {refusal}", conn.remote_address())
-        })
+        })?;
+        tasks.spawn(lane_dial::run(shared.clone(), tasks.clone(), peer));
+        Ok(())
     };
     timeout(patience, greet).await.unwrap_or_else(|_| {
         let refusal = Refusal::Timeout(patience);

@@ -94,7 +94,7 @@ pub(crate) async fn acceptor(
     let mut greeted = receive_hello(conn, config, send, recv).await?;
     // Before the answer, after which the dialer requests tracks over it.
     if greeted.features & IS_LANE != 0 {
-        greeted.primary = Some(lanes::admit(shared, worker, &greeted)?);
+        greeted.primary = Some(lanes::admit(shared, worker, &greeted.node, greeted.boot)?);
     }
     send_hello(&mut greeted.send, config, false).await?;
     Ok(greeted)

@@ -7,7 +7,7 @@
 //! * `tcp`: the fallback transport.
 //! * [`transport`]: QUIC's configuration; `controller`: the adapter of our congestion controller; `pace`: its pacer.
 //! * `accept`, `connect`: make connections; `dial`: when; `hello`: their first messages; `refusal`: why there is none.
-//! * `lanes`: further connections of a busy link, on other threads.
+//! * `lanes`: further connections of a busy link, on other threads; `lane_dial`: opens them.
 //! * `peer`: runs one connection; `read`: its incoming groups; `allowance`: how many streams a neighbour may open.
 //! * `writers`: serves the connections that are `ready`; `write`: one of them; `streams`: its outgoing groups;
 //!   `waiting`: what QUIC has not accepted.
@@ -26,6 +26,7 @@ mod device;
 mod dial;
 pub(crate) mod endpoint;
 mod hello;
+mod lane_dial;
 mod lanes;
 pub mod limits;
 mod moderation;
@@ -54,5 +55,4 @@ pub(crate) use connect::resolve;
 pub(crate) use device::follow_devices;
 pub(crate) use dial::keep_neighbours;
 pub(crate) use endpoint::bind;
-pub(crate) use lanes::capacity_share;
 pub(crate) use peer::{announce_close, close_all, close_revoked};

@@ -58,7 +58,7 @@ pub(super) fn begin(
     conn: Connection,
     greeted: Greeted,
     dialed: bool,
-) -> Result<(), Refusal> {
+) -> Result<Arc<Peer>, Refusal> {
     let closing = || Refusal::Limit("this node is shutting down".into());
     let writers = shared.endpoint.writers[worker.thread.index]
         .upgrade()
@@ -201,7 +201,7 @@ pub(super) fn begin(
     tasks.spawn(run(
         shared.clone(),
         tasks.clone(),
-        peer,
+        peer.clone(),
         ControlStream {
             send: greeted.send,
             recv: greeted.recv,
@@ -210,7 +210,7 @@ pub(super) fn begin(
             kicked,
         },
     ));
-    Ok(())
+    Ok(peer)
 }
 
 struct ControlStream {
@@ -241,7 +241,7 @@ async fn run(shared: Arc<Shared>, tasks: TaskTracker, peer: Arc<Peer>, streams: 
         _ = work => {}
         Some(reason) = kicked.recv() => peer.disconnect(&reason),
         () = peer.worker.broken.cancelled() => peer.conn.close(close::DONE.into(), b"the TCP connection has ended"),
-        () = lanes::manage(&shared, &tasks, &peer) => peer.conn.close(close::DONE.into(), b"the lane is not needed"),
+        () = lanes::not_needed(&shared, &peer) => peer.conn.close(close::DONE.into(), b"the lane is not needed"),
         _ = peer.conn.closed() => {}
     }
 

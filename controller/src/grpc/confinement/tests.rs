@@ -116,14 +116,15 @@ fn changes_of_the_directory_name_only_what_it_may_see() {
     pass(Message::Directory(with!(Directory { nodes: nodes })));
     let mut private = edge("a", "north");
     private.admin_url = "secret".into();
-    let change = with!(DirectoryChange {
-        base: 1u64,
+    let change = DirectoryChange {
+        base: 1,
         changed: with!(Directory {
             nodes: [private, edge("b", "south"), edge("y", "south")],
             digest: 2u64
-        }),
-        gone: ["c", "x"].map(String::from)
-    });
+        })
+        .into(),
+        gone: ["c", "x"].map(String::from).into(),
+    };
     let expected = with!(DirectoryChange {
         changed: with!(Directory {
             nodes: [edge("a", "north")]

@@ -6,6 +6,7 @@
 //! * `node`, `session`: a light node. `layout`: where nodes are.
 
 mod cluster;
+mod connection;
 mod layout;
 mod meter;
 mod node;
@@ -218,7 +219,8 @@ impl Run<'_> {
         let began = Instant::now();
         for (n, node) in (0..).zip(&self.nodes) {
             sleep_until(began + JOIN_PAUSE * n).await;
-            self.tasks.spawn(node.clone().run(self.backbone.clone()));
+            self.tasks
+                .spawn(connection::run(node.clone(), self.backbone.clone()));
         }
         let is_routed = async || self.reached(|_, it| it.routed).is_some();
         let routed = wait_until(self.limit(), is_routed).await.then_some(());

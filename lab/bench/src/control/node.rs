@@ -2,35 +2,25 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
     time::Duration,
 };
 
 use longspan_command::local::pki::Pair;
-use longspan_proto::{
-    LEADER_METADATA,
-    control::{
-        self, ClaimRequest, HeldStream, PingRequest, RoomState, WatchRoom, from_node::Message,
-        nodes_client::NodesClient,
-    },
+use longspan_proto::control::{
+    self, ClaimRequest, HeldStream, RoomState, WatchRoom, from_node::Message,
+    nodes_client::NodesClient,
 };
-use longspan_relay::control::rotation::{PING_INTERVAL, PING_TIMEOUT, Rotation};
+use longspan_relay::control::rotation::{PING_INTERVAL, PING_TIMEOUT};
 use parking_lot::Mutex;
 use tokio::{
     sync::{mpsc, oneshot},
-    time::{Instant, sleep},
+    time::Instant,
 };
-use tonic::{
-    Status,
-    transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity},
-};
-
-use super::{Backbone, session::Session};
+use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
 const TENANT: &str = "default";
 const STREAM: &str = "teacher";
-/// As in a real node: the pause between its pings, and its time limit for connecting.
-const PING_PAUSE: Duration = Duration::from_millis(500);
+/// As in a real node.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 pub struct Node {
@@ -87,33 +77,7 @@ impl Node {
         }
     }
 
-    /// Keeps a session with one of the controllers.
-    pub async fn run(self: Arc<Self>, backbone: Arc<Backbone>) {
-        let mut rotation = Rotation::<String>::default();
-        let mut session = Session::new(&self, &backbone);
-        let urls = &backbone.urls;
-        loop {
-            let leader = rotation.take_leader();
-            let url = leader.unwrap_or_else(|| urls[rotation.next_listed() % urls.len()].clone());
-            let ended = match self.connect(url).await {
-                Ok(channel) => tokio::select! {
-                    ended = ping(channel.clone(), PING_PAUSE * backbone.stretch) => ended,
-                    Err(ended) = session.hold(channel) => ended,
-                },
-                Err(why) => Status::from_error(why.into()),
-            };
-            let leader = ended.metadata().get(LEADER_METADATA);
-            let leader = leader.and_then(|url| Some(url.to_str().ok()?.to_owned()));
-            let was_welcomed = {
-                let mut state = self.state.lock();
-                state.error = ended.message().to_owned();
-                state.connection.take().is_some()
-            };
-            sleep(rotation.ended(was_welcomed, leader, rand::random())).await;
-        }
-    }
-
-    async fn connect(&self, url: String) -> Result<Channel, tonic::transport::Error> {
+    pub async fn connect(&self, url: String) -> Result<Channel, tonic::transport::Error> {
         let endpoint = Endpoint::from_shared(url)?
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(PING_INTERVAL)
@@ -192,15 +156,4 @@ pub fn watch(room: &str) -> Message {
         viewers: 10,
         members: 10,
     })
-}
-
-/// Returns when the connection breaks.
-async fn ping(channel: Channel, pause: Duration) -> Status {
-    let mut client = NodesClient::new(channel);
-    loop {
-        if let Err(why) = client.ping(PingRequest::default()).await {
-            return why;
-        }
-        sleep(pause).await;
-    }
 }
