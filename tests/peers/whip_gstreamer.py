@@ -10,6 +10,7 @@ import contextlib
 import hashlib
 import re
 import ssl
+import signal
 import sys
 import threading
 import urllib.parse
@@ -54,9 +55,9 @@ def stay_on_loopback(webrtc):
     ice.emit("add-local-ip-address", "127.0.0.1")
 
 
-def call(webrtc, signal, argument):
+def call(webrtc, name, argument):
     promise = Gst.Promise.new()
-    webrtc.emit(signal, argument, promise)
+    webrtc.emit(name, argument, promise)
     promise.wait()
     return promise
 
@@ -95,4 +96,6 @@ def main(url, pem=None):
     pipeline.set_state(Gst.State.NULL)
 
 
+# A shell starts background jobs with this signal ignored.
+signal.signal(signal.SIGINT, signal.default_int_handler)
 main(*sys.argv[1:])
