@@ -1,8 +1,12 @@
 //! Versions of the directory, and the changes between them (WIRE.md, "Directory").
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, OnceLock, PoisonError},
+};
 
 use aws_lc_rs::digest::{Context, SHA256, digest};
+use bytes::Bytes;
 use prost::Message;
 
 use crate::control::{Directory, DirectoryChange, Node};
@@ -42,6 +46,9 @@ pub struct Snapshot {
     entries: Vec<Entry>,
     /// All fields but the nodes.
     rest: Directory,
+    encoded: OnceLock<Bytes>,
+    /// Encoded changes, by the digests of their bases.
+    changes: Mutex<Vec<(u64, Bytes)>>,
 }
 
 impl Snapshot {
@@ -52,7 +59,12 @@ impl Snapshot {
         all.update(hashes.as_flattened());
         all.update(&rest.encode_to_vec());
         rest.digest = prefix(all.finish().as_ref());
-        Snapshot { entries, rest }
+        Snapshot {
+            entries,
+            rest,
+            encoded: OnceLock::new(),
+            changes: Mutex::default(),
+        }
     }
 
     /// Identifies its content, at any controller.
@@ -69,8 +81,26 @@ impl Snapshot {
         }
     }
 
-    /// The message that changes `base` into this version.
-    pub fn change_from(&self, base: &Snapshot) -> DirectoryChange {
+    /// [`whole`](Self::whole), encoded only once: with thousands of nodes that takes milliseconds.
+    pub fn encoded(&self) -> Bytes {
+        let encode = || self.whole().encode_to_vec().into();
+        self.encoded.get_or_init(encode).clone()
+    }
+
+    /// The encoded message that changes `base` into this version. Most nodes hold the same base, and share it.
+    pub fn encoded_change(&self, base: &Snapshot) -> Bytes {
+        const KEPT: usize = 16;
+        let mut changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, known)) = changes.iter().find(|it| it.0 == base.digest()) {
+            return known.clone();
+        }
+        let change = encode_change(&self.change_from(base));
+        changes.truncate(KEPT - 1);
+        changes.push((base.digest(), change.clone()));
+        change
+    }
+
+    fn change_from(&self, base: &Snapshot) -> DirectoryChange {
         let (mut changed, mut gone) = (self.rest.clone(), Vec::new());
         let mut old = base.entries.iter().peekable();
         for Entry { node, hash } in &self.entries {
@@ -104,6 +134,21 @@ pub struct OtherBase {
     pub base: u64,
     /// The digest of the node's directory.
     pub held: u64,
+}
+
+/// Reads what [`Snapshot::encoded`] returns.
+pub fn decode(encoded: Bytes) -> Result<Directory, prost::DecodeError> {
+    Directory::decode(encoded)
+}
+
+/// A change as it is sent.
+pub fn encode_change(change: &DirectoryChange) -> Bytes {
+    change.encode_to_vec().into()
+}
+
+/// Reads what [`encode_change`] returns.
+pub fn decode_change(encoded: Bytes) -> Result<DirectoryChange, prost::DecodeError> {
+    DirectoryChange::decode(encoded)
 }
 
 /// The directory after a change, its nodes ordered by name.
@@ -159,11 +204,12 @@ mod tests {
         fn changes_name_only_what_differs_and_lead_to_each_version(
             versions in collection::vec(content(), 2..8),
         ) {
-            let mut held = snapshot(&versions[0]).whole();
+            let mut held = decode(snapshot(&versions[0]).encoded()).unwrap();
             for (old, new) in versions.iter().zip(&versions[1..]) {
                 let (base, next) = (snapshot(old), snapshot(new));
                 prop_assert_eq!(base.digest() == next.digest(), old == new);
-                let change = next.change_from(&base);
+                prop_assert_eq!(next.encoded_change(&next), encode_change(&next.change_from(&next)));
+                let change = decode_change(next.encoded_change(&base)).unwrap();
                 let differing = new.0.iter().filter(|(id, boot)| old.0.get(*id) != Some(*boot));
                 let changed = change.changed.iter().flat_map(|it| &it.nodes);
                 prop_assert!(changed.map(|it| &it.id).eq(differing.map(|it| it.0)));

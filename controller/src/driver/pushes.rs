@@ -1,7 +1,7 @@
 //! The queue of messages to one node.
 //!
 //! Messages keep their order. Of directories only the newest is sent, as a change of the one that the node holds if it
-//! understands that. All sessions share one directory, which is compared and copied when a session sends it, not in the
+//! understands that. All sessions share one directory, which is compared and encoded when a session sends it, not in the
 //! loop.
 
 use std::{
@@ -109,8 +109,9 @@ impl Receiver {
             .sends_changes
             .then(|| directories.held.replace(next.clone()));
         drop(directories);
-        Some(match held.flatten() {
-            Some(held) => to_node::Message::DirectoryChange(next.change_from(&held)),
+        Some(match held {
+            Some(None) => to_node::Message::EncodedDirectory(next.encoded()),
+            Some(Some(held)) => to_node::Message::DirectoryChange(next.encoded_change(&held)),
             None => to_node::Message::Directory(next.whole()),
         })
     }
@@ -122,7 +123,7 @@ mod tests {
 
     use longspan_proto::{
         control::{Directory, Node, Welcome},
-        directory::Entry,
+        directory::{Entry, decode, decode_change},
     };
 
     use super::*;
@@ -147,7 +148,12 @@ mod tests {
         let next = || match receiver.poll_recv(&mut cx) {
             Poll::Ready(Some(message)) => Some(match message.message {
                 Some(to_node::Message::Directory(directory)) => Some(directory.nodes.len()),
-                Some(to_node::Message::DirectoryChange(it)) => it.changed.map(|it| it.nodes.len()),
+                Some(to_node::Message::EncodedDirectory(it)) => {
+                    Some(decode(it).unwrap().nodes.len())
+                }
+                Some(to_node::Message::DirectoryChange(it)) => {
+                    decode_change(it).unwrap().changed.map(|it| it.nodes.len())
+                }
                 _ => None,
             }),
             _ => None,

@@ -20,6 +20,9 @@ use super::{Conn, Now, Output, State, edge_drain, record};
 /// Changes of the directory are gathered for this long before it is sent to all nodes.
 const DIRECTORY_DELAY: Duration = Duration::from_millis(100);
 
+/// For every so many nodes the delay grows by as much again, which bounds the directories sent per second.
+const NODES_PER_DELAY: usize = 256;
+
 /// Versions that are kept for nodes that reconnect. A node that holds an older one gets the whole directory.
 const KEPT: usize = 16;
 
@@ -35,7 +38,16 @@ pub(super) struct Directories {
 impl State {
     pub(super) fn directory_changed(&mut self, now: Now) {
         self.directories.entries.clear();
-        self.directory_due.get_or_insert(now.time + DIRECTORY_DELAY);
+        let delay = DIRECTORY_DELAY * (1 + self.nodes.len() / NODES_PER_DELAY) as u32;
+        self.directory_due.get_or_insert(now.time + delay);
+    }
+
+    /// The directory for a node that has just joined. Building one takes milliseconds in a large backbone, so there the node
+    /// gets the one that all others hold, and the next change with them.
+    pub(super) fn first_directory(&mut self) -> Arc<Snapshot> {
+        let is_shared = self.nodes.len() >= NODES_PER_DELAY && self.grace.until().is_none();
+        let shared = self.directories.recent.back().filter(|_| is_shared);
+        shared.cloned().unwrap_or_else(|| self.current_directory())
     }
 
     /// All nodes as they are sent to each other, without overrides.

@@ -215,7 +215,7 @@ impl State {
         self.sync(&id);
         self.membership_changed(now);
         if !has_routes || self.grace.until().is_none() {
-            let directory = self.current_directory();
+            let directory = self.first_directory();
             self.outputs.push_back(Output::Directory(conn, directory));
         }
         self.push_user_keys_to(&id);

@@ -197,7 +197,9 @@ impl Node {
                 self.draining = draining.map(|n| n.id.clone()).collect();
                 self.directory = directory.nodes.into_iter().map(|n| n.id).collect();
             }
-            ToNodeMessage::DirectoryChange(_) => panic!("it has not announced the feature"),
+            ToNodeMessage::DirectoryChange(_) | ToNodeMessage::EncodedDirectory(_) => {
+                panic!("it has not announced the feature")
+            }
             ToNodeMessage::Table(table) => {
                 let last = self.table.take().unwrap_or_default();
                 let table =

@@ -301,6 +301,7 @@ impl World {
             // There are neither traces nor strangers here, and directories are whole.
             to_node::Message::Trace(_)
             | to_node::Message::DirectoryChange(_)
+            | to_node::Message::EncodedDirectory(_)
             | to_node::Message::Ticket(_)
             | to_node::Message::Keyring(_)
             | to_node::Message::Query(_)

@@ -12,6 +12,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// A controller answers a Join within this. One whose process is stopped accepts the connection and stays silent:
 /// with `PAUSE_MAX` on top, the node is with the next one before that one's grace period ends (10 s).
 pub const WELCOME_TIMEOUT: Duration = Duration::from_secs(2);
+/// The Welcome follows the answer within this. A leader admits no node while it computes routes, which takes seconds in a
+/// large backbone; nodes that gave up and came back would keep it computing.
+pub const ADMISSION_TIMEOUT: Duration = Duration::from_secs(10);
 /// HTTP/2 pings are sent so often …
 pub const PING_INTERVAL: Duration = Duration::from_secs(2);
 /// … and answered within this: a controller that fell silent is left within 5 s.

@@ -28,7 +28,7 @@ use tonic::{Code, transport::Channel};
 use super::{
     advertise::Advertised,
     client, queries,
-    rotation::{WELCOME_TIMEOUT, heartbeat_interval},
+    rotation::{ADMISSION_TIMEOUT, WELCOME_TIMEOUT, heartbeat_interval},
     status,
 };
 use crate::{
@@ -187,9 +187,9 @@ async fn run(
         .await
         .map_err(|_| format!("no response within {WELCOME_TIMEOUT:?}"))??
         .into_inner();
-    let first = tokio::time::timeout(WELCOME_TIMEOUT, incoming.message())
+    let first = tokio::time::timeout(ADMISSION_TIMEOUT, incoming.message())
         .await
-        .map_err(|_| format!("no welcome message within {WELCOME_TIMEOUT:?}"))??;
+        .map_err(|_| format!("no welcome message within {ADMISSION_TIMEOUT:?}"))??;
     let Some(to_node::Message::Welcome(welcome)) = first.and_then(|first| first.message) else {
         return Err("its first message is not a welcome".into());
     };
@@ -266,7 +266,12 @@ impl Session<'_> {
             None => {}
             Some(to_node::Message::Welcome(_)) => return Err("duplicate welcome message".into()),
             Some(to_node::Message::Directory(directory)) => self.take_directory(directory).await?,
+            Some(to_node::Message::EncodedDirectory(encoded)) => {
+                let directory = directory::decode(encoded).map_err(|why| why.to_string())?;
+                self.take_directory(directory).await?;
+            }
             Some(to_node::Message::DirectoryChange(change)) => {
+                let change = directory::decode_change(change).map_err(|why| why.to_string())?;
                 // After an error the node holds none, so its next session begins with a whole one.
                 let held = std::mem::take(&mut *self.shared.control.directory.lock());
                 let directory = directory::apply(held, change).map_err(|why| why.to_string())?;

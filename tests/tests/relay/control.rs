@@ -346,11 +346,13 @@ async fn a_node_applies_changes_of_the_directory_or_joins_again_without_one() {
         ..control::Directory::default()
     };
     let change = |base| {
-        to_node::Message::DirectoryChange(control::DirectoryChange {
-            base,
-            changed: Some(version(2, vec![format!("{url}/")])),
-            gone: Vec::new(),
-        })
+        to_node::Message::DirectoryChange(longspan_proto::directory::encode_change(
+            &control::DirectoryChange {
+                base,
+                changed: Some(version(2, vec![format!("{url}/")])),
+                gone: Vec::new(),
+            },
+        ))
     };
     let mut seen = controller.session().await;
     assert_eq!(seen.welcome(7).await.directory, 0);

@@ -9,6 +9,7 @@ use longspan_proto::{
         RoomControl, RoomState, RoomUsage, StreamState, Table, ToNode, Usage, UsageQuery,
         query::Request, to_node::Message, user_key::Material,
     },
+    directory,
     wire::envelope::Envelope,
 };
 
@@ -42,7 +43,14 @@ impl Outgoing {
                 self.visible.clear();
                 Message::Directory(self.directory(it))
             }
-            Message::DirectoryChange(it) => Message::DirectoryChange(self.change(it)?),
+            Message::EncodedDirectory(it) => {
+                self.visible.clear();
+                Message::Directory(self.directory(directory::decode(it).ok()?))
+            }
+            Message::DirectoryChange(it) => {
+                let change = self.change(directory::decode_change(it).ok()?)?;
+                Message::DirectoryChange(directory::encode_change(&change))
+            }
             Message::Table(it) => Message::Table(only!(Table {
                 version, base, nodes, nets, neighbours, classes, full, classes_gone, capacities, cordoned,
                 extra, extra_numbers

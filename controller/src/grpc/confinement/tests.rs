@@ -4,6 +4,7 @@ use longspan_proto::control::{
     ToNode, Usage, UsageBacklog, UsageBatch, UsageQuery, UsageRow, UserKey, UserKeys,
     answer::Reply, query::Request, to_node::Message, user_key::Material,
 };
+use longspan_proto::directory::{Entry, Snapshot, encode_change};
 use longspan_tls::TenantScope;
 
 use super::*;
@@ -113,7 +114,10 @@ fn changes_of_the_directory_name_only_what_it_may_see() {
         ("x", "south"),
     ];
     let nodes = owners.map(|(id, tenant)| edge(id, tenant));
-    pass(Message::Directory(with!(Directory { nodes: nodes })));
+    let whole = Snapshot::new(nodes.map(Entry::new).into(), Directory::default());
+    let first = pass(Message::EncodedDirectory(whole.encoded()));
+    assert!(matches!(&first, Some(Message::Directory(_))), "{first:?}");
+    assert!(!format!("{first:?}").contains("south"), "{first:?}");
     let mut private = edge("a", "north");
     private.admin_url = "secret".into();
     let change = DirectoryChange {
@@ -132,8 +136,8 @@ fn changes_of_the_directory_name_only_what_it_may_see() {
         gone: ["c", "b"].map(String::from)
     });
     assert_eq!(
-        pass(Message::DirectoryChange(change)),
-        Some(Message::DirectoryChange(expected))
+        pass(Message::DirectoryChange(encode_change(&change))),
+        Some(Message::DirectoryChange(encode_change(&expected)))
     );
 }
 

@@ -66,3 +66,22 @@ fn a_new_leader_knows_the_directory_that_nodes_hold() {
         .recent_directory(held.digest);
     assert_eq!(known.map(|it| it.whole()), Some(held));
 }
+
+#[test]
+fn nodes_that_join_a_large_backbone_share_its_last_directory_and_get_the_next_one_together() {
+    let mut world = World::new();
+    for n in 0..256 {
+        world.join(&format!("hk-edge-{n}"), 1, 0);
+    }
+    world.advance(Duration::from_millis(300));
+    let late = ["sg-edge-1", "sg-edge-2"].map(|id| world.join(id, 1, 0));
+    world.advance(Duration::from_millis(300));
+    for conn in late {
+        let pushed = world.controllers[0].pushed[&conn].iter();
+        let sizes = pushed.filter_map(|message| match message {
+            to_node::Message::Directory(directory) => Some(directory.nodes.len()),
+            _ => None,
+        });
+        assert_eq!(Vec::from_iter(sizes), [256, 258]);
+    }
+}

@@ -116,14 +116,18 @@ pub async fn run(args: &Args) -> Outcome<Value> {
     }
     let mut run = Run::start(args).await?;
     let began = run.reading(0).await?;
+    eprintln!("starting the nodes");
     run.join().await?;
     let joined = run.reading(0).await?;
+    eprintln!("opening the rooms without a publisher");
     run.fill().await?;
     let filled = run.reading(0).await?;
     sleep(Duration::from_secs(args.seconds.into())).await;
     let rested = run.reading(0).await?;
+    eprintln!("opening the rooms with a publisher");
     let accepted = run.open_classes().await;
     let opened = run.reading(0).await?;
+    eprintln!("killing the leader");
     let failover = run.fail_over().await?;
     let [db_bytes, ..] = (run.cluster.etcd_metric("etcd_mvcc_db_total_size_in_bytes")).await?;
     let expired = run

@@ -10,7 +10,7 @@ use longspan_proto::control::{
     LinkReports, NodeStatus, PlacementGroup, Query, RoomState, Table, TableAck, Welcome,
     answer::Reply, from_node::Message, nodes_client::NodesClient, query::Request,
 };
-use longspan_relay::control::rotation::{WELCOME_TIMEOUT, heartbeat_interval};
+use longspan_relay::control::rotation::{ADMISSION_TIMEOUT, WELCOME_TIMEOUT, heartbeat_interval};
 use longspan_topology::{encoding, routes::Routes};
 use prost::Message as _;
 use tokio::{
@@ -35,8 +35,6 @@ const CHANGE_US: u64 = 5_000;
 struct Received {
     #[prost(message, optional, tag = "1")]
     welcome: Option<Welcome>,
-    #[prost(bytes = "bytes", optional, tag = "2")]
-    directory: Option<Bytes>,
     #[prost(message, optional, tag = "4")]
     room: Option<RoomState>,
     #[prost(message, optional, tag = "6")]
@@ -49,6 +47,8 @@ struct Received {
     query: Option<Query>,
     #[prost(bytes = "bytes", optional, tag = "14")]
     directory_change: Option<Bytes>,
+    #[prost(bytes = "bytes", optional, tag = "15")]
+    directory: Option<Bytes>,
 }
 
 /// Of a `Directory`.
@@ -111,10 +111,11 @@ impl<'a> Session<'a> {
         let path = PathAndQuery::from_static("/longspan.control.v1.Nodes/Session");
         let codec = ProstCodec::<FromNode, Received>::default();
         let opened = grpc.streaming(tonic::Request::new(outgoing), path, codec);
-        let late = |_| Status::deadline_exceeded("no welcome message in time");
-        let opened = timeout(WELCOME_TIMEOUT, opened).await.map_err(late)?;
+        let opened = timeout(WELCOME_TIMEOUT, opened).await;
+        let opened = opened.map_err(|_| Status::deadline_exceeded("no response in time"))?;
         let mut incoming = opened?.into_inner();
-        let first = timeout(WELCOME_TIMEOUT, incoming.message()).await;
+        let late = |_| Status::deadline_exceeded("no welcome message in time");
+        let first = timeout(ADMISSION_TIMEOUT, incoming.message()).await;
         let welcome = first.map_err(late)??.and_then(|it| it.welcome);
         let welcome = welcome.ok_or_else(|| Status::aborted("no welcome message"))?;
 
