@@ -106,7 +106,7 @@ fn changes_of_the_directory_name_only_what_it_may_see() {
         })
     };
     let mut filter = Outgoing::new("north".into());
-    let mut pass = |it: Message| filter.pass(with!(ToNode { message: it }))?.message;
+    let mut pass = |it: Message| filter.pass(ToNode { message: Some(it) })?.message;
     let owners = [
         ("a", "north"),
         ("b", "north"),
