@@ -129,7 +129,7 @@ pub fn capacities(links: &config::Links) -> Outcome<Capacities> {
 const LIFETIME: RangeInclusive<f64> = 0.008..=87_600.0;
 
 pub fn lifetime(tls: &config::Tls) -> Outcome<Duration> {
-    super::node::check_range("tls.lifetime_hours", tls.lifetime_hours, &LIFETIME)?;
+    super::range::check_range("tls.lifetime_hours", tls.lifetime_hours, &LIFETIME)?;
     Ok(Duration::from_secs_f64(tls.lifetime_hours * 3_600.0))
 }
 

@@ -218,7 +218,7 @@ const DEFAULT_SPOOL_MB: f64 = 10_000.0;
 pub fn recording(edge: &config::Edge) -> Outcome<recording::Config> {
     let config = &edge.recording;
     let spool_mb = config.spool_mb.unwrap_or(DEFAULT_SPOOL_MB);
-    node::check_range("recording.spool_mb", spool_mb, &SPOOL_MB)?;
+    super::range::check_range("recording.spool_mb", spool_mb, &SPOOL_MB)?;
     let in_data = |name: &str| Some(edge.relay.data.dir.as_ref()?.join(name));
     Ok(recording::Config {
         directory: config.directory.clone().or_else(|| in_data("recordings")),
@@ -249,7 +249,7 @@ pub fn webhook(auth: &config::Auth) -> Outcome<Option<webhook::Config>> {
         return Ok(None);
     };
     let seconds = auth.webhook_timeout_s;
-    node::check_range("auth.webhook_timeout_s", seconds, &WEBHOOK_TIMEOUT)?;
+    super::range::check_range("auth.webhook_timeout_s", seconds, &WEBHOOK_TIMEOUT)?;
     let no_url = |_| Failure::usage(webhook::ConfigError::Url(url.clone()));
     Ok(Some(webhook::Config {
         url: url.parse().map_err(no_url)?,

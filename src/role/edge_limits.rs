@@ -5,7 +5,7 @@ use std::{ops::RangeInclusive, time::Duration};
 use longspan_command::{Failure, Outcome};
 use longspan_edge::Limits;
 
-use super::node::check_range;
+use super::range::check_range;
 use crate::config;
 
 /// Of keys that count something.

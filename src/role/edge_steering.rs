@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use longspan_command::{Failure, Outcome};
 use longspan_edge::steering::{Config, Locator, Proxies};
 
-use super::node::check_range;
+use super::range::check_range;
 use crate::config;
 
 const CAPACITY_MBPS: RangeInclusive<f64> = 0.001..=10_000_000.0;

@@ -11,6 +11,7 @@ pub mod etcd;
 mod node;
 mod overload;
 mod public_tls;
+mod range;
 mod records;
 mod relay;
 mod service_manager;

@@ -14,7 +14,7 @@ use longspan_relay::{
     tls::Identity,
 };
 
-use super::overload::Monitor;
+use super::{overload::Monitor, range::check_range};
 use crate::{admin::Ready, config};
 
 /// Limit for `lab.clock_ahead_s`: 100 years.
@@ -169,16 +169,6 @@ pub fn ready(node: Handle, warnings: Vec<String>) -> Ready {
         node.ready()?;
         Ok(warnings.iter().cloned().chain(node.warnings()).collect())
     })
-}
-
-pub fn check_range(key: &str, value: f64, range: &RangeInclusive<f64>) -> Outcome<()> {
-    if range.contains(&value) {
-        return Ok(());
-    }
-    let (least, most) = (range.start(), range.end());
-    Err(Failure::usage(format!(
-        "{key} = {value}: it must be between {least} and {most}"
-    )))
 }
 
 fn hooks(shim: Shim) -> Hooks {

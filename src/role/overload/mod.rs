@@ -17,7 +17,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use self::policy::{Load, Policy};
-use super::node::check_range;
+use super::range::check_range;
 use crate::config;
 
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -24,7 +24,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use self::{backbone::Backbone, export::Collector, usage::Usage};
-use super::node::check_range;
+use super::range::check_range;
 use crate::config;
 
 /// How often links and the delay of tasks are sampled.
