@@ -122,8 +122,8 @@ impl Kind {
         }
     }
 
-    fn of(frame: &Frame) -> Kind {
-        match frame.priority {
+    fn of(priority: Priority) -> Kind {
+        match priority {
             Priority::VideoKey => Kind::Key,
             Priority::VideoDelta => Kind::Delta,
             _ => Kind::Audio,
@@ -165,14 +165,19 @@ impl Run {
         self.receive.lock()
     }
 
-    fn sent(&self, kind: Kind, at_us: u64) {
+    /// Counts a frame, and returns its send time. Both happen under the lock: a frame of the measurement must not be counted
+    /// after the run has found none outstanding.
+    fn send(&self, kind: Kind) -> u64 {
+        let mut all = self.lock();
+        let at_us = self.now_us();
         if self.is_measured(at_us) {
-            self.lock().entry(kind).or_default().sent += 1;
+            all.entry(kind).or_default().sent += 1;
         }
+        at_us
     }
 
     fn receive(&self, frame: Frame) {
-        let kind = Kind::of(&frame);
+        let kind = Kind::of(frame.priority);
         let bytes = frame.payload.len() as u64;
         let mut payload = frame.payload;
         if payload.len() < STAMP {
@@ -313,8 +318,7 @@ async fn send(run: Arc<Run>, publisher: Publisher, kind: Kind, start_delay: Dura
             (_, false) => (Priority::VideoDelta, DELTA_BYTES),
         };
         let mut payload = BytesMut::zeroed(size);
-        let at = run.now_us();
-        (&mut payload[..STAMP]).put_u64(at);
+        (&mut payload[..STAMP]).put_u64(run.send(Kind::of(priority)));
         let frame = Frame {
             timestamp,
             flags: Flags {
@@ -324,7 +328,6 @@ async fn send(run: Arc<Run>, publisher: Publisher, kind: Kind, start_delay: Dura
             priority,
             payload: payload.freeze(),
         };
-        run.sent(Kind::of(&frame), at);
         publisher.frame(frame);
     }
 }
