@@ -4,7 +4,9 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use longspan_proto::ids::NodeId;
 
-use crate::{limits::Limits, platform::outbound::AllowList, store::etcd::EtcdConfig};
+use longspan_core::limits::Limits;
+use longspan_platform::outbound::AllowList;
+use longspan_store::etcd::EtcdConfig;
 
 /// Everything a controller needs to run. Plain data; the binary parses it from TOML.
 #[derive(Debug, Clone)]
@@ -45,9 +47,6 @@ pub struct Config {
     /// Its limits.
     pub limits: Limits,
 }
-
-/// The default port of the gRPC listener.
-pub const GRPC_PORT: u16 = 7440;
 
 /// The port of the HTTPS listener that `init` and `join` try first.
 pub const HTTPS_PORT: u16 = 7580;

@@ -7,7 +7,6 @@ use std::{
     time::Duration,
 };
 
-use longspan_api::Event;
 use longspan_task::essential;
 use longspan_tls::{Acceptor, Certificate, Listener, authority::Authority};
 use rustls::{ClientConfig, ServerConfig};
@@ -15,21 +14,22 @@ use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    clock::unix_ms,
     config::{Config, MIN_ADMIN_TOKEN, StoreConfig, Tls},
-    driver::{self, Candidate, Driver, Handle, Leadership, Message, show_certificate},
-    enrolment::{self, Enrolment},
+    driver::{self, Candidate, Driver, Handle, Leadership, show_certificate},
     grpc,
     http::{self, App, Forwarder},
-    platform::{Platform, outbound::Outbound, vault::Vault},
-    store::{Store, embedded::Embedded, etcd::Etcd},
 };
+use longspan_platform::{
+    Settings,
+    enrolment::{self, Enrolment},
+    keys,
+    outbound::Outbound,
+    vault::Vault,
+};
+use longspan_store::{Store, embedded::Embedded, etcd::Etcd};
 
 /// How long a shutdown waits for open connections to end.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// How often the leader looks for ephemeral edges that are gone.
-const EPHEMERAL_SWEEP: Duration = Duration::from_secs(10);
 
 /// Why a controller did not start.
 #[derive(Debug, thiserror::Error)]
@@ -74,6 +74,7 @@ pub struct Controller {
     driver: Driver,
     handle: Handle,
     enrolment: enrolment::Shared,
+    settings: Arc<Settings>,
 }
 
 /// Whether the controller is ready, for `/readyz`.
@@ -106,6 +107,14 @@ impl Ready {
 impl Controller {
     /// Listens on the ports and opens the store.
     pub async fn bind(config: Config) -> Result<Controller, BindError> {
+        Controller::bind_with(config, None).await
+    }
+
+    /// `store` replaces the configured one.
+    pub(crate) async fn bind_with(
+        config: Config,
+        store: Option<Arc<dyn Store>>,
+    ) -> Result<Controller, BindError> {
         let secure = config.secure()?;
         let grpc = listen("gRPC (nodes)", config.grpc_listen).await?;
         let http = listen("HTTP (operators)", config.http_listen).await?;
@@ -119,7 +128,10 @@ impl Controller {
                 listener => Some(listener?),
             },
         };
-        let store = open(&config).await.map_err(BindError::Store)?;
+        let store = match store {
+            Some(store) => store,
+            None => open(&config).await.map_err(BindError::Store)?,
+        };
         let url = config.grpc_url.clone().unwrap_or_else(|| {
             let scheme = if config.tls.is_some() {
                 "https"
@@ -160,7 +172,10 @@ impl Controller {
         if let Some(secret) = &config.ticket_secret {
             driver.sign_tickets(secret.as_bytes());
         }
+        let settings = Arc::new(settings(&config));
+        driver.serve(settings.clone(), enrolment.clone());
         Ok(Controller {
+            settings,
             config,
             grpc,
             secure,
@@ -206,35 +221,13 @@ impl Controller {
         }
     }
 
-    fn platform(&self) -> Platform {
-        let config = &self.config;
-        let enrolment = config.enrolment.as_ref();
-        let secrets = [
-            Some(&config.admin_token),
-            config.encryption_key.as_ref(),
-            config.ticket_secret.as_ref(),
-            enrolment.and_then(|it| it.ca_key.as_ref()),
-        ];
-        let secrets = secrets.into_iter().flatten().map(String::as_bytes);
-        let own_key = config.tls.iter().map(|tls| &tls.key[..]);
-        Platform {
-            id: config.id.clone(),
-            handle: self.handle.clone(),
-            vault: Vault::new(config.id.clone(), secrets.chain(own_key)),
-            outbound: Outbound::new(config.outbound.clone()),
-            key_file: enrolment.and_then(|it| it.user_keys.clone()),
-            keys: Default::default(),
-            month: Default::default(),
-            jobs: Default::default(),
-            recordings: Default::default(),
-            restreams: Default::default(),
-            webhook_errors: Default::default(),
-        }
+    #[cfg(test)]
+    pub(crate) fn handle(&self) -> Handle {
+        self.handle.clone()
     }
 
     /// Serves until `shutdown`, then ends all sessions and gives up the election.
     pub async fn run(self, shutdown: CancellationToken) {
-        let platform = Arc::new(self.platform());
         let forwarder = Forwarder::new(self.secure.as_ref().map(|it| it.client.clone()));
         let Config {
             limits,
@@ -250,16 +243,11 @@ impl Controller {
                     .run_until_cancelled_owned(essential("certificate renewal", keep)),
             );
         }
-        tokio::spawn(
-            shutdown
-                .clone()
-                .run_until_cancelled_owned(essential("platform", platform.clone().run())),
-        );
-        if let Some(enrolment) = &self.enrolment {
-            let sweep = remove_ephemeral_edges(self.handle.clone(), enrolment.lifetime);
-            let sweep = essential("ephemeral edges", sweep);
-            tokio::spawn(shutdown.clone().run_until_cancelled_owned(sweep));
-        }
+        let (settings, store) = (self.settings, self.handle.store.clone());
+        let import = essential("key file", async move {
+            keys::follow_key_file(&settings, &*store).await
+        });
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(import));
         if let Some(url) = self.announced {
             let (store, id) = (self.handle.store.clone(), self.config.id.clone());
             let keep = async move { driver::announce::keep(&*store, &id, &url).await };
@@ -277,16 +265,19 @@ impl Controller {
                     .run_until_cancelled_owned(essential("certificate metrics", show)),
             );
         }
-        let joining = grpc::enrolment::Service::new(platform.clone(), self.enrolment.clone());
+        let joining = grpc::enrolment::Service::new(self.handle.clone(), self.enrolment.clone());
         let api = http::router(App::new(
-            platform.clone(),
+            (self.config.id, self.handle.clone()),
             forwarder,
             &admin_token,
             (self.http_url, &self.grpc_url),
             self.enrolment,
             shutdown.clone(),
         ));
-        let services = (grpc::Service::new(platform, api.clone(), limits), joining);
+        let services = (
+            grpc::Service::new(self.handle, api.clone(), limits),
+            joining,
+        );
         let leading = self.driver.run(clear_leases, shutdown.clone());
         let https = self
             .https
@@ -373,6 +364,24 @@ impl Secure {
     }
 }
 
+fn settings(config: &Config) -> Settings {
+    let enrolment = config.enrolment.as_ref();
+    let secrets = [
+        Some(&config.admin_token),
+        config.encryption_key.as_ref(),
+        config.ticket_secret.as_ref(),
+        enrolment.and_then(|enrolment| enrolment.ca_key.as_ref()),
+    ];
+    let secrets = secrets.into_iter().flatten().map(String::as_bytes);
+    let own_key = config.tls.iter().map(|tls| &tls.key[..]);
+    Settings {
+        id: config.id.clone(),
+        vault: Vault::new(config.id.clone(), secrets.chain(own_key)),
+        outbound: Outbound::new(config.outbound.clone()),
+        key_file: enrolment.and_then(|enrolment| enrolment.user_keys.clone()),
+    }
+}
+
 /// What machines get that join; the CA's key must be that of its certificate.
 fn enrolment(config: &Config, url: &str) -> Result<enrolment::Shared, String> {
     let (Some(settings), Some(tls)) = (&config.enrolment, &config.tls) else {
@@ -402,26 +411,6 @@ fn enrolment(config: &Config, url: &str) -> Result<enrolment::Shared, String> {
         id: config.id.clone(),
         url: url.to_owned(),
     })))
-}
-
-/// Runs as long as the controller. What fails is left for the next sweep.
-async fn remove_ephemeral_edges(handle: Handle, certificate_lifetime: Duration) {
-    loop {
-        tokio::time::sleep(EPHEMERAL_SWEEP).await;
-        if *handle.leadership.borrow() != Leadership::Own {
-            continue;
-        }
-        let removed = enrolment::forget_gone(&*handle.store, certificate_lifetime, unix_ms());
-        for node in removed.await.unwrap_or_default() {
-            let event = Event::NodeRemoved {
-                node: node.into(),
-                reason: "the ephemeral edge is gone".to_owned(),
-                owner: "controller".to_owned(),
-            };
-            // Fails only while the controller stops.
-            let _ = handle.messages.send(Message::Report(event)).await;
-        }
-    }
 }
 
 /// A random number that Linux draws when the machine starts.

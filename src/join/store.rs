@@ -6,8 +6,8 @@ use std::{
 };
 
 use longspan_command::{Failure, Outcome, jwt_keys::write_private, local::files::section};
-use longspan_controller::store::etcd::{self, Fault};
 use longspan_proto::control::ControllerSecrets;
+use longspan_store::etcd::{self, Fault};
 use tokio::runtime::Runtime;
 use toml::{Table, Value};
 

@@ -9,6 +9,8 @@ use crate::{OverrideEffect, Retention, Role, RoutingPolicy, Switch};
 /// An entry of the audit log.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AuditRecord {
+    /// Its number, which is its key for paging. Controllers before 0.2.0 send none.
+    pub seq: Option<u64>,
     /// The version of the record's format.
     pub v: u32,
     /// When it happened, Unix ms.

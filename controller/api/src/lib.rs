@@ -21,6 +21,7 @@ mod groups;
 mod links;
 mod nodes;
 mod overrides;
+mod page;
 mod params;
 mod policies;
 mod recordings;
@@ -36,6 +37,7 @@ mod usage;
 
 pub use self::{
     cdn::*, credentials::*, diagnosis::*, discovery::*, error::*, events::*, groups::*, links::*,
-    nodes::*, overrides::*, params::*, policies::*, recordings::*, residency::*, restreams::*,
-    room_control::*, room_events::*, rooms::*, routes::*, tariffs::*, tenants::*, usage::*,
+    nodes::*, overrides::*, page::*, params::*, policies::*, recordings::*, residency::*,
+    restreams::*, room_control::*, room_events::*, rooms::*, routes::*, tariffs::*, tenants::*,
+    usage::*,
 };

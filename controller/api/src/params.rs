@@ -83,6 +83,8 @@ pub struct ExplainQuery {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct AuditQuery {
+    /// List only records older than the one with this `seq`.
+    pub after: Option<u64>,
     /// The maximum number of records, 1 to 1000. Default: 100.
     pub limit: Option<usize>,
 }

@@ -1,106 +1,137 @@
 //! Named tokens for the operator API: `lsa_NAME_SECRET`. The store has only their hashes.
 
-use aws_lc_rs::constant_time::verify_slices_are_equal;
+use std::sync::Arc;
+
 use longspan_api::{self as api, ApiRole};
 use longspan_proto::{
     ids::{NodeId, Tenant},
     text::hex,
 };
+use longspan_store::{Author, Collection, Limit, Resource, clock::unix_ms};
+use serde::{Deserialize, Serialize};
 
-use super::{Author, Error, Platform, random, records};
 use crate::{
-    clock::unix_ms,
-    enrolment::record::secret_hash,
-    state::{
-        controls::record::ApiToken,
-        key::{Key, PlatformKey, ROOT},
-    },
+    Error,
+    context::Context,
+    secrets::{has_hash, random, secret_hash},
+    tenants::Tenants,
 };
 
 const PREFIX: &str = "lsa_";
-const MAX_TOKENS: usize = 10_000;
+
+/// A token as it is stored. Times are Unix ms.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ApiToken {
+    hash: String,
+    /// What it may do.
+    pub role: ApiRole,
+    /// The tenant of an `app` token.
+    pub tenant: Option<Tenant>,
+    created_ms: u64,
+    /// When it expires.
+    pub expires_ms: Option<u64>,
+}
+
+impl Resource for ApiToken {
+    const KIND: &str = "API token";
+    const KEYS: &[&str] = &["platform/api-tokens/{}"];
+    const LIMIT: Limit = Limit::total(10_000, "API tokens", "revoke unused ones");
+    type Id = NodeId;
+
+    fn tenant(&self, _: &NodeId) -> Option<Tenant> {
+        self.tenant.clone()
+    }
+
+    fn in_use(&self, name: &NodeId) -> Option<(String, &'static str)> {
+        Some((name.to_string(), "revoked"))
+    }
+}
+
+impl ApiToken {
+    fn view(&self, name: &NodeId) -> api::ApiToken {
+        api::ApiToken {
+            name: name.to_string(),
+            role: self.role.clone(),
+            tenant: self.tenant.clone().map(Into::into),
+            created_ms: self.created_ms,
+            expires_ms: self.expires_ms,
+            token: None,
+        }
+    }
+}
 
 /// The name in a token; none if the text is no API token.
 pub fn name(token: &str) -> Option<NodeId> {
     token.strip_prefix(PREFIX)?.split_once('_')?.0.parse().ok()
 }
 
-/// Whether `token` is the one of this record.
-pub fn matches(record: &ApiToken, token: &str) -> bool {
-    let hash = secret_hash(token.as_bytes());
-    verify_slices_are_equal(hash.as_bytes(), record.hash.as_bytes()).is_ok()
+/// See the [module](self).
+pub struct ApiTokens {
+    cx: Context,
+    tenants: Tenants,
+    tokens: Collection<ApiToken>,
 }
 
-fn key(name: &NodeId) -> String {
-    Key::Platform(PlatformKey::ApiToken(name.clone())).to_string()
-}
-
-fn view(name: String, record: ApiToken) -> api::ApiToken {
-    api::ApiToken {
-        name,
-        role: record.role,
-        tenant: record.tenant.map(Into::into),
-        created_ms: record.created_ms,
-        expires_ms: record.expires_ms,
-        token: None,
+impl ApiTokens {
+    pub(crate) fn new(cx: &Context, tenants: &Tenants) -> ApiTokens {
+        ApiTokens {
+            cx: cx.clone(),
+            tenants: tenants.clone(),
+            tokens: cx.leader.collection(),
+        }
     }
-}
 
-impl Platform {
+    /// The token of this [`name`], if `text` is its secret. It reads only the cache.
+    pub async fn verify(&self, name: &NodeId, text: &str) -> Result<Option<Arc<ApiToken>>, Error> {
+        let found = self.tokens.read().await?.get(name).cloned();
+        Ok(found.filter(|token| has_hash(text.as_bytes(), &token.hash)))
+    }
+
     /// Creates a token. Only the result has its text.
-    pub async fn create_api_token(
+    pub async fn create(
         &self,
         name: NodeId,
         (role, tenant): (ApiRole, Option<Tenant>),
         expires_ms: Option<u64>,
         author: &Author,
     ) -> Result<api::ApiToken, Error> {
-        if let Some(tenant) = &tenant {
-            self.tenant(tenant).await?;
-        }
-        if self.api_tokens().await?.len() >= MAX_TOKENS {
-            let why =
-                format!("the limit of {MAX_TOKENS} API tokens is reached; revoke unused ones");
-            return Err(Error::Refused(why));
-        }
-        let token = format!("{PREFIX}{name}_{}", hex(&random::<24>()?));
-        let record = ApiToken {
-            hash: secret_hash(token.as_bytes()),
+        let text = format!("{PREFIX}{name}_{}", hex(&random::<24>()?));
+        let token = ApiToken {
+            hash: secret_hash(text.as_bytes()),
             role,
             tenant,
             created_ms: unix_ms(),
             expires_ms,
         };
-        let revision = records::update(self.store(), &key(&name), |before| match before {
-            Some(_) => Err(Error::Refused(format!("API token {name} already exists"))),
-            None => Ok(Some(record.clone())),
-        })
-        .await?;
-        let action = format!("created with the role {}", record.role);
-        self.audit(author, "API token", &name, &action).await;
-        // The token exists, and this is the only chance to show it.
-        let _ = self.mirrored(revision).await;
-        Ok(api::ApiToken {
-            token: Some(token),
-            ..view(name.into(), record)
-        })
+        let created = self.cx.change(|tx| {
+            if let Some(tenant) = &token.tenant {
+                self.tenants.require(tx, tenant)?;
+            }
+            if self.tokens.get(tx, &name)?.is_some() {
+                return Err(Error::Refused(format!("API token {name} already exists")));
+            }
+            self.tokens.put(tx, &name, &token)?;
+            let action = format!("created with the role {}", token.role);
+            tx.audit(author, ApiToken::KIND, &name, &action);
+            Ok(token.view(&name))
+        });
+        let (view, token) = (created.await?, Some(text));
+        Ok(api::ApiToken { token, ..view })
     }
 
     /// All tokens, ordered by name.
-    pub async fn api_tokens(&self) -> Result<Vec<api::ApiToken>, Error> {
-        let all = records::list(self.store(), &format!("{ROOT}platform/api-tokens/")).await?;
-        Ok(all.into_iter().map(|(name, it)| view(name, it)).collect())
+    pub async fn list(&self) -> Result<Vec<api::ApiToken>, Error> {
+        let tokens = self.tokens.read().await?;
+        Ok(tokens.all().map(|(name, token)| token.view(name)).collect())
     }
 
     /// Deletes a token.
-    pub async fn revoke_api_token(&self, name: &NodeId, author: &Author) -> Result<(), Error> {
-        let revision = records::update::<ApiToken>(self.store(), &key(name), |before| {
-            before
-                .map(|_| None)
-                .ok_or_else(|| Error::NotFound(format!("API token {name}")))
-        })
-        .await?;
-        self.audit(author, "API token", name, "revoked").await;
-        self.mirrored(revision).await
+    pub async fn revoke(&self, name: &NodeId, author: &Author) -> Result<(), Error> {
+        let revoked = self.cx.change(|tx| {
+            let before = self.tokens.delete(tx, name)?;
+            tx.audit(author, ApiToken::KIND, name, "revoked");
+            before.ok_or_else(|| Error::NotFound(format!("API token {name}")))
+        });
+        revoked.await.map(drop)
     }
 }

@@ -6,7 +6,7 @@ use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use tokio::sync::broadcast;
 
-use crate::state::Event;
+use longspan_core::state::Event;
 
 /// Events that are kept for readers who come later; beyond it the oldest is dropped.
 const KEPT: usize = 500;

@@ -10,8 +10,8 @@ use longspan_proto::{
 };
 use tokio::time::sleep;
 
-use super::Platform;
-use crate::state::{Conn, State};
+use crate::context::Context;
+use longspan_core::state::{Conn, State};
 
 /// An edge gets at most one message in this time, and none while nothing changes.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -90,34 +90,36 @@ fn to_control(load: &EdgeLoad) -> control::EdgeLoad {
     }
 }
 
-impl Platform {
-    /// Runs at the leader. An edge that does not confirm a message gets the whole table next.
-    pub(super) async fn share_loads(&self) {
-        let (mut table, mut key) = (Table::default(), None);
-        let mut up_to_date: BTreeMap<NodeId, Conn> = BTreeMap::new();
-        loop {
-            sleep(INTERVAL).await;
-            let reported = self.inspect(State::edge_loads).await.unwrap_or_default();
-            if key.is_none() && !reported.is_empty() {
-                let cipher = self.vault.open(self.store()).await;
-                key = cipher.ok().map(|it| Bytes::from(it.derive("redirects")));
-                up_to_date.clear();
-            }
-            let changes = table.update(&reported);
-            let requests = reported.iter().filter_map(|(edge, conn, _)| {
-                let loads = match up_to_date.get(edge) == Some(conn) {
-                    true if changes == Loads::default() => return None,
-                    true => changes.clone(),
-                    false => table.whole(key.clone().unwrap_or_default()),
-                };
-                Some((edge.clone(), Request::Loads(loads)))
-            });
-            let requests: Vec<_> = requests.collect();
-            let (_, applied) = self.query_edges(requests).await;
-            up_to_date = reported.into_iter().map(|it| (it.0, it.1)).collect();
-            for unreached in applied.unreached {
-                up_to_date.retain(|edge, _| edge.as_str() != unreached.edge);
-            }
+/// Runs at the leader. An edge that does not confirm a message gets the whole table next.
+pub(crate) async fn share(cx: &Context) {
+    let (mut table, mut key) = (Table::default(), None);
+    let mut up_to_date: BTreeMap<NodeId, Conn> = BTreeMap::new();
+    loop {
+        sleep(INTERVAL).await;
+        let reported = cx
+            .backbone
+            .inspect(State::edge_loads)
+            .await
+            .unwrap_or_default();
+        if key.is_none() && !reported.is_empty() {
+            let cipher = cx.cipher().await;
+            key = cipher.ok().map(|it| Bytes::from(it.derive("redirects")));
+            up_to_date.clear();
+        }
+        let changes = table.update(&reported);
+        let requests = reported.iter().filter_map(|(edge, conn, _)| {
+            let loads = match up_to_date.get(edge) == Some(conn) {
+                true if changes == Loads::default() => return None,
+                true => changes.clone(),
+                false => table.whole(key.clone().unwrap_or_default()),
+            };
+            Some((edge.clone(), Request::Loads(loads)))
+        });
+        let requests: Vec<_> = requests.collect();
+        let (_, applied) = cx.backbone.query_edges(requests).await;
+        up_to_date = reported.into_iter().map(|it| (it.0, it.1)).collect();
+        for unreached in applied.unreached {
+            up_to_date.retain(|edge, _| edge.as_str() != unreached.edge);
         }
     }
 }

@@ -3,7 +3,7 @@
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::{Bytes, BytesMut};
 use ciborium::Value as Cbor;
-use longspan_api::{MessageSent, RoomMessage, RoomMessages};
+use longspan_api::{MessageSent, Page, RoomMessage, RoomMessages};
 use longspan_proto::{
     control::{GroupReply, HistoryPage, answer::Reply, group_query::Request, query},
     ids::{RoomName, SessionId},
@@ -11,8 +11,8 @@ use longspan_proto::{
 };
 use serde_json::Value;
 
-use super::{Error, Platform};
-use crate::clock::unix_ms;
+use crate::{Error, events::RoomLogs};
+use longspan_store::clock::unix_ms;
 
 /// Where a message goes.
 #[derive(Debug, Clone)]
@@ -25,7 +25,7 @@ pub enum Destination {
     Member(String),
 }
 
-impl Platform {
+impl RoomLogs {
     /// Sends a message that has no sender, which no member can do.
     pub async fn send_message(
         &self,
@@ -76,10 +76,12 @@ impl Platform {
 
     async fn send_direct(&self, room: &RoomName, envelope: Bytes) -> Result<MessageSent, Error> {
         let name = room.clone();
-        let edges = self.inspect(move |state| state.edges_of(&name)).await?;
+        let edges = self
+            .backbone
+            .inspect(move |state| state.edges_of(&name))
+            .await?;
         let request = query::Request::Direct(envelope);
-        let requests: Vec<_> = edges.into_iter().map(|it| (it, request.clone())).collect();
-        let (replies, applied) = self.query_edges(requests).await;
+        let (replies, applied) = self.backbone.broadcast(edges, request).await;
         let connections = replies.iter().map(|(_, reply)| match reply {
             Reply::Connections(count) => *count,
             _ => 0,
@@ -98,8 +100,13 @@ impl Platform {
         after: u64,
         limit: usize,
     ) -> Result<RoomMessages, Error> {
-        let limit = limit as u32;
-        let reply = self.query_log(room, Request::History(HistoryPage { after, limit }));
+        let reply = self.query_log(
+            room,
+            Request::History(HistoryPage {
+                after,
+                limit: limit as u32,
+            }),
+        );
         let reply = reply.await?.unwrap_or_default();
         let envelopes = reply.messages.into_iter().flat_map(Envelope::decode);
         let messages: Vec<_> = envelopes
@@ -112,10 +119,11 @@ impl Platform {
                 body: ciborium::from_reader(&it.body[..]).map_or(Value::Null, to_json),
             })
             .collect();
-        Ok(RoomMessages {
-            next: messages.last().map(|it| it.seq).filter(|_| reply.has_more),
-            messages,
-        })
+        let Page {
+            items: messages,
+            next,
+        } = Page::new(messages, limit, reply.has_more, |last| last.seq);
+        Ok(RoomMessages { messages, next })
     }
 
     /// Sends a request to the room's group. None if it is in none.

@@ -1,38 +1,27 @@
 //! Creates and ends rooms, and restricts their participants. Each change is stored, then confirmed by the room's edges.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use longspan_api::{Applied, Permissions};
+use longspan_core::state::controls::record::{Control, Restriction, Stop};
 use longspan_proto::{
     control::query::Request,
     ids::{RoomName, Stream},
 };
-use tokio::time::sleep;
+use longspan_store::{Author, Collection, Resource, Transaction, clock::unix_ms};
 
-use super::{Author, Error, Platform, hashed, records};
-use crate::{
-    clock::unix_ms,
-    state::{
-        State,
-        controls::record::{Control, Restriction, Stop},
-        key::{Key, PlatformKey},
-    },
-    store::{Compare, MAX_OPERATIONS, Revision, Txn, Write},
-};
+use crate::{Error, context::Context, secrets::hashed};
 
 /// How long an ended room stays closed by default: longer than clients keep reconnecting.
 pub const CLOSED_FOR: Duration = Duration::from_secs(3_600);
 /// How long a stopped stream stays stopped by default.
 pub const STOPPED_FOR: Duration = Duration::from_secs(60);
 
-/// Created and recently ended rooms, per tenant.
-const MAX_ROOMS: usize = 50_000;
 /// Restricted identities. Those of a room are part of each update that its edges get.
 const MAX_RESTRICTIONS_PER_ROOM: usize = 5_000;
-const MAX_RESTRICTIONS_PER_TENANT: usize = 100_000;
+
 /// Stopped streams per room.
 const MAX_STOPPED: usize = 256;
-const SWEEP: Duration = Duration::from_secs(60);
 
 /// The settings of a new room.
 #[derive(Debug, Clone)]
@@ -96,25 +85,37 @@ impl Moderation {
     }
 }
 
-impl Platform {
+/// See the [module](self).
+#[derive(Clone)]
+pub struct Rooms {
+    cx: Context,
+    controls: Collection<Control>,
+    restrictions: Collection<Restriction>,
+}
+
+impl Rooms {
+    pub(crate) fn new(cx: &Context) -> Rooms {
+        Rooms {
+            cx: cx.clone(),
+            controls: cx.leader.collection(),
+            restrictions: cx.leader.collection(),
+        }
+    }
+
+    /// How a room was created or ended; none if it was neither.
+    pub(crate) async fn control(&self, room: &RoomName) -> Result<Option<Arc<Control>>, Error> {
+        Ok(self.controls.read().await?.get(room).cloned())
+    }
+
     /// Creates a room, reopens it, or replaces its settings.
-    pub async fn create_room(
+    pub async fn create(
         &self,
         room: &RoomName,
         settings: Settings,
         author: &Author,
     ) -> Result<Applied, Error> {
-        let name = room.clone();
-        let count = self.inspect(move |state| {
-            let is_new = state.room_record(&name).is_none();
-            is_new.then(|| state.count_controls(&name.tenant).0)
-        });
-        if count.await? >= Some(MAX_ROOMS) {
-            return Err(Error::Refused(format!(
-                "the limit of {MAX_ROOMS} created rooms per tenant is reached; end those that are over"
-            )));
-        }
-        let revision = self.update_room(room, |control| {
+        let created = self.confirmed(room, |tx| {
+            let mut control = self.controls.get(tx, room)?.unwrap_or_default();
             if !control.is_created() {
                 control.created_ms = unix_ms().max(control.ended_ms + 1);
                 (control.started_ms, control.closed_until_ms) = (0, 0);
@@ -123,32 +124,31 @@ impl Platform {
             control.metadata.clone_from(&settings.metadata);
             control.p2p = settings.p2p;
             control.max_participants = settings.max_participants;
-            control.end_when_empty_ms = settings.end_when_empty.map(|it| it.as_millis() as u64);
-            Ok(())
+            control.end_when_empty_ms = settings.end_when_empty.map(|time| time.as_millis() as u64);
+            tx.audit(author, Control::KIND, room, "created");
+            Ok(self.controls.put(tx, room, &control)?)
         });
-        let revision = revision.await?;
-        self.audit(author, "room", room, "created").await;
-        self.confirm(room, revision).await
+        created.await
     }
 
     /// Closes all sessions of a room, and refuses new ones for a time.
-    pub async fn end_room(
+    pub async fn end(
         &self,
         room: &RoomName,
         closed_for: Duration,
         author: &Author,
     ) -> Result<Applied, Error> {
-        let revision = self.update_room(room, |control| {
-            let now_ms = unix_ms();
-            if !control.is_closed(now_ms) {
-                control.ended_ms = now_ms.max(control.created_ms).max(control.ended_ms + 1);
-            }
-            control.closed_until_ms = now_ms + closed_for.as_millis() as u64;
-            Ok(())
+        let ended = self.confirmed(room, |tx| {
+            tx.audit(author, Control::KIND, room, "ended");
+            self.update(tx, room, |control| {
+                let now_ms = unix_ms();
+                if !control.is_closed(now_ms) {
+                    control.ended_ms = now_ms.max(control.created_ms).max(control.ended_ms + 1);
+                }
+                control.closed_until_ms = now_ms + closed_for.as_millis() as u64;
+            })
         });
-        let revision = revision.await?;
-        self.audit(author, "room", room, "ended").await;
-        self.confirm(room, revision).await
+        ended.await
     }
 
     /// Disconnects a stream's publisher, and refuses new ones for a time.
@@ -159,25 +159,24 @@ impl Platform {
         stopped_for: Duration,
         author: &Author,
     ) -> Result<Applied, Error> {
-        let revision = self.update_room(room, |control| {
-            let at_ms = unix_ms();
-            if control.stopped.len() >= MAX_STOPPED {
-                control.stopped.retain(|_, stop| stop.until_ms > at_ms);
-            }
-            let until_ms = at_ms + stopped_for.as_millis() as u64;
-            control
-                .stopped
-                .insert(stream.clone(), Stop { at_ms, until_ms });
-            if control.stopped.len() > MAX_STOPPED {
+        let stopped = self.confirmed(room, |tx| {
+            let count = self.update(tx, room, |Control { stopped, .. }| {
+                let at_ms = unix_ms();
+                if stopped.len() >= MAX_STOPPED {
+                    stopped.retain(|_, stop| stop.until_ms > at_ms);
+                }
+                let until_ms = at_ms + stopped_for.as_millis() as u64;
+                stopped.insert(stream.clone(), Stop { at_ms, until_ms });
+                stopped.len()
+            })?;
+            if count > MAX_STOPPED {
                 let why = format!("the limit of {MAX_STOPPED} stopped streams per room is reached");
                 return Err(Error::Refused(why));
             }
+            tx.audit(author, "stream", format!("{room}/{stream}"), "stopped");
             Ok(())
         });
-        let revision = revision.await?;
-        self.audit(author, "stream", format!("{room}/{stream}"), "stopped")
-            .await;
-        self.confirm(room, revision).await
+        stopped.await
     }
 
     /// Removes, bans or unbans an identity, or changes its permissions. It need not be connected.
@@ -188,34 +187,7 @@ impl Platform {
         moderation: Moderation,
         author: &Author,
     ) -> Result<Applied, Error> {
-        let name = room.clone();
-        let (is_full, ended_ms) = self
-            .inspect(move |state| {
-                let is_full = state.restrictions(&name).len() >= MAX_RESTRICTIONS_PER_ROOM
-                    || state.count_controls(&name.tenant).1 >= MAX_RESTRICTIONS_PER_TENANT;
-                (
-                    is_full,
-                    state.room_record(&name).map_or(0, |it| it.ended_ms),
-                )
-            })
-            .await?;
-        let key = Key::Platform(PlatformKey::Restriction(room.clone(), hashed(identity)));
-        let revision = records::update(self.store(), &key.to_string(), |before| {
-            let now_ms = unix_ms().max(ended_ms + 1);
-            let before = before.and_then(|it: Restriction| it.in_effect(now_ms, ended_ms));
-            let is_new = before.is_none();
-            let mut restriction = before.unwrap_or_default();
-            identity.clone_into(&mut restriction.identity);
-            moderation.apply(&mut restriction, now_ms);
-            match restriction.in_effect(now_ms, ended_ms) {
-                Some(_) if is_new && is_full => Err(Error::Refused(format!(
-                    "the limit of {MAX_RESTRICTIONS_PER_ROOM} restricted identities per room, or \
-                     {MAX_RESTRICTIONS_PER_TENANT} per tenant, is reached"
-                ))),
-                restriction => Ok(restriction),
-            }
-        })
-        .await?;
+        let id = (room.clone(), hashed(identity));
         let action = match moderation {
             Moderation::Remove => Some("removed".to_owned()),
             Moderation::Ban(time) => Some(format!("banned for {} s", time.as_secs())),
@@ -223,52 +195,59 @@ impl Platform {
             // Teachers do this all the time, and the audit log is bounded.
             Moderation::Permit(..) => None,
         };
-        if let Some(action) = action {
-            let name = format!("{identity} in {room}");
-            self.audit(author, "participant", name, &action).await;
-        }
-        self.confirm(room, revision).await
+        let moderated = self.confirmed(room, |tx| {
+            if let Some(action) = &action {
+                tx.audit(author, "participant", format!("{identity} in {room}"), action);
+            }
+            let ended_ms = self.controls.get(tx, room)?.map_or(0, |control| control.ended_ms);
+            let now_ms = unix_ms().max(ended_ms + 1);
+            let in_effect = |restriction: &Restriction| restriction.in_effect(now_ms, ended_ms);
+            let before = self.restrictions.get(tx, &id)?.as_ref().and_then(in_effect);
+            let mut restriction = before.clone().unwrap_or_default();
+            identity.clone_into(&mut restriction.identity);
+            moderation.apply(&mut restriction, now_ms);
+            let Some(restriction) = in_effect(&restriction) else {
+                return Ok(self.restrictions.delete(tx, &id).map(drop)?);
+            };
+            let all = self.restrictions.scan(tx)?;
+            let others = all.find(&room.to_string()).filter_map(|(_, other)| in_effect(other));
+            if before.is_none() && others.count() >= MAX_RESTRICTIONS_PER_ROOM {
+                return Err(Error::Refused(format!(
+                    "the limit of {MAX_RESTRICTIONS_PER_ROOM} restricted identities per room is reached"
+                )));
+            }
+            Ok(self.restrictions.put(tx, &id, &restriction)?)
+        });
+        moderated.await
     }
 
-    pub(super) async fn update_room(
+    /// Changes the control of a room, which need not have been created.
+    pub(crate) fn update<T>(
+        &self,
+        tx: &mut Transaction,
+        room: &RoomName,
+        change: impl FnOnce(&mut Control) -> T,
+    ) -> Result<T, Error> {
+        let before = self.controls.get(tx, room)?.unwrap_or_default();
+        let mut control = before.clone();
+        let result = change(&mut control);
+        if control != before {
+            self.controls.put_beyond_limit(tx, room, &control)?;
+        }
+        Ok(result)
+    }
+
+    /// Commits a change, and waits until the room's edges enforce it.
+    async fn confirmed(
         &self,
         room: &RoomName,
-        change: impl Fn(&mut Control) -> Result<(), Error>,
-    ) -> Result<Revision, Error> {
-        let key = Key::Platform(PlatformKey::Control(room.clone())).to_string();
-        records::update(self.store(), &key, |before: Option<Control>| {
-            let mut control = before.unwrap_or_default();
-            change(&mut control).map(|()| Some(control))
-        })
-        .await
-    }
-
-    /// Waits until the room's edges enforce the change of this revision.
-    async fn confirm(&self, room: &RoomName, revision: Revision) -> Result<Applied, Error> {
-        self.mirrored(revision).await?;
-        let name = room.clone();
-        let (confirm, edges) = self.inspect(move |state| state.confirmation(&name)).await?;
-        let request = Request::Confirm(confirm);
-        let requests: Vec<_> = edges.into_iter().map(|it| (it, request.clone())).collect();
-        Ok(self.query_edges(requests).await.1)
-    }
-
-    /// Deletes records that no longer have any effect. What fails is left for the next sweep.
-    pub(super) async fn delete_expired_controls(&self) {
-        loop {
-            sleep(SWEEP).await;
-            let expired = self.inspect(State::expired_controls).await;
-            for records in expired.unwrap_or_default().chunks(MAX_OPERATIONS) {
-                let (compares, writes) = (records.iter().cloned())
-                    .map(|(key, revision)| {
-                        (Compare::Revision(key.clone(), revision), Write::Delete(key))
-                    })
-                    .unzip();
-                if let Err(why) = self.store().commit(Txn { compares, writes }).await {
-                    tracing::debug!(%why, "cannot delete expired room records");
-                    break;
-                }
-            }
-        }
+        plan: impl FnMut(&mut Transaction) -> Result<(), Error>,
+    ) -> Result<Applied, Error> {
+        self.cx.change_state(plan).await?;
+        let (backbone, name) = (&self.cx.backbone, room.clone());
+        let (confirm, edges) = backbone
+            .inspect(move |state| state.confirmation(&name))
+            .await?;
+        Ok(backbone.broadcast(edges, Request::Confirm(confirm)).await.1)
     }
 }

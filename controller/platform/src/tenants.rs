@@ -1,68 +1,77 @@
-//! Tenants. The tenant `default` exists without a record.
+//! Tenants. [`tenant_removal`](crate::tenant_removal) deletes them.
 
-use longspan_api::{self as api, Applied, KeyKind, Quotas};
+use longspan_api::{self as api, Quotas};
+use longspan_core::state::{DefaultPolicyRequest, controls::record, key::Key};
 use longspan_proto::ids::Tenant;
+use longspan_store::{Author, Collection, Transaction, Txn, Write, clock::unix_ms, encode};
 
-use super::{Author, Error, Platform, records, rooms::CLOSED_FOR};
-use crate::{
-    clock::unix_ms,
-    state::{
-        DefaultPolicyRequest, State,
-        controls::record,
-        key::{Key, PlatformKey, ROOT},
-        record::write,
-    },
-    store::Txn,
-    stream_keys,
-};
+use crate::{Error, context::Context};
 
-const MAX_TENANTS: usize = 10_000;
-
-/// The prefix of the records that are deleted with a tenant.
-pub fn prefix(tenant: &Tenant) -> String {
-    format!("{ROOT}platform/tenants/{tenant}/")
+/// See the [module](self).
+#[derive(Clone)]
+pub struct Tenants {
+    cx: Context,
+    tenants: Collection<record::Tenant>,
 }
 
-fn key(tenant: &Tenant) -> String {
-    Key::Platform(PlatformKey::Tenant(tenant.clone())).to_string()
-}
-
-fn not_found(tenant: &Tenant) -> Error {
-    Error::NotFound(format!("tenant {tenant}"))
-}
-
-fn or_default(tenant: &Tenant, record: Option<record::Tenant>) -> Result<record::Tenant, Error> {
+fn or_default(tenant: &Tenant, stored: Option<record::Tenant>) -> Result<record::Tenant, Error> {
     let default = (*tenant == Tenant::default_tenant()).then(record::Tenant::default);
-    record.or(default).ok_or_else(|| not_found(tenant))
+    (stored.or(default)).ok_or_else(|| Error::NotFound(format!("tenant {tenant}")))
 }
 
-fn view(tenant: &Tenant, record: &record::Tenant) -> api::Tenant {
-    let policy = record.policy.as_ref().filter(|it| !it.is_reset());
+fn view(tenant: &Tenant, stored: &record::Tenant) -> api::Tenant {
+    let policy = stored.policy.as_ref().filter(|policy| !policy.is_reset());
     api::Tenant {
         tenant: tenant.to_string(),
-        created_ms: record.created_ms,
-        quotas: record.quotas,
+        created_ms: stored.created_ms,
+        quotas: stored.quotas,
         policy: policy.map(Into::into),
         usage: None,
     }
 }
 
-impl Platform {
+impl Tenants {
+    pub(crate) fn new(cx: &Context) -> Tenants {
+        let (cx, tenants) = (cx.clone(), cx.leader.collection());
+        Tenants { cx, tenants }
+    }
+
     /// All tenants, ordered by name.
-    pub async fn tenants(&self) -> Result<Vec<api::Tenant>, Error> {
-        let mut all = self.inspect(State::tenants).await?;
-        all.entry(Tenant::default_tenant()).or_default();
-        Ok(all.iter().map(|(name, it)| view(name, it)).collect())
+    pub async fn list(&self) -> Result<Vec<api::Tenant>, Error> {
+        let (tenants, default) = (self.tenants.read().await?, Tenant::default_tenant());
+        let mut all: Vec<_> = tenants
+            .all()
+            .map(|(name, stored)| view(name, stored))
+            .collect();
+        if let Err(at) = all.binary_search_by(|other| other.tenant.as_str().cmp(&default)) {
+            all.insert(at, view(&default, &Default::default()));
+        }
+        Ok(all)
     }
 
     /// One tenant, without its usage.
-    pub async fn tenant(&self, tenant: &Tenant) -> Result<api::Tenant, Error> {
-        let record = records::get(self.store(), &key(tenant)).await?;
-        Ok(view(tenant, &or_default(tenant, record)?))
+    pub async fn get(&self, tenant: &Tenant) -> Result<api::Tenant, Error> {
+        let stored = self
+            .tenants
+            .read()
+            .await?
+            .get(tenant)
+            .map(|stored| (**stored).clone());
+        Ok(view(tenant, &or_default(tenant, stored)?))
+    }
+
+    /// Has a transaction commit only if the tenant exists.
+    pub(crate) fn require(&self, tx: &mut Transaction, tenant: &Tenant) -> Result<(), Error> {
+        or_default(tenant, self.tenants.get(tx, tenant)?).map(drop)
+    }
+
+    /// Deletes the tenant itself, and nothing that it owns.
+    pub(crate) fn delete(&self, tx: &mut Transaction, tenant: &Tenant) -> Result<(), Error> {
+        or_default(tenant, self.tenants.delete(tx, tenant)?).map(drop)
     }
 
     /// Creates a tenant, or changes an existing one.
-    pub async fn set_tenant(
+    pub async fn set(
         &self,
         tenant: &Tenant,
         is_new: bool,
@@ -70,17 +79,23 @@ impl Platform {
         policy: Option<DefaultPolicyRequest>,
         author: &Author,
     ) -> Result<api::Tenant, Error> {
-        if is_new && self.tenants().await?.len() >= MAX_TENANTS {
-            return Err(Error::Refused(format!(
-                "the limit of {MAX_TENANTS} tenants is reached"
-            )));
+        let (mut new_policy, mut class) = (None, Txn::default());
+        if let Some(request) = policy {
+            let planned = self
+                .cx
+                .backbone
+                .inspect(move |state| state.plan_default_policy(&request));
+            let (policy, condition) = planned.await??;
+            // Its policy class is new, or unused and about to be deleted.
+            if let Some((paths, condition)) = policy.paths.as_ref().zip(condition) {
+                let key = Key::Class(paths.number).to_string();
+                class.writes.push(Write::put(key, encode(&paths.class)));
+                class.compares.push(condition);
+            }
+            new_policy = Some(policy);
         }
-        let policy = match policy {
-            Some(request) => Some(self.default_policy(request).await?),
-            None => None,
-        };
-        let revision = records::update(self.store(), &key(tenant), |before| {
-            let mut record = match (or_default(tenant, before), is_new) {
+        let changed = self.cx.change_state(|tx| {
+            let mut stored = match (or_default(tenant, self.tenants.get(tx, tenant)?), is_new) {
                 (Ok(_), true) => {
                     return Err(Error::Refused(format!("tenant {tenant} already exists")));
                 }
@@ -90,112 +105,18 @@ impl Platform {
                 },
                 (before, false) => before?,
             };
-            set_quotas(&mut record.quotas);
-            record.policy = policy.clone().or(record.policy);
-            Ok(Some(record))
-        })
-        .await?;
-        let action = if is_new { "created" } else { "changed" };
-        self.audit(author, "tenant", tenant, action).await;
-        self.mirrored(revision).await?;
-        self.tenant(tenant).await
-    }
-
-    /// The policy that a request results in. Stores its class if that is new or unused.
-    async fn default_policy(
-        &self,
-        request: DefaultPolicyRequest,
-    ) -> Result<crate::state::record::Policy, Error> {
-        let planned = self.inspect(move |state| state.plan_default_policy(&request));
-        let (policy, condition) = planned.await??;
-        if let Some((paths, condition)) = policy.paths.as_ref().zip(condition) {
-            let key = Key::Class(paths.number).to_string();
-            let txn = Txn {
-                writes: vec![records::put(&key, write(&paths.class))],
-                compares: vec![condition],
-            };
-            self.mirrored(self.store().commit(txn).await?).await?;
-        }
-        Ok(policy)
-    }
-
-    /// Deletes a tenant. With `force` it revokes its credentials, ends its rooms and deletes its recordings; without, it must have none.
-    pub async fn remove_tenant(
-        &self,
-        tenant: &Tenant,
-        force: bool,
-        author: &Author,
-    ) -> Result<Applied, Error> {
-        if *tenant == Tenant::default_tenant() {
-            return Err(Error::Refused(
-                "the tenant default cannot be removed".into(),
-            ));
-        }
-        self.tenant(tenant).await?;
-        // Their certificates would open a later tenant of the same name.
-        let name = tenant.clone();
-        let edges = self.inspect(move |state| state.edges_of_tenant(&name));
-        if let Some(edge) = edges.await?.first() {
-            return Err(Error::Refused(format!(
-                "tenant {tenant} has its own edge; revoke it first with longspan node revoke {edge}"
-            )));
-        }
-        let name = tenant.clone();
-        let rooms = self.inspect(move |state| state.rooms_in_use(&name)).await?;
-        let mut keys = self.signing_keys(Some(tenant)).await?;
-        keys.retain(|key| key.kind != KeyKind::Revoked);
-        let mut tokens = self.api_tokens().await?;
-        tokens.retain(|token| token.tenant.as_deref() == Some(tenant));
-        let unavailable = |why: stream_keys::Error| Error::Unavailable(why.to_string());
-        let mut stream_keys = stream_keys::list(self.store()).await.map_err(unavailable)?;
-        stream_keys.retain(|(_, key)| key.room.tenant == *tenant);
-        let recordings = self.recordings_of(tenant).await?.len();
-        let counts = [
-            rooms.len(),
-            keys.len(),
-            tokens.len(),
-            stream_keys.len(),
-            recordings,
-        ];
-        if !force && counts != [0; 5] {
-            let [rooms, keys, tokens, stream_keys, _] = counts;
-            return Err(Error::Refused(format!(
-                "tenant {tenant} is in use (rooms: {rooms}, signing keys: {keys}, API tokens: {tokens}, stream keys: \
-                 {stream_keys}, recordings: {recordings}); use force to end, revoke and delete them"
-            )));
-        }
-        for name in tokens.iter().filter_map(|token| token.name.parse().ok()) {
-            self.revoke_api_token(&name, author).await?;
-        }
-        for (id, _) in stream_keys {
-            stream_keys::revoke(self.store(), &id, None)
-                .await
-                .map_err(unavailable)?;
-        }
-        let mut unreached = Vec::new();
-        for key in keys {
-            unreached.extend(
-                self.revoke_key(&key.id, Some(tenant), author)
-                    .await?
-                    .unreached,
+            set_quotas(&mut stored.quotas);
+            stored.policy = new_policy.clone().or(stored.policy);
+            tx.include(class.clone());
+            self.tenants.put(tx, tenant, &stored)?;
+            tx.audit(
+                author,
+                "tenant",
+                tenant,
+                if is_new { "created" } else { "changed" },
             );
-        }
-        for room in &rooms {
-            unreached.extend(self.end_room(room, CLOSED_FOR, author).await?.unreached);
-        }
-        self.remove_recordings(tenant, author).await?;
-        self.remove_restreams(tenant).await?;
-        // The records of the ended rooms stay until they expire, for edges that were not reached.
-        let ended = rooms.into_iter().map(PlatformKey::Control);
-        let ended: Vec<String> = ended.map(|it| Key::Platform(it).to_string()).collect();
-        let owned = self.store().read(&prefix(tenant), None).await?.entries;
-        let owned = owned.iter().map(|entry| entry.key.to_string());
-        let owned: Vec<String> = owned.filter(|key| !ended.contains(key)).collect();
-        let revision = records::delete(self.store(), &owned).await?;
-        self.audit(author, "tenant", tenant, "removed").await;
-        self.mirrored(revision).await?;
-        unreached.sort_by(|a, b| a.edge.cmp(&b.edge));
-        unreached.dedup_by(|a, b| a.edge == b.edge);
-        Ok(Applied { unreached })
+            Ok(view(tenant, &stored))
+        });
+        changed.await
     }
 }

@@ -11,21 +11,26 @@ use aws_lc_rs::{
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use longspan_proto::ids::NodeId;
+use longspan_store::{Resource, Store};
 use serde::{Deserialize, Serialize};
 
-use super::{Error, random, records};
-use crate::{state::key::ROOT, store::Store};
+use crate::{Error, secrets::random};
 
 /// A secret as it is stored: nonce, ciphertext and tag in base64.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Sealed(String);
 
-/// `platform/vault`
-#[derive(Default, Serialize, Deserialize)]
-struct Record {
-    /// The data key, as each controller has wrapped it.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct DataKey {
+    /// As each controller has wrapped it.
     wrapped: BTreeMap<NodeId, Vec<Sealed>>,
+}
+
+impl Resource for DataKey {
+    const KIND: &str = "vault";
+    const KEYS: &[&str] = &["platform/vault"];
+    type Id = ();
 }
 
 /// One controller's access to the data key.
@@ -53,29 +58,40 @@ impl Vault {
 
     /// The data key, which is created if the store has none. Wraps it again if this controller's secrets have changed.
     pub async fn open(&self, store: &dyn Store) -> Result<Cipher, Error> {
-        let mut data_key = Vec::new();
-        let key = format!("{ROOT}platform/vault");
-        records::update(store, &key, |record: Option<Record>| {
-            data_key = match &record {
-                Some(record) => self.unwrap(record)?,
+        let stored = store.update_unfenced(&(), |stored: Option<DataKey>| {
+            let data_key = match &stored {
+                Some(stored) => self.unwrap(stored)?,
                 None => random::<32>()?.to_vec(),
             };
-            let mut record = record.unwrap_or_default();
-            let own = record.wrapped.entry(self.controller.clone()).or_default();
-            let mut pairs = self.wrappers.iter().zip(own.iter());
-            if own.len() != self.wrappers.len() || pairs.any(|(key, it)| key.decrypt(it).is_none())
-            {
-                let wrapped = self.wrappers.iter().map(|it| it.encrypt(&data_key));
-                *own = wrapped.collect::<Result<_, _>>()?;
+            let mut stored = stored.unwrap_or_default();
+            if !self.has_wrapped(&stored) {
+                let wrapped = self.wrappers.iter().map(|key| key.encrypt(&data_key));
+                stored
+                    .wrapped
+                    .insert(self.controller.clone(), wrapped.collect::<Result<_, _>>()?);
             }
-            Ok(Some(record))
-        })
-        .await?;
-        Cipher::new(&data_key).ok_or_else(undecryptable)
+            Ok::<_, Error>(stored)
+        });
+        self.cipher(&stored.await?.value)
     }
 
-    fn unwrap(&self, record: &Record) -> Result<Vec<u8>, Error> {
-        let mut all = record.wrapped.values().flatten();
+    /// Whether it is wrapped with exactly this controller's secrets.
+    pub(crate) fn has_wrapped(&self, stored: &DataKey) -> bool {
+        let own = stored
+            .wrapped
+            .get(&self.controller)
+            .map_or(&[][..], |own| own);
+        let mut pairs = self.wrappers.iter().zip(own);
+        own.len() == self.wrappers.len()
+            && pairs.all(|(key, wrapped)| key.decrypt(wrapped).is_some())
+    }
+
+    pub(crate) fn cipher(&self, stored: &DataKey) -> Result<Cipher, Error> {
+        Cipher::new(&self.unwrap(stored)?).ok_or_else(undecryptable)
+    }
+
+    fn unwrap(&self, stored: &DataKey) -> Result<Vec<u8>, Error> {
+        let mut all = stored.wrapped.values().flatten();
         all.find_map(|wrapped| self.wrappers.iter().find_map(|key| key.decrypt(wrapped)))
             .ok_or_else(undecryptable)
     }
@@ -139,7 +155,7 @@ fn undecryptable() -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::embedded::Embedded;
+    use longspan_store::embedded::Embedded;
 
     #[tokio::test]
     async fn secrets_survive_the_rotation_of_one_secret_at_a_time() {

@@ -4,11 +4,8 @@ use std::time::Duration;
 
 use longspan_proto::{features, ids::NodeId};
 
-use crate::{
-    clock::unix_ms,
-    state::{key::Key, record},
-    store::{Store, Txn, Write},
-};
+use longspan_core::state::{key::Key, record};
+use longspan_store::{Store, Txn, Write, clock::unix_ms};
 
 /// How often it says so again: one that was not seen for long is left out.
 const EVERY: Duration = Duration::from_secs(24 * 3_600);
@@ -25,7 +22,7 @@ pub async fn keep(store: &dyn Store, id: &NodeId, url: &str) {
         };
         let write = Write::Put {
             key: Key::Controller(id.clone()).to_string(),
-            value: record::write(&record),
+            value: longspan_store::encode(&record),
             lease: None,
         };
         let txn = Txn {

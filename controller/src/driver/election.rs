@@ -5,18 +5,17 @@ use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use longspan_proto::ids::NodeId;
+use longspan_store::audit;
 use tokio::{sync::watch, time::Instant};
 
-use super::{Leadership, audit, renewals::Renewals};
-use crate::{
-    state::{
-        key::{Key, READ_TO_LEAD, ROOT},
-        record,
-    },
-    store::{
-        Entry, Error, Event, LeaseId, MAX_OPERATIONS, Revision, Snapshot, Store, Txn, Watch, Write,
-        era,
-    },
+use super::{Leadership, renewals::Renewals};
+use longspan_core::state::{
+    key::{Key, READ_TO_LEAD},
+    record,
+};
+use longspan_store::{
+    Entry, Error, Event, LeaseId, MAX_OPERATIONS, ROOT, Revision, Snapshot, Store, Txn, Watch,
+    Write, era,
 };
 
 /// A controller that campaigns.
@@ -64,8 +63,8 @@ pub struct Contents {
     pub era: u16,
     /// All records below [`READ_TO_LEAD`].
     pub snapshot: Snapshot,
-    /// The number of the next audit record.
-    pub audit_next: u64,
+    /// The number of the newest audit record.
+    pub last_audit: u64,
     /// All changes after the snapshot.
     pub watch: Watch,
 }
@@ -209,7 +208,7 @@ async fn leader(store: &dyn Store) -> Result<(Revision, Option<(Entry, record::E
     let snapshot = store.read(&key, None).await?;
     let entry = snapshot.entries.into_iter().find(|e| *e.key == *key);
     let leader = entry.and_then(|entry| {
-        let record = record::read(&entry.value)?;
+        let record = longspan_store::decode(&entry.value)?;
         Some((entry, record))
     });
     Ok((snapshot.revision, leader))
@@ -341,7 +340,7 @@ async fn read_all(store: &dyn Store, with_nodes: impl Fn(&[Entry])) -> Result<Co
         store.read(&format!("{ROOT}{below}"), at).await
     };
     let era = era::at_least(store, 0, None).await?;
-    let audit_next = audit::next(&read(audit::PREFIX, None).await?);
+    let last_audit = audit::last_number(store).await?;
     let [first, rest @ ..] = READ_TO_LEAD;
     let mut snapshot = read(first, None).await?;
     for below in rest {
@@ -355,7 +354,7 @@ async fn read_all(store: &dyn Store, with_nodes: impl Fn(&[Entry])) -> Result<Co
     Ok(Contents {
         era,
         snapshot,
-        audit_next,
+        last_audit,
         watch,
     })
 }

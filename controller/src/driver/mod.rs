@@ -2,9 +2,10 @@
 //! It decides nothing.
 
 pub mod announce;
-mod audit;
+
 mod election;
-mod feed;
+
+mod events;
 mod metrics;
 mod outputs;
 pub mod pushes;
@@ -19,28 +20,32 @@ use std::{
     time::{Duration, Instant},
 };
 
+use longspan_platform::{
+    Services, Settings,
+    backbone::{self, Backbone},
+    enrolment,
+    feed::Feed,
+};
 use longspan_proto::backoff::Backoff;
 use longspan_proto::{
-    control::{answer::Reply, query::Request},
-    ids::{Generation, NodeId, RoomName, Stream},
+    ids::{Generation, RoomName, Stream},
     wire::ticket::Signer,
 };
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-pub use audit::read as audit_records;
 pub use election::Candidate;
 pub use metrics::show_certificate;
 
-use crate::{
+use longspan_core::{
     limits::Limits,
     state::{
-        Claim, ClaimError, CloseReason, Conn, Event, Granted, Join, Keys, MembershipRequest,
-        MoveRequest, MoveStarted, NodeMessage, OverrideRequest, PolicyRequest, RequestError,
-        RoomPolicy, RoomTrace, State, record,
+        Claim, ClaimError, CloseReason, Conn, Granted, Join, MembershipRequest, MoveRequest,
+        MoveStarted, NodeMessage, OverrideRequest, PolicyRequest, RequestError, RoomPolicy,
+        RoomTrace, State, record,
     },
-    store::{Error, LeaseId, Revision, Store},
 };
+use longspan_store::{Error, LeaseId, Revision, Store};
 
 /// Messages waiting for the loop; further senders wait.
 const QUEUE: usize = 4_096;
@@ -77,9 +82,6 @@ pub enum SessionEnd {
     #[error("the node is not reading its session: {0} updates are queued, which is the limit")]
     Slow(usize),
 }
-
-/// Receives a node's reply to a query, or why there is none.
-pub type Replier = oneshot::Sender<Result<Reply, String>>;
 
 /// A message to the loop. Requests carry the sender of their answer.
 pub enum Message {
@@ -130,14 +132,14 @@ pub enum Message {
         PolicyRequest,
         oneshot::Sender<Result<RoomPolicy, RequestError>>,
     ),
-    /// The keys of users' tokens.
-    UserKeys(Keys),
-    /// A request to a node; see [`Handle::query`].
-    Query(NodeId, Box<Request>, Replier),
-    /// Something that the state does not know of, for the log, the audit and listeners.
-    Report(Event),
-    /// Reads the state.
-    Inspect(Box<dyn FnOnce(&State) + Send>),
+    /// A service reads the state, or asks a node.
+    Platform(backbone::Request),
+}
+
+impl From<backbone::Request> for Message {
+    fn from(request: backbone::Request) -> Message {
+        Message::Platform(request)
+    }
 }
 
 /// How the gRPC and HTTP services reach the loop.
@@ -149,11 +151,11 @@ pub struct Handle {
     pub leadership: watch::Receiver<Leadership>,
     /// Why the store accepts no writes from the leader, or does not respond to a follower.
     pub store_lost: watch::Receiver<Option<Arc<str>>>,
-    /// The state has all changes in the store up to this revision.
-    pub watched: watch::Receiver<Revision>,
-    /// Events as JSON.
-    pub events: feed::Feed,
-    /// The store, for records that the state does not keep.
+    /// The state and the events.
+    pub backbone: Backbone,
+    /// Present while this controller leads.
+    services: watch::Receiver<Option<Arc<Services>>>,
+    /// The store, for what followers read too.
     pub store: Arc<dyn Store>,
 }
 
@@ -163,12 +165,12 @@ impl Handle {
         &self,
         read: impl FnOnce(&State) -> T + Send + 'static,
     ) -> Option<T> {
-        self.request(|reply| {
-            Message::Inspect(Box::new(move |state: &State| {
-                let _ = reply.send(read(state));
-            }))
-        })
-        .await
+        self.backbone.inspect(read).await.ok()
+    }
+
+    /// The services of the present term. `None`: this controller does not lead.
+    pub fn services(&self) -> Option<Arc<Services>> {
+        self.services.borrow().clone()
     }
 
     /// Sends a request to the loop. `None`: this controller does not lead (any more).
@@ -193,8 +195,11 @@ pub struct Driver {
     messages: mpsc::Receiver<Message>,
     leadership: watch::Sender<Leadership>,
     store_lost: watch::Sender<Option<Arc<str>>>,
-    watched: watch::Sender<Revision>,
-    events: feed::Feed,
+    watched: watch::Sender<Option<Revision>>,
+    backbone: Backbone,
+    /// What the services of each term are created with.
+    platform: Option<(Arc<Settings>, enrolment::Shared)>,
+    services: watch::Sender<Option<Arc<Services>>>,
     ticket_signer: Option<Arc<Signer>>,
 }
 
@@ -207,14 +212,14 @@ impl Driver {
         let starting = Leadership::Unknown("starting".into());
         let (leadership, leadership_changes) = watch::channel(starting);
         let (store_lost, store_lost_changes) = watch::channel(None);
-        let events = feed::Feed::new(limits.events);
-        let watched = watch::Sender::new(0);
+        let (watched, services) = (watch::Sender::new(None), watch::Sender::new(None));
+        let backbone = Backbone::new(send.clone(), watched.subscribe(), Feed::new(limits.events));
         let handle = Handle {
-            watched: watched.subscribe(),
+            services: services.subscribe(),
             messages: send,
             leadership: leadership_changes,
             store_lost: store_lost_changes,
-            events: events.clone(),
+            backbone: backbone.clone(),
             store: store.clone(),
         };
         let driver = Driver {
@@ -225,7 +230,9 @@ impl Driver {
             leadership,
             store_lost,
             watched,
-            events,
+            backbone,
+            platform: None,
+            services,
             ticket_signer: None,
         };
         (driver, handle)
@@ -234,6 +241,11 @@ impl Driver {
     /// Gives edges tickets for their rooms, signed with this secret, and has relays demand them.
     pub fn sign_tickets(&mut self, secret: &[u8]) {
         self.ticket_signer = Signer::from_secret(secret).map(Arc::new);
+    }
+
+    /// Runs the platform's services during each term.
+    pub fn serve(&mut self, settings: Arc<Settings>, enrolment: enrolment::Shared) {
+        self.platform = Some((settings, enrolment));
     }
 
     /// Runs until `shutdown`. `clear`: see [`Config::clear_leases`](crate::Config::clear_leases).
@@ -275,7 +287,7 @@ impl Driver {
                         () = shutdown.cancelled() => return,
                         result = &mut campaign => break result,
                         // Dropping a request answers it: this controller does not lead.
-                        message = self.messages.recv() => if message.is_none() { return },
+                        _ = self.messages.recv() => {}
                     }
                 }
             };
@@ -297,32 +309,10 @@ impl Driver {
                         .send_replace(Leadership::Unknown(why.into()));
                     tokio::select! {
                         () = shutdown.cancelled() => return,
-                        () = tokio::time::sleep(backoff.next(crate::store::RETRY_PAUSE, rand::random())) => {}
+                        () = tokio::time::sleep(backoff.next(longspan_store::RETRY_PAUSE, rand::random())) => {}
                     }
                 }
             }
         }
-    }
-}
-
-fn log(event: &Event) {
-    let text = serde_json::to_string(event).unwrap_or_default();
-    match event {
-        Event::TableRefused { .. }
-        | Event::EraRaised { .. }
-        | Event::GroupsRestored { .. }
-        | Event::GroupsRefused { .. }
-        | Event::RoomMoveFailed { .. }
-        | Event::NodeRevoked { .. }
-        | Event::NodeRefused { .. }
-        | Event::NodeNameInUse { .. }
-        | Event::DiskRefused { .. } => {
-            tracing::warn!(event = %text, "control plane");
-        }
-        // A lost store is logged with its reason where it is noticed.
-        Event::StoreLost | Event::TablesPushed { .. } => {
-            tracing::debug!(event = %text, "control plane")
-        }
-        _ => tracing::info!(event = %text, "control plane"),
     }
 }

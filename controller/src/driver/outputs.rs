@@ -3,18 +3,16 @@
 use tokio::sync::oneshot;
 
 use super::{
-    SessionEnd, audit, log, pushes,
+    SessionEnd, events, pushes,
     term::{PendingCall, Term},
 };
-use crate::{
-    state::{
-        CallId, ClaimError, CloseReason, Conn, Event, Granted, Input, Output, StoreCall,
-        StoreReply, key::Key,
-    },
-    store::{Compare, Error, Store, Write, era},
+use longspan_core::state::{
+    CallId, ClaimError, CloseReason, Conn, Event, Granted, Input, Output, StoreCall, StoreReply,
+    key::Key,
 };
+use longspan_store::{Compare, Error, Store, Transaction, Txn, Write, era};
 
-/// Audit records that wait for the store. At the limit the oldest is lost, and that is logged.
+/// Audit records of observations that wait for the store. At the limit the oldest is lost, and that is logged.
 const AUDIT_QUEUE: usize = 256;
 
 impl Term<'_> {
@@ -94,9 +92,9 @@ impl Term<'_> {
 
     fn call(&mut self, id: CallId, call: StoreCall) {
         let call = match call {
-            StoreCall::Audited(mut txn, record) => {
-                txn.writes.extend(audit::writes(self.audit_next, &record));
-                self.audit_next += 1;
+            StoreCall::Audited(mut txn, actor, event) => {
+                let actor = actor.unwrap_or_else(|| self.actor());
+                txn.writes.push(self.leader.audit_record(actor, &event));
                 StoreCall::Commit(txn)
             }
             call => call,
@@ -110,59 +108,39 @@ impl Term<'_> {
         });
     }
 
-    pub(super) fn event(&mut self, event: &Event) {
-        log(event);
-        match event {
-            Event::TableRefused { .. } => {
-                metrics::counter!("longspan_config_nacks_total").increment(1);
-            }
-            Event::GroupsRefused { groups, .. } => {
-                metrics::counter!("longspan_rejected_total", "reason" => "group")
-                    .increment(*groups as u64);
-            }
-            Event::DiskRefused { .. } => {
-                metrics::counter!("longspan_rejected_total", "reason" => "disk").increment(1);
-            }
-            Event::TablesPushed { .. } => {
-                let n = self.state.version().n;
-                metrics::gauge!("longspan_route_epoch").set(n as f64);
-            }
-            Event::RoomMoved { .. } => {
-                metrics::counter!("longspan_room_moves_total", "result" => "moved").increment(1);
-            }
-            Event::RoomMoveFailed { .. } => {
-                metrics::counter!("longspan_room_moves_total", "result" => "failed").increment(1);
-            }
-            Event::RouteSwitched(_) => {
-                metrics::counter!("longspan_route_switches_total").increment(1);
-            }
-            _ => {}
+    fn actor(&self) -> String {
+        format!("controller {}", self.driver.candidate.id)
+    }
+
+    fn event(&mut self, event: &Event) {
+        events::publish(&self.driver.backbone.events, event);
+        if let Event::TablesPushed { .. } = event {
+            metrics::gauge!("longspan_route_epoch").set(self.state.version().n as f64);
         }
-        let at_ms = self.now().unix_ms;
-        self.driver.events.send(at_ms, event);
-        if let Some(record) = audit::entry(&self.driver.candidate.id, at_ms, event) {
+        if events::is_audited_observation(event) {
             if self.audit.len() >= AUDIT_QUEUE {
                 let lost = self.audit.pop_front();
                 tracing::warn!(record = ?lost, "audit record dropped: queue is full");
             }
-            self.audit.push_back((None, record));
+            self.audit
+                .push_back(self.leader.audit_record(self.actor(), event));
         }
     }
 
-    /// Writes the next audit record. They are written one at a time to keep their order.
+    /// Writes the next audit record of an observation. It has its number, so it can be written again.
     fn write_audit(&mut self) {
         if self.recovery.is_some() || !self.auditing.is_empty() {
             return;
         }
-        if let Some((n, record)) = self.audit.pop_front() {
-            let n = n.unwrap_or_else(|| {
-                self.audit_next += 1;
-                self.audit_next - 1
-            });
-            let store = self.driver.store.clone();
+        if let Some(record) = self.audit.pop_front() {
+            let leader = self.leader.clone();
             self.auditing.spawn(async move {
-                let written = audit::write(&*store, n, &record).await;
-                (n, record, written)
+                let (mut tx, writes) = (Transaction::default(), vec![record.clone()]);
+                tx.include(Txn {
+                    writes,
+                    ..Txn::default()
+                });
+                (record, leader.commit(tx).await)
             });
         }
     }
@@ -201,12 +179,8 @@ fn count_claim(answer: &Result<Granted, ClaimError>) {
 
 async fn make(store: &dyn Store, call: StoreCall) -> Result<StoreReply, Error> {
     match call {
-        StoreCall::Read(key) => {
-            let snapshot = store.read(&key, None).await?;
-            let entry = snapshot.entries.into_iter().find(|e| *e.key == *key);
-            Ok(StoreReply::Entry(entry))
-        }
-        StoreCall::Commit(txn) | StoreCall::Audited(txn, _) => {
+        StoreCall::Read(key) => store.get(&key).await.map(StoreReply::Entry),
+        StoreCall::Commit(txn) | StoreCall::Audited(txn, ..) => {
             store.commit(txn).await.map(StoreReply::Committed)
         }
         StoreCall::Grant(lease, ttl) => store.grant(lease, ttl).await.map(|()| StoreReply::Lease),

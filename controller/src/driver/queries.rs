@@ -1,33 +1,13 @@
 //! Requests to single nodes over their sessions (`Query` in `control.proto`).
 
-use std::time::Duration;
-
+use longspan_platform::backbone::Replier;
 use longspan_proto::{
-    control::{Answer, Query, ToNode, answer::Reply, query::Request, to_node},
+    control::{Answer, Query, ToNode, query::Request, to_node},
     ids::NodeId,
 };
-use tokio::time::timeout;
 
-use super::{Handle, Message, Replier, term::Term};
-use crate::state::Conn;
-
-impl Handle {
-    /// Sends a request to a node and waits at most `wait` for its reply. The error says why there is none.
-    pub async fn query(
-        &self,
-        node: &NodeId,
-        request: Request,
-        wait: Duration,
-    ) -> Result<Reply, String> {
-        let query = self.request(|reply| Message::Query(node.clone(), Box::new(request), reply));
-        match timeout(wait, query).await {
-            Ok(Some(Ok(Reply::Error(why)))) => Err(why),
-            Ok(Some(reply)) => reply,
-            Ok(None) => Err("this controller is no longer the leader".into()),
-            Err(_) => Err(format!("no response within {wait:?}")),
-        }
-    }
-}
+use super::term::Term;
+use longspan_core::state::Conn;
 
 impl Term<'_> {
     pub(super) fn query(&mut self, node: &NodeId, request: Request, reply: Replier) {

@@ -8,10 +8,8 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval_at},
 };
 
-use crate::{
-    state::key::Key,
-    store::{Error, LeaseId, Store},
-};
+use longspan_core::state::key::Key;
+use longspan_store::{Error, LeaseId, Store};
 
 /// Renewals that the loop has not processed. At the limit the loop hangs, so the election is not renewed any
 /// more and another controller leads. At one per second this is several times what taking over 262,144 rooms

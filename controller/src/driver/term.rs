@@ -9,9 +9,14 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
+use longspan_platform::{
+    Services,
+    backbone::{Replier, Request},
+};
 use longspan_proto::backoff::Backoff;
 use longspan_proto::time::Time;
-use serde_json::Value;
+use longspan_store::{Leader, Write};
+use longspan_task::essential;
 use tokio::{
     sync::{Semaphore, oneshot},
     task::JoinSet,
@@ -20,18 +25,16 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Driver, Leadership, Message, Replier, Session,
+    Driver, Leadership, Message, Session,
     election::{self, Elected},
+    events,
     renewals::Renewals,
 };
-use crate::{
-    clock::unix_ms,
-    state::{
-        CallId, ClaimError, Computation, Conn, Granted, Input, MoveStarted, NodeMessage, Now,
-        RequestError, RequestId, RoomPolicy, RoomTrace, State, StoreReply, key::Key,
-    },
-    store::{Error, LeaseId, Revision, Store, Watch},
+use longspan_core::state::{
+    CallId, ClaimError, Computation, Conn, Granted, Input, MoveStarted, NodeMessage, Now,
+    RequestError, RequestId, RoomPolicy, RoomTrace, State, StoreReply, key::Key,
 };
+use longspan_store::{Error, LeaseId, Revision, Store, Watch, clock::unix_ms};
 
 /// Calls on the store at once; further ones wait. etcd commits some hundreds together.
 const MAX_CALLS: usize = 128;
@@ -52,6 +55,8 @@ pub(super) struct Term<'a> {
     pub(super) started: Instant,
     pub(super) state: State,
     pub(super) election: (LeaseId, Revision),
+    /// Numbers the audit records, and commits for the services.
+    pub(super) leader: Leader,
 
     pub(super) sessions: HashMap<Conn, Session>,
     /// The last number of a connection or request.
@@ -81,10 +86,9 @@ pub(super) struct Term<'a> {
     /// Between recoveries. It is reset by a successful write: a full store can still be read.
     pub(super) backoff: Backoff,
 
-    /// Audit records to be written. One that has a number may be in the store already.
-    pub(super) audit: VecDeque<(Option<u64>, Value)>,
-    pub(super) audit_next: u64,
-    pub(super) auditing: JoinSet<Audited>,
+    /// Audit records of observations. The first may be in the store already.
+    pub(super) audit: VecDeque<Write>,
+    pub(super) auditing: JoinSet<(Write, Result<Revision, Error>)>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -94,16 +98,18 @@ pub(super) struct PendingCall {
     pub(super) puts: bool,
 }
 
-/// An audit record, its number, and whether it was written.
-pub(super) type Audited = (u64, Value, Result<(), Error>);
-
 /// Leads until another controller does, or until `shutdown`.
 pub async fn lead(driver: &mut Driver, elected: Elected, shutdown: &CancellationToken) {
     let mut state = State::new(driver.limits.clone());
     if let Some(signer) = &driver.ticket_signer {
         state.sign_tickets(signer.clone());
     }
+    let feed = driver.backbone.events.clone();
+    let leader = Leader::new(driver.store.clone(), move |event| {
+        events::publish(&feed, event)
+    });
     let mut term = Term {
+        leader,
         started: Instant::now(),
         state,
         election: (elected.lease, elected.revision),
@@ -125,11 +131,12 @@ pub async fn lead(driver: &mut Driver, elected: Elected, shutdown: &Cancellation
         recovery: None,
         backoff: Backoff::default(),
         audit: VecDeque::new(),
-        audit_next: 0,
+
         auditing: JoinSet::new(),
         driver,
     };
     term.begin(elected);
+    let services = term.start_services();
     term.driver.leadership.send_replace(Leadership::Own);
     metrics::gauge!("longspan_leader").set(1.0);
     let store = term.driver.store.clone();
@@ -138,6 +145,9 @@ pub async fn lead(driver: &mut Driver, elected: Elected, shutdown: &Cancellation
         () = term.run(shutdown) => {}
         never = compact(&*store, history) => match never {},
     }
+    drop(services);
+    term.driver.services.send_replace(None);
+    term.driver.watched.send_replace(None);
     super::metrics::follow();
     let ended = "this controller is no longer the leader";
     let leadership = Leadership::Unknown(ended.into());
@@ -150,6 +160,18 @@ pub async fn lead(driver: &mut Driver, elected: Elected, shutdown: &Cancellation
 }
 
 impl Term<'_> {
+    /// They run until the result is dropped.
+    fn start_services(&self) -> JoinSet<()> {
+        let mut running = JoinSet::new();
+        if let Some((settings, enrolment)) = self.driver.platform.clone() {
+            let (leader, backbone) = (self.leader.clone(), self.driver.backbone.clone());
+            let services = Arc::new(Services::new(settings, enrolment, leader, backbone));
+            self.driver.services.send_replace(Some(services.clone()));
+            running.spawn(essential("platform", async move { services.run().await }));
+        }
+        running
+    }
+
     async fn run(&mut self, shutdown: &CancellationToken) {
         let mut gauges = tokio::time::interval(GAUGES_EVERY);
         loop {
@@ -185,10 +207,10 @@ impl Term<'_> {
                     // Requested again when the next node joins.
                     Err(why) => tracing::warn!(%why, "cannot increment the store's era"),
                 },
-                Some(Ok((n, record, result))) = self.auditing.join_next() => match result {
-                    Ok(()) => self.store_accepts_writes(),
-                    Err(why @ Error::Unavailable(_)) => {
-                        self.audit.push_front((Some(n), record));
+                Some(Ok((record, result))) = self.auditing.join_next() => match result {
+                    Ok(_) => self.store_accepts_writes(),
+                    Err(why @ (Error::Unavailable(_) | Error::Deposed)) => {
+                        self.audit.push_front(record);
                         self.recover(&why);
                     }
                     Err(why) => tracing::warn!(%why, "cannot write audit record; dropping it"),
@@ -197,7 +219,7 @@ impl Term<'_> {
                     Ok(batch) => {
                         let revision = batch.revision;
                         self.input(Input::StoreChanged(batch));
-                        self.driver.watched.send_replace(revision);
+                        self.driver.watched.send_replace(Some(revision));
                     }
                     // The watch is too far behind, or closed: all records are read again.
                     Err(why) => self.recover(&why),
@@ -245,12 +267,16 @@ impl Term<'_> {
     fn begin(&mut self, elected: Elected) {
         // The snapshot shows what earlier calls did. Their late timeouts would look like another loss.
         self.calls = JoinSet::new();
-        self.election = (elected.lease, elected.revision);
+        let (_, before) = std::mem::replace(&mut self.election, (elected.lease, elected.revision));
         self.renewals = Some(elected.renewals);
         let contents = elected.contents;
         self.watch = Some(contents.watch);
-        self.audit_next = self.audit_next.max(contents.audit_next);
-        self.driver.watched.send_replace(contents.snapshot.revision);
+        self.leader.elected(elected.revision, contents.last_audit);
+        let revision = Some(contents.snapshot.revision);
+        // Both happen when the store is restored from a backup, which the cache's watches do not report.
+        if self.driver.watched.send_replace(revision) > revision || before != elected.revision {
+            self.leader.reload();
+        }
         let at = self.time(elected.renewed);
         self.input(Input::ElectionRenewed(at));
         self.input(Input::Leading {
@@ -306,7 +332,7 @@ impl Term<'_> {
         // Recovery also renews the election's lease, which must not expire before.
         let first_pause = self
             .backoff
-            .next(crate::store::RETRY_PAUSE, rand::random())
+            .next(longspan_store::RETRY_PAUSE, rand::random())
             .min(ttl / 3);
         self.recovery = Some(Box::pin(async move {
             tokio::time::sleep(first_pause).await;
@@ -319,7 +345,7 @@ impl Term<'_> {
                         lost.send_replace(Some(why.reason().into()));
                     }
                 }
-                tokio::time::sleep(backoff.next(crate::store::RETRY_PAUSE, rand::random())).await;
+                tokio::time::sleep(backoff.next(longspan_store::RETRY_PAUSE, rand::random())).await;
             }
         }));
     }
@@ -354,7 +380,7 @@ impl Term<'_> {
                 self.sessions.remove(&conn);
                 self.input(Input::Disconnected(conn));
             }
-            Message::Query(node, request, reply) => self.query(&node, *request, reply),
+
             Message::Received(conn, NodeMessage::Answer(answer)) => self.answered(conn, answer),
             Message::Received(conn, message) => self.input(Input::Received(conn, message)),
             Message::Claim(claim, reply) => {
@@ -402,10 +428,14 @@ impl Term<'_> {
                 self.policies.insert(id, reply);
                 self.input(Input::SetPolicy(id, request));
             }
-            Message::UserKeys(keys) => self.input(Input::UserKeys(keys)),
-            Message::Report(event) => self.event(&event),
-            Message::Inspect(read) if self.state.is_computing() => self.views.push(read),
-            Message::Inspect(read) => {
+            Message::Platform(Request::Query(node, request, reply)) => {
+                self.query(&node, *request, reply)
+            }
+            Message::Platform(Request::UserKeys(keys)) => self.input(Input::UserKeys(keys)),
+            Message::Platform(Request::Inspect(read)) if self.state.is_computing() => {
+                self.views.push(read)
+            }
+            Message::Platform(Request::Inspect(read)) => {
                 self.input(Input::Time);
                 read(&self.state);
             }
@@ -452,7 +482,7 @@ async fn next_renewal(renewals: &mut Option<Renewals>) -> (Instant, Result<(), E
     }
 }
 
-async fn next_batch(watch: &mut Option<Watch>) -> Result<crate::store::Batch, Error> {
+async fn next_batch(watch: &mut Option<Watch>) -> Result<longspan_store::Batch, Error> {
     match watch {
         Some(watch) => watch.next().await,
         None => std::future::pending().await,

@@ -17,12 +17,12 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::{Candidate, Driver, Handle, Leadership, Message, Session, election, pushes};
-use crate::{
+use longspan_core::{
     limits::Limits,
     state::{Caller, Claim, Join, key::Key, record},
-    store::{
-        Error, LeaseId, Revision, Snapshot, Store, Txn, Watch, Write, embedded::Embedded, test_etcd,
-    },
+};
+use longspan_store::{
+    Error, LeaseId, Revision, Snapshot, Store, Txn, Watch, Write, embedded::Embedded, test_etcd,
 };
 
 /// The longest wait for something that must happen.
@@ -174,7 +174,7 @@ fn rooms() -> usize {
 
 /// A controller is elected with many rooms in the store; it must not lose the election.
 async fn leads_without_losing_the_election(store: Arc<dyn Store>) {
-    let value = record::write(&record::Room {
+    let value = longspan_store::encode(&record::Room {
         created_ms: 1,
         group: None,
         moved: None,

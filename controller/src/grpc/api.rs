@@ -14,11 +14,9 @@ use longspan_proto::{
 use longspan_tls::{PeerCertificate, Role};
 use tonic::{Request, Status};
 
-use super::{Service, certificate, check_leading, confinement, parse, rejected};
-use crate::{
-    http::{self, Principal},
-    platform::{Error, recordings::LinkError},
-};
+use super::{Service, certificate, check_leading, confinement, parse, rejected, services};
+use crate::http::{self, Principal};
+use longspan_platform::{Error, recordings::LinkError};
 
 /// The longest response to an edge, in bytes; below gRPC's limit for a message.
 const MAX_REPLY: usize = 3 << 20;
@@ -91,7 +89,8 @@ impl Service {
         let room = room.map_err(|why| rejected("bad_message", &why))?;
         let name = room.clone();
         let serves = self
-            .platform
+            .handle
+            .backbone
             .inspect(move |state| state.serves(&edge, request.session, &name));
         if !serves
             .await
@@ -126,7 +125,7 @@ impl Service {
         &self,
         request: Request<FindRecordingsRequest>,
     ) -> Result<FoundRecordings, Status> {
-        check_leading(&self.handle)?;
+        let services = services(&self.handle)?;
         let asked = request.get_ref();
         // The answer to a link has the credentials of a bucket.
         let edge = match asked.link.is_empty() {
@@ -134,14 +133,15 @@ impl Service {
             false => edge(&request, &asked.edge)?,
         };
         certificate::check_tenant(&request, &asked.tenant)?;
-        let (request, platform) = (request.into_inner(), &self.platform);
+        let request = request.into_inner();
         let recordings = if request.link.is_empty() {
             let room = parse::room("recordings", &request.tenant, &request.room);
             let room = room.map_err(|why| rejected("bad_message", &why))?;
-            let found = platform.offer_recordings(&edge, &room, &request.id).await;
+            let found = services.recordings.offer(&edge, &room, &request.id).await;
             found.map_err(LinkError::Other)
         } else {
-            platform
+            services
+                .recordings
                 .open_link(&edge, &request.link)
                 .await
                 .map(|it| vec![it])
@@ -158,14 +158,14 @@ impl Service {
         &self,
         request: Request<RefreshKeysRequest>,
     ) -> Result<Keyring, Status> {
-        check_leading(&self.handle)?;
+        let services = services(&self.handle)?;
         let (edge, session) = (
             self.any_edge(&request, &request.get_ref().edge).await?,
             request.get_ref().session,
         );
         // In a task of its own: the edge may give up before a slow server has answered.
-        let platform = self.platform.clone();
-        let _ = tokio::spawn(async move { platform.refresh_key_sets().await }).await;
+
+        let _ = tokio::spawn(async move { services.keys.refresh_key_sets().await }).await;
         let keyring = self
             .handle
             .inspect(move |state| state.keyring_of(&edge, session));

@@ -13,14 +13,14 @@ use longspan_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{certificate, check_leading};
-use crate::{
-    clock::unix_ms,
-    driver::{Handle, Message},
+use super::{certificate, services};
+use crate::driver::Handle;
+use longspan_core::state::State;
+use longspan_platform::{
+    Services,
     enrolment::{self, Enrolled, Enrolment, Error},
-    platform::Platform,
-    state::{Event, State},
 };
+use longspan_store::clock::unix_ms;
 
 /// Names and addresses of a controller that joins.
 const MAX_HOSTS: usize = 8;
@@ -28,30 +28,31 @@ const MAX_HOSTS: usize = 8;
 /// The service.
 pub struct Service {
     handle: Handle,
-    platform: Arc<Platform>,
+
     /// None: this controller signs no certificates.
     enrolment: enrolment::Shared,
 }
 
 impl Service {
     /// In front of this store.
-    pub fn new(platform: Arc<Platform>, enrolment: enrolment::Shared) -> Service {
-        Service {
-            handle: platform.handle.clone(),
-            platform,
-            enrolment,
-        }
+    pub fn new(handle: Handle, enrolment: enrolment::Shared) -> Service {
+        Service { handle, enrolment }
     }
 
     async fn take(
         &self,
+        services: &Services,
         request: EnrolRequest,
         address: &str,
-    ) -> Result<(Arc<Enrolment>, Enrolled, String), Status> {
+    ) -> Result<(Arc<Enrolment>, Enrolled), Status> {
         let enrolment = settings(&self.enrolment)?.clone();
-        let mut request = parse(request).map_err(Status::invalid_argument)?;
+        let mut request = parse(request, address).map_err(Status::invalid_argument)?;
         if request.tenant_edge_obstacle.is_none() {
-            let lacking = self.platform.inspect(State::lacks_tenant_edges).await;
+            let lacking = self
+                .handle
+                .backbone
+                .inspect(State::lacks_tenant_edges)
+                .await;
             request.tenant_edge_obstacle = lacking.unwrap_or_else(|why| Some(why.to_string()));
         }
         if request.hosts.is_empty() {
@@ -67,34 +68,27 @@ impl Service {
             }
         }
         let now = SystemTime::now();
-        let enrolled = enrolment::enrol(&enrolment, &*self.handle.store, &request, now).await;
+        let enrolled = services.members.enrol(&enrolment, &request, now).await;
         let enrolled = enrolled.map_err(|error| {
             let token = request.token.id_text();
             tracing::warn!(token, %error, "machine could not join");
             status(&error)
         })?;
-        Ok((enrolment, enrolled, request.token.id_text()))
+        Ok((enrolment, enrolled))
     }
 }
 
 #[tonic::async_trait]
 impl Server for Service {
     async fn enrol(&self, request: Request<EnrolRequest>) -> Result<Response<EnrolReply>, Status> {
-        check_leading(&self.handle)?;
+        let services = services(&self.handle)?;
         let address = request.remote_addr().map(|addr| addr.ip().to_canonical());
         let address = address.map(|ip| ip.to_string()).unwrap_or_default();
-        let (enrolment, enrolled, token) = self.take(request.into_inner(), &address).await?;
-        let event = Event::NodeEnrolled {
-            node: enrolled.node.to_string(),
-            role: enrolled.role.name().into(),
-            token,
-            address: address.clone(),
-        };
-        let _ = self.handle.messages.send(Message::Report(event)).await;
+        let (enrolment, enrolled) = self.take(&services, request.into_inner(), &address).await?;
         let user_keys = match enrolled.role {
             Role::Relay => String::new(),
             Role::Edge if enrolled.tenant.is_some() => String::new(),
-            Role::Edge | Role::Controller => (self.platform.key_file_for_joining().await)
+            Role::Edge | Role::Controller => (services.keys.file_for_joining().await)
                 .map_err(|why| Status::unavailable(why.to_string()))?,
         };
         let controller = match enrolled.role {
@@ -181,7 +175,7 @@ fn settings(enrolment: &enrolment::Shared) -> Result<&Arc<Enrolment>, Status> {
     })
 }
 
-fn parse(request: EnrolRequest) -> Result<enrolment::Request, String> {
+fn parse(request: EnrolRequest, address: &str) -> Result<enrolment::Request, String> {
     let token = request.token.parse().map_err(|error| format!("{error}"))?;
     let name = (!request.node.is_empty()).then(|| NodeId::new(&request.node));
     if request.hosts.len() > MAX_HOSTS {
@@ -195,6 +189,7 @@ fn parse(request: EnrolRequest) -> Result<enrolment::Request, String> {
         certificate_request: request.certificate_request.to_vec(),
         name: name.transpose().map_err(|error| error.to_string())?,
         hosts: request.hosts,
+        address: address.to_owned(),
         tenant_edge_obstacle: (!TENANT_EDGES.is_in(request.features)).then(|| {
             "this token is for a tenant's edge, which needs a newer release of longspan".to_owned()
         }),
@@ -214,6 +209,6 @@ fn status(error: &Error) -> Status {
         Error::NameTaken(..) => Status::already_exists(text),
         Error::Revoked(..) => Status::permission_denied(text),
         Error::OneController | Error::NoKey | Error::File(_) => Status::failed_precondition(text),
-        Error::Store(_) => Status::unavailable(text),
+        Error::Store(_) | Error::Platform(_) => Status::unavailable(text),
     }
 }

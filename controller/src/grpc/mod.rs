@@ -33,33 +33,38 @@ use longspan_proto::{
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::{
-    clock::unix_ms,
-    driver::{Handle, Leadership, Message, Session, SessionEnd, pushes},
+use crate::driver::{Handle, Leadership, Message, Session, SessionEnd, pushes};
+use longspan_core::{
     limits::Limits,
-    platform::Platform,
     state::{Caller, ClaimError, CloseReason, Conn, State},
 };
+use longspan_platform::Services;
+use longspan_store::clock::unix_ms;
 pub use serve::{client_config, serve, server_config};
 
 /// How long a new session may take to send its join.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The services of the leader.
+fn services(handle: &Handle) -> Result<Arc<Services>, Status> {
+    check_leading(handle)?;
+    let services = handle.services();
+    services.ok_or_else(|| Status::unavailable("this controller is no longer the leader"))
+}
+
 /// The service.
 pub struct Service {
     handle: Handle,
     limits: Limits,
-    platform: Arc<Platform>,
     /// The operator API.
     api: axum::Router,
 }
 
 impl Service {
-    pub fn new(platform: Arc<Platform>, api: axum::Router, limits: Limits) -> Service {
+    pub fn new(handle: Handle, api: axum::Router, limits: Limits) -> Service {
         Service {
-            handle: platform.handle.clone(),
+            handle,
             limits,
-            platform,
             api,
         }
     }
@@ -69,7 +74,7 @@ impl Service {
         &self,
         read: impl FnOnce(&State) -> T + Send + 'static,
     ) -> Result<T, Status> {
-        let value = self.platform.inspect(read).await;
+        let value = self.handle.backbone.inspect(read).await;
         value.map_err(|why| Status::unavailable(why.to_string()))
     }
 

@@ -16,7 +16,7 @@ use longspan_topology::{
     routes::{Routes, Version},
 };
 
-use crate::state::{
+use longspan_core::state::{
     Caller, CertificateTimes, Claim, GroupStatus, HeldGroup, HeldStream, Join, MoveProgress,
     MoveReport, MoveStage, NodeMessage, NodeStatus, PolicyReport, RetentionLimits, TracedTrack,
     record,

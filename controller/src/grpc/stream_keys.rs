@@ -8,11 +8,9 @@ use longspan_proto::{
 use tonic::{Request, Response, Status};
 
 use super::{certificate, rejected};
-use crate::{
-    clock::unix_ms,
-    driver::Handle,
-    stream_keys::{self, Error, Record},
-};
+use crate::driver::Handle;
+use longspan_platform::stream_keys::{self, Error, Grant};
+use longspan_store::clock::unix_ms;
 
 pub async fn check(
     handle: &Handle,
@@ -23,14 +21,15 @@ pub async fn check(
         .parse()
         .map_err(|why| rejected("bad_stream_key", &format!("{why}")))?;
     let checked = stream_keys::check(&*handle.store, &key, unix_ms()).await;
-    let Record {
+    let grant = checked.map_err(|error| status(edge, &key, &error))?;
+    let Grant {
         room,
         stream,
         identity,
         ends_ms,
         made_ms,
         ..
-    } = checked.map_err(|error| status(edge, &key, &error))?;
+    } = Grant::clone(&grant);
     certificate::check_tenant(&request, &room.tenant)?;
     Ok(Response::new(StreamKeyReply {
         tenant: room.tenant.to_string(),

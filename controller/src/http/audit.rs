@@ -7,25 +7,14 @@ use longspan_api::{
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{
-    App, Failure, Reply,
-    input::{Query, within},
-};
-use crate::driver::audit_records;
-
-/// Records per response.
-const DEFAULT_LIMIT: usize = 100;
-const MAX_LIMIT: usize = 1_000;
+use super::{App, Failure, Reply, page::Paging};
+use longspan_store::audit;
 
 /// List audit records, the newest first
 #[utoipa::path(get, path = "/audit", params(AuditQuery),
     responses((status = OK, body = Vec<AuditRecord>)))]
-pub async fn list_audit_records(
-    app: State<App>,
-    Query(query): Query<AuditQuery>,
-) -> Reply<Vec<AuditRecord>> {
-    let limit = within("limit", query.limit.unwrap_or(DEFAULT_LIMIT), 1..=MAX_LIMIT)?;
-    let records = audit_records(&*app.handle.store, limit).await;
+pub async fn list_audit_records(app: State<App>, paging: Paging) -> Reply<Vec<AuditRecord>> {
+    let records = audit::read(&*app.handle.store, paging.after_number()?, paging.limit()?).await;
     let mut records = records.map_err(Failure::unavailable)?;
     for record in &mut records {
         record.change = change(record.at_ms, &record.what);

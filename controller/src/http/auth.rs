@@ -13,10 +13,8 @@ use longspan_api::{ApiRole, ErrorCode};
 use longspan_proto::ids::{RoomName, Tenant};
 
 use super::{App, Failure, author};
-use crate::{
-    clock::unix_ms,
-    platform::{Author, api_tokens},
-};
+use longspan_platform::api_tokens;
+use longspan_store::{Author, clock::unix_ms};
 
 /// The role of a user whose access token has `roomAdmin`, and who sends requests through an edge.
 const ROOM_ADMIN: &str = "room_admin";
@@ -115,18 +113,15 @@ async fn principal(app: &App, token: &str) -> Result<Principal, Failure> {
         return Ok(Principal::Admin);
     }
     let name = api_tokens::name(token).ok_or_else(|| unauthorized("invalid admin token"))?;
-    let wanted = name.clone();
-    let record = app.inspect(move |state| state.api_token(&wanted)).await?;
-    let record = record.filter(|record| api_tokens::matches(record, token));
-    let record =
-        record.ok_or_else(|| unauthorized("invalid API token; it may have been revoked"))?;
-    if record.expires_ms.is_some_and(|at| at <= unix_ms()) {
+    let found = app.services()?.api_tokens.verify(&name, token).await?;
+    let token = found.ok_or_else(|| unauthorized("invalid API token; it may have been revoked"))?;
+    if token.expires_ms.is_some_and(|at| at <= unix_ms()) {
         return Err(unauthorized("the API token has expired"));
     }
     Ok(Principal::Token {
         name: name.into(),
-        role: record.role,
-        tenant: record.tenant,
+        role: token.role.clone(),
+        tenant: token.tenant.clone(),
     })
 }
 

@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 
 use axum::{Json, http::Uri};
-use longspan_api::{Cdn, CdnRequest, RemoveCdnRequest, TenantQuery};
+use longspan_api::{Cdn, CdnRequest, PageQuery, RemoveCdnRequest, TenantQuery};
 use longspan_topology::graph::country;
 
 use super::{
     Failure, Reply,
     auth::Call,
     input::{Body, Query, parsed, within},
+    page::{Paging, scope_key},
 };
-use crate::state::cdns::{self, Scope};
+use longspan_core::state::cdns::{self, Scope};
 
 /// A path is used for a third of this. Viewers then renew about once a minute.
 const DEFAULT_TTL_S: f64 = 180.0;
@@ -21,11 +22,19 @@ const MAX_TTL_S: f64 = 3_600.0;
 const MAX_URL: usize = 256;
 
 /// List the CDNs of tenants and rooms
-#[utoipa::path(get, path = "/cdns", params(TenantQuery), responses((status = OK, body = Vec<Cdn>)))]
-pub async fn list_cdns(app: Call, Query(query): Query<TenantQuery>) -> Reply<Vec<Cdn>> {
+///
+/// The key for `after` is `TENANT/ROOM`, or `TENANT/` for a tenant's own.
+#[utoipa::path(get, path = "/cdns", params(TenantQuery, PageQuery), responses((status = OK, body = Vec<Cdn>)))]
+pub async fn list_cdns(
+    app: Call,
+    paging: Paging,
+    Query(query): Query<TenantQuery>,
+) -> Reply<Vec<Cdn>> {
     let tenant = app.tenant_filter(query.tenant.as_deref())?;
     let cdns = app.inspect(move |state| state.cdns(tenant.as_ref()));
-    Ok(Json(cdns.await?))
+    Ok(Json(
+        paging.cut(cdns.await?, |cdn| scope_key(&cdn.tenant, &cdn.room)),
+    ))
 }
 
 /// Set the CDN of a tenant or room
@@ -48,8 +57,8 @@ pub async fn set_cdn(app: Call, Body(body): Body<CdnRequest>) -> Reply<Cdn> {
         ttl_s: within("ttl_s", ttl_s, MIN_TTL_S..=MAX_TTL_S)? as u32,
         countries: countries(&body.countries.unwrap_or_default())?,
     };
-    let platform = app.leader().await?;
-    Ok(Json(platform.set_cdn(scope, cdn, &author).await?))
+    let services = app.services()?;
+    Ok(Json(services.cdns.set(scope, cdn, &author).await?))
 }
 
 /// Remove the CDN setting of a tenant or room
@@ -60,7 +69,7 @@ pub async fn set_cdn(app: Call, Body(body): Body<CdnRequest>) -> Reply<Cdn> {
 pub async fn remove_cdn(app: Call, Body(body): Body<RemoveCdnRequest>) -> Reply<Cdn> {
     let scope = scope(&app, body.tenant.as_deref(), body.room.as_deref())?;
     let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
-    Ok(Json(app.leader().await?.remove_cdn(scope, &author).await?))
+    Ok(Json(app.services()?.cdns.remove(scope, &author).await?))
 }
 
 fn scope(app: &Call, tenant: Option<&str>, room: Option<&str>) -> Result<Scope, Failure> {

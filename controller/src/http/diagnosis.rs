@@ -19,15 +19,13 @@ use super::{
     auth::Call,
     input::{NamedRoom, Path, Query, parsed, within},
 };
-use crate::{
-    clock::unix_ms,
-    diagnosis::{
-        diagnose,
-        link_history::{Ends, Points},
-    },
-    driver::audit_records,
-    platform::node_records::Coverage,
+use longspan_core::diagnosis::{
+    diagnose,
+    link_history::{Ends, Points},
 };
+use longspan_store::clock::unix_ms;
+
+use longspan_platform::telemetry::Coverage;
 
 const MINUTE_MS: u64 = 60_000;
 const WHY_WINDOW_MS: RangeInclusive<u64> = 10_000..=180 * MINUTE_MS;
@@ -74,8 +72,9 @@ pub async fn diagnose_room(
         member: query.member.clone().unwrap_or_default(),
         ..Filter::default()
     };
-    let (platform, mut records) = (app.leader().await?, Vec::new());
-    let mut coverage = platform
+    app.services()?;
+    let (backbone, mut records) = (&app.handle.backbone, Vec::new());
+    let mut coverage = backbone
         .gather_records(&filter, collect(&mut records))
         .await?;
     // Only nodes that had the room are on its paths.
@@ -87,7 +86,7 @@ pub async fn diagnose_room(
     let nodes = nodes.map(|it| it.node.clone()).collect();
     filter.kinds = vec![Kind::Link, Kind::Node];
     coverage.extend(
-        platform
+        backbone
             .gather_records_of(nodes, &filter, collect(&mut records))
             .await,
     );
@@ -189,8 +188,7 @@ pub async fn get_link_history(
         peer: from.id.to_string(),
         ..Filter::default()
     };
-    let (platform, mut points, mut lost) =
-        (app.leader().await?, Points::new(window_ms), Vec::new());
+    let (services, mut points, mut lost) = (app.services()?, Points::new(window_ms), Vec::new());
     let take = |node: &NodeId, record: Record| match &record.body {
         Some(Body::Link(link)) if link.net == *net => {
             points.add(record.at_ms, record.span_ms, link)
@@ -198,13 +196,15 @@ pub async fn get_link_history(
         Some(Body::Lost(_)) => lost = vec![(node.clone(), record)],
         _ => {}
     };
-    let coverage = platform
+    let coverage = app
+        .handle
+        .backbone
         .gather_records_of(vec![to.clone()], &filter, take)
         .await;
-    let changes = audit_records(platform.store(), usize::MAX)
+    let changes = longspan_store::audit::read(&*app.handle.store, None, usize::MAX)
         .await
         .map_err(Failure::unavailable)?;
-    let history = platform.history().await?;
+    let history = services.history.events("").await?;
     let events = history
         .iter()
         .map(|it| (it["at_ms"].as_u64().unwrap_or(0), &**it));

@@ -4,21 +4,15 @@ use std::{collections::BTreeMap, time::Duration};
 
 use axum::{Json, extract::State, http::Uri};
 use futures_util::future::join_all;
-use longspan_api::{Addresses, Controller, Controllers, RelayAddresses, Role};
+use longspan_api::{Addresses, Controller, Controllers, PageQuery, RelayAddresses, Role};
 use longspan_proto::features;
 use tokio::{net::TcpStream, time::timeout};
 
-use super::{App, Failure, Reply};
-use crate::{
-    clock::unix_ms,
-    driver::Leadership,
-    enrolment::known_controllers,
-    state::{
-        CONTROLLER_KEPT,
-        key::{Key, ROOT},
-        record,
-    },
-};
+use super::{App, Failure, Reply, page::Paging};
+use crate::driver::Leadership;
+use longspan_core::state::{CONTROLLER_KEPT, key::Key, record};
+use longspan_platform::enrolment::known_controllers;
+use longspan_store::{ROOT, clock::unix_ms};
 
 /// How long the store and other controllers have to respond. Twice this is well within the CLI's 10 s.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -26,8 +20,10 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// List the controllers and their leader
 ///
 /// Every controller responds, also a follower and one that cannot reach the store.
-#[utoipa::path(get, path = "/controllers", responses((status = OK, body = Controllers)))]
-pub async fn list_controllers(app: State<App>) -> Json<Controllers> {
+///
+/// The key for `after` is `id`.
+#[utoipa::path(get, path = "/controllers", params(PageQuery), responses((status = OK, body = Controllers)))]
+pub async fn list_controllers(app: State<App>, paging: Paging) -> Json<Controllers> {
     let (mut urls, store_error) = match announced(&app).await {
         Ok(urls) => (
             urls,
@@ -64,7 +60,9 @@ pub async fn list_controllers(app: State<App>) -> Json<Controllers> {
     Json(Controllers {
         leader,
         store_error,
-        controllers: join_all(controllers).await,
+        controllers: paging.cut(join_all(controllers).await, |controller| {
+            controller.id.clone()
+        }),
     })
 }
 
@@ -93,7 +91,7 @@ pub(super) async fn announced(app: &App) -> Result<BTreeMap<String, (String, u64
         let Key::Controller(id) = Key::parse(&entry.key)? else {
             return None;
         };
-        let stored: record::Controller = record::read(&entry.value)?;
+        let stored: record::Controller = longspan_store::decode(&entry.value)?;
         (stored.seen_ms >= since_ms).then(|| (id.into(), (stored.url, stored.features)))
     });
     Ok(urls.collect())
@@ -112,8 +110,10 @@ fn has_address(url: &str) -> bool {
 }
 
 /// List the addresses of controllers and relays
-#[utoipa::path(get, path = "/addresses", responses((status = OK, body = Addresses)))]
-pub async fn list_addresses(app: State<App>) -> Reply<Addresses> {
+///
+/// The key for `after` is a relay's `id`.
+#[utoipa::path(get, path = "/addresses", params(PageQuery), responses((status = OK, body = Addresses)))]
+pub async fn list_addresses(app: State<App>, paging: Paging) -> Reply<Addresses> {
     let nodes = app.inspect(|state| state.view_nodes()).await?.into_iter();
     let relays = nodes.filter(|node| node.info.role == Role::Relay);
     let relays = relays.map(|relay| RelayAddresses {
@@ -135,6 +135,6 @@ pub async fn list_addresses(app: State<App>) -> Reply<Addresses> {
     Ok(Json(Addresses {
         unix_ms: unix_ms(),
         controllers,
-        relays: relays.collect(),
+        relays: paging.cut(relays.collect(), |relay| relay.id.clone()),
     }))
 }

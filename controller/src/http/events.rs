@@ -35,7 +35,7 @@ pub async fn stream_events(
     let recent = query
         .recent
         .map_or(Ok(0), |count| within("recent", count, 1..=MAX_RECENT))?;
-    let (past, new) = app.handle.events.subscribe(recent);
+    let (past, new) = app.handle.backbone.events.subscribe(recent);
     let new = BroadcastStream::new(new)
         .map(|event| event.unwrap_or_else(|Lagged(missed)| json!(Event::Lagged { missed }).into()));
     let new = query.follow.unwrap_or(true).then_some(new);

@@ -7,7 +7,8 @@ use axum::{
 };
 use longspan_api::{ErrorCode, ErrorResponse};
 
-use crate::{platform, state::RequestError};
+use longspan_core::state::RequestError;
+use longspan_platform::{self as platform};
 
 /// The result of a handler.
 pub type Reply<T> = Result<Json<T>, Failure>;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::Json;
 use longspan_api::{
     ApiRole, ApiToken, ApiTokenRequest, Applied, BindRequest, CredentialPath, NewSigningKey,
-    RevokeRequest, Revoked, SigningKey, SigningKeyRequest, TenantFilter,
+    PageQuery, RevokeRequest, Revoked, SigningKey, SigningKeyRequest, TenantFilter,
 };
 use longspan_proto::ids::NodeId;
 
@@ -13,11 +13,10 @@ use super::{
     Failure, Reply,
     auth::{Call, forbidden},
     input::{Body, Path, Query, parsed, seconds, within},
+    page::Paging,
 };
-use crate::{
-    clock::unix_ms,
-    platform::keys::{NewKey, public},
-};
+use longspan_platform::keys::{NewKey, public};
+use longspan_store::clock::unix_ms;
 
 const MIN_TTL: Duration = Duration::from_secs(1);
 const MAX_TTL: Duration = Duration::from_secs(10 * 365 * 24 * 3_600);
@@ -32,12 +31,17 @@ fn name(what: &str, text: &str) -> Result<NodeId, Failure> {
 }
 
 /// List the keys that sign users' access tokens
-#[utoipa::path(get, path = "/keys", params(TenantFilter), responses((status = OK, body = Vec<SigningKey>)))]
-pub async fn list_keys(app: Call, Query(only): Query<TenantFilter>) -> Reply<Vec<SigningKey>> {
+///
+/// The key for `after` is `id`.
+#[utoipa::path(get, path = "/keys", params(TenantFilter, PageQuery), responses((status = OK, body = Vec<SigningKey>)))]
+pub async fn list_keys(
+    app: Call,
+    paging: Paging,
+    Query(only): Query<TenantFilter>,
+) -> Reply<Vec<SigningKey>> {
     let tenant = app.tenant_filter(only.tenant.as_deref())?;
-    Ok(Json(
-        app.leader().await?.signing_keys(tenant.as_ref()).await?,
-    ))
+    let keys = app.services()?.keys.list(tenant.as_ref()).await?;
+    Ok(Json(paging.cut(keys, |key| key.id.clone())))
 }
 
 /// Create a key that signs the access tokens of one tenant
@@ -72,10 +76,11 @@ pub async fn create_key(app: Call, Body(body): Body<SigningKeyRequest>) -> Reply
             ));
         }
     };
-    let platform = app.leader().await?;
+    let services = app.services()?;
     Ok(Json(
-        platform
-            .create_key(&tenant, id.map(Into::into), new, &author)
+        services
+            .keys
+            .create(&tenant, id.map(Into::into), new, &author)
             .await?,
     ))
 }
@@ -93,9 +98,9 @@ pub async fn bind_key(
         app.author(None, body.owner.as_deref())?,
     );
     Ok(Json(
-        app.leader()
-            .await?
-            .bind_key(&path.id, &tenant, body.force, &author)
+        app.services()?
+            .keys
+            .bind(&path.id, &tenant, body.force, &author)
             .await?,
     ))
 }
@@ -112,17 +117,20 @@ pub async fn revoke_key(
 ) -> Reply<Applied> {
     let author = app.author(None, body.owner.as_deref())?;
     Ok(Json(
-        app.leader()
-            .await?
-            .revoke_key(&path.id, app.own_tenant(), &author)
+        app.services()?
+            .keys
+            .revoke(&path.id, app.own_tenant(), &author)
             .await?,
     ))
 }
 
 /// List API tokens
-#[utoipa::path(get, path = "/api-tokens", responses((status = OK, body = Vec<ApiToken>)))]
-pub async fn list_api_tokens(app: Call) -> Reply<Vec<ApiToken>> {
-    Ok(Json(app.leader().await?.api_tokens().await?))
+///
+/// The key for `after` is `name`.
+#[utoipa::path(get, path = "/api-tokens", params(PageQuery), responses((status = OK, body = Vec<ApiToken>)))]
+pub async fn list_api_tokens(app: Call, paging: Paging) -> Reply<Vec<ApiToken>> {
+    let tokens = app.services()?.api_tokens.list().await?;
+    Ok(Json(paging.cut(tokens, |token| token.name.clone())))
 }
 
 /// Create a named token for this API
@@ -148,10 +156,11 @@ pub async fn create_api_token(app: Call, Body(body): Body<ApiTokenRequest>) -> R
         .map(|s| seconds("ttl_s", s, MIN_TTL, MAX_TTL))
         .transpose()?;
     let expires_ms = ttl.map(|ttl| unix_ms() + ttl.as_millis() as u64);
-    let platform = app.leader().await?;
+    let services = app.services()?;
     Ok(Json(
-        platform
-            .create_api_token(name, (body.role, tenant), expires_ms, &author)
+        services
+            .api_tokens
+            .create(name, (body.role, tenant), expires_ms, &author)
             .await?,
     ))
 }
@@ -168,7 +177,7 @@ pub async fn revoke_api_token(
         name("name", &path.id)?,
         app.author(None, body.owner.as_deref())?,
     );
-    app.leader().await?.revoke_api_token(&name, &author).await?;
+    app.services()?.api_tokens.revoke(&name, &author).await?;
     Ok(Json(Revoked {
         id: path.id,
         revoked: true,

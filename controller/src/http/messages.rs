@@ -16,11 +16,11 @@ use serde_json::Value;
 use super::{
     Failure, Reply,
     auth::Call,
-    input::{Body, NamedRoom, Query, within},
-    room_events::page,
+    input::{Body, NamedRoom, within},
+    page::Paging,
     rooms::view_room,
 };
-use crate::platform::messages::Destination;
+use longspan_platform::messages::Destination;
 
 /// Send a message to a room or to one member
 ///
@@ -73,9 +73,10 @@ async fn send(
         return Err(Failure::bad("this topic is reserved for presence"));
     }
     view_room(app, room.clone()).await?;
-    let platform = app.leader().await?;
+    let services = app.services()?;
     Ok(Json(
-        platform
+        services
+            .logs
             .send_message(&room, destination, topic, body)
             .await?,
     ))
@@ -87,11 +88,11 @@ async fn send(
 pub async fn list_messages(
     app: Call,
     NamedRoom(room): NamedRoom,
-    Query(query): Query<SequenceQuery>,
+    paging: Paging,
 ) -> Reply<RoomMessages> {
-    let (after, limit) = page(&query)?;
+    let (after, limit) = (paging.after_number()?.unwrap_or(0), paging.limit()?);
     view_room(&app, room.clone()).await?;
     Ok(Json(
-        app.leader().await?.messages(&room, after, limit).await?,
+        app.services()?.logs.messages(&room, after, limit).await?,
     ))
 }

@@ -17,6 +17,7 @@ mod keys;
 mod messages;
 mod nodes;
 mod overrides;
+mod page;
 mod prometheus;
 mod recordings;
 mod residency;
@@ -42,7 +43,7 @@ use axum::{
     response::{Html, IntoResponse, Response},
     routing::get,
 };
-use longspan_api::{ErrorCode, ErrorResponse, Event};
+use longspan_api::{ErrorCode, ErrorResponse};
 use longspan_proto::ids::NodeId;
 use tokio::{net::TcpListener, sync::oneshot};
 use tokio_util::sync::CancellationToken;
@@ -69,12 +70,9 @@ use self::{
     },
     failure::{Failure, Reply},
 };
-use crate::{
-    driver::{Handle, Leadership, Message},
-    enrolment,
-    platform::Platform,
-    state,
-};
+use crate::driver::{Handle, Leadership, Message};
+use longspan_core::state;
+use longspan_platform::{Services, enrolment};
 
 /// The dashboard, built from `web/src`.
 const DASHBOARD: &str = include_str!("../../../web/dist/dashboard.html");
@@ -86,7 +84,6 @@ const LESSON: &str = include_str!("../../../web/dist/index.html");
 pub struct App {
     id: NodeId,
     handle: Handle,
-    platform: Arc<Platform>,
     forwarder: Forwarder,
     token: Arc<str>,
     /// This controller's URL for operators.
@@ -99,7 +96,7 @@ pub struct App {
 
 impl App {
     pub fn new(
-        platform: Arc<Platform>,
+        (id, handle): (NodeId, Handle),
         forwarder: Forwarder,
         token: &str,
         (url, grpc_url): (Option<String>, &str),
@@ -107,9 +104,8 @@ impl App {
         shutdown: CancellationToken,
     ) -> App {
         App {
-            id: platform.id.clone(),
-            handle: platform.handle.clone(),
-            platform,
+            id,
+            handle,
             forwarder,
             token: token.into(),
             url,
@@ -137,19 +133,9 @@ impl App {
         answer.ok_or_else(|| self.not_leading())
     }
 
-    /// For changes that bypass the state: only the leader's events reach the audit log.
-    async fn require_leader(&self) -> Result<(), Failure> {
-        self.inspect(|_| ()).await
-    }
-
     /// The platform's services, if this controller leads.
-    async fn leader(&self) -> Result<&Platform, Failure> {
-        self.require_leader().await.map(|()| &*self.platform)
-    }
-
-    async fn report(&self, event: Event) {
-        // Fails only while the controller stops.
-        let _ = self.handle.messages.send(Message::Report(event)).await;
+    fn services(&self) -> Result<Arc<Services>, Failure> {
+        self.handle.services().ok_or_else(|| self.not_leading())
     }
 
     /// The error of a follower that cannot forward. Released Ansible playbooks match "controller NAME leads" and "nobody leads".

@@ -1,7 +1,7 @@
 //! Nodes and their membership in the backbone.
 
 use axum::Json;
-use longspan_api::{self as api, Change, Node, NodePath};
+use longspan_api::{self as api, Change, Node, NodePath, PageQuery};
 use longspan_proto::ids::NodeId;
 
 use super::{
@@ -9,16 +9,18 @@ use super::{
     auth::Call,
     discovery::is_running_controller,
     input::{Body, Path, parsed},
+    page::Paging,
 };
-use crate::{
-    driver::Message,
-    state::{MembershipAction, MembershipRequest, RequestError},
-};
+use crate::driver::Message;
+use longspan_core::state::{MembershipAction, MembershipRequest, RequestError};
 
 /// List nodes, including those that are down
-#[utoipa::path(get, path = "/nodes", responses((status = OK, body = Vec<Node>)))]
-pub async fn list_nodes(app: Call) -> Reply<Vec<Node>> {
-    app.inspect(|state| state.view_members()).await.map(Json)
+///
+/// The key for `after` is `id`.
+#[utoipa::path(get, path = "/nodes", params(PageQuery), responses((status = OK, body = Vec<Node>)))]
+pub async fn list_nodes(app: Call, paging: Paging) -> Reply<Vec<Node>> {
+    let nodes = app.inspect(|state| state.view_members()).await?;
+    Ok(Json(paging.cut(nodes, |node| node.info.id.to_string())))
 }
 
 /// Get a node
@@ -55,7 +57,7 @@ pub async fn unrevoke_node(app: Call, node: Path<NodePath>, body: Request) -> Re
 #[utoipa::path(post, path = "/nodes/{id}/remove", params(NodePath),
     request_body = api::MembershipRequest, responses((status = OK, body = Change)))]
 pub async fn remove_node(app: Call, node: Path<NodePath>, body: Request) -> Reply<Change> {
-    app.require_leader().await?;
+    app.services()?;
     if is_running_controller(&app, &node.id).await? {
         let why = format!("{} is a running controller: stop it first", node.id);
         return Err(RequestError::Refused(why).into());

@@ -4,25 +4,24 @@ use std::{ops::RangeInclusive, time::Duration};
 
 use axum::Json;
 use longspan_api::{
-    Change, LinkPath, LinkRequest, ListedOverride, NodeRequest, OverrideResult, PinRequest,
-    ScopePath,
+    Change, LinkPath, LinkRequest, ListedOverride, NodeRequest, OverrideResult, PageQuery,
+    PinRequest, ScopePath,
 };
 
 use super::{
     Failure, Reply,
     auth::Call,
     input::{Body, Path, parsed, seconds, within},
+    page::Paging,
 };
-use crate::{
-    clock::unix_ms,
-    driver::Message,
-    state::{
-        OverrideAction::{self, Clear, Set},
-        OverrideRequest,
-        key::{Link, Scope, Target},
-        record::OverrideKind,
-    },
+use crate::driver::Message;
+use longspan_core::state::{
+    OverrideAction::{self, Clear, Set},
+    OverrideRequest,
+    key::{Link, Scope, Target},
+    record::OverrideKind,
 };
+use longspan_store::clock::unix_ms;
 
 /// A shorter time is a typing error.
 const MIN_TTL: Duration = Duration::from_secs(1);
@@ -42,8 +41,10 @@ const MAX_PIN: usize = 16;
 type Outcome = Reply<OverrideResult>;
 
 /// List the overrides in effect
-#[utoipa::path(get, path = "/overrides", responses((status = OK, body = Vec<ListedOverride>)))]
-pub async fn list_overrides(app: Call) -> Reply<Vec<ListedOverride>> {
+///
+/// The key for `after` is `target`.
+#[utoipa::path(get, path = "/overrides", params(PageQuery), responses((status = OK, body = Vec<ListedOverride>)))]
+pub async fn list_overrides(app: Call, paging: Paging) -> Reply<Vec<ListedOverride>> {
     let overrides = app.inspect(|state| {
         let overrides = state.overrides().map(|(target, set)| ListedOverride {
             target: target.to_string(),
@@ -51,7 +52,9 @@ pub async fn list_overrides(app: Call) -> Reply<Vec<ListedOverride>> {
         });
         overrides.collect()
     });
-    overrides.await.map(Json)
+    Ok(Json(
+        paging.cut(overrides.await?, |listed| listed.target.clone()),
+    ))
 }
 
 /// Cordon a node or a region

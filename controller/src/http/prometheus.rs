@@ -3,24 +3,27 @@
 use std::net::SocketAddr;
 
 use axum::{Json, extract::State};
-use longspan_api::{PrometheusLabels, PrometheusTarget};
+use longspan_api::{PageQuery, PrometheusLabels, PrometheusTarget};
 
-use super::{App, Failure, Reply};
-use crate::state::{
-    key::ROOT,
-    record::{self, Node},
-};
+use super::{App, Failure, Reply, page::Paging};
+use longspan_core::state::record::{self, Node};
+use longspan_store::ROOT;
 
 /// List metrics endpoints for Prometheus HTTP service discovery
 ///
 /// Every controller responds. Nodes whose `admin.listen` is a loopback address are omitted.
-#[utoipa::path(get, path = "/prometheus/targets",
+///
+/// The key for `after` is `labels.node`.
+#[utoipa::path(get, path = "/prometheus/targets", params(PageQuery),
     responses((status = OK, body = Vec<PrometheusTarget>)))]
-pub async fn list_prometheus_targets(app: State<App>) -> Reply<Vec<PrometheusTarget>> {
+pub async fn list_prometheus_targets(
+    app: State<App>,
+    paging: Paging,
+) -> Reply<Vec<PrometheusTarget>> {
     let nodes = app.handle.store.read(&format!("{ROOT}nodes/"), None).await;
     let nodes = nodes.map_err(Failure::unavailable)?;
     let targets = nodes.entries.iter().filter_map(|entry| {
-        let node: Node = record::read(&entry.value)?;
+        let node: Node = longspan_store::decode(&entry.value)?;
         Some(PrometheusTarget {
             targets: vec![address(&node)?.to_string()],
             labels: PrometheusLabels {
@@ -30,7 +33,9 @@ pub async fn list_prometheus_targets(app: State<App>) -> Reply<Vec<PrometheusTar
             },
         })
     });
-    Ok(Json(targets.collect()))
+    Ok(Json(paging.cut(targets.collect(), |target| {
+        target.labels.node.clone()
+    })))
 }
 
 /// Where other machines reach the node's private listener. `None`: they do not, as it is on loopback.
@@ -65,7 +70,7 @@ mod tests {
                 "country": "", "city": "", "lat": 0.0, "lon": 0.0, "quic": quic, "http": "", "rtmp": "",
                 "admin": admin, "version": "", "attached": [],
             });
-            let node: Node = record::read(&record.to_string()).expect("a record");
+            let node: Node = longspan_store::decode(&record.to_string()).expect("a record");
             address(&node).map(|address| address.to_string())
         };
         for (admin, quic, found) in [

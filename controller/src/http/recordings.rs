@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::Json;
 use longspan_api::{
-    Recording, RecordingLink, RecordingPath, RecordingPolicy, RecordingPolicyRequest,
+    PageQuery, Recording, RecordingLink, RecordingPath, RecordingPolicy, RecordingPolicyRequest,
     RecordingRequest, RecordingStore, RecordingStorePath, RecordingStoreRequest, Recordings,
     RecordingsQuery, RoomPath, TenantQuery,
 };
@@ -12,12 +12,12 @@ use longspan_api::{
 use super::{
     Failure, Reply,
     auth::Call,
-    input::{Body, NamedRoom, Path, Query, parsed, seconds, within},
+    input::{Body, NamedRoom, Path, Query, parsed, seconds},
+    page::{Paging, scope_key},
 };
-use crate::platform::{Author, recordings::Policy};
+use longspan_platform::recordings::Policy;
+use longspan_store::Author;
 
-const DEFAULT_PAGE: usize = 100;
-const MAX_PAGE: usize = 1_000;
 /// The longest retention.
 const CENTURY: Duration = Duration::from_secs(36_600 * 24 * 3_600);
 
@@ -37,7 +37,7 @@ pub async fn start_recording(
 ) -> Reply<Recording> {
     let author = author(&app, &body)?;
     Ok(Json(
-        app.leader().await?.start_recording(&room, &author).await?,
+        app.services()?.recordings.start(&room, &author).await?,
     ))
 }
 
@@ -52,22 +52,23 @@ pub async fn stop_recording(
     Body(body): Body<RecordingRequest>,
 ) -> Reply<Recording> {
     let author = author(&app, &body)?;
-    Ok(Json(
-        app.leader().await?.stop_recording(&room, &author).await?,
-    ))
+    Ok(Json(app.services()?.recordings.stop(&room, &author).await?))
 }
 
 /// List recordings
 #[utoipa::path(get, path = "/recordings", params(RecordingsQuery), responses((status = OK, body = Recordings)))]
-pub async fn list_recordings(app: Call, Query(query): Query<RecordingsQuery>) -> Reply<Recordings> {
-    let limit = within("limit", query.limit.unwrap_or(DEFAULT_PAGE), 1..=MAX_PAGE)?;
+pub async fn list_recordings(
+    app: Call,
+    paging: Paging,
+    Query(query): Query<RecordingsQuery>,
+) -> Reply<Recordings> {
     let tenant = query.tenant.as_deref();
     let room = query.room.map(|it| app.room(&it, tenant)).transpose()?;
-    let (scope, after) = ((app.tenant_filter(tenant)?, room), query.after.as_deref());
+    let (scope, after) = ((app.tenant_filter(tenant)?, room), paging.after.as_deref());
     Ok(Json(
-        app.leader()
-            .await?
-            .list_recordings(scope, after, limit)
+        app.services()?
+            .recordings
+            .list(scope, after, paging.limit()?)
             .await?,
     ))
 }
@@ -76,9 +77,9 @@ pub async fn list_recordings(app: Call, Query(query): Query<RecordingsQuery>) ->
 #[utoipa::path(get, path = "/recordings/{id}", params(RecordingPath), responses((status = OK, body = Recording)))]
 pub async fn get_recording(app: Call, path: Path<RecordingPath>) -> Reply<Recording> {
     Ok(Json(
-        app.leader()
-            .await?
-            .recording(&path.id, app.own_tenant())
+        app.services()?
+            .recordings
+            .get(&path.id, app.own_tenant())
             .await?,
     ))
 }
@@ -93,10 +94,11 @@ pub async fn link_recording(
     path: Path<RecordingPath>,
     Body(body): Body<RecordingRequest>,
 ) -> Reply<RecordingLink> {
-    let (author, platform) = (author(&app, &body)?, app.leader().await?);
+    let (author, services) = (author(&app, &body)?, app.services()?);
     Ok(Json(
-        platform
-            .recording_link(&path.id, app.own_tenant(), &author)
+        services
+            .recordings
+            .create_link(&path.id, app.own_tenant(), &author)
             .await?,
     ))
 }
@@ -111,27 +113,29 @@ pub async fn remove_recording(
     path: Path<RecordingPath>,
     Body(body): Body<RecordingRequest>,
 ) -> Reply<Recording> {
-    let (author, platform) = (author(&app, &body)?, app.leader().await?);
+    let (author, services) = (author(&app, &body)?, app.services()?);
     Ok(Json(
-        platform
-            .delete_recording(&path.id, app.own_tenant(), &author)
+        services
+            .recordings
+            .delete(&path.id, app.own_tenant(), &author)
             .await?,
     ))
 }
 
 /// List recording policies
-#[utoipa::path(get, path = "/recording-policies", params(TenantQuery), responses((status = OK, body = Vec<RecordingPolicy>)))]
+///
+/// The key for `after` is `TENANT/ROOM`, or `TENANT/` for a tenant's own.
+#[utoipa::path(get, path = "/recording-policies", params(TenantQuery, PageQuery), responses((status = OK, body = Vec<RecordingPolicy>)))]
 pub async fn list_recording_policies(
     app: Call,
+    paging: Paging,
     Query(query): Query<TenantQuery>,
 ) -> Reply<Vec<RecordingPolicy>> {
     let tenant = app.tenant_filter(query.tenant.as_deref())?;
-    Ok(Json(
-        app.leader()
-            .await?
-            .recording_policies(tenant.as_ref())
-            .await?,
-    ))
+    let policies = app.services()?.recordings.policies(tenant.as_ref()).await?;
+    Ok(Json(paging.cut(policies, |policy| {
+        scope_key(&policy.tenant, &policy.room)
+    })))
 }
 
 /// Change the recording policy of a tenant or room
@@ -154,21 +158,22 @@ pub async fn set_recording_policy(
     if change == Policy::default() && !body.reset {
         return Err(Failure::bad("nothing to change: set auto, keep_s or reset"));
     }
-    let platform = app.leader().await?;
-    if change != Policy::default() {
-        platform.tenant(&tenant).await?;
-    }
+    let services = app.services()?;
     Ok(Json(
-        platform
-            .set_recording_policy((tenant, room), change, body.reset, &author)
+        services
+            .recordings
+            .set_policy((tenant, room), change, body.reset, &author)
             .await?,
     ))
 }
 
 /// List the stores for recordings
-#[utoipa::path(get, path = "/recording-stores", responses((status = OK, body = Vec<RecordingStore>)))]
-pub async fn list_recording_stores(app: Call) -> Reply<Vec<RecordingStore>> {
-    Ok(Json(app.leader().await?.recording_stores().await?))
+///
+/// The key for `after` is `name`.
+#[utoipa::path(get, path = "/recording-stores", params(PageQuery), responses((status = OK, body = Vec<RecordingStore>)))]
+pub async fn list_recording_stores(app: Call, paging: Paging) -> Reply<Vec<RecordingStore>> {
+    let stores = app.services()?.recordings.stores().await?;
+    Ok(Json(paging.cut(stores, |store| store.name.clone())))
 }
 
 /// Create or replace a store for recordings
@@ -182,10 +187,7 @@ pub async fn set_recording_store(
 ) -> Reply<RecordingStore> {
     let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
     Ok(Json(
-        app.leader()
-            .await?
-            .set_recording_store(&body, &author)
-            .await?,
+        app.services()?.recordings.set_store(&body, &author).await?,
     ))
 }
 
@@ -199,9 +201,9 @@ pub async fn remove_recording_store(
 ) -> Reply<RecordingStore> {
     let author = author(&app, &body)?;
     Ok(Json(
-        app.leader()
-            .await?
-            .remove_recording_store(&path.name, &author)
+        app.services()?
+            .recordings
+            .remove_store(&path.name, &author)
             .await?,
     ))
 }

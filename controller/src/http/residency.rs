@@ -23,6 +23,8 @@ pub async fn audit_residency(
 ) -> Reply<ResidencyAudit> {
     let window_ms = query.window_ms.unwrap_or(7 * DAY_MS);
     let window_ms = within("window_ms", window_ms, 60_000..=3_650 * DAY_MS)?;
-    let platform = app.leader().await?;
-    Ok(Json(platform.audit_residency(&room, window_ms).await?))
+    let services = app.services()?;
+    Ok(Json(
+        longspan_platform::residency::audit(&services, &room, window_ms).await?,
+    ))
 }

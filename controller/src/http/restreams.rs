@@ -2,7 +2,7 @@
 
 use axum::Json;
 use longspan_api::{
-    RemoveRestreamRequest, Restream, RestreamPath, RestreamRequest, RestreamsQuery,
+    PageQuery, RemoveRestreamRequest, Restream, RestreamPath, RestreamRequest, RestreamsQuery,
 };
 use longspan_proto::destination::Destination;
 
@@ -10,8 +10,9 @@ use super::{
     Failure, Reply,
     auth::Call,
     input::{Body, Path, Query, parsed},
+    page::Paging,
 };
-use crate::platform::restreams::Near;
+use longspan_platform::restreams::Near;
 
 /// Restream a stream to a destination
 ///
@@ -29,29 +30,33 @@ pub async fn add_restream(app: Call, Body(body): Body<RestreamRequest>) -> Reply
         country: body.country.map(|it| it.to_ascii_uppercase()),
     };
     let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
-    let platform = app.leader().await?;
+    let services = app.services()?;
     Ok(Json(
-        platform
-            .add_restream(room, stream, &destination, near, &author)
+        services
+            .restreams
+            .add(room, stream, &destination, near, &author)
             .await?,
     ))
 }
 
 /// List restream destinations, without their keys
-#[utoipa::path(get, path = "/restreams", params(RestreamsQuery), responses((status = OK, body = Vec<Restream>)))]
+///
+/// The key for `after` is `id`.
+#[utoipa::path(get, path = "/restreams", params(RestreamsQuery, PageQuery), responses((status = OK, body = Vec<Restream>)))]
 pub async fn list_restreams(
     app: Call,
+    paging: Paging,
     Query(query): Query<RestreamsQuery>,
 ) -> Reply<Vec<Restream>> {
     let tenant = query.tenant.as_deref();
     let room = query.room.map(|it| app.room(&it, tenant)).transpose()?;
     let tenant = app.tenant_filter(tenant)?;
-    Ok(Json(
-        app.leader()
-            .await?
-            .list_restreams(tenant.as_ref(), room.as_ref())
-            .await?,
-    ))
+    let restreams = app
+        .services()?
+        .restreams
+        .list(tenant.as_ref(), room.as_ref())
+        .await?;
+    Ok(Json(paging.cut(restreams, |restream| restream.id.clone())))
 }
 
 /// Remove a restream destination
@@ -65,10 +70,11 @@ pub async fn remove_restream(
     Body(body): Body<RemoveRestreamRequest>,
 ) -> Reply<Restream> {
     let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
-    let platform = app.leader().await?;
+    let services = app.services()?;
     Ok(Json(
-        platform
-            .remove_restream(&path.id, app.own_tenant(), &author)
+        services
+            .restreams
+            .remove(&path.id, app.own_tenant(), &author)
             .await?,
     ))
 }

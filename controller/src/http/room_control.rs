@@ -4,31 +4,26 @@ use std::time::Duration;
 
 use axum::Json;
 use longspan_api::{
-    Applied, BanRequest, CreateRoomRequest, EndRequest, Mode, ParticipantPath, ParticipantRequest,
-    Participants, ParticipantsQuery, Permissions, PermissionsRequest, Restriction, Room, RoomPath,
-    RoomStream, RoomStreamPath, TenantQuery,
+    Applied, BanRequest, CreateRoomRequest, EndRequest, Mode, PageQuery, ParticipantPath,
+    ParticipantRequest, Participants, ParticipantsQuery, Permissions, PermissionsRequest,
+    Restriction, Room, RoomPath, RoomStream, RoomStreamPath, TenantQuery,
 };
 use longspan_proto::ids::{RoomName, Stream};
 
 use super::{
     Failure, Reply,
     auth::Call,
-    input::{Body, MAX_IDENTITY, NamedRoom, Path, Query, parsed, seconds, within},
+    input::{Body, MAX_IDENTITY, NamedRoom, Path, parsed, seconds, within},
+    page::Paging,
     rooms::{policy_change, view_room},
 };
-use crate::{
-    driver::Message,
-    platform::{
-        Author,
-        rooms::{CLOSED_FOR, Moderation, STOPPED_FOR, Settings},
-    },
-    state::PolicyRequest,
-};
+use crate::driver::Message;
+use longspan_core::state::PolicyRequest;
+use longspan_platform::rooms::{CLOSED_FOR, Moderation, STOPPED_FOR, Settings};
+use longspan_store::Author;
 
 /// In bytes.
 const MAX_METADATA: usize = 4_096;
-const DEFAULT_PAGE: usize = 100;
-const MAX_PAGE: usize = 1_000;
 const SECOND: Duration = Duration::from_secs(1);
 /// The longest ban, and the longest that a room stays closed.
 const YEAR: Duration = Duration::from_secs(366 * 24 * 3_600);
@@ -61,7 +56,7 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
         let mode = body.policy.as_ref().and_then(|it| it.mode.as_ref());
         require_broadcast(&app, room.clone(), mode).await?;
     }
-    let platform = app.leader().await?;
+    let services = app.services()?;
     if let Some(policy) = body.policy {
         let force = policy.force;
         let (retention, paths) = policy_change(policy)?;
@@ -76,7 +71,7 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
         app.request(|reply| Message::SetPolicy(request, reply))
             .await??;
     }
-    let applied = platform.create_room(&room, settings, &author).await?;
+    let applied = services.rooms.create(&room, settings, &author).await?;
     Ok(Json(Room {
         unreached: applied.unreached,
         ..view_room(&app, room).await?
@@ -111,9 +106,9 @@ pub async fn end_room(
     let (closed_for, author) = ending(&app, body, CLOSED_FOR)?;
     view_room(&app, room.clone()).await?;
     Ok(Json(
-        app.leader()
-            .await?
-            .end_room(&room, closed_for, &author)
+        app.services()?
+            .rooms
+            .end(&room, closed_for, &author)
             .await?,
     ))
 }
@@ -127,10 +122,19 @@ fn ending(app: &Call, body: EndRequest, default: Duration) -> Result<(Duration, 
 }
 
 /// List a room's streams
-#[utoipa::path(get, path = "/rooms/{room}/streams", params(RoomPath, TenantQuery),
+///
+/// The key for `after` is `stream`.
+#[utoipa::path(get, path = "/rooms/{room}/streams", params(RoomPath, TenantQuery, PageQuery),
     responses((status = OK, body = Vec<RoomStream>)))]
-pub async fn list_streams(app: Call, NamedRoom(room): NamedRoom) -> Reply<Vec<RoomStream>> {
-    Ok(Json(view_room(&app, room).await?.streams))
+pub async fn list_streams(
+    app: Call,
+    paging: Paging,
+    NamedRoom(room): NamedRoom,
+) -> Reply<Vec<RoomStream>> {
+    let streams = view_room(&app, room).await?.streams;
+    Ok(Json(
+        paging.cut(streams, |stream| stream.stream.to_string()),
+    ))
 }
 
 /// Stop a stream
@@ -148,8 +152,8 @@ pub async fn stop_stream(
     let (stopped_for, author) = ending(&app, body, STOPPED_FOR)?;
     view_room(&app, room.clone()).await?;
     Ok(Json(
-        app.leader()
-            .await?
+        app.services()?
+            .rooms
             .stop_stream(&room, &stream, stopped_for, &author)
             .await?,
     ))
@@ -161,24 +165,29 @@ pub async fn stop_stream(
 pub async fn list_participants(
     app: Call,
     NamedRoom(room): NamedRoom,
-    Query(page): Query<ParticipantsQuery>,
+    paging: Paging,
 ) -> Reply<Participants> {
-    let limit = within("limit", page.limit.unwrap_or(DEFAULT_PAGE), 1..=MAX_PAGE)?;
-    let after = page.after.unwrap_or_default();
+    let (limit, after) = (paging.limit()?, paging.after.unwrap_or_default());
     within("the length of after", after.len(), 0..=MAX_IDENTITY)?;
     view_room(&app, room.clone()).await?;
     Ok(Json(
-        app.leader()
-            .await?
-            .participants(&room, after, limit)
+        app.services()?
+            .participants
+            .page(&room, after, limit)
             .await?,
     ))
 }
 
 /// List the identities that are removed or banned, or have permissions of their own
-#[utoipa::path(get, path = "/rooms/{room}/restrictions", params(RoomPath, TenantQuery),
+///
+/// The key for `after` is `identity`.
+#[utoipa::path(get, path = "/rooms/{room}/restrictions", params(RoomPath, TenantQuery, PageQuery),
     responses((status = OK, body = Vec<Restriction>)))]
-pub async fn list_restrictions(app: Call, NamedRoom(room): NamedRoom) -> Reply<Vec<Restriction>> {
+pub async fn list_restrictions(
+    app: Call,
+    paging: Paging,
+    NamedRoom(room): NamedRoom,
+) -> Reply<Vec<Restriction>> {
     let all = app.inspect(move |state| state.restrictions(&room)).await?;
     let all = all.into_iter().map(|it| Restriction {
         identity: it.identity,
@@ -186,7 +195,9 @@ pub async fn list_restrictions(app: Call, NamedRoom(room): NamedRoom) -> Reply<V
         banned_until_ms: Some(it.banned_until_ms).filter(|ms| *ms > 0),
         permissions: it.permissions,
     });
-    Ok(Json(all.collect()))
+    Ok(Json(paging.cut(all.collect(), |restriction| {
+        restriction.identity.clone()
+    })))
 }
 
 /// Remove a participant
@@ -279,8 +290,8 @@ async fn moderate(
         view_room(app, room.clone()).await?;
     }
     Ok(Json(
-        app.leader()
-            .await?
+        app.services()?
+            .rooms
             .moderate(room, &path.identity, moderation, &author)
             .await?,
     ))

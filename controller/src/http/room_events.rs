@@ -6,24 +6,29 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use longspan_api::{
-    Attendance, AttendanceQuery, RoomEvents, RoomPath, SequenceQuery, TenantFilter, TenantQuery,
-    Webhook, WebhookPath, WebhookRequest,
+    Attendance, AttendanceQuery, PageQuery, RoomEvents, RoomPath, SequenceQuery, TenantFilter,
+    TenantQuery, Webhook, WebhookPath, WebhookRequest,
 };
 
 use super::{
     Failure, Reply,
     auth::Call,
-    input::{Body, NamedRoom, Path, Query, within},
+    input::{Body, NamedRoom, Path, Query},
+    page::Paging,
 };
 
-const DEFAULT_PAGE: usize = 100;
-const MAX_PAGE: usize = 1_000;
-
 /// List webhooks
-#[utoipa::path(get, path = "/webhooks", params(TenantFilter), responses((status = OK, body = Vec<Webhook>)))]
-pub async fn list_webhooks(app: Call, Query(filter): Query<TenantFilter>) -> Reply<Vec<Webhook>> {
+///
+/// The key for `after` is `id`.
+#[utoipa::path(get, path = "/webhooks", params(TenantFilter, PageQuery), responses((status = OK, body = Vec<Webhook>)))]
+pub async fn list_webhooks(
+    app: Call,
+    paging: Paging,
+    Query(filter): Query<TenantFilter>,
+) -> Reply<Vec<Webhook>> {
     let tenant = app.tenant_filter(filter.tenant.as_deref())?;
-    Ok(Json(app.leader().await?.webhooks(tenant).await?))
+    let webhooks = app.services()?.webhooks.list(tenant.as_ref()).await?;
+    Ok(Json(paging.cut(webhooks, |webhook| webhook.id.clone())))
 }
 
 /// Create a webhook
@@ -39,9 +44,12 @@ pub async fn create_webhook(
 ) -> Reply<Webhook> {
     app.tenant_filter(filter.tenant.as_deref())?;
     let tenant = app.tenant(body.tenant.or(filter.tenant).as_deref())?;
-    let (platform, author) = (app.leader().await?, app.author(None, None)?);
+    let (services, author) = (app.services()?, app.author(None, None)?);
     Ok(Json(
-        platform.create_webhook(&tenant, &body.url, &author).await?,
+        services
+            .webhooks
+            .create(&tenant, &body.url, &author)
+            .await?,
     ))
 }
 
@@ -54,9 +62,12 @@ pub async fn remove_webhook(
     Query(filter): Query<TenantFilter>,
 ) -> Reply<Webhook> {
     let tenant = app.tenant_filter(filter.tenant.as_deref())?;
-    let (platform, author) = (app.leader().await?, app.author(None, None)?);
+    let (services, author) = (app.services()?, app.author(None, None)?);
     Ok(Json(
-        platform.remove_webhook(tenant, &path.id, &author).await?,
+        services
+            .webhooks
+            .remove(tenant.as_ref(), &path.id, &author)
+            .await?,
     ))
 }
 
@@ -68,18 +79,15 @@ pub async fn remove_webhook(
 pub async fn list_room_events(
     app: Call,
     NamedRoom(room): NamedRoom,
-    Query(query): Query<SequenceQuery>,
+    paging: Paging,
 ) -> Reply<RoomEvents> {
-    let (after, limit) = page(&query)?;
+    let (after, limit) = (paging.after_number()?.unwrap_or(0), paging.limit()?);
     Ok(Json(
-        app.leader().await?.room_events(&room, after, limit).await?,
+        app.services()?
+            .logs
+            .room_events(&room, after, limit)
+            .await?,
     ))
-}
-
-/// The values of `after` and `limit`.
-pub fn page(query: &SequenceQuery) -> Result<(u64, usize), Failure> {
-    let limit = within("limit", query.limit.unwrap_or(DEFAULT_PAGE), 1..=MAX_PAGE)?;
-    Ok((query.after.unwrap_or(0), limit))
 }
 
 /// Get each participant's time in a room
@@ -97,7 +105,7 @@ pub async fn get_attendance(
         Some("csv") => true,
         Some(_) => return Err(Failure::bad("format must be json or csv")),
     };
-    let attendance = app.leader().await?.attendance(&room).await?;
+    let attendance = app.services()?.logs.attendance(&room).await?;
     let csv_type = [(header::CONTENT_TYPE, "text/csv; charset=utf-8")];
     Ok(match is_csv {
         true => (csv_type, csv(&attendance)).into_response(),

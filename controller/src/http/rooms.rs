@@ -4,8 +4,8 @@ use std::{collections::BTreeSet, time::Duration};
 
 use axum::Json;
 use longspan_api::{
-    self as api, Group, MoveStarted, PolicySettings, Retention, Room, RoomPath, RoomPolicy,
-    RoomTrace, RoomsQuery, TenantFilter, TenantQuery,
+    self as api, Group, MoveStarted, PageQuery, PolicySettings, Retention, Room, RoomPath,
+    RoomPolicy, RoomTrace, RoomsQuery, TenantFilter, TenantQuery,
 };
 use longspan_proto::{ids::RoomName, wire::ticket::MAX_COUNTRIES};
 use longspan_topology::{
@@ -17,13 +17,11 @@ use super::{
     Failure, Reply,
     auth::Call,
     input::{Body, NamedRoom, Query, parsed, seconds, within},
+    page::Paging,
 };
-use crate::{
-    driver::Message,
-    state::{
-        MoveRequest, MoveTarget, PathPolicyChange, PolicyRequest, key::parse_generation,
-        record::Scope,
-    },
+use crate::driver::Message;
+use longspan_core::state::{
+    MoveRequest, MoveTarget, PathPolicyChange, PolicyRequest, key::parse_generation, record::Scope,
 };
 
 /// The highest retention that can be requested: any number that is exact in JSON, and ten years. The limits of
@@ -36,11 +34,11 @@ const MAX_AGE: Duration = Duration::from_secs(10 * 365 * 24 * 3_600);
 pub async fn list_rooms(
     app: Call,
     Query(only): Query<TenantFilter>,
-    Query(page): Query<RoomsQuery>,
+    paging: Paging,
 ) -> Reply<Vec<Room>> {
     let tenant = app.tenant_filter(only.tenant.as_deref())?;
-    let limit = within("limit", page.limit.unwrap_or(usize::MAX), 1..=usize::MAX)?;
-    let after = page.after.map(|after| match after.split_once('/') {
+    let limit = paging.size.unwrap_or(usize::MAX);
+    let after = paging.after.map(|after| match after.split_once('/') {
         Some((tenant, room)) => app.room(room, Some(tenant)),
         None => app.room(&after, tenant.as_deref()),
     });
@@ -74,9 +72,12 @@ pub async fn trace_room(app: Call, NamedRoom(name): NamedRoom) -> Reply<RoomTrac
 }
 
 /// List placement groups
-#[utoipa::path(get, path = "/groups", responses((status = OK, body = Vec<Group>)))]
-pub async fn list_groups(app: Call) -> Reply<Vec<Group>> {
-    app.inspect(|state| state.view_groups()).await.map(Json)
+///
+/// The key for `after` is `group`.
+#[utoipa::path(get, path = "/groups", params(PageQuery), responses((status = OK, body = Vec<Group>)))]
+pub async fn list_groups(app: Call, paging: Paging) -> Reply<Vec<Group>> {
+    let groups = app.inspect(|state| state.view_groups()).await?;
+    Ok(Json(paging.cut(groups, |group| group.group.clone())))
 }
 
 /// Move a room's message log to another placement group
@@ -111,12 +112,20 @@ pub async fn move_room(
 }
 
 /// List the policies of all rooms that have one
-#[utoipa::path(get, path = "/policies", params(TenantFilter),
+///
+/// The key for `after` is `TENANT/ROOM`.
+#[utoipa::path(get, path = "/policies", params(TenantFilter, PageQuery),
     responses((status = OK, body = Vec<RoomPolicy>)))]
-pub async fn list_policies(app: Call, Query(only): Query<TenantFilter>) -> Reply<Vec<RoomPolicy>> {
+pub async fn list_policies(
+    app: Call,
+    paging: Paging,
+    Query(only): Query<TenantFilter>,
+) -> Reply<Vec<RoomPolicy>> {
     let tenant = app.tenant_filter(only.tenant.as_deref())?;
     let policies = app.inspect(move |state| state.view_policies(tenant.as_ref()));
-    policies.await.map(Json)
+    Ok(Json(paging.cut(policies.await?, |policy| {
+        format!("{}/{}", policy.tenant, policy.room)
+    })))
 }
 
 /// Get a room's message retention and routing policy

@@ -2,8 +2,8 @@
 
 use axum::Json;
 use longspan_api::{
-    ExplainQuery, Link, RoomExplanation, RouteTable, StreamExplanation, TablePath, TableQuery,
-    TenantQuery, Topology,
+    ExplainQuery, Link, PageQuery, RoomExplanation, RouteTable, StreamExplanation, TablePath,
+    TableQuery, TenantQuery, Topology,
 };
 use longspan_proto::ids::{NodeId, Region};
 use longspan_topology::routes::Path;
@@ -12,13 +12,19 @@ use super::{
     Failure, Reply,
     auth::Call,
     input::{Query, parsed},
+    page::Paging,
 };
-use crate::state::RequestError;
+use longspan_core::state::RequestError;
 
 /// List links, one entry per direction
-#[utoipa::path(get, path = "/links", responses((status = OK, body = Vec<Link>)))]
-pub async fn list_links(app: Call) -> Reply<Vec<Link>> {
-    app.inspect(|state| state.view_links()).await.map(Json)
+///
+/// The key for `after` is `FROM/TO/NET`.
+#[utoipa::path(get, path = "/links", params(PageQuery), responses((status = OK, body = Vec<Link>)))]
+pub async fn list_links(app: Call, paging: Paging) -> Reply<Vec<Link>> {
+    let links = app.inspect(|state| state.view_links()).await?;
+    Ok(Json(paging.cut(links, |Link { link, .. }| {
+        format!("{}/{}/{}", link.from, link.to, link.net)
+    })))
 }
 
 /// Get a node's route table

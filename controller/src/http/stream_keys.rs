@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use axum::Json;
 use longspan_api::{
-    self as api, CredentialPath, CredentialState, ErrorCode, Event, NewStreamKey, RevokeRequest,
-    Revoked, StreamGrant, StreamKeyRequest,
+    self as api, CredentialPath, CredentialState, ErrorCode, NewStreamKey, PageQuery,
+    RevokeRequest, Revoked, StreamGrant, StreamKeyRequest,
 };
 use longspan_proto::{
     ids::{RoomName, Stream},
@@ -16,11 +16,10 @@ use super::{
     Failure, Reply,
     auth::Call,
     input::{Body, MAX_IDENTITY, Path, parsed, seconds, within},
+    page::Paging,
 };
-use crate::{
-    clock::unix_ms,
-    stream_keys::{self, Error, NewKey},
-};
+use longspan_platform::stream_keys::{Error, NewKey};
+use longspan_store::clock::unix_ms;
 
 const MIN_TTL: Duration = Duration::from_secs(1);
 const MAX_TTL: Duration = Duration::from_secs(10 * 365 * 24 * 3_600);
@@ -32,7 +31,7 @@ pub async fn create_stream_key(
     app: Call,
     Body(body): Body<StreamKeyRequest>,
 ) -> Reply<NewStreamKey> {
-    let owner = app.owner(body.owner.as_deref())?;
+    let author = app.author(None, body.owner.as_deref())?;
     let room = app.room(&body.room, body.tenant.as_deref())?;
     let stream: Stream = parsed(&body.stream)?;
     if stream.is_reserved() {
@@ -46,23 +45,19 @@ pub async fn create_stream_key(
     )?;
     let ttl = body.ttl_s.map(|s| seconds("ttl_s", s, MIN_TTL, MAX_TTL));
     let ttl = ttl.transpose()?;
-    app.require_leader().await?;
+
     let new = NewKey {
         room: room.clone(),
         stream,
         identity: body.identity.clone(),
         ttl,
     };
-    let key = stream_keys::create(&*app.handle.store, new, unix_ms()).await;
-    let key = key.map_err(failure)?;
-    let event = Event::StreamKeyMade {
-        key: key.id().to_owned(),
-        room: room.to_string(),
-        stream: body.stream.clone(),
-        identity: body.identity.clone(),
-        owner,
-    };
-    app.report(event).await;
+    let key = app
+        .services()?
+        .stream_keys
+        .create(new, &author)
+        .await
+        .map_err(failure)?;
     Ok(Json(NewStreamKey {
         id: key.id().to_owned(),
         key: key.to_string(),
@@ -72,11 +67,12 @@ pub async fn create_stream_key(
 }
 
 /// List stream keys
-#[utoipa::path(get, path = "/stream-keys", responses((status = OK, body = Vec<api::StreamKey>)))]
-pub async fn list_stream_keys(app: Call) -> Reply<Vec<api::StreamKey>> {
-    let keys = stream_keys::list(&*app.handle.store).await;
+///
+/// The key for `after` is `id`.
+#[utoipa::path(get, path = "/stream-keys", params(PageQuery), responses((status = OK, body = Vec<api::StreamKey>)))]
+pub async fn list_stream_keys(app: Call, paging: Paging) -> Reply<Vec<api::StreamKey>> {
+    let keys = app.services()?.stream_keys.list(app.own_tenant()).await;
     let keys = keys.map_err(failure)?.into_iter();
-    let keys = keys.filter(|(_, key)| app.own_tenant().is_none_or(|own| *own == key.room.tenant));
     let keys = keys.map(|(id, key)| api::StreamKey {
         id,
         state: match key.has_ended(unix_ms()) {
@@ -87,7 +83,7 @@ pub async fn list_stream_keys(app: Call) -> Reply<Vec<api::StreamKey>> {
         made_ms: key.made_ms,
         ends_ms: key.ends_ms,
     });
-    Ok(Json(keys.collect()))
+    Ok(Json(paging.cut(keys.collect(), |key| key.id.clone())))
 }
 
 /// Revoke a stream key
@@ -100,19 +96,22 @@ pub async fn revoke_stream_key(
     Path(path): Path<CredentialPath>,
     Body(body): Body<RevokeRequest>,
 ) -> Reply<Revoked> {
-    let owner = app.owner(body.owner.as_deref())?;
+    let author = app.author(None, body.owner.as_deref())?;
     let id = path.id;
     if !StreamKey::is_id(&id) {
         return Err(Failure::bad(format!("invalid stream key ID {id:?}")));
     }
-    app.require_leader().await?;
-    let revoked = stream_keys::revoke(&*app.handle.store, &id, app.own_tenant()).await;
-    if !revoked.map_err(failure)? {
-        return Err(Failure::not_found(format!("stream key {id} not found")));
+
+    match app
+        .services()?
+        .stream_keys
+        .revoke(&id, app.own_tenant(), &author)
+        .await
+    {
+        Ok(()) => Ok(Json(Revoked { id, revoked: true })),
+        Err(Error::Unknown) => Err(Failure::not_found(format!("stream key {id} not found"))),
+        Err(why) => Err(failure(why)),
     }
-    let key = id.clone();
-    app.report(Event::StreamKeyRevoked { key, owner }).await;
-    Ok(Json(Revoked { id, revoked: true }))
 }
 
 fn grant(name: RoomName, stream: String, identity: String) -> StreamGrant {
@@ -126,7 +125,9 @@ fn grant(name: RoomName, stream: String, identity: String) -> StreamGrant {
 
 fn failure(error: Error) -> Failure {
     match error {
-        Error::TooMany => Failure::conflict(ErrorCode::TooManyStreamKeys, error),
+        Error::Store(longspan_store::Error::Limit(_)) => {
+            Failure::conflict(ErrorCode::TooManyStreamKeys, error)
+        }
         _ => Failure::unavailable(error),
     }
 }

@@ -3,13 +3,14 @@
 use std::ops::RangeInclusive;
 
 use axum::Json;
-use longspan_api::{NetPath, NetSpending, RemoveTariffRequest, Spending, TariffRequest};
+use longspan_api::{NetPath, NetSpending, PageQuery, RemoveTariffRequest, Spending, TariffRequest};
 
 use super::{
     Failure, Reply,
     auth::Call,
     input::{Body, Path, parsed, within},
     overrides::PRICES,
+    page::Paging,
 };
 
 /// Up to the highest capacity of a link.
@@ -18,9 +19,13 @@ const COMMITTED_MBPS: RangeInclusive<f64> = 0.0..=4_000_000.0;
 const BUDGETS: RangeInclusive<f64> = 0.0..=10_000_000_000.0;
 
 /// List the tariffs of networks, with this month's spending
-#[utoipa::path(get, path = "/tariffs", responses((status = OK, body = Spending)))]
-pub async fn list_tariffs(app: Call) -> Reply<Spending> {
-    Ok(Json(app.leader().await?.spending().await?))
+///
+/// The key for `after` is `net`.
+#[utoipa::path(get, path = "/tariffs", params(PageQuery), responses((status = OK, body = Spending)))]
+pub async fn list_tariffs(app: Call, paging: Paging) -> Reply<Spending> {
+    let mut spending = app.services()?.metering.spending().await?;
+    spending.nets = paging.cut(spending.nets, |net| net.net.clone());
+    Ok(Json(spending))
 }
 
 /// Set a network's price, committed rate or budget
@@ -50,7 +55,10 @@ pub async fn set_tariff(
     }
     let net = parsed(&path.net)?;
     Ok(Json(
-        app.leader().await?.set_tariff(&net, &body, &author).await?,
+        app.services()?
+            .metering
+            .set_tariff(&net, &body, &author)
+            .await?,
     ))
 }
 
@@ -67,6 +75,9 @@ pub async fn remove_tariff(
         app.author(body.reason.as_deref(), body.owner.as_deref())?,
     );
     Ok(Json(
-        app.leader().await?.remove_tariff(&net, &author).await?,
+        app.services()?
+            .metering
+            .remove_tariff(&net, &author)
+            .await?,
     ))
 }

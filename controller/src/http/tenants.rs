@@ -1,34 +1,40 @@
 //! Tenants: `/api/v1/tenants`.
 
 use axum::Json;
-use longspan_api::{Applied, Quotas, RemoveTenantRequest, Tenant, TenantPath, TenantRequest};
+use longspan_api::{
+    Applied, PageQuery, Quotas, RemoveTenantRequest, Tenant, TenantPath, TenantRequest,
+};
+use longspan_platform::tenant_removal;
 use longspan_proto::ids;
 
 use super::{
     Failure, Reply,
     auth::Call,
     input::{Body, Path, parsed, within},
+    page::Paging,
     rooms::policy_change,
 };
-use crate::state::DefaultPolicyRequest;
+use longspan_core::state::DefaultPolicyRequest;
 
 const QUOTAS: [&str; 4] = ["rooms", "publishers", "viewers", "mbps"];
 const MAX_MBPS: f64 = 1e9;
 
 /// List tenants
-#[utoipa::path(get, path = "/tenants", responses((status = OK, body = Vec<Tenant>)))]
-pub async fn list_tenants(app: Call) -> Reply<Vec<Tenant>> {
-    let mut tenants = app.leader().await?.tenants().await?;
+///
+/// The key for `after` is `tenant`.
+#[utoipa::path(get, path = "/tenants", params(PageQuery), responses((status = OK, body = Vec<Tenant>)))]
+pub async fn list_tenants(app: Call, paging: Paging) -> Reply<Vec<Tenant>> {
+    let mut tenants = app.services()?.tenants.list().await?;
     tenants.retain(|it| app.own_tenant().is_none_or(|own| **own == *it.tenant));
-    Ok(Json(tenants))
+    Ok(Json(paging.cut(tenants, |tenant| tenant.tenant.clone())))
 }
 
 /// Get a tenant with its usage
 #[utoipa::path(get, path = "/tenants/{tenant}", params(TenantPath), responses((status = OK, body = Tenant)))]
 pub async fn get_tenant(app: Call, path: Path<TenantPath>) -> Reply<Tenant> {
-    let (name, platform) = (app.tenant(Some(&path.tenant))?, app.leader().await?);
-    let mut tenant = platform.tenant(&name).await?;
-    tenant.usage = Some(platform.tenant_usage(&name).await?);
+    let (name, services) = (app.tenant(Some(&path.tenant))?, app.services()?);
+    let mut tenant = services.tenants.get(&name).await?;
+    tenant.usage = Some(services.participants.tenant_usage(&name).await?);
     Ok(Json(tenant))
 }
 
@@ -97,10 +103,11 @@ async fn set(app: &Call, tenant: ids::Tenant, is_new: bool, body: TenantRequest)
             owner: author.owner.clone(),
         });
     }
-    let platform = app.leader().await?;
+    let services = app.services()?;
     Ok(Json(
-        platform
-            .set_tenant(&tenant, is_new, set_quotas, policy, &author)
+        services
+            .tenants
+            .set(&tenant, is_new, set_quotas, policy, &author)
             .await?,
     ))
 }
@@ -117,10 +124,8 @@ pub async fn remove_tenant(
         parsed(&path.tenant)?,
         app.author(body.reason.as_deref(), body.owner.as_deref())?,
     );
+    let services = app.services()?;
     Ok(Json(
-        app.leader()
-            .await?
-            .remove_tenant(&tenant, body.force, &author)
-            .await?,
+        tenant_removal::remove(&services, &tenant, body.force, &author).await?,
     ))
 }

@@ -5,8 +5,8 @@ use std::{net::IpAddr, time::Duration};
 use axum::Json;
 use ipnet::IpNet;
 use longspan_api::{
-    self as api, CredentialPath, CredentialState, ErrorCode, Event, JoinToken, JoinTokenRequest,
-    NewJoinToken, Place, RevokeRequest, Revoked,
+    self as api, CredentialPath, CredentialState, ErrorCode, JoinToken, JoinTokenRequest,
+    NewJoinToken, PageQuery, Place, RevokeRequest, Revoked,
 };
 use longspan_proto::{
     features::ROOM_CONTROL,
@@ -23,12 +23,11 @@ use super::{
     auth::Call,
     discovery::announced,
     input::{Body, Path, parsed, seconds, within},
+    page::Paging,
 };
-use crate::{
-    clock::unix_ms,
-    enrolment::{self, Error, NewToken, record::Kind},
-    state::State,
-};
+use longspan_core::state::State;
+use longspan_platform::enrolment::{Error, NewToken, record::Kind};
+use longspan_store::clock::unix_ms;
 
 const DEFAULT_TTL: Duration = Duration::from_secs(3_600);
 const MIN_TTL: Duration = Duration::from_secs(1);
@@ -47,7 +46,7 @@ pub async fn create_join_token(
     app: Call,
     Body(body): Body<JoinTokenRequest>,
 ) -> Reply<NewJoinToken> {
-    let owner = app.owner(body.owner.as_deref())?;
+    let author = app.author(None, body.owner.as_deref())?;
     let role = match &body.role {
         api::Role::Relay => Role::Relay,
         api::Role::Edge => Role::Edge,
@@ -62,7 +61,7 @@ pub async fn create_join_token(
         Failure::conflict(ErrorCode::NoCaKey, message)
     })?;
     // Checked early: only the leader's settings decide what is allowed.
-    app.require_leader().await?;
+    let services = app.services()?;
     let ttl = body
         .ttl_s
         .map_or(Ok(DEFAULT_TTL), |s| seconds("ttl_s", s, MIN_TTL, MAX_TTL))?;
@@ -75,16 +74,11 @@ pub async fn create_join_token(
         uses,
         remove_after: remove_after(&app, &body).await?,
     };
-    let token = enrolment::create(enrolment, &*app.handle.store, new, unix_ms()).await;
-    let token = token.map_err(failure)?;
-    let event = Event::JoinTokenMade {
-        token: token.id_text(),
-        role: body.role.clone(),
-        region: place.region.clone(),
-        uses,
-        owner,
-    };
-    app.report(event).await;
+    let token = services
+        .members
+        .create_token(enrolment, new, &author)
+        .await
+        .map_err(failure)?;
     Ok(Json(NewJoinToken {
         id: token.id_text(),
         token: token.to_string(),
@@ -97,9 +91,11 @@ pub async fn create_join_token(
 }
 
 /// List join tokens
-#[utoipa::path(get, path = "/join-tokens", responses((status = OK, body = Vec<JoinToken>)))]
-pub async fn list_join_tokens(app: Call) -> Reply<Vec<JoinToken>> {
-    let tokens = enrolment::list(&*app.handle.store).await.map_err(failure)?;
+///
+/// The key for `after` is `id`.
+#[utoipa::path(get, path = "/join-tokens", params(PageQuery), responses((status = OK, body = Vec<JoinToken>)))]
+pub async fn list_join_tokens(app: Call, paging: Paging) -> Reply<Vec<JoinToken>> {
+    let tokens = app.services()?.members.tokens().await?;
     let tokens = tokens.into_iter().map(|(id, token)| JoinToken {
         id,
         state: match token.uses_left {
@@ -116,7 +112,7 @@ pub async fn list_join_tokens(app: Call) -> Reply<Vec<JoinToken>> {
         ends_ms: token.ends_ms,
         used_by: token.used_by.into_iter().map(Into::into).collect(),
     });
-    Ok(Json(tokens.collect()))
+    Ok(Json(paging.cut(tokens.collect(), |token| token.id.clone())))
 }
 
 /// Revoke a join token
@@ -129,15 +125,9 @@ pub async fn revoke_join_token(
     Path(path): Path<CredentialPath>,
     Body(body): Body<RevokeRequest>,
 ) -> Reply<Revoked> {
-    let owner = app.owner(body.owner.as_deref())?;
-    app.require_leader().await?;
-    let (id, store) = (path.id, &*app.handle.store);
-    let is_id = id.len() == 8 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
-    if !is_id || !enrolment::revoke(store, &id).await.map_err(failure)? {
-        return Err(Failure::not_found(format!("join token {id} not found")));
-    }
-    let token = id.clone();
-    app.report(Event::JoinTokenRevoked { token, owner }).await;
+    let author = app.author(None, body.owner.as_deref())?;
+    let id = path.id;
+    app.services()?.members.revoke_token(&id, &author).await?;
     Ok(Json(Revoked { id, revoked: true }))
 }
 
@@ -166,7 +156,7 @@ async fn kind(app: &Call, role: Role, body: &JoinTokenRequest) -> Result<Kind, F
         }
     });
     let serves = serves.collect::<Result<_, _>>()?;
-    app.platform.tenant(&tenant).await?;
+    app.services()?.tenants.get(&tenant).await?;
     if let Some(why) = app.inspect(State::lacks_tenant_edges).await? {
         return Err(Failure::conflict(ErrorCode::Refused, why));
     }
@@ -247,7 +237,7 @@ fn place(body: &JoinTokenRequest) -> Result<Place, Failure> {
             )))
         }
         Found::Unknown => {
-            let near = crate::state::nearest(&region, places::names());
+            let near = longspan_core::state::nearest(&region, places::names());
             let hint = near.map_or_else(String::new, |near| format!(" (did you mean {near}?)"));
             Err(Failure::bad(format!(
                 "unknown region {region}{hint}; set its country and coordinates"
@@ -258,6 +248,8 @@ fn place(body: &JoinTokenRequest) -> Result<Place, Failure> {
 
 fn failure(error: Error) -> Failure {
     match error {
+        Error::Store(longspan_store::Error::Limit(_)) => Failure::bad(error),
+        Error::Platform(why) => why.into(),
         Error::Store(_) => Failure::unavailable(error),
         Error::OneController => Failure::conflict(ErrorCode::OneController, error),
         _ => Failure::bad(error),

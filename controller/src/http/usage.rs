@@ -45,8 +45,11 @@ pub async fn get_usage(
         }
         by => by,
     };
-    let (platform, period) = (app.leader().await?, (query.from_ms, query.to_ms));
-    let report = platform.usage_report(period, by, tenant.as_ref()).await?;
+    let (services, period) = (app.services()?, (query.from_ms, query.to_ms));
+    let report = services
+        .metering
+        .usage_report(period, by, tenant.as_ref())
+        .await?;
     let csv_type = [(header::CONTENT_TYPE, "text/csv; charset=utf-8")];
     Ok(match is_csv {
         true => (csv_type, csv(&report)).into_response(),

@@ -22,7 +22,8 @@ use super::{
     node::{self, Node},
     soon,
 };
-use crate::{Access, Config, EnrolmentConfig, EtcdConfig, StoreConfig, store::test_etcd};
+use crate::{Access, Config, EnrolmentConfig, EtcdConfig, StoreConfig};
+use longspan_store::test_etcd;
 
 pub const DAY: Duration = Duration::from_secs(24 * 3_600);
 

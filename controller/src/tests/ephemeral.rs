@@ -6,12 +6,8 @@ use longspan_proto::ids::NodeId;
 use serde_json::json;
 
 use super::enrolment::World;
-use crate::{
-    enrolment::forget_gone,
-    platform::records::put,
-    state::{key::ROOT, record::write},
-    store::{Store, Txn, embedded::Embedded},
-};
+use longspan_platform::{enrolment::forget_gone, records::put};
+use longspan_store::{ROOT, Store, Txn, embedded::Embedded, encode};
 
 const LIFETIME: Duration = Duration::from_secs(1_000);
 

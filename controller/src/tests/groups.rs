@@ -11,7 +11,8 @@ use super::{
     Running, StoreConfig,
     node::{self, Node, info},
 };
-use crate::{EtcdConfig, Limits, store::test_etcd};
+use crate::{EtcdConfig, Limits};
+use longspan_store::test_etcd;
 
 fn relay_with_disk(id: &str, boot: u64, disk: u64) -> control::Join {
     control::Join {

@@ -9,10 +9,8 @@ use super::{
     Running, StoreConfig,
     node::{self, Node},
 };
-use crate::{
-    EtcdConfig,
-    store::{Error, Store, test_etcd},
-};
+use crate::EtcdConfig;
+use longspan_store::{Error, Store, test_etcd};
 
 fn config(id: &str, etcd: &test_etcd::Server) -> crate::Config {
     let endpoints = vec![etcd.endpoint()];

@@ -7,11 +7,8 @@ use longspan_proto::ids::{RoomName, Tenant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::*;
-use crate::{
-    Limits,
-    driver::{Candidate, Driver},
-    store::{Txn, embedded::Embedded},
-};
+use crate::{Limits, driver::{Candidate, Driver}};
+use longspan_store::{Txn, embedded::Embedded};
 
 const SECRET: &str = "the-admin-token-of-all-controllers";
 

@@ -14,7 +14,8 @@ use super::{
     Running, StoreConfig, TOKEN,
     node::{self, Node, info},
 };
-use crate::{EtcdConfig, Limits, store::test_etcd};
+use crate::{EtcdConfig, Limits};
+use longspan_store::test_etcd;
 
 /// With the default election TTL.
 async fn start(id: &str, etcd: &test_etcd::Server) -> Running {
@@ -141,7 +142,7 @@ async fn loss_of_all_controllers_and_etcd_changes_no_route() {
     first.task.take().expect("it runs").abort();
     let mut every = tokio::time::interval(Duration::from_millis(100));
     let store = etcd.store().await;
-    use crate::store::Store;
+    use longspan_store::Store;
     let gone = async {
         loop {
             every.tick().await;

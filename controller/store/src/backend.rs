@@ -1,22 +1,12 @@
-//! The store of records: one trait with two implementations, [`etcd`] and [`embedded`], that pass the same
-//! suite (`conformance`).
-
-pub mod embedded;
-pub mod era;
-pub mod etcd;
-
-#[cfg(test)]
-mod conformance;
-#[cfg(test)]
-pub mod test_etcd;
+//! Keys and values: the contract of both backends.
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, future::BoxFuture};
 use serde::{Deserialize, Serialize};
 
 /// Pauses between retries. The longest is how soon a recovered store is noticed.
-pub(crate) const RETRY_PAUSE: std::ops::RangeInclusive<Duration> =
+pub const RETRY_PAUSE: std::ops::RangeInclusive<Duration> =
     Duration::from_millis(100)..=Duration::from_secs(3);
 
 /// A point in the store's history. Each commit or expiry that changes anything creates the next one, which
@@ -54,6 +44,15 @@ pub struct Snapshot {
     pub entries: Vec<Entry>,
 }
 
+/// The direction in which [`Store::range`] reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Order {
+    /// From the lowest key.
+    Ascending,
+    /// From the highest key. etcd reads the whole range to sort it, so this is for bounded ranges.
+    Descending,
+}
+
 /// A condition of a commit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Compare {
@@ -65,6 +64,16 @@ pub enum Compare {
     Revision(String, Revision),
     /// The key exists and has this value.
     Value(String, String),
+}
+
+impl Compare {
+    /// The key is still at the revision at which it was read; none: it is still absent.
+    pub fn unchanged(key: String, revision: Option<Revision>) -> Compare {
+        match revision {
+            Some(revision) => Compare::Revision(key, revision),
+            None => Compare::Absent(key),
+        }
+    }
 }
 
 /// One change of a commit.
@@ -84,6 +93,12 @@ pub enum Write {
 }
 
 impl Write {
+    /// Sets a key that no lease holds.
+    pub fn put(key: String, value: String) -> Write {
+        let lease = None;
+        Write::Put { key, value, lease }
+    }
+
     /// The key that it changes.
     pub fn key(&self) -> &str {
         match self {
@@ -170,6 +185,18 @@ pub enum Error {
     /// The store cannot be reached, or did not answer in time. A commit may have happened.
     #[error("the store is unavailable: {0}")]
     Unavailable(String),
+    /// Another controller has been elected; nothing was written.
+    #[error("this controller is no longer the leader")]
+    Deposed,
+    /// The leader's cache does not have this kind of resource yet.
+    #[error("the leader is still reading the store")]
+    Loading,
+    /// The value of this key is malformed or of a newer version, and must not be overwritten.
+    #[error("{0} was written by a newer release; upgrade this controller")]
+    Unreadable(String),
+    /// A new resource would exceed its [`Limit`](crate::Limit).
+    #[error("{0}")]
+    Limit(String),
 }
 
 impl Error {
@@ -207,6 +234,24 @@ pub trait Store: Send + Sync + 'static {
         prefix: &'a str,
         at: Option<Revision>,
     ) -> BoxFuture<'a, Result<Snapshot, Error>>;
+
+    /// The first `limit` keys that begin with `prefix` and come after the key `after` in this order. `limit` is above 0.
+    fn range<'a>(
+        &'a self,
+        prefix: &'a str,
+        order: Order,
+        after: Option<&'a str>,
+        limit: usize,
+    ) -> BoxFuture<'a, Result<Snapshot, Error>>;
+
+    /// Exactly this key.
+    fn get<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<Option<Entry>, Error>> {
+        async move {
+            let mut first = self.range(key, Order::Ascending, None, 1).await?;
+            Ok(first.entries.pop().filter(|entry| *entry.key == *key))
+        }
+        .boxed()
+    }
 
     /// Performs all writes at one new revision if all conditions hold. Returns that revision, or the current
     /// one if the writes change nothing (deletions of keys that do not exist).

@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    Batch, Compare, Entry, Error, Event, MAX_OPERATIONS, MAX_VALUE, Snapshot, Store, Txn, Write,
-    embedded::Embedded, test_etcd,
+    Batch, Compare, Entry, Error, Event, MAX_OPERATIONS, MAX_VALUE, Order, Snapshot, Store, Txn,
+    Write, embedded::Embedded, test_etcd,
 };
 
 /// The longest wait for something that the contract promises.
@@ -64,6 +64,31 @@ async fn reads_are_ordered_and_can_be_of_earlier_revisions(s: &dyn Store, p: &st
     assert_eq!((keys(&then), values), (vec![&*a, &*b], vec!["1", "1"]));
     let ahead = now.revision + 1_000;
     assert_eq!(s.read(p, Some(ahead)).await, Err(Error::Future));
+}
+
+async fn ranges_page_in_both_orders_and_get_is_exact(s: &dyn Store, p: &str) {
+    let key = |name: &str| format!("{p}{name}");
+    let writes = ["j", "k/a", "k/ab", "k/b", "k/c", "l"].map(|name| put(&key(name), name));
+    s.commit(txn(&[], &writes)).await.unwrap();
+    for (order, after, limit, expected) in [
+        (Order::Ascending, None, 2, "k/a k/ab"),
+        (Order::Ascending, Some("k/a"), 2, "k/ab k/b"),
+        (Order::Ascending, Some("k/bb"), 9, "k/c"),
+        (Order::Ascending, Some("a"), 1, "k/a"),
+        (Order::Ascending, Some("z"), 9, ""),
+        (Order::Descending, None, 3, "k/c k/b k/ab"),
+        (Order::Descending, Some("k/b"), usize::MAX, "k/ab k/a"),
+        (Order::Descending, Some("z"), 1, "k/c"),
+        (Order::Descending, Some("a"), 9, ""),
+    ] {
+        let (prefix, after) = (key("k/"), after.map(key));
+        let range = s.range(&prefix, order, after.as_deref(), limit).await;
+        let entries = range.unwrap().entries;
+        let values: Vec<&str> = entries.iter().map(|entry| &*entry.value).collect();
+        assert_eq!(values.join(" "), expected, "{order:?} after {after:?}");
+    }
+    assert_eq!(&*s.get(&key("k/a")).await.unwrap().unwrap().value, "k/a");
+    assert_eq!(s.get(&key("k/")).await, Ok(None));
 }
 
 async fn large_reads_are_whole(s: &dyn Store, p: &str) {
@@ -282,6 +307,7 @@ async fn suite(store: &dyn Store) {
     cases!(
         reads_are_ordered_and_can_be_of_earlier_revisions,
         large_reads_are_whole,
+        ranges_page_in_both_orders_and_get_is_exact,
         commits_are_atomic,
         commits_without_effect_make_no_revision,
         one_of_many_concurrent_commits_succeeds,

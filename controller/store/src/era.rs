@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Compare, Error, Store, Txn, Write};
-use crate::state::key::ROOT;
+use crate::ROOT;
 
 /// How often a raise is tried while other controllers change the era.
 const MAX_ATTEMPTS: u32 = 5;
@@ -23,9 +23,7 @@ fn key() -> String {
 /// store it starts at `least`.
 pub async fn at_least(store: &dyn Store, least: u16, fence: Option<Compare>) -> Result<u16, Error> {
     for _ in 0..MAX_ATTEMPTS {
-        let snapshot = store.read(&key(), None).await?;
-        let found = snapshot.entries.iter().find(|e| *e.key == *key());
-        let compare = match found {
+        let compare = match store.get(&key()).await? {
             Some(entry) => {
                 let record: Record = serde_json::from_str(&entry.value)
                     .map_err(|e| Error::Invalid(format!("{}: {e}", entry.key)))?;
@@ -37,14 +35,9 @@ pub async fn at_least(store: &dyn Store, least: u16, fence: Option<Compare>) -> 
             None => Compare::Absent(key()),
         };
         let value = serde_json::json!(Record { v: 1, era: least }).to_string();
-        let put = Write::Put {
-            key: key(),
-            value,
-            lease: None,
-        };
         let txn = Txn {
             compares: [compare].into_iter().chain(fence.clone()).collect(),
-            writes: vec![put],
+            writes: vec![Write::put(key(), value)],
         };
         match store.commit(txn).await {
             Ok(_) => return Ok(least),

@@ -7,15 +7,14 @@ use std::{
     time::Duration,
 };
 
-use longspan_controller::{
+use longspan_core::{
     Limits,
     state::{
         self, CallId, Granted, Input, Join, NodeMessage, Now, Output, OverrideAction,
         OverrideRequest, RequestId, State, StoreCall, StoreReply,
-        key::{Key, READ_TO_LEAD, ROOT, Target},
+        key::{Key, READ_TO_LEAD, Target},
         record,
     },
-    store::{Error, LeaseId, Revision, Snapshot, embedded::engine::Engine},
 };
 use longspan_proto::{
     control::to_node,
@@ -23,6 +22,7 @@ use longspan_proto::{
     time::Time,
 };
 use longspan_relay::control::rotation::{PING_INTERVAL, PING_TIMEOUT};
+use longspan_store::{Error, LeaseId, ROOT, Revision, Snapshot, embedded::engine::Engine};
 
 use crate::{
     Layout, Rng,
@@ -201,7 +201,11 @@ impl ControlPlane {
         let key = Key::Election.to_string();
         let snapshot = self.engine.read(&key, None).ok()?;
         let entry = snapshot.entries.into_iter().find(|e| *e.key == *key)?;
-        Some((record::read(&entry.value)?, entry.revision, entry.lease))
+        Some((
+            longspan_store::decode(&entry.value)?,
+            entry.revision,
+            entry.lease,
+        ))
     }
 
     fn snapshot(&self) -> Snapshot {

@@ -9,7 +9,7 @@
 use std::{collections::BTreeMap, mem::take, time::Duration};
 
 use longspan_api::{Cause, Diagnosis};
-use longspan_controller::diagnosis::diagnose;
+use longspan_core::diagnosis::diagnose;
 use longspan_lab::wan::{Loss, Profile};
 use longspan_proto::{control::LinkReport, ids::NodeId, time::Time};
 use longspan_records::{

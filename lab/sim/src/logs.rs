@@ -3,7 +3,7 @@
 //! succeed at once.
 
 use bytes::Bytes;
-use longspan_controller::state::{GroupStatus, MoveProgress, MoveReport, NodeMessage, NodeStatus};
+use longspan_core::state::{GroupStatus, MoveProgress, MoveReport, NodeMessage, NodeStatus};
 use longspan_proto::{
     control,
     ids::{Generation, RoomName, Stream, Track, TrackId},

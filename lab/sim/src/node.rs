@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use longspan_controller::state::HeldStream;
+use longspan_core::state::HeldStream;
 use longspan_proto::{
     control,
     ids::{Generation, NodeId, RoomName},

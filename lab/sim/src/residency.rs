@@ -2,18 +2,16 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use longspan_controller::{
-    state::{
-        key::Key,
-        record::{self, PathPolicy, PolicyClass, Retention, Scope},
-    },
-    store::{Txn, Write},
+use longspan_core::state::{
+    key::Key,
+    record::{self, PathPolicy, PolicyClass, Retention, Scope},
 };
 use longspan_proto::{
     ids::{Generation, RoomName, Stream, TrackId},
     wire::ticket::Terms,
 };
 use longspan_relay::forward::{Input, RoomTickets};
+use longspan_store::{Txn, Write};
 
 use crate::{Rng, World};
 
@@ -82,8 +80,8 @@ impl World {
             lease: None,
         };
         let writes = vec![
-            put(Key::Class(number), record::write(&paths.class)),
-            put(Key::Policy(room), record::write(&policy)),
+            put(Key::Class(number), longspan_store::encode(&paths.class)),
+            put(Key::Policy(room), longspan_store::encode(&policy)),
         ];
         let txn = Txn {
             compares: Vec::new(),

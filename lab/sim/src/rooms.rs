@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use longspan_controller::state::record::PathPolicy;
+use longspan_core::state::record::PathPolicy;
 use longspan_proto::{
     control,
     ids::{RoomName, TrackId},

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use longspan_controller::state::{self, Granted, NodeMessage};
+use longspan_core::state::{self, Granted, NodeMessage};
 use longspan_lab::wan::{Direction, Profile, Verdict};
 use longspan_proto::{
     control::{self, to_node},

@@ -1,12 +1,10 @@
 //! The store that controllers share, and the network to it: the real
-//! [`Engine`](longspan_controller::store::embedded::engine::Engine), whose answers take a while.
+//! [`Engine`](longspan_store::embedded::engine::Engine), whose answers take a while.
 
 use std::time::Duration;
 
-use longspan_controller::{
-    state::{CallId, Input, StoreCall, StoreReply, key::ROOT},
-    store::{Error, LeaseId},
-};
+use longspan_core::state::{CallId, Input, StoreCall, StoreReply};
+use longspan_store::{Error, LeaseId, ROOT};
 
 use crate::{
     control_plane::Event,
@@ -58,7 +56,7 @@ impl World {
                     StoreReply::Entry(entries.find(|e| *e.key == *key))
                 })
             }
-            (_, StoreCall::Commit(txn) | StoreCall::Audited(txn, _)) => {
+            (_, StoreCall::Commit(txn) | StoreCall::Audited(txn, ..)) => {
                 let leader = self.control_plane.leader();
                 let before = self.control_plane.engine.revision();
                 let done = self.control_plane.engine.commit(&txn);

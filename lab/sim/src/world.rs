@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use longspan_controller::state::record::PolicyClass;
+use longspan_core::state::record::PolicyClass;
 use longspan_lab::wan::{Direction, Profile};
 use longspan_proto::{
     ids::{NodeId, TrackId},
@@ -86,7 +86,7 @@ impl Setup {
             config: Config::new,
             frame_size: 1_000,
             clocks: true,
-            recompute_every: longspan_controller::Limits::default().recompute_every,
+            recompute_every: longspan_core::Limits::default().recompute_every,
             cadence: ProbeIntervals::default(),
             repair: repair::Config::default(),
         }

@@ -1,6 +1,6 @@
 //! Tenants' public keys: any PEM, JWK or JWKS is answered, and a key that parses is in its canonical form.
 
-use longspan_controller::public_keys::{parse, parse_set};
+use longspan_platform::keys::public::{parse, parse_set};
 
 pub fn run(data: &[u8]) {
     let set = parse_set(data).unwrap_or_default();

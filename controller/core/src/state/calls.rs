@@ -9,7 +9,7 @@ use super::{
     key::{GroupId, Key, Target},
     pool::Pool,
 };
-use crate::store::{Compare, Error, LeaseId, Txn, Write};
+use longspan_store::{Compare, Error, LeaseId, Txn, Write};
 
 /// Why a call was made.
 #[derive(Debug)]

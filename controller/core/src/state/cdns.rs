@@ -9,14 +9,16 @@ use longspan_proto::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{State, record::read};
+use longspan_store::{Limit, Resource, decode};
+
+use super::{State, key};
 
 /// A tenant, or one of its rooms.
 pub type Scope = (Tenant, Option<Room>);
 
 pub(super) type Cdns = BTreeMap<Scope, Cdn>;
 
-/// `platform/tenants/{tenant}/cdn` and `platform/tenants/{tenant}/rooms/{room}/cdn`
+/// The CDN of a tenant, or of one of its rooms.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cdn {
     /// Without a final slash. None: the room does not use its tenant's.
@@ -29,10 +31,21 @@ pub struct Cdn {
     pub countries: BTreeSet<String>,
 }
 
+impl Resource for Cdn {
+    const KIND: &str = "cdn";
+    const KEYS: &[&str] = key::CDN;
+    const LIMIT: Limit = Limit::per_tenant(10_000, "CDN settings", "remove unused ones");
+    type Id = Scope;
+
+    fn tenant(&self, (tenant, _): &Scope) -> Option<Tenant> {
+        Some(tenant.clone())
+    }
+}
+
 impl State {
     /// A record was written, or deleted.
     pub(super) fn cdn_stored(&mut self, scope: Scope, value: Option<&str>) {
-        let cdn = value.and_then(read);
+        let cdn = value.and_then(decode);
         if self.controls.cdns.get(&scope) == cdn.as_ref() {
             return;
         }

@@ -15,7 +15,7 @@ use super::{
     Claim, ClaimError, Granted, Node, Now, Output, RequestId, State, StoreCall, StoreReply,
     calls::Purpose, key::Key, record,
 };
-use crate::store::{Entry, Error, Write};
+use longspan_store::{Entry, Error, Write};
 
 /// How often a claim is repeated because the store has changed. Each attempt is two calls.
 const MAX_ATTEMPTS: u32 = 5;
@@ -340,6 +340,7 @@ impl State {
     ) -> Result<(), ClaimError> {
         let (room, stream) = (claim.room.clone(), claim.stream.clone());
         let published = self.rooms.get(&room).and_then(|r| r.streams.get(&stream));
+        let took_over = published.map(|published| published.record.origin.to_string());
         let published = published.map(|p| record::Issued {
             generation: p.record.generation,
             hls_base: p.record.hls_base,
@@ -358,21 +359,28 @@ impl State {
         let writes = vec![
             Write::Put {
                 key,
-                value: record::write(&issued),
+                value: longspan_store::encode(&issued),
                 lease: None,
             },
             Write::Put {
                 key: Key::Stream(room.clone(), stream.clone()).to_string(),
-                value: record::write(&record),
+                value: longspan_store::encode(&record),
                 lease: Some(claim.session),
             },
         ];
         let txn = self.fenced(vec![compare], writes.clone());
+        // Ordinary claims are too many for the audit log.
+        let call = match took_over {
+            None => StoreCall::Commit(txn),
+            Some(_) => {
+                StoreCall::Audited(txn, None, claim.event(issued.generation, took_over).into())
+            }
+        };
         let name = (room.clone(), stream.clone());
         if let Some(queue) = self.claims.queues.get_mut(&name) {
             queue.step = Step::Committing(record, writes);
         }
-        self.call(Purpose::Claim(room, stream), StoreCall::Commit(txn));
+        self.call(Purpose::Claim(room, stream), call);
         Ok(())
     }
 }

@@ -11,21 +11,20 @@ use super::{
     Event, Now, RequestError, State, StoreCall, StoreReply,
     calls::{Initiator, PendingChange, Purpose},
     key::Key,
-    record,
 };
-use crate::store::{self, Batch, Compare, Entry, Error, Write};
+use longspan_store::{self as store, Batch, Compare, Entry, Error, Write};
 
 /// New values of records.
 pub(super) struct Change {
     /// Gets the result.
     pub initiator: Initiator,
-    /// Each record's new value ([`record::write`]); none deletes it.
+    /// Each record's new value ([`encode`](longspan_store::encode)); none deletes it.
     pub records: Vec<(Key, Option<String>)>,
     /// A condition besides that the records are unchanged.
     pub condition: Option<Compare>,
-    /// Emitted once the change is committed.
+    /// Its audit record is part of the transaction. It is emitted once the change is committed.
     pub event: Option<Event>,
-    /// The actor in the audit record, which is part of the transaction; none: no audit record.
+    /// The actor in the audit record; none: this controller.
     pub audit_actor: Option<String>,
 }
 
@@ -38,20 +37,14 @@ impl State {
             .records
             .into_iter()
             .map(|(key, value)| match value {
-                Some(value) => Write::Put {
-                    key: key.to_string(),
-                    value,
-                    lease: None,
-                },
+                Some(value) => Write::put(key.to_string(), value),
                 None => Write::Delete(key.to_string()),
             })
             .collect();
         let txn = self.fenced(compares, writes.clone());
-        let call = match (change.audit_actor, &change.event) {
-            (Some(actor), Some(event)) => {
-                StoreCall::Audited(txn, record::audit(self.now.unix_ms, &actor, event))
-            }
-            _ => StoreCall::Commit(txn),
+        let call = match change.event.clone() {
+            Some(event) => StoreCall::Audited(txn, change.audit_actor, event.into()),
+            None => StoreCall::Commit(txn),
         };
         let pending = PendingChange {
             initiator: change.initiator,
@@ -63,10 +56,8 @@ impl State {
 
     /// The condition that a record is as this controller knows it.
     pub(super) fn unchanged(&self, key: &Key) -> Compare {
-        match self.mirror.get(key) {
-            Some(stored) => Compare::Revision(key.to_string(), stored.revision),
-            None => Compare::Absent(key.to_string()),
-        }
+        let stored = self.mirror.get(key);
+        Compare::unchanged(key.to_string(), stored.map(|stored| stored.revision))
     }
 
     /// The store has answered a change, or was lost before it did.

@@ -10,13 +10,13 @@ use longspan_proto::{
     control,
     ids::{NodeId, RoomName, Stream, Tenant},
 };
+use longspan_store::decode;
 use longspan_topology::policy::Mode;
 
 use super::{
     ClaimError, Now, State,
     cdns::Cdns,
     key::{Key, PlatformKey},
-    record::read,
     rooms::Room,
 };
 
@@ -60,7 +60,11 @@ impl State {
         let controls = &mut self.controls;
         match key {
             PlatformKey::Tenant(tenant) => {
-                if set(&mut controls.tenants, tenant.clone(), value.and_then(read)) {
+                if set(
+                    &mut controls.tenants,
+                    tenant.clone(),
+                    value.and_then(decode),
+                ) {
                     self.default_policy_stored(now);
                     let rooms = self.rooms_of(&tenant).map(|(name, _)| name.clone());
                     for name in rooms.collect::<Vec<_>>() {
@@ -70,7 +74,11 @@ impl State {
             }
             PlatformKey::Control(name) => {
                 let was_closed = self.is_closed(&name);
-                if set(&mut self.controls.rooms, name.clone(), value.and_then(read)) {
+                if set(
+                    &mut self.controls.rooms,
+                    name.clone(),
+                    value.and_then(decode),
+                ) {
                     // A reopened room queues for the quota behind those in use.
                     if let Some(room) = self.rooms.get_mut(&name).filter(|_| was_closed) {
                         room.used_since_ms = now.unix_ms;
@@ -79,9 +87,9 @@ impl State {
                     self.admit_next_room(&name.tenant);
                 }
             }
-            PlatformKey::Restriction(name, hash) => {
+            PlatformKey::Restriction((name, hash)) => {
                 let of_room = controls.restrictions.entry(name.clone()).or_default();
-                let is_changed = set(of_room, hash, value.and_then(read));
+                let is_changed = set(of_room, hash, value.and_then(decode));
                 if of_room.is_empty() {
                     controls.restrictions.remove(&name);
                 }
@@ -89,9 +97,8 @@ impl State {
                     self.notify_room(&name);
                 }
             }
-            PlatformKey::Tariff(net) => self.tariff_stored(now, net, value.and_then(read)),
-            PlatformKey::Cdn(tenant, room) => self.cdn_stored((tenant, room), value),
-            PlatformKey::ApiToken(_) | PlatformKey::Webhooks(_) => {}
+            PlatformKey::Tariff(net) => self.tariff_stored(now, net, value.and_then(decode)),
+            PlatformKey::Cdn(scope) => self.cdn_stored(scope, value),
         }
     }
 
@@ -105,15 +112,11 @@ impl State {
         } = &self.controls;
         let restrictions = restrictions.iter().flat_map(|(room, all)| {
             let hashes = all.keys().cloned();
-            hashes.map(|hash| PlatformKey::Restriction(room.clone(), hash))
+            hashes.map(|hash| PlatformKey::Restriction((room.clone(), hash)))
         });
         let known = (tenants.keys().cloned().map(PlatformKey::Tenant))
             .chain(rooms.keys().cloned().map(PlatformKey::Control))
-            .chain(
-                cdns.keys()
-                    .cloned()
-                    .map(|(tenant, room)| PlatformKey::Cdn(tenant, room)),
-            )
+            .chain(cdns.keys().cloned().map(PlatformKey::Cdn))
             .chain(restrictions);
         let deleted = known.filter(|key| !self.mirror.contains_key(&Key::Platform(key.clone())));
         for key in deleted.collect::<Vec<_>>() {
@@ -268,17 +271,6 @@ impl State {
         current
     }
 
-    /// The number of room records and of restrictions that a tenant has.
-    pub fn count_controls(&self, tenant: &Tenant) -> (usize, usize) {
-        let rooms = self.controls.rooms.keys();
-        let restrictions = self.controls.restrictions.iter();
-        let restrictions = restrictions.filter(|(room, _)| room.tenant == *tenant);
-        (
-            rooms.filter(|room| room.tenant == *tenant).count(),
-            restrictions.map(|(_, all)| all.len()).sum(),
-        )
-    }
-
     /// How a room was created or ended; none if it was neither.
     pub fn room_record(&self, name: &RoomName) -> Option<&record::Control> {
         self.controls.rooms.get(name)
@@ -360,37 +352,5 @@ impl State {
             })
         });
         counted.collect()
-    }
-
-    /// The keys and revisions of records that no longer have any effect.
-    pub fn expired_controls(&self) -> Vec<(String, u64)> {
-        let now_ms = self.now.unix_ms;
-        let rooms = self.controls.rooms.iter();
-        let rooms = rooms.filter(|(_, it)| it.has_expired(now_ms));
-        let rooms = rooms.map(|(name, _)| PlatformKey::Control(name.clone()));
-        let restrictions = self.controls.restrictions.iter().flat_map(|(name, all)| {
-            let expired = all
-                .iter()
-                .filter(move |(_, it)| it.in_effect(now_ms, 0).is_none());
-            expired.map(|(hash, _)| PlatformKey::Restriction(name.clone(), hash.clone()))
-        });
-        let stored = |key| Some((self.mirror.get(&key)?.revision, key));
-        let keys = rooms
-            .chain(restrictions)
-            .map(Key::Platform)
-            .filter_map(stored);
-        keys.map(|(revision, key)| (key.to_string(), revision))
-            .collect()
-    }
-
-    /// All tenants that have a record.
-    pub fn tenants(&self) -> BTreeMap<Tenant, record::Tenant> {
-        self.controls.tenants.clone()
-    }
-
-    /// The API token of this name.
-    pub fn api_token(&self, name: &NodeId) -> Option<record::ApiToken> {
-        let key = Key::Platform(PlatformKey::ApiToken(name.clone()));
-        read(&self.mirror.get(&key)?.value)
     }
 }

@@ -47,6 +47,8 @@ pub struct RoomActivity {
     pub has_sessions: bool,
     /// The countries that its data may be in; empty: all.
     pub countries: BTreeSet<String>,
+    /// The streams that have a publisher.
+    pub streams: BTreeSet<Stream>,
     /// The edges of its publishers.
     pub origins: BTreeSet<NodeId>,
     /// The edges that serve it.
@@ -116,6 +118,10 @@ impl State {
             has_sessions: streams().next().is_some()
                 || edges().any(|(_, it)| it.viewers > 0 || it.members > 0),
             countries: paths.flat_map(|it| it.class.residency).collect(),
+            streams: room
+                .into_iter()
+                .flat_map(|room| room.streams.keys().cloned())
+                .collect(),
             origins: streams().map(|it| it.record.origin.clone()).collect(),
             edges: edges().map(|(id, _)| id.clone()).collect(),
             older_edges: edges()

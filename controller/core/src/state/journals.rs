@@ -1,14 +1,8 @@
-//! What `platform::events` needs to know: where rooms' journals are, and tenants' webhooks.
+//! Where rooms' journals are.
 
-use longspan_proto::{
-    features::EVENTS,
-    ids::{RoomName, Tenant},
-};
+use longspan_proto::{features::EVENTS, ids::RoomName};
 
-use super::{
-    State,
-    key::{GroupId, Key, PlatformKey},
-};
+use super::{State, key::GroupId};
 
 impl State {
     /// The placement groups that may have journals: all but those that a relay of an older release leads.
@@ -26,11 +20,5 @@ impl State {
     /// The placement group that has a room's log.
     pub fn group_of_room(&self, room: &RoomName) -> Option<GroupId> {
         self.rooms.get(room)?.group
-    }
-
-    /// The record of a tenant's webhooks.
-    pub fn webhooks<T: serde::de::DeserializeOwned>(&self, tenant: &Tenant) -> Option<T> {
-        let key = Key::Platform(PlatformKey::Webhooks(tenant.clone()));
-        super::record::read(&self.mirror.get(&key)?.value)
     }
 }

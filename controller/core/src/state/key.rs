@@ -5,9 +5,17 @@ use std::{fmt, str::FromStr};
 use longspan_proto::ids::{
     Generation, NameError, Net, NodeId, Region, Room, RoomName, Stream, Tenant,
 };
+use longspan_store::{ELECTION, ROOT, format_key, parse_key};
 
-/// The prefix of all keys.
-pub const ROOT: &str = "/longspan/v1/";
+/// The keys of the platform's resources that the state mirrors ([`longspan_store::Resource::KEYS`]).
+pub(super) const TENANT: &[&str] = &["platform/tenants/{}/tenant"];
+pub(super) const CONTROL: &[&str] = &["platform/tenants/{}/rooms/{}/control"];
+pub(super) const RESTRICTION: &[&str] = &["platform/tenants/{}/rooms/{}/identities/{}"];
+pub(super) const CDN: &[&str] = &[
+    "platform/tenants/{}/cdn",
+    "platform/tenants/{}/rooms/{}/cdn",
+];
+pub(super) const TARIFF: &[&str] = &["platform/tariffs/{}"];
 
 /// The prefixes below [`ROOT`] that a controller reads when it is elected. Generations are not among
 /// them: there is one for every stream that ever existed, so they are read one by one when needed.
@@ -67,19 +75,15 @@ pub enum Key {
 /// A record below `platform/` that the state mirrors.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PlatformKey {
-    /// `tenants/{tenant}/tenant`
+    /// A tenant.
     Tenant(Tenant),
-    /// `tenants/{tenant}/rooms/{room}/control`
+    /// A room's control.
     Control(RoomName),
-    /// `tenants/{tenant}/rooms/{room}/identities/{hash}`
-    Restriction(RoomName, String),
-    /// `tenants/{tenant}/cdn` and `tenants/{tenant}/rooms/{room}/cdn`
-    Cdn(Tenant, Option<Room>),
-    /// `tenants/{tenant}/webhooks`
-    Webhooks(Tenant),
-    /// `api-tokens/{name}`
-    ApiToken(NodeId),
-    /// `tariffs/{net}`
+    /// A restriction, by its room and the hash of its identity.
+    Restriction((RoomName, String)),
+    /// The CDN of a tenant or room.
+    Cdn((Tenant, Option<Room>)),
+    /// A net's tariff.
     Tariff(Net),
 }
 
@@ -235,21 +239,13 @@ impl Key {
                     _ => return None,
                 })
             }
-            ["platform", ref rest @ ..] => Key::Platform(match *rest {
-                ["tenants", t, "tenant"] => PlatformKey::Tenant(Tenant::new(t).ok()?),
-                ["tenants", t, "rooms", r, "control"] => PlatformKey::Control(room(t, r)?),
-                ["tenants", t, "rooms", r, "identities", hash] => {
-                    PlatformKey::Restriction(room(t, r)?, hash.to_owned())
-                }
-                ["tenants", t, "cdn"] => PlatformKey::Cdn(Tenant::new(t).ok()?, None),
-                ["tenants", t, "rooms", r, "cdn"] => {
-                    PlatformKey::Cdn(Tenant::new(t).ok()?, Some(Room::new(r).ok()?))
-                }
-                ["tenants", t, "webhooks"] => PlatformKey::Webhooks(Tenant::new(t).ok()?),
-                ["tariffs", net] => PlatformKey::Tariff(Net::new(net).ok()?),
-                ["api-tokens", name] => PlatformKey::ApiToken(NodeId::new(name).ok()?),
-                _ => return None,
-            }),
+            ["platform", ..] => Key::Platform(
+                (parse_key(TENANT, key).map(PlatformKey::Tenant))
+                    .or_else(|| parse_key(CONTROL, key).map(PlatformKey::Control))
+                    .or_else(|| parse_key(RESTRICTION, key).map(PlatformKey::Restriction))
+                    .or_else(|| parse_key(CDN, key).map(PlatformKey::Cdn))
+                    .or_else(|| parse_key(TARIFF, key).map(PlatformKey::Tariff))?,
+            ),
             ["groups", "last"] => Key::LastGroup,
             ["groups", id] => Key::Group(parse_generation(id)?),
             ["classes", number] => Key::Class(number.parse().ok()?),
@@ -305,27 +301,14 @@ impl fmt::Display for Key {
             Key::Override(Target::Cordon(link)) => of_link(f, link, "cordon"),
             Key::Override(Target::Cost(link)) => of_link(f, link, "cost"),
             Key::Override(Target::Price(link)) => of_link(f, link, "price"),
-            Key::Election => write!(f, "{ROOT}election"),
-            Key::Platform(key) => write!(f, "{ROOT}platform/{key}"),
-        }
-    }
-}
-
-impl fmt::Display for PlatformKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            PlatformKey::Tenant(tenant) => write!(f, "tenants/{tenant}/tenant"),
-            PlatformKey::Control(RoomName { tenant, room }) => {
-                write!(f, "tenants/{tenant}/rooms/{room}/control")
-            }
-            PlatformKey::Restriction(RoomName { tenant, room }, hash) => {
-                write!(f, "tenants/{tenant}/rooms/{room}/identities/{hash}")
-            }
-            PlatformKey::Cdn(tenant, None) => write!(f, "tenants/{tenant}/cdn"),
-            PlatformKey::Cdn(tenant, Some(room)) => write!(f, "tenants/{tenant}/rooms/{room}/cdn"),
-            PlatformKey::Webhooks(tenant) => write!(f, "tenants/{tenant}/webhooks"),
-            PlatformKey::Tariff(net) => write!(f, "tariffs/{net}"),
-            PlatformKey::ApiToken(name) => write!(f, "api-tokens/{name}"),
+            Key::Election => f.write_str(ELECTION),
+            Key::Platform(key) => f.write_str(&match key {
+                PlatformKey::Tenant(id) => format_key(TENANT, id),
+                PlatformKey::Control(id) => format_key(CONTROL, id),
+                PlatformKey::Restriction(id) => format_key(RESTRICTION, id),
+                PlatformKey::Cdn(id) => format_key(CDN, id),
+                PlatformKey::Tariff(id) => format_key(TARIFF, id),
+            }),
         }
     }
 }
@@ -369,8 +352,9 @@ mod tests {
             "/longspan/v1/platform/tenants/school/tenant",
             "/longspan/v1/platform/tenants/school/rooms/math.7/control",
             "/longspan/v1/platform/tenants/school/rooms/math.7/identities/00ff",
-            "/longspan/v1/platform/tenants/school/webhooks",
-            "/longspan/v1/platform/api-tokens/backend",
+            "/longspan/v1/platform/tenants/school/cdn",
+            "/longspan/v1/platform/tenants/school/rooms/math.7/cdn",
+            "/longspan/v1/platform/tariffs/leased",
         ] {
             let key = Key::parse(text).unwrap_or_else(|| panic!("{text} is a key"));
             assert_eq!(key.to_string(), text);

@@ -18,7 +18,7 @@ use super::{
     key::{Key, Target},
     record,
 };
-use crate::store::Error;
+use longspan_store::Error;
 
 /// Nodes that are recorded as down in one commit.
 const AT_ONCE: usize = 50;
@@ -202,7 +202,7 @@ impl State {
                     down_ms: Some(*self.membership.gone.get(id).unwrap_or(&now.unix_ms)),
                     ..known.clone()
                 };
-                (Key::Known(id.clone()), Some(record::write(&down)))
+                (Key::Known(id.clone()), Some(longspan_store::encode(&down)))
             })
             .collect();
         if records.is_empty() {
@@ -270,7 +270,7 @@ impl State {
                     since_ms: now.unix_ms,
                     accepted_key: None,
                 };
-                let records = vec![(key, Some(record::write(&revocation)))];
+                let records = vec![(key, Some(longspan_store::encode(&revocation)))];
                 let event = Event::NodeRevoked {
                     node: node.to_string(),
                     reason,

@@ -8,7 +8,7 @@ use super::{
     Event, Node, Now, PublishedStream, Room, RoomEdge, State, StoreCall, calls::Purpose, key::Key,
     record,
 };
-use crate::store::{self, Batch, Entry, LeaseId, Revision, Snapshot, Write};
+use longspan_store::{self as store, Batch, Entry, LeaseId, Revision, Snapshot, Write};
 
 /// How often idle rooms and expired nodes are looked for.
 pub(super) const SWEEP_INTERVAL: std::time::Duration = std::time::Duration::from_secs(60);
@@ -97,7 +97,7 @@ impl State {
 
     fn mirror_put(&mut self, key: Key, stored: StoredRecord) {
         if let Key::Known(id) = &key {
-            let known = record::read(&stored.value);
+            let known = longspan_store::decode(&stored.value);
             self.membership.known_stored(id.clone(), known);
         }
         // There is a generation for every stream that ever existed, so they are read when needed.
@@ -136,7 +136,7 @@ impl State {
         let value = &*stored.value;
         match (key, stored.lease) {
             (Key::Node(id), Some(lease)) => {
-                if let Some(info) = record::read::<record::Node>(value)
+                if let Some(info) = longspan_store::decode::<record::Node>(value)
                     && !self.nodes.contains_key(&id)
                 {
                     let mut node = Node::new(info, lease, now.time);
@@ -146,48 +146,49 @@ impl State {
                 }
             }
             (Key::Override(target), _) => {
-                if let Some(set) = record::read(value) {
+                if let Some(set) = longspan_store::decode(value) {
                     self.override_stored(now, target, Some(set));
                 }
             }
             (Key::Controller(id), _) => {
-                self.membership.controller_stored(id, record::read(value));
+                self.membership
+                    .controller_stored(id, longspan_store::decode(value));
                 self.directory_changed(now);
             }
             (Key::Revoked(id), _) => {
-                if let Some(revocation) = record::read(value) {
+                if let Some(revocation) = longspan_store::decode(value) {
                     self.revocation_stored(now, id, Some(revocation));
                 }
             }
             (Key::Room(name), _) => {
-                if let Some(room) = record::read(value) {
+                if let Some(room) = longspan_store::decode(value) {
                     self.room_stored(name, room);
                     self.push_policies_soon(now);
                 }
             }
             (Key::Policy(name), _) => {
-                if let Some(policy) = record::read(value) {
+                if let Some(policy) = longspan_store::decode(value) {
                     self.policy_stored(now, name, Some(policy));
                 }
             }
             (Key::Platform(key), _) => self.platform_stored(now, key, Some(value)),
             (Key::Class(number), _) => {
-                if let Some(class) = record::read(value) {
+                if let Some(class) = longspan_store::decode(value) {
                     self.class_stored(now, number, &class);
                 }
             }
             (Key::Group(id), _) => {
-                if let Some(group) = record::read(value) {
+                if let Some(group) = longspan_store::decode(value) {
                     self.group_stored(now, id, group);
                 }
             }
             (Key::Stream(name, stream), Some(lease)) => {
-                if let Some(record) = record::read(value) {
+                if let Some(record) = longspan_store::decode(value) {
                     self.stream_stored(&name, &stream, record, lease);
                 }
             }
             (Key::Edge(name, edge), Some(_)) => {
-                if let Some(record) = record::read(value) {
+                if let Some(record) = longspan_store::decode(value) {
                     self.edge_stored(name, edge, &record);
                 }
             }

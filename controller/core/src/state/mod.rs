@@ -71,10 +71,11 @@ use self::{
     nodes::Node,
     rooms::{PublishedStream, Room, RoomEdge},
 };
-use crate::{limits::Limits, store::Revision};
+use crate::limits::Limits;
 pub use computation::Computation;
 pub use io::*;
-pub(crate) use membership::CONTROLLER_KEPT;
+use longspan_store::Revision;
+pub use membership::CONTROLLER_KEPT;
 pub use overrides::tariffs::Tariff;
 pub use user_keys::Keys;
 

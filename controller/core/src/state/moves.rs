@@ -26,7 +26,7 @@ use super::{
     key::{GroupId, Key},
     record::{self, LastMove, PendingMove, TransferId},
 };
-use crate::store::Error;
+use longspan_store::Error;
 
 /// How long a request waits for a target group that is being created or elects a leader.
 const TARGET_TIMEOUT: Duration = Duration::from_secs(10);
@@ -179,7 +179,10 @@ impl State {
             room.commit_pending = true;
         }
         self.commit(Change {
-            records: vec![(Key::Room(name.clone()), Some(record::write(record)))],
+            records: vec![(
+                Key::Room(name.clone()),
+                Some(longspan_store::encode(record)),
+            )],
             initiator: Initiator::Move(name, started),
             condition: None,
             event: Some(event),

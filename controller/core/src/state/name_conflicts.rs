@@ -12,7 +12,7 @@ use longspan_proto::{
 };
 
 use super::{CloseReason, Conn, Event, Join, Now, Output, State};
-use crate::store::LeaseId;
+use longspan_store::LeaseId;
 
 /// How long the connected process has to answer. A node waits twice as long for its welcome.
 const TIMEOUT: Duration = Duration::from_secs(1);

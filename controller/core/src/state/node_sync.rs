@@ -3,7 +3,7 @@
 use longspan_proto::ids::{NodeId, RoomName, Stream};
 
 use super::{CallId, Node, Now, State, StoreCall, StoreReply, calls::Purpose, key::Key, record};
-use crate::store::{Compare, Error, LeaseId, MAX_OPERATIONS, Write};
+use longspan_store::{Compare, Error, LeaseId, MAX_OPERATIONS, Write};
 
 impl State {
     /// Makes the node's next call on the store, unless one is under way: creates its lease, renews it,
@@ -81,8 +81,8 @@ impl State {
     /// The value that a node's record should have; none: it should not exist.
     fn expected_value(&self, node: &Node, key: &Key) -> Option<String> {
         match key {
-            Key::Node(_) => Some(record::write(&node.info)),
-            Key::Known(_) => Some(record::write(&record::KnownNode {
+            Key::Node(_) => Some(longspan_store::encode(&node.info)),
+            Key::Known(_) => Some(longspan_store::encode(&record::KnownNode {
                 info: record::Node {
                     attached: Vec::new(),
                     ..node.info.clone()
@@ -92,7 +92,7 @@ impl State {
             Key::Edge(name, edge) => {
                 let since_ms = self.rooms.get(name)?.edges.get(edge)?.since_ms;
                 let serves = node.rooms.contains(name);
-                serves.then(|| record::write(&record::Edge { since_ms }))
+                serves.then(|| longspan_store::encode(&record::Edge { since_ms }))
             }
             _ => None,
         }
@@ -205,7 +205,7 @@ impl State {
             if published.session != lease {
                 continue;
             }
-            let issued = record::write(&record::Issued {
+            let issued = longspan_store::encode(&record::Issued {
                 generation: published.record.generation,
                 hls_base: published.record.hls_base,
             });
@@ -215,7 +215,7 @@ impl State {
                 Compare::Value(generation, issued),
                 Compare::Absent(key.clone()),
             ];
-            let value = record::write(&published.record);
+            let value = longspan_store::encode(&published.record);
             let lease = Some(lease);
             let writes = vec![Write::Put { key, value, lease }];
             let txn = self.fenced(compares, writes.clone());
@@ -250,7 +250,7 @@ impl State {
         let Some(stored) = self.mirror.get(&key) else {
             return;
         };
-        let Some(record) = record::read::<record::Stream>(&stored.value) else {
+        let Some(record) = longspan_store::decode::<record::Stream>(&stored.value) else {
             return;
         };
         let generation = record.generation;

@@ -21,7 +21,7 @@ use super::{
     tickets::GivenTickets,
     update_pacing::UpdatePacing,
 };
-use crate::store::LeaseId;
+use longspan_store::LeaseId;
 
 /// A node that has a session or a lease.
 #[derive(Debug)]

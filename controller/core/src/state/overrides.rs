@@ -24,7 +24,7 @@ use super::{
     key::{Key, Link, Scope, Target},
     record::{self, OverrideKind},
 };
-use crate::store::Error;
+use longspan_store::Error;
 
 /// The pause before the record of an expired override is deleted again after a failure.
 const RETRY: Duration = Duration::from_secs(5);
@@ -209,7 +209,7 @@ impl State {
     /// Takes all overrides from the store's snapshot.
     pub(super) fn read_overrides(&mut self, now: Now) {
         let stored = self.mirror.iter().filter_map(|(key, stored)| match key {
-            Key::Override(target) => Some((target.clone(), record::read(&stored.value)?)),
+            Key::Override(target) => Some((target.clone(), longspan_store::decode(&stored.value)?)),
             _ => None,
         });
         self.overrides.in_force = stored.collect();
@@ -398,9 +398,10 @@ impl State {
             Some(_) => format!("operator {owner}"),
             None => "the clock".to_owned(),
         };
-        let value = new.as_ref().map(record::write);
+        let value = new.as_ref().map(longspan_store::encode);
         let stored = keys.iter().find_map(|key| self.mirror.get(key));
-        let before = stored.and_then(|stored| record::read::<record::Override>(&stored.value));
+        let before =
+            stored.and_then(|stored| longspan_store::decode::<record::Override>(&stored.value));
         let event = match new {
             Some(new) => Event::OverrideSet {
                 target: subject,

@@ -35,7 +35,7 @@ use super::{
     key::Key,
     record::{self, PathPolicy, Retention, Scope},
 };
-use crate::store::Error;
+use longspan_store::Error;
 
 /// Changes are gathered for this long before relays are sent them: those of a group's members concern
 /// thousands of rooms at once.
@@ -167,11 +167,17 @@ impl State {
     }
 
     fn commit_policy(&mut self, id: RequestId, room: RoomName, policy: record::Policy) {
-        let mut records = vec![(Key::Policy(room.clone()), Some(record::write(&policy)))];
+        let mut records = vec![(
+            Key::Policy(room.clone()),
+            Some(longspan_store::encode(&policy)),
+        )];
         let paths = policy.paths.as_ref();
         let condition = paths.and_then(|paths| self.class_write_condition(paths.number));
         if let Some(paths) = paths.filter(|_| condition.is_some()) {
-            records.push((Key::Class(paths.number), Some(record::write(&paths.class))));
+            records.push((
+                Key::Class(paths.number),
+                Some(longspan_store::encode(&paths.class)),
+            ));
         }
         let actor = format!("operator {}", policy.owner);
         let event = match policy.is_reset() {
@@ -227,7 +233,7 @@ impl State {
     /// Takes all policies from the store's snapshot.
     pub(super) fn read_policies(&mut self, now: Now) {
         let stored = self.mirror.iter().filter_map(|(key, stored)| match key {
-            Key::Policy(room) => Some((room.clone(), record::read(&stored.value)?)),
+            Key::Policy(room) => Some((room.clone(), longspan_store::decode(&stored.value)?)),
             _ => None,
         });
         let mut stored: BTreeMap<RoomName, record::Policy> = stored.collect();

@@ -3,7 +3,20 @@
 use longspan_proto::ids::{Generation, RoomName, Stream};
 
 use super::{Claim, ClaimError, Event, Now, PublishedStream, State, record};
-use crate::store::{Compare, Entry, LeaseId};
+use longspan_store::{Compare, Entry, LeaseId};
+
+impl Claim {
+    /// The event of its success. `took_over`: the edge of the publisher that it replaces.
+    pub(super) fn event(&self, generation: Generation, took_over: Option<String>) -> Event {
+        Event::StreamClaimed {
+            room: self.room.to_string(),
+            stream: self.stream.to_string(),
+            origin: self.edge.to_string(),
+            generation: generation.to_string(),
+            took_over,
+        }
+    }
+}
 
 impl State {
     /// The last generation that was granted, by the store and by memory, and the condition that no other is
@@ -17,7 +30,7 @@ impl State {
         let Some(entry) = entry else {
             return Ok((Compare::Absent(key), published));
         };
-        let stored: record::Issued = record::read(&entry.value).ok_or_else(|| {
+        let stored: record::Issued = longspan_store::decode(&entry.value).ok_or_else(|| {
             // Not overwritten: it may be higher than any generation granted here.
             ClaimError::Unavailable(format!("the record {key} cannot be read by this version"))
         })?;
@@ -66,13 +79,7 @@ impl State {
         // The store's watch may have delivered this claim before its commit returned.
         let before = self.set_stream(room, stream, published);
         let before = before.filter(|before| before.record.generation != generation);
-        self.event(Event::StreamClaimed {
-            room: room.to_string(),
-            stream: stream.to_string(),
-            origin: claim.edge.to_string(),
-            generation: generation.to_string(),
-            took_over: before.map(|before| before.record.origin.into()),
-        });
+        self.event(claim.event(generation, before.map(|before| before.record.origin.into())));
         self.notify_room(room);
         self.place_room(now, room);
     }

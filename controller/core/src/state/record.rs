@@ -1,7 +1,4 @@
-//! The records in the store: JSON with a schema version `v`.
-//!
-//! Fields may be added within a version. A record of a newer version reads as nothing and is not
-//! overwritten.
+//! The values of the state's keys in the store.
 
 use std::collections::BTreeSet;
 
@@ -16,43 +13,10 @@ use longspan_topology::{
     graph::{self, Country},
     policy::{self, Mode},
 };
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 
 use super::key::{GroupId, Key, parse_generation};
-use crate::store::{Compare, LeaseId, Txn, Write};
-
-/// The schema version that is written.
-pub const VERSION: u32 = 1;
-
-/// Reads a record. `None`: malformed, or newer than this program.
-pub fn read<T: DeserializeOwned>(value: &str) -> Option<T> {
-    #[derive(Deserialize)]
-    struct Versioned {
-        v: u32,
-    }
-    let versioned: Versioned = serde_json::from_str(value).ok()?;
-    (versioned.v <= VERSION)
-        .then(|| serde_json::from_str(value).ok())
-        .flatten()
-}
-
-/// Writes a record.
-pub fn write<T: Serialize>(record: &T) -> String {
-    #[derive(Serialize)]
-    struct Versioned<'a, T> {
-        v: u32,
-        #[serde(flatten)]
-        record: &'a T,
-    }
-    let versioned = Versioned { v: VERSION, record };
-    // Plain structs of texts and numbers always serialise.
-    serde_json::to_string(&versioned).unwrap_or_default()
-}
-
-/// An `audit/…` record.
-pub fn audit<T: Serialize>(at_ms: u64, actor: &str, what: &T) -> serde_json::Value {
-    serde_json::json!({"v": VERSION, "at_ms": at_ms, "actor": actor, "what": what})
-}
+use longspan_store::{Compare, LeaseId, Txn, Write};
 
 /// `nodes/{id}`: a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -484,7 +448,7 @@ impl Election {
             compares: vec![Compare::Absent(key.clone())],
             writes: vec![Write::Put {
                 key,
-                value: write(self),
+                value: longspan_store::encode(self),
                 lease: Some(lease),
             }],
         }

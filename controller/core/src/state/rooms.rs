@@ -20,7 +20,7 @@ use super::{
     mirror::SWEEP_INTERVAL,
     record::{self, LastMove, PendingMove, TransferId},
 };
-use crate::store::{Error, LeaseId};
+use longspan_store::{Error, LeaseId};
 
 /// A room without edges, relays and streams loses its record after this.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3_600);

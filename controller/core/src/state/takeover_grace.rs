@@ -10,7 +10,7 @@ use std::{collections::BTreeSet, time::Duration};
 use longspan_proto::{ids::NodeId, time::Time};
 
 use super::{Join, Now, PublishedStream, State, record};
-use crate::store::LeaseId;
+use longspan_store::LeaseId;
 
 /// A node notices after 5 s that its controller has stopped (a ping every 2 s, answered within 3 s), may try
 /// it once more (2 s for a welcome), and tries another one at least every 2 s.

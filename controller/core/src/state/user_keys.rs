@@ -8,8 +8,8 @@ use longspan_proto::{
 };
 use serde::Deserialize;
 
-use super::{State, key::Key, nodes::Node, record};
-use crate::store::LeaseId;
+use super::{State, key::Key, nodes::Node};
+use longspan_store::LeaseId;
 
 /// All keys in the store.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -75,7 +75,7 @@ impl State {
             key: String,
         }
         let member = self.mirror.get(&Key::Member(node.info.id.clone()));
-        let member = member.and_then(|stored| record::read::<Member>(&stored.value));
+        let member = member.and_then(|stored| longspan_store::decode::<Member>(&stored.value));
         member.is_some_and(|member| node.caller.key.is_some_and(|key| hex(&key) == member.key))
     }
 

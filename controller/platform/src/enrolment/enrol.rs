@@ -5,25 +5,25 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
+use longspan_api::Event;
 use longspan_proto::{
     ids::NodeId,
     join_token::{JoinToken, Role},
     text::hex,
 };
+use longspan_store::{Stored, Transaction};
 use longspan_tls::authority::key_hash;
 use serde::de::DeserializeOwned;
 
 use super::{
-    Enrolment, Error,
+    Enrolment, Error, Members,
     record::{self, Ephemeral, Member, Place, Refused, Token},
 };
-use crate::{
-    state::{
-        key::{Key, ROOT},
-        record::{self as stored, Revocation, read, write},
-    },
-    store::{self, Compare, Entry, Store, Txn, Write},
+use longspan_core::state::{
+    key::Key,
+    record::{self as stored, Revocation},
 };
+use longspan_store::{self as store, Compare, Entry, ROOT, Store, Txn, Write, decode, encode};
 
 /// How often a commit is tried while others change the same records.
 const TRIES: usize = 8;
@@ -38,6 +38,8 @@ pub struct Request {
     pub name: Option<NodeId>,
     /// Names and addresses under which nodes reach it; for a controller.
     pub hosts: Vec<String>,
+    /// The IP address that it comes from.
+    pub address: String,
     /// Why it could not join as a tenant's edge now.
     pub tenant_edge_obstacle: Option<String>,
 }
@@ -59,114 +61,128 @@ pub struct Enrolled {
     pub controllers: Vec<String>,
 }
 
-/// Takes a machine in. The same machine may ask again with the same token where it missed the answer.
-pub async fn enrol(
-    enrolment: &Enrolment,
-    store: &dyn Store,
-    request: &Request,
-    now: SystemTime,
-) -> Result<Enrolled, Error> {
-    let now_ms = now
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_millis() as u64;
-    let token_key = format!("{}{}", record::tokens(), request.token.id_text());
-    let unusable = |error| Error::Invalid(format!("invalid certificate request: {error}"));
-    let key_bytes = key_hash(&request.certificate_request).map_err(unusable)?;
-    let key = hex(&key_bytes);
-    for _ in 0..TRIES {
-        let (entry, token) = find_token(store, &token_key).await?;
-        token.check(&request.token, now_ms)?;
-        if let Some((_, why)) = token.kind.scope().zip(request.tenant_edge_obstacle.clone()) {
-            return Err(Error::Invalid(why));
+impl Members {
+    /// Accepts a machine. The same machine may ask again with the same token if it has missed the answer.
+    pub async fn enrol(
+        &self,
+        enrolment: &Enrolment,
+        request: &Request,
+        now: SystemTime,
+    ) -> Result<Enrolled, Error> {
+        let now_ms = now
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+            .as_millis() as u64;
+        let (store, token_id) = (self.cx.leader.store(), request.token.id_text());
+        let unusable = |error| Error::Invalid(format!("invalid certificate request: {error}"));
+        let key_bytes = key_hash(&request.certificate_request).map_err(unusable)?;
+        let key = hex(&key_bytes);
+        for _ in 0..TRIES {
+            drop(self.tokens.read().await?);
+            let Stored::<Token> {
+                value: token,
+                revision,
+                ..
+            } = store.fetch(&token_id).await?.ok_or(Refused::Unknown)?;
+            let mut tx = Transaction::default();
+            token.check(&request.token, now_ms)?;
+            if let Some((_, why)) = token.kind.scope().zip(request.tenant_edge_obstacle.clone()) {
+                return Err(Error::Invalid(why));
+            }
+            let members: BTreeMap<NodeId, Member> = read_all(store, "members/").await?;
+            let announced = read_all(store, "controllers/").await?;
+            let again = token.used_by.iter().find_map(|id| {
+                let member = members.get(id).filter(|member| member.key == key)?;
+                Some((id.clone(), member.clone()))
+            });
+            let (node, member) = match again {
+                Some((node, member)) => {
+                    let revoked = read_entries(store, "revoked/").await?;
+                    let revocation = revoked.get(&node);
+                    let revocation =
+                        revocation.and_then(|entry| decode::<Revocation>(&entry.value));
+                    if let Some(revocation) = revocation.filter(|it| !it.accepts(Some(key_bytes))) {
+                        return Err(Error::Revoked(node, revocation.reason));
+                    }
+                    (node, member)
+                }
+                None => {
+                    let names = Names {
+                        running: read_all(store, "nodes/").await?,
+                        known: read_all(store, "known/").await?,
+                        revoked: read_entries(store, "revoked/").await?,
+                        members: &members,
+                        controllers: &announced,
+                    };
+                    let node = name(enrolment, request, &token, &names)?;
+                    // Whoever has a copy of the key would be let in as well.
+                    if members.get(&node).is_some_and(|old| old.key == key) {
+                        let why = "this machine still has the revoked key; remove its key.pem";
+                        return Err(Error::Revoked(node, why.to_owned()));
+                    }
+                    let member = Member {
+                        kind: token.kind.clone(),
+                        place: token.place.clone(),
+                        key: key.clone(),
+                        joined_ms: now_ms,
+                        url: url(token.kind.role(), &request.hosts),
+                        ephemeral: token.remove_after_s.map(|remove_after_s| Ephemeral {
+                            remove_after_s,
+                            removed_ms: None,
+                        }),
+                    };
+                    self.tokens.expect(&mut tx, &token_id, Some(revision));
+                    self.tokens
+                        .put(&mut tx, &token_id, &Token::clone(&token).used(&node)?)?;
+                    self.members.put(&mut tx, &node, &member)?;
+                    match names
+                        .revoked
+                        .get(&node)
+                        .and_then(|entry| accept_key(entry, &member))
+                    {
+                        Some(accepted) => tx.include(accepted),
+                        None => self.members.expect(&mut tx, &node, None),
+                    }
+                    (node, member)
+                }
+            };
+            let event = Event::NodeEnrolled {
+                node: node.to_string(),
+                role: member.kind.role().name().into(),
+                token: token_id.clone(),
+                address: request.address.clone(),
+            };
+            tx.audit_event(format!("controller {}", enrolment.id), event);
+            match self.cx.leader.commit(tx).await {
+                Err(store::Error::Conflict) => continue,
+                committed => committed?,
+            };
+            // Only a controller is known by its hosts: a relay that brought a controller's would be taken for it.
+            let hosts: &[String] = match member.kind.role() {
+                Role::Controller => &request.hosts,
+                Role::Relay | Role::Edge => &[],
+            };
+            let names: Vec<String> = [node.to_string()].iter().chain(hosts).cloned().collect();
+            // Without the CA's key the machine has its request signed elsewhere.
+            let certificate = match enrolment.authority.can_sign() {
+                false => String::new(),
+                true => enrolment
+                    .sign(&request.certificate_request, &names, &member.kind, now)
+                    .map_err(unusable)?,
+            };
+            let mut controllers = controllers(enrolment, &members, &announced);
+            controllers.extend(member.url.filter(|url| !controllers.contains(url)));
+            return Ok(Enrolled {
+                node,
+                role: member.kind.role(),
+                tenant: member.kind.scope().map(|scope| scope.tenant),
+                place: member.place,
+                certificate,
+                controllers,
+            });
         }
-        let members: BTreeMap<NodeId, Member> = read_all(store, "members/").await?;
-        let announced = read_all(store, "controllers/").await?;
-        let again = token.used_by.iter().find_map(|id| {
-            let member = members.get(id).filter(|member| member.key == key)?;
-            Some((id.clone(), member.clone()))
-        });
-        let (node, member) = match again {
-            Some((node, member)) => {
-                let revoked = read_entries(store, "revoked/").await?;
-                let revocation = revoked.get(&node);
-                let revocation = revocation.and_then(|entry| read::<Revocation>(&entry.value));
-                if let Some(revocation) = revocation.filter(|it| !it.accepts(Some(key_bytes))) {
-                    return Err(Error::Revoked(node, revocation.reason));
-                }
-                (node, member)
-            }
-            None => {
-                let names = Names {
-                    running: read_all(store, "nodes/").await?,
-                    known: read_all(store, "known/").await?,
-                    revoked: read_entries(store, "revoked/").await?,
-                    members: &members,
-                    controllers: &announced,
-                };
-                let node = name(enrolment, request, &token, &names)?;
-                // Whoever has a copy of the key would be let in as well.
-                if members.get(&node).is_some_and(|old| old.key == key) {
-                    let why = "this machine still has the revoked key; remove its key.pem";
-                    return Err(Error::Revoked(node, why.to_owned()));
-                }
-                let member = Member {
-                    kind: token.kind.clone(),
-                    place: token.place.clone(),
-                    key: key.clone(),
-                    joined_ms: now_ms,
-                    url: url(token.kind.role(), &request.hosts),
-                    ephemeral: token.remove_after_s.map(|remove_after_s| Ephemeral {
-                        remove_after_s,
-                        removed_ms: None,
-                    }),
-                };
-                let used = token.used(&node)?;
-                let revoked = names.revoked.get(&node);
-                match take(store, (&entry, &used), (&node, &member), revoked).await {
-                    Ok(()) => {}
-                    Err(store::Error::Conflict) => continue,
-                    Err(error) => return Err(error.into()),
-                }
-                (node, member)
-            }
-        };
-        // Only a controller is known by its hosts: a relay that brought a controller's would be taken for it.
-        let hosts: &[String] = match member.kind.role() {
-            Role::Controller => &request.hosts,
-            Role::Relay | Role::Edge => &[],
-        };
-        let names: Vec<String> = [node.to_string()].iter().chain(hosts).cloned().collect();
-        // Without the CA's key the machine has its request signed elsewhere.
-        let certificate = match enrolment.authority.can_sign() {
-            false => String::new(),
-            true => enrolment
-                .sign(&request.certificate_request, &names, &member.kind, now)
-                .map_err(unusable)?,
-        };
-        let mut controllers = controllers(enrolment, &members, &announced);
-        controllers.extend(member.url.filter(|url| !controllers.contains(url)));
-        return Ok(Enrolled {
-            node,
-            role: member.kind.role(),
-            tenant: member.kind.scope().map(|scope| scope.tenant),
-            place: member.place,
-            certificate,
-            controllers,
-        });
+        Err(store::Error::Conflict.into())
     }
-    Err(store::Error::Conflict.into())
-}
-
-async fn find_token(store: &dyn Store, key: &str) -> Result<(Entry, Token), Error> {
-    let snapshot = store.read(key, None).await?;
-    let entry = snapshot
-        .entries
-        .into_iter()
-        .find(|entry| *entry.key == *key);
-    let entry = entry.ok_or(Refused::Unknown)?;
-    let token = read(&entry.value).ok_or(Refused::Unknown)?;
-    Ok((entry, token))
 }
 
 /// All records below a prefix that this program can read, by the node that they are about.
@@ -176,7 +192,7 @@ async fn read_all<T: DeserializeOwned>(
 ) -> Result<BTreeMap<NodeId, T>, Error> {
     let entries = read_entries(store, below).await?;
     let records = entries.into_iter();
-    let records = records.filter_map(|(id, entry)| Some((id, read(&entry.value)?)));
+    let records = records.filter_map(|(id, entry)| Some((id, decode(&entry.value)?)));
     Ok(records.collect())
 }
 
@@ -241,7 +257,7 @@ impl Names<'_> {
     /// The old certificates of a name are refused, and no machine has joined anew under it.
     fn is_revoked(&self, name: &str) -> bool {
         let revocation = self.revoked.get(name);
-        let revocation = revocation.and_then(|entry| read::<Revocation>(&entry.value));
+        let revocation = revocation.and_then(|entry| decode::<Revocation>(&entry.value));
         revocation.is_some_and(|revocation| revocation.accepted_key.is_none())
     }
 
@@ -300,38 +316,17 @@ fn url(role: Role, hosts: &[String]) -> Option<String> {
         true => format!("[{host}]"),
         false => host.clone(),
     };
-    Some(format!("https://{host}:{}", crate::GRPC_PORT))
+    Some(format!("https://{host}:{}", super::GRPC_PORT))
 }
 
-async fn take(
-    store: &dyn Store,
-    (entry, used): (&Entry, &Token),
-    (node, member): (&NodeId, &Member),
-    revoked: Option<&Entry>,
-) -> Result<(), store::Error> {
-    let key = Key::Member(node.clone()).to_string();
-    let put = |key: &str, value: String| Write::Put {
-        key: key.to_owned(),
-        value,
-        lease: None,
+/// Lets a new machine in under a revoked name. The old one's certificates stay refused.
+fn accept_key(entry: &Entry, member: &Member) -> Option<Txn> {
+    let revocation = Revocation {
+        accepted_key: Some(member.key.clone()),
+        ..decode(&entry.value)?
     };
-    let mut txn = Txn {
+    Some(Txn {
         compares: vec![Compare::Revision(entry.key.to_string(), entry.revision)],
-        writes: vec![put(&entry.key, write(used)), put(&key, write(member))],
-    };
-    let revocation = revoked.and_then(|entry| Some((entry, read::<Revocation>(&entry.value)?)));
-    match revocation {
-        None => txn.compares.push(Compare::Absent(key)),
-        // The new machine is let in under the name; the old one's certificates stay refused.
-        Some((entry, revocation)) => {
-            let revocation = Revocation {
-                accepted_key: Some(member.key.clone()),
-                ..revocation
-            };
-            let unchanged = Compare::Revision(entry.key.to_string(), entry.revision);
-            txn.compares.push(unchanged);
-            txn.writes.push(put(&entry.key, write(&revocation)));
-        }
-    }
-    store.commit(txn).await.map(drop)
+        writes: vec![Write::put(entry.key.to_string(), encode(&revocation))],
+    })
 }

@@ -6,49 +6,67 @@
 
 use std::time::Duration;
 
+use longspan_api::Event;
 use longspan_proto::ids::NodeId;
+use longspan_store::{Transaction, clock::unix_ms};
 
 use super::{
-    Error,
+    Error, Members,
     enrol::read_entries,
     record::{Ephemeral, Member},
 };
-use crate::{
-    state::{
-        key::{Key, Target},
-        record::{KnownNode, read, write},
-    },
-    store::{self, Compare, Entry, Store, Txn, Write},
+use longspan_core::state::{
+    key::{Key, Target},
+    record::KnownNode,
 };
+use longspan_store::{self as store, Compare, Entry, Store, Txn, Write, decode, encode};
 
 /// Edges that are changed in one sweep; the rest waits for the next.
 const PER_SWEEP: usize = 200;
 
-/// Returns the edges that it took off the list. `lifetime` is that of certificates.
-pub async fn forget_gone(
-    store: &dyn Store,
-    lifetime: Duration,
-    now_ms: u64,
-) -> Result<Vec<NodeId>, Error> {
-    let members = read_entries(store, "members/").await?;
-    let known = read_entries(store, "known/").await?;
-    let due = members.iter().filter_map(|(id, member)| {
-        let txn = change(id, member, known.get(id), lifetime, now_ms)?;
-        Some((id, txn))
-    });
-    let mut removed = Vec::new();
-    for (id, txn) in due.take(PER_SWEEP).collect::<Vec<_>>() {
-        match store.commit(txn).await {
-            Ok(_) if known.contains_key(id) => removed.push(id.clone()),
-            // A conflict: it has just come back, or an operator has removed it.
-            Ok(_) | Err(store::Error::Conflict) => {}
-            Err(why) => {
-                tracing::debug!(%why, node = %id, "cannot remove an ephemeral edge");
-                break;
+/// How often the leader looks for edges that are gone.
+const SWEEP: Duration = Duration::from_secs(10);
+
+impl Members {
+    /// What fails is left for the next sweep.
+    pub(crate) async fn remove_ephemeral_edges(&self) {
+        while let Some(enrolment) = &self.enrolment {
+            tokio::time::sleep(SWEEP).await;
+            if let Err(why) = self.forget_gone(enrolment.lifetime, unix_ms()).await {
+                tracing::debug!(%why, "cannot remove an ephemeral edge");
             }
         }
     }
-    Ok(removed)
+
+    /// Returns the edges that it took off the list. `lifetime` is that of certificates.
+    pub async fn forget_gone(&self, lifetime: Duration, now_ms: u64) -> Result<Vec<NodeId>, Error> {
+        let store = self.cx.leader.store();
+        let members = read_entries(store, "members/").await?;
+        let known = read_entries(store, "known/").await?;
+        let due = members.iter().filter_map(|(id, member)| {
+            let txn = change(id, member, known.get(id), lifetime, now_ms)?;
+            Some((id, txn))
+        });
+        let mut removed = Vec::new();
+        for (id, txn) in due.take(PER_SWEEP).collect::<Vec<_>>() {
+            let (mut tx, is_listed) = (Transaction::default(), known.contains_key(id));
+            tx.include(txn);
+            if is_listed {
+                tx.report(Event::NodeRemoved {
+                    node: id.to_string(),
+                    reason: "the ephemeral edge is gone".to_owned(),
+                    owner: "controller".to_owned(),
+                });
+            }
+            match self.cx.leader.commit(tx).await {
+                Ok(_) => removed.extend(is_listed.then(|| id.clone())),
+                // It has just come back, or an operator has removed it.
+                Err(store::Error::Conflict) => {}
+                Err(why) => return Err(why.into()),
+            }
+        }
+        Ok(removed)
+    }
 }
 
 /// The change that is due for a member, if any.
@@ -59,7 +77,7 @@ fn change(
     lifetime: Duration,
     now_ms: u64,
 ) -> Option<Txn> {
-    let mut member: Member = read(&entry.value)?;
+    let mut member: Member = decode(&entry.value)?;
     let Ephemeral {
         remove_after_s,
         removed_ms,
@@ -74,15 +92,12 @@ fn change(
     };
     let due_ms = match known {
         Some(known) => {
-            let due_ms = read::<KnownNode>(&known.value)?.down_ms? + *remove_after_s * 1_000;
+            let due_ms = decode::<KnownNode>(&known.value)?.down_ms? + *remove_after_s * 1_000;
             *removed_ms = Some(now_ms);
             txn.compares.push(unchanged(known));
             txn.writes.push(Write::Delete(known.key.to_string()));
-            txn.writes.push(Write::Put {
-                key: entry.key.to_string(),
-                value: write(&member),
-                lease: None,
-            });
+            txn.writes
+                .push(Write::put(entry.key.to_string(), encode(&member)));
             due_ms
         }
         None => {

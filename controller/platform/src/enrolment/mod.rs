@@ -2,9 +2,8 @@
 //! certificate.
 //!
 //! * [`record`]: what is kept of tokens and members, and what they allow.
-//! * `tokens`: makes, lists and revokes tokens. [`enrol()`]: takes a machine in. `renewal`: certificates that stay
-//!   valid. `ephemeral`: forgets edges that are gone. All on the store itself: nothing here depends on what the leader
-//!   has in memory.
+//! * `tokens`: creates, lists and revokes tokens. `enrol`: accepts a machine. `renewal`: certificates that stay valid.
+//!   `ephemeral`: forgets edges that are gone.
 
 mod enrol;
 mod ephemeral;
@@ -17,15 +16,43 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-pub use enrol::{Enrolled, Request, enrol, known_controllers};
-pub use ephemeral::forget_gone;
+pub use enrol::{Enrolled, Request, known_controllers};
+
 pub use renewal::{keep_own, renew, renew_own};
-pub use tokens::{NewToken, create, list, revoke};
+pub use tokens::NewToken;
 
 use longspan_proto::{ids::NodeId, join_token};
 use longspan_tls::{Role, authority::Authority};
 
-use crate::store::{Error as StoreError, etcd::EtcdConfig};
+use longspan_store::{Error as StoreError, etcd::EtcdConfig};
+
+use longspan_store::Collection;
+
+use crate::{context::Context, tenants::Tenants};
+
+/// The default port of the gRPC listener.
+pub const GRPC_PORT: u16 = 7440;
+
+/// The join tokens, and the machines that have joined with them.
+pub struct Members {
+    cx: Context,
+    tenants: Tenants,
+    enrolment: Shared,
+    tokens: Collection<record::Token>,
+    members: Collection<record::Member>,
+}
+
+impl Members {
+    pub(crate) fn new(cx: &Context, tenants: &Tenants, enrolment: Shared) -> Members {
+        Members {
+            cx: cx.clone(),
+            tenants: tenants.clone(),
+            enrolment,
+            tokens: cx.leader.collection(),
+            members: cx.leader.collection(),
+        }
+    }
+}
 
 /// What the controller gives to machines that join.
 pub struct Enrolment {
@@ -78,7 +105,10 @@ pub enum Error {
     /// A file of the controller cannot be read.
     #[error("the controller cannot read {0}")]
     File(String),
-    /// The store did not do it.
+    /// A service that it depends on has failed.
+    #[error(transparent)]
+    Platform(#[from] crate::Error),
+    /// The store has failed, or the limit of tokens is reached.
     #[error(transparent)]
     Store(#[from] StoreError),
 }

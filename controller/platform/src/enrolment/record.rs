@@ -1,24 +1,23 @@
 //! What is kept of join tokens and of the nodes that joined with them. Pure.
 //!
-//! `join-tokens/{id}` lives until the token ends; `members/{id}` until the node is removed: a name is never given to
-//! a second machine while the first may come back.
+//! A token is kept until a day after it has expired. A member is kept until the node is removed: a name is never given
+//! to a second machine while the first may come back.
 
-use aws_lc_rs::{
-    constant_time::verify_slices_are_equal,
-    digest::{SHA256, digest},
-};
-pub use longspan_api::Place;
 use longspan_proto::{
-    ids::NodeId,
+    ids::{NodeId, Tenant},
     join_token::{JoinToken, Role},
-    text::hex,
 };
+use longspan_store::{Limit, Resource};
 use longspan_tls::TenantScope;
 use serde::{Deserialize, Serialize};
 
-use crate::state::key::ROOT;
+use crate::secrets::has_hash;
 
-/// `join-tokens/{id}`
+/// A token is kept for so long after it has expired, so that a machine that comes late learns why it is refused. In ms.
+const KEPT_MS: u64 = 24 * 3_600_000;
+pub use longspan_api::Place;
+
+/// A join token.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Token {
     /// SHA-256 of the secret, in hex.
@@ -40,7 +39,22 @@ pub struct Token {
     pub remove_after_s: Option<u64>,
 }
 
-/// `members/{id}`
+impl Resource for Token {
+    const KIND: &str = "join token";
+    const KEYS: &[&str] = &["join-tokens/{}"];
+    const LIMIT: Limit = Limit::total(1_000, "join tokens", "revoke unused ones");
+    type Id = String;
+
+    fn tenant(&self, _: &String) -> Option<Tenant> {
+        self.kind.scope()?.tenant.parse().ok()
+    }
+
+    fn has_expired(&self, now_ms: u64) -> bool {
+        self.ends_ms + KEPT_MS < now_ms
+    }
+}
+
+/// A node or controller that has joined with a token.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Member {
     /// What it is.
@@ -58,6 +72,14 @@ pub struct Member {
     /// Set if it is removed when it is gone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ephemeral: Option<Ephemeral>,
+}
+
+impl Resource for Member {
+    const KIND: &str = "member";
+    const KEYS: &[&str] = &["members/{}"];
+    /// The state has them, and followers read them to renew certificates.
+    const IS_CACHED: bool = false;
+    type Id = NodeId;
 }
 
 /// What a machine joins as.
@@ -124,8 +146,7 @@ pub enum Refused {
 impl Token {
     /// Whether a machine that brings `token` may join now.
     pub fn check(&self, token: &JoinToken, now_ms: u64) -> Result<(), Refused> {
-        let given = secret_hash(&token.secret);
-        let is_secret = verify_slices_are_equal(given.as_bytes(), self.secret.as_bytes()).is_ok();
+        let is_secret = has_hash(&token.secret, &self.secret);
         // A machine that takes itself for something else would not work.
         if !is_secret || token.role != self.kind.role() {
             return Err(Refused::Secret);
@@ -148,16 +169,6 @@ impl Token {
     }
 }
 
-/// The hash under which a secret is kept.
-pub fn secret_hash(secret: &[u8]) -> String {
-    hex(digest(&SHA256, secret).as_ref())
-}
-
-/// Below which all tokens stand.
-pub fn tokens() -> String {
-    format!("{ROOT}join-tokens/")
-}
-
 /// The first name of the kind `sg-relay-1` that `is_taken` does not know.
 pub fn free_name(region: &str, role: Role, is_taken: impl Fn(&str) -> bool) -> Option<NodeId> {
     (1..=10_000)
@@ -169,6 +180,7 @@ pub fn free_name(region: &str, role: Role, is_taken: impl Fn(&str) -> bool) -> O
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::secrets::secret_hash;
 
     const NOW: u64 = 1_000_000;
 
@@ -217,7 +229,7 @@ mod tests {
 
     #[test]
     fn earlier_releases_cannot_read_the_records_of_a_tenants_edge() {
-        use crate::state::record::read;
+        use longspan_store::decode;
         #[derive(Deserialize)]
         struct Earlier {
             #[serde(rename = "role")]

@@ -10,13 +10,8 @@ use longspan_tls::{Certificate, PeerCertificate, Role, authority::key_hash};
 use serde::de::DeserializeOwned;
 
 use super::{Enrolment, Error, record::Member};
-use crate::{
-    state::{
-        key::Key,
-        record::{Revocation, read},
-    },
-    store::Store,
-};
+use longspan_core::state::{key::Key, record::Revocation};
+use longspan_store::{Store, decode};
 
 /// A certificate is renewed after this part of its life: one of a week every day.
 pub const PART: u32 = 7;
@@ -58,10 +53,8 @@ pub async fn renew(
 
 /// A record of the store.
 async fn find<T: DeserializeOwned>(store: &dyn Store, key: &Key) -> Result<Option<T>, Error> {
-    let key = key.to_string();
-    let snapshot = store.read(&key, None).await?;
-    let entry = snapshot.entries.iter().find(|entry| *entry.key == *key);
-    Ok(entry.and_then(|entry| read(&entry.value)))
+    let entry = store.get(&key.to_string()).await?;
+    Ok(entry.and_then(|entry| decode(&entry.value)))
 }
 
 /// Gives the controller a new certificate of its own, where it makes that itself.

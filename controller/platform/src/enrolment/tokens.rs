@@ -2,22 +2,15 @@
 
 use std::time::Duration;
 
-use aws_lc_rs::rand;
+use longspan_api::Event;
 use longspan_proto::join_token::{JoinToken, Role};
+use longspan_store::{Author, Resource, clock::unix_ms};
 
 use super::{
-    Enrolment, Error,
-    record::{self, Kind, Place, Token},
+    Enrolment, Error, Members,
+    record::{Kind, Place, Token},
 };
-use crate::{
-    state::record::{read, write},
-    store::{Compare, Store, Txn, Write},
-};
-
-/// Tokens at once; those that ended are removed when another is made.
-const MAX_TOKENS: usize = 1_000;
-/// A token is kept for so long after its end, so that whoever comes late is told why.
-const KEPT: Duration = Duration::from_secs(24 * 3_600);
+use crate::secrets::{random, secret_hash};
 
 /// What a token is to allow.
 pub struct NewToken {
@@ -33,96 +26,77 @@ pub struct NewToken {
     pub remove_after: Option<Duration>,
 }
 
-/// Makes a token. Its secret stands nowhere but in the answer.
-pub async fn create(
-    enrolment: &Enrolment,
-    store: &dyn Store,
-    wanted: NewToken,
-    now_ms: u64,
-) -> Result<JoinToken, Error> {
-    let role = wanted.kind.role();
-    if role == Role::Controller && enrolment.etcd.is_none() {
-        return Err(Error::OneController);
+impl Members {
+    /// Creates a token. Only the result has its secret.
+    pub async fn create_token(
+        &self,
+        enrolment: &Enrolment,
+        wanted: NewToken,
+        author: &Author,
+    ) -> Result<JoinToken, Error> {
+        let role = wanted.kind.role();
+        if role == Role::Controller && enrolment.etcd.is_none() {
+            return Err(Error::OneController);
+        }
+        if role == Role::Controller && !enrolment.authority.can_sign() {
+            return Err(Error::NoKey);
+        }
+        if wanted.kind.scope().is_some() && !enrolment.authority.can_sign() {
+            let why = "a tenant's edge requires controllers that sign certificates (tls.ca_key)";
+            return Err(Error::Invalid(why.to_owned()));
+        }
+        let secret = JoinToken {
+            role,
+            id: random()?,
+            secret: random()?,
+            ca: enrolment.authority.hash(),
+        };
+        let id = secret.id_text();
+        let event = Event::JoinTokenMade {
+            token: id.clone(),
+            role: role.name().into(),
+            region: wanted.place.region.clone(),
+            uses: wanted.uses,
+            owner: author.owner.clone(),
+        };
+        let token = Token {
+            secret: secret_hash(&secret.secret),
+            kind: wanted.kind,
+            place: wanted.place,
+            ends_ms: unix_ms() + wanted.ttl.as_millis() as u64,
+            uses_left: wanted.uses,
+            used_by: Vec::new(),
+            remove_after_s: wanted.remove_after.map(|after| after.as_secs()),
+        };
+        let created = self.cx.leader.transact(|tx| {
+            if let Some(tenant) = token.tenant(&id) {
+                self.tenants.require(tx, &tenant)?;
+            }
+            self.tokens.expect(tx, &id, None);
+            tx.audit_event(author.actor(), event.clone());
+            Ok::<_, Error>(self.tokens.put(tx, &id, &token)?)
+        });
+        created.await.map(|_| secret)
     }
-    if role == Role::Controller && !enrolment.authority.can_sign() {
-        return Err(Error::NoKey);
-    }
-    if wanted.kind.scope().is_some() && !enrolment.authority.can_sign() {
-        let why = "a tenant's edge requires controllers that sign certificates (tls.ca_key)";
-        return Err(Error::Invalid(why.to_owned()));
-    }
-    let snapshot = store.read(&record::tokens(), None).await?;
-    let kept_ms = KEPT.as_millis() as u64;
-    let ended =
-        |value: &str| read::<Token>(value).is_some_and(|token| token.ends_ms + kept_ms < now_ms);
-    let (old, current): (Vec<_>, Vec<_>) = snapshot
-        .entries
-        .iter()
-        .partition(|entry| ended(&entry.value));
-    if current.len() >= MAX_TOKENS {
-        return Err(Error::Invalid(format!(
-            "the limit of {MAX_TOKENS} join tokens is reached; revoke unused ones"
-        )));
-    }
-    let mut token = JoinToken {
-        role,
-        id: [0; 4],
-        secret: [0; 16],
-        ca: enrolment.authority.hash(),
-    };
-    let random = |bytes: &mut [u8]| {
-        rand::fill(bytes)
-            .map_err(|_| Error::Invalid("the system's random number generator failed".to_owned()))
-    };
-    random(&mut token.id)?;
-    random(&mut token.secret)?;
-    let record = Token {
-        secret: record::secret_hash(&token.secret),
-        kind: wanted.kind,
-        place: wanted.place,
-        ends_ms: now_ms + wanted.ttl.as_millis() as u64,
-        uses_left: wanted.uses,
-        used_by: Vec::new(),
-        remove_after_s: wanted.remove_after.map(|after| after.as_secs()),
-    };
-    let key = format!("{}{}", record::tokens(), token.id_text());
-    let mut writes = vec![Write::Put {
-        key: key.clone(),
-        value: write(&record),
-        lease: None,
-    }];
-    // A few at a time: the rest goes with the next ones.
-    writes.extend(
-        old.iter()
-            .take(50)
-            .map(|entry| Write::Delete(entry.key.to_string())),
-    );
-    let compares = vec![Compare::Absent(key)];
-    store.commit(Txn { compares, writes }).await?;
-    Ok(token)
-}
 
-/// All tokens by id, also those that ended lately.
-pub async fn list(store: &dyn Store) -> Result<Vec<(String, Token)>, Error> {
-    let below = record::tokens();
-    let snapshot = store.read(&below, None).await?;
-    let tokens = snapshot.entries.iter().filter_map(|entry| {
-        let id = entry.key.strip_prefix(&*below)?.to_owned();
-        Some((id, read(&entry.value)?))
-    });
-    Ok(tokens.collect())
-}
+    /// All tokens by ID, also those that have expired lately.
+    pub async fn tokens(&self) -> Result<Vec<(String, Token)>, crate::Error> {
+        let tokens = self.tokens.read().await?;
+        Ok(tokens
+            .all()
+            .map(|(id, token)| (id.clone(), Token::clone(token)))
+            .collect())
+    }
 
-/// Takes a token back; whoever joined with it stays. False: there is none of that id.
-pub async fn revoke(store: &dyn Store, id: &str) -> Result<bool, Error> {
-    let key = format!("{}{id}", record::tokens());
-    let txn = Txn {
-        compares: vec![Compare::Present(key.clone())],
-        writes: vec![Write::Delete(key)],
-    };
-    match store.commit(txn).await {
-        Ok(_) => Ok(true),
-        Err(crate::store::Error::Conflict) => Ok(false),
-        Err(error) => Err(error.into()),
+    /// Revokes a token. Machines that have joined with it stay.
+    pub async fn revoke_token(&self, id: &String, author: &Author) -> Result<(), crate::Error> {
+        let revoked = self.cx.change(|tx| {
+            let (token, owner) = (id.clone(), author.owner.clone());
+            tx.audit_event(author.actor(), Event::JoinTokenRevoked { token, owner });
+            let before = self.tokens.delete(tx, id)?;
+            before
+                .ok_or_else(|| crate::Error::NotFound(format!("join token {}", id.escape_debug())))
+        });
+        revoked.await.map(drop)
     }
 }

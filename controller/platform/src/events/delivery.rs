@@ -1,96 +1,62 @@
-//! Delivers events to webhooks, and ends the journals of empty rooms.
+//! Offers the journals' events to webhooks, and ends the journals of empty rooms.
 //!
-//! The leader polls the groups for journals with work. One delivery at a time runs for each room and webhook, and commits
-//! its cursor to the journal. Whatever fails is found again by the next poll, of this leader or the next.
+//! The leader polls the groups for journals with work. A delivery commits its webhook's cursor to the journal.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::time::Duration;
 
-use futures_util::{FutureExt, StreamExt, future::join_all, stream::FuturesUnordered};
-use longspan_api as api;
+use futures_util::{FutureExt, StreamExt, future::join_all, stream};
+use longspan_core::state::{State, controls::record::Control, key::GroupId};
 use longspan_proto::{
-    backoff::Backoff,
     control::{
-        JournalChange, JournalPage, JournalStatus, RoomEnd, RoomEvent, WebhookCursor,
-        group_query::Request, journal_change::Change,
+        JournalChange, JournalPage, JournalStatus, RoomEnd, WebhookCursor, group_query::Request,
+        journal_change::Change,
     },
-    ids::{RoomName, Tenant},
+    ids::RoomName,
 };
-use metrics::counter;
-use tokio::{sync::OnceCell, time::sleep};
+use longspan_store::clock::unix_ms;
+use tokio::time::sleep;
 
-use super::{
-    super::{Error, Platform, vault::Cipher},
-    view,
-    webhooks::Webhook,
-};
+use super::RoomLogs;
 use crate::{
-    clock::unix_ms,
-    state::{State, controls::record::Control, key::GroupId},
+    Error,
+    webhooks::{Delivery, Source, count, payload},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Events per commit of a cursor: at most this many are delivered again after a failover.
 const PAGE: u32 = 64;
-/// Concurrent deliveries of a tenant, including those that wait for a retry. Further rooms wait for their turn.
-const MAX_DELIVERIES: usize = 256;
-/// How long a receiver has to respond.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-/// The pauses between attempts.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(300);
-/// An event that is older than this is not tried again, in ms.
-const RETRY_MS: u64 = 24 * 3_600_000;
 /// A room that opened by itself ends when it has been empty for this long, in ms.
 const EMPTY_MS: u64 = 20_000;
 /// The same for a created room, which may have breaks.
 const CREATED_EMPTY_MS: u64 = 3_600_000;
 
 /// The events of one room for one webhook.
-struct Delivery {
+struct Backlog {
     group: GroupId,
     room: RoomName,
-    webhook: Webhook,
+    webhook: String,
     /// As of the poll.
     cursor: u64,
 }
 
-impl Platform {
-    /// Runs while this controller leads.
-    pub(in super::super) async fn deliver_events(&self) {
-        let cipher = OnceCell::new();
-        self.webhook_errors.lock().clear();
-        let mut running: BTreeMap<Tenant, BTreeSet<(RoomName, String)>> = BTreeMap::new();
-        let mut deliveries = FuturesUnordered::new();
-        let mut poll = self.poll_journals().boxed();
-        loop {
-            tokio::select! {
-                due = &mut poll => {
-                    poll = self.poll_journals().boxed();
-                    for delivery in due {
-                        let of_tenant = running.entry(delivery.room.tenant.clone()).or_default();
-                        let key = (delivery.room.clone(), delivery.webhook.id.clone());
-                        if of_tenant.len() < MAX_DELIVERIES && of_tenant.insert(key.clone()) {
-                            deliveries.push(self.deliver(delivery, &cipher).map(|it| (key, it)));
-                        }
-                    }
-                }
-                Some((key, result)) = deliveries.next() => {
-                    running.entry(key.0.tenant.clone()).or_default().remove(&key);
-                    if let Err(why) = result {
-                        tracing::debug!(room = %key.0, %why, "webhook delivery interrupted");
-                    }
-                }
-            }
-        }
+impl RoomLogs {
+    /// The journals' events, for the dispatcher.
+    pub(crate) fn deliveries(&self) -> Source<'_> {
+        let delivery = move |backlog: Backlog| Delivery {
+            webhook: backlog.webhook.clone(),
+            subject: backlog.room.to_string(),
+            run: self.deliver(backlog).boxed(),
+        };
+        let polls = stream::repeat(()).then(|()| self.poll_journals());
+        polls
+            .map(move |due| due.into_iter().map(delivery).collect())
+            .boxed()
     }
 
     /// The deliveries that are due, those of the oldest events first.
-    async fn poll_journals(&self) -> Vec<Delivery> {
+    async fn poll_journals(&self) -> Vec<Backlog> {
         sleep(POLL_INTERVAL).await;
-        let groups = self.inspect(State::groups_with_journals).await;
+        let groups = self.backbone.inspect(State::groups_with_journals).await;
         let mut polls = Vec::new();
         for group in groups.unwrap_or_default() {
             polls.push(self.poll_group(group));
@@ -101,7 +67,7 @@ impl Platform {
         due
     }
 
-    async fn poll_group(&self, group: GroupId) -> Result<Vec<Delivery>, Error> {
+    async fn poll_group(&self, group: GroupId) -> Result<Vec<Backlog>, Error> {
         let (mut due, mut after) = (Vec::new(), None);
         loop {
             let request = Request::Pending(Default::default());
@@ -127,19 +93,18 @@ impl Platform {
         group: GroupId,
         room: RoomName,
         status: JournalStatus,
-    ) -> Result<Vec<Delivery>, Error> {
-        let name = room.clone();
-        let control = self.inspect(move |state| state.room_record(&name).cloned());
-        if let Some(reason) = end_reason(&status, &control.await?.unwrap_or_default(), unix_ms()) {
+    ) -> Result<Vec<Backlog>, Error> {
+        let control = self.rooms.control(&room).await?.unwrap_or_default();
+        if let Some(reason) = end_reason(&status, &control, unix_ms()) {
             let end = RoomEnd {
                 last_seq: status.last_seq,
                 reason: reason.into(),
             };
             self.change_journal(group, &room, Change::End(end)).await?;
         }
-        let webhooks = self.webhooks_of(&room.tenant).await?.into_iter();
+        let webhooks = self.webhooks.ids(&room.tenant)?.into_iter();
         let mut due: Vec<_> = webhooks
-            .map(|webhook| Delivery {
+            .map(|webhook| Backlog {
                 group,
                 room: room.clone(),
                 cursor: cursor(&status, &webhook),
@@ -171,15 +136,13 @@ impl Platform {
     }
 
     /// Delivers events until there are no more.
-    async fn deliver(&self, delivery: Delivery, cipher: &OnceCell<Cipher>) -> Result<(), Error> {
-        let Delivery {
+    async fn deliver(&self, backlog: Backlog) -> Result<(), Error> {
+        let Backlog {
             group,
             room,
             webhook,
             cursor: mut after,
-        } = delivery;
-        let cipher = cipher.get_or_try_init(|| self.vault.open(self.store()));
-        let secret = cipher.await?.reveal(&webhook.secret)?;
+        } = backlog;
         loop {
             let request = Request::Journal(JournalPage {
                 after,
@@ -196,15 +159,16 @@ impl Platform {
                     continue;
                 }
                 if let lost @ 1.. = event.seq - after - 1 {
-                    tracing::warn!(%room, webhook.id, lost, "undelivered events exceeded the journal's size limit");
+                    tracing::warn!(%room, webhook.id = webhook, lost, "undelivered events exceeded the journal's size limit");
                     count("dropped", lost);
                 }
                 after = event.seq;
-                self.send_event(&room, &webhook, &secret, &view(&room, event))
+                self.webhooks
+                    .send(&room, &webhook, &payload(&room, event))
                     .await?;
             }
             if after > before {
-                let (webhook, seq) = (webhook.id.clone(), after);
+                let (webhook, seq) = (webhook.clone(), after);
                 let delivered = Change::Delivered(WebhookCursor { webhook, seq });
                 self.change_journal(group, &room, delivered).await?;
             }
@@ -213,91 +177,10 @@ impl Platform {
             }
         }
     }
-
-    /// The IDs of a tenant's webhooks.
-    pub(in super::super) async fn webhook_ids(
-        &self,
-        tenant: &Tenant,
-    ) -> Result<Vec<String>, Error> {
-        Ok(self
-            .webhooks_of(tenant)
-            .await?
-            .into_iter()
-            .map(|it| it.id)
-            .collect())
-    }
-
-    /// Sends an event of a recording or restream, which is in no journal, as `describe` completes it. Returns when it needs no further attempt.
-    pub(in super::super) async fn send_job_event(
-        &self,
-        room: &RoomName,
-        webhook: &str,
-        at_ms: u64,
-        describe: impl FnOnce(&mut api::RoomEvent),
-    ) -> Result<(), Error> {
-        let mut all = self.webhooks_of(&room.tenant).await?.into_iter();
-        let Some(webhook) = all.find(|it| it.id == webhook) else {
-            return Ok(());
-        };
-        let secret = self
-            .vault
-            .open(self.store())
-            .await?
-            .reveal(&webhook.secret)?;
-        let mut event = view(
-            room,
-            RoomEvent {
-                at_ms,
-                ..RoomEvent::default()
-            },
-        );
-        describe(&mut event);
-        self.send_event(room, &webhook, &secret, &event).await
-    }
-
-    /// Returns when the event is delivered or too old. Fails if the webhook is removed.
-    async fn send_event(
-        &self,
-        room: &RoomName,
-        webhook: &Webhook,
-        secret: &str,
-        event: &api::RoomEvent,
-    ) -> Result<(), Error> {
-        let mut backoff = Backoff::default();
-        loop {
-            let current = self.webhooks_of(&room.tenant).await?;
-            if current.iter().all(|it| it.id != webhook.id) {
-                self.webhook_errors.lock().remove(&webhook.id);
-                return Err(Error::NotFound(format!("webhook {}", webhook.id)));
-            }
-            let request = webhook.request(secret, event).map_err(Error::Invalid)?;
-            let why = match self.outbound.send(request, REQUEST_TIMEOUT).await {
-                Ok(response) if response.status().is_success() => {
-                    count("delivered", 1);
-                    self.webhook_errors.lock().remove(&webhook.id);
-                    return Ok(());
-                }
-                Ok(response) => format!("status {}", response.status()),
-                Err(why) => why,
-            };
-            let retries = unix_ms().saturating_sub(event.data.at_ms) < RETRY_MS;
-            tracing::warn!(%room, webhook.id, event.id, why, retries, "webhook request failed");
-            self.webhook_errors.lock().insert(webhook.id.clone(), why);
-            count(if retries { "retried" } else { "dropped" }, 1);
-            if !retries {
-                return Ok(());
-            }
-            sleep(backoff.next(FIRST_PAUSE..=LONGEST_PAUSE, rand::random())).await;
-        }
-    }
 }
 
-fn count(result: &'static str, events: u64) {
-    counter!("longspan_webhook_events_total", "result" => result).increment(events);
-}
-
-fn cursor(status: &JournalStatus, webhook: &Webhook) -> u64 {
-    let own = status.cursors.iter().find(|it| it.webhook == webhook.id);
+fn cursor(status: &JournalStatus, webhook: &str) -> u64 {
+    let own = status.cursors.iter().find(|it| it.webhook == webhook);
     own.map_or(0, |it| it.seq).max(status.settled)
 }
 

@@ -1,27 +1,29 @@
 //! Rooms' events and attendance. They are in the rooms' journals (`roomlog::journal`), where the leader reads them.
 //!
-//! * `webhooks`: where events go, and how they are signed. `delivery`: sends them there.
+//! * `delivery`: offers them to webhooks, and ends the journals of empty rooms.
 
 mod delivery;
-mod webhooks;
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use futures_util::future::join_all;
-use longspan_api::{self as api, RoomEventType};
+use longspan_api::{self as api, Page};
+use longspan_core::state::{State, key::GroupId};
 use longspan_proto::{
     control::{
-        Attendee, GroupQuery, GroupReply, JournalPage, RoomEvent, answer::Reply,
-        group_query::Request, query,
+        Attendee, GroupQuery, GroupReply, JournalPage, answer::Reply, group_query::Request, query,
     },
     ids::RoomName,
 };
+use longspan_store::clock::unix_ms;
 use tokio::{sync::Semaphore, time::sleep};
 
-use super::{Error, Platform, hashed};
 use crate::{
-    clock::unix_ms,
-    state::{State, key::GroupId},
+    Error,
+    backbone::Backbone,
+    context::Context,
+    rooms::Rooms,
+    webhooks::{Webhooks, payload},
 };
 
 /// How long a group's leader has to answer. A message takes two commits.
@@ -29,19 +31,32 @@ const GROUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// A request waits this many times this long for a group's leader: relays report a new one within seconds.
 const LEADER_CHECKS: usize = 30;
 const LEADER_CHECK: Duration = Duration::from_millis(100);
-/// The last instant of the year 9999, where RFC 3339 ends.
-const MAX_MS: u64 = 253_402_300_799_999;
 
 /// Bounds the concurrent queries to groups, so that they cannot fill a relay's session.
 static QUERIES: Semaphore = Semaphore::const_new(128);
 
-impl Platform {
+/// The rooms' journals and message logs, which their placement groups keep.
+pub struct RoomLogs {
+    pub(crate) backbone: Backbone,
+    rooms: Rooms,
+    webhooks: Webhooks,
+}
+
+impl RoomLogs {
+    pub(crate) fn new(cx: &Context, rooms: &Rooms, webhooks: &Webhooks) -> RoomLogs {
+        RoomLogs {
+            backbone: cx.backbone.clone(),
+            rooms: rooms.clone(),
+            webhooks: webhooks.clone(),
+        }
+    }
+
     /// The placement group of a room. Waits a moment if that has no leader.
     pub(super) async fn group_of(&self, room: &RoomName) -> Result<Option<GroupId>, Error> {
         let mut checks = 0;
         loop {
             let name = room.clone();
-            let found = self.inspect(move |state| {
+            let found = self.backbone.inspect(move |state| {
                 let group = state.group_of_room(&name)?;
                 Some((group, state.group_leader(group).is_some()))
             });
@@ -63,7 +78,9 @@ impl Platform {
     ) -> Result<GroupReply, Error> {
         let unavailable = |why: &str| Error::Unavailable(format!("placement group {group}: {why}"));
         let _permit = QUERIES.acquire().await;
-        let leader = self.inspect(move |state| Some(state.group_leader(group)?.0.clone()));
+        let leader = self
+            .backbone
+            .inspect(move |state| Some(state.group_leader(group)?.0.clone()));
         let leader = leader
             .await?
             .ok_or_else(|| unavailable("it has no leader"))?;
@@ -73,7 +90,7 @@ impl Platform {
             room: room.map(|it| it.room.to_string()).unwrap_or_default(),
             request: Some(request),
         });
-        match self.handle.query(&leader, query, GROUP_TIMEOUT).await {
+        match self.backbone.query(&leader, query, GROUP_TIMEOUT).await {
             Ok(Reply::Group(reply)) => Ok(reply),
             Ok(_) => Err(unavailable("its leader sent an unexpected reply")),
             Err(why) => Err(unavailable(&format!("{leader}: {why}"))),
@@ -87,13 +104,9 @@ impl Platform {
         room: &RoomName,
         page: JournalPage,
     ) -> Result<Vec<(GroupId, GroupReply)>, Error> {
-        let name = room.clone();
-        let known = move |state: &State| {
-            let is_known = state.room_record(&name).is_some();
-            (state.groups_with_journals(), is_known)
-        };
         let own = self.group_of(room).await?;
-        let (groups, has_record) = self.inspect(known).await?;
+        let groups = self.backbone.inspect(State::groups_with_journals).await?;
+        let is_known = self.rooms.control(room).await?.is_some();
         let mut queries = Vec::new();
         for group in &groups {
             queries.push(self.query_group(*group, Some(room), Request::Journal(page.clone())));
@@ -108,7 +121,7 @@ impl Platform {
             }
         }
         if found.is_empty() && own.is_none() {
-            let unknown = (!has_record).then(|| Error::NotFound(format!("room {room}")));
+            let unknown = (!is_known).then(|| Error::NotFound(format!("room {room}")));
             failure.or(unknown).map_or(Ok(()), Err)?;
         }
         found.sort_by_key(|(_, it)| Some(it.journal.as_ref()?.status.as_ref()?.last_seq));
@@ -134,11 +147,15 @@ impl Platform {
                 has_more = reply.has_more || events.len() > limit;
             }
         }
-        events.truncate(limit);
-        Ok(api::RoomEvents {
-            next: events.last().map(|it| it.seq).filter(|_| has_more),
-            events: events.into_iter().map(|it| view(room, it)).collect(),
-        })
+        let events = events
+            .into_iter()
+            .map(|event| payload(room, event))
+            .collect();
+        let Page {
+            items: events,
+            next,
+        } = Page::new(events, limit, has_more, |last| last.seq);
+        Ok(api::RoomEvents { events, next })
     }
 
     /// Everybody's time in a room, from its newest journal.
@@ -173,36 +190,5 @@ fn attendee(it: Attendee, now_ms: u64) -> api::Attendee {
         last_left_ms: (!is_present).then_some(it.left_ms),
         joins: it.joins,
         duration_s: it.total_ms.saturating_add(running_ms) as f64 / 1e3,
-    }
-}
-
-fn view(room: &RoomName, event: RoomEvent) -> api::RoomEvent {
-    let text = |text: String| Some(text).filter(|it| !it.is_empty());
-    let (stream, identity) = (text(event.stream), text(event.identity));
-    let time = UNIX_EPOCH + Duration::from_millis(event.at_ms.min(MAX_MS));
-    api::RoomEvent {
-        id: format!("evt_{}_{}", &hashed(&room.to_string())[..16], event.seq),
-        seq: event.seq,
-        kind: match (&stream, &identity, event.ends) {
-            (Some(_), _, false) => RoomEventType::StreamStarted,
-            (Some(_), _, true) => RoomEventType::StreamEnded,
-            (None, Some(_), false) => RoomEventType::ParticipantJoined,
-            (None, Some(_), true) => RoomEventType::ParticipantLeft,
-            (None, None, false) => RoomEventType::RoomStarted,
-            (None, None, true) => RoomEventType::RoomEnded,
-        },
-        timestamp: humantime::format_rfc3339_millis(time).to_string(),
-        data: api::RoomEventData {
-            tenant: room.tenant.to_string(),
-            room: room.room.to_string(),
-            at_ms: event.at_ms,
-            identity,
-            name: text(event.name),
-            stream,
-            edge: text(event.edge),
-            reason: text(event.reason),
-            recording: None,
-            restream: None,
-        },
     }
 }

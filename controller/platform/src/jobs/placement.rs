@@ -7,7 +7,7 @@ use longspan_proto::{
     ids::{NodeId, Region},
 };
 
-use crate::state::jobs::{JobEdge, RoomActivity};
+use longspan_core::state::jobs::{JobEdge, RoomActivity};
 
 /// An edge with this many jobs gets no more: about a core of recording.
 pub const MAX_JOBS: usize = 200;

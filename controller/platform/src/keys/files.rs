@@ -11,10 +11,10 @@ use longspan_proto::text;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::{
-    super::{Error, Platform, records, vault::Sealed},
-    PLACEHOLDER, prefix,
-};
+use longspan_store::{Resource, Revision, Store};
+
+use super::PLACEHOLDER;
+use crate::{Error, Settings, vault::Sealed};
 
 /// How often the file is read.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -23,13 +23,20 @@ const RECHECK: Duration = Duration::from_secs(60);
 /// Edges refuse a file with a shorter secret (RFC 7518 §3.2).
 const MIN_SECRET: usize = 32;
 
-/// `platform/keys/files/{controller}`
-#[derive(Debug, Serialize, Deserialize)]
+/// One controller's file.
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct KeyFile {
     /// The file's modification time, Unix ms.
     pub changed_ms: u64,
     /// The secrets by key ID.
     pub keys: BTreeMap<String, Sealed>,
+}
+
+impl Resource for KeyFile {
+    const KIND: &str = "key file";
+    const KEYS: &[&str] = &["platform/keys/files/{}"];
+    /// The controller's name.
+    type Id = String;
 }
 
 /// The modification time in Unix ms, and the secrets by key ID.
@@ -50,60 +57,64 @@ fn read(file: &Path) -> Result<Content, Box<dyn std::error::Error>> {
     }
 }
 
-impl Platform {
-    /// Follows the file. While it is missing or invalid, its last keys stay in the store.
-    pub(in crate::platform) async fn import_key_file(&self) {
-        let (mut imported, mut logged) = (None::<(Content, Instant)>, String::new());
-        loop {
-            let file = self.key_file.as_deref().filter(|file| file.exists());
-            let result = match file.map(|file| read(file).map_err(|why| why.to_string())) {
-                None => Ok(()),
-                Some(Ok(content)) => match &imported {
-                    Some((before, at)) if *before == content && at.elapsed() < RECHECK => Ok(()),
-                    _ => match self.import(&content).await {
-                        Ok(()) => {
-                            imported = Some((content, Instant::now()));
-                            Ok(())
-                        }
-                        Err(why) => Err(why.to_string()),
-                    },
-                },
-                Some(Err(why)) => Err(why),
-            };
-            let why = result.err().unwrap_or_default();
-            if !why.is_empty() && why != logged {
-                tracing::warn!(why, "cannot import auth.jwt_keys; retrying");
-            }
-            logged = why;
-            sleep(INTERVAL).await;
-        }
-    }
-
-    /// Imports the file at once, if it is valid.
-    pub(super) async fn import_now(&self) -> Result<(), Error> {
-        match self.key_file.as_deref().and_then(|file| read(file).ok()) {
-            Some(content) => self.import(&content).await,
+/// Follows the file. While it is missing or invalid, its last keys stay in the store.
+pub async fn follow(settings: &Settings, store: &dyn Store) {
+    let (mut imported, mut logged) = (None::<(Content, Instant)>, String::new());
+    loop {
+        let file = settings.key_file.as_deref().filter(|file| file.exists());
+        let result = match file.map(|file| read(file).map_err(|why| why.to_string())) {
             None => Ok(()),
+            Some(Ok(content)) => match &imported {
+                Some((before, at)) if *before == content && at.elapsed() < RECHECK => Ok(()),
+                _ => match import(settings, store, &content).await {
+                    Ok(_) => {
+                        imported = Some((content, Instant::now()));
+                        Ok(())
+                    }
+                    Err(why) => Err(why.to_string()),
+                },
+            },
+            Some(Err(why)) => Err(why),
+        };
+        let why = result.err().unwrap_or_default();
+        if !why.is_empty() && why != logged {
+            tracing::warn!(why, "cannot import auth.jwt_keys; retrying");
         }
+        logged = why;
+        sleep(INTERVAL).await;
     }
+}
 
-    async fn import(&self, (changed_ms, secrets): &Content) -> Result<(), Error> {
-        let cipher = self.vault.open(self.store()).await?;
-        let key = format!("{}files/{}", prefix(), self.id);
-        records::update(self.store(), &key, |before: Option<KeyFile>| {
-            let mut known = before.map(|it| it.keys).unwrap_or_default();
-            let keys = secrets.iter().map(|(id, secret)| {
-                let same = known
-                    .remove(id)
-                    .filter(|it| cipher.reveal(it).as_ref() == Ok(secret));
-                Ok((id.clone(), same.map_or_else(|| cipher.seal(secret), Ok)?))
-            });
-            Ok(Some(KeyFile {
-                changed_ms: *changed_ms,
-                keys: keys.collect::<Result<_, Error>>()?,
-            }))
-        })
-        .await
-        .map(drop)
+/// Imports the file at once, if it is valid. Returns the revision of its copy, or 0.
+pub(super) async fn import_now(settings: &Settings, store: &dyn Store) -> Result<Revision, Error> {
+    match settings
+        .key_file
+        .as_deref()
+        .and_then(|file| read(file).ok())
+    {
+        Some(content) => import(settings, store, &content).await,
+        None => Ok(0),
     }
+}
+
+async fn import(
+    settings: &Settings,
+    store: &dyn Store,
+    (changed_ms, secrets): &Content,
+) -> Result<Revision, Error> {
+    let (cipher, id) = (settings.vault.open(store).await?, settings.id.to_string());
+    let stored = store.update_unfenced(&id, |before: Option<KeyFile>| {
+        let mut known = before.map(|it| it.keys).unwrap_or_default();
+        let keys = secrets.iter().map(|(id, secret)| {
+            let same = known
+                .remove(id)
+                .filter(|it| cipher.reveal(it).as_ref() == Ok(secret));
+            Ok((id.clone(), same.map_or_else(|| cipher.seal(secret), Ok)?))
+        });
+        Ok::<_, Error>(KeyFile {
+            changed_ms: *changed_ms,
+            keys: keys.collect::<Result<_, Error>>()?,
+        })
+    });
+    Ok(stored.await?.revision)
 }

@@ -3,35 +3,30 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use longspan_api::Applied;
+use longspan_core::state::{Keys, State};
 use longspan_proto::{
     control::{Confirm, Keyring, UserKey, UserKeys, query::Request, user_key},
     text::hex,
 };
-use tokio::time::{sleep, timeout};
+use longspan_store::clock::unix_ms;
+use tokio::time::sleep;
 
-use super::{
-    super::{Error, Platform, random},
-    Material, PLACEHOLDER, Record, Stored, prefix,
-    public::PublicKey,
-};
+use super::{Key, Material, PLACEHOLDER, SigningKeys, Stored, files, public::PublicKey};
 use crate::{
-    driver::Message,
-    state::{Keys, State},
-    store::Revision,
+    Error, backbone,
+    secrets::{hashed, random},
 };
 
 /// The pause after a failure.
 const RETRY: Duration = Duration::from_secs(1);
-/// The keys are read again after this time without a change, in case the store was replaced.
-const RECHECK: Duration = Duration::from_secs(60);
 
 impl Stored {
     fn for_edges(&self) -> Result<Keys, Error> {
         let mut keyring = Keyring::default();
-        for record in &self.records {
-            keyring.keys.extend(self.user_keys(record)?);
-            keyring.superseded.push(record.id.clone());
-            keyring.has_key_sets |= matches!(record.material, Material::KeySet { .. });
+        for stored_key in &self.keys {
+            keyring.keys.extend(self.user_keys(stored_key)?);
+            keyring.superseded.push(stored_key.id.clone());
+            keyring.has_key_sets |= matches!(stored_key.material, Material::KeySet { .. });
         }
         let unbound = self.unbound()?.into_iter().flat_map(|(id, key)| {
             key.secrets.into_iter().map(|secret| UserKey {
@@ -47,8 +42,8 @@ impl Stored {
         })
     }
 
-    fn user_keys(&self, record: &Record) -> Result<Vec<UserKey>, Error> {
-        let Some(tenant) = &record.tenant else {
+    fn user_keys(&self, stored_key: &Key) -> Result<Vec<UserKey>, Error> {
+        let Some(tenant) = &stored_key.tenant else {
             return Ok(Vec::new());
         };
         let key = |id: &str, material| UserKey {
@@ -57,11 +52,11 @@ impl Stored {
             material: Some(material),
         };
         let public = |it: &PublicKey| key(&it.kid, user_key::Material::Jwk(it.jwk.to_string()));
-        match &record.material {
+        match &stored_key.material {
             Material::Secrets(secrets) => (secrets.iter())
                 .map(|it| {
                     Ok(key(
-                        &record.id,
+                        &stored_key.id,
                         user_key::Material::Secret(self.cipher.reveal(it)?),
                     ))
                 })
@@ -79,9 +74,9 @@ impl Stored {
             return Ok(None);
         };
         let superseded = self
-            .records
+            .keys
             .iter()
-            .filter_map(|record| record.superseded_ms);
+            .filter_map(|stored_key| stored_key.superseded_ms);
         let unbound = self.unbound()?.into_iter();
         let mut keys: BTreeMap<&str, String> = unbound
             .filter_map(|(id, mut key)| Some((id, key.secrets.pop()?)))
@@ -98,58 +93,55 @@ impl Stored {
     }
 }
 
-impl Platform {
+impl SigningKeys {
     /// The key file for a machine that joins; empty if no controller has one.
-    pub async fn key_file_for_joining(&self) -> Result<String, Error> {
-        self.import_now().await?;
+    pub async fn file_for_joining(&self) -> Result<String, Error> {
+        let imported = files::import_now(&self.cx.settings, self.cx.leader.store());
+        self.files.catch_up(imported.await?).await;
         let file = self
-            .stored_keys()
+            .stored()
             .await?
-            .1
-            .map(|it| it.file())
+            .map(|stored| stored.file())
             .transpose()?;
-        Ok(file.flatten().map(|it| it.file).unwrap_or_default())
+        Ok(file.flatten().map(|keys| keys.file).unwrap_or_default())
     }
 
-    /// Gives the keys in the store to the state, which sends them to edges. Returns their revision.
-    pub(in crate::platform) async fn publish_keys(&self) -> Result<Revision, Error> {
-        let _in_order = self.keys.publishing.lock().await;
-        let (revision, stored) = self.stored_keys().await?;
-        let keys = stored.map(|it| it.for_edges()).transpose()?;
-        // Fails only while the controller stops.
-        let _ = self
-            .handle
-            .messages
-            .send(Message::UserKeys(keys.unwrap_or_default()))
-            .await;
-        Ok(revision)
+    /// Gives the keys to the state, which sends them to edges.
+    pub(super) async fn publish(&self) -> Result<(), Error> {
+        let _in_order = self.publishing.lock().await;
+        let keys = self
+            .stored()
+            .await?
+            .map(|stored| stored.for_edges())
+            .transpose()?;
+        let keys = backbone::Request::UserKeys(keys.unwrap_or_default());
+        self.cx.backbone.send(keys).await;
+        Ok(())
     }
 
     /// Publishes the keys, and waits until all edges have them.
-    pub(super) async fn distribute_keys(&self) -> Result<Applied, Error> {
-        self.publish_keys().await?;
-        let edges = self.inspect(State::edges).await?.into_iter();
-        let requests: Vec<_> = edges
-            .map(|it| (it, Request::Confirm(Confirm::default())))
-            .collect();
-        Ok(self.query_edges(requests).await.1)
+    pub(crate) async fn distribute(&self) -> Result<Applied, Error> {
+        self.publish().await?;
+        let (backbone, confirm) = (&self.cx.backbone, Request::Confirm(Confirm::default()));
+        Ok(backbone
+            .broadcast(backbone.inspect(State::edges).await?, confirm)
+            .await
+            .1)
     }
 
     /// Publishes the keys whenever they change.
-    pub(in crate::platform) async fn follow_keys(&self) {
+    pub(crate) async fn follow(&self) {
         let (mut logged, mut warned) = (None, Vec::new());
         loop {
-            match self.publish_keys().await {
-                Ok(revision) => {
+            let (mut keys, mut files) = (self.keys.changes(), self.files.changes());
+            let result = async { self.publish().await.and(self.supersede_files().await) };
+            match result.await {
+                Ok(()) => {
                     logged = None;
                     self.log_warnings(&mut warned).await;
-                    let mut watch = self.store().watch(&prefix(), revision + 1);
-                    let changed = async {
-                        while watch.next().await?.events.is_empty() {}
-                        Ok::<_, Error>(())
-                    };
-                    if let Ok(Err(_)) = timeout(RECHECK, changed).await {
-                        sleep(RETRY).await;
+                    tokio::select! {
+                        _ = keys.changed() => {}
+                        _ = files.changed() => {}
                     }
                 }
                 Err(why) => {
@@ -163,8 +155,29 @@ impl Platform {
         }
     }
 
+    /// Marks the keys whose IDs have been added to a key file since their creation. See [`Key::superseded_ms`].
+    async fn supersede_files(&self) -> Result<(), Error> {
+        let files: Vec<_> = self
+            .files
+            .view()?
+            .all()
+            .map(|(_, file)| file.clone())
+            .collect();
+        for id in files.iter().flat_map(|file| file.keys.keys()) {
+            let marked = self.cx.change(|tx| {
+                if let Some(mut key) = self.keys.get(tx, &hashed(id))? {
+                    key.superseded_ms.get_or_insert_with(unix_ms);
+                    self.keys.put(tx, &hashed(id), &key)?;
+                }
+                Ok(())
+            });
+            marked.await?;
+        }
+        Ok(())
+    }
+
     async fn log_warnings(&self, logged: &mut Vec<String>) {
-        for key in self.signing_keys(None).await.unwrap_or_default() {
+        for key in self.list(None).await.unwrap_or_default() {
             for warning in key.warnings {
                 let warning = format!("key {} {warning}", key.id);
                 if !logged.contains(&warning) {

@@ -1,7 +1,7 @@
 //! The keys that sign users' access tokens.
 //!
 //! A key that is created here belongs to one tenant. Keys in controllers' key files sign for any tenant, until a
-//! record of the same ID binds or revokes them.
+//! stored key of the same ID binds or revokes them.
 //!
 //! * `files`: imports this controller's key file; `keyring`: sends the keys to edges.
 //! * [`public`]: parses public keys; `key_sets`: fetches them from URLs.
@@ -11,53 +11,84 @@ mod key_sets;
 mod keyring;
 pub mod public;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use longspan_api::{Applied, KeyKind, NewSigningKey, SigningKey};
+use longspan_core::state::State;
 use longspan_proto::{ids::Tenant, text::hex};
+use longspan_store::{Author, Collection, Limit, Resource, Transaction, clock::unix_ms};
 use serde::{Deserialize, Serialize};
 use tokio::{sync::Mutex, time::Instant};
 
+pub use self::files::follow as follow_key_file;
 use self::{files::KeyFile, public::PublicKey};
-use super::{
-    Author, Error, Platform, hashed,
+use crate::{
+    Error,
+    context::Context,
     outbound::without_query,
-    random, records,
+    secrets::{hashed, random},
+    tenants::Tenants,
     vault::{Cipher, Sealed},
 };
-use crate::{
-    clock::unix_ms,
-    state::{State, key::ROOT, record::read},
-    store::Revision,
-};
-
-/// A token without a key ID is tried with all keys of its tenant.
-const MAX_PER_TENANT: usize = 16;
-/// All of them travel to each edge in one message.
-const MAX_KEYS: usize = 10_000;
 
 /// The ID of a key that nobody knows, in a key file that would otherwise be empty.
 const PLACEHOLDER: &str = "_unused";
 
-/// Orders this controller's work on keys.
-#[derive(Default)]
-pub struct Locks {
+/// See the [module](self).
+pub struct SigningKeys {
+    cx: Context,
+    tenants: Tenants,
+    keys: Collection<Key>,
+    files: Collection<KeyFile>,
     /// Held from reading the keys until the state has them.
     publishing: Mutex<()>,
     /// When the key sets were last fetched.
     fetched: Mutex<Option<Instant>>,
 }
 
-/// `platform/keys/ids/{hash of the ID}`
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Record {
+struct Key {
     id: String,
     /// None only for a key from a file that was revoked without being bound.
     tenant: Option<Tenant>,
     created_ms: u64,
-    /// When it replaced the key of this ID in key files, Unix ms. Such a record is never deleted.
+    /// When it replaced the key of this ID in key files, Unix ms. Such a key is never deleted.
     superseded_ms: Option<u64>,
     material: Material,
+}
+
+impl Resource for Key {
+    const KIND: &str = "key";
+    const KEYS: &[&str] = &["platform/keys/ids/{}"];
+    /// A token without a key ID is tried with all keys of its tenant, and all keys travel to each edge in one message.
+    const LIMIT: Limit = Limit {
+        per_tenant: 16,
+        ..Limit::total(10_000, "keys", "revoke unused ones")
+    };
+    /// The hash of its `id`.
+    type Id = String;
+
+    fn tenant(&self, _: &String) -> Option<Tenant> {
+        self.tenant
+            .clone()
+            .filter(|_| !matches!(self.material, Material::Revoked))
+    }
+
+    fn in_use(&self, _: &String) -> Option<(String, &'static str)> {
+        Some((self.id.clone(), "revoked"))
+    }
+
+    /// A key that has replaced one in key files stays as revoked, or that one would sign for any tenant again.
+    fn without_tenant(self, now_ms: u64) -> Option<Key> {
+        self.superseded_ms.map(|_| Key {
+            superseded_ms: Some(now_ms),
+            material: Material::Revoked,
+            ..self
+        })
+    }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -86,13 +117,13 @@ pub enum NewKey {
     KeySet(String),
 }
 
-/// All records of keys.
+/// All keys at one time.
 struct Stored {
     cipher: Cipher,
     /// The oldest first.
-    records: Vec<Record>,
+    keys: Vec<Arc<Key>>,
     /// By controller.
-    files: BTreeMap<String, KeyFile>,
+    files: BTreeMap<String, Arc<KeyFile>>,
 }
 
 /// A key from key files that is neither bound nor revoked.
@@ -104,21 +135,13 @@ struct Unbound {
     changed_ms: u64,
 }
 
-fn prefix() -> String {
-    format!("{ROOT}platform/keys/")
-}
-
-fn key(id: &str) -> String {
-    format!("{}ids/{}", prefix(), hashed(id))
-}
-
 fn not_found(id: &str) -> Error {
     Error::NotFound(format!("key {id:?}"))
 }
 
 impl Stored {
     fn unbound(&self) -> Result<BTreeMap<&str, Unbound>, Error> {
-        let superseded: BTreeSet<&str> = self.records.iter().map(|it| &*it.id).collect();
+        let superseded: BTreeSet<&str> = self.keys.iter().map(|it| &*it.id).collect();
         let mut files: Vec<_> = self.files.iter().collect();
         files.sort_by_key(|(_, file)| file.changed_ms);
         let mut unbound: BTreeMap<&str, Unbound> = BTreeMap::new();
@@ -138,23 +161,23 @@ impl Stored {
         Ok(unbound)
     }
 
-    fn view(&self, record: &Record) -> Result<SigningKey, Error> {
+    fn view(&self, stored_key: &Key) -> Result<SigningKey, Error> {
         let files = self
             .files
             .iter()
-            .filter(|(_, file)| file.keys.contains_key(&record.id));
+            .filter(|(_, file)| file.keys.contains_key(&stored_key.id));
         let mut view = SigningKey {
-            id: record.id.clone(),
-            tenant: record.tenant.clone().map(Into::into),
+            id: stored_key.id.clone(),
+            tenant: stored_key.tenant.clone().map(Into::into),
             kind: KeyKind::Secret,
-            created_ms: record.created_ms,
+            created_ms: stored_key.created_ms,
             kids: Vec::new(),
             jwks_url: None,
             files: files.map(|(controller, _)| controller.clone()).collect(),
             warnings: Vec::new(),
         };
-        match &record.material {
-            Material::Secrets(_) => view.kids.push(record.id.clone()),
+        match &stored_key.material {
+            Material::Secrets(_) => view.kids.push(stored_key.id.clone()),
             Material::Public(key) => {
                 (view.kind, view.kids) = (KeyKind::PublicKey, vec![key.kid.clone()])
             }
@@ -196,41 +219,62 @@ impl Unbound {
     }
 }
 
-impl Platform {
+impl SigningKeys {
+    pub(crate) fn new(cx: &Context, tenants: &Tenants) -> SigningKeys {
+        SigningKeys {
+            cx: cx.clone(),
+            tenants: tenants.clone(),
+            keys: cx.leader.collection(),
+            files: cx.leader.collection(),
+            publishing: Mutex::default(),
+            fetched: Mutex::default(),
+        }
+    }
+
     /// None while there are no keys: the vault is created with the first.
-    async fn stored_keys(&self) -> Result<(Revision, Option<Stored>), Error> {
-        let prefix = prefix();
-        let snapshot = self.store().read(&prefix, None).await?;
-        if snapshot.entries.is_empty() {
-            return Ok((snapshot.revision, None));
+    async fn stored(&self) -> Result<Option<Stored>, Error> {
+        let mut keys: Vec<_> = self
+            .keys
+            .read()
+            .await?
+            .all()
+            .map(|(_, key)| key.clone())
+            .collect();
+        let files: BTreeMap<_, _> = self
+            .files
+            .view()?
+            .all()
+            .map(|(id, file)| (id.clone(), file.clone()))
+            .collect();
+        if keys.is_empty() && files.is_empty() {
+            return Ok(None);
         }
-        let mut stored = Stored {
-            cipher: self.vault.open(self.store()).await?,
-            records: Vec::new(),
-            files: BTreeMap::new(),
-        };
-        for entry in &snapshot.entries {
-            match entry.key[prefix.len()..].split_once('/') {
-                Some(("ids", _)) => stored.records.extend(read::<Record>(&entry.value)),
-                Some(("files", id)) => stored
-                    .files
-                    .extend(read(&entry.value).map(|it| (id.to_owned(), it))),
-                _ => {}
-            }
-        }
-        stored.records.sort_by_key(|record| record.created_ms);
-        Ok((snapshot.revision, Some(stored)))
+        keys.sort_by_key(|key| key.created_ms);
+        let cipher = self.cx.cipher().await?;
+        Ok(Some(Stored {
+            cipher,
+            keys,
+            files,
+        }))
+    }
+
+    fn is_in_files(&self, tx: &mut Transaction, id: &str) -> Result<bool, Error> {
+        Ok(self
+            .files
+            .scan(tx)?
+            .all()
+            .any(|(_, file)| file.keys.contains_key(id)))
     }
 
     /// The keys of one tenant, or all; ordered by ID.
-    pub async fn signing_keys(&self, tenant: Option<&Tenant>) -> Result<Vec<SigningKey>, Error> {
-        let Some(stored) = self.stored_keys().await?.1 else {
+    pub async fn list(&self, tenant: Option<&Tenant>) -> Result<Vec<SigningKey>, Error> {
+        let Some(stored) = self.stored().await? else {
             return Ok(Vec::new());
         };
         let mut keys = Vec::new();
-        for record in &stored.records {
-            if tenant.is_none() || record.tenant.as_ref() == tenant {
-                keys.push(stored.view(record)?);
+        for stored_key in &stored.keys {
+            if tenant.is_none() || stored_key.tenant.as_ref() == tenant {
+                keys.push(stored.view(stored_key)?);
             }
         }
         if tenant.is_none() {
@@ -241,34 +285,19 @@ impl Platform {
     }
 
     /// Creates a key. Without `id` it gets a random one.
-    pub async fn create_key(
+    pub async fn create(
         &self,
         tenant: &Tenant,
         id: Option<String>,
         new: NewKey,
         author: &Author,
     ) -> Result<NewSigningKey, Error> {
-        self.tenant(tenant).await?;
+        self.tenants.get(tenant).await?;
         let id = match id {
             Some(id) => id,
             None => format!("key-{}", hex(&random::<6>()?)),
         };
-        let taken = || Error::Refused(format!("the key ID {id} is taken; choose another"));
-        let all = self.signing_keys(None).await?;
-        if all.iter().any(|key| key.id == id) {
-            return Err(taken());
-        }
-        let own = all
-            .iter()
-            .filter(|key| key.tenant.as_deref() == Some(tenant));
-        if own.filter(|key| key.kind != KeyKind::Revoked).count() >= MAX_PER_TENANT
-            || all.len() >= MAX_KEYS
-        {
-            return Err(Error::Refused(format!(
-                "the limit of {MAX_PER_TENANT} keys per tenant, or {MAX_KEYS} in all, is reached; revoke unused ones"
-            )));
-        }
-        let cipher = self.vault.open(self.store()).await?;
+        let cipher = self.cx.cipher().await?;
         let mut secret = None;
         let material = match new {
             NewKey::Secret => {
@@ -281,7 +310,7 @@ impl Platform {
                 Material::Public(key)
             }
             NewKey::KeySet(url) => {
-                let url = self.outbound.check(&url).await?.to_string();
+                let url = self.cx.settings.outbound.check(&url).await?.to_string();
                 let keys = self.fetch_key_set(&url).await;
                 Material::KeySet {
                     keys: keys
@@ -291,105 +320,121 @@ impl Platform {
                 }
             }
         };
-        let record = Record {
+        let key = Key {
             id: id.clone(),
             tenant: Some(tenant.clone()),
             created_ms: unix_ms(),
             superseded_ms: None,
             material,
         };
-        records::update(self.store(), &key(&id), |before| match before {
-            Some(_) => Err(taken()),
-            None => Ok(Some(record.clone())),
-        })
-        .await?;
-        self.audit(author, "key", &id, &format!("created for {tenant}"))
-            .await;
+        let created = self.cx.change(|tx| {
+            self.tenants.require(tx, tenant)?;
+            if self.keys.get(tx, &hashed(&id))?.is_some() || self.is_in_files(tx, &id)? {
+                return Err(Error::Refused(format!(
+                    "the key ID {id} is taken; choose another"
+                )));
+            }
+            tx.audit(author, Key::KIND, &id, &format!("created for {tenant}"));
+            Ok(self.keys.put(tx, &hashed(&id), &key)?)
+        });
+        created.await?;
         Ok(NewSigningKey {
             id,
             tenant: tenant.to_string(),
             secret,
-            unreached: self.distribute_keys().await?.unreached,
+            unreached: self.distribute().await?.unreached,
         })
     }
 
     /// Confines a key from key files to one tenant. Older edges lose it.
-    pub async fn bind_key(
+    pub async fn bind(
         &self,
         id: &str,
         tenant: &Tenant,
         force: bool,
         author: &Author,
     ) -> Result<Applied, Error> {
-        self.tenant(tenant).await?;
-        let older = self.inspect(State::older_edges).await?;
+        self.tenants.get(tenant).await?;
+        let older = self.cx.backbone.inspect(State::older_edges).await?;
         if !force && !older.is_empty() {
             return Err(Error::Refused(format!(
                 "these edges cannot enforce a binding, and would refuse the key's tokens: {}; upgrade them, or use force",
                 older.join(", ")
             )));
         }
-        let stored = self.stored_keys().await?.1.ok_or_else(|| not_found(id))?;
+        let stored = self.stored().await?.ok_or_else(|| not_found(id))?;
         let unbound = stored.unbound()?.remove(id);
-        records::update(self.store(), &key(id), |before: Option<Record>| {
-            match (before, &unbound) {
+        let bound = self.cx.change(|tx| {
+            self.tenants.require(tx, tenant)?;
+            tx.audit(author, Key::KIND, id, &format!("bound to {tenant}"));
+            match (self.keys.get(tx, &hashed(id))?, &unbound) {
                 (
-                    Some(Record {
+                    Some(Key {
                         material: Material::Revoked,
                         ..
                     }),
                     _,
                 )
                 | (None, None) => Err(not_found(id)),
-                (Some(before), _) if before.tenant.as_ref() == Some(tenant) => Ok(Some(before)),
+                (Some(before), _) if before.tenant.as_ref() == Some(tenant) => Ok(()),
                 (Some(_), _) => Err(Error::Refused(format!(
                     "key {id} already belongs to another tenant"
                 ))),
                 (None, Some(unbound)) => {
-                    let secrets = unbound.secrets.iter().map(|it| stored.cipher.seal(it));
-                    Ok(Some(Record {
+                    let secrets = unbound
+                        .secrets
+                        .iter()
+                        .map(|secret| stored.cipher.seal(secret));
+                    let key = Key {
                         id: id.to_owned(),
                         tenant: Some(tenant.clone()),
                         created_ms: unbound.changed_ms,
                         superseded_ms: Some(unix_ms()),
                         material: Material::Secrets(secrets.collect::<Result<_, _>>()?),
-                    }))
+                    };
+                    Ok(self.keys.put_beyond_limit(tx, &hashed(id), &key)?)
                 }
             }
-        })
-        .await?;
-        self.audit(author, "key", id, &format!("bound to {tenant}"))
-            .await;
-        self.distribute_keys().await
+        });
+        bound.await?;
+        self.distribute().await
     }
 
     /// Revokes a key; with `tenant`, only one of that tenant. Sessions that began with it continue.
-    pub async fn revoke_key(
+    pub async fn revoke(
         &self,
         id: &str,
         tenant: Option<&Tenant>,
         author: &Author,
     ) -> Result<Applied, Error> {
-        let stored = self.stored_keys().await?.1.ok_or_else(|| not_found(id))?;
-        let is_in_files = stored.files.values().any(|file| file.keys.contains_key(id));
-        records::update(self.store(), &key(id), |before: Option<Record>| {
-            let owner = before.as_ref().and_then(|it| it.tenant.clone());
+        let revoked = self.cx.change(|tx| {
+            let (is_in_files, before) = (
+                self.is_in_files(tx, id)?,
+                self.keys.delete(tx, &hashed(id))?,
+            );
+            let owner = before.as_ref().and_then(|before| before.tenant.clone());
             if (before.is_none() && !is_in_files) || (tenant.is_some() && owner.as_ref() != tenant)
             {
                 return Err(not_found(id));
             }
-            let is_kept =
-                is_in_files || before.as_ref().is_some_and(|it| it.superseded_ms.is_some());
-            Ok(is_kept.then(|| Record {
-                id: id.to_owned(),
-                tenant: owner,
-                created_ms: before.map_or_else(unix_ms, |it| it.created_ms),
-                superseded_ms: Some(unix_ms()),
-                material: Material::Revoked,
-            }))
-        })
-        .await?;
-        self.audit(author, "key", id, "revoked").await;
-        self.distribute_keys().await
+            if is_in_files
+                || before
+                    .as_ref()
+                    .is_some_and(|before| before.superseded_ms.is_some())
+            {
+                let key = Key {
+                    id: id.to_owned(),
+                    tenant: owner,
+                    created_ms: before.map_or_else(unix_ms, |before| before.created_ms),
+                    superseded_ms: Some(unix_ms()),
+                    material: Material::Revoked,
+                };
+                self.keys.put_beyond_limit(tx, &hashed(id), &key)?;
+            }
+            tx.audit(author, Key::KIND, id, "revoked");
+            Ok(())
+        });
+        revoked.await?;
+        self.distribute().await
     }
 }

@@ -3,26 +3,20 @@
 use std::collections::BTreeMap;
 
 use longspan_api::{BudgetState, NetSpending, Spending, TariffRequest};
+use longspan_core::state::{State, Tariff};
 use longspan_proto::ids::Net;
 use longspan_records::usage::HOUR_MS;
+use longspan_store::{Author, Resource, Transaction, clock::unix_ms};
 use metrics::{describe_gauge, gauge};
 
 use super::{
-    ledger::{self, DAY_MS},
+    Metering,
+    calendar::{DAY_MS, month_start},
+    ledger,
     spending::Account,
     totals::{Row, Totals},
 };
-use crate::{
-    clock::unix_ms,
-    platform::{Author, Error, Platform, records},
-    state::{
-        State, Tariff,
-        key::{Key, PlatformKey},
-    },
-};
-
-/// Nets with a tariff. A node is on at most nine.
-const MAX_TARIFFS: usize = 64;
+use crate::Error;
 
 /// The leader's copy of this month's totals of links. It is read again every hour, in case it has missed a change.
 #[derive(Default)]
@@ -37,7 +31,7 @@ impl Month {
     pub(super) fn add(&mut self, hour_ms: u64, added: &Totals) {
         if self
             .read_ms
-            .is_some_and(|at| ledger::month_start(at, 0) == ledger::month_start(hour_ms, 0))
+            .is_some_and(|at| month_start(at, 0) == month_start(hour_ms, 0))
         {
             self.totals.extend(
                 added
@@ -51,6 +45,24 @@ impl Month {
 /// The states of the budgets that this leader has reported. Their metrics are cleared when it is dropped.
 pub(super) struct Budgets(BTreeMap<String, BudgetState>);
 
+impl Budgets {
+    pub fn new() -> Budgets {
+        describe_gauge!(
+            "longspan_net_spent",
+            "Cost of a net in this calendar month (UTC), in the operator's currency."
+        );
+        describe_gauge!(
+            "longspan_net_budget",
+            "Monthly budget of a net, in the operator's currency; NaN without one."
+        );
+        describe_gauge!(
+            "longspan_net_budget_state",
+            "State of a net's budget: 0 ok, 1 at risk, 2 low (some video avoids the net), 3 exhausted."
+        );
+        Budgets(BTreeMap::new())
+    }
+}
+
 impl Drop for Budgets {
     fn drop(&mut self) {
         for net in self.0.keys() {
@@ -59,11 +71,11 @@ impl Drop for Budgets {
     }
 }
 
-impl Platform {
+impl Metering {
     /// The tariffs, and what the month has cost.
     pub async fn spending(&self) -> Result<Spending, Error> {
         let read = |it: &State| (it.tariffs(), it.router_overrides(), it.linked_regions());
-        let (tariffs, prices, linked) = self.inspect(read).await?;
+        let (tariffs, prices, linked) = self.cx.backbone.inspect(read).await?;
         self.with_account(|it| it.spending(&tariffs, &prices, &linked))
             .await
     }
@@ -82,7 +94,7 @@ impl Platform {
                 it.controller_without_tariffs(),
             )
         };
-        let (tariffs, linked, old_controller) = self.inspect(read).await?;
+        let (tariffs, linked, old_controller) = self.cx.backbone.inspect(read).await?;
         if let Some(old) = old_controller {
             return Err(Error::Refused(format!(
                 "controller {old} does not support tariffs; upgrade or remove it"
@@ -97,14 +109,9 @@ impl Platform {
                 known.join(", ")
             )));
         }
-        if !tariffs.contains_key(net) && tariffs.len() >= MAX_TARIFFS {
-            return Err(Error::Refused(format!(
-                "the limit of {MAX_TARIFFS} tariffs is reached"
-            )));
-        }
         let keep = |new: Option<f64>, old: Option<f64>| new.or(old).filter(|it| *it > 0.0);
-        let tariff = self.update_tariff(net, |account, before| {
-            let before = before.unwrap_or_default();
+        let tariff = self.change_tariffs(|tx, account| {
+            let before = self.tariffs.get(tx, net)?.unwrap_or_default();
             let budget = keep(change.budget, before.budget);
             let tariff = Tariff {
                 price: keep(change.price, before.price),
@@ -117,50 +124,40 @@ impl Platform {
                 budget,
                 ..before
             };
-            let is_empty = [tariff.price, tariff.committed_mbps, budget] == [None; 3];
-            Ok((!is_empty).then(|| reviewed(account, net, tariff)))
+            let values = [tariff.price, tariff.committed_mbps, budget];
+            let [price, committed, budget] =
+                values.map(|value| value.map_or("none".to_owned(), |value| value.to_string()));
+            let action = format!(
+                "set (price per GB {price}, committed Mbit/s {committed}, budget {budget})"
+            );
+            tx.audit(author, Tariff::KIND, net, &action);
+            if values == [None; 3] {
+                self.tariffs.delete(tx, net)?;
+                return Ok(Tariff::default());
+            }
+            let tariff = reviewed(account, net, tariff);
+            self.tariffs.put(tx, net, &tariff)?;
+            Ok(tariff)
         });
-        let tariff = tariff.await?.unwrap_or_default();
-        let shown = |it: Option<f64>| it.map_or("none".to_owned(), |it| it.to_string());
-        let [price, committed, budget] =
-            [tariff.price, tariff.committed_mbps, tariff.budget].map(shown);
-        let action =
-            format!("set (price per GB {price}, committed Mbit/s {committed}, budget {budget})");
-        self.audit(author, "tariff", net, &action).await;
+        let tariff = tariff.await?;
         self.with_account(|it| it.of_net(net, &tariff)).await
     }
 
     /// Removes a net's tariff. The prices of single links stay.
     pub async fn remove_tariff(&self, net: &Net, author: &Author) -> Result<NetSpending, Error> {
-        let missing = || Error::NotFound(format!("tariff of {net}"));
-        self.update_tariff(net, |_, before| before.map(|_| None).ok_or_else(missing))
-            .await?;
-        self.audit(author, "tariff", net, "removed").await;
+        let removed = self.cx.change_state(|tx| {
+            tx.audit(author, Tariff::KIND, net, "removed");
+            let before = self.tariffs.delete(tx, net)?;
+            before.ok_or_else(|| Error::NotFound(format!("tariff of {net}")))
+        });
+        removed.await?;
         self.with_account(|it| it.of_net(net, &Tariff::default()))
             .await
     }
 
-    /// This controller has become the leader.
-    pub(super) async fn watch_budgets(&self) -> Budgets {
-        describe_gauge!(
-            "longspan_net_spent",
-            "Cost of a net in this calendar month (UTC), in the operator's currency."
-        );
-        describe_gauge!(
-            "longspan_net_budget",
-            "Monthly budget of a net, in the operator's currency; NaN without one."
-        );
-        describe_gauge!(
-            "longspan_net_budget_state",
-            "State of a net's budget: 0 ok, 1 at risk, 2 low (some video avoids the net), 3 exhausted."
-        );
-        *self.month.lock().await = Month::default();
-        Budgets(BTreeMap::new())
-    }
-
     /// Compares the spending with the budgets, after usage has been collected.
     pub(super) async fn review_budgets(&self, budgets: &mut Budgets) -> Result<(), Error> {
-        let tariffs = self.inspect(State::tariffs).await?;
+        let tariffs = self.cx.backbone.inspect(State::tariffs).await?;
         let is_removed = |net: &String, _: &mut _| !tariffs.keys().any(|it| it.as_str() == net);
         drop(Budgets(budgets.0.extract_if(.., is_removed).collect()));
         for (net, tariff) in &tariffs {
@@ -168,12 +165,6 @@ impl Platform {
                 .with_account(|it| (it.of_net(net, tariff), it.over_budget(net, tariff)))
                 .await?;
             let has_moved = stage != tariff.over_budget;
-            if has_moved {
-                self.update_tariff(net, |account, it| {
-                    Ok(it.map(|it| reviewed(account, net, it)))
-                })
-                .await?;
-            }
             let level = [
                 BudgetState::AtRisk,
                 BudgetState::Low,
@@ -183,45 +174,43 @@ impl Platform {
             .position(|it| *it == now.state);
             let level = level.map_or(0.0, |at| at as f64 + 1.0);
             set_gauges(net, [now.spent, now.budget.unwrap_or(f64::NAN), level]);
-            let before = budgets.0.insert(now.net, now.state.clone());
             // A new leader does not repeat what the last one has reported.
-            let has_changed = has_moved || before.is_some_and(|it| it != now.state);
-            if let Some(warning) = now.warning.filter(|_| has_changed) {
-                tracing::warn!(%net, "{warning}");
-                let author = Author {
-                    owner: self.id.to_string(),
-                    reason: warning,
-                };
-                self.audit(
-                    &author,
-                    "budget",
-                    net,
-                    &now.state.as_str().replace('_', " "),
-                )
-                .await;
-            }
+            let has_changed = has_moved
+                || budgets
+                    .0
+                    .get(&now.net)
+                    .is_some_and(|before| *before != now.state);
+            let warning = now.warning.filter(|_| has_changed);
+            let reviewed = self.change_tariffs(|tx, account| {
+                if let Some(tariff) = self.tariffs.get(tx, net)?.filter(|_| has_moved) {
+                    self.tariffs.put(tx, net, &reviewed(account, net, tariff))?;
+                }
+                if let Some(reason) = warning.clone() {
+                    let owner = self.cx.settings.id.to_string();
+                    tx.audit(
+                        &Author { owner, reason },
+                        "budget",
+                        net,
+                        &now.state.as_str().replace('_', " "),
+                    );
+                }
+                Ok(())
+            });
+            reviewed.await?;
+            warning.inspect(|warning| tracing::warn!(%net, "{warning}"));
+            budgets.0.insert(now.net, now.state);
         }
         Ok(())
     }
 
-    /// Changes a tariff's record, and returns it once it is in effect.
-    async fn update_tariff(
+    /// Commits a change that depends on the month's spending, and waits until it is in effect.
+    async fn change_tariffs<T>(
         &self,
-        net: &Net,
-        change: impl Fn(&Account<'_>, Option<Tariff>) -> Result<Option<Tariff>, Error>,
-    ) -> Result<Option<Tariff>, Error> {
-        let (key, mut after) = (
-            Key::Platform(PlatformKey::Tariff(net.clone())).to_string(),
-            None,
-        );
+        plan: impl Fn(&mut Transaction, &Account<'_>) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         let (month, now_ms) = self.read_month().await?;
         let account = account(&month, now_ms);
-        let revision = records::update(self.store(), &key, |before| {
-            after = change(&account, before)?;
-            Ok(after.clone())
-        });
-        self.mirrored(revision.await?).await?;
-        Ok(after)
+        self.cx.change_state(|tx| plan(tx, &account)).await
     }
 
     async fn with_account<T>(&self, read: impl FnOnce(&Account<'_>) -> T) -> Result<T, Error> {
@@ -237,8 +226,8 @@ impl Platform {
             .read_ms
             .is_none_or(|at| at / HOUR_MS != now_ms / HOUR_MS)
         {
-            let period = ledger::stored_period(ledger::month_start(now_ms, 0)..now_ms + 1, now_ms);
-            let totals = ledger::totals(self.store(), period).await?;
+            let period = ledger::stored_period(month_start(now_ms, 0)..now_ms + 1, now_ms);
+            let totals = self.ledger.totals(period).await?;
             *month = Month {
                 read_ms: Some(now_ms),
                 totals: Totals::default(),
@@ -250,10 +239,10 @@ impl Platform {
 }
 
 fn account(month: &Month, now_ms: u64) -> Account<'_> {
-    let start_ms = ledger::month_start(now_ms, 0);
+    let start_ms = month_start(now_ms, 0);
     Account {
         totals: &month.totals,
-        month: start_ms..ledger::month_start(start_ms + 31 * DAY_MS, 0),
+        month: start_ms..month_start(start_ms + 31 * DAY_MS, 0),
         now_ms,
     }
 }

@@ -8,20 +8,20 @@ use longspan_records::{Filter, INTERVAL, Kind, usage};
 use tokio::sync::Semaphore;
 
 use super::{
+    Metering,
+    calendar::month_start,
     ledger,
     totals::{Amounts, Totals},
     why_uncollected,
 };
-use crate::{
-    clock::unix_ms,
-    platform::{Error, Platform},
-    state::State,
-};
+use crate::Error;
+use longspan_core::state::State;
+use longspan_store::clock::unix_ms;
 
 /// Reports that are computed at once; further ones wait. Each may hold a month's totals in memory.
 static REPORTS: Semaphore = Semaphore::const_new(2);
 
-impl Platform {
+impl Metering {
     /// The usage of one tenant or of all. By default the period is from the start of the month until now.
     pub async fn usage_report(
         &self,
@@ -32,7 +32,7 @@ impl Platform {
         let _turn = REPORTS.acquire().await;
         let now_ms = unix_ms();
         let to_ms = to_ms.unwrap_or(now_ms + 1);
-        let month_ms = ledger::month_start(to_ms.saturating_sub(1).min(now_ms), 0);
+        let month_ms = month_start(to_ms.saturating_sub(1).min(now_ms), 0);
         let wanted = from_ms.unwrap_or(month_ms)..to_ms;
         if wanted.is_empty() {
             return Err(Error::Invalid(
@@ -43,9 +43,9 @@ impl Platform {
             return self.room_report(wanted, tenant).await;
         }
         let period = ledger::stored_period(wanted, now_ms);
-        let totals = ledger::totals(self.store(), period.clone()).await?;
+        let totals = self.ledger.totals(period.clone()).await?;
         let elapsed_ms = period.end.min(now_ms).saturating_sub(period.start);
-        let mut nodes = self.inspect(|state| state.view_nodes()).await?;
+        let mut nodes = self.cx.backbone.inspect(|state| state.view_nodes()).await?;
         nodes.retain(|_| period.end + usage::MAX_AGE_MS > now_ms);
         let incomplete = nodes.iter().filter_map(|node| {
             Some(IncompleteNode {
@@ -76,17 +76,20 @@ impl Platform {
             tenant: tenant.map(Tenant::to_string).unwrap_or_default(),
             ..Filter::default()
         };
-        let prices = self.inspect(State::router_overrides).await?;
+        let prices = self.cx.backbone.inspect(State::router_overrides).await?;
         let (mut rooms, mut incomplete) = (BTreeMap::<_, Amounts>::new(), BTreeMap::new());
         let lost = || "it has lost records".to_owned();
-        let gathered = self.gather_records(&filter, |node, record| match usage::row(&record) {
-            Some(_) if record.room.is_empty() => {}
-            Some(row) => {
-                let sum = rooms.entry((record.tenant, record.room)).or_default();
-                sum.add(Amounts::priced(node, &row, &prices));
-            }
-            None => drop(incomplete.insert(node.to_string(), lost())),
-        });
+        let gathered =
+            self.cx
+                .backbone
+                .gather_records(&filter, |node, record| match usage::row(&record) {
+                    Some(_) if record.room.is_empty() => {}
+                    Some(row) => {
+                        let sum = rooms.entry((record.tenant, record.room)).or_default();
+                        sum.add(Amounts::priced(node, &row, &prices));
+                    }
+                    None => drop(incomplete.insert(node.to_string(), lost())),
+                });
         let coverage = gathered.await?;
         let oldest_ms = coverage.iter().filter_map(|it| it.oldest_ms).min();
         for it in coverage {
@@ -95,7 +98,7 @@ impl Platform {
             incomplete.extend(reason.map(|reason| (it.node.id.to_string(), reason)));
         }
         let mut sizes = BTreeMap::new();
-        for (name, bytes) in self.recording_sizes().await? {
+        for (name, bytes) in self.recordings.sizes().await? {
             if tenant.is_none_or(|it| *it == name.tenant) {
                 let key = (name.tenant.to_string(), name.room.to_string());
                 rooms.entry(key.clone()).or_default();

@@ -11,10 +11,10 @@ use longspan_routing::Overrides;
 use longspan_topology::policy::Traffic;
 
 use super::{
-    ledger::DAY_MS,
+    calendar::DAY_MS,
     totals::{Totals, committed_bytes},
 };
-use crate::state::Tariff;
+use longspan_core::state::Tariff;
 
 /// The shares of a budget from which each precedence of traffic avoids the net, the last first, with what leaves.
 const STAGES: [(f64, &str); Traffic::PRECEDENCES as usize] = [

@@ -1,43 +1,39 @@
-//! A list of rows that may be too long for one value of the store: `PREFIX00`, `PREFIX01`, …
+//! A list of rows that may be too long for one value of the store: `usage/NAME/00`, `usage/NAME/01`, …
 
+use std::sync::Arc;
+
+use longspan_store::{Collection, Error, MAX_VALUE, Resource, Store, Stored, Transaction};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-
-use crate::{
-    platform::{Error, records::put},
-    state::record::{read, write},
-    store::{Compare, Entry, MAX_VALUE, Store, Txn, Write},
-};
 
 /// The JSON of one part's rows; the rest of a value is left for what surrounds them.
 const PART_BYTES: usize = MAX_VALUE - 64;
 
-#[derive(Serialize, Deserialize)]
-struct Part<R> {
-    rows: Vec<R>,
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Part<R> {
+    pub rows: Vec<R>,
+}
+
+impl<R: Serialize + DeserializeOwned + Clone + Send + Sync + 'static> Resource for Part<R> {
+    const KIND: &'static str = "usage";
+    const KEYS: &'static [&'static str] = &["usage/{}"];
+    const IS_CACHED: bool = false;
+    type Id = String;
 }
 
 /// A table as it was read. Every change rewrites or deletes its first part, so that part's revision stands for all.
-pub struct Table {
-    prefix: String,
-    entries: Vec<Entry>,
+pub struct Table<R>
+where
+    Part<R>: Resource,
+{
+    name: String,
+    parts: Vec<Stored<Part<R>>>,
 }
 
-/// The rows of one part.
-pub fn rows<R: DeserializeOwned>(entry: &Entry) -> Result<Vec<R>, Error> {
-    let part: Option<Part<R>> = read(&entry.value);
-    part.map(|it| it.rows).ok_or_else(|| {
-        let key = &entry.key;
-        Error::Refused(format!(
-            "{key} was written by a newer release; upgrade this controller"
-        ))
-    })
-}
-
-/// The values of the parts that these rows need.
-pub fn encode<R: Serialize>(rows: impl IntoIterator<Item = R>) -> Vec<String> {
+/// The parts that these rows need.
+pub fn split<R: Serialize>(rows: impl IntoIterator<Item = R>) -> Vec<Part<R>> {
     let (mut parts, mut len) = (Vec::<Part<R>>::new(), 0);
     for row in rows {
-        let row_len = serde_json::to_string(&row).map_or(0, |it| it.len() + 1);
+        let row_len = serde_json::to_string(&row).map_or(0, |text| text.len() + 1);
         len += row_len;
         match parts.last_mut().filter(|_| len <= PART_BYTES) {
             Some(part) => part.rows.push(row),
@@ -47,30 +43,46 @@ pub fn encode<R: Serialize>(rows: impl IntoIterator<Item = R>) -> Vec<String> {
             }
         }
     }
-    parts.iter().map(write).collect()
+    parts
 }
 
-impl Table {
-    pub async fn read(store: &dyn Store, prefix: String) -> Result<Table, Error> {
-        let entries = store.read(&prefix, None).await?.entries;
-        Ok(Table { prefix, entries })
+impl<R> Table<R>
+where
+    Part<R>: Resource<Id = String>,
+{
+    pub async fn read(store: &dyn Store, name: String) -> Result<Table<R>, Error> {
+        let entries = store
+            .read(&Part::<R>::key(&format!("{name}/")), None)
+            .await?
+            .entries;
+        let parts = entries
+            .iter()
+            .map(Stored::decode)
+            .collect::<Result<_, _>>()?;
+        Ok(Table { name, parts })
     }
 
-    pub fn rows<R: DeserializeOwned>(&self) -> Result<Vec<R>, Error> {
-        let parts: Result<Vec<Vec<R>>, _> = self.entries.iter().map(rows).collect();
-        Ok(parts?.into_iter().flatten().collect())
+    pub fn rows(&self) -> impl Iterator<Item = R> {
+        let parts = self.parts.iter();
+        parts.flat_map(|part| Arc::unwrap_or_clone(part.value.clone()).rows)
     }
 
-    /// Makes `txn` replace the table's parts, on the condition that it is unchanged.
-    pub fn replace(self, parts: Vec<String>, txn: &mut Txn) {
-        let key = |n: usize| format!("{}{n:02}", self.prefix);
-        txn.compares.push(match self.entries.first() {
-            Some(first) => Compare::Revision(first.key.to_string(), first.revision),
-            None => Compare::Absent(key(0)),
-        });
-        let surplus = self.entries.iter().skip(parts.len());
-        (txn.writes).extend(surplus.map(|it| Write::Delete(it.key.to_string())));
-        let parts = parts.into_iter().enumerate();
-        txn.writes.extend(parts.map(|(n, it)| put(&key(n), it)));
+    /// Replaces the table's parts, on the condition that it is unchanged.
+    pub fn replace(
+        &self,
+        all: &Collection<Part<R>>,
+        tx: &mut Transaction,
+        parts: &[Part<R>],
+    ) -> Result<(), Error> {
+        let id = |n: usize| format!("{}/{n:02}", self.name);
+        match self.parts.first() {
+            Some(first) => all.expect(tx, &first.id, Some(first.revision)),
+            None => all.expect(tx, &id(0), None),
+        }
+        for surplus in self.parts.iter().skip(parts.len()) {
+            all.delete(tx, &surplus.id)?;
+        }
+        let mut parts = parts.iter().enumerate();
+        parts.try_for_each(|(n, part)| all.put(tx, &id(n), part))
     }
 }

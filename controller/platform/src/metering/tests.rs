@@ -1,5 +1,6 @@
 //! Nodes' backlogs and the ledger over a real store, with the time as an argument.
 
+use longspan_store::{ELECTION, Leader, Write};
 use std::sync::Arc;
 
 use longspan_api::UsageGrouping;
@@ -16,24 +17,29 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tempfile::TempDir;
 
 use super::{
-    ledger::{DAY_MS, MAX_LINKS},
+    calendar::DAY_MS,
+    ledger::MAX_LINKS,
     spending::Account,
     totals::{Amounts, OTHER, Totals},
     *,
 };
-use crate::{
-    platform::records,
-    state::Tariff,
-    store::{Store, Txn, embedded::Embedded},
-};
+use longspan_core::state::Tariff;
+use longspan_store::{Store, Txn, embedded::Embedded};
 
 /// 2026-12-26T15:00:00Z
 const NOW_MS: u64 = 1_798_297_200_000;
 
-async fn open() -> (Arc<dyn Store>, TempDir) {
+async fn open() -> (Ledger, TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let store = Embedded::open(&dir.path().join("store")).await.unwrap();
-    (Arc::new(store), dir)
+    let leader = Leader::new(Arc::new(store), |_| {});
+    leader.elected(put(leader.store(), ELECTION, "{}".into()).await, 0);
+    (Ledger::new(&leader), dir)
+}
+
+async fn put(store: &dyn Store, key: &str, value: String) -> u64 {
+    let (compares, writes) = (Vec::new(), vec![Write::put(key.into(), value)]);
+    store.commit(Txn { compares, writes }).await.unwrap()
 }
 
 fn node(name: &str) -> NodeId {
@@ -70,17 +76,17 @@ fn page(name: &str, after: Vec<BatchId>, batches: Vec<UsageBatch>) -> Page {
     }
 }
 
-async fn counted(store: &dyn Store) -> Vec<BatchId> {
-    Counted::read(store).await.unwrap().0.of(&node("a"))
+async fn counted(ledger: &Ledger) -> Vec<BatchId> {
+    ledger.counted().await.unwrap().0.of(&node("a"))
 }
 
 /// Counts new batches of the node `a`.
-async fn add(store: &dyn Store, batches: Vec<UsageBatch>, now_ms: u64) -> Result<Totals, Error> {
-    add_page(store, page("a", counted(store).await, batches), now_ms).await
+async fn add(ledger: &Ledger, batches: Vec<UsageBatch>, now_ms: u64) -> Result<Totals, Error> {
+    add_page(ledger, page("a", counted(ledger).await, batches), now_ms).await
 }
 
 /// The link from `a` to `b` costs 0.96 per GB.
-async fn add_page(store: &dyn Store, page: Page, now_ms: u64) -> Result<Totals, Error> {
+async fn add_page(ledger: &Ledger, page: Page, now_ms: u64) -> Result<Totals, Error> {
     let mut prices = Overrides::default();
     let priced = LinkOverride {
         price: Some(960_000),
@@ -88,16 +94,18 @@ async fn add_page(store: &dyn Store, page: Page, now_ms: u64) -> Result<Totals, 
     };
     prices.links.insert((node("a"), node("b"), None), priced);
     let hour_ms = ledger::hour_of(&page.backlog.batches, now_ms);
-    ledger::add(store, hour_ms, &[page], &prices, now_ms).await
+    ledger.add(hour_ms, &[page], &prices, now_ms).await
 }
 
-async fn all(store: &dyn Store, now_ms: u64) -> Totals {
+async fn all(ledger: &Ledger, now_ms: u64) -> Totals {
     let period = ledger::stored_period(0..u64::MAX, now_ms);
-    ledger::totals(store, period).await.unwrap()
+    ledger.totals(period).await.unwrap()
 }
 
-async fn stored_bytes(store: &dyn Store, below: &str) -> usize {
-    let snapshot = store
+async fn stored_bytes(ledger: &Ledger, below: &str) -> usize {
+    let snapshot = ledger
+        .leader
+        .store()
         .read(&format!("/longspan/v1/usage/{below}"), None)
         .await;
     snapshot
@@ -111,11 +119,11 @@ async fn stored_bytes(store: &dyn Store, below: &str) -> usize {
 #[tokio::test]
 async fn usage_counts_once_whatever_is_repeated_lost_or_restarted() {
     for seed in 0..4 {
-        let ((store, _dir), mut random) = (open().await, StdRng::seed_from_u64(seed));
-        let (store, mut now_ms, mut used) = (&*store, NOW_MS, 0);
+        let ((ledger, _dir), mut random) = (open().await, StdRng::seed_from_u64(seed));
+        let (ledger, mut now_ms, mut used) = (&ledger, NOW_MS, 0);
         let (mut backlog, mut file, mut late) = (Backlog::new(0), Vec::new(), None);
         let next_page = async |backlog: &mut Backlog| {
-            let after = counted(store).await;
+            let after = counted(ledger).await;
             let batches = backlog.next_page(&after).batches;
             page("a", after, batches)
         };
@@ -141,17 +149,17 @@ async fn usage_counts_once_whatever_is_repeated_lost_or_restarted() {
                 6 => {
                     let page = next_page(&mut backlog).await;
                     let _ = tokio::join!(
-                        add_page(store, page.clone(), now_ms),
-                        add_page(store, page, now_ms)
+                        add_page(ledger, page.clone(), now_ms),
+                        add_page(ledger, page, now_ms)
                     );
                 }
-                7 => ledger::compact(store, now_ms).await.unwrap(),
+                7 => ledger.compact(now_ms).await.unwrap(),
                 _ => {
                     for page in [next_page(&mut backlog).await]
                         .into_iter()
                         .chain(late.take())
                     {
-                        add_page(store, page, now_ms).await.unwrap();
+                        add_page(ledger, page, now_ms).await.unwrap();
                     }
                 }
             }
@@ -159,35 +167,35 @@ async fn usage_counts_once_whatever_is_repeated_lost_or_restarted() {
         while let page = next_page(&mut backlog).await
             && !page.backlog.batches.is_empty()
         {
-            add_page(store, page, now_ms).await.unwrap();
+            add_page(ledger, page, now_ms).await.unwrap();
         }
-        let counted = all(store, now_ms).await.by_tenant()["north"].user_bytes;
+        let counted = all(ledger, now_ms).await.by_tenant()["north"].user_bytes;
         assert_eq!(counted, used, "seed {seed}");
-        assert!(stored_bytes(store, "days/").await > 0, "seed {seed}");
+        assert!(stored_bytes(ledger, "days/").await > 0, "seed {seed}");
     }
 }
 
 #[tokio::test]
 async fn hours_become_days_and_days_expire_after_13_months() {
-    let (store, _dir) = open().await;
-    let store = &*store;
+    let (ledger, _dir) = open().await;
+    let ledger = &ledger;
     for hour in 0..12 {
         let at_ms = NOW_MS + hour * HOUR_MS;
         let rows = vec![sent("north", "b", 800_000_000), sent("", "c", 4)];
-        add(store, batch(at_ms, rows), at_ms).await.unwrap();
+        add(ledger, batch(at_ms, rows), at_ms).await.unwrap();
         // A new leader samples the same hour again.
         for bytes in [hour + 1, 99] {
             let sizes = BTreeMap::from([("north".to_owned(), bytes)]);
-            ledger::add_sample(store, sizes, at_ms).await.unwrap();
+            ledger.add_sample(sizes, at_ms).await.unwrap();
         }
     }
-    let before = all(store, NOW_MS + DAY_MS).await;
+    let before = all(ledger, NOW_MS + DAY_MS).await;
     let north = before.by_tenant()["north"];
     assert_eq!((north.cost, north.byte_hours), (12 * 960_000_000, 78));
     assert_eq!(before.stored["north"], 12);
     let second_hour = async |now_ms| {
         let period = ledger::stored_period(NOW_MS + HOUR_MS + 1..NOW_MS + 2 * HOUR_MS, now_ms);
-        let totals = ledger::totals(store, period.clone()).await.unwrap();
+        let totals = ledger.totals(period.clone()).await.unwrap();
         let hours = totals.by_tenant()["north"].cost / 960_000_000;
         ((period.end - period.start) / HOUR_MS, hours)
     };
@@ -195,22 +203,22 @@ async fn hours_become_days_and_days_expire_after_13_months() {
 
     // 2028-01-31, and the day after.
     let last_ms = NOW_MS + 401 * DAY_MS;
-    ledger::compact(store, last_ms).await.unwrap();
-    assert_eq!(stored_bytes(store, "hours/").await, 0);
-    assert_eq!(all(store, last_ms).await, before);
+    ledger.compact(last_ms).await.unwrap();
+    assert_eq!(stored_bytes(ledger, "hours/").await, 0);
+    assert_eq!(all(ledger, last_ms).await, before);
     assert_eq!(second_hour(last_ms).await, (24, 9));
-    ledger::compact(store, last_ms + DAY_MS).await.unwrap();
-    assert_eq!(stored_bytes(store, "days/").await, 0);
+    ledger.compact(last_ms + DAY_MS).await.unwrap();
+    assert_eq!(stored_bytes(ledger, "days/").await, 0);
 }
 
 #[tokio::test]
 async fn a_node_with_a_wrong_clock_counts_in_the_present_hour() {
-    let (store, _dir) = open().await;
+    let (ledger, _dir) = open().await;
     for start_ms in [SLOT_MS, u64::MAX] {
         let page = batch(start_ms, vec![sent("north", "b", 100)]);
-        add(&*store, page, NOW_MS).await.unwrap();
+        add(&ledger, page, NOW_MS).await.unwrap();
     }
-    let hour = ledger::totals(&*store, NOW_MS..NOW_MS + HOUR_MS).await;
+    let hour = ledger.totals(NOW_MS..NOW_MS + HOUR_MS).await;
     assert_eq!(hour.unwrap().by_tenant()["north"].backbone_bytes, 200);
 }
 
@@ -237,7 +245,7 @@ fn the_95th_percentile_ignores_the_busiest_twentieth() {
 #[tokio::test]
 async fn a_large_backbone_fits_one_transaction_and_keeps_its_sums() {
     for (tenants, most_bytes) in [(1_000, 360_000), (10_000, 920_000)] {
-        let (store, _dir) = open().await;
+        let (ledger, _dir) = open().await;
         let of_edge = |n: usize| {
             let mut rows = Vec::new();
             for k in 0..5 {
@@ -262,17 +270,15 @@ async fn a_large_backbone_fits_one_transaction_and_keeps_its_sums() {
         };
         let pages: Vec<_> = (0..2_200).map(of_edge).collect();
         let free = Overrides::default();
-        let added = ledger::add(&*store, NOW_MS, &pages, &free, NOW_MS)
-            .await
-            .unwrap();
+        let added = ledger.add(NOW_MS, &pages, &free, NOW_MS).await.unwrap();
         let sizes = (
-            stored_bytes(&*store, "hours/").await,
-            stored_bytes(&*store, "counted/").await,
+            stored_bytes(&ledger, "hours/").await,
+            stored_bytes(&ledger, "counted/").await,
         );
         println!("{tenants} tenants: bytes of an hour and of counted/: {sizes:?}");
         assert!(sizes.0 < most_bytes && sizes.1 < 150_000, "{sizes:?}");
 
-        let stored = all(&*store, NOW_MS).await;
+        let stored = all(&ledger, NOW_MS).await;
         let sums = |totals: &Totals| {
             let mut sums = [Amounts::default(); 2];
             totals.tenants.values().for_each(|it| sums[0].add(*it));
@@ -287,21 +293,17 @@ async fn a_large_backbone_fits_one_transaction_and_keeps_its_sums() {
 
 #[tokio::test]
 async fn totals_of_version_1_open_and_later_ones_are_left_alone() {
-    let (store, _dir) = open().await;
-    let store = &*store;
-    let put = async |key: &str, value: String| {
-        let (compares, writes) = (Vec::new(), vec![records::put(key, value)]);
-        store.commit(Txn { compares, writes }).await.unwrap();
-    };
+    let (ledger, _dir) = open().await;
+    let ledger = &ledger;
     let fixture: BTreeMap<String, serde_json::Value> =
         serde_json::from_str(include_str!("fixture-v1.json")).unwrap();
     for (key, value) in fixture {
-        put(&key, value.to_string()).await;
+        put(ledger.leader.store(), &key, value.to_string()).await;
     }
     let (boot, number) = (u64::MAX, 7);
-    let counted = Counted::read(store).await.unwrap().0;
+    let counted = ledger.counted().await.unwrap().0;
     assert_eq!(counted.of(&node("hk-relay-1")), [BatchId { boot, number }]);
-    let (totals, north) = (all(store, NOW_MS).await, "north".parse().unwrap());
+    let (totals, north) = (all(ledger, NOW_MS).await, "north".parse().unwrap());
     let rows = |by, tenant| report::rows(totals.clone(), &by, tenant, SLOT_MS);
     let expected = api::UsageRow {
         tenant: Some("north".into()),
@@ -327,11 +329,12 @@ async fn totals_of_version_1_open_and_later_ones_are_left_alone() {
     assert_eq!((own.backbone_bytes, own.p95_mbps), (300_000_000, None));
 
     put(
+        ledger.leader.store(),
         "/longspan/v1/usage/hours/2026-12-26T15/00",
         r#"{"v":2}"#.into(),
     )
     .await;
-    let refused = add(store, batch(NOW_MS, vec![sent("north", "b", 1)]), NOW_MS).await;
+    let refused = add(ledger, batch(NOW_MS, vec![sent("north", "b", 1)]), NOW_MS).await;
     assert!(matches!(refused, Err(Error::Refused(_))), "{refused:?}");
 }
 
@@ -362,7 +365,7 @@ fn with_tariffs() -> (BTreeMap<Net, Tariff>, Overrides) {
 
 #[tokio::test]
 async fn a_committed_rate_is_free_and_the_saving_counts_with_it() {
-    let ((store, _dir), (tariffs, prices)) = (open().await, with_tariffs());
+    let ((ledger, _dir), (tariffs, prices)) = (open().await, with_tariffs());
     let over_internet = |to, bytes| UsageRow {
         net: "internet".into(),
         ..sent("north", to, bytes)
@@ -391,12 +394,10 @@ async fn a_committed_rate_is_free_and_the_saving_counts_with_it() {
             number,
             ..batch(at_ms, rows).remove(0)
         }];
-        let pages = [page("a", counted(&*store).await, batches)];
-        ledger::add(&*store, NOW_MS, &pages, &prices, at_ms)
-            .await
-            .unwrap();
+        let pages = [page("a", counted(&ledger).await, batches)];
+        ledger.add(NOW_MS, &pages, &prices, at_ms).await.unwrap();
     }
-    let totals = all(&*store, NOW_MS).await;
+    let totals = all(&ledger, NOW_MS).await;
     let account = Account {
         totals: &totals,
         month: NOW_MS - 15 * DAY_MS..NOW_MS + 15 * DAY_MS,

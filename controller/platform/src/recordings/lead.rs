@@ -1,312 +1,199 @@
-//! The leader's work for recordings. What fails is found again by the next round, of this leader or the next.
+//! Recordings as jobs, and their retention.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use futures_util::{FutureExt, StreamExt, stream, stream::FuturesUnordered};
+use futures_util::{FutureExt, StreamExt, stream};
 use longspan_api::{RecordingState, RoomEvent, RoomEventType};
+use longspan_core::state::{State, jobs::RoomActivity};
 use longspan_proto::{
     control::Job,
     ids::{NodeId, RoomName},
 };
-use metrics::{counter, describe_counter, describe_gauge, gauge};
-use tokio::time::{interval, sleep, timeout};
+use longspan_store::{Collection, Transaction, clock::unix_ms};
+use metrics::{counter, gauge};
+use tokio::time::sleep;
 
 use super::{
-    key,
-    policies::Policies,
+    Recordings, policies,
     recording::{Facts, Recording},
-    registry::Registry,
-    store_record::StoreRecord,
-    view,
+    stores, view,
 };
 use crate::{
-    clock::unix_ms,
-    platform::{Author, Error, Finally, Platform, jobs::Owner, records},
-    state::{State, jobs::RoomActivity},
+    Error,
+    jobs::{Feature, Round, Work},
+    webhooks::job_payload,
 };
 
-/// The pause between rounds: while there are recordings or policies, and without any.
-const ROUND: Duration = Duration::from_millis(200);
-const IDLE_ROUND: Duration = Duration::from_secs(1);
 /// How often retention is applied.
 const SWEEP: Duration = Duration::from_secs(5);
-/// Concurrent writes to the store.
-const WRITES: usize = 32;
-/// Concurrent deliveries to webhooks for each tenant, including those that wait for a retry.
-const MAX_DELIVERIES: usize = 256;
+/// Recordings that policies start at once.
+const STARTS: usize = 32;
 
-impl Platform {
-    /// Runs while this controller leads.
-    pub(in super::super) async fn manage_recordings(&self) {
-        describe_gauge!(
-            "longspan_recordings",
-            "Recordings in progress, at the leader: `healthy`, or `impaired` by a problem that `longspan recording show` names"
-        );
-        describe_counter!(
-            "longspan_recordings_failed_total",
-            "Recordings that have failed"
-        );
-        counter!("longspan_recordings_failed_total").increment(0);
-        let _resigned = Finally(|| {
-            *self.recordings.registry.lock() = None;
-            self.jobs.clear();
-            set_gauges(0, 0);
+impl Work for Recording {
+    fn room(&self) -> RoomName {
+        self.name()
+    }
+
+    fn events(&self) -> Vec<(RoomEvent, &[String])> {
+        let events = self.progress.events.iter().map(|event| {
+            let name = event.kind.as_str().trim_start_matches("recording.");
+            let id = format!("evt_{}_{name}", self.id);
+            let mut payload = job_payload(&self.name(), id, &event.kind, event.at_ms);
+            let failure = self.progress.failure.clone();
+            payload.data.reason = failure.filter(|_| event.kind == RoomEventType::RecordingFailed);
+            payload.data.recording = Some(self.id.clone());
+            (payload, &event.waiting[..])
         });
-        while let Err(why) = self.load_recordings().await {
-            tracing::debug!(%why, "cannot read the recordings");
-            sleep(IDLE_ROUND).await;
-        }
-        let rounds = async {
-            loop {
-                let pause = self.round().await.unwrap_or(IDLE_ROUND);
-                let _ = timeout(pause, self.recordings.changed.notified()).await;
-            }
-        };
-        tokio::join!(
-            rounds,
-            self.apply_retention(),
-            self.deliver_recording_events()
-        );
+        events.collect()
     }
 
-    async fn load_recordings(&self) -> Result<(), Error> {
-        let (store, mut registry) = (self.store(), Registry::default());
-        registry.policies = Arc::new(Policies::new(
-            records::list(store, &key("policies", "")).await?,
-        ));
-        let stores: Vec<(String, StoreRecord)> = records::list(store, &key("stores", "")).await?;
-        let cipher = match stores.is_empty() {
-            true => Err(Error::NotFound("the vault".into())),
-            false => self.vault.open(store).await,
-        };
-        for (name, record) in stores {
-            let secret = match cipher
-                .as_ref()
-                .map_err(Error::clone)
-                .and_then(|it| it.reveal(&record.secret_key))
-            {
-                Err(why @ Error::Unavailable(_)) => return Err(why),
-                secret => secret.inspect_err(
-                    |why| tracing::error!(%why, store = name, "set this recording store again"),
-                ),
-            };
-            let bucket = record.bucket(secret.unwrap_or_default());
-            registry.stores.insert(name, (record, bucket));
+    fn delivered(&mut self, sent: &RoomEvent, webhook: &str) {
+        let events = &mut self.progress.events;
+        for event in events.iter_mut().filter(|event| event.kind == sent.kind) {
+            event.waiting.retain(|waiting| waiting != webhook);
         }
-        for (id, recording) in records::list(store, &key("all", "")).await? {
-            registry.set(&id, 0, Some(recording));
-        }
-        *self.recordings.registry.lock() = Some(registry);
-        Ok(())
+        events.retain(|event| !event.waiting.is_empty());
+    }
+}
+
+impl Feature for Recordings {
+    type Work = Recording;
+
+    fn collection(&self) -> &Collection<Recording> {
+        &self.all
     }
 
-    /// Takes the next step of each recording, starts those that policies call for, and sends the jobs. Returns the
-    /// pause before the next round.
-    async fn round(&self) -> Result<Duration, Error> {
-        self.jobs.set_edges(self.inspect(State::job_edges).await?);
-        let known = self.registry(|it| {
-            (
-                it.working().cloned().collect::<Vec<_>>(),
-                it.policies.clone(),
-            )
-        });
-        let (working, policies) = known.await?;
-        let pause = if working.is_empty() && policies.is_empty() {
-            IDLE_ROUND
-        } else {
-            ROUND
-        };
-        let look = move |state: &State| {
-            let is_taken =
-                |it: &&Arc<Recording>| it.progress.ended_ms == 0 || it.progress.blocks_policy;
-            let taken: BTreeSet<_> = working
-                .iter()
-                .filter(is_taken)
-                .map(|it| it.name())
-                .collect();
-            let published = state.published_rooms().take_while(|_| !policies.is_empty());
-            let due = published.filter(|it| policies.records(it) && !taken.contains(it));
-            let with_room = |it: Arc<Recording>| (state.room_activity(&it.name()), it);
-            let due: Vec<RoomName> = due.cloned().collect();
-            (working.into_iter().map(with_room).collect::<Vec<_>>(), due)
-        };
-        let (working, due) = self.inspect(look).await?;
-        self.report(&working);
-        let steps = working
-            .into_iter()
-            .map(|(room, it)| self.step(it, room).boxed());
-        let starts = due
-            .into_iter()
-            .map(|it| async move { self.try_to_start(&it, None).await.map(drop) }.boxed());
-        let all: Vec<_> = steps.chain(starts).collect();
-        let mut results = stream::iter(all).buffer_unordered(WRITES);
-        while let Some(result) = results.next().await {
-            if let Err(why) = result {
-                tracing::debug!(%why, "a recording's next step has failed");
-            }
-        }
-        self.jobs.send(
-            &self.handle,
-            Owner::Recordings,
-            self.registry(|it| jobs(it)).await?,
-        );
-        Ok(pause)
+    fn has_secrets(&self) -> Result<bool, Error> {
+        Ok(self.stores.view()?.count(None) > 0)
     }
 
-    async fn step(&self, recording: Arc<Recording>, room: RoomActivity) -> Result<(), Error> {
-        let name = recording.name();
-        // First, so that the recording has work until its users know of its end.
-        if (recording.progress.ended_ms == 0) != (room.announced.as_ref() == Some(&recording.id)) {
-            self.announce_recording(&name).await?;
+    async fn start(&self) -> Result<bool, Error> {
+        if self.policies.view()?.count(None) == 0 {
+            return Ok(false);
         }
-        let webhooks = self.webhook_ids(&name.tenant).await?;
-        let advance = |it: &mut Recording| {
-            let (now_ms, room, webhooks) = (unix_ms(), &room, &webhooks[..]);
-            self.jobs.edges(|edges| {
-                it.advance(&Facts {
-                    now_ms,
-                    room,
-                    edges,
-                    webhooks,
-                })
+        let published = |state: &State| Vec::from_iter(state.published_rooms().cloned());
+        let mut due = self.cx.backbone.inspect(published).await?;
+        {
+            let (all, policies) = (self.all.view()?, self.policies.view()?);
+            due.retain(|room| {
+                policies::is_automatic(&policies, room) && !super::is_taken(&all, room)
             });
-        };
-        let mut next = Recording::clone(&recording);
-        advance(&mut next);
-        if next != *recording {
-            self.change_recording(&recording.id, None, advance).await?;
-            if next.progress.ended_ms != recording.progress.ended_ms {
-                self.announce_recording(&name).await?;
+        }
+        let starts: Vec<_> = due
+            .iter()
+            .map(|room| self.start_by_policy(room).boxed())
+            .collect();
+        stream::iter(starts)
+            .for_each_concurrent(STARTS, |start| start)
+            .await;
+        Ok(true)
+    }
+
+    fn advance(
+        &self,
+        recording: &mut Recording,
+        room: &RoomActivity,
+        _: &Round,
+    ) -> Result<bool, Error> {
+        let (now_ms, webhooks) = (unix_ms(), &self.webhooks.ids(&recording.tenant)?);
+        self.board.edges(|edges| {
+            recording.advance(&Facts {
+                now_ms,
+                room,
+                edges,
+                webhooks,
+            })
+        });
+        // The removal of a tenant ends a recording without its room, as did the release 0.1.0.
+        Ok((recording.progress.ended_ms == 0) != (room.announced.as_ref() == Some(&recording.id)))
+    }
+
+    /// Also sets what the room's users are shown.
+    fn save(&self, tx: &mut Transaction, recording: &Recording) -> Result<(), Error> {
+        let id = &recording.id;
+        match recording.is_left() {
+            true => self.all.put(tx, id, recording)?,
+            false => drop(self.all.delete(tx, id)?),
+        }
+        self.rooms.update(tx, &recording.name(), |control| {
+            match recording.progress.ended_ms {
+                0 => control.recording = Some(id.clone()),
+                _ => drop(control.recording.take_if(|announced| announced == id)),
             }
-            let state = next.state();
-            if state != recording.state() {
-                tracing::info!(recording = next.id, room = %name, %state, failure = next.progress.failure, "a recording's state has changed");
-                counter!("longspan_recordings_failed_total")
-                    .increment((state == RecordingState::Failed).into());
+        })
+    }
+
+    fn log(before: &Recording, after: &Recording) {
+        let state = after.state();
+        if state != before.state() {
+            tracing::info!(recording = after.id, room = %after.name(), %state, failure = after.progress.failure, "a recording's state has changed");
+            counter!("longspan_recordings_failed_total")
+                .increment((state == RecordingState::Failed).into());
+        }
+    }
+
+    fn jobs(&self, recording: &Recording, round: &Round) -> Result<Vec<(NodeId, Job)>, Error> {
+        let bucket = stores::bucket(&*self.stores.view()?, recording, round.cipher.as_ref());
+        Ok(bucket
+            .map(|bucket| recording.jobs(bucket.as_ref()))
+            .unwrap_or_default())
+    }
+
+    fn report(&self, working: &[(Arc<Recording>, Option<RoomActivity>)]) {
+        let (mut healthy, mut impaired) = (0, 0);
+        for (recording, room) in working {
+            if let (RecordingState::Recording | RecordingState::Finishing, Some(room)) =
+                (recording.state(), room)
+            {
+                match self
+                    .board
+                    .edges(|edges| view::problems(recording, room, edges).is_empty())
+                {
+                    true => healthy += 1,
+                    false => impaired += 1,
+                }
             }
         }
-        Ok(())
+        gauge!("longspan_recordings", "state" => "healthy").set(healthy);
+        gauge!("longspan_recordings", "state" => "impaired").set(impaired);
+    }
+}
+
+impl Recordings {
+    async fn start_by_policy(&self, room: &RoomName) {
+        if let Err(why) = self.try_to_start(room, None).await {
+            tracing::debug!(%room, %why, "cannot start a recording");
+        }
     }
 
-    fn report(&self, working: &[(RoomActivity, Arc<Recording>)]) {
-        let unfinished = [RecordingState::Recording, RecordingState::Finishing];
-        let active: Vec<_> = working
-            .iter()
-            .filter(|it| unfinished.contains(&it.1.state()))
-            .collect();
-        let impaired = self.jobs.edges(|edges| {
-            let problems = active
-                .iter()
-                .map(|(room, it)| view::problems(it, room, edges));
-            problems.filter(|it| !it.is_empty()).count()
-        });
-        set_gauges(active.len() - impaired, impaired);
-    }
-
-    async fn apply_retention(&self) {
-        let author = Author {
-            owner: format!("controller:{}", self.id),
-            reason: "retention".into(),
-        };
+    /// Runs while this controller leads.
+    pub(crate) async fn apply_retention(&self) {
         loop {
             sleep(SWEEP).await;
-            let expired = self.registry(|all| {
-                let has_expired =
-                    |it: &Recording| all.policies.expiry(it).is_some_and(|at| at <= unix_ms());
-                let kept = all.all().take_while(|_| !all.policies.is_empty());
-                let expired = kept.filter(|it| it.progress.deleted_ms == 0 && has_expired(it));
-                expired.map(|it| it.id.clone()).collect::<Vec<_>>()
+            if let Err(why) = self.delete_expired().await {
+                tracing::debug!(%why, "cannot delete expired recordings");
+            }
+        }
+    }
+
+    async fn delete_expired(&self) -> Result<(), Error> {
+        let (author, now_ms) = (self.cx.author("retention"), unix_ms());
+        let (expired, obsolete) = {
+            let (all, policies) = (self.all.view()?, self.policies.view()?);
+            let kept = all.all().take_while(|_| policies.count(None) > 0);
+            let expired = kept.filter(|(_, recording)| {
+                let expiry = policies::expiry(&policies, recording);
+                recording.progress.deleted_ms == 0 && expiry.is_some_and(|at| at <= now_ms)
             });
-            for id in expired.await.unwrap_or_default() {
-                if self.delete_recording(&id, None, &author).await.is_err() {
-                    break;
-                }
-            }
-            let obsolete = self.registry(|all| all.obsolete_stores());
-            for name in obsolete.await.unwrap_or_default() {
-                if self.remove_recording_store(&name, &author).await.is_err() {
-                    break;
-                }
-            }
-        }
-    }
-
-    /// Each webhook gets a recording's events in order.
-    async fn deliver_recording_events(&self) {
-        let mut running: BTreeMap<_, BTreeSet<(String, String)>> = BTreeMap::new();
-        let (mut deliveries, mut rounds) = (FuturesUnordered::new(), interval(ROUND));
-        loop {
-            tokio::select! {
-                _ = rounds.tick() => {}
-                Some((tenant, key)) = deliveries.next() => {
-                    running.entry(tenant).or_default().remove(&key);
-                    continue;
-                }
-            }
-            let registry = self.recordings.registry.lock();
-            for recording in registry.iter().flat_map(Registry::working) {
-                let events = recording.progress.events.iter().enumerate();
-                for (at, webhook) in
-                    events.flat_map(|(at, it)| it.waiting.iter().map(move |it| (at, it)))
-                {
-                    let own = running.entry(recording.tenant.clone()).or_default();
-                    let key = (recording.id.clone(), webhook.clone());
-                    if own.len() < MAX_DELIVERIES && own.insert(key.clone()) {
-                        let tenant = recording.tenant.clone();
-                        let delivery =
-                            self.deliver_recording_event(recording.clone(), at, webhook.clone());
-                        deliveries.push(delivery.map(|_| (tenant, key)));
-                    }
-                }
-            }
-        }
-    }
-
-    async fn deliver_recording_event(
-        &self,
-        recording: Arc<Recording>,
-        at: usize,
-        webhook: String,
-    ) -> Result<(), Error> {
-        let (event, id) = (&recording.progress.events[at], &recording.id);
-        let describe = |it: &mut RoomEvent| {
-            let kind = event.kind.clone();
-            it.id = format!(
-                "evt_{id}_{}",
-                kind.as_str().trim_start_matches("recording.")
-            );
-            let failure = recording.progress.failure.clone();
-            it.data.reason = failure.filter(|_| kind == RoomEventType::RecordingFailed);
-            (it.kind, it.data.recording) = (kind, Some(id.clone()));
+            let expired: Vec<_> = expired.map(|(id, _)| id.clone()).collect();
+            (expired, stores::obsolete(&*self.stores.view()?, &all))
         };
-        self.send_job_event(&recording.name(), &webhook, event.at_ms, describe)
-            .await?;
-        self.change_recording(id, None, |it| {
-            let events = &mut it.progress.events;
-            let same = events.iter_mut().filter(|it| it.kind == event.kind);
-            same.for_each(|it| it.waiting.retain(|it| *it != webhook));
-            events.retain(|it| !it.waiting.is_empty());
-        })
-        .await
-    }
-}
-
-fn jobs(registry: &Registry) -> BTreeMap<NodeId, Vec<Job>> {
-    let mut jobs: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for recording in registry.working() {
-        let own = registry.bucket(recording).map(|it| recording.jobs(it));
-        for (edge, job) in own.unwrap_or_default() {
-            jobs.entry(edge).or_default().push(job);
+        for id in expired {
+            self.delete(&id, None, &author).await?;
         }
+        for name in obsolete {
+            self.remove_store(&name, &author).await?;
+        }
+        Ok(())
     }
-    jobs
-}
-
-fn set_gauges(healthy: usize, impaired: usize) {
-    gauge!("longspan_recordings", "state" => "healthy").set(healthy as f64);
-    gauge!("longspan_recordings", "state" => "impaired").set(impaired as f64);
 }

@@ -2,20 +2,19 @@
 
 use aws_lc_rs::{constant_time::verify_slices_are_equal, hmac};
 use longspan_api::{RecordingLink, RecordingState};
+use longspan_core::state::jobs::RoomActivity;
 use longspan_proto::{
     control::FoundRecording,
     ids::{NodeId, RoomName, Tenant},
     text::hex,
 };
+use longspan_store::{Author, Resource, clock::unix_ms};
 
-use super::recording::Recording;
+use super::{Recordings, recording::Recording, stores};
 use crate::{
-    clock::unix_ms,
-    platform::{
-        Author, Error, Platform,
-        jobs::placement::{Edges, choose, explain},
-    },
-    state::jobs::RoomActivity,
+    Error,
+    jobs::placement::{Edges, choose, explain},
+    vault::Cipher,
 };
 
 /// Links expire on the hour, so that all users get the same one and a CDN can share the responses.
@@ -40,7 +39,8 @@ impl From<Error> for LinkError {
     }
 }
 
-fn sign(key: &hmac::Key, id: &str, expires_ms: u64) -> String {
+fn sign(cipher: &Cipher, id: &str, expires_ms: u64) -> String {
+    let key = &hmac::Key::new(hmac::HMAC_SHA256, &cipher.derive("replay links"));
     let signed = format!("{id}.{}", expires_ms / 1_000);
     format!(
         "{signed}.{}",
@@ -86,15 +86,7 @@ fn base_url(
     }
 }
 
-impl Platform {
-    async fn link_key(&self) -> Result<&hmac::Key, Error> {
-        let derive = || async {
-            let key = self.vault.open(self.store()).await?.derive("replay links");
-            Ok(hmac::Key::new(hmac::HMAC_SHA256, &key))
-        };
-        self.recordings.link_key.get_or_try_init(derive).await
-    }
-
+impl Recordings {
     async fn link(
         &self,
         recording: &Recording,
@@ -102,22 +94,22 @@ impl Platform {
         edge: Option<&NodeId>,
     ) -> Result<RecordingLink, Error> {
         let expires_ms = expiry(recording, unix_ms());
-        let signed = sign(self.link_key().await?, &recording.id, expires_ms);
+        let signed = sign(&self.cx.cipher().await?, &recording.id, expires_ms);
         let base = self
-            .jobs
+            .board
             .edges(|edges| base_url(recording, room, edges, edge))?;
         let url = format!("{base}replay/{signed}/");
         Ok(RecordingLink { url, expires_ms })
     }
 
     /// A link for an operator or an application.
-    pub async fn recording_link(
+    pub async fn create_link(
         &self,
         id: &str,
         tenant: Option<&Tenant>,
         author: &Author,
     ) -> Result<RecordingLink, Error> {
-        let recording = self.find_recording(id, tenant).await?;
+        let recording = self.find(id, tenant).await?;
         if !is_playable(&recording) {
             return Err(Error::Refused(format!(
                 "recording {id} cannot be played: its state is {}",
@@ -127,25 +119,26 @@ impl Platform {
         let link = self
             .link(&recording, &self.activity(&recording.name()).await?, None)
             .await?;
-        self.audit(author, "recording", id, "opened").await;
-        Ok(link)
+        let audited = self.cx.change(|tx| {
+            tx.audit(author, Recording::KIND, id, "opened");
+            Ok(())
+        });
+        audited.await.map(|()| link)
     }
 
     /// A room's recordings with links, for a user at `edge`. `id` selects one, unless it is empty.
-    pub async fn offer_recordings(
+    pub async fn offer(
         &self,
         edge: &NodeId,
         room: &RoomName,
         id: &str,
     ) -> Result<Vec<FoundRecording>, Error> {
-        let recordings: Vec<_> = self
-            .registry(|all| {
-                let wanted = all
-                    .of_room(room)
-                    .filter(|it| is_playable(it) && (id.is_empty() || it.id == id));
-                wanted.take(LISTED).cloned().collect()
-            })
-            .await?;
+        let recordings: Vec<_> = {
+            let all = self.all.read().await?;
+            let wanted = super::of_room(&all, room)
+                .filter(|it| is_playable(it) && (id.is_empty() || it.id == id));
+            wanted.take(LISTED).cloned().collect()
+        };
         let (activity, mut found, mut failure) = (self.activity(room).await?, Vec::new(), None);
         for recording in recordings {
             match self.link(&recording, &activity, Some(edge)).await {
@@ -168,24 +161,27 @@ impl Platform {
         let expires_ms = expires_s
             .and_then(|it| it.parse::<u64>().ok()?.checked_mul(1_000))
             .unwrap_or(0);
-        let expected = sign(self.link_key().await?, id, expires_ms);
+        let cipher = self.cx.cipher().await?;
+        let expected = sign(&cipher, id, expires_ms);
         if verify_slices_are_equal(link.as_bytes(), expected.as_bytes()).is_err() {
             return Err(Error::Refused("this link is invalid".into()).into());
         } else if expires_ms <= unix_ms() {
             return Err(LinkError::Expired);
         }
-        let found = self.registry(|all| {
-            let recording = all.get(id).filter(|it| is_playable(it))?;
-            Some((
-                recording.clone(),
-                all.bucket(recording).map(|it| recording.stored(it)),
-            ))
-        });
-        let (recording, stored) = found
-            .await?
-            .ok_or_else(|| Error::Refused("this recording has been deleted".into()))?;
+        let recording = match self.find(id, None).await {
+            Ok(recording) if is_playable(&recording) => recording,
+            Ok(_) | Err(Error::NotFound(_)) => {
+                return Err(Error::Refused("this recording has been deleted".into()).into());
+            }
+            Err(why) => return Err(why.into()),
+        };
+        let bucket = stores::bucket(
+            &*self.stores.view().map_err(Error::from)?,
+            &recording,
+            Some(&cipher),
+        );
         let room = self.activity(&recording.name()).await?;
-        self.jobs.edges(|edges| {
+        self.board.edges(|edges| {
             let known = edges
                 .get(edge)
                 .filter(|it| it.report.is_some() && !it.is_lost && it.info.conn.is_some());
@@ -203,7 +199,7 @@ impl Platform {
                 .map_or(Ok(()), Err)
         })?;
         Ok(FoundRecording {
-            recording: Some(stored.map_err(Error::Unavailable)?),
+            recording: Some(recording.stored(bucket.map_err(Error::Unavailable)?.as_ref())),
             state: recording.state().to_string(),
             url: String::new(),
             expires_ms,

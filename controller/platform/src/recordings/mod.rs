@@ -1,203 +1,179 @@
-//! Recordings: the controller decides, and edges do the work as [jobs](super::jobs). It never reads an object.
+//! Recordings: the controller decides, and edges do the work as [jobs](crate::jobs). It never reads an object.
 //!
-//! The records are below `recordings/`, apart from what the state mirrors, because there may be very many.
-//!
-//! * `recording`: one recording and its next step; `lead`: takes those steps; `registry`: the leader's copy.
+//! * `recording`: one recording and its next step; `lead`: its jobs and events.
 //! * `policies`, `stores`: settings. `links`: what replays are requested with. `view`: for the operator API.
 
 mod lead;
 mod links;
 mod policies;
-pub mod recording;
-mod registry;
-mod store_record;
+pub(crate) mod recording;
 mod stores;
 #[cfg(test)]
 mod tests;
 mod view;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use aws_lc_rs::hmac;
-use longspan_api as api;
+use longspan_api::{self as api, Page};
+use longspan_core::state::jobs::RoomActivity;
 use longspan_proto::{
     ids::{RoomName, Tenant},
     text::hex,
 };
-use parking_lot::Mutex;
-use tokio::{
-    sync::{Mutex as AsyncMutex, Notify, OnceCell},
-    time::sleep,
-};
+use longspan_store::{Author, Collection, Resource, Table, clock::unix_ms};
+use metrics::{counter, describe_counter, describe_gauge};
+use tokio::time::sleep;
 
 pub use self::{links::LinkError, policies::Policy};
 use self::{
     recording::{Facts, Progress, Recording},
-    registry::Registry,
+    stores::Store,
 };
-use super::{Author, Error, Finally, Platform, jobs::placement::explain, random, records};
 use crate::{
-    clock::unix_ms,
-    state::{jobs::RoomActivity, key::ROOT},
+    Error,
+    context::Context,
+    jobs::{Board, Feature, placement::explain},
+    rooms::Rooms,
+    secrets::random,
+    tenants::Tenants,
+    webhooks::Webhooks,
 };
 
-/// The leader keeps them in memory, about 1 kB each.
-const MAX_RECORDINGS: usize = 500_000;
-/// A request waits this many times this long for a new leader to read the records, or to hear from edges.
+/// A request waits this many times this long for a new leader to hear from edges.
 const CHECKS: usize = 30;
 const CHECK: Duration = Duration::from_millis(100);
 
-/// What one controller has of recordings.
-#[derive(Default)]
+/// See the [module](self).
+#[derive(Clone)]
 pub struct Recordings {
-    /// While it leads, once it has read the records.
-    registry: Mutex<Option<Registry>>,
-    /// Held while a policy or store is changed.
-    settings: AsyncMutex<()>,
-    /// The rooms in which a recording is being started.
-    starting: Mutex<BTreeSet<RoomName>>,
-    /// A record has been changed on request.
-    changed: Notify,
-    link_key: OnceCell<hmac::Key>,
+    cx: Context,
+    tenants: Tenants,
+    rooms: Rooms,
+    webhooks: Webhooks,
+    board: Board,
+    all: Collection<Recording>,
+    policies: Collection<Policy>,
+    stores: Collection<Store>,
 }
 
-fn key(kind: &str, name: &str) -> String {
-    format!("{ROOT}recordings/{kind}/{name}")
+/// All recordings of a room, also purged ones; the newest first.
+fn of_room<'a>(
+    all: &'a Table<Recording>,
+    room: &RoomName,
+) -> impl Iterator<Item = &'a Arc<Recording>> + use<'a> {
+    all.find(&room.to_string())
+        .rev()
+        .map(|(_, recording)| recording)
 }
 
-impl Platform {
-    async fn registry<T>(&self, read: impl FnOnce(&mut Registry) -> T) -> Result<T, Error> {
-        for _ in 0..CHECKS {
-            if let Some(registry) = &mut *self.recordings.registry.lock() {
-                return Ok(read(registry));
-            }
-            sleep(CHECK).await;
+/// Whether a room is being recorded, or must not be recorded by a policy now.
+fn is_taken(all: &Table<Recording>, room: &RoomName) -> bool {
+    of_room(all, room)
+        .any(|recording| recording.progress.ended_ms == 0 || recording.progress.blocks_policy)
+}
+
+impl Recordings {
+    pub(crate) fn new(
+        cx: &Context,
+        tenants: &Tenants,
+        rooms: &Rooms,
+        webhooks: &Webhooks,
+        board: &Board,
+    ) -> Recordings {
+        describe_gauge!(
+            "longspan_recordings",
+            "Recordings in progress, at the leader: `healthy`, or `impaired` by a problem that `longspan recording show` names"
+        );
+        describe_counter!(
+            "longspan_recordings_failed_total",
+            "Recordings that have failed"
+        );
+        counter!("longspan_recordings_failed_total").increment(0);
+        Recordings {
+            cx: cx.clone(),
+            tenants: tenants.clone(),
+            rooms: rooms.clone(),
+            webhooks: webhooks.clone(),
+            board: board.clone(),
+            all: cx.leader.collection(),
+            policies: cx.leader.collection(),
+            stores: cx.leader.collection(),
         }
-        Err(Error::Unavailable(
-            "the leader has not read the recordings yet".into(),
-        ))
     }
 
     async fn activity(&self, room: &RoomName) -> Result<RoomActivity, Error> {
         let name = room.clone();
-        self.inspect(move |state| state.room_activity(&name)).await
+        self.cx
+            .backbone
+            .inspect(move |state| state.room_activity(&name))
+            .await
     }
 
-    /// A recording of this tenant, or of any.
-    async fn find_recording(
-        &self,
-        id: &str,
-        tenant: Option<&Tenant>,
-    ) -> Result<Arc<Recording>, Error> {
-        let found = self.registry(|it| it.get(id).cloned()).await?;
-        let found = found.filter(|it| tenant.is_none_or(|own| *own == it.tenant));
-        found.ok_or_else(|| Error::NotFound(format!("recording {}", id.escape_debug())))
-    }
-
-    /// Changes a record, or creates it of `new`. Deletes it once nothing is left of the recording.
-    async fn change_recording(
-        &self,
-        id: &str,
-        new: Option<&Recording>,
-        mut change: impl FnMut(&mut Recording),
-    ) -> Result<(), Error> {
-        let (known, mut after) = (self.registry(|it| it.revision(id)).await?, None);
-        let key = key("all", id);
-        let revision = records::update(self.store(), &key, |before: Option<Recording>| {
-            after = before.or(new.cloned());
-            after.iter_mut().for_each(&mut change);
-            after.take_if(|it| it.progress.is_purged && !it.has_work());
-            Ok(after.clone())
+    /// A recording of this tenant, or of any, whose objects exist.
+    async fn find(&self, id: &str, tenant: Option<&Tenant>) -> Result<Arc<Recording>, Error> {
+        let found = self.all.read().await?.get(&id.to_owned()).cloned();
+        let found = found.filter(|found| {
+            !found.progress.is_purged && tenant.is_none_or(|own| *own == found.tenant)
         });
-        let revision = revision.await?.max(known);
-        self.registry(|it| it.set(id, revision, after)).await
+        found.ok_or_else(|| not_found(id))
     }
 
-    /// Tells a room's users which recording is in progress.
-    async fn announce_recording(&self, room: &RoomName) -> Result<(), Error> {
-        let id = self
-            .registry(|it| Some(it.in_progress(room)?.id.clone()))
-            .await?;
-        let revision = self.update_room(room, |control| {
-            control.recording.clone_from(&id);
-            Ok(())
-        });
-        self.mirrored(revision.await?).await
-    }
-
-    /// One page of recordings: of a room, of a tenant, or all.
-    pub async fn list_recordings(
+    /// One page of recordings, the newest first: of a room, of a tenant, or all.
+    pub async fn list(
         &self,
         (tenant, room): (Option<Tenant>, Option<RoomName>),
         after: Option<&str>,
         limit: usize,
     ) -> Result<api::Recordings, Error> {
-        let is_wanted = |it: &&Arc<Recording>| {
-            let is_own = tenant.as_ref().is_none_or(|own| *own == it.tenant);
-            is_own && !it.progress.is_purged && after.is_none_or(|after| *it.id < *after)
+        let page = {
+            let all = self.all.read().await?;
+            let scope = room.map_or_else(
+                || all.of_tenant(tenant.as_ref()),
+                |room| all.find(&room.to_string()),
+            );
+            let wanted = scope.rev().filter(|(id, recording)| {
+                !recording.progress.is_purged && after.is_none_or(|after| id.as_str() < after)
+            });
+            wanted
+                .take(limit + 1)
+                .map(|(_, recording)| recording.clone())
+                .collect()
         };
-        let mut page: Vec<_> = self
-            .registry(|all| match &room {
-                Some(room) => all
-                    .of_room(room)
-                    .filter(is_wanted)
-                    .take(limit + 1)
-                    .cloned()
-                    .collect(),
-                None => all
-                    .all()
-                    .filter(is_wanted)
-                    .take(limit + 1)
-                    .cloned()
-                    .collect(),
-            })
-            .await?;
-        let has_more = page.len() > limit;
-        page.truncate(limit);
-        let next = page.last().filter(|_| has_more).map(|it| it.id.clone());
-        let recordings = self.view_recordings(page).await?;
+        let Page { items, next } = Page::new(page, limit, false, |last| last.id.clone());
+        let recordings = self.views(items).await?;
         Ok(api::Recordings { recordings, next })
     }
 
-    async fn view_recordings(
-        &self,
-        recordings: Vec<Arc<Recording>>,
-    ) -> Result<Vec<api::Recording>, Error> {
-        let names: Vec<_> = recordings.iter().map(|it| it.name()).collect();
-        let rooms =
-            self.inspect(move |state| names.iter().map(|it| state.room_activity(it)).collect());
-        let rooms: Vec<_> = rooms.await?;
-        self.registry(|all| {
-            let pairs = recordings.iter().zip(&rooms);
-            self.jobs.edges(|edges| {
-                pairs
-                    .map(|(it, room)| view::view(it, all, room, edges))
-                    .collect()
-            })
-        })
-        .await
+    async fn views(&self, recordings: Vec<Arc<Recording>>) -> Result<Vec<api::Recording>, Error> {
+        let names: Vec<_> = recordings
+            .iter()
+            .map(|recording| recording.name())
+            .collect();
+        let rooms = (self.cx.backbone).inspect(move |state| {
+            Vec::from_iter(names.iter().map(|name| state.room_activity(name)))
+        });
+        let (rooms, mut cipher) = (rooms.await?, None);
+        if self.has_secrets()? {
+            cipher = self.cx.cipher().await.ok();
+        }
+        let (policies, stores) = (self.policies.view()?, self.stores.view()?);
+        let view = |(recording, room): (&Arc<Recording>, _)| {
+            let expires_ms = policies::expiry(&policies, recording);
+            let problem = stores::bucket(&stores, recording, cipher.as_ref()).err();
+            self.board
+                .edges(|edges| view::view(recording, expires_ms, problem, room, edges))
+        };
+        Ok(recordings.iter().zip(&rooms).map(view).collect())
     }
 
     /// A recording of this tenant, or of any.
-    pub async fn recording(
-        &self,
-        id: &str,
-        tenant: Option<&Tenant>,
-    ) -> Result<api::Recording, Error> {
-        let found = self.find_recording(id, tenant).await?;
-        Ok(self.view_recordings(vec![found]).await?.remove(0))
+    pub async fn get(&self, id: &str, tenant: Option<&Tenant>) -> Result<api::Recording, Error> {
+        let found = self.find(id, tenant).await?;
+        Ok(self.views(vec![found]).await?.remove(0))
     }
 
     /// Starts to record a room, unless it is being recorded.
-    pub async fn start_recording(
-        &self,
-        room: &RoomName,
-        author: &Author,
-    ) -> Result<api::Recording, Error> {
+    pub async fn start(&self, room: &RoomName, author: &Author) -> Result<api::Recording, Error> {
         let mut checks = 0;
         let id = loop {
             match self.try_to_start(room, Some(author)).await {
@@ -206,9 +182,8 @@ impl Platform {
             }
             sleep(CHECK).await;
         };
-        self.announce_recording(room).await?;
-        self.recordings.changed.notify_one();
-        self.recording(&id, None).await
+        self.board.wake();
+        self.get(&id, None).await
     }
 
     /// Returns the ID of the recording in progress. Without an author a policy starts it: then a recording that cannot
@@ -218,145 +193,136 @@ impl Platform {
         name: &RoomName,
         author: Option<&Author>,
     ) -> Result<String, Error> {
-        if !self.recordings.starting.lock().insert(name.clone()) {
-            return Err(Error::Unavailable(format!(
-                "a recording of {name} is being started"
-            )));
-        }
-        let _started = Finally(|| {
-            self.recordings.starting.lock().remove(name);
-        });
-        let (room, webhooks) = (
-            self.activity(name).await?,
-            self.webhook_ids(&name.tenant).await?,
-        );
-        let (now_ms, suffix) = (unix_ms(), hex(&random::<3>()?));
-        let planned = self.registry(|all| {
-            match all.in_progress(name) {
-                Some(running) => Ok((running.id.clone(), None)),
-                None => self.jobs.with_edges(|edges| {
-                    let facts = Facts {
-                        now_ms,
-                        room: &room,
-                        edges,
-                        webhooks: &webhooks,
-                    };
-                    let new = plan(all, name, &suffix, author, &facts)?;
-                    // Until the next poll, so that rooms that start together are spread.
-                    for recorder in &new.progress.recorders {
-                        edges
-                            .entry(recorder.edge.clone())
-                            .and_modify(|it| it.jobs += 1);
-                    }
-                    Ok::<_, Error>((new.id.clone(), Some(new)))
-                }),
+        let (room, suffix) = (&self.activity(name).await?, hex(&random::<3>()?));
+        let started = self.cx.change_state(|tx| {
+            // Concurrent starts conflict on the room's control. The cache may have that before it has the recording.
+            if let Some(announced) = self
+                .rooms
+                .update(tx, name, |control| control.recording.clone())?
+            {
+                self.all.get(tx, &announced)?;
             }
-        });
-        let (id, new) = planned.await??;
-        if let Some(new) = new {
-            self.change_recording(&id, Some(&new), |_| {}).await?;
-            if let Some(why) = &new.progress.failure {
-                tracing::warn!(room = %name, why, "cannot record a room");
-                metrics::counter!("longspan_recordings_failed_total").increment(1);
+            let (all, stores) = (self.all.scan(tx)?, self.stores.scan(tx)?);
+            if let Some(running) = of_room(&all, name).find(|other| other.progress.ended_ms == 0) {
+                return Ok((running.id.clone(), None));
             }
+            let (now_ms, webhooks) = (unix_ms(), &self.webhooks.ids(&name.tenant)?);
+            let new = self.board.with_edges(|edges| {
+                let facts = Facts {
+                    now_ms,
+                    room,
+                    edges,
+                    webhooks,
+                };
+                let new = plan(&all, &stores, name, &suffix, author, &facts)?;
+                // Until the next poll, so that rooms that start together are spread.
+                for recorder in &new.progress.recorders {
+                    edges
+                        .entry(recorder.edge.clone())
+                        .and_modify(|edge| edge.jobs += 1);
+                }
+                Ok::<_, Error>(new)
+            })?;
             if let Some(author) = author {
-                self.audit(author, "recording", format!("{id} of {name}"), "started")
-                    .await;
+                tx.audit(
+                    author,
+                    Recording::KIND,
+                    format!("{} of {name}", new.id),
+                    "started",
+                );
             }
+            self.save(tx, &new).map(|()| (new.id, new.progress.failure))
+        });
+        let (id, failure) = started.await?;
+        if let Some(why) = failure {
+            tracing::warn!(room = %name, why, "cannot record a room");
+            counter!("longspan_recordings_failed_total").increment(1);
         }
         Ok(id)
     }
 
     /// Ends a room's newest recording, unless it has ended. Its policy starts no other one until the room has been empty or ended.
-    pub async fn stop_recording(
-        &self,
-        room: &RoomName,
-        author: &Author,
-    ) -> Result<api::Recording, Error> {
+    pub async fn stop(&self, room: &RoomName, author: &Author) -> Result<api::Recording, Error> {
+        let newest = of_room(&*self.all.read().await?, room)
+            .find(|newest| !newest.progress.is_purged)
+            .cloned();
         let newest =
-            self.registry(|it| it.of_room(room).find(|it| !it.progress.is_purged).cloned());
-        let newest = newest
-            .await?
-            .ok_or_else(|| Error::Refused(format!("room {room} is not being recorded")))?;
-        let id = &newest.id;
-        if newest.progress.ended_ms > 0 {
-            return self.recording(id, None).await;
+            newest.ok_or_else(|| Error::Refused(format!("room {room} is not being recorded")))?;
+        if newest.progress.ended_ms == 0 {
+            let stop = |recording: &mut Recording| {
+                recording.progress.blocks_policy = true;
+                recording.end(unix_ms(), unix_ms());
+            };
+            self.change(&newest.id, stop, author, "stopped").await?;
         }
-        self.change_recording(id, None, |it| {
-            it.progress.blocks_policy = true;
-            it.end(unix_ms(), unix_ms());
-        })
-        .await?;
-        self.recordings.changed.notify_one();
-        self.audit(author, "recording", format!("{id} of {room}"), "stopped")
-            .await;
-        self.announce_recording(room).await?;
-        self.recording(id, None).await
+        self.get(&newest.id, None).await
     }
 
     /// Has a recording's objects and spools deleted. Its links stop working within seconds.
-    pub async fn delete_recording(
+    pub async fn delete(
         &self,
-        id: &str,
+        id: &String,
         tenant: Option<&Tenant>,
         author: &Author,
     ) -> Result<api::Recording, Error> {
-        let room = self.find_recording(id, tenant).await?.name();
-        let mut view = self.recording(id, tenant).await?;
-        self.change_recording(id, None, |it| it.delete(unix_ms()))
-            .await?;
-        self.recordings.changed.notify_one();
-        self.audit(author, "recording", format!("{id} of {room}"), "deleted")
-            .await;
-        if view.ended_ms.is_none() {
-            self.announce_recording(&room).await?;
-        }
-        view.state = api::RecordingState::Deleting;
-        Ok(view)
+        let (view, state) = (self.get(id, tenant).await?, api::RecordingState::Deleting);
+        self.change(
+            id,
+            |recording| recording.delete(unix_ms()),
+            author,
+            "deleted",
+        )
+        .await?;
+        Ok(api::Recording { state, ..view })
     }
 
-    /// The IDs of a tenant's recordings.
-    pub(super) async fn recordings_of(&self, tenant: &Tenant) -> Result<Vec<String>, Error> {
-        let is_own = |it: &&Arc<Recording>| it.tenant == *tenant && it.progress.deleted_ms == 0;
-        self.registry(|it| it.all().filter(is_own).map(|it| it.id.clone()).collect())
-            .await
-    }
-
-    /// Deletes a tenant's recordings, policies and stores.
-    pub(super) async fn remove_recordings(
+    async fn change(
         &self,
-        tenant: &Tenant,
+        id: &String,
+        change: impl Fn(&mut Recording),
         author: &Author,
+        action: &str,
     ) -> Result<(), Error> {
-        self.remove_recording_policies(tenant).await?;
-        self.retire_recording_stores(tenant).await?;
-        for id in self.recordings_of(tenant).await? {
-            self.delete_recording(&id, None, author).await?;
-        }
-        Ok(())
+        let changed = self.cx.change_state(|tx| {
+            let mut recording = self.all.get(tx, id)?.ok_or_else(|| not_found(id))?;
+            change(&mut recording);
+            tx.audit(
+                author,
+                Recording::KIND,
+                format!("{id} of {}", recording.name()),
+                action,
+            );
+            self.save(tx, &recording)
+        });
+        changed.await.inspect(|()| self.board.wake())
     }
 
-    /// The records of a room's recordings.
-    pub(super) async fn recordings_in(
-        &self,
-        room: &RoomName,
-    ) -> Result<Vec<Arc<Recording>>, Error> {
-        self.registry(|it| it.of_room(room).cloned().collect())
-            .await
+    /// All recordings of a room, also purged ones.
+    pub(crate) async fn of_room(&self, room: &RoomName) -> Result<Vec<Arc<Recording>>, Error> {
+        Ok(of_room(&*self.all.read().await?, room).cloned().collect())
     }
 
     /// The size of the finished recordings, by room.
-    pub(super) async fn recording_sizes(&self) -> Result<BTreeMap<RoomName, u64>, Error> {
-        let mut sums = BTreeMap::new();
-        let add = |it: &Arc<Recording>| *sums.entry(it.name()).or_default() += it.progress.bytes;
-        self.registry(|it| it.all().for_each(add)).await?;
+    pub(crate) async fn sizes(&self) -> Result<BTreeMap<RoomName, u64>, Error> {
+        let (all, mut sums) = (self.all.read().await?, BTreeMap::new());
+        for (_, recording) in all
+            .all()
+            .filter(|(_, recording)| !recording.progress.is_purged)
+        {
+            *sums.entry(recording.name()).or_default() += recording.progress.bytes;
+        }
         Ok(sums)
     }
 }
 
+fn not_found(id: &str) -> Error {
+    Error::NotFound(format!("recording {}", id.escape_debug()))
+}
+
 /// A new recording, with its store and its first recorders.
 fn plan(
-    all: &Registry,
+    all: &Table<Recording>,
+    stores: &Table<Store>,
     name: &RoomName,
     suffix: &str,
     author: Option<&Author>,
@@ -369,13 +335,8 @@ fn plan(
         return Err(Error::NotFound(format!("room {name}")));
     } else if room.is_closed {
         return Err(Error::Refused(format!("room {name} has ended")));
-    } else if all.count() >= MAX_RECORDINGS {
-        return Err(Error::Refused(format!(
-            "the limit of {MAX_RECORDINGS} recordings is reached; delete old ones"
-        )));
     }
-    let earlier = all
-        .of_room(name)
+    let earlier = of_room(all, name)
         .next()
         .map_or(0, |it| it.progress.ended_ms)
         .max(room.ended_ms);
@@ -384,7 +345,12 @@ fn plan(
         .filter(|it| author.is_none() && *it + CACHED_MS >= now_ms);
     let near = room.origins.iter().find_map(|it| facts.edges.get(it));
     let store = match &room.older_edges[..] {
-        [] => all.choose_store(&name.tenant, room, near.map_or("", |it| &it.info.country)),
+        [] => stores::choose(
+            stores,
+            &name.tenant,
+            room,
+            near.map_or("", |it| &it.info.country),
+        ),
         [edge, ..] => Err(format!(
             "{edge} serves the room with an older release, and cannot tell users that it is recorded"
         )),

@@ -1,16 +1,16 @@
-//! A recording's record, the jobs that follow from it, and its next step. Pure. Times are Unix ms; 0: not yet.
+//! A recording, the jobs that follow from it, and its next step. Pure. Times are Unix ms; 0: not yet.
 
+use crate::jobs::WORKING;
 use longspan_api::{RecordingState, RoomEventType};
 use longspan_proto::{
     control::{Bucket, Job, JobStatus, StoredRecording, job::Task},
     ids::{NodeId, Room, RoomName, Tenant},
 };
+use longspan_store::{Limit, Resource};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    platform::jobs::placement::{Edges, Need, choose},
-    state::jobs::RoomActivity,
-};
+use crate::jobs::placement::{Edges, Need, choose};
+use longspan_core::state::jobs::RoomActivity;
 
 /// Edges that record at once.
 const COPIES: usize = 2;
@@ -30,7 +30,7 @@ const FAILED_MS: u64 = 3_600_000;
 /// How long an edge that is gone is waited for.
 const GONE_MS: u64 = 7 * 24 * 3_600_000;
 
-/// `recordings/all/{id}`
+/// One recording of a room.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Recording {
     /// Sorts by time.
@@ -48,6 +48,36 @@ pub struct Recording {
     /// The rest.
     #[serde(flatten)]
     pub progress: Progress,
+}
+
+impl Resource for Recording {
+    const KIND: &str = "recording";
+    const KEYS: &[&str] = &["recordings/all/{}"];
+    /// The leader keeps them in memory, about 1 kB each.
+    const LIMIT: Limit = Limit::total(500_000, "recordings", "delete old ones");
+    type Id = String;
+
+    fn tenant(&self, _: &String) -> Option<Tenant> {
+        Some(self.tenant.clone())
+    }
+
+    fn indexes(&self, _: &String) -> Vec<String> {
+        let working = self.has_work().then(|| WORKING.to_owned());
+        working
+            .into_iter()
+            .chain([self.name().to_string()])
+            .collect()
+    }
+
+    fn in_use(&self, id: &String) -> Option<(String, &'static str)> {
+        (self.progress.deleted_ms == 0).then(|| (format!("{id} of {}", self.name()), "deleted"))
+    }
+
+    /// Edges still have to delete its objects.
+    fn without_tenant(mut self, now_ms: u64) -> Option<Recording> {
+        self.delete(now_ms);
+        Some(self).filter(Recording::is_left)
+    }
 }
 
 /// What changes in a [`Recording`].
@@ -173,6 +203,11 @@ impl Recording {
             } else {
                 it.needs_finish || it.worker.is_some()
             }
+    }
+
+    /// Whether it has objects or work, and so has to stay in the store.
+    pub fn is_left(&self) -> bool {
+        !self.progress.is_purged || self.has_work()
     }
 
     /// What its jobs require.

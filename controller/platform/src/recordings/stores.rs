@@ -2,17 +2,69 @@
 
 use http::Uri;
 use longspan_api::{RecordingStore, RecordingStoreRequest};
-use longspan_proto::ids::{NodeId, Tenant};
+use longspan_core::state::jobs::RoomActivity;
+use longspan_proto::{
+    control::Bucket,
+    ids::{NodeId, Tenant},
+};
+use longspan_store::{Author, Limit, Resource, Table};
+use serde::{Deserialize, Serialize};
 
-use super::{key, registry::Registry, store_record::StoreRecord};
+use super::{Recordings, recording::Recording};
 use crate::{
-    platform::{Author, Error, Platform, records},
-    state::jobs::RoomActivity,
+    Error,
+    vault::{Cipher, Sealed},
 };
 
-const MAX_STORES: usize = 10_000;
 /// The longest value, in bytes.
 const MAX_TEXT: usize = 512;
+
+/// A bucket with its credentials.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Store {
+    #[serde(flatten)]
+    pub settings: RecordingStore,
+    secret_key: Sealed,
+    /// Its tenant was removed. It is kept only until its recordings are deleted.
+    #[serde(default)]
+    is_retired: bool,
+}
+
+impl Resource for Store {
+    const KIND: &str = "recording store";
+    const KEYS: &[&str] = &["recordings/stores/{}"];
+    const LIMIT: Limit = Limit::total(10_000, "stores", "remove unused ones");
+    type Id = String;
+
+    fn tenant(&self, _: &String) -> Option<Tenant> {
+        self.settings.tenant.as_ref()?.parse().ok()
+    }
+
+    fn without_tenant(self, _: u64) -> Option<Store> {
+        let is_retired = true;
+        Some(Store { is_retired, ..self })
+    }
+}
+
+impl Store {
+    /// What edges are sent.
+    pub fn bucket(&self, secret_key: String) -> Bucket {
+        let RecordingStore {
+            endpoint, bucket, ..
+        } = &self.settings;
+        Bucket {
+            url: match self.settings.virtual_hosted {
+                true => endpoint.replacen("://", &format!("://{bucket}."), 1),
+                false => format!("{endpoint}/{bucket}"),
+            },
+            name: bucket.clone(),
+            prefix: self.settings.prefix.clone(),
+            region: self.settings.region.clone(),
+            access_key: self.settings.access_key.clone(),
+            secret_key,
+        }
+    }
+}
 
 fn parse(request: &RecordingStoreRequest) -> Result<RecordingStore, String> {
     let trimmed = |it: &str| it.trim().trim_matches('/').to_owned();
@@ -88,138 +140,142 @@ fn parse(request: &RecordingStoreRequest) -> Result<RecordingStore, String> {
     }
 }
 
-impl Registry {
-    /// The store for a room: one of its tenant's, else a common one; in the publisher's country if possible. None if
-    /// there is no such store: then it is a directory.
-    pub(super) fn choose_store(
-        &self,
-        tenant: &Tenant,
-        room: &RoomActivity,
-        near: &str,
-    ) -> Result<Option<&RecordingStore>, String> {
-        let of = |tenant: Option<&str>| {
-            let all = self.stores.values().filter(|it| !it.0.is_retired);
-            all.map(|it| &it.0.settings)
-                .filter(|it| it.tenant.as_deref() == tenant)
-                .collect::<Vec<_>>()
-        };
-        let own = Some(of(Some(tenant))).filter(|it| !it.is_empty());
-        let stores = own.unwrap_or_else(|| of(None));
-        let allowed = stores.iter().filter(|it| room.allows(&it.country));
-        match allowed.min_by_key(|it| it.country != near) {
-            None if !stores.is_empty() => {
-                let countries = Vec::from_iter(room.countries.iter().cloned()).join(", ");
-                Err(format!(
-                    "no store of the tenant is within the room's residency ({countries})"
-                ))
-            }
-            store => Ok(store.copied()),
+/// The store for a room: one of its tenant's, else a common one; in the publisher's country if possible. None if there
+/// is no such store: then it is a directory.
+pub(super) fn choose<'a>(
+    all: &'a Table<Store>,
+    tenant: &Tenant,
+    room: &RoomActivity,
+    near: &str,
+) -> Result<Option<&'a RecordingStore>, String> {
+    let of = |tenant: Option<&str>| {
+        let usable = all.all().filter(|(_, store)| !store.is_retired);
+        let usable = usable.map(|(_, store)| &store.settings);
+        usable
+            .filter(|store| store.tenant.as_deref() == tenant)
+            .collect::<Vec<_>>()
+    };
+    let own = Some(of(Some(tenant))).filter(|it| !it.is_empty());
+    let stores = own.unwrap_or_else(|| of(None));
+    let allowed = stores.iter().filter(|it| room.allows(&it.country));
+    match allowed.min_by_key(|it| it.country != near) {
+        None if !stores.is_empty() => {
+            let countries = Vec::from_iter(room.countries.iter().cloned()).join(", ");
+            Err(format!(
+                "no store of the tenant is within the room's residency ({countries})"
+            ))
         }
-    }
-
-    /// The stores of removed tenants that have no recordings any more.
-    pub(super) fn obsolete_stores(&self) -> Vec<String> {
-        let retired = self.stores.iter().filter(|(_, it)| it.0.is_retired);
-        let names = retired.map(|(name, _)| name.clone());
-        names.filter(|it| self.uses(it) == 0).collect()
-    }
-
-    fn uses(&self, store: &str) -> usize {
-        let all = self
-            .all()
-            .chain(self.working().filter(|it| it.progress.is_purged));
-        all.filter(|it| it.store.as_deref() == Some(store)).count()
+        store => Ok(store.copied()),
     }
 }
 
-impl Platform {
+/// The bucket of a recording: none for a directory. The error says why its store cannot be used.
+pub(super) fn bucket(
+    all: &Table<Store>,
+    recording: &Recording,
+    cipher: Option<&Cipher>,
+) -> Result<Option<Bucket>, String> {
+    let Some(name) = &recording.store else {
+        return Ok(None);
+    };
+    let store = all
+        .get(name)
+        .ok_or_else(|| format!("its store {name} is not defined"))?;
+    match cipher.and_then(|cipher| cipher.reveal(&store.secret_key).ok()) {
+        Some(secret_key) => Ok(Some(store.bucket(secret_key))),
+        None => Err(format!(
+            "the secret key of its store {name} cannot be decrypted; set the store again"
+        )),
+    }
+}
+
+/// The stores of removed tenants that have no recordings any more.
+pub(super) fn obsolete(all: &Table<Store>, recordings: &Table<Recording>) -> Vec<String> {
+    let unused = all
+        .all()
+        .filter(|(name, store)| store.is_retired && stored_in(recordings, name).next().is_none());
+    unused.map(|(name, _)| name.clone()).collect()
+}
+
+fn stored_in<'a>(
+    recordings: &'a Table<Recording>,
+    store: &'a str,
+) -> impl Iterator<Item = &'a Recording> {
+    let all = recordings.all().map(|(_, recording)| &**recording);
+    all.filter(move |recording| recording.store.as_deref() == Some(store))
+}
+
+impl Recordings {
     /// All stores, without their secrets.
-    pub async fn recording_stores(&self) -> Result<Vec<RecordingStore>, Error> {
-        self.registry(|it| it.stores.values().map(|it| it.0.settings.clone()).collect())
-            .await
+    pub async fn stores(&self) -> Result<Vec<RecordingStore>, Error> {
+        let stores = self.stores.read().await?;
+        Ok(stores
+            .all()
+            .map(|(_, store)| store.settings.clone())
+            .collect())
     }
 
     /// Creates or replaces a store. Recordings in progress use its new settings at once.
-    pub async fn set_recording_store(
+    pub async fn set_store(
         &self,
         request: &RecordingStoreRequest,
         author: &Author,
     ) -> Result<RecordingStore, Error> {
         let settings = parse(request).map_err(Error::Invalid)?;
-        if let Some(tenant) = &settings.tenant {
-            self.tenant(&Tenant::new(tenant).map_err(|why| Error::Invalid(why.to_string()))?)
-                .await?;
-        }
-        let (name, secret_key) = (&settings.name, request.secret_key.trim());
-        let _one_at_a_time = self.recordings.settings.lock().await;
-        self.registry(|all| match all.stores.get(name).map(|it| &it.0.settings) {
-            None if all.stores.len() >= MAX_STORES => Err(format!("the limit of {MAX_STORES} stores is reached")),
-            // A mistake can be corrected until something has been stored.
-            Some(it) if (&it.bucket, &it.prefix, &it.country) != (&settings.bucket, &settings.prefix, &settings.country) => {
-                let mut own = all.all().filter(|it| it.store.as_ref() == Some(name));
-                match own.any(|it| it.progress.finished > 0) {
-                    true => Err(format!("store {name} has recordings, so its bucket, prefix and country cannot change; create another store")),
-                    false => Ok(()),
-                }
-            }
-            _ => Ok(()),
-        })
-        .await?
-        .map_err(Error::Refused)?;
-        let record = StoreRecord {
-            secret_key: self.vault.open(self.store()).await?.seal(secret_key)?,
-            settings: settings.clone(),
+        let tenant = settings.tenant.as_deref().map(Tenant::new).transpose();
+        let tenant = tenant.map_err(|why| Error::Invalid(why.to_string()))?;
+        let store = Store {
+            secret_key: self.cx.cipher().await?.seal(request.secret_key.trim())?,
+            settings,
             is_retired: false,
         };
-        records::update(self.store(), &key("stores", name), |_| {
-            Ok(Some(record.clone()))
-        })
-        .await?;
-        let bucket = record.bucket(secret_key.into());
-        self.registry(|it| it.stores.insert(name.clone(), (record, bucket)))
-            .await?;
-        self.audit(author, "recording store", name, "set").await;
-        Ok(settings)
-    }
-
-    /// Marks a tenant's stores for removal. The deletion of its recordings still needs them.
-    pub(super) async fn retire_recording_stores(&self, tenant: &Tenant) -> Result<(), Error> {
-        let _one_at_a_time = self.recordings.settings.lock().await;
-        let is_own = |it: &&(StoreRecord, _)| it.0.settings.tenant.as_deref() == Some(tenant);
-        let own = self.registry(|it| Vec::from_iter(it.stores.values().filter(is_own).cloned()));
-        for (mut record, bucket) in own.await? {
-            record.is_retired = true;
-            let name = record.settings.name.clone();
-            records::update(self.store(), &key("stores", &name), |_| {
-                Ok(Some(record.clone()))
-            })
-            .await?;
-            self.registry(|it| it.stores.insert(name, (record, bucket)))
-                .await?;
-        }
-        Ok(())
+        let name = &store.settings.name;
+        let place = |store: &Store| {
+            let RecordingStore {
+                bucket,
+                prefix,
+                country,
+                ..
+            } = store.settings.clone();
+            (bucket, prefix, country)
+        };
+        let set = self.cx.change(|tx| {
+            if let Some(tenant) = &tenant {
+                self.tenants.require(tx, tenant)?;
+            }
+            // A mistake can be corrected until something has been stored.
+            if self.stores.get(tx, name)?.is_some_and(|before| place(&before) != place(&store))
+                && stored_in(&*self.all.scan(tx)?, name).any(|Recording { progress, .. }| progress.finished > 0 && !progress.is_purged)
+            {
+                return Err(Error::Refused(format!(
+                    "store {name} has recordings, so its bucket, prefix and country cannot change; create another store"
+                )));
+            }
+            tx.audit(author, Store::KIND, name, "set");
+            Ok(self.stores.put(tx, name, &store)?)
+        });
+        set.await?;
+        Ok(store.settings)
     }
 
     /// Removes a store that has no recordings.
-    pub async fn remove_recording_store(
+    pub async fn remove_store(
         &self,
-        name: &str,
+        name: &String,
         author: &Author,
     ) -> Result<RecordingStore, Error> {
-        let _one_at_a_time = self.recordings.settings.lock().await;
-        let found =
-            self.registry(|it| Some((it.stores.get(name)?.0.settings.clone(), it.uses(name))));
-        let (settings, uses) = found
-            .await?
-            .ok_or_else(|| Error::NotFound(format!("store {}", name.escape_debug())))?;
-        if uses > 0 {
-            return Err(Error::Refused(format!(
-                "store {name} has recordings ({uses}); delete them first"
-            )));
-        }
-        records::delete(self.store(), &[key("stores", name)]).await?;
-        self.registry(|it| it.stores.remove(name)).await?;
-        self.audit(author, "recording store", name, "removed").await;
-        Ok(settings)
+        let removed = self.cx.change(|tx| {
+            let store = self.stores.delete(tx, name)?;
+            let store =
+                store.ok_or_else(|| Error::NotFound(format!("store {}", name.escape_debug())))?;
+            if let uses @ 1.. = stored_in(&*self.all.scan(tx)?, name).count() {
+                return Err(Error::Refused(format!(
+                    "store {name} has recordings ({uses}); delete them first"
+                )));
+            }
+            tx.audit(author, Store::KIND, name, "removed");
+            Ok(store.settings)
+        });
+        removed.await
     }
 }

@@ -6,14 +6,10 @@ use longspan_api::{RecordingState, RoomEventType};
 use longspan_proto::control::{JobStatus, JobStatuses, RecordingSummary, job::Task};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
 
-use super::{recording::*, store_record::StoreRecord};
-use crate::{
-    platform::jobs::placement::{Edge, Edges},
-    state::{
-        jobs::{JobEdge, RoomActivity},
-        record::read,
-    },
-};
+use super::{recording::*, stores::Store};
+use crate::jobs::placement::{Edge, Edges};
+use longspan_core::state::jobs::{JobEdge, RoomActivity};
+use longspan_store::decode;
 
 const STEP_MS: u64 = 500;
 const COUNTRIES: [&str; 3] = ["CN", "SG", "DE"];
@@ -55,7 +51,7 @@ impl World {
                 .map(edge)
                 .map(|it| (it.info.id.clone(), it))
                 .collect(),
-            recording: read(stored).unwrap(),
+            recording: decode(stored).unwrap(),
         }
     }
 
@@ -245,15 +241,15 @@ fn the_first_format_of_the_records_is_read() {
     else {
         panic!("three records");
     };
-    let recording: Recording = read(recording).unwrap();
+    let recording: Recording = decode(recording).unwrap();
     assert_eq!(
         (recording.state(), recording.progress.recorders.len()),
         (RecordingState::Ready, 2)
     );
-    let bucket = read::<StoreRecord>(store).unwrap().bucket(String::new());
+    let bucket = decode::<Store>(store).unwrap().bucket(String::new());
     assert_eq!(bucket.url, "https://lessons.oss-cn-shanghai.aliyuncs.com");
     assert_eq!(
-        read::<super::Policy>(policy).unwrap().keep_ms,
+        decode::<super::Policy>(policy).unwrap().keep_ms,
         Some(7_776_000_000)
     );
 }

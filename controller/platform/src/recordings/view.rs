@@ -2,11 +2,9 @@
 
 use longspan_api as api;
 
-use super::{recording::Recording, registry::Registry};
-use crate::{
-    platform::jobs::placement::{Edges, explain},
-    state::jobs::RoomActivity,
-};
+use super::recording::Recording;
+use crate::jobs::placement::{Edges, explain};
+use longspan_core::state::jobs::RoomActivity;
 
 /// What is wrong with its jobs now.
 pub fn problems(recording: &Recording, room: &RoomActivity, edges: &Edges) -> Vec<String> {
@@ -61,9 +59,11 @@ fn unshared(recording: &Recording, edges: &Edges) -> Option<String> {
     ))
 }
 
+/// `store_problem`: why its store cannot be used.
 pub fn view(
     recording: &Recording,
-    registry: &Registry,
+    expires_ms: Option<u64>,
+    store_problem: Option<String>,
     room: &RoomActivity,
     edges: &Edges,
 ) -> api::Recording {
@@ -79,7 +79,7 @@ pub fn view(
             .map_or(0, |it| it.spool_bytes),
     });
     let mut problems = problems(recording, room, edges);
-    problems.extend(registry.bucket(recording).err());
+    problems.extend(store_problem);
     problems.extend(unshared(recording, edges));
     api::Recording {
         id: recording.id.clone(),
@@ -88,7 +88,7 @@ pub fn view(
         state: recording.state(),
         started_ms: recording.started_ms,
         ended_ms: time(it.ended_ms),
-        expires_ms: registry.policies.expiry(recording),
+        expires_ms,
         started_by: recording.started_by.clone(),
         store: recording.store.clone(),
         country: it.country.clone(),

@@ -7,115 +7,118 @@ use longspan_proto::ids::RoomName;
 use longspan_records::{Filter, Kind};
 
 use self::trail::{Span, Trail};
-use super::{Error, Platform};
-use crate::clock::unix_ms;
+use crate::{Error, Services};
+use longspan_store::clock::unix_ms;
 
-impl Platform {
-    /// The places of a room's data in the last `window_ms`.
-    pub async fn audit_residency(
-        &self,
-        room: &RoomName,
-        window_ms: u64,
-    ) -> Result<ResidencyAudit, Error> {
-        let now_ms = unix_ms();
-        let window = Span {
-            from_ms: now_ms.saturating_sub(window_ms),
-            to_ms: now_ms,
-        };
-        let mut trail = Trail::new(window);
-        let of_room = Filter {
-            from_ms: window.from_ms,
-            // A node's clock may be ahead.
-            to_ms: u64::MAX,
-            kinds: vec![Kind::Room, Kind::Traffic, Kind::Stored, Kind::Lost],
-            tenant: room.tenant.to_string(),
-            room: room.room.to_string(),
-            only_room_traffic: true,
+/// The places of a room's data in the last `window_ms`.
+pub async fn audit(
+    services: &Services,
+    room: &RoomName,
+    window_ms: u64,
+) -> Result<ResidencyAudit, Error> {
+    let now_ms = unix_ms();
+    let window = Span {
+        from_ms: now_ms.saturating_sub(window_ms),
+        to_ms: now_ms,
+    };
+    let (backbone, mut trail) = (&services.cx.backbone, Trail::new(window));
+    let of_room = Filter {
+        from_ms: window.from_ms,
+        // A node's clock may be ahead.
+        to_ms: u64::MAX,
+        kinds: vec![Kind::Room, Kind::Traffic, Kind::Stored, Kind::Lost],
+        tenant: room.tenant.to_string(),
+        room: room.room.to_string(),
+        only_room_traffic: true,
+        ..Filter::default()
+    };
+    let mut nodes = backbone
+        .gather_records(&of_room, |node, it| trail.add(node, it))
+        .await?;
+    add_stored(services, room, window, &mut trail).await?;
+    // Each node has one of these for every interval, so they are read only from the room's first data on.
+    if let Some(active) = trail.active() {
+        let of_nodes = Filter {
+            from_ms: active.from_ms,
+            to_ms: active.to_ms + trail::SLACK_MS,
+            kinds: vec![Kind::Node],
             ..Filter::default()
         };
-        let mut nodes = self
-            .gather_records(&of_room, |node, it| trail.add(node, it))
-            .await?;
-        self.add_stored(room, window, &mut trail).await?;
-        // Each node has one of these for every interval, so they are read only from the room's first data on.
-        if let Some(active) = trail.active() {
-            let of_nodes = Filter {
-                from_ms: active.from_ms,
-                to_ms: active.to_ms + trail::SLACK_MS,
-                kinds: vec![Kind::Node],
-                ..Filter::default()
-            };
-            let answered = nodes.iter().filter(|it| it.error.is_none());
-            let answered = answered.map(|it| it.node.clone()).collect();
-            let again = self.gather_records_of(answered, &of_nodes, |node, it| trail.add(node, it));
-            for second in again.await {
-                let first = nodes.iter_mut().filter(|it| it.node.id == second.node.id);
-                first.for_each(|it| it.error.clone_from(&second.error));
-            }
+        let answered = nodes.iter().filter(|it| it.error.is_none());
+        let answered = answered.map(|it| it.node.clone()).collect();
+        let again = backbone.gather_records_of(answered, &of_nodes, |node, it| trail.add(node, it));
+        for second in again.await {
+            let first = nodes.iter_mut().filter(|it| it.node.id == second.node.id);
+            first.for_each(|it| it.error.clone_from(&second.error));
         }
-        let name = room.clone();
-        let policy = self
-            .inspect(move |state| state.requested_policy(&name))
-            .await?;
-        Ok(trail.finish(room, policy, &nodes))
     }
+    let name = room.clone();
+    let policy = backbone
+        .inspect(move |state| state.requested_policy(&name))
+        .await?;
+    Ok(trail.finish(room, policy, &nodes))
+}
 
-    /// Adds the places that the store knows, beside those in the nodes' records.
-    async fn add_stored(
-        &self,
-        room: &RoomName,
-        window: Span,
-        trail: &mut Trail,
-    ) -> Result<(), Error> {
-        let (since_ms, now_ms) = (window.from_ms, window.to_ms);
-        let name = room.clone();
-        let now = Span {
-            from_ms: now_ms,
-            to_ms: now_ms,
-        };
-        for relay in self.inspect(move |state| state.log_replicas(&name)).await? {
-            trail.add_place(&relay, None, DataKind::Log, now);
-        }
-        for recording in self.recordings_in(room).await? {
-            let it = &recording.progress;
-            let mut add = |name: &str, country: &str, from_ms, until_ms: Option<u64>| {
-                let span = Span {
-                    from_ms,
-                    to_ms: until_ms.unwrap_or(now_ms),
-                };
-                if span.to_ms >= since_ms {
-                    trail.add_place(name, Some(country), DataKind::Recording, span);
-                }
-            };
-            let deleted_ms = it.is_purged.then_some(it.deleted_ms);
-            if let Some(store) = recording
-                .store
-                .as_ref()
-                .filter(|_| !it.recorders.is_empty())
-            {
-                add(
-                    &format!("store:{store}"),
-                    &it.country,
-                    recording.started_ms,
-                    deleted_ms,
-                );
-            }
-            for recorder in &it.recorders {
-                // A directory keeps what a spool has held.
-                let spooled_ms = recorder.is_done.then_some(recorder.until_ms);
-                let until_ms = if recording.store.is_some() {
-                    spooled_ms
-                } else {
-                    deleted_ms
-                };
-                add(
-                    &recorder.edge,
-                    &recorder.country,
-                    recorder.since_ms,
-                    until_ms,
-                );
-            }
-        }
-        Ok(())
+/// Adds the places that the store knows, beside those in the nodes' records.
+async fn add_stored(
+    services: &Services,
+    room: &RoomName,
+    window: Span,
+    trail: &mut Trail,
+) -> Result<(), Error> {
+    let (since_ms, now_ms) = (window.from_ms, window.to_ms);
+    let name = room.clone();
+    let now = Span {
+        from_ms: now_ms,
+        to_ms: now_ms,
+    };
+    for relay in services
+        .cx
+        .backbone
+        .inspect(move |state| state.log_replicas(&name))
+        .await?
+    {
+        trail.add_place(&relay, None, DataKind::Log, now);
     }
+    for recording in services.recordings.of_room(room).await? {
+        let it = &recording.progress;
+        let mut add = |name: &str, country: &str, from_ms, until_ms: Option<u64>| {
+            let span = Span {
+                from_ms,
+                to_ms: until_ms.unwrap_or(now_ms),
+            };
+            if span.to_ms >= since_ms {
+                trail.add_place(name, Some(country), DataKind::Recording, span);
+            }
+        };
+        let deleted_ms = it.is_purged.then_some(it.deleted_ms);
+        if let Some(store) = recording
+            .store
+            .as_ref()
+            .filter(|_| !it.recorders.is_empty())
+        {
+            add(
+                &format!("store:{store}"),
+                &it.country,
+                recording.started_ms,
+                deleted_ms,
+            );
+        }
+        for recorder in &it.recorders {
+            // A directory keeps what a spool has held.
+            let spooled_ms = recorder.is_done.then_some(recorder.until_ms);
+            let until_ms = if recording.store.is_some() {
+                spooled_ms
+            } else {
+                deleted_ms
+            };
+            add(
+                &recorder.edge,
+                &recorder.country,
+                recorder.since_ms,
+                until_ms,
+            );
+        }
+    }
+    Ok(())
 }

@@ -8,7 +8,7 @@ use longspan_api::{
 use longspan_proto::ids::RoomName;
 use longspan_records::{Body, INTERVAL, Record};
 
-use crate::platform::node_records::Coverage;
+use crate::telemetry::Coverage;
 
 /// A node's newest record may be this old: an interval, and another one for writing it and for clocks that differ.
 pub const SLACK_MS: u64 = 2 * INTERVAL.as_millis() as u64;

@@ -1,36 +1,71 @@
 //! Restreams: the controller stores each destination, and an edge pushes to it as a [job](super::jobs).
 //!
-//! * `restream`: one destination and its next step; `lead`: takes those steps; `registry`: the leader's copy.
+//! * `restream`: one destination and its next step; `lead`: its jobs and events.
 
 mod lead;
-mod registry;
+
 mod restream;
 #[cfg(test)]
 mod tests;
 
 use longspan_api as api;
+use longspan_core::state::State;
 use longspan_proto::{
     destination::Destination,
     ids::{RoomName, Stream, Tenant},
     text::hex,
 };
+use longspan_store::{Author, Collection, Resource, Table, Transaction, clock::unix_ms};
+use metrics::describe_gauge;
 
-use self::{
-    registry::Registry,
-    restream::{Progress, Restream, Secrets},
+pub use self::restream::Near;
+use self::restream::{Progress, Restream, Secrets};
+use crate::{
+    Error,
+    context::Context,
+    jobs::{Board, Feature},
+    secrets::random,
+    tenants::Tenants,
+    webhooks::Webhooks,
 };
-pub use self::{registry::Restreams, restream::Near};
-use super::{Author, Error, Platform, random};
-use crate::{clock::unix_ms, state::State};
 
-/// The most destinations of a stream, of a tenant, and in all. The leader looks at each one several times a second.
+/// The most destinations of a stream.
 const MAX_PER_STREAM: usize = 20;
-const MAX_PER_TENANT: usize = 1_000;
-const MAX_RESTREAMS: usize = 10_000;
 
-impl Platform {
+/// See the [module](self).
+pub struct Restreams {
+    cx: Context,
+    tenants: Tenants,
+    webhooks: Webhooks,
+    board: Board,
+    all: Collection<Restream>,
+    /// Held while a destination is added, because it is checked against the others of its stream.
+    adding: tokio::sync::Mutex<()>,
+}
+
+impl Restreams {
+    pub(crate) fn new(
+        cx: &Context,
+        tenants: &Tenants,
+        webhooks: &Webhooks,
+        board: &Board,
+    ) -> Restreams {
+        describe_gauge!(
+            "longspan_restreams",
+            "Restream destinations at the leader, by state (waiting, connecting, live, retrying)"
+        );
+        Restreams {
+            cx: cx.clone(),
+            tenants: tenants.clone(),
+            webhooks: webhooks.clone(),
+            board: board.clone(),
+            all: cx.leader.collection(),
+            adding: Default::default(),
+        }
+    }
+
     /// Adds a destination to a stream.
-    pub async fn add_restream(
+    pub async fn add(
         &self,
         room: RoomName,
         stream: Stream,
@@ -38,11 +73,14 @@ impl Platform {
         near: Near,
         author: &Author,
     ) -> Result<api::Restream, Error> {
-        self.outbound.check_for_edges(&destination.host).await?;
+        self.cx
+            .settings
+            .outbound
+            .check_for_edges(&destination.host)
+            .await?;
         let near = self.locate(&room, near).await?;
-        let cipher = self.vault.open(self.store()).await?;
-        let mut registry = self.lock_restreams().await?;
-        self.tenant(&room.tenant).await?;
+        let cipher = self.cx.cipher().await?;
+        let _one_at_a_time = self.adding.lock().await;
         let (now_ms, suffix) = (unix_ms(), hex(&random::<3>()?));
         let new = Restream {
             id: format!("rs-{now_ms:011x}{suffix}"),
@@ -59,69 +97,77 @@ impl Platform {
             created_by: author.owner.clone(),
             progress: Progress::default(),
         };
-        registry.cipher = Some(cipher);
-        registry.admit(&new, destination)?;
-        self.change_restream(&mut registry, new, author, "added")
-            .await
+        let secrets = Some((destination.url(), destination.key.clone()));
+        let added = self.cx.change(|tx| {
+            self.tenants.require(tx, &new.tenant)?;
+            let all = self.all.scan(tx)?;
+            let others = listed(&all, Some(&new.tenant));
+            let others: Vec<_> = others
+                .filter(|other| (&other.room, &other.stream) == (&new.room, &new.stream))
+                .collect();
+            // Two pushes would displace each other.
+            if let Some(same) = others.iter().find(|other| other.reveal(&cipher) == secrets) {
+                return Err(Error::Refused(format!(
+                    "the stream has this destination already: {}",
+                    same.id
+                )));
+            } else if others.len() >= MAX_PER_STREAM {
+                return Err(Error::Refused(format!(
+                    "the limit of {MAX_PER_STREAM} restream destinations per stream is reached"
+                )));
+            }
+            self.save_audited(tx, &new, author, "added")
+        });
+        added.await.inspect(|_| self.board.wake())
     }
 
     /// The destinations of a room, of a tenant, or all; the oldest first.
-    pub async fn list_restreams(
+    pub async fn list(
         &self,
         tenant: Option<&Tenant>,
         room: Option<&RoomName>,
     ) -> Result<Vec<api::Restream>, Error> {
-        let registry = self.lock_restreams().await?;
-        let wanted = registry
-            .of(tenant)
-            .filter(|it| room.is_none_or(|room| *room == it.name()));
+        let all = self.all.read().await?;
+        let wanted = listed(&all, tenant)
+            .filter(|restream| room.is_none_or(|room| *room == restream.name()));
         Ok(self
-            .jobs
-            .edges(|edges| wanted.map(|it| it.view(edges)).collect()))
+            .board
+            .edges(|edges| wanted.map(|restream| restream.view(edges)).collect()))
     }
 
     /// Removes a destination of this tenant, or of any.
-    pub async fn remove_restream(
+    pub async fn remove(
         &self,
-        id: &str,
+        id: &String,
         tenant: Option<&Tenant>,
         author: &Author,
     ) -> Result<api::Restream, Error> {
-        let mut registry = self.lock_restreams().await?;
-        let found = registry.of(tenant).find(|it| it.id == id).cloned();
-        let mut restream =
-            found.ok_or_else(|| Error::NotFound(format!("restream {}", id.escape_debug())))?;
-        restream.remove(unix_ms(), &self.webhook_ids(&restream.tenant).await?);
-        self.change_restream(&mut registry, restream, author, "removed")
-            .await
+        let removed = self.cx.change(|tx| {
+            let found = self.all.get(tx, id)?.filter(|restream| {
+                restream.secrets.is_some() && tenant.is_none_or(|own| *own == restream.tenant)
+            });
+            let mut restream =
+                found.ok_or_else(|| Error::NotFound(format!("restream {}", id.escape_debug())))?;
+            restream.remove(unix_ms(), &self.webhooks.ids(&restream.tenant)?);
+            self.save_audited(tx, &restream, author, "removed")
+        });
+        removed.await.inspect(|_| self.board.wake())
     }
 
-    /// Removes a tenant's destinations.
-    pub(super) async fn remove_restreams(&self, tenant: &Tenant) -> Result<(), Error> {
-        let mut registry = self.lock_restreams().await?;
-        let mut own: Vec<_> = registry.of(Some(tenant)).cloned().collect();
-        own.iter_mut().for_each(|it| it.remove(unix_ms(), &[]));
-        self.store_restreams(&mut registry, own).await
-    }
-
-    async fn change_restream(
+    fn save_audited(
         &self,
-        registry: &mut Registry,
-        restream: Restream,
+        tx: &mut Transaction,
+        restream: &Restream,
         author: &Author,
         action: &str,
     ) -> Result<api::Restream, Error> {
-        let view = self.jobs.edges(|edges| restream.view(edges));
-        let name = format!(
-            "{} of {}/{} to {}",
-            view.id,
-            restream.name(),
-            view.stream,
-            view.url
-        );
-        self.store_restreams(registry, vec![restream]).await?;
-        self.audit(author, "restream", name, action).await;
-        Ok(view)
+        let Restream {
+            id, stream, url, ..
+        } = restream;
+        let name = format!("{id} of {}/{stream} to {url}", restream.name());
+        tx.audit(author, Restream::KIND, name, action);
+        self.save(tx, restream)?;
+        Ok(self.board.edges(|edges| restream.view(edges)))
     }
 
     /// Checks that the named place has an edge that the room may use, and adds a region's country.
@@ -132,8 +178,10 @@ impl Platform {
             (None, None) => return Ok(near),
         };
         let name = room.clone();
-        let known =
-            self.inspect(move |state: &State| (state.job_edges(), state.room_activity(&name)));
+        let known = self
+            .cx
+            .backbone
+            .inspect(move |state: &State| (state.job_edges(), state.room_activity(&name)));
         let (edges, activity) = known.await?;
         let mut there = edges.into_iter().filter(|it| near.has(it)).peekable();
         if there.peek().is_none() {
@@ -147,44 +195,11 @@ impl Platform {
     }
 }
 
-impl Registry {
-    /// The destinations of this tenant, or of any, that are not removed.
-    fn of(&self, tenant: Option<&Tenant>) -> impl Iterator<Item = &Restream> {
-        let all = self.all.values().map(|it| &**it);
-        all.filter(move |it| it.secrets.is_some() && tenant.is_none_or(|own| *own == it.tenant))
-    }
-
-    /// The URL and the key of a destination.
-    fn reveal(&self, restream: &Restream) -> Option<(String, String)> {
-        let (cipher, Secrets { url, key }) = (self.cipher.as_ref()?, restream.secrets.as_ref()?);
-        Some((cipher.reveal(url).ok()?, cipher.reveal(key).ok()?))
-    }
-
-    /// Checks the limits, and that the stream does not have this destination: two pushes would displace each other.
-    fn admit(&self, new: &Restream, destination: &Destination) -> Result<(), Error> {
-        let of_stream = || {
-            self.of(Some(&new.tenant))
-                .filter(|it| (&it.room, &it.stream) == (&new.room, &new.stream))
-        };
-        let secrets = Some((destination.url(), destination.key.clone()));
-        if let Some(same) = of_stream().find(|it| self.reveal(it) == secrets) {
-            return Err(Error::Refused(format!(
-                "the stream has this destination already: {}",
-                same.id
-            )));
-        }
-        let of_tenant = self.all.values().filter(|it| it.tenant == new.tenant);
-        for (count, limit, scope) in [
-            (of_stream().count(), MAX_PER_STREAM, "per stream"),
-            (of_tenant.count(), MAX_PER_TENANT, "per tenant"),
-            (self.all.len(), MAX_RESTREAMS, "in all"),
-        ] {
-            if count >= limit {
-                return Err(Error::Refused(format!(
-                    "the limit of {limit} restream destinations {scope} is reached"
-                )));
-            }
-        }
-        Ok(())
-    }
+/// The destinations of this tenant, or of any, that are not removed.
+fn listed<'a>(
+    all: &'a Table<Restream>,
+    tenant: Option<&Tenant>,
+) -> impl Iterator<Item = &'a Restream> + use<'a> {
+    let own = all.of_tenant(tenant).map(|(_, restream)| &**restream);
+    own.filter(|restream| restream.secrets.is_some())
 }

@@ -6,15 +6,15 @@ use longspan_proto::{
     features::RESTREAMING,
     ids::{NodeId, Region, Room, RoomName, Stream, Tenant},
 };
+use longspan_store::{Limit, Resource};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    platform::{
-        jobs::placement::{Edge, Edges, MAX_JOBS, Need, choose, explain_by},
-        vault::Sealed,
-    },
-    state::jobs::{JobEdge, RoomActivity},
+    jobs::WORKING,
+    jobs::placement::{Edge, Edges, MAX_JOBS, Need, choose, explain_by},
+    vault::{Cipher, Sealed},
 };
+use longspan_core::state::jobs::{JobEdge, RoomActivity};
 
 /// An edge that asks to be replaced keeps a job for this long, in ms, so that jobs do not circle between such edges.
 const MIN_STAY_MS: u64 = 5_000;
@@ -23,7 +23,7 @@ const MAX_ERRORS: usize = 4;
 /// Events that wait for webhooks. Beyond it the oldest are dropped.
 const MAX_EVENTS: usize = 16;
 
-/// `restreams/{id}`
+/// A destination of a stream.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Restream {
     pub id: String,
@@ -39,6 +39,26 @@ pub struct Restream {
     pub created_by: String,
     #[serde(default)]
     pub progress: Progress,
+}
+
+impl Resource for Restream {
+    const KIND: &str = "restream";
+    const KEYS: &[&str] = &["restreams/{}"];
+    /// The leader looks at each one several times a second.
+    const LIMIT: Limit = Limit {
+        per_tenant: 1_000,
+        ..Limit::total(10_000, "restream destinations", "remove unused ones")
+    };
+    /// In the order of creation.
+    type Id = String;
+
+    fn tenant(&self, _: &String) -> Option<Tenant> {
+        Some(self.tenant.clone())
+    }
+
+    fn indexes(&self, _: &String) -> Vec<String> {
+        vec![WORKING.into()]
+    }
 }
 
 /// The complete URL, and the stream key.
@@ -121,6 +141,12 @@ impl Restream {
             tenant: self.tenant.clone(),
             room: self.room.clone(),
         }
+    }
+
+    /// The complete URL and the key.
+    pub fn reveal(&self, cipher: &Cipher) -> Option<(String, String)> {
+        let Secrets { url, key } = self.secrets.as_ref()?;
+        Some((cipher.reveal(url).ok()?, cipher.reveal(key).ok()?))
     }
 
     pub fn job_id(&self) -> String {

@@ -7,13 +7,9 @@ use longspan_proto::{
 };
 
 use super::restream::*;
-use crate::{
-    platform::jobs::placement::{Edge, Edges},
-    state::{
-        jobs::{JobEdge, RoomActivity},
-        record::{read, write},
-    },
-};
+use crate::jobs::placement::{Edge, Edges};
+use longspan_core::state::jobs::{JobEdge, RoomActivity};
+use longspan_store::{decode, encode};
 
 const STORED: &str = include_str!("fixture-v1.json");
 
@@ -108,9 +104,9 @@ impl World {
 
 #[test]
 fn the_first_format_of_the_record_is_read_and_written() {
-    let restream: Restream = read(STORED).unwrap();
+    let restream: Restream = decode(STORED).unwrap();
     assert_eq!(restream.state(), RestreamState::Retrying);
-    assert_eq!(write(&restream), STORED.trim());
+    assert_eq!(encode(&restream), STORED.trim());
 }
 
 #[test]

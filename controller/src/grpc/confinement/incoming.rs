@@ -7,7 +7,7 @@ use longspan_proto::{
 use longspan_tls::TenantScope;
 
 use super::outgoing::usage;
-use crate::state::{
+use longspan_core::state::{
     Join, NodeMessage,
     record::{self, NodeNet, TenantEdge},
 };

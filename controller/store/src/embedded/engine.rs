@@ -11,7 +11,7 @@ use std::{
 use longspan_proto::time::Time;
 use serde::{Deserialize, Serialize};
 
-use super::super::{Batch, Compare, Entry, Error, Event, LeaseId, Revision, Snapshot, Txn, Write};
+use crate::{Batch, Compare, Entry, Error, Event, LeaseId, Order, Revision, Snapshot, Txn, Write};
 
 /// How much history is kept for reads and watches from earlier revisions: the number of changes, and the bytes of
 /// their keys and values. Beyond either limit the oldest revisions are deleted.
@@ -136,7 +136,7 @@ impl Engine {
         std::mem::take(&mut self.effects)
     }
 
-    /// See [`Store::read`](super::super::Store::read).
+    /// See [`Store::read`](crate::Store::read).
     pub fn read(&self, prefix: &str, at: Option<Revision>) -> Result<Snapshot, Error> {
         let page = self.page(prefix, None, at, usize::MAX)?;
         Ok(page.snapshot)
@@ -191,7 +191,29 @@ impl Engine {
         })
     }
 
-    /// See [`Store::commit`](super::super::Store::commit).
+    /// See [`Store::range`](crate::Store::range).
+    pub fn range(&self, prefix: &str, order: Order, after: Option<&str>, limit: usize) -> Snapshot {
+        let end = format!("{prefix}{}", char::MAX);
+        let between = |bounds| self.entries.range::<str, _>(bounds).map(|(_, entry)| entry);
+        let entries: Box<dyn Iterator<Item = &Entry>> = match order {
+            Order::Ascending => {
+                let after = after.filter(|key| *key >= prefix);
+                let first = after.map_or(Bound::Included(prefix), Bound::Excluded);
+                Box::new(between((first, Bound::Unbounded)))
+            }
+            Order::Descending => {
+                let last = Bound::Excluded(after.map_or(&*end, |key| key.min(&end)));
+                Box::new(between((Bound::Unbounded, last)).rev())
+            }
+        };
+        let is_wanted = |entry: &&Entry| entry.key.starts_with(prefix);
+        Snapshot {
+            revision: self.revision,
+            entries: entries.take_while(is_wanted).take(limit).cloned().collect(),
+        }
+    }
+
+    /// See [`Store::commit`](crate::Store::commit).
     pub fn commit(&mut self, txn: &Txn) -> Result<Revision, Error> {
         txn.check()?;
         let holds = |compare: &Compare| match compare {
@@ -248,7 +270,7 @@ impl Engine {
         Ok(batches(self.history.iter().skip(first), prefix))
     }
 
-    /// See [`Store::grant`](super::super::Store::grant).
+    /// See [`Store::grant`](crate::Store::grant).
     pub fn grant(&mut self, now: Time, id: LeaseId, ttl: Duration) -> Result<(), Error> {
         if id <= 0 {
             return Err(Error::Invalid(format!("lease ID {id} must be positive")));
@@ -261,7 +283,7 @@ impl Engine {
         Ok(())
     }
 
-    /// See [`Store::keep_alive`](super::super::Store::keep_alive).
+    /// See [`Store::keep_alive`](crate::Store::keep_alive).
     pub fn keep_alive(&mut self, now: Time, id: LeaseId) -> Result<(), Error> {
         match self.leases.get_mut(&id) {
             Some(lease) if lease.ends > now => {
@@ -272,7 +294,7 @@ impl Engine {
         }
     }
 
-    /// See [`Store::revoke`](super::super::Store::revoke).
+    /// See [`Store::revoke`](crate::Store::revoke).
     pub fn revoke(&mut self, id: LeaseId) -> Result<(), Error> {
         let lease = self.leases.remove(&id).ok_or(Error::LeaseNotFound(id))?;
         self.effects.leases.push((id, None));

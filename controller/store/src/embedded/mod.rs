@@ -30,10 +30,9 @@ use tokio::{
     time::{Instant, MissedTickBehavior},
 };
 
-use super::{Batch, Error, LeaseId, Revision, Snapshot, Store, Txn, Watch};
+use super::{Batch, Error, LeaseId, Order, Revision, Snapshot, Store, Txn, Watch};
 use disk::Disk;
-pub(crate) use engine::Engine;
-use engine::{Change, Page};
+use engine::{Change, Engine, Page};
 use file::{Backend, Failure};
 use recovery::Lost;
 
@@ -67,6 +66,8 @@ enum Request {
         usize,
         Reply<Page>,
     ),
+    /// Prefix, order, key after which the range begins, number of keys.
+    Range(String, Order, Option<String>, usize, Reply<Snapshot>),
     Commit(Txn, Reply<Revision>),
     Watch(String, Revision, mpsc::Sender<Result<Batch, Error>>),
     Grant(LeaseId, Duration, Reply<()>),
@@ -146,6 +147,18 @@ impl Store for Embedded {
         at: Option<Revision>,
     ) -> BoxFuture<'a, Result<Snapshot, Error>> {
         self.read_pages(prefix, at).boxed()
+    }
+
+    fn range<'a>(
+        &'a self,
+        prefix: &'a str,
+        order: Order,
+        after: Option<&'a str>,
+        limit: usize,
+    ) -> BoxFuture<'a, Result<Snapshot, Error>> {
+        let (prefix, after) = (prefix.into(), after.map(Into::into));
+        self.request(move |reply| Request::Range(prefix, order, after, limit, reply))
+            .boxed()
     }
 
     fn commit(&self, txn: Txn) -> BoxFuture<'_, Result<Revision, Error>> {
@@ -278,6 +291,10 @@ impl Task {
             Request::Read(prefix, after, at, limit, reply) => {
                 let page = engine.page(&prefix, after.as_deref(), at, limit);
                 Some(after_flush(page, reply))
+            }
+            Request::Range(prefix, order, after, limit, reply) => {
+                let range = engine.range(&prefix, order, after.as_deref(), limit);
+                Some(after_flush(Ok(range), reply))
             }
             Request::Commit(txn, reply) => Some(after_flush(engine.commit(&txn), reply)),
             Request::Grant(id, ttl, reply) => Some(after_flush(engine.grant(now, id, ttl), reply)),

@@ -70,8 +70,7 @@ impl Task {
         };
         let kept = failed.as_ref().map(|open| open.disk.file());
         loop {
-            let wait =
-                tokio::time::sleep(self.backoff.next(crate::store::RETRY_PAUSE, rand::random()));
+            let wait = tokio::time::sleep(self.backoff.next(crate::RETRY_PAUSE, rand::random()));
             self.refuse(queue, &why, wait).await?;
             let (path, backend, now) = (self.path.clone(), self.backend.clone(), self.now());
             let (begun, failed, kept) = (Instant::now(), failed.take(), kept.clone());
@@ -118,6 +117,7 @@ impl Request {
     fn refuse(self, why: Error) {
         match self {
             Request::Read(.., reply) => drop(reply.send(Err(why))),
+            Request::Range(.., reply) => drop(reply.send(Err(why))),
             Request::Commit(_, reply) => drop(reply.send(Err(why))),
             Request::Grant(.., reply)
             | Request::KeepAlive(_, reply)

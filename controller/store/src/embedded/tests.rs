@@ -12,7 +12,7 @@ use std::{
 use redb::{BackendError, Builder, StorageBackend, backends::FileBackend};
 
 use super::*;
-use crate::store::{Event, Write};
+use crate::{Event, Write};
 
 /// The longest wait for something that must happen.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -13,7 +13,7 @@ use super::{
     members::{Member, Members},
     settings::EtcdConfig,
 };
-use crate::store::Error;
+use crate::Error;
 
 /// How often a call goes to each member before it fails. A connection that broke earlier fails once more before
 /// it is opened again, so one failure does not show that a member is down.
@@ -110,7 +110,7 @@ impl Calls {
             // Only an election among the members is worth waiting for until the deadline.
             failed += usize::from(outcome != Outcome::NoLeader);
             let wait = match asked % members.len() {
-                0 => backoff.next(crate::store::RETRY_PAUSE, rand::random()),
+                0 => backoff.next(crate::RETRY_PAUSE, rand::random()),
                 _ => Duration::ZERO,
             };
             let is_last = failed == ROUNDS * members.len() || Instant::now() + wait >= deadline;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use etcd_client::{CompareOp, KeyValue, PutOptions, TxnOp};
 
-use crate::store::{Compare, Entry, Revision, Write};
+use crate::{Compare, Entry, Revision, Write};
 
 /// The store's keys as they stand in etcd: behind the operator's prefix.
 #[derive(Clone)]

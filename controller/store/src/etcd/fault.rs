@@ -5,7 +5,7 @@ use std::{error::Error as Cause, io};
 use etcd_client::Error;
 
 use super::{handshake::Tls, settings::Access};
-use crate::store;
+use crate::{self as store};
 
 /// Whether a failed call may have been carried out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

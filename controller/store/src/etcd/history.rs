@@ -9,7 +9,7 @@ use super::{
     convert::{Keys, range_end},
     fault,
 };
-use crate::store::{Error, Revision};
+use crate::{Error, Revision};
 
 /// The prefix of all keys of a backbone, of any version.
 pub const OURS: &str = "/longspan/";

@@ -13,7 +13,7 @@ mod watch;
 
 use std::{sync::Arc, time::Duration};
 
-use etcd_client::{GetOptions, LeaseGrantOptions};
+use etcd_client::{GetOptions, LeaseGrantOptions, SortOrder, SortTarget};
 use futures_util::{FutureExt, future::BoxFuture};
 use longspan_task::essential;
 use tokio::sync::mpsc;
@@ -29,7 +29,7 @@ pub use self::{
     fault::Fault,
     settings::{Access, EtcdConfig, Pem},
 };
-use super::{Entry, Error, LeaseId, Revision, Snapshot, Store, Txn, Watch, Write};
+use super::{Entry, Error, LeaseId, Order, Revision, Snapshot, Store, Txn, Watch, Write};
 
 /// Keys in the first answer. Larger reads consist of several calls at one revision.
 const PAGE: usize = 1_000;
@@ -119,6 +119,36 @@ impl Etcd {
         }
     }
 
+    async fn read_range(
+        &self,
+        prefix: &str,
+        order: Order,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Snapshot, Error> {
+        let below = self.keys.full(prefix);
+        let (mut end, mut from) = (range_end(&below), below.into_bytes());
+        let mut options = GetOptions::new().with_limit(limit.try_into().unwrap_or(i64::MAX));
+        match (order, after.map(|key| self.keys.full(key).into_bytes())) {
+            (Order::Ascending, Some(after)) => from = from.max([after, vec![0]].concat()),
+            (Order::Descending, Some(after)) => end = end.min(after),
+            (_, None) => {}
+        }
+        if order == Order::Descending {
+            options = options.with_sort(SortTarget::Key, SortOrder::Descend);
+        }
+        let (options, known) = (options.with_range(end), self.history.newest());
+        let answer = self.calls.repeatable(|mut member| {
+            let (from, options) = (from.clone(), options.clone());
+            async move { member.kv.get(from, Some(options)).await }
+        });
+        let answer = answer.await?;
+        let revision = answer.header().map_or(0, |h| h.revision() as Revision);
+        self.history.check(known, revision)?;
+        let entries = answer.kvs().iter().map(|kv| self.keys.entry(kv)).collect();
+        Ok(Snapshot { revision, entries })
+    }
+
     async fn try_commit(&self, txn: Txn) -> Result<Revision, Error> {
         txn.check()?;
         let lease = txn.writes.iter().find_map(|w| match w {
@@ -155,6 +185,16 @@ impl Store for Etcd {
         at: Option<Revision>,
     ) -> BoxFuture<'a, Result<Snapshot, Error>> {
         self.read_pages(prefix, at).boxed()
+    }
+
+    fn range<'a>(
+        &'a self,
+        prefix: &'a str,
+        order: Order,
+        after: Option<&'a str>,
+        limit: usize,
+    ) -> BoxFuture<'a, Result<Snapshot, Error>> {
+        self.read_range(prefix, order, after, limit).boxed()
     }
 
     fn commit(&self, txn: Txn) -> BoxFuture<'_, Result<Revision, Error>> {

@@ -48,7 +48,7 @@ impl EtcdConfig {
     }
 
     /// Reads what opens it and checks that it fits the endpoints.
-    pub(crate) fn read(&self) -> Result<Access, String> {
+    pub fn read(&self) -> Result<Access, String> {
         let access = (self.access)()?;
         if self.endpoints.is_empty() {
             return Err("no etcd endpoint is configured".into());

@@ -12,7 +12,7 @@ use longspan_tls::authority::{Authority, Pair};
 use tempfile::TempDir;
 
 use super::{Access, Etcd, EtcdConfig, Fault, Pem};
-use crate::store::{Error, Store, Txn, Write, test_etcd};
+use crate::{Error, Store, Txn, Write, test_etcd};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const PREFIX: &str = "/school";

@@ -9,7 +9,7 @@ use super::{
     convert::{Keys, range_end},
     members::Member,
 };
-use crate::store::{Batch, Error, Event, Revision};
+use crate::{Batch, Error, Event, Revision};
 
 /// After this many failures in a row at the same revision, about 15 s, a warning is logged.
 const WARN_AFTER: u32 = 10;
@@ -50,7 +50,7 @@ impl Watcher {
             if self.next != before {
                 backoff.reset();
             }
-            tokio::time::sleep(backoff.next(crate::store::RETRY_PAUSE, rand::random())).await;
+            tokio::time::sleep(backoff.next(crate::RETRY_PAUSE, rand::random())).await;
         }
     }
 

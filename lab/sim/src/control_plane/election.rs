@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use longspan_controller::state::{Input, State, record};
+use longspan_core::state::{Input, State, record};
 
 use super::{CAMPAIGN_EVERY, Event};
 use crate::world::{self, World};

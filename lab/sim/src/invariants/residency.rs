@@ -1,6 +1,6 @@
 //! [`Invariant::NoForbiddenCountry`] for tracks, calls and logs.
 
-use longspan_controller::state::record::Scope;
+use longspan_core::state::record::Scope;
 use longspan_relay::forward::TrackView;
 
 use super::{Invariant, broken};

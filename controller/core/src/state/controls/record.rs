@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use longspan_api::{ApiRole, Permissions, Quotas};
-use longspan_proto::ids::{self, Stream};
+use longspan_api::{Permissions, Quotas};
+use longspan_proto::ids::{self, RoomName, Stream};
+use longspan_store::{Limit, Resource};
 use serde::{Deserialize, Serialize};
 
-use crate::state::record::Policy;
+use crate::state::{key, record::Policy};
 
 const DAY_MS: u64 = 24 * 3_600_000;
 /// How long a removal refuses earlier tokens.
@@ -14,7 +15,7 @@ const REMOVAL_MS: u64 = 30 * DAY_MS;
 /// How long permissions last if their room is not ended before: longer than any class.
 const PERMISSIONS_MS: u64 = DAY_MS;
 
-/// `platform/tenants/{tenant}/tenant`
+/// A tenant. The tenant `default` exists without one of these.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Tenant {
     /// When it was created.
@@ -25,7 +26,14 @@ pub struct Tenant {
     pub policy: Option<Policy>,
 }
 
-/// `platform/tenants/{tenant}/rooms/{room}/control`: a room that was created or ended, or has stopped streams.
+impl Resource for Tenant {
+    const KIND: &str = "tenant";
+    const KEYS: &[&str] = key::TENANT;
+    const LIMIT: Limit = Limit::total(10_000, "tenants", "remove unused ones");
+    type Id = ids::Tenant;
+}
+
+/// A room that was created or ended, or has stopped streams.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Control {
@@ -72,16 +80,28 @@ impl Control {
     pub fn is_closed(&self, now_ms: u64) -> bool {
         now_ms < self.closed_until_ms
     }
+}
 
-    /// Whether it can be deleted. It outlasts the permissions that its end has cancelled.
-    pub fn has_expired(&self, now_ms: u64) -> bool {
+impl Resource for Control {
+    const KIND: &str = "room";
+    const KEYS: &[&str] = key::CONTROL;
+    /// Recently ended rooms count too.
+    const LIMIT: Limit = Limit::per_tenant(50_000, "created rooms", "end those that are over");
+    type Id = RoomName;
+
+    fn tenant(&self, room: &RoomName) -> Option<ids::Tenant> {
+        Some(room.tenant.clone())
+    }
+
+    /// It outlasts the permissions that its end has cancelled.
+    fn has_expired(&self, now_ms: u64) -> bool {
         let stops = self.stopped.values().map(|stop| stop.until_ms);
         let last = stops.fold(self.ended_ms.max(self.closed_until_ms), u64::max);
         !self.is_created() && self.recording.is_none() && last + PERMISSIONS_MS < now_ms
     }
 }
 
-/// `platform/tenants/{tenant}/rooms/{room}/identities/{hash of the identity}`
+/// What one identity may not do in a room.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Restriction {
@@ -117,19 +137,24 @@ impl Restriction {
     }
 }
 
-/// `platform/api-tokens/{name}`
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ApiToken {
-    /// SHA-256 of the token, in hex.
-    pub hash: String,
-    /// What it may do.
-    pub role: ApiRole,
-    /// The tenant of an `app` token.
-    pub tenant: Option<ids::Tenant>,
-    /// When it was created.
-    pub created_ms: u64,
-    /// When it expires.
-    pub expires_ms: Option<u64>,
+impl Resource for Restriction {
+    const KIND: &str = "restriction";
+    const KEYS: &[&str] = key::RESTRICTION;
+    const LIMIT: Limit = Limit::per_tenant(100_000, "restricted identities", "unban some");
+    /// The room, and the hash of the identity.
+    type Id = (RoomName, String);
+
+    fn tenant(&self, (room, _): &Self::Id) -> Option<ids::Tenant> {
+        Some(room.tenant.clone())
+    }
+
+    fn indexes(&self, (room, _): &Self::Id) -> Vec<String> {
+        vec![room.to_string()]
+    }
+
+    fn has_expired(&self, now_ms: u64) -> bool {
+        self.in_effect(now_ms, 0).is_none()
+    }
 }
 
 #[cfg(test)]

@@ -33,7 +33,7 @@ use super::{
     pool::Pool,
     record,
 };
-use crate::store::Error;
+use longspan_store::Error;
 
 /// Events are gathered for this long before groups are reconciled: a relay that dies changes dozens of
 /// groups at once.
@@ -144,7 +144,8 @@ impl State {
         (self.groups.creating, self.groups.restoring) = (false, false);
         for (id, known) in &mut self.groups.known {
             let stored = self.mirror.get(&Key::Group(*id));
-            let stored = stored.and_then(|stored| record::read::<record::Group>(&stored.value));
+            let stored =
+                stored.and_then(|stored| longspan_store::decode::<record::Group>(&stored.value));
             known.is_stored = stored.as_ref() == Some(&known.record);
             known.commit_pending = false;
         }
@@ -233,7 +234,7 @@ impl State {
             return Err(format!("group {id} does not list {node} with this disk"));
         }
         let stored = self.mirror.get(&Key::Group(id));
-        if stored.is_some_and(|s| record::read::<record::Group>(&s.value).is_none()) {
+        if stored.is_some_and(|s| longspan_store::decode::<record::Group>(&s.value).is_none()) {
             return Err(format!(
                 "the record of group {id} was written by a newer version"
             ));
@@ -323,7 +324,7 @@ impl State {
         }
         let stored = self.mirror.get(&Key::LastGroup);
         let last = stored.map(|stored| {
-            let last: Option<record::LastGroup> = record::read(&stored.value);
+            let last: Option<record::LastGroup> = longspan_store::decode(&stored.value);
             last.map(|last| last.id)
         });
         if let Some(None) = last {
@@ -332,11 +333,11 @@ impl State {
         }
         let mut records = Vec::new();
         if let Some(id) = highest.filter(|id| last.flatten() < Some(*id)) {
-            let value = record::write(&record::LastGroup { id });
+            let value = longspan_store::encode(&record::LastGroup { id });
             records.push((Key::LastGroup, Some(value)));
         }
         for (id, record) in &groups {
-            records.push((Key::Group(*id), Some(record::write(record))));
+            records.push((Key::Group(*id), Some(longspan_store::encode(record))));
             if let Some(known) = self.groups.known.get_mut(id) {
                 known.commit_pending = true;
             }
@@ -390,7 +391,8 @@ impl State {
     /// Ids for new groups, above all that were assigned before.
     fn new_group_ids(&self, count: usize) -> Vec<GroupId> {
         let last = self.mirror.get(&Key::LastGroup);
-        let last = last.and_then(|stored| record::read::<record::LastGroup>(&stored.value));
+        let last =
+            last.and_then(|stored| longspan_store::decode::<record::LastGroup>(&stored.value));
         let known = self.groups.known.keys().next_back().copied();
         let mut last = last.map(|last| last.id).max(known);
         let next = || {

@@ -12,7 +12,7 @@ use super::super::{
     pool::{Pool, is_allowed},
     record,
 };
-use crate::store::{Compare, Error};
+use longspan_store::{Compare, Error};
 
 /// How often a placement is repeated because the store has changed.
 const MAX_RETRIES: u32 = 5;
@@ -93,7 +93,7 @@ impl State {
                 room: name.clone(),
                 attempt,
             },
-            records: vec![(key, Some(record::write(&record)))],
+            records: vec![(key, Some(longspan_store::encode(&record)))],
             condition: group.map(|group| Compare::Present(Key::Group(group).to_string())),
             event: None,
             audit_actor: None,

@@ -21,7 +21,7 @@ use longspan_proto::{
 pub use longspan_routing::Now;
 
 pub use self::{node::*, operator::*};
-use crate::store::{self, Batch, Entry, LeaseId, Revision, Snapshot, Txn};
+use longspan_store::{self as store, Batch, Entry, LeaseId, Revision, Snapshot, Txn};
 
 /// A node's session connection, numbered by the driver; never reused.
 pub type Conn = u64;
@@ -50,7 +50,7 @@ pub enum Input {
     StoreLost(Arc<str>),
     /// The store's era was raised.
     EraRaised(u16),
-    /// The watch reports changes below [`ROOT`](super::key::ROOT).
+    /// The watch reports changes below [`ROOT`](longspan_store::ROOT).
     StoreChanged(Batch),
     /// The store answered a call.
     StoreReplied(CallId, Result<StoreReply, store::Error>),
@@ -133,8 +133,8 @@ pub enum StoreCall {
     Read(String),
     /// See [`store::Store::commit`].
     Commit(Txn),
-    /// A commit that also writes this audit record.
-    Audited(Txn, serde_json::Value),
+    /// A commit that also writes the audit record of an event, with its actor; none: this controller.
+    Audited(Txn, Option<String>, Box<Event>),
     /// See [`store::Store::grant`].
     Grant(LeaseId, Duration),
     /// See [`store::Store::keep_alive`].

@@ -9,7 +9,7 @@ use super::super::{
     key::GroupId,
     record::{self, TransferId},
 };
-use crate::store::LeaseId;
+use longspan_store::LeaseId;
 
 /// A node's first message. It restores what the controller or its store may have lost.
 #[derive(Debug, Clone, PartialEq)]

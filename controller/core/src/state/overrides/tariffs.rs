@@ -11,11 +11,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::state::{
     Now, State,
-    key::{Key, PlatformKey},
-    record,
+    key::{self, Key, PlatformKey},
 };
+use longspan_store::{Limit, Resource};
 
-/// `platform/tariffs/{net}`: the terms of a net. Amounts are in the operator's currency.
+/// The terms of a net. Amounts are in the operator's currency.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Tariff {
@@ -29,6 +29,14 @@ pub struct Tariff {
     pub over_budget: u8,
     /// The start of the month of which that is true, Unix ms.
     pub month_ms: u64,
+}
+
+impl Resource for Tariff {
+    const KIND: &str = "tariff";
+    const KEYS: &[&str] = key::TARIFF;
+    /// A node is on at most nine nets.
+    const LIMIT: Limit = Limit::total(64, "tariffs", "remove unused ones");
+    type Id = Net;
 }
 
 impl Tariff {
@@ -72,7 +80,7 @@ impl State {
     pub(super) fn read_tariffs(&mut self) {
         let stored = self.mirror.iter().filter_map(|(key, stored)| match key {
             Key::Platform(PlatformKey::Tariff(net)) => {
-                Some((net.clone(), record::read(&stored.value)?))
+                Some((net.clone(), longspan_store::decode(&stored.value)?))
             }
             _ => None,
         });

@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use super::super::{Now, RequestError, State, calls::Initiator, commit::Change, key::Key, record};
-use crate::store::Compare;
+use longspan_store::Compare;
 
 /// How long a class stays after its last use: far longer than the commit of a policy that uses it again takes.
 const KEPT_UNUSED: Duration = Duration::from_secs(120);

@@ -6,7 +6,7 @@ use super::super::{
     DefaultPolicyRequest, Now, RequestError, State,
     record::{Policy, Retention},
 };
-use crate::store::Compare;
+use longspan_store::Compare;
 
 /// The limits of `new`, and those of `old` where it has none.
 pub(super) fn merge(new: Retention, old: Retention) -> Retention {

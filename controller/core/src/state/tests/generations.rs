@@ -157,9 +157,14 @@ fn check(world: &World, asked: &BTreeMap<(usize, RequestId), usize>) {
         }
     }
     // No record in the store has a generation that was not committed.
-    for entry in world.engine.read(key::ROOT, None).unwrap().entries {
+    for entry in world
+        .engine
+        .read(longspan_store::ROOT, None)
+        .unwrap()
+        .entries
+    {
         if let Some(key::Key::Stream(room, stream)) = key::Key::parse(&entry.key) {
-            let record: record::Stream = record::read(&entry.value).unwrap();
+            let record: record::Stream = longspan_store::decode(&entry.value).unwrap();
             let key = key::Key::Generation(room, stream).to_string();
             assert!(committed[&key].contains(&record.generation));
         }

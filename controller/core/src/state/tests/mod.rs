@@ -37,7 +37,7 @@ use longspan_topology::{
 };
 
 use super::{key::Target, *};
-use crate::store::{self, Error, LeaseId, Txn, Write, embedded::Engine};
+use longspan_store::{self as store, Error, LeaseId, Txn, Write, embedded::Engine};
 
 pub fn node(name: &str) -> NodeId {
     NodeId::new(name).unwrap()
@@ -234,7 +234,7 @@ impl World {
         } else {
             self.controllers[index].state.election
         };
-        let snapshot = self.engine.read(key::ROOT, None).unwrap();
+        let snapshot = self.engine.read(longspan_store::ROOT, None).unwrap();
         let controller = &mut self.controllers[index];
         controller.watched = snapshot.revision;
         controller.calls.clear();
@@ -353,7 +353,9 @@ impl World {
             return false;
         };
         let audit = match &call {
-            StoreCall::Audited(_, record) => Some(record.clone()),
+            StoreCall::Audited(_, actor, what) => {
+                Some(serde_json::json!({"actor": actor, "what": what}))
+            }
             _ => None,
         };
         let result = self.make(call);
@@ -389,7 +391,7 @@ impl World {
                     found.into_iter().find(|e| *e.key == *key),
                 ))
             }
-            StoreCall::Commit(txn) | StoreCall::Audited(txn, _) => {
+            StoreCall::Commit(txn) | StoreCall::Audited(txn, ..) => {
                 self.engine.commit(&txn).map(StoreReply::Committed)
             }
             StoreCall::Grant(id, ttl) => {
@@ -417,7 +419,7 @@ impl World {
         let from = self.controllers[index].watched + 1;
         let Some(batch) = self
             .engine
-            .since(key::ROOT, from)
+            .since(longspan_store::ROOT, from)
             .ok()
             .and_then(|batches| batches.into_iter().next())
         else {
@@ -481,9 +483,9 @@ impl World {
 
     /// The keys in the store below the root, without the election and the list of nodes that were here once.
     pub fn keys(&self) -> Vec<String> {
-        let snapshot = self.engine.read(key::ROOT, None).unwrap();
+        let snapshot = self.engine.read(longspan_store::ROOT, None).unwrap();
         let keys = snapshot.entries.iter();
-        keys.map(|e| e.key.strip_prefix(key::ROOT).unwrap().to_owned())
+        keys.map(|e| e.key.strip_prefix(longspan_store::ROOT).unwrap().to_owned())
             .filter(|key| !key.starts_with("election") && !key.starts_with("known/"))
             .collect()
     }
@@ -569,13 +571,13 @@ impl Controller {
 /// All generations that were ever committed, by key, from the store's history.
 pub fn issued(engine: &Engine) -> BTreeMap<String, Vec<(Generation, String)>> {
     let mut issued: BTreeMap<String, Vec<_>> = BTreeMap::new();
-    for batch in engine.since(key::ROOT, engine.oldest()).unwrap() {
+    for batch in engine.since(longspan_store::ROOT, engine.oldest()).unwrap() {
         for event in batch.events {
             let store::Event::Put(entry) = event else {
                 continue;
             };
             if let Some(key::Key::Generation(..)) = key::Key::parse(&entry.key) {
-                let record: record::Issued = record::read(&entry.value).unwrap();
+                let record: record::Issued = longspan_store::decode(&entry.value).unwrap();
                 let list = issued.entry(entry.key.to_string()).or_default();
                 list.push((record.generation, entry.value.to_string()));
             }

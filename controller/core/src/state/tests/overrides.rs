@@ -264,7 +264,7 @@ fn conflicting_change_or_lost_store_changes_nothing() {
 fn overrides_written_by_others_are_applied() {
     let (mut world, _) = backbone();
     let put = Write::Put {
-        key: format!("{}overrides/links/bj-relay-1/sg-relay-1/*/cost", key::ROOT),
+        key: format!("{}overrides/links/bj-relay-1/sg-relay-1/*/cost", longspan_store::ROOT),
         value: r#"{"v":1,"kind":"cost_added","added_us":9000,"reason":"r","owner":"o","since_ms":1,"until_ms":null}"#.into(),
         lease: None,
     };
@@ -533,7 +533,7 @@ fn overrides_with_unknown_keys_are_ignored_and_kept() {
         "overrides/links/zone:hk/zone:sg/*/cordon",
     ];
     let put = |key| Write::Put {
-        key: format!("{}{key}", key::ROOT),
+        key: format!("{}{key}", longspan_store::ROOT),
         value: r#"{"v":1,"kind":"cordon","reason":"r","owner":"o","since_ms":1,"until_ms":null}"#
             .into(),
         lease: None,
@@ -556,7 +556,7 @@ fn overrides_with_unknown_keys_are_ignored_and_kept() {
 fn nets_are_stored_and_distributed() {
     let mut world = World::new();
     let mut joining = join("hk-relay-1", 1, 0);
-    assert!(!record::write(&joining.node).contains("nets"));
+    assert!(!longspan_store::encode(&joining.node).contains("nets"));
     joining.node.nets = vec![api::NodeNet {
         net: "line".parse().unwrap(),
         addresses: vec!["hk.example.com:7443".into()],

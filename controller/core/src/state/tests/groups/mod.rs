@@ -55,7 +55,7 @@ pub fn stored(world: &World, id: GroupId) -> record::Group {
     let key = key::Key::Group(id).to_string();
     let found = world.engine.read(&key, None).unwrap().entries;
     let entry = found.iter().find(|entry| *entry.key == *key);
-    record::read(&entry.expect("it is stored").value).unwrap()
+    longspan_store::decode(&entry.expect("it is stored").value).unwrap()
 }
 
 pub fn all_stored(world: &World) -> Vec<GroupId> {

@@ -5,17 +5,19 @@ use std::{
     time::Duration,
 };
 
-use longspan_api::{self as api, TenantUsage};
+use longspan_api::{self as api, Page, TenantUsage};
+use longspan_core::state::{State, controls::CountedRoom};
 use longspan_proto::{
     control::{ParticipantsQuery, RoomUsage, Usage, UsageQuery, answer::Reply, query::Request},
     ids::{NodeId, RoomName, Tenant},
 };
+use longspan_store::clock::unix_ms;
 use tokio::time::{Instant, sleep};
 
-use super::{Author, Error, Platform, rooms::CLOSED_FOR};
 use crate::{
-    clock::unix_ms,
-    state::{State, controls::CountedRoom},
+    Error,
+    context::Context,
+    rooms::{CLOSED_FOR, Rooms},
 };
 
 /// An edge learns of other edges' participants within twice this time.
@@ -89,16 +91,30 @@ fn elsewhere(rooms: &[CountedRoom], reports: &BTreeMap<NodeId, Usage>) -> BTreeM
     wanted.into_iter().map(of_edge).collect()
 }
 
-impl Platform {
+/// See the [module](self).
+pub struct Participants {
+    cx: Context,
+    rooms: Rooms,
+}
+
+impl Participants {
+    pub(crate) fn new(cx: &Context, rooms: &Rooms) -> Participants {
+        let (cx, rooms) = (cx.clone(), rooms.clone());
+        Participants { cx, rooms }
+    }
+
     /// One page of a room's participants.
-    pub async fn participants(
+    pub async fn page(
         &self,
         room: &RoomName,
         after: String,
         limit: usize,
     ) -> Result<api::Participants, Error> {
         let name = room.clone();
-        let known = self.inspect(move |state| (state.edges_of(&name), state.restrictions(&name)));
+        let known = self
+            .cx
+            .backbone
+            .inspect(move |state| (state.edges_of(&name), state.restrictions(&name)));
         let (edges, restrictions) = known.await?;
         let request = Request::Participants(ParticipantsQuery {
             tenant: room.tenant.to_string(),
@@ -107,8 +123,7 @@ impl Platform {
             // One more shows whether there is a next page.
             limit: limit as u32 + 1,
         });
-        let requests: Vec<_> = edges.into_iter().map(|it| (it, request.clone())).collect();
-        let (replies, applied) = self.query_edges(requests).await;
+        let (replies, applied) = self.cx.backbone.broadcast(edges, request).await;
         let mut merged = BTreeMap::new();
         for (edge, reply) in replies {
             let Reply::Participants(page) = reply else {
@@ -141,12 +156,12 @@ impl Platform {
                 }
             }
         }
-        let has_more = merged.len() > limit;
-        let participants: Vec<_> = merged.into_values().take(limit).collect();
-        let last = participants.last().filter(|_| has_more);
+        let page = Page::new(merged.into_values().collect(), limit, false, |last| {
+            last.identity.clone()
+        });
         Ok(api::Participants {
-            next: last.map(|it| it.identity.clone()),
-            participants,
+            participants: page.items,
+            next: page.next,
             unreached: applied.unreached,
         })
     }
@@ -154,7 +169,11 @@ impl Platform {
     /// What a tenant uses now, at the edges that answer.
     pub async fn tenant_usage(&self, tenant: &Tenant) -> Result<TenantUsage, Error> {
         let name = tenant.clone();
-        let (usage, edges) = self.inspect(move |state| state.tenant_usage(&name)).await?;
+        let (usage, edges) = self
+            .cx
+            .backbone
+            .inspect(move |state| state.tenant_usage(&name))
+            .await?;
         let reports = self
             .reports(edges.into_iter().map(|it| (it, None)).collect())
             .await;
@@ -171,7 +190,7 @@ impl Platform {
     async fn reports(&self, edges: Vec<(NodeId, Option<Usage>)>) -> BTreeMap<NodeId, Usage> {
         let request = |(edge, elsewhere)| (edge, Request::Usage(UsageQuery { elsewhere }));
         let requests: Vec<_> = edges.into_iter().map(request).collect();
-        let replies = self.query_edges(requests).await.0.into_iter();
+        let replies = self.cx.backbone.query_edges(requests).await.0.into_iter();
         let usages = replies.filter_map(|(edge, reply)| match reply {
             Reply::Usage(usage) => Some((edge, usage)),
             _ => None,
@@ -181,12 +200,17 @@ impl Platform {
 
     /// Exchanges counts between the edges of rooms with limits. An edge that does not answer keeps its last counts
     /// until its lease expires.
-    pub(super) async fn count_participants(&self) {
+    pub(crate) async fn count(&self) {
         let mut reports = BTreeMap::new();
         let mut empty_since = BTreeMap::new();
         loop {
             sleep(INTERVAL).await;
-            let rooms = self.inspect(State::counted_rooms).await.unwrap_or_default();
+            let rooms = self
+                .cx
+                .backbone
+                .inspect(State::counted_rooms)
+                .await
+                .unwrap_or_default();
             let edges = elsewhere(&rooms, &reports);
             reports.retain(|edge, _| edges.contains_key(edge));
             let edges = edges.into_iter().map(|(edge, usage)| (edge, Some(usage)));
@@ -213,19 +237,16 @@ impl Platform {
             let total = totals.get(&(name.tenant.to_string(), name.room.to_string()));
             let is_empty = !room.has_sessions && total.is_none_or(|it| it.0 == 0);
             if !is_empty && control.started_ms == 0 {
-                let started = self.update_room(&name, |control| {
-                    control.started_ms = unix_ms();
-                    Ok(())
+                let started = self.cx.change(|tx| {
+                    self.rooms
+                        .update(tx, &name, |control| control.started_ms = unix_ms())
                 });
                 let _ = started.await;
             } else if is_empty && control.started_ms > 0 {
                 let since = before.get(&name).copied().unwrap_or_else(Instant::now);
-                let author = Author {
-                    owner: format!("controller:{}", self.id),
-                    reason: "it was empty".into(),
-                };
+                let author = self.cx.author("it was empty");
                 if since.elapsed() < limit
-                    || self.end_room(&name, CLOSED_FOR, &author).await.is_err()
+                    || self.rooms.end(&name, CLOSED_FOR, &author).await.is_err()
                 {
                     empty_since.insert(name, since);
                 }

@@ -12,7 +12,7 @@ use longspan_records::{Filter, Kind, Record, block};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{Error, Platform};
+use crate::{Error, backbone::Backbone};
 
 /// How long a node has for one page.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -36,7 +36,7 @@ pub struct Coverage {
     pub damaged: u32,
 }
 
-impl Platform {
+impl Backbone {
     /// Passes the matching records of all known nodes to `take`, each node's in the order of writing. Nodes that are down
     /// or do not answer have an error.
     pub async fn gather_records(
@@ -91,7 +91,7 @@ impl Platform {
                 break Some("it has too many records; request a shorter time".into());
             }
             let request = Request::Records(query.clone());
-            let page = match self.handle.query(&id, request, PAGE_TIMEOUT).await {
+            let page = match self.query(&id, request, PAGE_TIMEOUT).await {
                 Ok(Reply::Records(page)) => page,
                 Ok(_) => break Some("its reply is unknown".into()),
                 Err(why) => break Some(why),

@@ -1,0 +1,11 @@
+//! What the leading controller knows and decides. Pure: the controller and the simulator drive the same code.
+//!
+//! * [`state`]: nodes, rooms, streams, overrides and placement groups; `placement`: chooses the relays of groups.
+//! * [`diagnosis`]: explains interrupted playback from the nodes' telemetry.
+
+pub mod diagnosis;
+pub mod limits;
+mod placement;
+pub mod state;
+
+pub use limits::Limits;

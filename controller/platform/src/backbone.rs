@@ -1,0 +1,147 @@
+//! How services reach the leader's loop: its state, and the nodes' sessions.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::future::{BoxFuture, FutureExt, join_all};
+use longspan_api::{Applied, UnreachedEdge};
+use longspan_core::state::{Keys, State};
+use longspan_proto::{
+    control::{answer::Reply, query},
+    ids::NodeId,
+};
+use longspan_store::{self as store, Revision};
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    time::timeout,
+};
+
+use crate::{Error, feed::Feed};
+
+/// How long edges have to answer. The farthest needs half a second.
+const EDGE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long the state may take to learn of a change from the store's watch.
+const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Receives a node's reply to a query, or why there is none.
+pub type Replier = oneshot::Sender<Result<Reply, String>>;
+
+/// A request to the loop. It is dropped if this controller does not lead.
+pub enum Request {
+    /// Reads the state.
+    Inspect(Box<dyn FnOnce(&State) + Send>),
+    /// A request to a node.
+    Query(NodeId, Box<query::Request>, Replier),
+    /// The keys of users' tokens, for edges.
+    UserKeys(Keys),
+}
+
+/// See the [module](self).
+#[derive(Clone)]
+pub struct Backbone {
+    send: Arc<dyn Fn(Request) -> BoxFuture<'static, ()> + Send + Sync>,
+    watched: watch::Receiver<Option<Revision>>,
+    /// Events as JSON.
+    pub events: Feed,
+}
+
+impl Backbone {
+    /// `watched`: the state has all changes in the store up to this revision; none: this controller does not lead.
+    pub fn new<M: From<Request> + Send + 'static>(
+        inbox: mpsc::Sender<M>,
+        watched: watch::Receiver<Option<Revision>>,
+        events: Feed,
+    ) -> Backbone {
+        let send = Arc::new(move |request: Request| {
+            let inbox = inbox.clone();
+            // Fails only while the controller stops.
+            async move { drop(inbox.send(request.into()).await) }.boxed()
+        });
+        Backbone {
+            send,
+            watched,
+            events,
+        }
+    }
+
+    pub(crate) async fn send(&self, request: Request) {
+        if self.watched.borrow().is_some() {
+            (self.send)(request).await;
+        }
+    }
+
+    /// Reads the leader's state. This waits for a route computation in progress.
+    pub async fn inspect<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&State) -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let (reply, answer) = oneshot::channel();
+        let read = Box::new(move |state: &State| drop(reply.send(read(state))));
+        self.send(Request::Inspect(read)).await;
+        answer.await.map_err(|_| store::Error::Deposed.into())
+    }
+
+    /// Waits until the state has the change of this revision.
+    pub(crate) async fn in_effect(&self, revision: Revision) -> Result<(), Error> {
+        let mut watched = self.watched.clone();
+        let reached = watched.wait_for(|watched| *watched >= Some(revision));
+        match timeout(WATCH_TIMEOUT, reached).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(Error::Unavailable(
+                "the change is stored, but is not in effect yet".into(),
+            )),
+        }
+    }
+
+    /// Sends a request to a node and waits at most `wait` for its reply. The error says why there is none.
+    pub(crate) async fn query(
+        &self,
+        node: &NodeId,
+        request: query::Request,
+        wait: Duration,
+    ) -> Result<Reply, String> {
+        let (reply, answer) = oneshot::channel();
+        let query = async {
+            self.send(Request::Query(node.clone(), request.into(), reply))
+                .await;
+            answer.await
+        };
+        match timeout(wait, query).await {
+            Ok(Ok(Ok(Reply::Error(why)))) => Err(why),
+            Ok(Ok(reply)) => reply,
+            Ok(Err(_)) => Err(store::Error::Deposed.to_string()),
+            Err(_) => Err(format!("no response within {wait:?}")),
+        }
+    }
+
+    /// Sends a request to all these edges at once. Returns their replies, and the edges that sent none.
+    pub(crate) async fn query_edges(
+        &self,
+        requests: Vec<(NodeId, query::Request)>,
+    ) -> (Vec<(NodeId, Reply)>, Applied) {
+        let queries = requests.into_iter().map(async |(edge, request)| {
+            let reply = self.query(&edge, request, EDGE_TIMEOUT).await;
+            (edge, reply)
+        });
+        let (mut replies, mut applied) = (Vec::new(), Applied::default());
+        for (edge, reply) in join_all(queries.collect::<Vec<_>>()).await {
+            match reply {
+                Ok(reply) => replies.push((edge, reply)),
+                Err(reason) => applied.unreached.push(UnreachedEdge {
+                    edge: edge.into(),
+                    reason,
+                }),
+            }
+        }
+        (replies, applied)
+    }
+
+    /// The same with one request for all.
+    pub(crate) async fn broadcast(
+        &self,
+        edges: Vec<NodeId>,
+        request: query::Request,
+    ) -> (Vec<(NodeId, Reply)>, Applied) {
+        let requests = edges.into_iter().map(|edge| (edge, request.clone()));
+        self.query_edges(requests.collect()).await
+    }
+}

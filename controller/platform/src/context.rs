@@ -1,0 +1,83 @@
+//! What every service works with.
+
+use std::{path::PathBuf, sync::Arc};
+
+use longspan_proto::ids::NodeId;
+use longspan_store::{Author, Collection, Leader, Transaction};
+
+use crate::{
+    Error,
+    backbone::Backbone,
+    outbound::Outbound,
+    vault::{Cipher, DataKey, Vault},
+};
+
+/// One controller's configuration.
+pub struct Settings {
+    /// This controller.
+    pub id: NodeId,
+    /// Encrypts secrets for the store.
+    pub vault: Vault,
+    /// Sends requests to tenants' servers.
+    pub outbound: Outbound,
+    /// Its file of users' keys.
+    pub key_file: Option<PathBuf>,
+}
+
+/// The leader's store and backbone, for one term.
+#[derive(Clone)]
+pub(crate) struct Context {
+    pub settings: Arc<Settings>,
+    pub leader: Leader,
+    pub backbone: Backbone,
+    data_key: Collection<DataKey>,
+}
+
+impl Context {
+    pub fn new(settings: Arc<Settings>, leader: Leader, backbone: Backbone) -> Context {
+        let data_key = leader.collection();
+        Context {
+            settings,
+            leader,
+            backbone,
+            data_key,
+        }
+    }
+
+    /// Commits a change, and returns the plan's result.
+    pub async fn change<T>(
+        &self,
+        plan: impl FnMut(&mut Transaction) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        Ok(self.leader.transact(plan).await?.0)
+    }
+
+    /// The same for a resource that the state mirrors. Also waits until the state has it.
+    pub async fn change_state<T>(
+        &self,
+        plan: impl FnMut(&mut Transaction) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let (value, revision) = self.leader.transact(plan).await?;
+        self.backbone.in_effect(revision).await.map(|()| value)
+    }
+
+    /// The key of the store's secrets. Once this controller has wrapped it, it needs no call to the store.
+    pub async fn cipher(&self) -> Result<Cipher, Error> {
+        let (vault, stored) = (
+            &self.settings.vault,
+            self.data_key.read().await?.get(&()).cloned(),
+        );
+        match stored.filter(|stored| vault.has_wrapped(stored)) {
+            Some(stored) => vault.cipher(&stored),
+            None => vault.open(self.leader.store()).await,
+        }
+    }
+
+    /// This controller as the author of a change.
+    pub fn author(&self, reason: &str) -> Author {
+        Author {
+            owner: format!("controller:{}", self.settings.id),
+            reason: reason.into(),
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! Sends each edge its jobs, and keeps their statuses.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use longspan_core::state::{Conn, jobs::JobEdge};
+use longspan_proto::{
+    control::{Job, Jobs, answer::Reply, query::Request},
+    ids::NodeId,
+};
+use parking_lot::Mutex;
+use tokio::{sync::Notify, time::Instant};
+
+use super::placement::{Edge, Edges};
+use crate::backbone::Backbone;
+
+/// How often an edge is asked: while it has jobs, and without any.
+const POLL: Duration = Duration::from_secs(1);
+const IDLE_POLL: Duration = Duration::from_secs(10);
+/// For this long after its jobs have changed, it is asked as often as possible.
+const EAGER: Duration = Duration::from_secs(5);
+/// An edge that does not answer for this long is lost. Caches keep 10 s, so its replacement misses nothing.
+const LOST_AFTER: Duration = Duration::from_secs(3);
+
+/// Clones are the same board.
+#[derive(Clone, Default)]
+pub struct Board(Arc<Mutex<Contacts>>, Arc<Notify>);
+
+#[derive(Default)]
+struct Contacts {
+    edges: Edges,
+    queries: BTreeMap<NodeId, Queries>,
+}
+
+#[derive(Default)]
+struct Queries {
+    sent: Option<(Conn, Vec<Job>)>,
+    changed: Option<Instant>,
+    asked: Option<Instant>,
+    is_under_way: bool,
+    silent_since: Option<Instant>,
+}
+
+impl Board {
+    /// Reads what is known of the edges.
+    pub fn edges<T>(&self, read: impl FnOnce(&Edges) -> T) -> T {
+        read(&self.0.lock().edges)
+    }
+
+    /// Changes what is known, until the edges report again.
+    pub fn with_edges<T>(&self, change: impl FnOnce(&mut Edges) -> T) -> T {
+        change(&mut self.0.lock().edges)
+    }
+
+    /// Takes the edges that exist now, and forgets the others.
+    pub fn set_edges(&self, present: Vec<JobEdge>) {
+        let Contacts { edges, queries } = &mut *self.0.lock();
+        let mut before = std::mem::take(edges);
+        for info in present {
+            let silent_since = &mut queries.entry(info.id.clone()).or_default().silent_since;
+            if info.conn.is_none() {
+                silent_since.get_or_insert_with(Instant::now);
+            }
+            let known = before.remove(&info.id);
+            let edge = Edge {
+                is_lost: silent_since.is_some_and(|it| it.elapsed() >= LOST_AFTER),
+                jobs: known.as_ref().map_or(0, |it| it.jobs),
+                // A new process may have another directory, or none.
+                report: known
+                    .filter(|it| it.info.boot == info.boot)
+                    .and_then(|it| it.report),
+                info,
+            };
+            edges.insert(edge.info.id.clone(), edge);
+        }
+        queries.retain(|id, _| edges.contains_key(id));
+    }
+
+    /// Has the next round begin at once: a request has changed the work.
+    pub fn wake(&self) {
+        self.1.notify_one();
+    }
+
+    /// Waits for [`wake`](Self::wake).
+    pub async fn woken(&self) {
+        self.1.notified().await;
+    }
+
+    /// Takes all jobs. Sends the edges theirs, where those have changed or a status is due. Does not wait for the answers.
+    pub fn send(&self, backbone: &Backbone, mut wanted: BTreeMap<NodeId, Vec<Job>>) {
+        let Contacts { edges, queries } = &mut *self.0.lock();
+        for (id, edge) in edges {
+            let jobs = wanted.remove(id).unwrap_or_default();
+            edge.jobs = jobs.len();
+            let queries = queries.get_mut(id).filter(|it| !it.is_under_way);
+            let (Some(conn), Some(queries)) = (edge.info.conn, queries) else {
+                continue;
+            };
+            let is_changed = queries
+                .sent
+                .as_ref()
+                .is_none_or(|it| (it.0, &it.1) != (conn, &jobs));
+            let is_eager = queries.changed.is_some_and(|it| it.elapsed() < EAGER);
+            let pause = match jobs.is_empty() {
+                true if queries.silent_since.is_none() => IDLE_POLL,
+                false if is_eager => Duration::ZERO,
+                _ => POLL,
+            };
+            if is_changed {
+                queries.changed = Some(Instant::now());
+            } else if queries.asked.is_some_and(|it| it.elapsed() < pause) {
+                continue;
+            }
+            queries.sent = Some((conn, jobs.clone()));
+            (queries.asked, queries.is_under_way) = (Some(Instant::now()), true);
+            queries.silent_since.get_or_insert_with(Instant::now);
+            tokio::spawn(ask(self.0.clone(), backbone.clone(), id.clone(), jobs));
+        }
+    }
+}
+
+async fn ask(contacts: Arc<Mutex<Contacts>>, backbone: Backbone, id: NodeId, jobs: Vec<Job>) {
+    let reply = backbone
+        .query(&id, Request::Jobs(Jobs { jobs }), LOST_AFTER)
+        .await;
+    let Contacts { edges, queries } = &mut *contacts.lock();
+    if let (Some(edge), Some(queries)) = (edges.get_mut(&id), queries.get_mut(&id)) {
+        queries.is_under_way = false;
+        if let Ok(Reply::Jobs(mut report)) = reply {
+            report.jobs.sort_by(|a, b| a.id.cmp(&b.id));
+            (edge.report, queries.silent_since) = (Some(report), None);
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Creates the services of one term, and runs their background work.
+
+use std::sync::Arc;
+
+use longspan_store::Leader;
+
+use crate::{
+    api_tokens::ApiTokens,
+    backbone::Backbone,
+    cdns::Cdns,
+    context::{Context, Settings},
+    enrolment::{self, Members},
+    events::RoomLogs,
+    history::History,
+    jobs::{Board, Reconciler},
+    keys::SigningKeys,
+    loads,
+    metering::Metering,
+    participants::Participants,
+    recordings::Recordings,
+    restreams::Restreams,
+    rooms::Rooms,
+    stream_keys::StreamKeys,
+    tenants::Tenants,
+    webhooks::{self, Webhooks},
+};
+
+/// The services of the leader. Each uses only those that are created before it.
+#[expect(missing_docs, reason = "each field is named for its type")]
+pub struct Services {
+    pub(crate) cx: Context,
+    pub tenants: Tenants,
+    pub api_tokens: ApiTokens,
+    pub keys: SigningKeys,
+    pub stream_keys: StreamKeys,
+    pub members: Members,
+    pub rooms: Rooms,
+    pub participants: Participants,
+    pub cdns: Cdns,
+    pub webhooks: Webhooks,
+    pub logs: RoomLogs,
+    pub recordings: Recordings,
+    pub restreams: Restreams,
+    pub metering: Metering,
+    pub history: History,
+    board: Board,
+}
+
+impl Services {
+    /// Services that have not read their resources yet.
+    pub fn new(
+        settings: Arc<Settings>,
+        enrolment: enrolment::Shared,
+        leader: Leader,
+        backbone: Backbone,
+    ) -> Services {
+        let (cx, board) = (Context::new(settings, leader, backbone), Board::default());
+        let tenants = Tenants::new(&cx);
+        let api_tokens = ApiTokens::new(&cx, &tenants);
+        let keys = SigningKeys::new(&cx, &tenants);
+        let stream_keys = StreamKeys::new(&cx);
+        let members = Members::new(&cx, &tenants, enrolment);
+        let rooms = Rooms::new(&cx);
+        let webhooks = Webhooks::new(&cx, &tenants);
+        let recordings = Recordings::new(&cx, &tenants, &rooms, &webhooks, &board);
+        Services {
+            participants: Participants::new(&cx, &rooms),
+            cdns: Cdns::new(&cx, &tenants),
+            logs: RoomLogs::new(&cx, &rooms, &webhooks),
+            restreams: Restreams::new(&cx, &tenants, &webhooks, &board),
+            metering: Metering::new(&cx, &recordings),
+            history: History::new(&cx),
+            cx,
+            tenants,
+            api_tokens,
+            keys,
+            stream_keys,
+            members,
+            rooms,
+            webhooks,
+            recordings,
+            board,
+        }
+    }
+
+    /// The store and its collections.
+    pub fn leader(&self) -> &Leader {
+        &self.cx.leader
+    }
+
+    /// Does the background work, until it is dropped at the end of the term.
+    pub async fn run(&self) {
+        let jobs = Reconciler {
+            cx: &self.cx,
+            board: &self.board,
+            webhooks: &self.webhooks,
+            features: &[&self.recordings, &self.restreams],
+        };
+        tokio::join!(
+            self.cx.leader.run(),
+            self.keys.follow(),
+            self.keys.follow_key_sets(),
+            self.members.remove_ephemeral_edges(),
+            loads::share(&self.cx),
+            self.history.run(),
+            self.participants.count(),
+            self.metering.run(),
+            self.recordings.apply_retention(),
+            jobs.run(),
+            webhooks::dispatch([self.logs.deliveries(), jobs.deliveries()]),
+        );
+    }
+}

@@ -1,0 +1,73 @@
+//! Deletes a tenant with what it owns. Each kind of resource names its own tenant, so nothing here lists them.
+
+use longspan_api::Applied;
+use longspan_core::state::controls::record::Control;
+use longspan_proto::ids::Tenant;
+use longspan_store::{Author, Resource};
+
+use crate::{Error, Services, rooms::CLOSED_FOR};
+
+/// With `force` it ends the tenant's rooms, revokes its credentials and deletes its recordings; without, it must have
+/// none. The tenant itself is deleted last, so a removal that is interrupted can be repeated.
+pub async fn remove(
+    services: &Services,
+    tenant: &Tenant,
+    force: bool,
+    author: &Author,
+) -> Result<Applied, Error> {
+    let Services { cx, tenants, .. } = services;
+    if *tenant == Tenant::default_tenant() {
+        return Err(Error::Refused(
+            "the tenant default cannot be removed".into(),
+        ));
+    }
+    tenants.get(tenant).await?;
+    let name = tenant.clone();
+    let used = (cx.backbone)
+        .inspect(move |state| (state.edges_of_tenant(&name), state.rooms_in_use(&name)));
+    let (edges, rooms) = used.await?;
+    // Their certificates would open a later tenant of the same name.
+    if let Some(edge) = edges.first() {
+        return Err(Error::Refused(format!(
+            "tenant {tenant} has its own edge; revoke it first with longspan node revoke {edge}"
+        )));
+    }
+    let mut in_use = cx.leader.in_use(tenant).await?;
+    in_use.extend((!rooms.is_empty()).then_some((Control::KIND, rooms.len())));
+    if !force && !in_use.is_empty() {
+        let counts = in_use
+            .iter()
+            .map(|(kind, count)| format!("{kind}s: {count}"));
+        return Err(Error::Refused(format!(
+            "tenant {tenant} is in use ({}); use force to end, revoke and delete them",
+            Vec::from_iter(counts).join(", ")
+        )));
+    }
+    let mut unreached = Vec::new();
+    for room in &rooms {
+        unreached.extend(
+            services
+                .rooms
+                .end(room, CLOSED_FOR, author)
+                .await?
+                .unreached,
+        );
+    }
+    // The ended rooms stay closed until their controls expire, for edges that were not reached.
+    let ended: Vec<String> = rooms.iter().map(Control::key).collect();
+    cx.leader.remove_owned(tenant, &ended, author).await?;
+    let deleted = cx.leader.transact(|tx| {
+        tx.audit(author, "tenant", tenant, "removed");
+        tenants.delete(tx, tenant)
+    });
+    let ((), deleted) = deleted.await?;
+    // What was created for it meanwhile.
+    let last = cx.leader.remove_owned(tenant, &ended, author).await?;
+    cx.backbone.in_effect(deleted.max(last)).await?;
+    if !in_use.is_empty() {
+        unreached.extend(services.keys.distribute().await?.unreached);
+    }
+    unreached.sort_by(|a, b| a.edge.cmp(&b.edge));
+    unreached.dedup_by(|a, b| a.edge == b.edge);
+    Ok(Applied { unreached })
+}

@@ -1,0 +1,335 @@
+//! Tenants' webhooks, and their requests as Standard Webhooks 1.0.0 specifies them.
+
+mod dispatch;
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use aws_lc_rs::hmac;
+use base64::{Engine, engine::general_purpose::STANDARD};
+use bytes::Bytes;
+use http::{Request, header};
+use longspan_api as api;
+use longspan_proto::{
+    backoff::Backoff,
+    control::RoomEvent,
+    ids::{RoomName, Tenant},
+    text::hex,
+    time::Utc,
+};
+use longspan_store::{Author, Collection, Resource, clock::unix_ms};
+use metrics::counter;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+pub(crate) use self::dispatch::{Delivery, Source, dispatch};
+use crate::{
+    Error,
+    context::Context,
+    secrets::{hashed, random},
+    tenants::Tenants,
+    vault::Sealed,
+};
+
+/// Webhooks per tenant. Each has a cursor in every room's journal.
+const MAX_WEBHOOKS: usize = 8;
+const SECRET_PREFIX: &str = "whsec_";
+
+/// How long a receiver has to respond.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+/// The pauses between attempts.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(300);
+/// An event that is older than this is not tried again, in ms.
+const RETRY_MS: u64 = 24 * 3_600_000;
+
+/// All webhooks of a tenant.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+struct Endpoints {
+    webhooks: Vec<Webhook>,
+}
+
+impl Resource for Endpoints {
+    const KIND: &str = "webhook";
+    const KEYS: &[&str] = &["platform/tenants/{}/webhooks"];
+    type Id = Tenant;
+
+    fn tenant(&self, tenant: &Tenant) -> Option<Tenant> {
+        Some(tenant.clone())
+    }
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Webhook {
+    id: String,
+    url: String,
+    secret: Sealed,
+    created_ms: u64,
+}
+
+impl Webhook {
+    fn view(self, tenant: &Tenant, secret: Option<String>) -> api::Webhook {
+        api::Webhook {
+            id: self.id,
+            tenant: tenant.to_string(),
+            url: self.url,
+            created_ms: self.created_ms,
+            error: None,
+            secret,
+        }
+    }
+
+    /// The request that delivers an event.
+    fn request(&self, secret: &str, event: &api::RoomEvent) -> Result<Request<Bytes>, String> {
+        let body = serde_json::to_string(event).map_err(|why| why.to_string())?;
+        let timestamp = unix_ms() / 1_000;
+        let request = Request::post(&self.url)
+            .header(header::CONTENT_TYPE, "application/json")
+            .header("webhook-id", &event.id)
+            .header("webhook-timestamp", timestamp)
+            .header(
+                "webhook-signature",
+                sign(secret, &event.id, timestamp, &body)?,
+            );
+        request.body(body.into()).map_err(|why| why.to_string())
+    }
+}
+
+fn sign(secret: &str, id: &str, timestamp: u64, body: &str) -> Result<String, String> {
+    let key = STANDARD.decode(secret.trim_start_matches(SECRET_PREFIX));
+    let key = hmac::Key::new(hmac::HMAC_SHA256, &key.map_err(|_| "invalid secret")?);
+    let tag = hmac::sign(&key, format!("{id}.{timestamp}.{body}").as_bytes());
+    Ok(format!("v1,{}", STANDARD.encode(tag)))
+}
+
+/// See the [module](self).
+#[derive(Clone)]
+pub struct Webhooks {
+    cx: Context,
+    tenants: Tenants,
+    endpoints: Collection<Endpoints>,
+    /// Why the last request to a webhook failed, by its ID.
+    errors: Arc<Mutex<BTreeMap<String, String>>>,
+}
+
+impl Webhooks {
+    pub(crate) fn new(cx: &Context, tenants: &Tenants) -> Webhooks {
+        Webhooks {
+            cx: cx.clone(),
+            tenants: tenants.clone(),
+            endpoints: cx.leader.collection(),
+            errors: Arc::default(),
+        }
+    }
+
+    /// The webhooks of one tenant, or of all.
+    pub async fn list(&self, tenant: Option<&Tenant>) -> Result<Vec<api::Webhook>, Error> {
+        let (endpoints, mut all) = (self.endpoints.read().await?, Vec::new());
+        for (tenant, own) in endpoints.of_tenant(tenant) {
+            all.extend(own.webhooks.iter().map(|webhook| api::Webhook {
+                error: self.errors.lock().get(&webhook.id).cloned(),
+                ..webhook.clone().view(tenant, None)
+            }));
+        }
+        Ok(all)
+    }
+
+    /// The IDs of a tenant's webhooks.
+    pub(crate) fn ids(&self, tenant: &Tenant) -> Result<Vec<String>, Error> {
+        let endpoints = self.endpoints.view()?;
+        let own = endpoints
+            .get(tenant)
+            .into_iter()
+            .flat_map(|own| &own.webhooks);
+        Ok(own.map(|webhook| webhook.id.clone()).collect())
+    }
+
+    /// Registers a URL. Only the result has its secret.
+    pub async fn create(
+        &self,
+        tenant: &Tenant,
+        url: &str,
+        author: &Author,
+    ) -> Result<api::Webhook, Error> {
+        self.tenants.get(tenant).await?;
+        let url = self.cx.settings.outbound.check(url).await?.to_string();
+        let secret = format!("{SECRET_PREFIX}{}", STANDARD.encode(random::<32>()?));
+        let webhook = Webhook {
+            id: format!("wh-{}", hex(&random::<8>()?)),
+            url,
+            secret: self.cx.cipher().await?.seal(&secret)?,
+            created_ms: unix_ms(),
+        };
+        let created = self.cx.change(|tx| {
+            self.tenants.require(tx, tenant)?;
+            let mut own = self.endpoints.get(tx, tenant)?.unwrap_or_default();
+            if own.webhooks.len() >= MAX_WEBHOOKS {
+                let why = format!("the limit of {MAX_WEBHOOKS} webhooks per tenant is reached");
+                return Err(Error::Refused(why));
+            }
+            own.webhooks.push(webhook.clone());
+            tx.audit(author, Endpoints::KIND, &webhook.id, "created");
+            Ok(self.endpoints.put(tx, tenant, &own)?)
+        });
+        created.await?;
+        Ok(webhook.view(tenant, Some(secret)))
+    }
+
+    /// Removes a webhook of this tenant, or of any.
+    pub async fn remove(
+        &self,
+        tenant: Option<&Tenant>,
+        id: &str,
+        author: &Author,
+    ) -> Result<api::Webhook, Error> {
+        let mut all = self.list(tenant).await?.into_iter();
+        let webhook = all
+            .find(|webhook| webhook.id == id)
+            .ok_or_else(|| not_found(id))?;
+        let tenant: Tenant = webhook.tenant.parse().map_err(|_| not_found(id))?;
+        let removed = self.cx.change(|tx| {
+            let mut own = self.endpoints.get(tx, &tenant)?.unwrap_or_default();
+            let at = own.webhooks.iter().position(|webhook| webhook.id == id);
+            own.webhooks.remove(at.ok_or_else(|| not_found(id))?);
+            tx.audit(author, Endpoints::KIND, id, "removed");
+            Ok(match own.webhooks.is_empty() {
+                true => drop(self.endpoints.delete(tx, &tenant)?),
+                false => self.endpoints.put(tx, &tenant, &own)?,
+            })
+        });
+        removed.await.map(|()| webhook)
+    }
+
+    /// Returns when the event is delivered or too old. [`Error::NotFound`] if the webhook is removed.
+    pub(crate) async fn send(
+        &self,
+        room: &RoomName,
+        id: &str,
+        event: &api::RoomEvent,
+    ) -> Result<(), Error> {
+        let mut backoff = Backoff::default();
+        loop {
+            let own = self
+                .endpoints
+                .read()
+                .await?
+                .get(&room.tenant)
+                .cloned()
+                .unwrap_or_default();
+            let Some(webhook) = own.webhooks.iter().find(|webhook| webhook.id == id) else {
+                self.errors.lock().remove(id);
+                return Err(not_found(id));
+            };
+            let secret = self.cx.cipher().await?.reveal(&webhook.secret)?;
+            let request = webhook.request(&secret, event).map_err(Error::Invalid)?;
+            let why = match self
+                .cx
+                .settings
+                .outbound
+                .send(request, REQUEST_TIMEOUT)
+                .await
+            {
+                Ok(response) if response.status().is_success() => {
+                    count("delivered", 1);
+                    self.errors.lock().remove(id);
+                    return Ok(());
+                }
+                Ok(response) => format!("status {}", response.status()),
+                Err(why) => why,
+            };
+            let retries = unix_ms().saturating_sub(event.data.at_ms) < RETRY_MS;
+            tracing::warn!(%room, webhook.id, event.id, why, retries, "webhook request failed");
+            self.errors.lock().insert(id.to_owned(), why);
+            count(if retries { "retried" } else { "dropped" }, 1);
+            if !retries {
+                return Ok(());
+            }
+            sleep(backoff.next(FIRST_PAUSE..=LONGEST_PAUSE, rand::random())).await;
+        }
+    }
+}
+
+fn not_found(id: &str) -> Error {
+    Error::NotFound(format!("webhook {}", id.escape_debug()))
+}
+
+pub(crate) fn count(result: &'static str, events: u64) {
+    counter!("longspan_webhook_events_total", "result" => result).increment(events);
+}
+
+/// An event as the API and webhooks have it.
+pub(crate) fn payload(room: &RoomName, event: RoomEvent) -> api::RoomEvent {
+    let text = |text: String| Some(text).filter(|it| !it.is_empty());
+    let (stream, identity) = (text(event.stream), text(event.identity));
+    api::RoomEvent {
+        id: format!("evt_{}_{}", &hashed(&room.to_string())[..16], event.seq),
+        seq: event.seq,
+        kind: match (&stream, &identity, event.ends) {
+            (Some(_), _, false) => api::RoomEventType::StreamStarted,
+            (Some(_), _, true) => api::RoomEventType::StreamEnded,
+            (None, Some(_), false) => api::RoomEventType::ParticipantJoined,
+            (None, Some(_), true) => api::RoomEventType::ParticipantLeft,
+            (None, None, false) => api::RoomEventType::RoomStarted,
+            (None, None, true) => api::RoomEventType::RoomEnded,
+        },
+        timestamp: format!("{:#}", Utc(event.at_ms)),
+        data: api::RoomEventData {
+            tenant: room.tenant.to_string(),
+            room: room.room.to_string(),
+            at_ms: event.at_ms,
+            identity,
+            name: text(event.name),
+            stream,
+            edge: text(event.edge),
+            reason: text(event.reason),
+            recording: None,
+            restream: None,
+        },
+    }
+}
+
+/// The same for an event of a job, which is in no journal.
+pub(crate) fn job_payload(
+    room: &RoomName,
+    id: String,
+    kind: &api::RoomEventType,
+    at_ms: u64,
+) -> api::RoomEvent {
+    let (event, kind) = (
+        RoomEvent {
+            at_ms,
+            ..RoomEvent::default()
+        },
+        kind.clone(),
+    );
+    api::RoomEvent {
+        id,
+        kind,
+        ..payload(room, event)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The example in the tests of the specification's libraries.
+    #[test]
+    fn a_signature_matches_the_reference() {
+        let (secret, id) = (
+            "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw",
+            "msg_p5jXN8AQM9LWM0D4loKWxJek",
+        );
+        assert_eq!(
+            sign(secret, id, 1_614_265_330, r#"{"test": 2432232314}"#).as_deref(),
+            Ok("v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=")
+        );
+    }
+
+    #[test]
+    fn the_first_format_of_the_record_is_read() {
+        let stored = r#"{"v":1,"webhooks":[{"id":"wh-1","url":"https://a.example/","secret":"c2VhbGVk","created_ms":7}]}"#;
+        let endpoints: Endpoints = longspan_store::decode(stored).unwrap();
+        assert_eq!(endpoints.webhooks[0].url, "https://a.example/");
+    }
+}

@@ -1,0 +1,279 @@
+//! The store as the elected controller uses it, for one term.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
+use futures_util::future::{join, join_all};
+use longspan_api::Event;
+use longspan_proto::ids::Tenant;
+use parking_lot::Mutex;
+use tokio::time::sleep;
+
+use crate::{
+    Author, Collection, Compare, Error, MAX_OPERATIONS, Order, ROOT, Resource, Revision, Store,
+    Transaction, Txn, Write,
+    audit::{self, Number},
+    cache::{Feed, Sink},
+    clock::unix_ms,
+    collection::{Kind, Removal},
+    encode,
+};
+
+/// The key of the election. Its revision is the fence of every transaction.
+pub const ELECTION: &str = "/longspan/v1/election";
+
+/// How often a transaction is planned while others change the same resources, and the longest first pause. The pauses
+/// grow linearly, to 1.2 s in all at most.
+const ATTEMPTS: u32 = 16;
+const PAUSE: Duration = Duration::from_millis(10);
+/// How often expired resources and old audit records are deleted.
+const SWEEP: Duration = Duration::from_secs(60);
+
+/// Clones are the same leader. Get all [collections](Leader::collection), then [`run`](Leader::run) it.
+#[derive(Clone)]
+pub struct Leader(Arc<Inner>);
+
+struct Inner {
+    store: Arc<dyn Store>,
+    election: AtomicU64,
+    last_audit: AtomicU64,
+    kinds: Mutex<Vec<Arc<dyn Kind>>>,
+    feeds: Mutex<Vec<Arc<Feed>>>,
+    observer: Box<dyn Fn(&Event) + Send + Sync>,
+}
+
+impl Leader {
+    /// `observer` gets the events of each committed transaction. Nothing is committed before [`elected`](Self::elected).
+    pub fn new(store: Arc<dyn Store>, observer: impl Fn(&Event) + Send + Sync + 'static) -> Leader {
+        Leader(Arc::new(Inner {
+            store,
+            election: AtomicU64::new(0),
+            last_audit: AtomicU64::new(0),
+            kinds: Mutex::default(),
+            feeds: Mutex::default(),
+            observer: Box::new(observer),
+        }))
+    }
+
+    /// Sets the revision of [`ELECTION`], and the [last number](audit::last_number) of the audit log as of then.
+    pub fn elected(&self, election: Revision, last_audit: u64) {
+        self.0.last_audit.fetch_max(last_audit, SeqCst);
+        self.0.election.store(election, SeqCst);
+    }
+
+    /// Has the cache read again: the store may have been restored from a backup.
+    pub fn reload(&self) {
+        self.feeds().iter().for_each(|feed| feed.reload());
+    }
+
+    /// The store, for reading what is not cached.
+    pub fn store(&self) -> &dyn Store {
+        &*self.0.store
+    }
+
+    /// Makes a kind of resource known. Its service calls this once, and shares the result with whoever needs it.
+    pub fn collection<R: Resource>(&self) -> Collection<R> {
+        let feed = R::IS_CACHED.then(|| {
+            let top = R::KEYS[0].split_inclusive('/').next().unwrap_or_default();
+            let (prefix, mut feeds) = (format!("{ROOT}{top}"), self.0.feeds.lock());
+            let known = feeds.iter().find(|feed| feed.prefix == prefix).cloned();
+            known.unwrap_or_else(|| feeds.push_mut(Arc::new(Feed::new(prefix))).clone())
+        });
+        let collection = Collection::new(feed);
+        self.0.kinds.lock().push(Arc::new(collection.clone()));
+        collection
+    }
+
+    /// The names of all kinds, each with whether it has one of these keys.
+    pub fn kinds_of(&self, keys: &[String]) -> Vec<(&'static str, bool)> {
+        let is_among = |kind: &dyn Kind| keys.iter().any(|key| kind.has_key(key));
+        let kinds = self.0.kinds.lock();
+        kinds
+            .iter()
+            .map(|kind| (kind.name(), is_among(&**kind)))
+            .collect()
+    }
+
+    /// Feeds the cache and deletes what has expired, until it is dropped.
+    pub async fn run(&self) {
+        let (feeds, kinds) = (self.feeds(), self.cached_kinds());
+        let following = feeds.iter().map(|feed| {
+            let is_fed =
+                |kind: &&Arc<dyn Kind>| kind.feed().is_some_and(|own| Arc::ptr_eq(own, feed));
+            let tables = kinds.iter().filter(is_fed).cloned();
+            feed.run(
+                self.store(),
+                tables.map(|kind| kind as Arc<dyn Sink>).collect(),
+            )
+        });
+        let following: Vec<_> = following.collect();
+        let sweeping = async {
+            loop {
+                sleep(SWEEP).await;
+                if let Err(why) = self.sweep(unix_ms()).await {
+                    tracing::debug!(%why, "cannot delete expired resources");
+                }
+            }
+        };
+        join(join_all(following), sweeping).await;
+    }
+
+    /// Plans a transaction from the cache and commits it; again if a resource that it read has changed meanwhile.
+    /// Returns the plan's result, and the revision as [`commit`](Self::commit) does.
+    pub async fn transact<T, E: From<Error>>(
+        &self,
+        mut plan: impl FnMut(&mut Transaction) -> Result<T, E>,
+    ) -> Result<(T, Revision), E> {
+        for attempt in 1..=ATTEMPTS {
+            let mut tx = Transaction::default();
+            let value = match (plan(&mut tx), tx.awaited.take()) {
+                (Err(_), Some(feed)) if feed.reaches(0).await => continue,
+                (planned, _) => planned?,
+            };
+            match self.commit(tx).await {
+                Err(Error::Conflict) => sleep((PAUSE * attempt).mul_f64(rand::random())).await,
+                committed => return Ok((value, committed?)),
+            }
+        }
+        Err(Error::Conflict.into())
+    }
+
+    /// Commits a transaction once, and returns its revision when the cache has it; 0 if it has nothing to write.
+    /// After [`Error::Unavailable`] all of it may have happened; after any other error nothing has.
+    pub async fn commit(&self, mut tx: Transaction) -> Result<Revision, Error> {
+        let mut txn = tx.take();
+        for (actor, event) in &tx.events {
+            txn.writes
+                .extend(actor.clone().map(|actor| self.audit_record(actor, event)));
+        }
+        if txn.writes.is_empty() {
+            return Ok(0);
+        }
+        let mut feeds = self.feeds();
+        feeds.retain(|feed| {
+            txn.writes
+                .iter()
+                .any(|write| write.key().starts_with(&feed.prefix))
+        });
+        let election = self.0.election.load(SeqCst);
+        let revision = match self.store().commit(fenced(txn, election)).await {
+            Err(Error::Conflict) => match self.store().get(ELECTION).await? {
+                Some(entry) if entry.revision == election => Err(Error::Conflict),
+                _ => Err(Error::Deposed),
+            },
+            committed => committed,
+        }?;
+        tx.events
+            .iter()
+            .for_each(|(_, event)| (self.0.observer)(event));
+        for feed in feeds {
+            feed.catch_up(revision).await;
+        }
+        Ok(revision)
+    }
+
+    /// The write of the next audit record, for a transaction of the pure state, which has its own fence.
+    pub fn audit_record(&self, actor: String, event: &Event) -> Write {
+        let number = Number(self.0.last_audit.fetch_add(1, SeqCst) + 1);
+        let record = audit::Record {
+            at_ms: unix_ms(),
+            actor,
+            what: serde_json::to_value(event).unwrap_or_default(),
+        };
+        Write::put(audit::Record::key(&number), encode(&record))
+    }
+
+    /// The kinds of which a tenant has resources that are [in use](Resource::in_use), each with their number.
+    pub async fn in_use(&self, tenant: &Tenant) -> Result<Vec<(&'static str, usize)>, Error> {
+        for feed in self.feeds() {
+            feed.reaches(0).await;
+        }
+        let mut counts = Vec::new();
+        for kind in self.cached_kinds() {
+            counts.push((kind.name(), kind.in_use(tenant)?));
+        }
+        counts.retain(|(_, count)| *count > 0);
+        Ok(counts)
+    }
+
+    /// Removes what a tenant owns in all collections, except the keys in `kept`. It takes several transactions, each
+    /// complete with its audit records, so it can be repeated after a failure. Returns the revision of the last, or 0.
+    pub async fn remove_owned(
+        &self,
+        tenant: &Tenant,
+        kept: &[String],
+        author: &Author,
+    ) -> Result<Revision, Error> {
+        let removal = Removal {
+            tenant,
+            kept,
+            author,
+            now_ms: unix_ms(),
+        };
+        let mut last = 0;
+        for kind in self.cached_kinds() {
+            let mut after: Option<String> = None;
+            while let (next @ Some(_), revision) = self
+                .transact(|tx| kind.remove_owned(tx, &removal, after.as_deref()))
+                .await?
+            {
+                (after, last) = (next, last.max(revision));
+            }
+        }
+        Ok(last)
+    }
+
+    /// Deletes the resources that have expired, and the audit records beyond their number.
+    pub(crate) async fn sweep(&self, now_ms: u64) -> Result<(), Error> {
+        let first_kept = (self.0.last_audit.load(SeqCst) + 1).saturating_sub(audit::RECORDS);
+        let (prefix, first_kept) = (
+            audit::Record::prefix(),
+            audit::Record::key(&Number(first_kept)),
+        );
+        loop {
+            let oldest = self
+                .store()
+                .range(&prefix, Order::Ascending, None, MAX_OPERATIONS);
+            let old = oldest
+                .await?
+                .entries
+                .into_iter()
+                .map(|entry| entry.key.to_string());
+            let old = old.filter(|key| *key < first_kept);
+            let mut tx = Transaction::default();
+            tx.writes
+                .extend(old.map(|key| (key.clone(), Write::Delete(key))));
+            if self.commit(tx).await? == 0 {
+                break;
+            }
+        }
+        for kind in self.cached_kinds() {
+            while self.transact(|tx| kind.delete_expired(tx, now_ms)).await?.1 > 0 {}
+        }
+        Ok(())
+    }
+
+    fn feeds(&self) -> Vec<Arc<Feed>> {
+        self.0.feeds.lock().clone()
+    }
+
+    fn cached_kinds(&self) -> Vec<Arc<dyn Kind>> {
+        let kinds = self.0.kinds.lock();
+        kinds
+            .iter()
+            .filter(|kind| kind.feed().is_some())
+            .cloned()
+            .collect()
+    }
+}
+
+fn fenced(mut txn: Txn, election: Revision) -> Txn {
+    txn.compares
+        .push(Compare::Revision(ELECTION.to_owned(), election));
+    txn
+}
