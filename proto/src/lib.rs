@@ -11,7 +11,7 @@
 //! * [`hash`]: hashes that are the same in every version.
 //! * [`text`]: decoding of text files that people write.
 //! * [`time`]: clock values, which pure cores take as arguments.
-//! * [`control`]: the gRPC services between nodes and controllers, from `proto/control.proto`.
+//! * [`control`]: the gRPC services between nodes and controllers, from `proto/*.proto`.
 //!
 //! Nothing here opens a socket or reads a clock.
 
@@ -31,13 +31,13 @@ pub mod wire;
 /// gRPC metadata key of the leading controller's URL. Other controllers send it with UNAVAILABLE.
 pub const LEADER_METADATA: &str = "longspan-leader";
 
-/// The gRPC services between nodes and controllers (generated from `proto/control.proto`).
+/// The gRPC services between nodes and controllers (generated from `proto/*.proto`).
 #[allow(
     missing_docs,
     clippy::all,
     clippy::allow_attributes_without_reason,
     unused_qualifications,
-    reason = "generated code; its documentation stands in control.proto"
+    reason = "generated code; its documentation is in the .proto files"
 )]
 pub mod control {
     tonic::include_proto!("longspan.control.v1");

@@ -1,4 +1,4 @@
-//! Answers the leading controller's queries about journals and messages (`GroupQuery` in `control.proto`).
+//! Answers the leading controller's queries about journals and messages (`GroupQuery` in `journal.proto`).
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! gRPC for nodes: the service of `control.proto`.
+//! gRPC for nodes: the services of `control.proto` and `enrolment.proto`.
 //!
 //! Only the leader serves. Other controllers answer UNAVAILABLE and name the leader, to which nodes connect
 //! at once. Nodes also have a list of all controllers.

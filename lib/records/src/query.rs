@@ -1,4 +1,4 @@
-//! Reads the records that a controller requests (`RecordsQuery` in `records.proto`).
+//! Reads the records that a controller requests (`RecordsQuery` in `telemetry.proto`).
 
 use std::{
     fs::File,

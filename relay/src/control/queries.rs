@@ -1,4 +1,4 @@
-//! Requests of the leading controller to this node (`Query` in `control.proto`).
+//! Requests of the leading controller to this node (`Query` in `queries.proto`).
 
 use longspan_proto::control::{Answer, FromNode, Query, answer::Reply, from_node, query::Request};
 use tokio::sync::mpsc;

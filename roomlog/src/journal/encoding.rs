@@ -1,4 +1,4 @@
-//! Encoding of a journal: a version, then `Journal` of `control.proto`. It is canonical.
+//! Encoding of a journal: a version, then `Journal` of `journal.proto`. It is canonical.
 
 use bytes::{BufMut, BytesMut};
 use longspan_proto::{
