@@ -1,10 +1,6 @@
 //! The admin listener of every process: health, readiness, metrics and debug state.
 
-use std::{
-    net::SocketAddr,
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use axum::{
     Json, Router,
@@ -13,6 +9,7 @@ use axum::{
     response::IntoResponse,
     routing::get,
 };
+use longspan_clock::unix_time;
 use longspan_command::{Failure, Outcome, Role};
 use longspan_task::essential;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
@@ -75,10 +72,7 @@ impl Admin {
             metrics::Unit::Seconds,
             "Start time of the process, since the Unix epoch."
         );
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
-        metrics::gauge!("longspan_start_time_seconds").set(now.as_secs_f64());
+        metrics::gauge!("longspan_start_time_seconds").set(unix_time().as_secs_f64());
         Ok(Admin {
             listener,
             address,

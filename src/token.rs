@@ -1,11 +1,9 @@
 //! Signs tokens for users: JSON Web Tokens (RFC 7519) with HS256 and the grants of LiveKit, as edges check them.
 
-use std::{
-    path::Path,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::path::Path;
 
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
+use longspan_clock::unix_time;
 use longspan_command::{Failure, Outcome, failure::hint, jwt_keys};
 use serde_json::json;
 
@@ -51,9 +49,7 @@ pub fn mint(keys: &Path, id: Option<&str>, grant: &Grant<'_>) -> Outcome<String>
 
 /// Signs a token with the secret of the key `id`.
 pub fn sign(id: &str, secret: &str, grant: &Grant<'_>) -> Outcome<String> {
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
+    let now = unix_time();
     let mut claims = json!({
         "iss": id,
         "sub": grant.identity,

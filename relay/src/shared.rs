@@ -6,10 +6,10 @@ use std::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
-    time::{SystemTime, UNIX_EPOCH},
 };
 
 use bytes::Bytes;
+use longspan_clock::unix_seconds;
 use longspan_proto::{
     control::{self, LinkReport},
     ids::{NodeId, RoomName},
@@ -162,9 +162,9 @@ impl Shared {
             // Where no controller answers, nobody could have renewed it.
             continues: continues || self.control.state().is_err(),
         };
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let unix_s = now.map_or(0, |now| now.as_secs());
-        let permitted = self.tickets.check(&directory.ticket_keys, &request, unix_s);
+        let permitted = self
+            .tickets
+            .check(&directory.ticket_keys, &request, unix_seconds());
         if let Err(why) = &permitted {
             metrics::counter!("longspan_rejected_total", "reason" => "ticket").increment(1);
             if !peer.is_refused.swap(true, Ordering::Relaxed) {

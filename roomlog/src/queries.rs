@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use longspan_clock::unix_ms;
 use longspan_proto::{
     control::{
         self, GroupQuery, GroupReply, Journal, JournalPage, answer::Reply, group_query::Request,
@@ -20,10 +21,7 @@ use tokio::{
 };
 
 use crate::{
-    host::{
-        handle::{HostHandle, HostRequest},
-        wall_ms,
-    },
+    host::handle::{HostHandle, HostRequest},
     state_machine::{Command, RoomLocation, StateMachine},
 };
 
@@ -138,7 +136,7 @@ impl Queries {
         let room = message.room.clone();
         let lock = fnv1a(FNV_OFFSET, room.to_string().bytes()) as usize % LOCKS;
         let _one_at_a_time = self.publishing[lock].lock().await;
-        let id = u128::from(self.nonce) << 64 | u128::from(wall_ms() / SESSION_MS);
+        let id = u128::from(self.nonce) << 64 | u128::from(unix_ms() / SESSION_MS);
         let session = SessionId(id.to_be_bytes());
         let held = Command::QueryHeld { room, session };
         let mut answer = self.propose(group, held).await?;

@@ -24,6 +24,7 @@ use std::{
     path::PathBuf,
 };
 
+use longspan_clock::unix_ms;
 use longspan_command::{Context, Failure, Outcome, Role, installed, output};
 use longspan_proto::{
     ids::NodeId,
@@ -178,9 +179,7 @@ fn check_resolves(host: &str) -> Outcome {
 fn check_clock(controllers_ms: u64) -> Outcome {
     /// Further apart than the slowest answer and what an unattended clock drifts in a day.
     const MAX_S: i64 = 30;
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    let now_ms = now.unwrap_or_default().as_millis() as i64;
-    let ahead_s = (now_ms - controllers_ms as i64) / 1_000;
+    let ahead_s = (unix_ms() as i64 - controllers_ms as i64) / 1_000;
     if ahead_s.abs() <= MAX_S {
         return Ok(());
     }

@@ -8,6 +8,7 @@ use std::{
 };
 
 use longspan_api::{Addresses, NodeNet};
+use longspan_clock::unix_time;
 use longspan_command::{Context, Failure, Outcome, Role};
 use longspan_proto::{
     control::{self, PingReply, PingRequest, nodes_client::NodesClient},
@@ -20,7 +21,6 @@ use tonic::transport::Identity;
 use crate::{
     channel::{connect, why},
     config::{self, Document},
-    role::unix_time,
 };
 
 /// A controller or relay that does not accept a connection within this is not reached.

@@ -18,6 +18,7 @@ use instant_acme::{
     Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeType, Error, HttpClient,
     Identifier, NewAccount, NewOrder, Order, OrderStatus, RetryPolicy,
 };
+use longspan_clock::unix_time;
 use longspan_command::{Failure, Outcome, transport::Transport};
 use longspan_files::Readers;
 use longspan_proto::backoff::Backoff;
@@ -27,7 +28,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
-use super::unix_time;
 use crate::config;
 
 /// In the data directory.

@@ -5,9 +5,10 @@ use std::{
     fs,
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
+use longspan_clock::unix_time;
 use longspan_command::{Failure, Outcome};
 use longspan_files::Readers;
 use longspan_proto::control::{RenewRequest, enrolment_client::EnrolmentClient};
@@ -115,10 +116,7 @@ fn remaining(files: &config::Tls) -> Duration {
         let own = CertificateDer::from_pem_slice(&pem).ok()?;
         longspan_tls::expiry(&own).ok()
     };
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    ends()
-        .unwrap_or_default()
-        .saturating_sub(now.unwrap_or_default())
+    ends().unwrap_or_default().saturating_sub(unix_time())
 }
 
 /// Gets a new certificate for the same key and writes it over the old one.

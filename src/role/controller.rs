@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use longspan_clock::unix_time;
 use longspan_command::{Failure, Outcome};
 use longspan_controller::{self as controller, EnrolmentConfig, Limits, StoreConfig, Tls};
 use longspan_relay::tls;
@@ -16,7 +17,7 @@ use longspan_tls::Certificate;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-use super::{BoundRole, certificate::Reread, read_token, unix_time};
+use super::{BoundRole, certificate::Reread, read_token};
 use crate::config::{self, Store};
 
 pub async fn bind(config: config::Controller, shutdown: CancellationToken) -> Outcome<BoundRole> {

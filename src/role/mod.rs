@@ -20,7 +20,7 @@ mod user_keys;
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 use longspan_command::{
@@ -239,10 +239,4 @@ fn tls_of(
     let config: config::Relay = document.parse()?;
     let renewal = node.filter(|_| config.tls.renew);
     Ok(Some((config.tls, renewal)))
-}
-
-/// Since the Unix epoch.
-pub fn unix_time() -> Duration {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    now.unwrap_or_default()
 }

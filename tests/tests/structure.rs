@@ -306,7 +306,7 @@ const PURE: &[&str] = &[
 ];
 
 /// What a pure core may not name outside its tests.
-const IMPURE: [&str; 14] = [
+const IMPURE: [&str; 15] = [
     "tokio::",
     "quinn::",
     "std::net::Udp",
@@ -315,6 +315,7 @@ const IMPURE: [&str; 14] = [
     "TcpStream",
     "Instant::now",
     "SystemTime",
+    "longspan_clock",
     "rand::rng(",
     "rand::random",
     "thread_rng",

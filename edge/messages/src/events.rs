@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use longspan_clock::unix_ms;
 use longspan_proto::{
     control::RoomEvent,
     features::EVENTS,
@@ -19,7 +20,7 @@ use longspan_proto::{
 };
 use longspan_relay::node::Call;
 use longspan_roomlog::journal::Reporter;
-use longspan_streams::{Streams, clock::wall_micros, participants::Change, rooms::Room};
+use longspan_streams::{Streams, participants::Change, rooms::Room};
 use longspan_task::essential;
 use parking_lot::Mutex;
 use tokio::{
@@ -92,7 +93,7 @@ impl Events {
     async fn run(self: Arc<Self>, room: Arc<RoomEvents>) {
         let stopped = async {
             room.streams.stop.cancelled().await;
-            let now_ms = wall_micros() / 1_000;
+            let now_ms = unix_ms();
             room.reporter.lock().end_all(now_ms, "edge_stopped");
             room.queued.notify_one();
             sleep(LAST_REPORT).await;

@@ -7,18 +7,14 @@ use std::{
 };
 
 use bytes::Bytes;
+use longspan_clock::unix_ms;
 use longspan_media::recording::{Cutter, Segment};
 use longspan_messages::{
     Followed, Follower,
     wire::{Encoding, Event as Message},
 };
 use longspan_proto::ids::{Generation, Stream};
-use longspan_streams::{
-    Streams,
-    clock::{Clock, wall_micros},
-    rooms::Room,
-    subscribe::Event,
-};
+use longspan_streams::{Streams, clock::Clock, rooms::Room, subscribe::Event};
 use metrics::counter;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -209,7 +205,7 @@ impl Capture {
                     }
                     if needs_snapshot {
                         let newest_ms = self.snapshot(&follower).await;
-                        snapshot_due_ms = newest_ms.max(self.started_ms).max(wall_micros() / 1_000) + PAGE_MS;
+                        snapshot_due_ms = newest_ms.max(self.started_ms).max(unix_ms()) + PAGE_MS;
                     }
                 }
             }

@@ -5,13 +5,13 @@ use std::{collections::HashMap, ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream, stream::BoxStream};
+use longspan_clock::unix_ms;
 use longspan_media::fmp4;
 use longspan_proto::{
     control::{FindRecordingsRequest, StoredRecording},
     ids::RoomName,
 };
 use longspan_relay::node::{ClaimError, Handle};
-use longspan_streams::clock::wall_micros;
 use parking_lot::Mutex;
 use tokio::{
     sync::{Mutex as AsyncMutex, OnceCell, Semaphore},
@@ -187,7 +187,7 @@ impl Replays {
             Some(known)
         });
         let _turn = match &known {
-            Some(known) if known.expires_ms <= wall_micros() / 1_000 => {
+            Some(known) if known.expires_ms <= unix_ms() => {
                 return Err(ReplayError::Expired);
             }
             Some(known) if !is_due || !self.node.has_controller() => {

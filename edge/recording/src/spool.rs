@@ -14,7 +14,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use longspan_streams::clock::wall_micros;
+use longspan_clock::unix_micros;
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 
@@ -88,7 +88,7 @@ impl Spools {
         let last = files.keys().next_back().copied().unwrap_or(0);
         Arc::new(Spool {
             all: self.clone(),
-            next: AtomicU64::new(wall_micros().max(last + 1)),
+            next: AtomicU64::new(unix_micros().max(last + 1)),
             files: Mutex::new(files),
             folder,
         })

@@ -8,9 +8,10 @@ use axum::{
     http::{HeaderMap, HeaderValue, Method, StatusCode, header},
     response::{IntoResponse, Response},
 };
+use longspan_clock::unix_seconds;
 use longspan_media::hls::Name;
 use longspan_proto::ids::{Room, RoomName, Stream, Tenant, Track};
-use longspan_streams::{Action, Protocol, cdn::PathError, clock::wall_seconds};
+use longspan_streams::{Action, Protocol, cdn::PathError};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -129,7 +130,7 @@ pub(super) async fn file(
     let mut response = served.await?;
     if let Some(caching) = response.headers_mut().get_mut(header::CACHE_CONTROL) {
         // Caches count whole seconds, and may keep a response until the end of the last one.
-        *caching = shorten(caching, expires.saturating_sub(wall_seconds() + 1));
+        *caching = shorten(caching, expires.saturating_sub(unix_seconds() + 1));
     }
     Ok(response)
 }

@@ -2,6 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
+use longspan_clock::{unix_ms, unix_seconds};
 use longspan_proto::{
     ids::{NodeId, Room, Stream},
     stream_key::{Error as KeyError, StreamKey},
@@ -11,7 +12,6 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     auth::{Access, Denied, Verb},
-    clock::{wall_micros, wall_seconds},
     control::{self, Marks},
     permit::Permit,
     protocol::Protocol,
@@ -168,7 +168,7 @@ impl Streams {
         );
         let (control, access) = (sent.unwrap_or(&none), &permit.access);
         let published = permit.published().cloned();
-        let now_ms = wall_micros() / 1_000;
+        let now_ms = unix_ms();
         match permit.verb {
             Verb::Replay => control::check_identity(control, access, now_ms)?,
             _ => control::check(control, access, published.as_ref(), now_ms)?,
@@ -227,12 +227,12 @@ impl Streams {
         let admit = || {
             self.update_keyring();
             self.auth
-                .admit(credential.secret, room, verb, wall_seconds())
+                .admit(credential.secret, room, verb, unix_seconds())
         };
         let token = credential.secret.unwrap_or_default();
         match admit() {
             Err(Denied::UnknownKey) if self.auth.needs_controller(token) => {
-                let access = (self.auth).admit_unverified(token, room, verb, wall_seconds())?;
+                let access = (self.auth).admit_unverified(token, room, verb, unix_seconds())?;
                 let ask = Box::pin(self.node.verify_token(token));
                 self.verdicts.check(token, ask).await?;
                 Ok(access)

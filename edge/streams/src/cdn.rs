@@ -3,6 +3,7 @@
 
 use std::net::IpAddr;
 
+use longspan_clock::{unix_ms, unix_seconds};
 use longspan_proto::{
     control::Cdn,
     ids::{RoomName, Stream},
@@ -11,7 +12,6 @@ use longspan_proto::{
 use crate::{
     auth::{Denied, Verb},
     cdn_signature::Period,
-    clock::{wall_micros, wall_seconds},
     permit::Permit,
     protocol::Protocol,
     rooms::Room,
@@ -80,14 +80,14 @@ impl Streams {
     /// The directory at the CDN in which this viewer finds the stream's files now; `None` if it is to use an edge.
     pub fn cdn_url(&self, permit: &Permit) -> Option<String> {
         let cdn = permit.room.as_ref()?.cdn_for(&permit.access.identity)?;
-        self.signed_url(permit, &cdn, Period::at(wall_seconds(), cdn.ttl_s))
+        self.signed_url(permit, &cdn, Period::at(unix_seconds(), cdn.ttl_s))
     }
 
     /// The same for a viewer that renews it by itself, and stays a participant until then.
     pub fn cdn_lease(&self, permit: &Permit) -> Option<Lease> {
         let (room, identity) = (permit.room.as_ref()?, &permit.access.identity);
         let cdn = room.cdn_for(identity)?;
-        let now_ms = wall_micros() / 1_000;
+        let now_ms = unix_ms();
         let period = Period::at(now_ms / 1_000, cdn.ttl_s);
         let next_in_ms = period.next().start * 1_000 - now_ms;
         // Renewals are spread over the next period, and its last quarter is left for retries.
@@ -114,7 +114,7 @@ impl Streams {
         let key = self.steering.cdn_key().ok_or(PathError::NoKey)?;
         let expires = key.verify(&name, &stream, signature);
         let expires = expires.ok_or(PathError::Invalid)?;
-        if expires <= wall_seconds() {
+        if expires <= unix_seconds() {
             return Err(PathError::Expired);
         }
         let room = self.rooms.get(&name).map_err(WatchError::from)?;
@@ -125,7 +125,7 @@ impl Streams {
         room.check_residency()?;
         room.with_control(|control| match control.cdn {
             None => Err(PathError::Disabled),
-            _ if wall_micros() / 1_000 < control.closed_until_ms => Err(Denied::RoomEnded.into()),
+            _ if unix_ms() < control.closed_until_ms => Err(Denied::RoomEnded.into()),
             Some(_) => Ok(()),
         })?;
         let mut permit = Permit::internal(PROTOCOL, Verb::Watch, name, stream, "");

@@ -1,6 +1,4 @@
-//! The clocks whose time is passed to the pure parts.
-
-use std::time::{SystemTime, UNIX_EPOCH};
+//! The monotonic clock whose time is passed to the pure parts.
 
 use longspan_proto::time::Time;
 use tokio::time::{Instant, sleep_until};
@@ -34,15 +32,4 @@ pub async fn sleep_until_some(deadline: Option<Instant>) {
         Some(deadline) => sleep_until(deadline).await,
         None => std::future::pending().await,
     }
-}
-
-/// The wall clock in µs since the Unix epoch; 0 before it.
-pub fn wall_micros() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| since.as_micros() as u64)
-}
-
-/// The wall clock in seconds since the Unix epoch.
-pub fn wall_seconds() -> u64 {
-    wall_micros() / 1_000_000
 }

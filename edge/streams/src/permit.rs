@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use longspan_clock::{unix_ms, unix_time};
 use longspan_proto::{
     ids::{RoomName, Stream},
     stream_key::StreamKey,
@@ -16,7 +17,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     auth::{Access, Denied, Verb},
-    clock::wall_micros,
     control::{self, Marks, Rights},
     protocol::Protocol,
     quality::SessionLog,
@@ -135,7 +135,7 @@ impl Permit {
     /// Completes when the session must end: its token has expired, the room's control or residency ends it, or the
     /// edge sheds it.
     pub fn ended(&self) -> impl Future<Output = Denied> + Send + use<> {
-        let left = self.access.time_left(Duration::from_micros(wall_micros()));
+        let left = self.access.time_left(unix_time());
         let expired = async move {
             sleep(left?).await;
             Some(Denied::Expired)
@@ -162,12 +162,7 @@ impl Permit {
             }
             if let Some(control) = current.as_ref().and_then(|it| it.control.as_ref()) {
                 let marks = Marks::new(control, &self.access.identity, self.published());
-                let checked = control::check(
-                    control,
-                    &self.access,
-                    self.published(),
-                    wall_micros() / 1_000,
-                );
+                let checked = control::check(control, &self.access, self.published(), unix_ms());
                 if let Err(denied) = checked.and(began.get_or_insert(marks).check(marks)) {
                     return Some(denied);
                 }

@@ -16,6 +16,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use longspan_clock::unix_ms;
 use longspan_proto::{
     control::RoomState,
     ids::{Generation, NodeId, RoomName, Stream},
@@ -31,7 +32,6 @@ use self::records::Unrecorded;
 pub(crate) use self::{attendance::Attendance, on_air::OnAir};
 use crate::{
     auth::Denied,
-    clock::wall_micros,
     participants::{Elsewhere, Participants},
 };
 
@@ -200,7 +200,7 @@ impl Rooms {
             let is_kept = now.duration_since(*entry.idle.get_or_insert(now)) < self.linger;
             if !is_kept {
                 entry.room.log_usage();
-                let (at_ms, span_ms) = (wall_micros() / 1_000, INTERVAL.as_millis() as u64);
+                let (at_ms, span_ms) = (unix_ms(), INTERVAL.as_millis() as u64);
                 if let Some(last) = entry.unrecorded.take(room, at_ms, span_ms) {
                     self.add_record(last);
                 }

@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use longspan_clock::unix_micros;
 use parking_lot::Mutex;
 use tokio::{task::JoinSet, time::sleep};
 
 use crate::{
-    load::wall_us,
     report::Distribution,
     viewer_fanout::Protocol,
     viewers::{self, Arrival, Server},
@@ -67,10 +67,10 @@ impl Audience {
     /// Adds a viewer of `ROOM/STREAM`.
     pub fn add(&mut self, server: Server, stream: String) {
         let (protocol, counts) = (self.protocol, self.counts.clone());
-        let mut player = Player::new(wall_us(), self.buffer);
+        let mut player = Player::new(unix_micros(), self.buffer);
         self.viewers.spawn(async move {
             loop {
-                let arrived = |arrival| player.arrived(wall_us(), arrival, &mut counts.lock());
+                let arrived = |arrival| player.arrived(unix_micros(), arrival, &mut counts.lock());
                 let ended = match protocol {
                     Protocol::Rtmp => viewers::rtmp(&server, &stream, arrived).await,
                     Protocol::Flv => viewers::flv(&server, &stream, arrived).await,
@@ -84,7 +84,7 @@ impl Audience {
                     RETRY
                 };
                 sleep(retry.mul_f64(rand::random_range(1.0..2.0))).await;
-                player.connected_us = wall_us();
+                player.connected_us = unix_micros();
             }
         });
     }

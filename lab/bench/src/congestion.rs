@@ -10,6 +10,7 @@ use std::{
 };
 
 use bytes::{Buf, BufMut, BytesMut};
+use longspan_clock::unix_micros;
 use longspan_command::{Failure, Outcome};
 use longspan_lab::world::Everywhere;
 use longspan_proto::{
@@ -310,7 +311,7 @@ async fn send(run: Arc<Run>, publisher: Publisher, kind: Kind, start_delay: Dura
         let timestamp = n * 1_000_000 / fps;
         let first = n % group == 0;
         if first {
-            publisher.group(n / group, timestamp, load::wall_us());
+            publisher.group(n / group, timestamp, unix_micros());
         }
         let (priority, size) = match (kind, first) {
             (Kind::Audio, _) => (Priority::Realtime, AUDIO_BYTES),

@@ -7,10 +7,11 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 use bytes::{Buf, BufMut, BytesMut};
+use longspan_clock::unix_micros;
 use longspan_command::{Failure, Outcome};
 use longspan_proto::{
     ids::{Generation, NodeId, Room, RoomName, Stream, Tenant, Track, TrackId},
@@ -93,13 +94,6 @@ pub fn subscribe(handle: &Handle, track: TrackId) -> Subscription {
     handle.subscribe(track, origin, Start::Latest, Duration::ZERO)
 }
 
-/// Wall-clock time in µs since the Unix epoch.
-pub fn wall_us() -> u64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |since| since.as_micros() as u64)
-}
-
 /// Publishes frames at a constant rate until it is dropped.
 pub struct Source {
     began: Instant,
@@ -151,7 +145,7 @@ async fn send(
         let timestamp = n * 1_000_000 / u64::from(frame_sizes.fps);
         let first = n % u64::from(frame_sizes.group) == 0;
         if first {
-            publisher.group(n / u64::from(frame_sizes.group), timestamp, wall_us());
+            publisher.group(n / u64::from(frame_sizes.group), timestamp, unix_micros());
         }
         let size = if first {
             frame_sizes.key

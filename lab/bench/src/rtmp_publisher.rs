@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
+use longspan_clock::unix_micros;
 use longspan_command::{Failure, Outcome};
 use longspan_media::flv::{
     self,
@@ -12,7 +13,6 @@ use longspan_media::flv::{
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::{
-    load::wall_us,
     rtmp_client::Connection,
     viewers::{Server, Stamp},
 };
@@ -95,7 +95,7 @@ impl Publisher {
                     number += 1;
                 }
             } else if self.stamps_audio && !is_video && tag.body.get(1) == Some(&AAC_RAW) {
-                let (mut body, sent_us) = (tag.body.to_vec(), wall_us());
+                let (mut body, sent_us) = (tag.body.to_vec(), unix_micros());
                 Stamp { number, sent_us }.write(&mut body);
                 tag.body = body.into();
             }
@@ -113,7 +113,7 @@ fn padded(frame: &[u8], filler: usize, number: u64) -> Bytes {
     body.put_u32((1 + filler + Stamp::SIZE) as u32);
     body.put_u8(FILLER);
     body.put_bytes(0xff, filler);
-    let sent_us = wall_us();
+    let sent_us = unix_micros();
     Stamp { number, sent_us }.write(&mut body);
     body.into()
 }

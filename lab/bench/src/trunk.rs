@@ -7,6 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use longspan_clock::unix_micros;
 use longspan_command::{Failure, Outcome};
 use longspan_lab::{
     wan::{Loss, Profile},
@@ -224,7 +225,7 @@ fn publish(publishers: &[Publisher], schedule: &[Scheduled], began: Instant) {
         thread::sleep(at.saturating_sub(began.elapsed()));
         let frame = planned.frame(number, began.elapsed());
         if planned.index == 0 {
-            publishers[*track].group(planned.group, frame.timestamp, load::wall_us());
+            publishers[*track].group(planned.group, frame.timestamp, unix_micros());
         }
         publishers[*track].frame(frame);
     }

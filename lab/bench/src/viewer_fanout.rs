@@ -2,6 +2,7 @@
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
+use longspan_clock::unix_micros;
 use longspan_command::{Failure, Outcome, open_files};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -14,7 +15,6 @@ use tokio::{
 #[cfg(feature = "peers")]
 use crate::peer_server::{Peer, PeerServer};
 use crate::{
-    load::wall_us,
     report::{self, Distribution},
     room_log::backbone::{LocalBackbone, Options},
     rtmp_publisher::Publisher,
@@ -90,7 +90,7 @@ impl Received {
             let expected = next.replace(stamp.number + 1).unwrap_or(stamp.number);
             self.lost += stamp.number.saturating_sub(expected);
             self.repeated += u64::from(stamp.number < expected);
-            let latency = wall_us().saturating_sub(stamp.sent_us);
+            let latency = unix_micros().saturating_sub(stamp.sent_us);
             self.latency.record_us(latency);
         }
     }

@@ -9,13 +9,10 @@ mod listener;
 mod peer;
 mod validity;
 
-use std::{
-    fmt,
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{fmt, sync::Arc, time::Duration};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use longspan_clock::unix_time;
 use rustls::{
     SignatureScheme,
     client::ResolvesClientCert,
@@ -86,8 +83,7 @@ impl Certificate {
 
     /// How long it is still valid; zero: not any more.
     pub fn remaining(&self) -> Duration {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        self.ends().saturating_sub(now.unwrap_or_default())
+        self.ends().saturating_sub(unix_time())
     }
 }
 
@@ -152,6 +148,8 @@ pub fn expiry(certificate: &CertificateDer<'_>) -> Result<Duration, Error> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::SystemTime;
+
     use rcgen::{CertificateParams, KeyPair};
 
     use super::*;

@@ -1,7 +1,6 @@
 //! What would keep a node from starting, or from its work, without starting it.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
+use longspan_clock::unix_time;
 use longspan_proto::wire::Role;
 
 use super::{BindError, Config};
@@ -16,8 +15,7 @@ impl Config {
     pub async fn check(&self) -> Result<Vec<String>, BindError> {
         let read = tls::configs(&self.tls, &self.node);
         let own = read.map_err(|error| self.tls.locate(error))?.own;
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now = now.unwrap_or_default();
+        let now = unix_time();
         own.check_time(now).map_err(|why| self.tls.unusable(&why))?;
         // Where a CA is replaced, others may know the old one still.
         let issuer = own.check_issuer(&self.tls.load()?.ca, now).err();

@@ -1,13 +1,9 @@
 //! The interface of a running node for the process around it.
 
-use std::{
-    collections::BTreeSet,
-    net::SocketAddr,
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use longspan_clock::unix_time;
 use longspan_proto::{
     control::{
         EdgeLoad, FindRecordingsRequest, FoundRecordings, GroupStatus, Groups, HttpReply,
@@ -436,10 +432,4 @@ impl Handle {
     pub fn stopping(&self) -> CancellationToken {
         self.shared.stop.child_token()
     }
-}
-
-fn unix_time() -> Duration {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
 }

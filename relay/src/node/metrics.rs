@@ -1,10 +1,8 @@
 //! The metrics of a node.
 
-use std::{
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+use std::{sync::Arc, time::Duration};
 
+use longspan_clock::unix_time;
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge};
 
 use tokio::time::Instant;
@@ -180,10 +178,8 @@ pub(super) async fn keep(shared: Arc<Shared>) {
         ticks.tick().await;
         let age = table_age.age(Instant::now(), shared.control.is_up_to_date());
         gauge!("longspan_config_age_seconds").set(age.as_secs_f64());
-        if let Ok(now) = SystemTime::UNIX_EPOCH.elapsed() {
-            let left = shared.endpoint.certificate.ends().as_secs_f64() - now.as_secs_f64();
-            gauge!("longspan_cert_expiry_seconds").set(left);
-        }
+        let left = shared.endpoint.certificate.ends().as_secs_f64() - unix_time().as_secs_f64();
+        gauge!("longspan_cert_expiry_seconds").set(left);
         let stats = shared.engine.view(|core| core.stats());
         gauge!("longspan_subscriptions").set(stats.subscriptions as f64);
         gauge!("longspan_tracks").set(stats.tracks as f64);

@@ -26,7 +26,7 @@ mod writer;
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use longspan_proto::{
@@ -480,10 +480,4 @@ impl Host {
         let records = replicas.map(|replica| replica.record().message.clone());
         self.handle.set_records(records.collect());
     }
-}
-
-pub(crate) fn wall_ms() -> u64 {
-    SystemTime::UNIX_EPOCH
-        .elapsed()
-        .map_or(0, |since| since.as_millis() as u64)
 }

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use longspan_clock::unix_ms;
 use longspan_proto::{
     control::{GroupStatus, journal_change::Change},
     ids::{Generation, RoomName, SessionId},
@@ -36,7 +37,6 @@ use super::{
     group_record::GroupRecord,
     handle::{CommandResult, HostHandle, HostRequest, LeaderStatus, RoomStatus},
     transfer_calls::TransferCalls,
-    wall_ms,
 };
 
 /// The token of proposals whose result is not needed.
@@ -403,7 +403,7 @@ impl Replica {
         let input = Input::Propose {
             token,
             command,
-            wall_ms: wall_ms(),
+            wall_ms: unix_ms(),
         };
         self.handle(now, input);
     }
@@ -489,7 +489,7 @@ impl Replica {
                 self.skipped.insert(key, (n, n));
             }
         }
-        message.at = log_time.max(wall_ms());
+        message.at = log_time.max(unix_ms());
         message.seq = 0;
         message.revision = 0;
         counter!("longspan_log_messages_total", "class" => message.class.name()).increment(1);
@@ -554,7 +554,7 @@ impl Replica {
             return;
         };
         let idle_ms = u64::try_from(idle.as_millis()).unwrap_or(u64::MAX);
-        let limit = wall_ms().saturating_sub(idle_ms);
+        let limit = unix_ms().saturating_sub(idle_ms);
         let has_calls = |room| {
             let status = self.rooms.get(room);
             status.is_some_and(|status| status.receiver_count() > 0)
@@ -569,7 +569,7 @@ impl Replica {
             })
             .collect();
         let journals = member.state_machine().journals();
-        let expired = journals.filter(|(_, journal)| journal.has_expired(wall_ms()));
+        let expired = journals.filter(|(_, journal)| journal.has_expired(unix_ms()));
         let expire = |room| Command::journal(room, Change::Expire(Default::default()));
         let expired: Vec<Command> = expired.map(|(room, _)| expire(room.clone())).collect();
         for command in idle_rooms.into_iter().chain(expired) {

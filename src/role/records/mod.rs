@@ -5,13 +5,9 @@ mod export;
 pub mod stored;
 mod usage;
 
-use std::{
-    ops::RangeInclusive,
-    path::Path,
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{ops::RangeInclusive, path::Path, sync::Arc, time::Duration};
 
+use longspan_clock::unix_ms;
 use longspan_command::{Failure, Outcome};
 use longspan_proto::control::{answer::Reply, query::Request};
 use longspan_records::{Config, INTERVAL, Observer, Record, Recorder};
@@ -124,11 +120,6 @@ impl Records {
             }
         })
     }
-}
-
-fn unix_ms() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    now.map_or(0, |it| it.as_millis() as u64)
 }
 
 async fn produce(

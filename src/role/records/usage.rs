@@ -2,6 +2,7 @@
 
 use std::{fs, io, path::PathBuf, sync::Arc};
 
+use longspan_clock::unix_ms;
 use longspan_files::{Readers, replace};
 use longspan_proto::control::{answer::Reply, query::Request};
 use longspan_records::{Observer, usage::Backlog};
@@ -11,7 +12,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::Notify, task::spawn_blocking, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::{FLUSH, unix_ms};
+use super::FLUSH;
 
 /// In `data.dir`.
 const FILE_NAME: &str = "usage";

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
+use longspan_clock::unix_micros;
 use longspan_proto::{
     control::RoomState,
     ids::{Generation, RoomName, Stream},
@@ -19,7 +20,7 @@ use super::{
     generation::PublishedGeneration,
 };
 use crate::{
-    clock::{sleep_until_some, wall_micros},
+    clock::sleep_until_some,
     rooms::{Room, origin},
     streams::Streams,
 };
@@ -111,7 +112,7 @@ impl Claim {
                 newer = self.current.registration.superseded() => return End::Superseded { own, newer },
                 Ok(()) = self.state.changed() => {}
                 () = self.current.applicant.changed() => {
-                    if let Err(error) = self.current.announce_transcoding(wall_micros()) {
+                    if let Err(error) = self.current.announce_transcoding(unix_micros()) {
                         return End::Media(error.into());
                     }
                 }
@@ -137,7 +138,7 @@ impl Claim {
         tracing::warn!(%room, %stream, generation = %self.current.generation,
             "reclaimed a stream that the controllers had lost");
         if let Some(catalog) = previous.catalog()
-            && let Err(error) = self.current.set_catalog(catalog.clone(), wall_micros())
+            && let Err(error) = self.current.set_catalog(catalog.clone(), unix_micros())
         {
             tracing::warn!(%error, "could not publish the catalog in the new generation");
         }

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
+use longspan_clock::unix_micros;
 use longspan_media::{Content, Ingest, Ingested, Kind, Packet, VideoSource};
 use longspan_proto::ids::Generation;
 use longspan_records::STALL_MS;
@@ -17,7 +18,7 @@ use super::{
 };
 use crate::{
     auth::Verb,
-    clock::{sleep_until_some, wall_micros},
+    clock::sleep_until_some,
     metrics::{Session, dropped},
     permit::{Permit, RightsWatch},
     quality::STILL_STALL_MS,
@@ -162,7 +163,7 @@ impl Publisher {
             dropped("muted", 1);
             return Ok(());
         }
-        let wall = wall_micros();
+        let wall = unix_micros();
         let ingested = self.ingest.push(packet, wall)?;
         self.publish(ingested, wall)
     }
@@ -218,7 +219,7 @@ impl Publisher {
             let repeat_in = self
                 .ingest
                 .repeat_at()
-                .map(|at| at.saturating_sub(wall_micros()));
+                .map(|at| at.saturating_sub(unix_micros()));
             let repeat_at = repeat_in.map(|micros| Instant::now() + Duration::from_micros(micros));
             let own = self.generation();
             tokio::select! {
@@ -246,7 +247,7 @@ impl Publisher {
     }
 
     fn repeat_video(&mut self) {
-        let wall = wall_micros();
+        let wall = unix_micros();
         let ingested = self.ingest.repeat_video(wall);
         if let Err(error) = self.publish(ingested, wall) {
             tracing::warn!(%error, "could not replace video that has stopped");

@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 
+use longspan_clock::unix_ms;
 use longspan_proto::ids::RoomName;
 use longspan_records::{Body, Player, Record};
 use serde::Deserialize;
 
-use crate::{clock::wall_micros, permit::Permit};
+use crate::permit::Permit;
 
 /// Identities whose reports wait for the next batch of records, and the reports of each. Further ones are ignored.
 const MAX_MEMBERS: usize = 50_000;
@@ -54,12 +55,7 @@ impl Reports {
             moves: report.moves,
             rtt_ms: report.rtt_ms,
         });
-        let record = Record::new(
-            wall_micros() / 1_000,
-            span_ms.into(),
-            Some(&access.room),
-            player,
-        );
+        let record = Record::new(unix_ms(), span_ms.into(), Some(&access.room), player);
         let members = &mut self.0;
         if members.len() < MAX_MEMBERS {
             let reports = members.entry((access.room, access.identity)).or_default();

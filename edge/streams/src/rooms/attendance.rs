@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
+use longspan_clock::unix_ms;
 use longspan_proto::{
     control::{self, RoomControl, RoomUsage, answer::Reply, query::Request},
     ids::{RoomName, Stream, Tenant},
@@ -13,7 +14,6 @@ use longspan_proto::{
 use super::{Room, Rooms};
 use crate::{
     auth::{Access, Denied},
-    clock::wall_micros,
     participants::{Change, Elsewhere},
 };
 
@@ -36,12 +36,8 @@ pub(crate) struct Attendance {
 impl Drop for Attendance {
     fn drop(&mut self) {
         let mut participants = self.room.participants.lock();
-        participants.close(&self.identity, self.session, now_ms());
+        participants.close(&self.identity, self.session, unix_ms());
     }
-}
-
-fn now_ms() -> u64 {
-    wall_micros() / 1_000
 }
 
 impl Room {
@@ -116,7 +112,7 @@ impl Rooms {
             return Ok(None);
         }
         let mut participants = room.participants.lock();
-        let session = participants.open(access, session, control, now_ms(), |it| {
+        let session = participants.open(access, session, control, unix_ms(), |it| {
             self.notify(room, it)
         });
         Ok(Some(Attendance {
@@ -161,7 +157,7 @@ impl Rooms {
         for room in self.all() {
             room.with_control(|control| {
                 let mut participants = room.participants.lock();
-                participants.sweep(control, now_ms(), |it| self.notify(&room, it));
+                participants.sweep(control, unix_ms(), |it| self.notify(&room, it));
             });
         }
     }
@@ -178,7 +174,7 @@ impl Rooms {
                     room.with_control(|control| {
                         room.participants
                             .lock()
-                            .page(control, &query.after, limit, now_ms())
+                            .page(control, &query.after, limit, unix_ms())
                     })
                 });
                 Reply::Participants(control::Participants {

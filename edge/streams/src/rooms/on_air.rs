@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use longspan_clock::unix_ms;
 use longspan_proto::ids::Stream;
 
 use super::Room;
-use crate::{clock::wall_micros, control::Marks, participants::Change, streams::Streams};
+use crate::{control::Marks, participants::Change, streams::Streams};
 
 /// A stream that is published at this edge, until it is dropped.
 pub(crate) struct OnAir {
@@ -21,7 +22,7 @@ impl OnAir {
         let started = Change::StreamStarted {
             stream: stream.clone(),
             identity: identity.clone(),
-            at_ms: wall_micros() / 1_000,
+            at_ms: unix_ms(),
         };
         streams.rooms.notify(&room, started);
         OnAir {
@@ -40,7 +41,7 @@ impl Drop for OnAir {
         let denied = self.marks.check(self.room.with_control(marks)).err();
         let ended = Change::StreamEnded {
             stream: self.stream.clone(),
-            at_ms: wall_micros() / 1_000,
+            at_ms: unix_ms(),
             reason: denied.map_or("disconnected", |it| it.slug()),
         };
         self.streams.rooms.notify(&self.room, ended);

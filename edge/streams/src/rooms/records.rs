@@ -2,11 +2,11 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
+use longspan_clock::unix_ms;
 use longspan_proto::ids::RoomName;
 use longspan_records::{Body, Record};
 
 use super::{Room, Rooms};
-use crate::clock::wall_micros;
 
 /// Records that wait for [`Rooms::take_records`]. Further ones are lost.
 const MAX_PENDING: usize = 100_000;
@@ -22,7 +22,7 @@ pub(super) struct Unrecorded {
 
 impl Unrecorded {
     pub fn add_time(&mut self, room: &Room, elapsed: Duration) {
-        let connected = room.participants.lock().connected(wall_micros() / 1_000);
+        let connected = room.participants.lock().connected(unix_ms());
         self.participant_ms += connected * elapsed.as_millis() as u64;
     }
 

@@ -7,13 +7,13 @@ use http::Uri;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
+use longspan_clock::unix_seconds;
 use longspan_proto::control::EdgeLoad;
 use longspan_records::{cores, cpu_seconds};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    clock::wall_seconds,
     streams::Streams,
     webhook::{chain, tls},
 };
@@ -49,7 +49,7 @@ impl Streams {
                     url_error: url_error.lock().clone(),
                     ..self.load(((cpu * 100.0) as u32).min(100), max_members)
                 });
-                self.steering.credentials.lock().sweep(wall_seconds());
+                self.steering.credentials.lock().sweep(unix_seconds());
             }
         };
         tokio::join!(check, measure);

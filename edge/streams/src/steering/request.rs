@@ -5,6 +5,7 @@ use std::{
     net::IpAddr,
 };
 
+use longspan_clock::unix_seconds;
 use longspan_proto::ids::{NodeId, Tenant};
 use longspan_relay::node::NodeInfo;
 
@@ -16,7 +17,6 @@ use super::{
 use crate::{
     auth::Denied,
     authorize::{Action, Credential},
-    clock::wall_seconds,
     streams::Streams,
 };
 
@@ -121,7 +121,7 @@ impl Choice<'_> {
 
     /// A further redirect does not prolong a credential, unless use does.
     fn content(&self, is_for_hls: bool) -> Option<Content> {
-        let expires = wall_seconds() + LIFETIME_S;
+        let expires = unix_seconds() + LIFETIME_S;
         match self.opened.clone() {
             Some(opened) if opened.is_for_hls => Some(Content { expires, ..opened }),
             Some(opened) => Some(opened),

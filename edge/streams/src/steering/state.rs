@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use longspan_clock::unix_seconds;
 use longspan_proto::{control::Loads, ids::NodeId};
 use longspan_relay::node::Handle;
 use parking_lot::Mutex;
@@ -13,11 +14,7 @@ use super::{
     locator::Locator,
     proxies::Proxies,
 };
-use crate::{
-    auth::Denied,
-    cdn_signature,
-    clock::{Clock, wall_seconds},
-};
+use crate::{auth::Denied, cdn_signature, clock::Clock};
 
 /// How long a credential waits for the key at an edge that has just started.
 const KEY_WAIT: Duration = Duration::from_secs(2);
@@ -99,7 +96,7 @@ impl Steering {
         };
         self.wait_for_key().await;
         let scope = scope(self.node.id());
-        let content = self.credentials.lock().open(sealed, &scope, wall_seconds());
+        let content = self.credentials.lock().open(sealed, &scope, unix_seconds());
         content.map(Some)
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use longspan_clock::unix_micros;
 use longspan_command::{Failure, Outcome};
 use longspan_lab::world::Everywhere;
 use longspan_proto::ids::{NodeId, Region};
@@ -86,7 +87,7 @@ pub async fn run(link: &Link, repair: Config, plan: &[Planned], by_call: bool) -
             continue;
         }
         if planned.index == 0 {
-            publishers[planned.kind].group(planned.group, frame.timestamp, load::wall_us());
+            publishers[planned.kind].group(planned.group, frame.timestamp, unix_micros());
         }
         publishers[planned.kind].frame(frame);
     }

@@ -8,6 +8,7 @@ use std::{
 };
 
 use bytes::{Buf, BufMut, BytesMut};
+use longspan_clock::unix_micros;
 use longspan_command::{Failure, Outcome};
 use longspan_proto::{
     ids::{Generation, NodeId, Room, RoomName, Stream, Tenant, Track, TrackId},
@@ -20,7 +21,7 @@ use longspan_relay::{
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{task::JoinHandle, time::MissedTickBehavior};
 
-use crate::{load::wall_us, testbed::PathDelay};
+use crate::testbed::PathDelay;
 
 /// The frames of a track.
 #[derive(Debug, Clone, Copy)]
@@ -300,7 +301,7 @@ async fn publish(publisher: Publisher, kind: Kind, began: Instant) {
         let timestamp = n * 1_000_000 / u64::from(kind.fps);
         let first = n % u64::from(kind.group) == 0;
         if first {
-            publisher.group(n / u64::from(kind.group), timestamp, wall_us());
+            publisher.group(n / u64::from(kind.group), timestamp, unix_micros());
         }
         let (size, priority) = match first {
             true => (kind.key, kind.priorities.0),

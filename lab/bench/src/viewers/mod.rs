@@ -10,6 +10,7 @@ mod rtmp;
 
 use std::sync::Arc;
 
+use longspan_clock::unix_micros;
 use longspan_command::{Failure, Outcome};
 use longspan_media::Kind;
 use rustls::{
@@ -150,7 +151,7 @@ mod tests {
     fn a_stamp_is_read_from_the_end_of_a_frame() {
         let stamp = Stamp {
             number: 0,
-            sent_us: crate::load::wall_us(),
+            sent_us: unix_micros(),
         };
         let mut frame = vec![0xff; 30];
         assert_eq!(Stamp::read(&frame), None);

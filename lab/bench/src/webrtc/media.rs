@@ -2,10 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use longspan_clock::unix_micros;
 use str0m::media::MediaKind;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::load::{FrameSizes, wall_us};
+use crate::load::FrameSizes;
 
 /// Payload types.
 pub(super) const VIDEO: u8 = 96;
@@ -101,7 +102,7 @@ pub(super) async fn run(sizes: FrameSizes, mut send: impl FnMut(Packet)) {
 /// A frame of `size` bytes with the present time in it (RFC 6184 §5.6 to 5.8).
 fn packets(key: bool, size: usize) -> Vec<Vec<u8>> {
     let header = if key { KEY_FRAME } else { OTHER_FRAME };
-    let now = wall_us();
+    let now = unix_micros();
     let mut body: Vec<u8> = (0..STAMP)
         .map(|at| (now >> (7 * at)) as u8 | 0x80)
         .collect();
@@ -152,13 +153,13 @@ mod tests {
 
     #[test]
     fn the_first_packet_of_a_frame_has_its_time() {
-        let before = wall_us();
+        let before = unix_micros();
         for (key, size, count) in [(false, 100, 1), (false, 3_000, 3), (true, 3_000, 4)] {
             let packets = packets(key, size);
             assert_eq!(packets.len(), count);
             assert!(packets.iter().all(|packet| packet.len() <= MAX_PAYLOAD));
             let times: Vec<u64> = packets.iter().filter_map(|it| sent_at(it)).collect();
-            assert!(matches!(times[..], [time] if (before..=wall_us()).contains(&time)));
+            assert!(matches!(times[..], [time] if (before..=unix_micros()).contains(&time)));
         }
     }
 }

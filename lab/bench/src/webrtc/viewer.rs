@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, ops::RangeInclusive, sync::Arc};
 
+use longspan_clock::unix_micros;
 use longspan_command::{Failure, Outcome};
 use str0m::{Event, IceConnectionState, rtp::RtpPacket};
 use tokio::sync::watch;
@@ -10,7 +11,7 @@ use super::{
     connection::Connection,
     media::{self, VIDEO},
 };
-use crate::{load::wall_us, report::Distribution};
+use crate::report::Distribution;
 
 /// How far the measurement is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,7 +108,7 @@ impl Viewer {
                 && packet.header.marker
                 && let Some(sent_at) = self.sent_at.take()
             {
-                let latency = wall_us().saturating_sub(sent_at);
+                let latency = unix_micros().saturating_sub(sent_at);
                 self.received.latency.record_us(latency);
             }
         }
