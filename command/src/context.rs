@@ -9,6 +9,7 @@ use std::{
 };
 
 use clap::Args;
+use longspan_http::{Options, tls};
 use serde::de::DeserializeOwned;
 
 use crate::{
@@ -18,7 +19,6 @@ use crate::{
     local::data_dir,
     output::{self, Format},
     text_file,
-    transport::Transport,
 };
 
 /// The options of all commands.
@@ -191,17 +191,20 @@ impl Context {
         })
     }
 
-    fn transport(&self, bases: &[String]) -> Outcome<Transport> {
+    fn transport(&self, bases: &[String]) -> Outcome<Options> {
+        let mut options = Options::default();
         if !bases.iter().any(|base| base.starts_with("https://")) {
-            return Ok(Transport::System);
+            return Ok(options);
         }
-        if let Some(file) = &self.ca_file {
-            return Transport::trusting(file, false);
-        }
-        // The URL may be that of another backbone, so a local controller's broken files are no error.
-        let local = Controller::find(self.given_data_dir()).ok().flatten();
-        let trusted = local.and_then(|it| Transport::trusting(&it.ca?, true).ok());
-        Ok(trusted.unwrap_or_default())
+        options.tls = match &self.ca_file {
+            Some(file) => Some(tls::trusting(file, false).map_err(Failure::usage)?),
+            None => {
+                // The URL may be that of another backbone, so a local controller's broken files are no error.
+                let local = Controller::find(self.given_data_dir()).ok().flatten();
+                local.and_then(|local| tls::trusting(&local.ca?, true).ok())
+            }
+        };
+        Ok(options)
     }
 
     fn token(&self) -> Outcome<Option<String>> {

@@ -9,16 +9,17 @@ use std::{
 };
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Full};
 use hyper::{Method, Request, Response, StatusCode, body::Incoming, header};
 use longspan_api::ErrorResponse;
+use longspan_http::{Client, Error, Options};
+use longspan_tls::Role;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 use crate::{
     failure::{Failure, Kind, Outcome},
     output::decode,
-    transport::{Transport, UnknownCa},
 };
 
 /// Time limit of a request. A person waits for it.
@@ -47,7 +48,7 @@ pub async fn request(
     timeout: Duration,
 ) -> Outcome<Answer> {
     within(timeout, url, async {
-        let response = open(&Transport::System, method, url, token, body).await?;
+        let response = open(&Options::default(), method, url, token, body).await?;
         collect(url, response).await
     })
     .await
@@ -66,19 +67,14 @@ async fn within<T>(
 
 async fn collect(url: &str, response: Response<Incoming>) -> Outcome<Answer> {
     let status = response.status();
-    let body = Limited::new(response.into_body(), MAX_ANSWER)
-        .collect()
-        .await;
+    let body = longspan_http::read(response.into_body(), MAX_ANSWER).await;
     let body = body.map_err(|error| Failure::failed(format!("{url}: {error}")))?;
-    Ok(Answer {
-        status,
-        body: body.to_bytes(),
-    })
+    Ok(Answer { status, body })
 }
 
-/// Returns after the response's header.
+/// Sends a request on a new connection, and returns after the response's header.
 async fn open(
-    transport: &Transport,
+    transport: &Options,
     method: Method,
     url: &str,
     token: Option<&str>,
@@ -98,15 +94,16 @@ async fn open(
     let request = request
         .body(Full::new(body))
         .map_err(|error| Failure::usage(format!("{url}: {error}")))?;
-    transport.send(request).await.map_err(|error| {
-        let why = longspan_tls::explain(&*error);
-        match error.downcast_ref::<std::io::Error>() {
-            Some(error) => Failure::failed(format!("{url}: {error}")),
-            None if error.is::<UnknownCa>() => Failure::refused(format!(
-                "{url}: {why}; set --ca-file or LONGSPAN_CA_FILE to a copy of the controller's ca.pem"
-            )),
-            None => Failure::failed(format!("{url}: {why}")),
-        }
+    let client = Client::new(Options {
+        // A relay must not get the caller's token.
+        server_role: Some(Role::Controller),
+        ..transport.clone()
+    });
+    client.send(request).await.map_err(|why| match why {
+        Error::UnknownCa => Failure::refused(format!(
+            "{url}: {why}; set --ca-file or LONGSPAN_CA_FILE to a copy of the controller's ca.pem"
+        )),
+        _ => Failure::failed(format!("{url}: {why}")),
     })
 }
 
@@ -118,7 +115,7 @@ pub struct Api {
     /// Controllers to choose from instead of `base`.
     pub candidates: Option<Arc<Candidates>>,
     /// How it is reached.
-    pub transport: Transport,
+    pub transport: Options,
     /// Bearer token.
     pub token: Option<String>,
     /// Added to the message if the API cannot be reached.

@@ -13,7 +13,6 @@ pub mod output;
 pub mod role;
 pub mod signals;
 pub mod text_file;
-pub mod transport;
 
 pub use context::{Context, Watch};
 pub use failure::{Failure, Outcome};

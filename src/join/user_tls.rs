@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use longspan_command::{Failure, Outcome, Role, local::files::section, transport::Transport};
+use longspan_command::{Failure, Outcome, Role, local::files::section};
 use longspan_relay::tls::{read_certificates, read_key};
 use longspan_tls::Certificate;
 use toml::{Table, Value};
@@ -100,7 +100,7 @@ impl UserTls {
             section.extend(value.clone().map(|value| (key.to_owned(), value.into())));
         }
         if let Some(ca) = &options.acme_ca {
-            Transport::trusting(ca, false)?;
+            longspan_http::tls::trusting(ca, false).map_err(Failure::usage)?;
             section.insert("ca".to_owned(), absolute(ca)?);
         }
         Ok(UserTls {

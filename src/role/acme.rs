@@ -19,8 +19,9 @@ use instant_acme::{
     Identifier, NewAccount, NewOrder, Order, OrderStatus, RetryPolicy,
 };
 use longspan_clock::unix_time;
-use longspan_command::{Failure, Outcome, transport::Transport};
+use longspan_command::{Failure, Outcome};
 use longspan_files::Readers;
+use longspan_http::{Options, tls};
 use longspan_proto::backoff::Backoff;
 use longspan_tls::Certificate;
 use parking_lot::Mutex;
@@ -52,7 +53,7 @@ const MAX_RESPONSE: usize = 1 << 20;
 pub struct Acme {
     config: config::Acme,
     file: PathBuf,
-    transport: Transport,
+    http: Options,
     /// A placeholder until the first one is issued.
     pub certificate: Arc<Certificate>,
     stored: Mutex<Stored>,
@@ -88,12 +89,13 @@ impl Acme {
             Some(certificate) => certificate,
             None => Certificate::placeholder(&config.domain).map_err(Failure::usage)?,
         };
+        let tls = config.ca.as_ref().map(|ca| tls::trusting(ca, false));
         Ok(Acme {
             config: config.clone(),
             file,
-            transport: match &config.ca {
-                Some(ca) => Transport::trusting(ca, false)?,
-                None => Transport::System,
+            http: Options {
+                tls: tls.transpose().map_err(Failure::usage)?,
+                ..Options::default()
             },
             certificate,
             stored: Mutex::new(stored),
@@ -182,7 +184,7 @@ impl Acme {
 
     /// Places an order, with a new account if the CA does not know the stored one.
     async fn order(&self) -> Result<Order, Error> {
-        let builder = || Account::builder_with_http(Box::new(Client(self.transport.clone())));
+        let builder = || Account::builder_with_http(Box::new(Client(self.http.clone())));
         let names = [Identifier::Dns(self.config.domain.clone())];
         let order = NewOrder::new(&names);
         let stored = self.stored.lock().account.clone();
@@ -248,19 +250,20 @@ async fn validation_error(order: &mut Order) -> Option<Error> {
 }
 
 /// The client that `instant-acme` brings would add a second certificate verifier.
-struct Client(Transport);
+struct Client(Options);
 
 impl HttpClient for Client {
     fn request(
         &self,
         request: Request<BodyWrapper<Bytes>>,
     ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
-        let transport = self.0.clone();
+        let client = longspan_http::Client::new(self.0.clone());
         Box::pin(async move {
             let (head, body) = request.into_parts();
             let Ok(body) = body.collect().await;
             let request = Request::from_parts(head, Full::new(body.to_bytes()));
-            let response = transport.send(request).await.map_err(Error::Other)?;
+            let response = client.send(request).await;
+            let response = response.map_err(|why| Error::Other(why.into()))?;
             Ok(response.map(|body| Limited::new(body, MAX_RESPONSE)).into())
         })
     }

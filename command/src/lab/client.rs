@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{Context, Failure, Outcome, http::Api, local::data_dir, transport::Transport};
+use crate::{Context, Failure, Outcome, http::Api, local::data_dir};
 
 /// Environment variable with the path of the control socket, for programs in the lab.
 pub const SOCKET: &str = "LONGSPAN_LAB_SOCKET";
@@ -59,7 +59,10 @@ pub fn lab(context: &Context) -> Outcome<Api> {
     Ok(Api {
         // Ignored with a Unix socket.
         base: "http://lab".to_owned(),
-        transport: Transport::Socket(socket.into()),
+        transport: longspan_http::Options {
+            socket: Some(socket),
+            ..Default::default()
+        },
         hint: "is the lab still running?",
         ..Api::default()
     })

@@ -12,14 +12,13 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::{StreamExt, TryStreamExt, stream::BoxStream};
-use hyper_util::rt::TokioIo;
 use longspan_api::ErrorCode;
+use longspan_http::{Connector, Options};
 use longspan_proto::control::{HttpReply, HttpRequest, PingRequest, nodes_client::NodesClient};
-use longspan_tls::{PeerCertificate, Role};
+use longspan_tls::Role;
 use parking_lot::Mutex;
 use rustls::ClientConfig;
-use tokio::{net::TcpStream, time::timeout};
-use tokio_rustls::TlsConnector;
+use tokio::time::timeout;
 use tonic::{
     Code, Status,
     transport::{Channel, Endpoint},
@@ -54,7 +53,7 @@ struct Forwarded;
 /// A follower's connection to the leader.
 #[derive(Clone)]
 pub struct Forwarder {
-    tls: Option<TlsConnector>,
+    tls: Option<Arc<ClientConfig>>,
     /// With the leader's URL.
     cached: Arc<Mutex<Option<(String, Channel)>>>,
 }
@@ -63,12 +62,12 @@ impl Forwarder {
     /// `tls` presents this controller's certificate.
     pub fn new(tls: Option<Arc<ClientConfig>>) -> Forwarder {
         Forwarder {
-            tls: tls.map(Into::into),
+            tls,
             cached: Arc::default(),
         }
     }
 
-    /// Connects with rustls directly, because tonic's TLS cannot present a certificate that is renewed in memory.
+    /// Uses our own connector, because tonic's TLS cannot present a certificate that is renewed in memory.
     async fn dial(&self, url: &str) -> Result<Channel, BoxError> {
         let endpoint = Endpoint::from_shared(url.replacen("https://", "http://", 1))?;
         let endpoint = endpoint
@@ -77,20 +76,15 @@ impl Forwarder {
         let Some(tls) = self.tls.clone() else {
             return Ok(endpoint.connect().await?);
         };
-        let connector = tower::service_fn(move |uri: Uri| {
-            let tls = tls.clone();
-            async move {
-                let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-                let tcp = TcpStream::connect((host, uri.port_u16().unwrap_or(443))).await?;
-                tcp.set_nodelay(true)?;
-                let stream = tls.connect(host.to_owned().try_into()?, tcp).await?;
-                // It gets the caller's token, so a relay's certificate must not do.
-                let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-                PeerCertificate::read(chain.first().ok_or("no certificate")?)?
-                    .check_role(Role::Controller)?;
-                Ok::<_, BoxError>(TokioIo::new(stream))
-            }
+        let connector = Connector::new(Options {
+            tls: Some(tls),
+            // It gets the caller's token, so a relay's certificate must not do.
+            server_role: Some(Role::Controller),
+            ..Options::default()
         });
+        // tonic refuses an https:// endpoint whose TLS it does not do itself.
+        let https: Uri = url.replacen("http://", "https://", 1).parse()?;
+        let connector = connector.map_request(move |_: Uri| https.clone());
         Ok(endpoint.connect_with_connector(connector).await?)
     }
 

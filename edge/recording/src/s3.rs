@@ -1,15 +1,9 @@
-//! Connects `object_store` to an S3-compatible bucket, with the HTTP client that the edge already has.
+//! Connects `object_store` to an S3-compatible bucket, with our own HTTP client.
 
-use std::{error::Error, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use http_body_util::{BodyExt, Limited};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::{
-    client::legacy::{Client, connect},
-    rt::{TokioExecutor, TokioTimer},
-};
+use longspan_http::{Client, Error, Options, tls};
 use longspan_proto::control::Bucket;
-use longspan_streams::webhook::tls;
 use object_store::{
     ClientOptions, ObjectStore, RetryConfig,
     aws::{AmazonS3Builder, S3ConditionalPut},
@@ -18,7 +12,6 @@ use object_store::{
         HttpResponse, HttpService,
     },
 };
-use tokio::time::timeout;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// For a whole exchange: a segment of 16 MB at 4 Mbit/s.
@@ -27,19 +20,16 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(35);
 const MAX_RESPONSE: usize = 512 << 20;
 
 #[derive(Debug, Clone)]
-struct Connection(Client<HttpsConnector<connect::HttpConnector>, HttpRequestBody>);
+struct Connection(Client<HttpRequestBody>);
 
 /// Uses only PUT, GET, DELETE and ListObjectsV2, and only the bucket's own credentials.
 pub fn open(bucket: &Bucket) -> Result<Arc<dyn ObjectStore>, String> {
-    let mut tcp = connect::HttpConnector::new();
-    tcp.enforce_http(false);
-    tcp.set_nodelay(true);
-    tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-    let tls = tls(bucket.url.starts_with("https:")).map_err(|why| why.to_string())?;
-    let connector = HttpsConnectorBuilder::new().with_tls_config(tls);
-    let connector = connector.https_or_http().enable_http1().wrap_connector(tcp);
-    let mut client = Client::builder(TokioExecutor::new());
-    let client = client.pool_timer(TokioTimer::new()).build(connector);
+    let tls = bucket.url.starts_with("https:").then(tls::system);
+    let client = Client::new(Options {
+        tls: tls.transpose().map_err(|why| why.to_string())?,
+        connect_timeout: Some(CONNECT_TIMEOUT),
+        ..Options::default()
+    });
     // Jobs retry for as long as it takes, and report each failure.
     let retry = RetryConfig {
         max_retries: 2,
@@ -70,16 +60,11 @@ impl HttpConnector for Connection {
 #[async_trait::async_trait]
 impl HttpService for Connection {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let exchange = async {
-            let (head, body) = self.0.request(request).await?.into_parts();
-            let body = Limited::new(body, MAX_RESPONSE).collect().await?;
-            Ok::<_, Box<dyn Error + Send + Sync>>((head, body.to_bytes()))
-        };
-        match timeout(REQUEST_TIMEOUT, exchange).await {
-            Ok(Ok((head, body))) => Ok(HttpResponse::from_parts(head, body.into())),
+        match self.0.fetch(request, MAX_RESPONSE, REQUEST_TIMEOUT).await {
+            Ok(response) => Ok(response.map(Into::into)),
+            Err(why @ Error::Timeout(_)) => Err(HttpError::new(HttpErrorKind::Timeout, why)),
             // All requests are idempotent, so any may be sent again.
-            Ok(Err(why)) => Err(HttpError::new_boxed(HttpErrorKind::Request, why)),
-            Err(elapsed) => Err(HttpError::new(HttpErrorKind::Timeout, elapsed)),
+            Err(why) => Err(HttpError::new(HttpErrorKind::Request, why)),
         }
     }
 }

@@ -5,16 +5,10 @@ mod answers;
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwapOption;
-use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, Uri, header};
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
-    rt::{TokioExecutor, TokioTimer},
-};
-use rustls::{ClientConfig, RootCertStore, crypto::aws_lc_rs::default_provider};
+use longspan_http::{Client, Options, tls, without_query};
 use serde::Serialize;
 use tokio::{
     sync::Semaphore,
@@ -49,7 +43,7 @@ pub enum ConfigError {
     #[error("auth.webhook = {0:?} is not a URL like https://app.example.org/longspan")]
     Url(String),
     /// The system trusts nobody.
-    #[error("auth.webhook: no CA certificates found (install ca-certificates): {0}")]
+    #[error("auth.webhook: {0}")]
     Authorities(String),
 }
 
@@ -74,7 +68,7 @@ pub struct Webhook(ArcSwapOption<Hook>);
 
 struct Hook {
     config: Config,
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    client: Client,
     slots: Semaphore,
     answers: Answers,
 }
@@ -115,14 +109,11 @@ impl Hook {
             (Some("http"), Some(_)) => false,
             _ => return Err(ConfigError::Url(config.url.to_string())),
         };
-        let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(tls(is_https)?)
-            .https_or_http()
-            .enable_http1()
-            .build();
-        let client = Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .build(connector);
+        let tls = is_https.then(tls::system).transpose();
+        let client = Client::new(Options {
+            tls: tls.map_err(|why| ConfigError::Authorities(why.to_string()))?,
+            ..Options::default()
+        });
         Ok(Hook {
             config,
             client,
@@ -145,7 +136,7 @@ impl Hook {
             Ok(Err(why)) => why,
             Err(_) => format!("no response within {:?}", self.config.timeout),
         };
-        tracing::warn!(url = %without_query(&self.config.url), %why, allowed = self.config.allow_unanswered,
+        tracing::warn!(url = %without_query(&self.config.url.to_string()), %why, allowed = self.config.allow_unanswered,
             "the webhook does not respond");
         match self.config.allow_unanswered {
             true => Ok(()),
@@ -161,14 +152,10 @@ impl Hook {
             .method(Method::POST)
             .uri(&self.config.url)
             .header(header::CONTENT_TYPE, "application/json")
-            .header(
-                header::USER_AGENT,
-                concat!("longspan/", env!("CARGO_PKG_VERSION")),
-            )
             .body(Full::from(body))
             .map_err(|e| e.to_string())?;
-        let response = self.client.request(request).await;
-        let response = response.map_err(|error| chain(&error))?;
+        let response = self.client.send(request).await;
+        let response = response.map_err(|error| error.to_string())?;
         match response.status() {
             status if status.is_success() => Ok(Ok(())),
             status if status.is_client_error() => {
@@ -176,7 +163,7 @@ impl Hook {
             }
             // Usually `http://` for `https://`, or a login page. `allow_unanswered` must not admit everybody.
             status if status.is_redirection() => {
-                tracing::error!(url = %without_query(&self.config.url), %status,
+                tracing::error!(url = %without_query(&self.config.url.to_string()), %status,
                     "the webhook redirects, so everybody is denied; set auth.webhook to the final URL");
                 let why = format!(
                     "it responded with {status}, a redirect: auth.webhook is misconfigured"
@@ -188,29 +175,10 @@ impl Hook {
     }
 }
 
-/// The TLS settings of requests to other servers. The system's authorities are needed for `https` only.
-pub fn tls(is_https: bool) -> Result<ClientConfig, ConfigError> {
-    let mut roots = RootCertStore::empty();
-    if is_https {
-        let found = rustls_native_certs::load_native_certs();
-        roots.add_parsable_certificates(found.certs);
-        if roots.is_empty() {
-            let why: Vec<String> = found.errors.iter().map(ToString::to_string).collect();
-            return Err(ConfigError::Authorities(why.join("; ")));
-        }
-    }
-    ClientConfig::builder_with_provider(Arc::new(default_provider()))
-        .with_safe_default_protocol_versions()
-        .map(|config| config.with_root_certificates(roots).with_no_client_auth())
-        .map_err(|error| ConfigError::Authorities(error.to_string()))
-}
-
 /// The `message` of a JSON answer, or a text; else the status.
 async fn message(status: StatusCode, response: Response<Incoming>) -> String {
-    let body = Limited::new(response.into_body(), MAX_ANSWER)
-        .collect()
-        .await;
-    let body = body.map(|body| body.to_bytes()).unwrap_or_default();
+    let body = longspan_http::read(response.into_body(), MAX_ANSWER).await;
+    let body = body.unwrap_or_default();
     let json = serde_json::from_slice::<serde_json::Value>(&body).ok();
     let text = match &json {
         Some(json) => json["message"].as_str().unwrap_or_default(),
@@ -221,16 +189,4 @@ async fn message(status: StatusCode, response: Response<Incoming>) -> String {
         true => format!("it responded with {status}"),
         false => text,
     }
-}
-
-/// The query may hold a secret.
-fn without_query(url: &Uri) -> String {
-    let text = url.to_string();
-    text.split('?').next().unwrap_or_default().to_owned()
-}
-
-/// An error and its causes: the client's own text is only "client error (Connect)".
-pub(crate) fn chain(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(error.source(), |cause| cause.source());
-    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::{Request, StatusCode, Uri, header, header::HeaderValue};
-use longspan_command::{Failure, Outcome, transport::Transport};
+use longspan_command::{Failure, Outcome};
+use longspan_http::{Client, Options};
 use longspan_records::{Observer, Record, otlp};
 use metrics::counter;
 use tokio::{
@@ -119,7 +120,8 @@ impl Collector {
         let request = request
             .body(Full::new(body))
             .map_err(|why| why.to_string())?;
-        match timeout(TIMEOUT, Transport::Public.send(request)).await {
+        let client = Client::new(Options::default());
+        match timeout(TIMEOUT, client.send(request)).await {
             Ok(response) => response
                 .map(|it| it.status())
                 .map_err(|why| why.to_string()),

@@ -1,9 +1,8 @@
 //! Opens a connection to a destination, at an address that the operator allows.
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{io, net::SocketAddr, time::Duration};
 
 use longspan_proto::{allow_list::AllowList, destination::Destination};
-use longspan_streams::webhook;
 use longspan_tls::explain;
 use rustix::net::sockopt::set_tcp_user_timeout;
 use rustls::pki_types::ServerName;
@@ -85,13 +84,7 @@ async fn connect(
 /// Trusts the system's authorities, which are read once.
 async fn connector() -> io::Result<&'static TlsConnector> {
     static CONNECTOR: OnceCell<TlsConnector> = OnceCell::const_new();
-    let load = async || {
-        let config = spawn_blocking(|| webhook::tls(true)).await?;
-        Ok(Arc::new(config.map_err(|_| {
-            io::Error::other("the edge has no CA certificates; install ca-certificates")
-        })?)
-        .into())
-    };
+    let load = async || Ok(spawn_blocking(longspan_http::tls::system).await??.into());
     CONNECTOR.get_or_try_init(load).await
 }
 

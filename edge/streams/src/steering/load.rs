@@ -2,21 +2,15 @@
 
 use std::{net::IpAddr, time::Duration};
 
-use bytes::Bytes;
-use http::Uri;
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper_rustls::HttpsConnectorBuilder;
-use hyper_util::{client::legacy::Client, rt::TokioExecutor};
+use http::Request;
 use longspan_clock::unix_seconds;
+use longspan_http::{Client, Options};
 use longspan_proto::control::EdgeLoad;
 use longspan_records::{cores, cpu_seconds};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{
-    streams::Streams,
-    webhook::{chain, tls},
-};
+use crate::streams::Streams;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Between two checks of a URL that answers. One that does not is checked after [`INTERVAL`], doubled up to this.
@@ -117,27 +111,17 @@ async fn follow_url(url: &str, edge: &str, error: &Mutex<String>) {
 
 /// Requests `/go/ping` as a user would: over a new connection, and with the system's CAs.
 async fn check(url: &str, edge: &str) -> Result<(), String> {
-    let uri = format!("{url}/go/ping").parse::<Uri>();
-    let uri = uri.map_err(|error| error.to_string())?;
-    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    let request = Request::get(format!("{url}/go/ping")).body(Default::default());
+    let request = request.map_err(|error| error.to_string())?;
+    let host = longspan_http::host(request.uri());
     if host.parse().is_ok_and(|it: IpAddr| it.is_unspecified()) {
         return Err("http.public_url is not set".into());
     }
-    let is_https = uri.scheme_str() == Some("https");
-    let tls = tokio::task::spawn_blocking(move || tls(is_https)).await;
-    let tls = tls.ok().and_then(Result::ok);
-    let connector = HttpsConnectorBuilder::new()
-        .with_tls_config(tls.ok_or("no CA certificates found (install ca-certificates)")?)
-        .https_or_http()
-        .enable_http1()
-        .build();
-    let client = Client::builder(TokioExecutor::new()).build::<_, Empty<Bytes>>(connector);
-    let response = client.get(uri).await.map_err(|error| chain(&error))?;
+    let client: Client = Client::new(Options::default());
+    let response = client.send(request).await.map_err(|why| why.to_string())?;
     let status = response.status();
-    let body = Limited::new(response.into_body(), MAX_RESPONSE)
-        .collect()
-        .await;
-    let body = body.map(|it| it.to_bytes()).unwrap_or_default();
+    let body = longspan_http::read(response.into_body(), MAX_RESPONSE).await;
+    let body = body.unwrap_or_default();
     let json: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
     match json["edge"].as_str() {
         Some(found) if found == edge => Ok(()),
