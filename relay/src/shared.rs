@@ -45,6 +45,8 @@ use crate::{
 /// Neighbours that a warning names.
 const MAX_NAMED: usize = 5;
 
+type MessageHandler = Box<dyn Fn(control::to_node::Message) + Send + Sync>;
+
 /// The state of one node.
 pub(crate) struct Shared {
     pub config: Config,
@@ -69,10 +71,8 @@ pub(crate) struct Shared {
     pub reports: watch::Sender<Arc<Vec<LinkReport>>>,
     /// Neighbours that could not be reached at the last attempt.
     pub unreachable: watch::Sender<BTreeSet<NodeId>>,
-    /// The keys of users' tokens, as a controller sent them last.
-    pub user_keys: watch::Sender<Option<control::UserKeys>>,
-    /// The keys in the store, as a controller sent them last.
-    pub keyring: watch::Sender<Option<Arc<control::Keyring>>>,
+    /// Takes the controller's messages that the node itself does not use.
+    pub message_handler: OnceLock<MessageHandler>,
     /// To the service that answers the controller's queries, if there is one.
     pub queries: OnceLock<mpsc::Sender<IncomingQuery>>,
     /// To services that answer some queries in its place.

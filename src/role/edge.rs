@@ -149,14 +149,14 @@ fn keep_user_keys(
     };
     let (edge, current) = (edge.clone(), current.clone());
     let keep = async move {
-        let node = edge.node().clone();
+        let sent = edge.streams().keys.file.clone();
         let apply = || {
             let config = current.lock();
             let auth = auth(&config)?;
             let webhook = webhook(&config)?;
             edge.change_auth(&auth, webhook).map_err(Failure::failed)
         };
-        user_keys::keep(node, &file, apply).await;
+        user_keys::keep(sent, &file, apply).await;
     };
     tokio::spawn(
         shutdown

@@ -9,11 +9,14 @@ use std::{
 
 use longspan_command::{Failure, Outcome, jwt_keys::write_private};
 use longspan_proto::control::UserKeys;
-use longspan_relay::node::Handle;
+use tokio::sync::watch;
 
 /// Writes the file whenever a controller sends newer keys, and applies it. Runs as long as the node.
-pub async fn keep(node: Handle, file: &Path, apply: impl Fn() -> Outcome) {
-    let mut sent = node.user_keys();
+pub async fn keep(
+    mut sent: watch::Receiver<Option<UserKeys>>,
+    file: &Path,
+    apply: impl Fn() -> Outcome,
+) {
     loop {
         let keys = sent.borrow_and_update().clone();
         let taken = keys.map_or(Ok(false), |keys| take(file, &keys));

@@ -12,6 +12,7 @@ use longspan_proto::{
     ids::RoomName,
 };
 use longspan_relay::node::{ClaimError, Handle};
+use longspan_streams::controller::find_recordings;
 use parking_lot::Mutex;
 use tokio::{
     sync::{Mutex as AsyncMutex, OnceCell, Semaphore},
@@ -200,7 +201,7 @@ impl Replays {
             link: link.into(),
             ..FindRecordingsRequest::default()
         };
-        let found = match (self.node.find_recordings(request).await, known) {
+        let found = match (find_recordings(&self.node, request).await, known) {
             (Err(ClaimError::Unavailable(_)), Some(known)) => return Ok(known.recording),
             (found, _) => found.map(|mut it| it.recordings.pop().unwrap_or_default()),
         };

@@ -20,7 +20,7 @@ use axum::{
 use futures_util::TryStreamExt;
 use longspan_proto::{control::FindRecordingsRequest, ids::Room};
 use longspan_recording::{Content, ReplayError};
-use longspan_streams::{Action, Protocol};
+use longspan_streams::{Action, Protocol, controller};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -87,7 +87,7 @@ pub(super) async fn list(
         id: caller.parameter("id").unwrap_or_default().into(),
         ..FindRecordingsRequest::default()
     };
-    let found = streams.node.find_recordings(request).await;
+    let found = controller::find_recordings(&streams.node, request).await;
     let found = found.map_err(ReplayError::from)?.recordings.into_iter();
     let recordings = found.map(|it| {
         let stored = it.recording.unwrap_or_default();

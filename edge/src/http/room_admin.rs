@@ -13,7 +13,7 @@ use axum::{
 };
 use longspan_proto::{control::HttpRequest, ids::Room};
 use longspan_relay::node::ClaimError;
-use longspan_streams::{Action, Protocol};
+use longspan_streams::{Action, Protocol, controller};
 
 use super::{
     caller::Caller,
@@ -63,11 +63,7 @@ pub(super) async fn forward(
         body,
     };
     let (room, identity) = (&permit.access.room, &permit.access.identity);
-    let reply = shared
-        .streams
-        .node
-        .control_room(room, identity, &request)
-        .await;
+    let reply = controller::control_room(&shared.streams.node, room, identity, &request).await;
     let reply = reply.map_err(|error| {
         let status = match error {
             ClaimError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,

@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout};
 use crate::{
     auth::{Access, Denied, Verb},
     control::{self, Marks},
+    controller,
     permit::Permit,
     protocol::Protocol,
     stream_key,
@@ -202,8 +203,8 @@ impl Streams {
             // Anybody can send such a token. Those who waited here use the keys of the request before.
             if refreshed.is_none_or(|at| at.elapsed() >= CONTROLLER_WAIT) {
                 // The controller also sends them over the session, in order with other changes.
-                let mut sent = self.node.keyring();
-                if let Ok(fresh) = self.node.refresh_keys().await {
+                let mut sent = self.keys.keyring.clone();
+                if let Ok(fresh) = controller::refresh_keys(&self.node).await {
                     let has_arrived = sent.wait_for(|it| it.as_deref() == Some(&fresh));
                     let _ = timeout(CONTROLLER_WAIT, has_arrived).await;
                 }
@@ -212,7 +213,7 @@ impl Streams {
         } else if self.node.has_controller() {
             let _ = timeout(
                 CONTROLLER_WAIT,
-                self.node.keyring().wait_for(Option::is_some),
+                self.keys.keyring.clone().wait_for(Option::is_some),
             )
             .await;
         }
@@ -233,12 +234,12 @@ impl Streams {
         match admit() {
             Err(Denied::UnknownKey) if self.auth.needs_controller(token) => {
                 let access = (self.auth).admit_unverified(token, room, verb, unix_seconds())?;
-                let ask = Box::pin(self.node.verify_token(token));
+                let ask = Box::pin(controller::verify_token(&self.node, token));
                 self.verdicts.check(token, ask).await?;
                 Ok(access)
             }
             Err(Denied::UnknownKey)
-                if !self.node.has_controller() && self.node.keyring().borrow().is_none() =>
+                if !self.node.has_controller() && self.keys.keyring.borrow().is_none() =>
             {
                 Err(Denied::KeysUnavailable)
             }

@@ -20,6 +20,7 @@ pub mod cdn;
 pub mod cdn_signature;
 pub mod clock;
 mod control;
+pub mod controller;
 mod digests;
 pub mod drain;
 pub mod grants;

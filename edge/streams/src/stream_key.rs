@@ -10,11 +10,14 @@ use longspan_proto::{
 use longspan_relay::node::{ClaimError, Handle};
 use tokio::time::sleep;
 
-use crate::auth::{Access, Denied};
+use crate::{
+    auth::{Access, Denied},
+    controller::check_stream_key,
+};
 
 /// The identity and the stream of a key.
 pub(crate) async fn look_up(node: &Handle, key: &StreamKey) -> Result<(Access, Stream), Denied> {
-    match node.check_stream_key(&key.to_string()).await {
+    match check_stream_key(node, &key.to_string()).await {
         Ok(reply) => parse(reply).map_err(|error| Denied::KeyUnchecked(error.to_string())),
         Err(ClaimError::Unavailable(why)) => Err(Denied::KeyUnchecked(why)),
         Err(refused) => Err(Denied::KeyInvalid(refused.to_string())),

@@ -20,6 +20,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use crate::{
     auth::{Auth, remote::Verdicts},
     clock::Clock,
+    controller::Keys,
     drain::Admission,
     jobs::Jobs,
     key_frame,
@@ -51,6 +52,8 @@ pub struct Streams {
     pub node: Handle,
     /// Checks tokens.
     pub auth: Auth,
+    /// The keys that the controllers have sent.
+    pub keys: Keys,
     /// Calls the application.
     pub webhook: Webhook,
     /// Limits and timeouts.
@@ -98,10 +101,10 @@ impl Streams {
         steering: steering::Config,
     ) -> Streams {
         crate::metrics::describe();
-        let mut keyring = node.keyring();
-        keyring.mark_changed();
+        let keys = Keys::receive(&node);
         Streams {
-            keyring: keyring.into(),
+            keyring: keys.keyring.clone().into(),
+            keys,
             keys_refreshed: Mutex::default(),
             verdicts: Verdicts::new(),
             auth,

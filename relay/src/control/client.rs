@@ -3,11 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use longspan_proto::{
-    control::{
-        ClaimRequest, ControlRequest, Directory, FindRecordingsRequest, FoundRecordings,
-        HeldStream, HttpReply, HttpRequest, Keyring, RefreshKeysRequest, ReleaseRequest,
-        StreamKeyReply, StreamKeyRequest, VerifyTokenRequest, nodes_client::NodesClient,
-    },
+    control::{ClaimRequest, Directory, HeldStream, ReleaseRequest, nodes_client::NodesClient},
     ids::{Generation, NodeId, RoomName, Stream},
 };
 use longspan_topology::routes::Version;
@@ -21,12 +17,13 @@ use crate::{
     rooms::{Claim, ClaimError},
 };
 
-/// A claim or release takes this long at most; half of it may be spent waiting for a session.
+/// A request takes this long at most; half of it may be spent waiting for a session.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An open session.
+/// An open session with a controller.
 #[derive(Clone)]
-pub(super) struct Session {
+pub struct Session {
+    /// The client on the session's connection.
     pub client: NodesClient<Channel>,
     /// The node's lease.
     pub id: i64,
@@ -136,7 +133,7 @@ impl Client {
 
     /// Sends a request, and again over the next connection if that takes over the session from a silent one. A
     /// request that arrives twice does no harm: a claim names its connection, a release its generation.
-    async fn request<T, A>(&self, send: impl Fn(Session) -> A) -> Result<T, ClaimError>
+    pub async fn request<T, A>(&self, send: impl Fn(Session) -> A) -> Result<T, ClaimError>
     where
         A: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
@@ -209,80 +206,7 @@ impl Client {
         self.request(release).await.map(drop)
     }
 
-    /// What a stream key opens; [`ClaimError::Refused`]: nothing.
-    pub async fn check_stream_key(
-        &self,
-        edge: &str,
-        key: &str,
-    ) -> Result<StreamKeyReply, ClaimError> {
-        let check = |mut session: Session| {
-            let request = StreamKeyRequest {
-                edge: edge.into(),
-                key: key.into(),
-            };
-            async move { session.client.check_stream_key(request).await }
-        };
-        self.request(check).await
-    }
-
-    /// Has the signature of an HS256 token checked; [`ClaimError::Refused`]: it is not valid for this edge's tenant.
-    pub async fn verify_token(&self, edge: &str, token: &str) -> Result<(), ClaimError> {
-        let verify = |mut session: Session| {
-            let request = VerifyTokenRequest {
-                edge: edge.into(),
-                token: token.into(),
-            };
-            async move { session.client.verify_token(request).await }
-        };
-        self.request(verify).await.map(drop)
-    }
-
-    /// Sends a request of a room's administrator to the operator API.
-    pub async fn control_room(
-        &self,
-        edge: &str,
-        room: &RoomName,
-        actor: &str,
-        http: &HttpRequest,
-    ) -> Result<HttpReply, ClaimError> {
-        let control = |mut session: Session| {
-            let request = ControlRequest {
-                session: session.id,
-                edge: edge.into(),
-                tenant: room.tenant.to_string(),
-                room: room.room.to_string(),
-                actor: actor.into(),
-                request: Some(http.clone()),
-            };
-            async move { session.client.control_room(request).await }
-        };
-        self.request(control).await
-    }
-
-    /// The keys after the controller has fetched the key sets again.
-    pub async fn refresh_keys(&self, edge: &str) -> Result<Keyring, ClaimError> {
-        let refresh = |mut session: Session| {
-            let request = RefreshKeysRequest {
-                session: session.id,
-                edge: edge.into(),
-            };
-            async move { session.client.refresh_keys(request).await }
-        };
-        self.request(refresh).await
-    }
-
     /// Removes a claim of this generation or an older one.
-    pub async fn find_recordings(
-        &self,
-        request: &FindRecordingsRequest,
-    ) -> Result<FoundRecordings, ClaimError> {
-        let find = |mut session: Session| {
-            let request = request.clone();
-            async move { session.client.find_recordings(request).await }
-        };
-        self.request(find).await
-    }
-
     fn forget(&self, room: &RoomName, stream: &Stream, generation: Generation) {
         let key = (room.clone(), stream.clone());
         let mut claimed = self.claimed();

@@ -294,11 +294,10 @@ impl Session<'_> {
                     log.set_policies(policies);
                 }
             }
-            Some(to_node::Message::UserKeys(keys)) => {
-                drop(self.shared.user_keys.send_replace(Some(keys)));
-            }
-            Some(to_node::Message::Keyring(keyring)) => {
-                drop(self.shared.keyring.send_replace(Some(Arc::new(keyring))));
+            Some(message @ (to_node::Message::UserKeys(_) | to_node::Message::Keyring(_))) => {
+                if let Some(handler) = self.shared.message_handler.get() {
+                    handler(message);
+                }
             }
             Some(to_node::Message::Query(query)) => {
                 let Shared { rooms, queries, .. } = &**self.shared;

@@ -5,10 +5,7 @@ use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 use bytes::Bytes;
 use longspan_clock::unix_time;
 use longspan_proto::{
-    control::{
-        EdgeLoad, FindRecordingsRequest, FoundRecordings, GroupStatus, Groups, HttpReply,
-        HttpRequest, Keyring, MoveStatus, Moves, RoomState, StreamKeyReply, UserKeys,
-    },
+    control::{EdgeLoad, GroupStatus, Groups, MoveStatus, Moves, RoomState, to_node},
     ids::{Generation, Net, NodeId, RoomName, Stream, TrackId},
     wire::{Role, Start, call::Open, call::Verb, ticket::Terms, transfer::TransferTarget},
 };
@@ -19,7 +16,7 @@ use tonic::transport::Channel;
 
 use super::{
     Call, CallError, Claim, ClaimError, Clock, Directory, Fixed, IncomingCall, IncomingQuery,
-    Publisher, RoomWatch, Subscription, count_lost_packet, media::Subscribe,
+    Publisher, RoomWatch, Session, Subscription, count_lost_packet, media::Subscribe,
 };
 use crate::{
     calls, control,
@@ -218,44 +215,19 @@ impl Handle {
         Ok(control::connect(&self.shared, url).await?.channel)
     }
 
-    /// The keys of users' tokens, whenever a controller sends them; for an edge.
-    pub fn user_keys(&self) -> watch::Receiver<Option<UserKeys>> {
-        self.shared.user_keys.subscribe()
+    /// Sends a request over the controller session. It is sent again if the session moves to another connection, so
+    /// it must be idempotent.
+    pub async fn request<T, A>(&self, send: impl Fn(Session) -> A) -> Result<T, ClaimError>
+    where
+        A: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+    {
+        self.shared.control.request(send).await
     }
 
-    /// The keys in the store, whenever a controller sends them; for an edge.
-    pub fn keyring(&self) -> watch::Receiver<Option<Arc<Keyring>>> {
-        self.shared.keyring.subscribe()
-    }
-
-    /// Has the controller fetch the key sets again, and returns the keys.
-    pub async fn refresh_keys(&self) -> Result<Keyring, ClaimError> {
-        self.shared.control.refresh_keys(self.id()).await
-    }
-
-    /// Sends a request of the room's administrator `actor` to the operator API.
-    pub async fn control_room(
-        &self,
-        room: &RoomName,
-        actor: &str,
-        request: &HttpRequest,
-    ) -> Result<HttpReply, ClaimError> {
-        let control = &self.shared.control;
-        control.control_room(self.id(), room, actor, request).await
-    }
-
-    /// Has the controller check the signature of an HS256 token, for a tenant's edge.
-    pub async fn verify_token(&self, token: &str) -> Result<(), ClaimError> {
-        self.shared.control.verify_token(self.id(), token).await
-    }
-
-    /// Looks up recordings at the controller.
-    pub async fn find_recordings(
-        &self,
-        mut request: FindRecordingsRequest,
-    ) -> Result<FoundRecordings, ClaimError> {
-        request.edge = self.id().to_string();
-        self.shared.control.find_recordings(&request).await
+    /// Passes the controller's messages that the node itself does not use to `handler`, which must not block. Each is
+    /// handled before the session's next message. Only the first call has an effect; make it before the node runs.
+    pub fn on_message(&self, handler: impl Fn(to_node::Message) + Send + Sync + 'static) {
+        let _ = self.shared.message_handler.set(Box::new(handler));
     }
 
     /// Whether the node has a session with a controller.
@@ -340,11 +312,6 @@ impl Handle {
     ) -> Result<Claim, ClaimError> {
         let control = &self.shared.control;
         control.claim(self.id(), room, stream, identity).await
-    }
-
-    /// Asks the controllers what a stream key opens; [`ClaimError::Refused`]: nothing.
-    pub async fn check_stream_key(&self, key: &str) -> Result<StreamKeyReply, ClaimError> {
-        self.shared.control.check_stream_key(self.id(), key).await
     }
 
     /// Releases a stream of this generation or an older one. If that fails, the claim ends with this node's lease.

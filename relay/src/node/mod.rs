@@ -40,7 +40,10 @@ use tokio_util::{
 pub use crate::{
     calls::call::{Call, CallError, CallReceiver, CallSender, IncomingCall},
     config::{BindError, Config, Fixed, Hooks, Io, Limits, NetConfig, WrapSocket, WrapStream},
-    control::queries::{IncomingQuery, Responder},
+    control::{
+        client::Session,
+        queries::{IncomingQuery, Responder},
+    },
     directory::{Directory, NetInfo, NodeInfo, Nodes},
     engine::Clock,
     room_log::{MAX_PACKET, RoomLog, RoomLogStatus, SMALL_PACKET, count_lost_packet},
@@ -117,8 +120,7 @@ impl Node {
             deriving: Mutex::default(),
             reports: watch::Sender::default(),
             unreachable: watch::Sender::new(BTreeSet::new()),
-            user_keys: watch::Sender::default(),
-            keyring: watch::Sender::default(),
+            message_handler: OnceLock::new(),
             queries: OnceLock::new(),
             special_queries: Mutex::default(),
             load: Mutex::default(),

@@ -85,7 +85,11 @@ impl Running {
                 }
             }
         };
-        let node = soon("the port", bind).await;
+        Running::run(soon("the port", bind).await, config)
+    }
+
+    /// Runs a node that was bound with `config`.
+    pub fn run(node: Node, config: Config) -> Running {
         let handle = node.handle();
         let shutdown = CancellationToken::new();
         let task = tokio::spawn(node.run(shutdown.clone()));

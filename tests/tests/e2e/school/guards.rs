@@ -2,6 +2,7 @@
 
 use std::{fs, path::Path, time::Duration};
 
+use longspan_edge::controller;
 use longspan_proto::{
     control::{FindRecordingsRequest, HttpRequest, Keyring, query::Request},
     ids::{Generation, RoomName, TrackId},
@@ -9,7 +10,7 @@ use longspan_proto::{
 };
 use longspan_relay::{
     forward::LocalEvent,
-    node::{CallError, CallOpen, CallStatus, ClaimError, Config, Verb},
+    node::{CallError, CallOpen, CallStatus, ClaimError, Config, Node, Verb},
     tls::Identity,
 };
 use longspan_tests::eventually;
@@ -47,17 +48,22 @@ pub(super) async fn its_certificate_opens_no_other_tenant(world: &World) {
     let mut config = Config::new(id("school"), Role::Edge, region, listen, identity.clone());
     config.controllers = vec![format!("https://{BACKBONE}:7440")];
     config.controller_tls = Some(identity);
-    let running = Running::start(config).await;
+    let bound = Node::bind(config.clone()).await.unwrap();
+    let keys = controller::Keys::receive(&bound.handle());
+    let running = Running::run(bound, config);
     let node = &running.handle;
     let mut queries = node.queries();
     node.set_load(Default::default());
     eventually("it is attached", BOUND, async || node.ready().is_ok()).await;
 
     // Nothing that signs.
-    let keyring = eventually("its keys", BOUND, async || node.keyring().borrow().clone()).await;
+    let keyring = eventually("its keys", BOUND, async || keys.keyring.borrow().clone()).await;
     assert_eq!(*keyring, Keyring::default());
-    assert_eq!(node.refresh_keys().await.unwrap(), Keyring::default());
-    assert_eq!(*node.user_keys().borrow(), None);
+    assert_eq!(
+        controller::refresh_keys(node).await.unwrap(),
+        Keyring::default()
+    );
+    assert_eq!(*keys.file.borrow(), None);
     let loads = loop {
         match soon("the loads", queries.recv()).await.unwrap().request {
             Request::Loads(loads) => break loads,
@@ -88,19 +94,19 @@ pub(super) async fn its_certificate_opens_no_other_tenant(world: &World) {
     node.claim(&north, &stream, "anna").await.unwrap();
     refused(node.claim(&south, &stream, "anna").await.map(drop));
     refused(node.release(&south, &stream, Generation(1)).await);
-    node.verify_token(&token(&world.north, "anna"))
+    controller::verify_token(node, &token(&world.north, "anna"))
         .await
         .unwrap();
-    refused(node.verify_token(&token(&world.south, "anna")).await);
+    refused(controller::verify_token(node, &token(&world.south, "anna")).await);
     let key =
         world.run("key stream create --tenant south --room math --stream camera --identity carl");
     refused(
-        node.check_stream_key(key["key"].as_str().unwrap())
+        controller::check_stream_key(node, key["key"].as_str().unwrap())
             .await
             .map(drop),
     );
     refused(
-        node.control_room(&south, "anna", &HttpRequest::default())
+        controller::control_room(node, &south, "anna", &HttpRequest::default())
             .await
             .map(drop),
     );
@@ -111,7 +117,9 @@ pub(super) async fn its_certificate_opens_no_other_tenant(world: &World) {
             link: link.into(),
             ..Default::default()
         };
-        let error = node.find_recordings(request).await.unwrap_err();
+        let error = controller::find_recordings(node, request)
+            .await
+            .unwrap_err();
         assert!(error.to_string().contains("confined"), "{error}");
     }
 
