@@ -26,7 +26,7 @@ use crate::{
 pub fn check_values(document: &Document) -> Outcome {
     let node = |config: config::Relay, role| {
         log::parse(&config.log.level)?;
-        super::records::check(&config.records)?;
+        super::monitor::check_telemetry(&config.records)?;
         node::convert(config, role, String::new()).map(drop)
     };
     let tolerated = document.check_values()?;

@@ -22,8 +22,7 @@ use tokio::net::lookup_host;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    BoundRole, edge_limits::limits, edge_steering, node, overload::Monitor, public_tls::PublicTls,
-    records::Records, user_keys,
+    BoundRole, edge_limits::limits, edge_steering, monitor, node, public_tls::PublicTls, user_keys,
 };
 use crate::config;
 
@@ -46,9 +45,9 @@ pub async fn bind(
     let webrtc = webrtc(&config).await;
     let records = config.relay.records.clone();
     let full_addresses = records.full_addresses;
-    let monitor = Monitor::new(&config.relay.overload, wire::Role::Edge)?;
+    let overload = monitor::overload(&config.relay.overload, wire::Role::Edge)?;
     let mut node = node::prepare(config.relay, wire::Role::Edge, admin_url)?;
-    let mut records = Records::new(&records, &node)?;
+    let mut telemetry = monitor::telemetry(&records, &node)?;
     let base = |url: Option<String>| url.unwrap_or_default().trim_end_matches('/').to_owned();
     node.http_url = base(config.http.public_url);
     node.rtmp_url = base(config.rtmp.public_url);
@@ -76,14 +75,14 @@ pub async fn bind(
     .map_err(Failure::failed)?;
     let handle = edge.handle();
     let recorded = handle.clone();
-    records.sources.push(Box::new(move |at_ms, span_ms| {
+    telemetry.sources.push(Box::new(move |at_ms, span_ms| {
         let streams = recorded.streams();
         let mut all = streams.quality.take_records(at_ms, span_ms, full_addresses);
         all.extend(streams.rooms.take_records(at_ms, span_ms));
         all
     }));
     let limited = handle.clone();
-    monitor.start(&shutdown, handle.node().clone(), move |it| {
+    overload.start(&shutdown, handle.node().clone(), move |it| {
         limited.streams().set_headroom(it)
     });
     let current = Arc::new(Mutex::new(config.auth.clone()));
@@ -101,7 +100,11 @@ pub async fn bind(
     }
     let (ready, acme_state) = (node::ready(ready.node().clone(), warnings), acme.clone());
     Ok(BoundRole {
-        run: Box::pin(records.during(state.node().clone(), edge.run(shutdown))?),
+        run: Box::pin(
+            telemetry
+                .during(state.node().clone(), edge.run(shutdown))
+                .map_err(Failure::failed)?,
+        ),
         ready: Arc::new(move || {
             let mut warnings = ready()?;
             warnings.extend(acme.as_ref().and_then(|acme| acme.warning()));

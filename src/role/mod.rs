@@ -1,6 +1,5 @@
 //! Runs a relay, an edge or a controller from its configuration, until a signal stops it.
 
-mod acme;
 mod certificate;
 mod check;
 mod controller;
@@ -8,11 +7,10 @@ mod edge;
 mod edge_limits;
 mod edge_steering;
 pub mod etcd;
+mod monitor;
 mod node;
-mod overload;
 mod public_tls;
 mod range;
-mod records;
 mod relay;
 mod service_manager;
 mod user_keys;

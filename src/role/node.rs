@@ -14,7 +14,7 @@ use longspan_relay::{
     tls::Identity,
 };
 
-use super::{overload::Monitor, range::check_range};
+use super::{monitor, range::check_range};
 use crate::{admin::Ready, config};
 
 /// Limit for `lab.clock_ahead_s`: 100 years.
@@ -78,7 +78,7 @@ pub fn convert(config: config::Relay, role: wire::Role, admin_url: String) -> Ou
         .size_mb
         .unwrap_or_else(|| default_cache_mb(memory_bytes()));
     check_range("cache.size_mb", cache_mb, &CACHE_MB)?;
-    Monitor::new(&config.overload, role)?;
+    monitor::overload(&config.overload, role)?;
     let transport = Transport {
         link_capacity: (capacity_mbps * 1e6) as u64,
         ..Transport::default()

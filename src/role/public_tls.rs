@@ -1,12 +1,14 @@
 //! The certificate that an edge shows to users (`[public_tls]` or `[acme]`).
 
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
+use longspan_acme::{Acme, OpenError};
 use longspan_command::{Failure, Outcome};
+use longspan_http::{Options, tls::trusting};
 use longspan_relay::tls;
 use longspan_tls::Certificate;
 
-use super::{acme::Acme, certificate::Watched};
+use super::certificate::Watched;
 use crate::config;
 
 /// The certificate and where it comes from.
@@ -53,7 +55,7 @@ impl PublicTls {
                 ));
             }
             (None, Some(acme)) => {
-                let acme = Acme::open(acme, config.relay.data.dir.as_deref())?;
+                let acme = open_acme(acme, config.relay.data.dir.as_deref())?;
                 (acme.certificate.clone(), Source::Acme(Arc::new(acme)))
             }
         };
@@ -85,6 +87,26 @@ impl PublicTls {
             }),
         })
     }
+}
+
+fn open_acme(acme: &config::Acme, data_dir: Option<&Path>) -> Outcome<Acme> {
+    let dir = data_dir.ok_or_else(|| {
+        Failure::usage("[acme] requires data.dir, where the account and the certificate are kept")
+    })?;
+    let tls = acme.ca.as_ref().map(|ca| trusting(ca, false)).transpose();
+    let config = longspan_acme::Config {
+        domain: acme.domain.clone(),
+        directory: acme.directory.clone(),
+        email: acme.email.clone(),
+        http: Options {
+            tls: tls.map_err(Failure::usage)?,
+            ..Options::default()
+        },
+    };
+    Acme::open(config, dir).map_err(|why| match why {
+        OpenError::Read(..) => Failure::failed(why),
+        OpenError::Domain(_) => Failure::usage(why),
+    })
 }
 
 fn read(files: &config::PublicTls) -> Outcome<(Vec<u8>, Vec<u8>)> {

@@ -3,15 +3,12 @@
 use std::path::Path;
 
 use longspan_command::{Failure, Outcome};
+use longspan_monitor::telemetry::StoredLogs;
 use longspan_proto::wire;
 use longspan_relay::node::Node;
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    BoundRole, node,
-    overload::Monitor,
-    records::{Records, stored::StoredLogs},
-};
+use super::{BoundRole, monitor, node};
 use crate::config;
 
 pub async fn bind(
@@ -20,9 +17,9 @@ pub async fn bind(
     shutdown: CancellationToken,
 ) -> Outcome<BoundRole> {
     let records = config.records.clone();
-    let monitor = Monitor::new(&config.overload, wire::Role::Relay)?;
+    let overload = monitor::overload(&config.overload, wire::Role::Relay)?;
     let config = node::prepare(config, wire::Role::Relay, admin_url)?;
-    let mut records = Records::new(&records, &config)?;
+    let mut telemetry = monitor::telemetry(&records, &config)?;
     let warnings: Vec<String> = lacks_disk(config.data_dir.as_deref()).into_iter().collect();
     warnings
         .iter()
@@ -33,14 +30,18 @@ pub async fn bind(
     let controllers = node.handle();
     let (host, mut logs) = (node.handle(), StoredLogs::default());
     let stored = move |at_ms, span_ms| logs.take(host.take_stored_rooms(), at_ms, span_ms);
-    records.sources.push(Box::new(stored));
+    telemetry.sources.push(Box::new(stored));
     let limited = node.handle();
-    monitor.start(&shutdown, node.handle(), move |headroom| {
+    overload.start(&shutdown, node.handle(), move |headroom| {
         limited.set_headroom(headroom)
     });
     tracing::info!(quic = %state.address(), "listening");
     Ok(BoundRole {
-        run: Box::pin(records.during(node.handle(), node.run(shutdown))?),
+        run: Box::pin(
+            telemetry
+                .during(node.handle(), node.run(shutdown))
+                .map_err(Failure::failed)?,
+        ),
         ready: node::ready(ready, warnings),
         debug: Box::new(move || state.debug()),
         reload: Box::new(|_| Ok(())),

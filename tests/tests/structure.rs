@@ -233,7 +233,7 @@ const PURE: &[&str] = &[
     "edge/streams/src/cdn_signature.rs",
     "lib/records/src/block.rs",
     "lib/records/src/stalls.rs",
-    "src/role/overload/policy.rs",
+    "relay/monitor/src/overload/policy.rs",
     "relay/src/congestion",
     "relay/src/control/rotation.rs",
     "relay/src/forward",

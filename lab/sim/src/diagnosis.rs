@@ -2,7 +2,7 @@
 //!
 //! Forwarding, FEC, probing, failovers and routing are the product's, and so are [`Stalls`], [`Link::sample`],
 //! [`Node::sample`] and the diagnosis.
-//! Modelled are the loop that samples a node (`src/role/records`), the edge's logs (`edge/streams/quality`),
+//! Modelled are the loop that samples a node (`relay/monitor`), the edge's logs (`edge/streams/quality`),
 //! the player, and everything outside the backbone: a publisher's uplink only pauses its frames, an overloaded edge is a
 //! stopped process, and a viewer's connection only blocks.
 

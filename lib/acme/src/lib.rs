@@ -12,24 +12,21 @@ use std::{
 };
 
 use bytes::Bytes;
+use http::Request;
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::Request;
 use instant_acme::{
     Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeType, Error, HttpClient,
     Identifier, NewAccount, NewOrder, Order, OrderStatus, RetryPolicy,
 };
 use longspan_clock::unix_time;
-use longspan_command::{Failure, Outcome};
 use longspan_files::Readers;
-use longspan_http::{Options, tls};
+use longspan_http::Options;
 use longspan_proto::backoff::Backoff;
 use longspan_tls::Certificate;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
-
-use crate::config;
 
 /// In the data directory.
 const FILE: &str = "acme.json";
@@ -49,11 +46,33 @@ const RETRY_MAX: Duration = Duration::from_secs(3_600);
 /// The largest response of the CA, in bytes.
 const MAX_RESPONSE: usize = 1 << 20;
 
+/// Which certificate to get, and from which CA.
+pub struct Config {
+    /// The DNS name in the certificate.
+    pub domain: String,
+    /// The CA's directory URL.
+    pub directory: String,
+    /// The account's contact.
+    pub email: Option<String>,
+    /// How the CA is reached.
+    pub http: Options,
+}
+
+/// Why [`Acme::open`] failed.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// The stored file cannot be read.
+    #[error("cannot read {0}: {1}")]
+    Read(PathBuf, io::Error),
+    /// No certificate can have this domain.
+    #[error(transparent)]
+    Domain(#[from] longspan_tls::Error),
+}
+
 /// Keeps one certificate valid.
 pub struct Acme {
-    config: config::Acme,
+    config: Config,
     file: PathBuf,
-    http: Options,
     /// A placeholder until the first one is issued.
     pub certificate: Arc<Certificate>,
     stored: Mutex<Stored>,
@@ -75,28 +94,18 @@ struct Stored {
 }
 
 impl Acme {
-    /// Loads what an earlier run has stored. Does not contact the CA.
-    pub fn open(config: &config::Acme, data_dir: Option<&Path>) -> Outcome<Acme> {
-        let dir = data_dir.ok_or_else(|| {
-            Failure::usage(
-                "[acme] requires data.dir, where the account and the certificate are kept",
-            )
-        })?;
+    /// Loads what an earlier run has stored in `dir`. Does not contact the CA.
+    pub fn open(config: Config, dir: &Path) -> Result<Acme, OpenError> {
         let file = dir.join(FILE);
         let stored = load(&file, &config.directory)?;
         let issued = Certificate::new(stored.chain.as_bytes(), stored.key.as_bytes()).ok();
         let certificate = match issued.filter(|it| it.check_name(&config.domain).is_ok()) {
             Some(certificate) => certificate,
-            None => Certificate::placeholder(&config.domain).map_err(Failure::usage)?,
+            None => Certificate::placeholder(&config.domain)?,
         };
-        let tls = config.ca.as_ref().map(|ca| tls::trusting(ca, false));
         Ok(Acme {
-            config: config.clone(),
+            config,
             file,
-            http: Options {
-                tls: tls.transpose().map_err(Failure::usage)?,
-                ..Options::default()
-            },
             certificate,
             stored: Mutex::new(stored),
             failure: Mutex::default(),
@@ -184,7 +193,7 @@ impl Acme {
 
     /// Places an order, with a new account if the CA does not know the stored one.
     async fn order(&self) -> Result<Order, Error> {
-        let builder = || Account::builder_with_http(Box::new(Client(self.http.clone())));
+        let builder = || Account::builder_with_http(Box::new(Client(self.config.http.clone())));
         let names = [Identifier::Dns(self.config.domain.clone())];
         let order = NewOrder::new(&names);
         let stored = self.stored.lock().account.clone();
@@ -224,11 +233,10 @@ impl Acme {
 }
 
 /// What is stored for this CA. Anything else is replaced.
-fn load(file: &Path, directory: &str) -> Outcome<Stored> {
+fn load(file: &Path, directory: &str) -> Result<Stored, OpenError> {
     let json = match fs::read(file) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            let file = file.display();
-            return Err(Failure::failed(format!("cannot read {file}: {error}")));
+            return Err(OpenError::Read(file.to_owned(), error));
         }
         json => json.unwrap_or_default(),
     };
@@ -283,13 +291,13 @@ mod tests {
             "chain": pair.cert.pem(), "key": pair.signing_key.serialize_pem(),
         });
         let is_pending = |domain: &str, directory: &str| {
-            let config = config::Acme {
+            let config = Config {
                 domain: domain.to_owned(),
                 directory: directory.to_owned(),
                 email: None,
-                ca: None,
+                http: Options::default(),
             };
-            let acme = Acme::open(&config, Some(dir.path())).unwrap();
+            let acme = Acme::open(config, dir.path()).unwrap();
             assert_eq!(acme.certificate.host().as_deref(), Some(domain));
             acme.is_pending()
         };

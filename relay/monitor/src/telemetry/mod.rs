@@ -1,14 +1,13 @@
-//! Produces a node's records, and answers the controller's queries for them.
+//! Produces a node's telemetry, and answers the controller's queries for it.
 
 mod backbone;
 mod export;
-pub mod stored;
+mod stored;
 mod usage;
 
-use std::{ops::RangeInclusive, path::Path, sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use longspan_clock::unix_ms;
-use longspan_command::{Failure, Outcome};
 use longspan_proto::control::{answer::Reply, query::Request};
 use longspan_records::{Config, INTERVAL, Observer, Record, Recorder};
 use longspan_relay::node::{self, Handle};
@@ -19,9 +18,8 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::{backbone::Backbone, export::Collector, usage::Usage};
-use super::range::check_range;
-use crate::config;
+use self::{backbone::Backbone, usage::Usage};
+pub use self::{export::Collector, stored::StoredLogs};
 
 /// How often links and the delay of tasks are sampled.
 const SAMPLE: Duration = Duration::from_millis(250);
@@ -30,17 +28,14 @@ const FLUSH: Duration = Duration::from_secs(1);
 /// Queries that read the disk at once. Further ones wait in the node's queue.
 const MAX_READS: usize = 2;
 
-const RETENTION_DAYS: RangeInclusive<f64> = 0.0..=3_650.0;
-const SIZE_MB: RangeInclusive<f64> = 1.0..=16_000_000.0;
-
 /// Returns the records of the `span_ms` before `at_ms`, given in that order: `(at_ms, span_ms)`.
 pub type Source = Box<dyn FnMut(u64, u64) -> Vec<Record> + Send>;
 
-/// The records of a node that does not run yet.
-pub struct Records {
+/// The telemetry of a node that does not run yet.
+pub struct Telemetry {
     /// They see every record as it is produced, even if it cannot be written.
-    pub observers: Vec<Observer>,
-    /// What the role records beside the forwarding node.
+    observers: Vec<Observer>,
+    /// The role's own rows, beside those of the forwarding node.
     pub sources: Vec<Source>,
     files: Option<Config>,
     usage: Arc<Usage>,
@@ -48,57 +43,40 @@ pub struct Records {
     identity: longspan_records::Node,
 }
 
-/// Checks the values of `[records]`.
-pub fn check(config: &config::Records) -> Outcome {
-    files(config, None)?;
-    Collector::new(config).map(drop)
-}
-
-/// Converts `[records]`. `None`: the node keeps no files.
-fn files(config: &config::Records, data_dir: Option<&Path>) -> Outcome<Option<Config>> {
-    check_range(
-        "records.retention_days",
-        config.retention_days,
-        &RETENTION_DAYS,
-    )?;
-    check_range("records.size_mb", config.size_mb, &SIZE_MB)?;
-    let data_dir = data_dir.filter(|_| config.retention_days > 0.0);
-    Ok(data_dir.map(|dir| Config {
-        dir: dir.join("records"),
-        retention: Duration::from_secs_f64(config.retention_days * 86_400.0),
-        max_bytes: (config.size_mb * 1e6) as u64,
-    }))
-}
-
-impl Records {
-    pub fn new(config: &config::Records, node: &node::Config) -> Outcome<Records> {
+impl Telemetry {
+    /// Without `files` nothing is kept on disk, and without `collector` nothing is exported.
+    pub fn new(
+        node: &node::Config,
+        files: Option<Config>,
+        collector: Option<Collector>,
+    ) -> Telemetry {
         let usage = Usage::open(node);
-        Ok(Records {
+        Telemetry {
             observers: vec![usage.clone().observer()],
             usage,
             sources: Vec::new(),
-            collector: Collector::new(config)?,
-            files: files(config, node.data_dir.as_deref())?,
+            collector,
+            files,
             identity: longspan_records::Node {
                 boot: node.boot.0,
                 country: node.country.clone(),
                 ..Default::default()
             },
-        })
+        }
     }
 
-    /// Records while `role` runs, and once more when it has stopped.
+    /// Produces rows while `role` runs, and once more when it has stopped.
     pub fn during<F: Future<Output = ()>>(
         mut self,
         node: Handle,
         role: F,
-    ) -> Outcome<impl Future<Output = ()> + use<F>> {
+    ) -> io::Result<impl Future<Output = ()> + use<F>> {
         let export = self.collector.map(|collector| {
             let (observer, export) = collector.start(node.id().to_string());
             self.observers.push(observer);
             essential("record export", export)
         });
-        let recorder = Recorder::start(self.files, self.observers).map_err(Failure::failed)?;
+        let recorder = Recorder::start(self.files, self.observers)?;
         let (recorder, stop) = (Arc::new(recorder), CancellationToken::new());
         let answer = essential("record queries", answer(node.clone(), recorder.clone()));
         let produced = CancellationToken::new();

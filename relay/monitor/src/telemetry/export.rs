@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::{Request, StatusCode, Uri, header, header::HeaderValue};
 use http_body_util::Full;
-use hyper::{Request, StatusCode, Uri, header, header::HeaderValue};
-use longspan_command::{Failure, Outcome};
 use longspan_http::{Client, Options};
 use longspan_records::{Observer, Record, otlp};
 use metrics::counter;
@@ -14,8 +13,6 @@ use tokio::{
     task::spawn_blocking,
     time::{sleep, timeout},
 };
-
-use crate::config;
 
 /// Requests that wait for the collector: five minutes of a node with a thousand users. Further ones are lost.
 const QUEUE: usize = 32;
@@ -31,8 +28,10 @@ const PAUSES: [Duration; 3] = [
 
 /// Where records are posted.
 pub struct Collector {
-    url: Uri,
-    authorization: Option<HeaderValue>,
+    /// An `http://` or `https://` URL.
+    pub url: Uri,
+    /// The `Authorization` header of the requests.
+    pub authorization: Option<HeaderValue>,
 }
 
 fn lose(records: usize) {
@@ -40,30 +39,8 @@ fn lose(records: usize) {
 }
 
 impl Collector {
-    /// `None` if there is none in the configuration.
-    pub fn new(config: &config::Records) -> Outcome<Option<Collector>> {
-        let Some(url) = &config.otlp_url else {
-            return Ok(None);
-        };
-        let is_http = |it: &Uri| matches!(it.scheme_str(), Some("http" | "https"));
-        let url = url.parse().ok().filter(is_http).ok_or_else(|| {
-            Failure::usage(format!(
-                "records.otlp_url = {url:?}: it must be an http:// or https:// URL"
-            ))
-        })?;
-        let authorization = config
-            .otlp_authorization
-            .as_deref()
-            .map(str::parse)
-            .transpose();
-        let authorization = authorization.map_err(|_| {
-            Failure::usage("records.otlp_authorization is not a valid header value")
-        })?;
-        Ok(Some(Collector { url, authorization }))
-    }
-
     /// The observer that queues records, and the task that posts them until the observer is dropped.
-    pub fn start(self, node: String) -> (Observer, impl Future<Output = ()>) {
+    pub(super) fn start(self, node: String) -> (Observer, impl Future<Output = ()>) {
         lose(0);
         let (queue, mut batches) = mpsc::channel::<Vec<Record>>(QUEUE);
         let observer = move |records: &[Record]| {

@@ -2,9 +2,8 @@
 
 mod policy;
 
-use std::{ops::RangeInclusive, time::Duration};
+use std::time::Duration;
 
-use longspan_command::Outcome;
 use longspan_proto::wire::Role;
 use longspan_records::{cores, cpu_seconds};
 use longspan_relay::{forward::Headroom, node::Handle};
@@ -16,19 +15,12 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::policy::{Load, Policy};
-use super::range::check_range;
-use crate::config;
+pub use self::policy::Load;
+use self::policy::Policy;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How often the delay is measured in an interval.
 const PROBES: u32 = 10;
-
-const CPU_PERCENT: RangeInclusive<f64> = 0.0..=100.0;
-const DELAY_MS: RangeInclusive<f64> = 0.0..=10_000.0;
-/// The defaults. In `bench overload` frames begin to be late at about three times these delays.
-const EDGE_DELAY_MS: f64 = 50.0;
-const RELAY_DELAY_MS: f64 = 6.0;
 
 /// The limits of a node that does not run yet.
 pub struct Monitor {
@@ -38,19 +30,10 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    pub fn new(config: &config::Overload, role: Role) -> Outcome<Monitor> {
-        let delay_ms = config.delay_ms.unwrap_or(match role {
-            Role::Edge => EDGE_DELAY_MS,
-            Role::Relay => RELAY_DELAY_MS,
-        });
-        check_range("overload.cpu_percent", config.cpu_percent, &CPU_PERCENT)?;
-        check_range("overload.delay_ms", delay_ms, &DELAY_MS)?;
-        let limit = Load {
-            cpu: config.cpu_percent / 100.0,
-            delay: Duration::from_secs_f64(delay_ms / 1e3),
-        };
+    /// With a CPU limit of 0 the node takes all work.
+    pub fn new(limit: Load, role: Role) -> Monitor {
         let policy = (limit.cpu > 0.0).then(|| Policy::new(limit));
-        Ok(Monitor { policy, role })
+        Monitor { policy, role }
     }
 
     /// Calls `apply` once a second until `shutdown`. A relay's work waits in its sockets, and an edge's in its tasks.
