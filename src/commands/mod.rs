@@ -39,6 +39,7 @@ mod tariffs;
 mod tenants;
 mod tokens;
 mod usage;
+mod versions;
 mod wait;
 mod webhooks;
 

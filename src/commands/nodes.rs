@@ -12,6 +12,7 @@ use longspan_command::{
 use super::{
     drain,
     overrides::{self, Intent, Owner, Reason, Scope, Ttl, change},
+    printable::escaped,
 };
 
 #[derive(Debug, Subcommand)]
@@ -125,6 +126,7 @@ fn list(nodes: Vec<Node>) -> String {
         "REGION" => node.info.region,
         "CITY" => node.info.city,
         "STATE" => state(node),
+        "VERSION" => escaped(&node.info.version),
         "CERTIFICATE" => node.certificate,
         "ATTACHED" => node.info.attached,
         "HTTP" => http(&node.info),

@@ -18,7 +18,12 @@ use longspan_proto::ids::Net;
 use serde::Serialize;
 use serde_json::json;
 
-use super::{cost::tenths, links, nodes, overrides, printable::escaped};
+use super::{
+    cost::tenths,
+    links, nodes, overrides,
+    printable::escaped,
+    versions::{Versions, listed},
+};
 
 /// The packet loss at which streams leave a link. As in the dashboard.
 const LOSS_CRITICAL: f64 = 0.1;
@@ -45,6 +50,8 @@ struct Status {
     nodes: Option<NodeCounts>,
     links: Option<LinkCounts>,
     rooms: Option<RoomCounts>,
+    /// The newest first. Empty without a leader.
+    versions: Versions,
     /// The worst first.
     problems: Vec<Problem>,
 }
@@ -166,6 +173,7 @@ impl Status {
         self.check_nets(&nodes);
         let lacks = nodes.iter().map(|it| (it.info.id.as_str(), &it.info.lacks));
         self.check_features("node", lacks);
+        self.check_versions(&nodes);
         let with_role = |role| nodes.iter().filter(|it| it.info.role == role).count();
         self.nodes = Some(NodeCounts {
             relays: with_role(Role::Relay),
@@ -237,6 +245,19 @@ impl Status {
         }
     }
 
+    fn check_versions(&mut self, nodes: &[Node]) {
+        let controllers = self.controllers.iter();
+        self.versions = Versions::new(
+            controllers.map(|controller| (&*controller.id, &*controller.version)),
+            nodes
+                .iter()
+                .map(|node| (node.info.id.as_str(), &*node.info.version)),
+        );
+        for warning in self.versions.warnings() {
+            self.report(Severity::Warning, "version", warning);
+        }
+    }
+
     /// One problem for each feature, with the nodes or controllers whose version lacks it.
     fn check_features<'a>(
         &mut self,
@@ -250,7 +271,7 @@ impl Status {
             }
         }
         for (feature, ids) in older {
-            let (count, ids) = (counted(ids.len(), &format!("older {kind}")), ids.join(", "));
+            let (count, ids) = (counted(ids.len(), &format!("older {kind}")), listed(&ids));
             let message = format!("held back by {count}; upgrade {ids}");
             self.report(Severity::Warning, &format!("feature {feature}"), message);
         }
@@ -382,6 +403,7 @@ impl Status {
         let summary = fields! {
             "Controllers" => output::join(controllers, ", "),
             "Nodes" => nodes,
+            "Versions" => escaped(&self.versions.summary()),
             "Links" => links,
             "Rooms" => rooms,
         };

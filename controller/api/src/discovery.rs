@@ -25,6 +25,9 @@ pub struct Controller {
     pub url: String,
     /// Whether the responding controller can connect to that URL. Null if the URL has no usable address.
     pub reachable: Option<bool>,
+    /// Its version. Empty if it is not known.
+    #[serde(default)]
+    pub version: String,
     /// Features of the responding controller that its version lacks.
     #[serde(default)]
     pub lacks: Vec<String>,

@@ -22,6 +22,7 @@ pub async fn keep(store: &dyn Store, id: &NodeId, url: &str) {
             url: url.to_owned(),
             seen_ms: unix_ms(),
             features: features::announced(),
+            version: Some(env!("CARGO_PKG_VERSION").into()),
         };
         let write = Write::Put {
             key: Key::Controller(id.clone()).to_string(),

@@ -36,29 +36,32 @@ pub async fn list_controllers(app: State<App>) -> Json<Controllers> {
         Err(why) => (BTreeMap::new(), Some(why)),
     };
     let own = app.id.to_string();
-    urls.insert(
-        own.clone(),
-        (app.grpc_url.to_string(), features::announced()),
-    );
+    let announcement = Announcement {
+        url: app.grpc_url.to_string(),
+        features: features::announced(),
+        version: env!("CARGO_PKG_VERSION").into(),
+    };
+    urls.insert(own.clone(), announcement);
     let leader = match &*app.handle.leadership.borrow() {
         Leadership::Own => Some(own.clone()),
         Leadership::Other(leader) => {
-            urls.entry(leader.id.to_string()).or_default().0 = leader.url.clone();
+            urls.entry(leader.id.to_string()).or_default().url = leader.url.clone();
             Some(leader.id.to_string())
         }
         Leadership::Unknown(_) => None,
     };
-    let controllers = urls.into_iter().map(async |(id, (url, bits))| {
+    let controllers = urls.into_iter().map(async |(id, controller)| {
         let reachable = if id == own {
             Some(true)
         } else {
-            accepts_connections(&url).await
+            accepts_connections(&controller.url).await
         };
         Controller {
             id,
-            url,
+            url: controller.url,
             reachable,
-            lacks: features::missing(bits, false),
+            version: controller.version,
+            lacks: features::missing(controller.features, false),
         }
     });
     Json(Controllers {
@@ -75,15 +78,23 @@ pub(super) async fn is_running_controller(app: &App, id: &str) -> Result<bool, F
     }
     let mut urls = announced(app).await.map_err(Failure::unavailable)?;
     // Its replacement may have taken over the address.
-    let url = urls.remove(id).map(|(url, _)| url);
-    match url.filter(|url| !urls.values().any(|(other, _)| other == url)) {
+    let url = urls.remove(id).map(|controller| controller.url);
+    match url.filter(|url| !urls.values().any(|other| other.url == *url)) {
         Some(url) => Ok(accepts_connections(&url).await == Some(true)),
         None => Ok(false),
     }
 }
 
-/// The URLs and features of the controllers that have run recently, by name.
-pub(super) async fn announced(app: &App) -> Result<BTreeMap<String, (String, u64)>, String> {
+/// What a controller has stored about itself.
+#[derive(Default)]
+pub(super) struct Announcement {
+    url: String,
+    pub features: u64,
+    version: String,
+}
+
+/// The controllers that have run recently, by name.
+pub(super) async fn announced(app: &App) -> Result<BTreeMap<String, Announcement>, String> {
     let prefix = format!("{ROOT}controllers/");
     let read = timeout(TIMEOUT, app.handle.store.read(&prefix, None)).await;
     let read = read.map_err(|_| format!("no response within {} s", TIMEOUT.as_secs()))?;
@@ -94,7 +105,12 @@ pub(super) async fn announced(app: &App) -> Result<BTreeMap<String, (String, u64
             return None;
         };
         let stored: record::Controller = record::read(&entry.value)?;
-        (stored.seen_ms >= since_ms).then(|| (id.into(), (stored.url, stored.features)))
+        let announcement = Announcement {
+            url: stored.url,
+            features: stored.features,
+            version: stored.version.unwrap_or_else(|| "0.1.0".into()),
+        };
+        (stored.seen_ms >= since_ms).then(|| (id.into(), announcement))
     });
     Ok(urls.collect())
 }

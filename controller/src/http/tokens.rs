@@ -188,7 +188,7 @@ async fn remove_after(app: &Call, body: &JoinTokenRequest) -> Result<Option<Dura
     // A controller without this feature would drop the field when it updates the token's record.
     let controllers = announced(app).await.map_err(Failure::unavailable)?;
     let mut controllers = controllers.into_iter();
-    match controllers.find(|(id, (_, bits))| *app.id != **id && !ROOM_CONTROL.is_in(*bits)) {
+    match controllers.find(|(id, other)| *app.id != **id && !ROOM_CONTROL.is_in(other.features)) {
         Some((old, _)) => Err(Failure::conflict(
             ErrorCode::Refused,
             format!("controller {old} does not support ephemeral edges; upgrade or remove it"),

@@ -135,6 +135,9 @@ pub struct Controller {
     /// What it supports ([`longspan_proto::features`]).
     #[serde(default)]
     pub features: u64,
+    /// Its version. Controllers of 0.1.0 wrote none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
 }
 
 /// `known/{id}`: a node that was here once.

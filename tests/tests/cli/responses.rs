@@ -139,7 +139,7 @@ fn fields_and_values_of_a_newer_controller_are_passed_on() {
     });
     assert_lines(
         &controller.output("node ls"),
-        &["a recorder hk - asleep - - - - -"],
+        &["a recorder hk - asleep 0.1.0 - - - - -"],
     );
     let shown = controller.output("node show a");
     assert_lines(
@@ -326,6 +326,7 @@ fn status_at_a_follower_lists_problems_by_severity() {
     let expected = "\
 Controllers:  c1 (leader), c2, c3 (unreachable)
 Nodes:        2 of 3 up (2 relays, 1 edge)
+Versions:     0.1.0 (3 nodes), unknown (3 controllers)
 Links:        2 of 4 up, 1 degraded
 Rooms:        0 (0 streams, 0 viewers, 0 members)
 
@@ -343,6 +344,32 @@ info      node a               cordoned (ann: cables)
     assert_eq!(
         (&older["controllers"], &older["nodes"]["up"]),
         (&json!([]), &json!(2))
+    );
+}
+
+#[test]
+fn status_names_the_controllers_and_nodes_that_are_behind() {
+    let controller = Controller::start(|path| match path {
+        "/controllers" => {
+            let one = |id, version| json!({"id": id, "url": "", "version": version});
+            let all = [one("c1", "0.2.0"), one("c2", "0.1.0")];
+            (200, json!({"leader": "c1", "controllers": all}))
+        }
+        "/nodes" => {
+            let one = |id, version| node(id, json!({"version": version}));
+            (200, json!([one("a", "0.1.0"), one("b", "0.2.0")]))
+        }
+        _ => (200, json!([])),
+    });
+    let expected = [
+        "Versions: 0.2.0 (1 controller, 1 node), 0.1.0 (1 controller, 1 node)",
+        "warning version 1 controller behind 0.2.0; upgrade c2",
+        "warning version 1 node behind 0.2.0; upgrade a",
+    ];
+    assert_lines(&controller.output("status"), &expected);
+    assert_eq!(
+        controller.json("status")["versions"][1],
+        json!({"version": "0.1.0", "controllers": ["c2"], "nodes": ["a"]})
     );
 }
 

@@ -23,7 +23,12 @@ async fn status_and_events_show_what_happens_to_a_backbone() {
         eventually(text, PATIENCE, check).await
     };
     let healthy = status_has("Nothing needs attention").await;
-    for expected in ["controller-1 (leader)", "4 of 4 up (2 relays, 2 edges)"] {
+    let versions = concat!(env!("CARGO_PKG_VERSION"), " (1 controller, 4 nodes)");
+    for expected in [
+        "controller-1 (leader)",
+        "4 of 4 up (2 relays, 2 edges)",
+        versions,
+    ] {
         assert!(healthy.contains(expected), "{healthy}");
     }
 
