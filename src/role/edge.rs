@@ -77,8 +77,8 @@ pub async fn bind(
     let recorded = handle.clone();
     telemetry.sources.push(Box::new(move |at_ms, span_ms| {
         let streams = recorded.streams();
-        let mut all = streams.quality.take_records(at_ms, span_ms, full_addresses);
-        all.extend(streams.rooms.take_records(at_ms, span_ms));
+        let mut all = streams.quality.take_rows(at_ms, span_ms, full_addresses);
+        all.extend(streams.rooms.take_rows(at_ms, span_ms));
         all
     }));
     let limited = handle.clone();

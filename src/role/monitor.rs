@@ -9,8 +9,8 @@ use longspan_monitor::{
     telemetry::{Collector, Telemetry},
 };
 use longspan_proto::wire::Role;
-use longspan_records::Config;
 use longspan_relay::node;
+use longspan_telemetry::Config;
 
 use super::range::check_range;
 use crate::config;

@@ -5,7 +5,6 @@ use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 use longspan_command::{Failure, Outcome};
 use longspan_lab::{shim::Shim, world::LiveWorld};
 use longspan_proto::{ids::Zone, wire};
-use longspan_records::memory_bytes;
 use longspan_relay::{
     forward::CacheConfig,
     node::{Config, Handle, Hooks, NetConfig},
@@ -13,6 +12,7 @@ use longspan_relay::{
     repair,
     tls::Identity,
 };
+use longspan_telemetry::memory_bytes;
 
 use super::{monitor, range::check_range};
 use crate::{admin::Ready, config};

@@ -3,7 +3,7 @@
 
 mod attendance;
 mod on_air;
-mod records;
+mod telemetry;
 
 use std::{
     cmp::Reverse,
@@ -21,14 +21,14 @@ use longspan_proto::{
     control::RoomState,
     ids::{Generation, NodeId, RoomName, Stream},
 };
-use longspan_records::{INTERVAL, Record};
 use longspan_relay::node::{Handle, RoomWatch};
+use longspan_telemetry::{INTERVAL, Row};
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::watch;
 
 pub use self::attendance::Observer;
-use self::records::Unrecorded;
+use self::telemetry::Unreported;
 pub(crate) use self::{attendance::Attendance, on_air::OnAir};
 use crate::{
     auth::Denied,
@@ -56,10 +56,10 @@ pub struct Rooms {
     /// By tenant. Locked before anything else.
     tenants_elsewhere: Mutex<HashMap<String, Elsewhere>>,
     observer: OnceLock<Observer>,
-    /// Bytes of recordings since the last records.
+    /// Bytes of recordings since the last rows.
     replayed: Mutex<HashMap<RoomName, u64>>,
-    /// Records of what has ended since the last batch. Nothing else is locked under it.
-    pending: Mutex<Vec<Record>>,
+    /// Rows of what has ended since the last batch. Nothing else is locked under it.
+    pending: Mutex<Vec<Row>>,
 }
 
 struct Entry {
@@ -68,7 +68,7 @@ struct Entry {
     idle: Option<Instant>,
     /// Its bytes at the last sweep.
     swept: (Instant, u64),
-    unrecorded: Unrecorded,
+    unreported: Unreported,
 }
 
 /// One room, while it is in use and a little longer.
@@ -173,7 +173,7 @@ impl Rooms {
             room: room.clone(),
             idle: None,
             swept: (now(), 0),
-            unrecorded: Unrecorded::default(),
+            unreported: Unreported::default(),
         };
         open.insert(name.clone(), entry);
         Ok(room)
@@ -187,7 +187,7 @@ impl Rooms {
             let room = &entry.room;
             let bytes = room.sent.load(Ordering::Relaxed) + room.received.load(Ordering::Relaxed);
             let (since, before) = std::mem::replace(&mut entry.swept, (now, bytes));
-            entry.unrecorded.add_time(room, now.duration_since(since));
+            entry.unreported.add_time(room, now.duration_since(since));
             let seconds = now.duration_since(since).as_secs_f64().max(1.0);
             room.bps.store(
                 ((bytes - before) as f64 * 8.0 / seconds) as u64,
@@ -201,8 +201,8 @@ impl Rooms {
             if !is_kept {
                 entry.room.log_usage();
                 let (at_ms, span_ms) = (unix_ms(), INTERVAL.as_millis() as u64);
-                if let Some(last) = entry.unrecorded.take(room, at_ms, span_ms) {
-                    self.add_record(last);
+                if let Some(last) = entry.unreported.take(room, at_ms, span_ms) {
+                    self.add_row(last);
                 }
             }
             is_kept
@@ -284,7 +284,7 @@ impl Room {
         })
     }
 
-    /// Keeps a stream among its [streams](Room::streams) while the result exists and records arrivals.
+    /// Keeps a stream among its [streams](Room::streams) while the result exists and notes arrivals.
     pub(crate) fn arrivals(&self, stream: &Stream, origin: &Origin) -> Arc<Arrivals> {
         let arrivals = Arc::new(Arrivals {
             stream: stream.clone(),

@@ -60,7 +60,7 @@ pub struct Streams {
     pub limits: Limits,
     /// The rooms in use.
     pub rooms: Rooms,
-    /// The records of sessions.
+    /// The telemetry of sessions.
     pub quality: Quality,
     /// Whether the edge is draining or stopping.
     pub admission: Admission,

@@ -12,10 +12,10 @@ use longspan_api::{Cause, Diagnosis};
 use longspan_controller::diagnosis::diagnose;
 use longspan_lab::wan::{Loss, Profile};
 use longspan_proto::{control::LinkReport, ids::NodeId, time::Time};
-use longspan_records::{
-    Body, Failover, Feed, INTERVAL, Link, Node, Player, Record, STALL_MS, Session, Stalls,
-};
 use longspan_relay::forward::FailoverCause;
+use longspan_telemetry::{
+    Body, Failover, Feed, INTERVAL, Link, Node, Player, Row, STALL_MS, Session, Stalls,
+};
 
 use crate::{Layout, Rng, Setup, Tables, World};
 
@@ -61,7 +61,7 @@ struct Lesson {
     frames: u64,
     dropped: usize,
     feed: Feed,
-    records: Vec<(NodeId, Record)>,
+    rows: Vec<(NodeId, Row)>,
 }
 
 /// One lesson over random regions with a fault of this kind; with [`Cause::None`] without one.
@@ -148,7 +148,7 @@ pub fn trial(seed: u64, cause: &Cause) -> Trial {
     Trial {
         fault: format!("{fault} ({for_ms} ms)"),
         culprit,
-        diagnosis: diagnose(&lesson.records, began_ms..lesson.now_ms(), Some("anna")),
+        diagnosis: diagnose(&lesson.rows, began_ms..lesson.now_ms(), Some("anna")),
     }
 }
 
@@ -188,7 +188,7 @@ impl Lesson {
             is_blocked: None,
             frames: 0,
             feed: Feed::default(),
-            records: Vec::new(),
+            rows: Vec::new(),
         }
     }
 
@@ -273,8 +273,8 @@ impl Lesson {
                 to: it.to.to_string(),
                 took_ms: took_ms as u32,
             });
-            self.records
-                .push((name.clone(), Record::new(now_ms, took_ms, None, body)));
+            self.rows
+                .push((name.clone(), Row::new(now_ms, took_ms, None, body)));
         }
         let interval_ms = INTERVAL.as_millis() as u64;
         if now_ms / interval_ms != state.recorded_ms / interval_ms {
@@ -286,12 +286,12 @@ impl Lesson {
                     .map(|it| Body::Link(it.finish(span_ms))),
             );
             bodies.extend(self.users(node));
-            let record = |body| (name.clone(), Record::new(now_ms, span_ms, None, body));
-            self.records.extend(bodies.into_iter().map(record));
+            let row = |body| (name.clone(), Row::new(now_ms, span_ms, None, body));
+            self.rows.extend(bodies.into_iter().map(row));
         }
     }
 
-    /// The records of the users at a node.
+    /// The rows of the users at a node.
     fn users(&mut self, node: usize) -> Vec<Body> {
         let (now_ms, [publisher, feed, viewer, player]) = (self.now_ms(), &mut self.stalls);
         let stream = || "camera".to_owned();

@@ -10,9 +10,9 @@ mod media;
 mod messages;
 mod public_keys;
 mod recording;
-mod records;
 mod rtmp_client;
 mod rtmp_session;
+mod telemetry;
 mod tracker;
 mod transcode;
 mod usage;
@@ -39,9 +39,9 @@ const TARGETS: &[(&str, Target)] = &[
     ("messages", messages::run),
     ("public_keys", public_keys::run),
     ("recording", recording::run),
-    ("records", records::run),
     ("rtmp_client", rtmp_client::run),
     ("rtmp_session", rtmp_session::run),
+    ("telemetry", telemetry::run),
     ("tracker", tracker::run),
     ("transcode", transcode::run),
     ("usage", usage::run),

@@ -1,6 +1,6 @@
 //! A node's file of uncounted usage. The input is what follows its header.
 
-use longspan_records::usage::Backlog;
+use longspan_telemetry::usage::Backlog;
 
 pub fn run(content: &[u8]) {
     let Ok(mut backlog) = Backlog::decode(1, &[b"LSPNUSE\x01", content].concat()) else {

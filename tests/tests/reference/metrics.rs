@@ -24,7 +24,7 @@ value. A metric whose meaning depends on the role has one row for each meaning.
 const ROLES: [(&str, &[&str]); 6] = [
     ("controller", &["controller"]),
     ("edge", &["edge"]),
-    ("lib/records", &["relay", "edge"]),
+    ("lib/telemetry", &["relay", "edge"]),
     ("relay", &["relay", "edge"]),
     ("roomlog", &["relay"]),
     ("src", &["controller", "relay", "edge"]),

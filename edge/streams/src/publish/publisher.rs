@@ -6,7 +6,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use longspan_clock::unix_micros;
 use longspan_media::{Content, Ingest, Ingested, Kind, Packet, VideoSource};
 use longspan_proto::ids::Generation;
-use longspan_records::STALL_MS;
+use longspan_telemetry::STALL_MS;
 use tokio::{
     sync::Notify,
     time::{Instant, Sleep, sleep},

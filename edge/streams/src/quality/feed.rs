@@ -1,7 +1,7 @@
 //! How a stream arrives at one reader.
 
 use longspan_proto::ids::{NodeId, RoomName, Stream};
-use longspan_records::{Feed, Stalls};
+use longspan_telemetry::{Feed, Stalls};
 use parking_lot::Mutex;
 
 use super::now_ms;
@@ -44,7 +44,7 @@ impl FeedLog {
         self.state.lock().1.stop(now_ms());
     }
 
-    /// Takes its counts. A stream has a reader for each format, and its record has their highest counts.
+    /// Takes its counts. A stream has a reader for each format, and its row has their highest counts.
     pub(super) fn add_to(&self, all: &mut Feed) {
         let (feed, stalls) = &mut *self.state.lock();
         let (count, stalled_ms) = stalls.take(now_ms());

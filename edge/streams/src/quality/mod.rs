@@ -1,6 +1,6 @@
-//! The records of this edge's sessions, of the streams that arrive for them, and of their players.
+//! The telemetry of this edge's sessions, of the streams that arrive for them, and of their players.
 //!
-//! A session or a reader only counts, in a log of its own. [`Quality::take_records`] collects the logs.
+//! A session or a reader only counts, in a log of its own. [`Quality::take_rows`] collects the logs.
 
 mod feed;
 mod player;
@@ -16,7 +16,7 @@ use std::{
 };
 
 use longspan_proto::ids::{RoomName, Stream};
-use longspan_records::{Body, Feed, Record};
+use longspan_telemetry::{Body, Feed, Row};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -123,8 +123,8 @@ impl Quality {
         log
     }
 
-    /// The records of the `span_ms` before the Unix time `at_ms`, which is the time since the last call.
-    pub fn take_records(&self, at_ms: u64, span_ms: u64, full_addresses: bool) -> Vec<Record> {
+    /// The rows of the `span_ms` before the Unix time `at_ms`, which is the time since the last call.
+    pub fn take_rows(&self, at_ms: u64, span_ms: u64, full_addresses: bool) -> Vec<Row> {
         let mut feeds: BTreeMap<(RoomName, Stream), Feed> = BTreeMap::new();
         self.feeds.lock().retain(|log| {
             let is_read = Arc::strong_count(log) > 1;
@@ -137,17 +137,17 @@ impl Quality {
         });
         // Not under the lock, which each HLS request needs.
         let logs: Vec<_> = self.sessions.lock().values().cloned().collect();
-        let mut records = Vec::with_capacity(logs.len() + feeds.len());
+        let mut rows = Vec::with_capacity(logs.len() + feeds.len());
         for log in logs {
             let feed = log.watched().and_then(|it| feeds.get_mut(&it));
-            records.extend(log.take(at_ms, feed, full_addresses));
+            rows.extend(log.take(at_ms, feed, full_addresses));
         }
         self.sessions.lock().retain(|_, log| !log.is_recorded());
         let feeds = feeds
             .into_iter()
             .map(|((room, _), it)| (room, Body::Feed(it)));
-        records.extend(feeds.map(|(room, body)| Record::new(at_ms, span_ms, Some(&room), body)));
-        records.extend(self.players.lock().take());
-        records
+        rows.extend(feeds.map(|(room, body)| Row::new(at_ms, span_ms, Some(&room), body)));
+        rows.extend(self.players.lock().take());
+        rows
     }
 }

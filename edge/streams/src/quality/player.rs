@@ -4,12 +4,12 @@ use std::collections::HashMap;
 
 use longspan_clock::unix_ms;
 use longspan_proto::ids::RoomName;
-use longspan_records::{Body, Player, Record};
+use longspan_telemetry::{Body, Player, Row};
 use serde::Deserialize;
 
 use crate::permit::Permit;
 
-/// Identities whose reports wait for the next batch of records, and the reports of each. Further ones are ignored.
+/// Identities whose reports wait for the next batch of rows, and the reports of each. Further ones are ignored.
 const MAX_MEMBERS: usize = 50_000;
 const MAX_REPORTS: usize = 64;
 /// The longest span of a report, in ms.
@@ -30,14 +30,14 @@ pub struct PlayerReport {
 }
 
 #[derive(Default)]
-pub(super) struct Reports(HashMap<(RoomName, String), Vec<Record>>);
+pub(super) struct Reports(HashMap<(RoomName, String), Vec<Row>>);
 
 impl Reports {
-    pub fn take(&mut self) -> impl Iterator<Item = Record> + use<> {
+    pub fn take(&mut self) -> impl Iterator<Item = Row> + use<> {
         std::mem::take(&mut self.0).into_values().flatten()
     }
 
-    /// Records the report of a viewer.
+    /// Keeps the report of a viewer.
     pub fn add(&mut self, permit: Permit, report: PlayerReport) {
         let Permit { access, stream, .. } = permit;
         let span_ms = report.span_ms.min(MAX_SPAN_MS);
@@ -55,11 +55,11 @@ impl Reports {
             moves: report.moves,
             rtt_ms: report.rtt_ms,
         });
-        let record = Record::new(unix_ms(), span_ms.into(), Some(&access.room), player);
+        let row = Row::new(unix_ms(), span_ms.into(), Some(&access.room), player);
         let members = &mut self.0;
         if members.len() < MAX_MEMBERS {
             let reports = members.entry((access.room, access.identity)).or_default();
-            reports.extend((reports.len() < MAX_REPORTS).then_some(record));
+            reports.extend((reports.len() < MAX_REPORTS).then_some(row));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What one session counts between two records.
+//! What one session counts between two rows.
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
@@ -11,7 +11,7 @@ use std::{
 };
 
 use longspan_proto::ids::{RoomName, Stream};
-use longspan_records::{Body, Feed, Record, STALL_MS, Session, Stalls};
+use longspan_telemetry::{Body, Feed, Row, STALL_MS, Session, Stalls};
 use parking_lot::Mutex;
 
 use super::now_ms;
@@ -50,9 +50,9 @@ struct State {
     /// The number of its [`Open`]s, and when one was last dropped.
     open: u32,
     closed_ms: u64,
-    /// The end of its last record.
+    /// The end of its last row.
     recorded_ms: u64,
-    has_last_record: bool,
+    has_last_row: bool,
 }
 
 impl State {
@@ -70,7 +70,7 @@ pub(crate) struct Open(Arc<SessionLog>);
 impl Open {
     pub(super) fn new(log: Arc<SessionLog>) -> Open {
         let mut state = log.state.lock();
-        (state.open, state.has_last_record) = (state.open + 1, false);
+        (state.open, state.has_last_row) = (state.open + 1, false);
         drop(state);
         Open(log)
     }
@@ -136,7 +136,7 @@ impl SessionLog {
         counts.dropped_frames = counts.dropped_frames.saturating_add(frames as u32);
     }
 
-    /// Takes a measurement of the user's connection. A record has the worst ones of its span.
+    /// Takes a measurement of the user's connection. A row has the worst ones of its span.
     pub fn measured(&self, loss: Option<f32>, rtt: Option<Duration>) {
         let counts = &mut self.state.lock().counts;
         counts.loss = counts.loss.into_iter().chain(loss).reduce(f32::max);
@@ -163,16 +163,16 @@ impl SessionLog {
     }
 
     pub(super) fn is_recorded(&self) -> bool {
-        self.state.lock().has_last_record
+        self.state.lock().has_last_row
     }
 
-    /// Its record up to the Unix time `at_ms`, which is now, or up to its end. It is counted in its stream's `feed`.
+    /// Its row up to the Unix time `at_ms`, which is now, or up to its end. It is counted in its stream's `feed`.
     pub(super) fn take(
         &self,
         at_ms: u64,
         feed: Option<&mut Feed>,
         full_address: bool,
-    ) -> Option<Record> {
+    ) -> Option<Row> {
         let (mut state, now_ms) = (self.state.lock(), now_ms());
         let pause_ms = if self.subject.protocol == "hls" {
             HLS_MS
@@ -180,7 +180,7 @@ impl SessionLog {
             0
         };
         let has_ended = state.open == 0 && state.closed_ms + pause_ms <= now_ms;
-        if std::mem::replace(&mut state.has_last_record, has_ended) {
+        if std::mem::replace(&mut state.has_last_row, has_ended) {
             return None;
         }
         let until_ms = if has_ended {
@@ -231,7 +231,7 @@ impl SessionLog {
             false => Body::Session(session),
         };
         let at_ms = at_ms.saturating_sub(now_ms - until_ms);
-        Some(Record::new(at_ms, span_ms, Some(&self.subject.room), body))
+        Some(Row::new(at_ms, span_ms, Some(&self.subject.room), body))
     }
 }
 

@@ -6,7 +6,7 @@ use http::Request;
 use longspan_clock::unix_seconds;
 use longspan_http::{Client, Options};
 use longspan_proto::control::EdgeLoad;
-use longspan_records::{cores, cpu_seconds};
+use longspan_telemetry::{cores, cpu_seconds};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -8,8 +8,8 @@ use longspan_proto::{
     ids::{Generation, NodeId, Track},
     wire::ticket::Terms,
 };
-use longspan_records::STALL_MS;
 use longspan_relay::{node::Handle, repair};
+use longspan_telemetry::STALL_MS;
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 

@@ -5,9 +5,9 @@ mod policy;
 use std::time::Duration;
 
 use longspan_proto::wire::Role;
-use longspan_records::{cores, cpu_seconds};
 use longspan_relay::{forward::Headroom, node::Handle};
 use longspan_task::essential;
+use longspan_telemetry::{cores, cpu_seconds};
 use metrics::{describe_gauge, gauge};
 use tokio::{
     task::spawn_blocking,

@@ -1,23 +1,23 @@
-//! The records of a forwarding node: its load, its links, its failovers and its traffic.
+//! The rows of a forwarding node: its load, its links, its failovers and its traffic.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use longspan_proto::ids::{Net, NodeId, RoomName, Stream};
-use longspan_records::{Body, Failover, Link, Node, Record, Traffic, cores, cpu_seconds};
 use longspan_relay::{
     forward::{FailoverCause, Sent},
     node::{Handle, Sampler, Wire},
 };
+use longspan_telemetry::{Body, Failover, Link, Node, Row, Traffic, cores, cpu_seconds};
 
 pub struct Backbone {
     sampler: Sampler,
     node: Node,
     cpu_time: Duration,
     sampled_ms: Option<u64>,
-    /// By sender and net. `bps` holds bits until the record is taken.
+    /// By sender and net. `bps` holds bits until the row is taken.
     links: BTreeMap<(String, String), Link>,
     /// The slowest track of each stream.
-    failovers: BTreeMap<(RoomName, Stream), Record>,
+    failovers: BTreeMap<(RoomName, Stream), Row>,
     /// Bytes that were counted for rooms before they reached the wire.
     ahead: BTreeMap<(NodeId, Net), u64>,
 }
@@ -58,7 +58,7 @@ impl Backbone {
                 to: it.to.to_string(),
                 took_ms: took_ms as u32,
             };
-            let record = Record::new(
+            let row = Row::new(
                 at_ms,
                 took_ms,
                 Some(&it.track.room),
@@ -70,12 +70,12 @@ impl Backbone {
                 .get(&key)
                 .is_none_or(|it| it.span_ms < took_ms)
             {
-                self.failovers.insert(key, record);
+                self.failovers.insert(key, row);
             }
         }
     }
 
-    pub fn take(&mut self, at_ms: u64, span_ms: u64) -> Vec<Record> {
+    pub fn take(&mut self, at_ms: u64, span_ms: u64) -> Vec<Row> {
         let before = std::mem::replace(&mut self.cpu_time, cpu_time());
         let cpu_ms = self.cpu_time.saturating_sub(before).as_millis() as f64;
         let node = Node {
@@ -90,7 +90,7 @@ impl Backbone {
         let (frames, wire) = self.sampler.sent();
         let traffic = traffic(frames, wire, &mut self.ahead).into_iter();
         own.chain(traffic.map(|(room, it)| (room, Body::Traffic(it))))
-            .map(|(room, body)| Record::new(at_ms, span_ms, room.as_ref(), body))
+            .map(|(room, body)| Row::new(at_ms, span_ms, room.as_ref(), body))
             .chain(std::mem::take(&mut self.failovers).into_values())
             .collect()
     }

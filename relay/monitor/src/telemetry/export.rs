@@ -1,4 +1,4 @@
-//! Posts records to the operator's collector (OTLP/HTTP).
+//! Posts rows to the operator's collector (OTLP/HTTP).
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{Request, StatusCode, Uri, header, header::HeaderValue};
 use http_body_util::Full;
 use longspan_http::{Client, Options};
-use longspan_records::{Observer, Record, otlp};
+use longspan_telemetry::{Observer, Row, otlp};
 use metrics::counter;
 use tokio::{
     sync::mpsc,
@@ -16,17 +16,17 @@ use tokio::{
 
 /// Requests that wait for the collector: five minutes of a node with a thousand users. Further ones are lost.
 const QUEUE: usize = 32;
-/// Records in one request, which stays below the 4 MB that collectors accept.
-const MAX_RECORDS: usize = 4_000;
+/// Rows in one request, which stays below the 4 MB that collectors accept.
+const MAX_ROWS: usize = 4_000;
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The pauses before a request is sent again. After the last attempt its records are lost.
+/// The pauses before a request is sent again. After the last attempt its rows are lost.
 const PAUSES: [Duration; 3] = [
     Duration::from_secs(1),
     Duration::from_secs(10),
     Duration::from_secs(60),
 ];
 
-/// Where records are posted.
+/// Where rows are posted.
 pub struct Collector {
     /// An `http://` or `https://` URL.
     pub url: Uri,
@@ -34,17 +34,17 @@ pub struct Collector {
     pub authorization: Option<HeaderValue>,
 }
 
-fn lose(records: usize) {
-    counter!("longspan_records_lost_total", "to" => "otlp").increment(records as u64);
+fn lose(rows: usize) {
+    counter!("longspan_records_lost_total", "to" => "otlp").increment(rows as u64);
 }
 
 impl Collector {
-    /// The observer that queues records, and the task that posts them until the observer is dropped.
+    /// The observer that queues rows, and the task that posts them until the observer is dropped.
     pub(super) fn start(self, node: String) -> (Observer, impl Future<Output = ()>) {
         lose(0);
-        let (queue, mut batches) = mpsc::channel::<Vec<Record>>(QUEUE);
-        let observer = move |records: &[Record]| {
-            for batch in records.chunks(MAX_RECORDS) {
+        let (queue, mut batches) = mpsc::channel::<Vec<Row>>(QUEUE);
+        let observer = move |rows: &[Row]| {
+            for batch in rows.chunks(MAX_ROWS) {
                 match queue.try_reserve() {
                     Ok(slot) => slot.send(batch.to_vec()),
                     Err(_) => lose(batch.len()),

@@ -9,9 +9,9 @@ use std::{io, sync::Arc, time::Duration};
 
 use longspan_clock::unix_ms;
 use longspan_proto::control::{answer::Reply, query::Request};
-use longspan_records::{Config, INTERVAL, Observer, Record, Recorder};
 use longspan_relay::node::{self, Handle};
 use longspan_task::essential;
+use longspan_telemetry::{Config, INTERVAL, Observer, Row, Sink};
 use tokio::{
     task::{JoinSet, spawn_blocking},
     time::{Instant, sleep_until, timeout},
@@ -23,24 +23,24 @@ pub use self::{export::Collector, stored::StoredLogs};
 
 /// How often links and the delay of tasks are sampled.
 const SAMPLE: Duration = Duration::from_millis(250);
-/// How long a node that stops waits for its last records to be written, and again to be exported.
+/// How long a node that stops waits for its last rows to be written, and again to be exported.
 const FLUSH: Duration = Duration::from_secs(1);
 /// Queries that read the disk at once. Further ones wait in the node's queue.
 const MAX_READS: usize = 2;
 
-/// Returns the records of the `span_ms` before `at_ms`, given in that order: `(at_ms, span_ms)`.
-pub type Source = Box<dyn FnMut(u64, u64) -> Vec<Record> + Send>;
+/// Returns the rows of the `span_ms` before `at_ms`, given in that order: `(at_ms, span_ms)`.
+pub type Source = Box<dyn FnMut(u64, u64) -> Vec<Row> + Send>;
 
 /// The telemetry of a node that does not run yet.
 pub struct Telemetry {
-    /// They see every record as it is produced, even if it cannot be written.
+    /// They see every row as it is produced, even if it cannot be written.
     observers: Vec<Observer>,
     /// The role's own rows, beside those of the forwarding node.
     pub sources: Vec<Source>,
     files: Option<Config>,
     usage: Arc<Usage>,
     collector: Option<Collector>,
-    identity: longspan_records::Node,
+    identity: longspan_telemetry::Node,
 }
 
 impl Telemetry {
@@ -57,7 +57,7 @@ impl Telemetry {
             sources: Vec::new(),
             collector,
             files,
-            identity: longspan_records::Node {
+            identity: longspan_telemetry::Node {
                 boot: node.boot.0,
                 country: node.country.clone(),
                 ..Default::default()
@@ -76,13 +76,13 @@ impl Telemetry {
             self.observers.push(observer);
             essential("record export", export)
         });
-        let recorder = Recorder::start(self.files, self.observers)?;
-        let (recorder, stop) = (Arc::new(recorder), CancellationToken::new());
-        let answer = essential("record queries", answer(node.clone(), recorder.clone()));
+        let sink = Sink::start(self.files, self.observers)?;
+        let (sink, stop) = (Arc::new(sink), CancellationToken::new());
+        let answer = essential("record queries", answer(node.clone(), sink.clone()));
         let produced = CancellationToken::new();
         let usage = essential("usage", self.usage.run(node.clone(), produced.clone()));
         let backbone = Backbone::new(node, self.identity);
-        let produce = produce(backbone, self.sources, recorder, stop.clone());
+        let produce = produce(backbone, self.sources, sink, stop.clone());
         Ok(async move {
             tokio::spawn(stop.clone().run_until_cancelled_owned(answer));
             let export = export.map(tokio::spawn);
@@ -103,7 +103,7 @@ impl Telemetry {
 async fn produce(
     mut backbone: Backbone,
     mut sources: Vec<Source>,
-    recorder: Arc<Recorder>,
+    sink: Arc<Sink>,
     stop: CancellationToken,
 ) {
     let interval_ms = INTERVAL.as_millis() as u64;
@@ -117,25 +117,25 @@ async fn produce(
         if is_last || at_ms / interval_ms != began_ms / interval_ms {
             let span_ms = began.elapsed().as_millis() as u64;
             (began, began_ms) = (Instant::now(), at_ms);
-            let mut records = backbone.take(at_ms, span_ms);
-            records.extend(sources.iter_mut().flat_map(|take| take(at_ms, span_ms)));
-            recorder.record(at_ms, records);
+            let mut rows = backbone.take(at_ms, span_ms);
+            rows.extend(sources.iter_mut().flat_map(|take| take(at_ms, span_ms)));
+            sink.push(at_ms, rows);
         }
     }
-    let _ = spawn_blocking(move || recorder.flush(FLUSH)).await;
+    let _ = spawn_blocking(move || sink.flush(FLUSH)).await;
 }
 
-async fn answer(node: Handle, recorder: Arc<Recorder>) {
+async fn answer(node: Handle, sink: Arc<Sink>) {
     let mut queries = node.queries_for(|it| matches!(it, Request::Records(_)));
     let mut reads = JoinSet::new();
     while let Some(query) = queries.recv().await {
         if reads.len() >= MAX_READS {
             reads.join_next().await;
         }
-        let recorder = recorder.clone();
+        let sink = sink.clone();
         reads.spawn_blocking(move || {
             if let Request::Records(request) = &query.request {
-                let page = recorder.read(request);
+                let page = sink.read(request);
                 query
                     .responder
                     .reply(page.map_or_else(Reply::Error, Reply::Records));

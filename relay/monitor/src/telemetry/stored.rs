@@ -1,9 +1,9 @@
-//! The records of the rooms whose message logs a relay stores.
+//! The rows of the rooms whose message logs a relay stores.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_proto::ids::RoomName;
-use longspan_records::{Body, Record, Stored};
+use longspan_telemetry::{Body, Row, Stored};
 
 /// A log stays for a day after its class, so it is recorded only when it comes, when it goes, and this often between.
 const REPEAT_MS: u64 = 3_600_000;
@@ -14,25 +14,25 @@ pub struct StoredLogs(BTreeMap<RoomName, u64>);
 
 impl StoredLogs {
     /// `rooms`: those that were stored in the `span_ms` before `at_ms`.
-    pub fn take(&mut self, rooms: BTreeSet<RoomName>, at_ms: u64, span_ms: u64) -> Vec<Record> {
-        let record = |room: &RoomName, from_ms: u64, to_ms: u64| {
+    pub fn take(&mut self, rooms: BTreeSet<RoomName>, at_ms: u64, span_ms: u64) -> Vec<Row> {
+        let row = |room: &RoomName, from_ms: u64, to_ms: u64| {
             let what = "messages".to_owned();
             let body = Body::Stored(Stored { what, bytes: 0 });
-            Record::new(to_ms, to_ms.saturating_sub(from_ms), Some(room), body)
+            Row::new(to_ms, to_ms.saturating_sub(from_ms), Some(room), body)
         };
         let began_ms = at_ms.saturating_sub(span_ms);
         let gone = self.0.extract_if(.., |room, _| !rooms.contains(room));
-        let mut records: Vec<_> = gone
-            .map(|(room, from_ms)| record(&room, from_ms, began_ms))
+        let mut rows: Vec<_> = gone
+            .map(|(room, from_ms)| row(&room, from_ms, began_ms))
             .collect();
         for room in rooms {
             let recorded_ms = self.0.get(&room).copied();
             if recorded_ms.is_none_or(|it| it + REPEAT_MS <= at_ms) {
-                records.push(record(&room, recorded_ms.unwrap_or(began_ms), at_ms));
+                rows.push(row(&room, recorded_ms.unwrap_or(began_ms), at_ms));
                 self.0.insert(room, at_ms);
             }
         }
-        records
+        rows
     }
 }
 
@@ -43,17 +43,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn few_records_cover_the_whole_time_of_a_log() {
+    fn few_rows_cover_the_whole_time_of_a_log() {
         let room = RoomName {
             tenant: Tenant::default_tenant(),
             room: "math".parse().unwrap(),
         };
         let mut logs = StoredLogs::default();
-        let records = (1..500).flat_map(|n| {
+        let rows = (1..500).flat_map(|n| {
             let rooms = (n <= 400).then(|| room.clone()).into_iter().collect();
             logs.take(rooms, n * 10_000, 10_000)
         });
-        let spans: Vec<_> = records.map(|it| (it.start_ms(), it.at_ms)).collect();
+        let spans: Vec<_> = rows.map(|it| (it.start_ms(), it.at_ms)).collect();
         assert_eq!(
             spans,
             [(0, 10_000), (10_000, 3_610_000), (3_610_000, 4_000_000)]

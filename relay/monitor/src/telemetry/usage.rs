@@ -5,8 +5,8 @@ use std::{fs, io, path::PathBuf, sync::Arc};
 use longspan_clock::unix_ms;
 use longspan_files::{Readers, replace};
 use longspan_proto::control::{answer::Reply, query::Request};
-use longspan_records::{Observer, usage::Backlog};
 use longspan_relay::node::{self, Handle};
+use longspan_telemetry::{Observer, usage::Backlog};
 use metrics::{Unit, counter, describe_counter};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::Notify, task::spawn_blocking, time::sleep};
@@ -49,10 +49,10 @@ impl Usage {
         })
     }
 
-    /// Adds the usage in the node's records.
+    /// Adds the usage in the node's rows.
     pub fn observer(self: Arc<Self>) -> Observer {
-        Box::new(move |records| {
-            self.backlog().add(records);
+        Box::new(move |rows| {
+            self.backlog().add(rows);
             self.grown.notify_one();
         })
     }

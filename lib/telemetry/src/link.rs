@@ -1,4 +1,4 @@
-//! Sums a link's reports into its record.
+//! Sums a link's reports into its row.
 
 use longspan_proto::control::LinkReport;
 
@@ -24,7 +24,7 @@ impl Link {
         }
     }
 
-    /// The record of samples that cover `span_ms`.
+    /// The row of samples that cover `span_ms`.
     pub fn finish(self, span_ms: u64) -> Link {
         Link {
             bps: self.bps.saturating_mul(1_000) / span_ms.max(1),

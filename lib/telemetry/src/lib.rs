@@ -1,7 +1,8 @@
-//! What relays and edges record about sessions, rooms and links, and the files that keep it.
+//! The telemetry of sessions, rooms and links, and the files that keep it. Commands, configuration and files call its
+//! rows "records".
 //!
-//! * [`Record`]: the types. A node produces them every [`INTERVAL`].
-//! * [`Recorder`]: queues them for its thread, which writes them to bounded files.
+//! * [`Row`]: the types. A node produces them every [`INTERVAL`].
+//! * [`Sink`]: queues them for its thread, which writes them to bounded files.
 //! * [`block`]: the file format; [`read_page`]: answers a query from the files.
 //! * [`usage`]: their sums, until the controller has counted them.
 //! * [`otlp`]: encodes them for a collector; [`Stalls`]: measures interruptions for them.
@@ -13,8 +14,8 @@ mod link;
 mod machine;
 pub mod otlp;
 mod query;
-mod record;
-mod recorder;
+mod row;
+mod sink;
 mod stalls;
 #[cfg(test)]
 mod tests;
@@ -25,11 +26,11 @@ use std::time::Duration;
 pub use files::Config;
 pub use machine::{cores, cpu_seconds, memory_bytes};
 pub use query::{Filter, read_page};
-pub use record::{
-    Body, Failover, Feed, Kind, Link, Lost, Node, Player, Record, Room, Session, Stored, Traffic,
+pub use row::{
+    Body, Failover, Feed, Kind, Link, Lost, Node, Player, Room, Row, Session, Stored, Traffic,
 };
-pub use recorder::{Observer, Recorder};
+pub use sink::{Observer, Sink};
 pub use stalls::{STALL_MS, Stalls};
 
-/// How often a node records.
+/// How often a node produces rows.
 pub const INTERVAL: Duration = Duration::from_secs(10);

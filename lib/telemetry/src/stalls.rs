@@ -3,7 +3,7 @@
 /// A longer wait is a stall: players' buffers hide shorter ones.
 pub const STALL_MS: u64 = 500;
 
-/// Counts waits that take too long. One that spans several records is counted in the first, and its length is divided
+/// Counts waits that take too long. One that spans several rows is counted in the first, and its length is divided
 /// among them.
 #[derive(Debug, Default)]
 pub struct Stalls {
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_stall_is_divided_among_records() {
+    fn a_long_stall_is_divided_among_rows() {
         let mut stalls = Stalls::default();
         stalls.wait(7_000, 500);
         assert_eq!(stalls.take(10_000), (1, 3_000));

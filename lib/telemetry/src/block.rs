@@ -1,4 +1,4 @@
-//! The file format, version 1. A file is [`MAGIC`], then blocks. A block has records of one kind and one room, so that a
+//! The file format, version 1. A file is [`MAGIC`], then blocks. A block has rows of one kind and one room, so that a
 //! query can skip it by its header. Numbers are big-endian.
 //!
 //! | bytes | field |
@@ -9,7 +9,7 @@
 //! | 4, 4 | [`hash`] of the tenant, and of the room |
 //! | 8, 8 | the lowest and the highest `at_ms` |
 //! | 4 | CRC-32 of the payload |
-//! | … | payload: length-delimited [`Record`]s |
+//! | … | payload: length-delimited [`Row`]s |
 
 use std::io::{Read, Write};
 
@@ -18,7 +18,7 @@ use flate2::{Compression, Crc, read::DeflateDecoder, write::DeflateEncoder};
 use longspan_proto::hash::{FNV_OFFSET, fnv1a};
 use prost::Message;
 
-use crate::Record;
+use crate::Row;
 
 /// The start of a file; the last byte is the version.
 pub const MAGIC: [u8; 8] = *b"LSPNREC\x01";
@@ -26,7 +26,7 @@ pub const MAGIC: [u8; 8] = *b"LSPNREC\x01";
 pub const HEADER: usize = 34;
 /// The longest payload, compressed or not.
 pub const MAX_PAYLOAD: usize = 256 << 10;
-/// A block takes no further record beyond this size. Records are far smaller than the rest up to [`MAX_PAYLOAD`].
+/// A block takes no further row beyond this size. Rows are far smaller than the rest up to [`MAX_PAYLOAD`].
 const FULL: usize = 128 << 10;
 /// A smaller payload is not worth compressing.
 const MIN_COMPRESSED: usize = 512;
@@ -41,7 +41,7 @@ pub struct Damaged;
 pub struct Header {
     /// The length of the payload.
     pub len: usize,
-    /// The number of its records' kind.
+    /// The number of its rows' kind.
     pub kind: u8,
     is_compressed: bool,
     /// The [`hash`] of their tenant.
@@ -66,13 +66,13 @@ fn crc(payload: &[u8]) -> u32 {
     crc.sum()
 }
 
-/// Encodes records as blocks. Those of one kind and room keep their order.
-pub fn encode(records: &[Record]) -> Vec<u8> {
-    fn key(record: &Record) -> (u8, &str, &str) {
-        let kind = record.kind().map_or(u8::MAX, |it| it as u8);
-        (kind, &record.tenant, &record.room)
+/// Encodes rows as blocks. Those of one kind and room keep their order.
+pub fn encode(rows: &[Row]) -> Vec<u8> {
+    fn key(row: &Row) -> (u8, &str, &str) {
+        let kind = row.kind().map_or(u8::MAX, |it| it as u8);
+        (kind, &row.tenant, &row.room)
     }
-    let mut sorted: Vec<&Record> = records.iter().collect();
+    let mut sorted: Vec<&Row> = rows.iter().collect();
     sorted.sort_by_key(|it| key(it));
     let mut out = Vec::new();
     for mut rest in sorted.chunk_by(|a, b| key(a) == key(b)) {
@@ -80,11 +80,11 @@ pub fn encode(records: &[Record]) -> Vec<u8> {
         while !rest.is_empty() {
             let (mut payload, mut first_ms, mut last_ms) = (Vec::new(), u64::MAX, 0);
             while payload.len() < FULL
-                && let Some(record) = rest.split_off_first()
+                && let Some(row) = rest.split_off_first()
             {
                 // A vector has room for everything.
-                let _ = record.encode_length_delimited(&mut payload);
-                (first_ms, last_ms) = (first_ms.min(record.at_ms), last_ms.max(record.at_ms));
+                let _ = row.encode_length_delimited(&mut payload);
+                (first_ms, last_ms) = (first_ms.min(row.at_ms), last_ms.max(row.at_ms));
             }
             let compressed = compress(&payload);
             let payload = compressed.as_ref().unwrap_or(&payload);
@@ -101,17 +101,17 @@ pub fn encode(records: &[Record]) -> Vec<u8> {
     out
 }
 
-/// The records of consecutive blocks, without those that are damaged.
-pub fn decode(mut blocks: &[u8]) -> Vec<Record> {
-    let mut records = Vec::new();
+/// The rows of consecutive blocks, without those that are damaged.
+pub fn decode(mut blocks: &[u8]) -> Vec<Row> {
+    let mut rows = Vec::new();
     while let Some((header, rest)) = blocks.split_first_chunk()
         && let Ok(header) = Header::decode(header)
         && let Some((payload, rest)) = rest.split_at_checked(header.len)
     {
-        records.extend(header.records(payload).unwrap_or_default());
+        rows.extend(header.rows(payload).unwrap_or_default());
         blocks = rest;
     }
-    records
+    rows
 }
 
 fn compress(payload: &[u8]) -> Option<Vec<u8>> {
@@ -142,7 +142,7 @@ impl Header {
     }
 
     /// Decodes the payload that follows this header.
-    pub fn records(&self, mut payload: &[u8]) -> Result<Vec<Record>, Damaged> {
+    pub fn rows(&self, mut payload: &[u8]) -> Result<Vec<Row>, Damaged> {
         if crc(payload) != self.crc {
             return Err(Damaged);
         }
@@ -155,10 +155,10 @@ impl Header {
             }
             false => payload,
         };
-        let mut records = Vec::new();
+        let mut rows = Vec::new();
         while !rest.is_empty() {
-            records.push(Record::decode_length_delimited(&mut rest).map_err(|_| Damaged)?);
+            rows.push(Row::decode_length_delimited(&mut rest).map_err(|_| Damaged)?);
         }
-        Ok(records)
+        Ok(rows)
     }
 }

@@ -23,7 +23,7 @@ fn room(tenant: &str) -> RoomName {
     }
 }
 
-fn sessions(at_ms: u64, tenant: &str, count: u64) -> Vec<Record> {
+fn sessions(at_ms: u64, tenant: &str, count: u64) -> Vec<Row> {
     let session = |id| {
         Body::Session(Session {
             id,
@@ -33,7 +33,7 @@ fn sessions(at_ms: u64, tenant: &str, count: u64) -> Vec<Record> {
         })
     };
     (0..count)
-        .map(|id| Record::new(at_ms, 10_000, Some(&room(tenant)), session(id)))
+        .map(|id| Row::new(at_ms, 10_000, Some(&room(tenant)), session(id)))
         .collect()
 }
 
@@ -45,23 +45,23 @@ fn all_of(kinds: &[Kind]) -> Filter {
     }
 }
 
-/// The records, and the pages without them.
-fn read(dir: &Path, filter: &Filter) -> (Vec<Record>, Vec<RecordsPage>) {
-    let (mut query, mut records, mut pages) = (filter.query(), Vec::new(), Vec::new());
+/// The rows, and the pages without them.
+fn read(dir: &Path, filter: &Filter) -> (Vec<Row>, Vec<RecordsPage>) {
+    let (mut query, mut rows, mut pages) = (filter.query(), Vec::new(), Vec::new());
     loop {
         let mut page = read_page(dir, &query).unwrap();
         assert!(page.encoded_len() < 1_000_000);
-        records.extend(page.records.drain(..).flat_map(|it| block::decode(&it)));
+        rows.extend(page.records.drain(..).flat_map(|it| block::decode(&it)));
         query.after = page.next;
         pages.push(page);
         if query.after.is_none() {
-            return (records, pages);
+            return (rows, pages);
         }
     }
 }
 
 /// Each kind with all its fields, and enough sessions for a compressed block.
-fn samples() -> Vec<Record> {
+fn samples() -> Vec<Row> {
     let text = String::from;
     let path = vec![text("edge-1"), text("relay"), text("edge-2")];
     let session = Session {
@@ -152,7 +152,7 @@ fn samples() -> Vec<Record> {
         Body::Lost(Lost { records: 1 }),
     ];
     let at_ms = 1_800_000_000_000;
-    let others = bodies.map(|body| Record::new(at_ms, 10_000, Some(&room("school")), body));
+    let others = bodies.map(|body| Row::new(at_ms, 10_000, Some(&room("school")), body));
     [sessions(at_ms, "school", 12), others.into()].concat()
 }
 
@@ -162,7 +162,7 @@ fn a_file_of_version_1_stays_readable() {
         Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures"),
         samples(),
     );
-    let kinds: Vec<_> = expected.iter().filter_map(Record::kind).collect();
+    let kinds: Vec<_> = expected.iter().filter_map(Row::kind).collect();
     assert_eq!(read(&fixtures, &all_of(&kinds)).0, expected);
 }
 
@@ -178,23 +178,23 @@ fn a_query_is_filtered_and_paged() {
     let dir = tempfile::tempdir().unwrap();
     let mut writer = Writer::new(config(dir.path(), 1 << 30));
     for at_ms in [HOUR_MS, 2 * HOUR_MS, 3 * HOUR_MS] {
-        let node = Record::new(at_ms, 10_000, None, Body::Node(Node::default()));
-        let records = [
+        let node = Row::new(at_ms, 10_000, None, Body::Node(Node::default()));
+        let rows = [
             sessions(at_ms, "a", 8_000),
             sessions(at_ms, "b", 5),
             vec![node],
         ]
         .concat();
-        writer.append(at_ms, &block::encode(&records)).unwrap();
+        writer.append(at_ms, &block::encode(&rows)).unwrap();
     }
     let of_a = Filter {
         tenant: "a".into(),
         room: "math".into(),
         ..all_of(&[Kind::Session])
     };
-    let (records, pages) = read(dir.path(), &of_a);
+    let (rows, pages) = read(dir.path(), &of_a);
     assert_eq!(
-        records,
+        rows,
         [1, 2, 3]
             .map(|n| sessions(n * HOUR_MS, "a", 8_000))
             .concat()
@@ -210,7 +210,7 @@ fn a_query_is_filtered_and_paged() {
     let kinds: Vec<_> = read(dir.path(), &narrow)
         .0
         .iter()
-        .filter_map(Record::kind)
+        .filter_map(Row::kind)
         .collect();
     assert_eq!(kinds, [Kind::Session, Kind::Node]);
 }
@@ -244,8 +244,8 @@ fn old_files_are_deleted_by_age_and_by_size() {
                 <= 64_000
         );
     }
-    let (records, _) = read(full.path(), &all_of(&[Kind::Session]));
-    assert!(records[0].at_ms > 100 && records.last().unwrap().at_ms == 200);
+    let (rows, _) = read(full.path(), &all_of(&[Kind::Session]));
+    assert!(rows[0].at_ms > 100 && rows.last().unwrap().at_ms == 200);
 }
 
 #[test]
@@ -255,32 +255,31 @@ fn a_damaged_block_is_counted_and_an_incomplete_one_is_ignored() {
     let mut bytes = [&block::MAGIC[..], &blocks.concat()].concat();
     bytes[block::MAGIC.len() + block::HEADER] ^= 1;
     fs::write(files::path(dir.path(), 1), &bytes[..bytes.len() - 1]).unwrap();
-    let (records, pages) = read(dir.path(), &all_of(&[Kind::Session]));
-    assert_eq!((records, pages[0].damaged), (sessions(2, "a", 1), 1));
+    let (rows, pages) = read(dir.path(), &all_of(&[Kind::Session]));
+    assert_eq!((rows, pages[0].damaged), (sessions(2, "a", 1), 1));
 }
 
 #[test]
-fn records_that_cannot_be_written_are_observed_and_their_loss_is_recorded() {
+fn rows_that_cannot_be_written_are_observed_and_their_loss_is_reported() {
     let parent = tempfile::tempdir().unwrap();
     let (dir, (seen, observed)) = (parent.path().join("records"), std::sync::mpsc::channel());
     fs::write(&dir, "not a directory").unwrap();
-    let observer: Observer = Box::new(move |records| seen.send(records.len()).unwrap());
-    let recorder = Recorder::start(Some(config(&dir, 1 << 30)), vec![observer]).unwrap();
-    let record = |at_ms| {
-        recorder.record(at_ms, sessions(at_ms, "a", 3));
-        recorder.flush(Duration::from_secs(60));
+    let observer: Observer = Box::new(move |rows| seen.send(rows.len()).unwrap());
+    let sink = Sink::start(Some(config(&dir, 1 << 30)), vec![observer]).unwrap();
+    let row = |at_ms| {
+        sink.push(at_ms, sessions(at_ms, "a", 3));
+        sink.flush(Duration::from_secs(60));
     };
-    record(20_000);
+    row(20_000);
     fs::remove_file(&dir).unwrap();
     let losing_since_ms = || {
-        recorder
-            .read(&Filter::default().query())
+        sink.read(&Filter::default().query())
             .unwrap()
             .losing_since_ms
     };
     assert_eq!(losing_since_ms(), 10_000);
-    record(30_000);
-    let lost = Record::new(30_000, 20_000, None, Body::Lost(Lost { records: 3 }));
+    row(30_000);
+    let lost = Row::new(30_000, 20_000, None, Body::Lost(Lost { records: 3 }));
     assert_eq!(
         (read(&dir, &all_of(&[Kind::Lost])).0, losing_since_ms()),
         (vec![lost], 0)

@@ -1,55 +1,55 @@
-//! The records of rooms: the time of their participants, and the bytes of their users.
+//! The telemetry of rooms: the time of their participants, and the bytes of their users.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
 use longspan_clock::unix_ms;
 use longspan_proto::ids::RoomName;
-use longspan_records::{Body, Record};
+use longspan_telemetry::{Body, Row};
 
 use super::{Room, Rooms};
 
-/// Records that wait for [`Rooms::take_records`]. Further ones are lost.
+/// Rows that wait for [`Rooms::take_rows`]. Further ones are lost.
 const MAX_PENDING: usize = 100_000;
 
-/// What has been counted of a room since its last record.
+/// What has been counted of a room since its last row.
 #[derive(Default)]
-pub(super) struct Unrecorded {
+pub(super) struct Unreported {
     participant_ms: u64,
-    /// The room's counters at its last record.
+    /// The room's counters at its last row.
     sent: u64,
     received: u64,
 }
 
-impl Unrecorded {
+impl Unreported {
     pub fn add_time(&mut self, room: &Room, elapsed: Duration) {
         let connected = room.participants.lock().connected(unix_ms());
         self.participant_ms += connected * elapsed.as_millis() as u64;
     }
 
     /// `None` if the room had no users.
-    pub fn take(&mut self, room: &Room, at_ms: u64, span_ms: u64) -> Option<Record> {
-        let next = Unrecorded {
+    pub fn take(&mut self, room: &Room, at_ms: u64, span_ms: u64) -> Option<Row> {
+        let next = Unreported {
             participant_ms: 0,
             sent: room.sent.load(Ordering::Relaxed),
             received: room.received.load(Ordering::Relaxed),
         };
         let before = std::mem::replace(self, next);
-        let sums = longspan_records::Room {
+        let sums = longspan_telemetry::Room {
             participant_ms: before.participant_ms,
             sent_bytes: self.sent - before.sent,
             received_bytes: self.received - before.received,
         };
-        let is_used = sums != longspan_records::Room::default();
-        is_used.then(|| Record::new(at_ms, span_ms, Some(&room.name), Body::Room(sums)))
+        let is_used = sums != longspan_telemetry::Room::default();
+        is_used.then(|| Row::new(at_ms, span_ms, Some(&room.name), Body::Room(sums)))
     }
 }
 
 impl Rooms {
-    /// Keeps a record for the next batch.
-    pub(crate) fn add_record(&self, record: Record) {
+    /// Keeps a row for the next batch.
+    pub(crate) fn add_row(&self, row: Row) {
         let mut pending = self.pending.lock();
         if pending.len() < MAX_PENDING {
-            pending.push(record);
+            pending.push(row);
         }
     }
 
@@ -63,19 +63,19 @@ impl Rooms {
         }
     }
 
-    /// The records of the `span_ms` before `at_ms`, which is the time since the last call.
-    pub fn take_records(&self, at_ms: u64, span_ms: u64) -> Vec<Record> {
-        let mut records = std::mem::take(&mut *self.pending.lock());
+    /// The rows of the `span_ms` before `at_ms`, which is the time since the last call.
+    pub fn take_rows(&self, at_ms: u64, span_ms: u64) -> Vec<Row> {
+        let mut rows = std::mem::take(&mut *self.pending.lock());
         for (name, sent_bytes) in std::mem::take(&mut *self.replayed.lock()) {
-            let sums = longspan_records::Room {
+            let sums = longspan_telemetry::Room {
                 sent_bytes,
                 ..Default::default()
             };
-            records.push(Record::new(at_ms, span_ms, Some(&name), Body::Room(sums)));
+            rows.push(Row::new(at_ms, span_ms, Some(&name), Body::Room(sums)));
         }
         for entry in self.open.lock().values_mut() {
-            records.extend(entry.unrecorded.take(&entry.room, at_ms, span_ms));
+            rows.extend(entry.unreported.take(&entry.room, at_ms, span_ms));
         }
-        records
+        rows
     }
 }

@@ -1,6 +1,6 @@
 //! A node's usage until the controller has counted it (`usage.proto`). Pure: the time is an argument.
 //!
-//! Records are summed into numbered batches. The controller stores the number of the last batch that it has counted
+//! Telemetry rows are summed into numbered batches. The controller stores the number of the last batch that it has counted
 //! together with the totals, so a batch that is sent again, also after a restart, counts once.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use longspan_proto::control::{BatchId, UsageBacklog, UsageBatch, UsageRow};
 use prost::Message;
 
-use crate::{Body, Record};
+use crate::{Body, Row};
 
 /// The time that a batch covers, in ms: that of the rates by which carriers bill.
 pub const SLOT_MS: u64 = 300_000;
@@ -40,10 +40,10 @@ pub struct Backlog {
     open: BTreeMap<[String; 3], UsageRow>,
 }
 
-/// The usage in a record, if it has any.
-pub fn row(record: &Record) -> Option<UsageRow> {
+/// The usage in a telemetry row, if it has any.
+pub fn row(source: &Row) -> Option<UsageRow> {
     let mut row = UsageRow::default();
-    match record.body.as_ref()? {
+    match source.body.as_ref()? {
         Body::Room(it) => (row.participant_ms, row.user_bytes) = (it.participant_ms, it.sent_bytes),
         Body::Traffic(it) => {
             (row.to, row.net) = (it.to.clone(), it.net.clone());
@@ -51,7 +51,7 @@ pub fn row(record: &Record) -> Option<UsageRow> {
         }
         _ => return None,
     }
-    row.tenant.clone_from(&record.tenant);
+    row.tenant.clone_from(&source.tenant);
     Some(row)
 }
 
@@ -96,11 +96,11 @@ impl Backlog {
         [&MAGIC[..], &stored.encode_to_vec()].concat()
     }
 
-    /// Adds the usage in these records.
-    pub fn add(&mut self, records: &[Record]) {
-        for (record, new) in records.iter().filter_map(|it| Some((it, row(it)?))) {
+    /// Adds the usage in these telemetry rows.
+    pub fn add(&mut self, rows: &[Row]) {
+        for (source, new) in rows.iter().filter_map(|it| Some((it, row(it)?))) {
             // A span ends just after a multiple of its length, so its middle decides.
-            let start_ms = record.at_ms.saturating_sub(record.span_ms / 2) / SLOT_MS * SLOT_MS;
+            let start_ms = source.at_ms.saturating_sub(source.span_ms / 2) / SLOT_MS * SLOT_MS;
             if start_ms != self.open_start_ms || self.open.len() >= PAGE_ROWS {
                 self.close();
                 self.open_start_ms = start_ms;
@@ -170,15 +170,15 @@ impl Backlog {
 mod tests {
     use super::*;
 
-    fn used(at_ms: u64, tenant: &str, sent_bytes: u64) -> Record {
+    fn used(at_ms: u64, tenant: &str, sent_bytes: u64) -> Row {
         let room = crate::Room {
             participant_ms: 10_000,
             sent_bytes,
             received_bytes: 1,
         };
-        Record {
+        Row {
             tenant: tenant.into(),
-            ..Record::new(at_ms, 10_000, None, Body::Room(room))
+            ..Row::new(at_ms, 10_000, None, Body::Room(room))
         }
     }
 

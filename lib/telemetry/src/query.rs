@@ -1,4 +1,4 @@
-//! Reads the records that a controller requests (`RecordsQuery` in `telemetry.proto`).
+//! Reads the rows that a controller requests (`RecordsQuery` in `telemetry.proto`).
 
 use std::{
     fs::File,
@@ -10,7 +10,7 @@ use longspan_proto::control::{RecordsCursor, RecordsPage, RecordsQuery};
 use prost::Message;
 
 use crate::{
-    Body, Kind, Record,
+    Body, Kind, Row,
     block::{self, HEADER, Header, MAGIC, hash},
     files::{self, Entry},
 };
@@ -21,7 +21,7 @@ const PAGE_BYTES: usize = 256 << 10;
 /// A page ends after this many bytes of headers and payloads were read, so that it is answered within a second.
 const READ_BYTES: usize = 8 << 20;
 
-/// Which records are wanted. An empty text matches everything, and each text only restricts records that have such a
+/// Which rows are wanted. An empty text matches everything, and each text only restricts rows that have such a
 /// field: a filter for a room passes [`Kind::Node`], if that is among its kinds.
 #[derive(Debug, Clone, Default)]
 pub struct Filter {
@@ -75,12 +75,12 @@ fn may_match(query: &RecordsQuery, header: &Header) -> bool {
         && passes(&query.room, header.room)
 }
 
-fn matches(query: &RecordsQuery, record: &Record) -> bool {
+fn matches(query: &RecordsQuery, row: &Row) -> bool {
     let passes = |wanted: &str, found: &str| wanted.is_empty() || wanted == found;
-    let is_in_room = passes(&query.tenant, &record.tenant) && passes(&query.room, &record.room);
-    (query.from_ms..query.to_ms).contains(&record.at_ms)
-        && (record.room.is_empty() || is_in_room)
-        && match &record.body {
+    let is_in_room = passes(&query.tenant, &row.tenant) && passes(&query.room, &row.room);
+    (query.from_ms..query.to_ms).contains(&row.at_ms)
+        && (row.room.is_empty() || is_in_room)
+        && match &row.body {
             Some(Body::Session(it)) => passes(&query.member, &it.member),
             Some(Body::Player(it)) => passes(&query.member, &it.member),
             Some(Body::Link(it)) => passes(&query.peer, &it.from),
@@ -89,7 +89,7 @@ fn matches(query: &RecordsQuery, record: &Record) -> bool {
         }
 }
 
-/// One page of the matching records in `dir`, in the order of writing. It blocks. A page may be empty and have a next one.
+/// One page of the matching rows in `dir`, in the order of writing. It blocks. A page may be empty and have a next one.
 pub fn read_page(dir: &Path, query: &RecordsQuery) -> io::Result<RecordsPage> {
     let files = files::list(dir)?;
     let mut reader = PageReader {
@@ -166,14 +166,14 @@ impl PageReader<'_> {
 
     fn add(&mut self, header: &Header, payload: &[u8]) {
         self.read_bytes += payload.len();
-        let Ok(mut records) = header.records(payload) else {
+        let Ok(mut rows) = header.rows(payload) else {
             self.page.damaged += 1;
             return;
         };
-        records.retain(|it| matches(self.query, it));
-        if !records.is_empty() {
-            self.page_bytes += HEADER + records.iter().map(Record::encoded_len).sum::<usize>();
-            self.page.records.push(block::encode(&records).into());
+        rows.retain(|it| matches(self.query, it));
+        if !rows.is_empty() {
+            self.page_bytes += HEADER + rows.iter().map(Row::encoded_len).sum::<usize>();
+            self.page.records.push(block::encode(&rows).into());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Passes records to observers, and through a bounded queue to the thread that writes them. Nobody waits for the disk.
+//! Passes rows to observers, and through a bounded queue to the thread that writes them. Nobody waits for the disk.
 
 use std::{
     io,
@@ -15,7 +15,7 @@ use longspan_proto::control::{RecordsPage, RecordsQuery};
 use metrics::{Unit, counter, describe_counter};
 
 use crate::{
-    Body, Lost, Record, block,
+    Body, Lost, Row, block,
     files::{Config, Writer},
     read_page,
 };
@@ -24,21 +24,21 @@ use crate::{
 const QUEUE: usize = 32;
 
 /// Sees every batch as it is produced, whether or not it can be written. It must not block.
-pub type Observer = Box<dyn Fn(&[Record]) + Send + Sync>;
+pub type Observer = Box<dyn Fn(&[Row]) + Send + Sync>;
 
-/// The records of one node.
-pub struct Recorder {
+/// The rows of one node.
+pub struct Sink {
     observers: Vec<Observer>,
     files: Option<(PathBuf, SyncSender<Job>)>,
     losses: Arc<Losses>,
 }
 
 enum Job {
-    Write(u64, Vec<Record>),
+    Write(u64, Vec<Row>),
     Flush(SyncSender<()>),
 }
 
-/// The start of the first lost record and the number of all, until that has been written as a record.
+/// The start of the first lost row and the number of all, until that has been written as a row.
 #[derive(Default)]
 struct Losses(Mutex<Option<(u64, u64)>>);
 
@@ -47,20 +47,20 @@ impl Losses {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn add(&self, records: &[Record], why: &dyn std::fmt::Display) {
-        counter!("longspan_records_lost_total", "to" => "disk").increment(records.len() as u64);
-        let start_ms = records.iter().map(Record::start_ms).min().unwrap_or(0);
+    fn add(&self, rows: &[Row], why: &dyn std::fmt::Display) {
+        counter!("longspan_records_lost_total", "to" => "disk").increment(rows.len() as u64);
+        let start_ms = rows.iter().map(Row::start_ms).min().unwrap_or(0);
         let mut losses = self.lock();
         if losses.is_none() {
             tracing::warn!(%why, "cannot write records; they are lost until it works again");
         }
-        losses.get_or_insert((start_ms, 0)).1 += records.len() as u64;
+        losses.get_or_insert((start_ms, 0)).1 += rows.len() as u64;
     }
 }
 
-impl Recorder {
-    /// Without `files` only the observers get the records.
-    pub fn start(files: Option<Config>, observers: Vec<Observer>) -> io::Result<Recorder> {
+impl Sink {
+    /// Without `files` only the observers get the rows.
+    pub fn start(files: Option<Config>, observers: Vec<Observer>) -> io::Result<Sink> {
         describe_counter!(
             "longspan_records_lost_total",
             Unit::Count,
@@ -75,7 +75,7 @@ impl Recorder {
             thread.spawn(move || write(Writer::new(config), &jobs, &losses))?;
             io::Result::Ok((dir, queue))
         });
-        Ok(Recorder {
+        Ok(Sink {
             observers,
             files: files.transpose()?,
             losses,
@@ -83,14 +83,14 @@ impl Recorder {
     }
 
     /// Takes a batch at the Unix time `now_ms`. Never blocks.
-    pub fn record(&self, now_ms: u64, records: Vec<Record>) {
-        self.observers.iter().for_each(|observe| observe(&records));
+    pub fn push(&self, now_ms: u64, rows: Vec<Row>) {
+        self.observers.iter().for_each(|observe| observe(&rows));
         if let Some((_, queue)) = &self.files
             && let Err(mpsc::TrySendError::Full(job) | mpsc::TrySendError::Disconnected(job)) =
-                queue.try_send(Job::Write(now_ms, records))
-            && let Job::Write(_, records) = job
+                queue.try_send(Job::Write(now_ms, rows))
+            && let Job::Write(_, rows) = job
         {
-            self.losses.add(&records, &"the disk is too slow");
+            self.losses.add(&rows, &"the disk is too slow");
         }
     }
 
@@ -119,25 +119,25 @@ impl Recorder {
 
 fn write(mut writer: Writer, jobs: &Receiver<Job>, losses: &Losses) {
     for job in jobs {
-        let (now_ms, records) = match job {
-            Job::Write(now_ms, records) => (now_ms, records),
+        let (now_ms, rows) = match job {
+            Job::Write(now_ms, rows) => (now_ms, rows),
             Job::Flush(done) => {
                 let _ = done.send(());
                 continue;
             }
         };
-        if let Err(why) = writer.append(now_ms, &block::encode(&records)) {
-            losses.add(&records, &why);
+        if let Err(why) = writer.append(now_ms, &block::encode(&rows)) {
+            losses.add(&rows, &why);
             continue;
         }
-        let Some((since_ms, records)) = *losses.lock() else {
+        let Some((since_ms, rows)) = *losses.lock() else {
             continue;
         };
-        let body = Body::Lost(Lost { records });
-        let lost = Record::new(now_ms, now_ms.saturating_sub(since_ms), None, body);
+        let body = Body::Lost(Lost { records: rows });
+        let lost = Row::new(now_ms, now_ms.saturating_sub(since_ms), None, body);
         if writer.append(now_ms, &block::encode(&[lost])).is_ok() {
-            tracing::info!(lost = records, "records are written again");
-            losses.lock().take_if(|it| it.1 == records);
+            tracing::info!(lost = rows, "records are written again");
+            losses.lock().take_if(|it| it.1 == rows);
         }
     }
 }

@@ -1,12 +1,12 @@
-//! Records as OpenTelemetry logs: the body of an OTLP/HTTP request in protobuf.
+//! Rows as OpenTelemetry logs: the body of an OTLP/HTTP request in protobuf.
 //!
-//! The messages are the part of `opentelemetry/proto/logs/v1/logs.proto` (1.x, stable) that is needed. A record's kind is
+//! The messages are the part of `opentelemetry/proto/logs/v1/logs.proto` (1.x, stable) that is needed. A row's kind is
 //! the log's body, and its fields are attributes.
 
 use prost::{Message, Oneof};
 use serde_json::Value;
 
-use crate::Record;
+use crate::Row;
 
 /// `SEVERITY_NUMBER_INFO`
 const INFO: i32 = 9;
@@ -98,21 +98,21 @@ fn attribute((key, value): (String, Value)) -> Option<KeyValue> {
     Some(KeyValue { key, value })
 }
 
-fn log(record: &Record) -> Option<LogRecord> {
-    let Ok(Value::Object(mut fields)) = serde_json::to_value(record) else {
+fn log(row: &Row) -> Option<LogRecord> {
+    let Ok(Value::Object(mut fields)) = serde_json::to_value(row) else {
         return None;
     };
     fields.remove("at_ms");
     Some(LogRecord {
-        time_unix_nano: record.at_ms.saturating_mul(1_000_000),
+        time_unix_nano: row.at_ms.saturating_mul(1_000_000),
         severity_number: INFO,
         body: any(fields.get("kind")?.clone()),
         attributes: fields.into_iter().filter_map(attribute).collect(),
     })
 }
 
-/// An `ExportLogsServiceRequest` with the records of `node`.
-pub fn encode(node: &str, records: &[Record]) -> Vec<u8> {
+/// An `ExportLogsServiceRequest` with the rows of `node`.
+pub fn encode(node: &str, rows: &[Row]) -> Vec<u8> {
     let attributes = [("service.name", "longspan"), ("service.instance.id", node)];
     let attributes = attributes.map(|(key, value)| attribute((key.to_owned(), value.into())));
     let resource_logs = Some(ResourceLogs {
@@ -120,7 +120,7 @@ pub fn encode(node: &str, records: &[Record]) -> Vec<u8> {
             attributes: attributes.into_iter().flatten().collect(),
         }),
         scope_logs: Some(ScopeLogs {
-            log_records: records.iter().filter_map(log).collect(),
+            log_records: rows.iter().filter_map(log).collect(),
         }),
     });
     ExportLogsServiceRequest { resource_logs }.encode_to_vec()

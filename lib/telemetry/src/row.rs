@@ -1,4 +1,4 @@
-//! The records, as protobuf messages. Fields and kinds may be added; their numbers are never reused.
+//! The rows, as protobuf messages. Fields and kinds may be added; their numbers are never reused.
 
 use longspan_proto::ids::RoomName;
 use prost::{Message, Oneof};
@@ -6,19 +6,19 @@ use serde::Serialize;
 
 use crate::STALL_MS;
 
-/// What a node observed in a span of time. Counts are those of the span, so records can be added up.
+/// What a node observed in a span of time. Counts are those of the span, so rows can be added up.
 #[derive(Clone, PartialEq, Message, Serialize)]
-pub struct Record {
+pub struct Row {
     /// The end of the span, in Unix ms of the node's clock.
     #[prost(uint64, tag = "1")]
     pub at_ms: u64,
     /// The length of the span.
     #[prost(uint64, tag = "2")]
     pub span_ms: u64,
-    /// Empty if the record concerns no room.
+    /// Empty if the row concerns no room.
     #[prost(string, tag = "3")]
     pub tenant: String,
-    /// Empty if the record concerns no room.
+    /// Empty if the row concerns no room.
     #[prost(string, tag = "4")]
     pub room: String,
     /// `None`: a kind of a later release.
@@ -27,7 +27,7 @@ pub struct Record {
     pub body: Option<Body>,
 }
 
-/// The part of a record that depends on its kind.
+/// The part of a row that depends on its kind.
 #[derive(Clone, PartialEq, Oneof, Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Body {
@@ -61,7 +61,7 @@ pub enum Body {
     /// Data on the node's disk.
     #[prost(message, tag = "14")]
     Stored(Stored),
-    /// Missing records.
+    /// Missing rows.
     #[prost(message, tag = "15")]
     Lost(Lost),
 }
@@ -83,10 +83,10 @@ pub enum Kind {
     Lost = 10,
 }
 
-impl Record {
-    /// A record of the `span_ms` before `at_ms`.
-    pub fn new(at_ms: u64, span_ms: u64, room: Option<&RoomName>, body: Body) -> Record {
-        Record {
+impl Row {
+    /// A row of the `span_ms` before `at_ms`.
+    pub fn new(at_ms: u64, span_ms: u64, room: Option<&RoomName>, body: Body) -> Row {
+        Row {
             at_ms,
             span_ms,
             tenant: room.map(|it| it.tenant.to_string()).unwrap_or_default(),
@@ -151,7 +151,7 @@ pub struct Session {
     /// How often a publisher sent nothing, or a viewer's connection accepted nothing, for too long.
     #[prost(uint32, tag = "10")]
     pub stalls: u32,
-    /// The length of those stalls within this record's span.
+    /// The length of those stalls within this row's span.
     #[prost(uint32, tag = "11")]
     pub stalled_ms: u32,
     /// The highest age of the stream's frames on arrival at this edge.
@@ -233,7 +233,7 @@ pub struct Feed {
     /// How often nothing arrived for too long.
     #[prost(uint32, tag = "5")]
     pub stalls: u32,
-    /// The length of those stalls within this record's span.
+    /// The length of those stalls within this row's span.
     #[prost(uint32, tag = "6")]
     pub stalled_ms: u32,
     /// The highest age of a live frame: the time since it entered the backbone.
@@ -337,7 +337,7 @@ pub struct Failover {
     pub took_ms: u32,
 }
 
-/// The node itself. It has one for each interval in which it ran, so a missing one means missing records.
+/// The node itself. It has one for each interval in which it ran, so a missing one means missing rows.
 #[derive(Clone, PartialEq, Message, Serialize)]
 pub struct Node {
     /// Differs for each process.
@@ -378,7 +378,7 @@ pub struct Stored {
     pub bytes: u64,
 }
 
-/// Records within this one's span could not be written.
+/// Rows within this one's span could not be written.
 #[derive(Clone, PartialEq, Message, Serialize)]
 pub struct Lost {
     /// How many.

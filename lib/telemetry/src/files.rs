@@ -1,4 +1,4 @@
-//! The directory of record files. Each is named for the Unix ms at which it began. Only the newest is written, and never
+//! The directory of row files. Each is named for the Unix ms at which it began. Only the newest is written, and never
 //! again after a failure or a restart, so only a file's last block can be incomplete.
 
 use std::{
@@ -11,20 +11,20 @@ use std::{
 
 use crate::block::MAGIC;
 
-/// A file is written for this long, in ms. Records outlive their retention by at most as much.
+/// A file is written for this long, in ms. Rows outlive their retention by at most as much.
 const FILE_MS: u64 = 3_600_000;
 /// A file has at most this share of the size limit, so that little is deleted at once.
 const MIN_FILES: u64 = 16;
-/// Records leave this share of the disk to room logs and recordings, but no more than [`MAX_RESERVE`].
+/// Rows leave this share of the disk to room logs and recordings, but no more than [`MAX_RESERVE`].
 const RESERVE_SHARE: u64 = 20;
 const MAX_RESERVE: u64 = 256 << 20;
 
-/// Where records are kept, and how many.
+/// Where rows are kept, and how many.
 #[derive(Debug, Clone)]
 pub struct Config {
     /// Created when it is needed.
     pub dir: PathBuf,
-    /// Older records are deleted.
+    /// Older rows are deleted.
     pub retention: Duration,
     /// The oldest files are deleted to keep all below this size.
     pub max_bytes: u64,
@@ -97,7 +97,7 @@ impl Writer {
         while path(dir, began_ms).exists() {
             began_ms += 1;
         }
-        // Records name people.
+        // Rows name people.
         let mut options = File::options();
         options.write(true).create_new(true).mode(0o600);
         let mut file = options.open(path(dir, began_ms))?;
@@ -136,9 +136,9 @@ impl Writer {
     }
 }
 
-/// Whether a file can have records that end within these times.
+/// Whether a file can have rows that end within these times.
 pub(crate) fn may_have(file: Entry, from_ms: u64, to_ms: u64) -> bool {
-    // A record waits for a tick and for the disk before it is written.
+    // A row waits for a tick and for the disk before it is written.
     file.began_ms.saturating_add(FILE_MS) >= from_ms
         && file.began_ms <= to_ms.saturating_add(FILE_MS)
 }
