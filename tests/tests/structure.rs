@@ -66,29 +66,56 @@ fn crates_point_only_where_the_architecture_says() {
     let allowed = [
         ("proto", vec![]),
         ("topology", vec!["proto"]),
+        ("clock", vec![]),
         ("files", vec![]),
-        ("records", vec!["proto"]),
-        ("tls", vec!["task"]),
+        ("http", vec!["proto", "tls"]),
+        ("acme", vec!["proto", "clock", "files", "http", "tls"]),
+        ("telemetry", vec!["proto"]),
+        ("tls", vec!["clock", "task"]),
         ("task", vec![]),
-        ("relay", vec!["proto", "files", "task", "tls", "topology"]),
-        ("roomlog", vec!["proto", "task", "relay"]),
+        (
+            "relay",
+            vec!["proto", "clock", "files", "task", "tls", "topology"],
+        ),
+        (
+            "monitor",
+            vec![
+                "proto",
+                "clock",
+                "files",
+                "http",
+                "task",
+                "telemetry",
+                "relay",
+            ],
+        ),
+        ("roomlog", vec!["proto", "clock", "task", "relay"]),
         ("media", vec!["proto"]),
         ("transcode", vec!["media"]),
         (
             "streams",
-            vec!["proto", "records", "relay", "media", "transcode"],
+            vec![
+                "proto",
+                "clock",
+                "http",
+                "telemetry",
+                "relay",
+                "media",
+                "transcode",
+            ],
         ),
         ("tracker", vec!["proto"]),
-        ("rtmp", vec!["proto", "tls", "media", "streams"]),
+        ("rtmp", vec!["proto", "http", "tls", "media", "streams"]),
         ("webrtc", vec!["proto", "task", "media", "streams"]),
         (
             "messages",
-            vec!["proto", "task", "relay", "roomlog", "streams"],
+            vec!["proto", "clock", "task", "relay", "roomlog", "streams"],
         ),
         (
             "edge",
             vec![
                 "proto",
+                "clock",
                 "task",
                 "tls",
                 "relay",
@@ -103,14 +130,24 @@ fn crates_point_only_where_the_architecture_says() {
         ),
         (
             "recording",
-            vec!["proto", "relay", "media", "streams", "messages"],
+            vec![
+                "proto", "clock", "http", "relay", "media", "streams", "messages",
+            ],
         ),
         ("api", vec!["proto"]),
         ("routing", vec!["proto", "api", "topology"]),
         (
             "controller",
             vec![
-                "proto", "api", "topology", "routing", "records", "task", "tls",
+                "proto",
+                "clock",
+                "http",
+                "api",
+                "topology",
+                "routing",
+                "telemetry",
+                "task",
+                "tls",
             ],
         ),
         ("lab", vec!["proto", "files"]),
@@ -119,7 +156,7 @@ fn crates_point_only_where_the_architecture_says() {
             vec![
                 "proto",
                 "api",
-                "records",
+                "telemetry",
                 "topology",
                 "relay",
                 "routing",
@@ -129,12 +166,13 @@ fn crates_point_only_where_the_architecture_says() {
         ),
         (
             "command",
-            vec!["proto", "api", "files", "tls", "roomlog", "lab"],
+            vec!["proto", "http", "api", "files", "tls", "roomlog", "lab"],
         ),
         (
             "bench",
             vec![
                 "proto",
+                "clock",
                 "topology",
                 "relay",
                 "media",
@@ -150,8 +188,12 @@ fn crates_point_only_where_the_architecture_says() {
             "root",
             vec![
                 "proto",
+                "acme",
+                "clock",
+                "http",
+                "monitor",
                 "files",
-                "records",
+                "telemetry",
                 "task",
                 "tls",
                 "topology",
@@ -171,7 +213,7 @@ fn crates_point_only_where_the_architecture_says() {
             vec![
                 "controller",
                 "proto",
-                "records",
+                "telemetry",
                 "relay",
                 "roomlog",
                 "media",
@@ -198,6 +240,22 @@ fn crates_point_only_where_the_architecture_says() {
                 allowed.contains(&to.as_str()),
                 "{name} must not depend on {to}"
             );
+        }
+    }
+}
+
+#[test]
+fn libraries_depend_only_on_each_other_and_on_proto() {
+    let mut libraries = crates();
+    libraries.retain(|library| library.src.starts_with(root().join("lib")));
+    assert!(!libraries.is_empty(), "lib/ holds no crate");
+    for Crate {
+        name, dependencies, ..
+    } in &libraries
+    {
+        for to in dependencies.iter().filter(|to| *to != "proto") {
+            let is_library = libraries.iter().any(|library| library.name == *to);
+            assert!(is_library, "{name} in lib/ must not depend on {to}");
         }
     }
 }
