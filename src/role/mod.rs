@@ -18,7 +18,6 @@ mod user_keys;
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
 
 use longspan_command::{

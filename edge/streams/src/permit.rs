@@ -3,7 +3,6 @@
 use std::{
     net::IpAddr,
     sync::{Arc, OnceLock},
-    time::Duration,
 };
 
 use longspan_clock::{unix_ms, unix_time};

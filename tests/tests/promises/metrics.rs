@@ -45,7 +45,7 @@ fn labels(mut series: &str) -> Vec<&str> {
 pub fn recorded() -> Names {
     let mut names = Names::new();
     let mut files = Vec::new();
-    for place in ["src", "edge", "relay/src", "roomlog/src", "controller/src"] {
+    for place in ["src", "edge", "relay", "roomlog/src", "controller/src"] {
         structure::sources(&structure::root().join(place), &mut files);
     }
     for file in files {

@@ -10,7 +10,6 @@ mod rtmp;
 
 use std::sync::Arc;
 
-use longspan_clock::unix_micros;
 use longspan_command::{Failure, Outcome};
 use longspan_media::Kind;
 use rustls::{
@@ -151,7 +150,7 @@ mod tests {
     fn a_stamp_is_read_from_the_end_of_a_frame() {
         let stamp = Stamp {
             number: 0,
-            sent_us: unix_micros(),
+            sent_us: longspan_clock::unix_micros(),
         };
         let mut frame = vec![0xff; 30];
         assert_eq!(Stamp::read(&frame), None);
