@@ -6,10 +6,10 @@ use std::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
-    time::{SystemTime, UNIX_EPOCH},
 };
 
 use bytes::Bytes;
+use longspan_clock::unix_seconds;
 use longspan_proto::{
     control::{self, LinkReport},
     ids::{NodeId, RoomName},
@@ -45,6 +45,8 @@ use crate::{
 /// Neighbours that a warning names.
 const MAX_NAMED: usize = 5;
 
+type MessageHandler = Box<dyn Fn(control::to_node::Message) + Send + Sync>;
+
 /// The state of one node.
 pub(crate) struct Shared {
     pub config: Config,
@@ -69,10 +71,8 @@ pub(crate) struct Shared {
     pub reports: watch::Sender<Arc<Vec<LinkReport>>>,
     /// Neighbours that could not be reached at the last attempt.
     pub unreachable: watch::Sender<BTreeSet<NodeId>>,
-    /// The keys of users' tokens, as a controller sent them last.
-    pub user_keys: watch::Sender<Option<control::UserKeys>>,
-    /// The keys in the store, as a controller sent them last.
-    pub keyring: watch::Sender<Option<Arc<control::Keyring>>>,
+    /// Takes the controller's messages that the node itself does not use.
+    pub message_handler: OnceLock<MessageHandler>,
     /// To the service that answers the controller's queries, if there is one.
     pub queries: OnceLock<mpsc::Sender<IncomingQuery>>,
     /// To services that answer some queries in its place.
@@ -162,9 +162,9 @@ impl Shared {
             // Where no controller answers, nobody could have renewed it.
             continues: continues || self.control.state().is_err(),
         };
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let unix_s = now.map_or(0, |now| now.as_secs());
-        let permitted = self.tickets.check(&directory.ticket_keys, &request, unix_s);
+        let permitted = self
+            .tickets
+            .check(&directory.ticket_keys, &request, unix_seconds());
         if let Err(why) = &permitted {
             metrics::counter!("longspan_rejected_total", "reason" => "ticket").increment(1);
             if !peer.is_refused.swap(true, Ordering::Relaxed) {

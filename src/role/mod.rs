@@ -1,6 +1,5 @@
 //! Runs a relay, an edge or a controller from its configuration, until a signal stops it.
 
-mod acme;
 mod certificate;
 mod check;
 mod controller;
@@ -8,11 +7,10 @@ mod edge;
 mod edge_limits;
 mod edge_steering;
 pub mod etcd;
+mod monitor;
 mod node;
-mod overload;
 mod public_tls;
 mod range;
-mod records;
 mod relay;
 mod service_manager;
 mod user_keys;
@@ -20,7 +18,6 @@ mod user_keys;
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use longspan_command::{
@@ -239,10 +236,4 @@ fn tls_of(
     let config: config::Relay = document.parse()?;
     let renewal = node.filter(|_| config.tls.renew);
     Ok(Some((config.tls, renewal)))
-}
-
-/// Since the Unix epoch.
-pub fn unix_time() -> Duration {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    now.unwrap_or_default()
 }

@@ -5,7 +5,6 @@ use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 use longspan_command::{Failure, Outcome};
 use longspan_lab::{shim::Shim, world::LiveWorld};
 use longspan_proto::{ids::Zone, wire};
-use longspan_records::memory_bytes;
 use longspan_relay::{
     forward::CacheConfig,
     node::{Config, Handle, Hooks, NetConfig},
@@ -13,8 +12,9 @@ use longspan_relay::{
     repair,
     tls::Identity,
 };
+use longspan_telemetry::memory_bytes;
 
-use super::{overload::Monitor, range::check_range};
+use super::{monitor, range::check_range};
 use crate::{admin::Ready, config};
 
 /// Limit for `lab.clock_ahead_s`: 100 years.
@@ -78,7 +78,7 @@ pub fn convert(config: config::Relay, role: wire::Role, admin_url: String) -> Ou
         .size_mb
         .unwrap_or_else(|| default_cache_mb(memory_bytes()));
     check_range("cache.size_mb", cache_mb, &CACHE_MB)?;
-    Monitor::new(&config.overload, role)?;
+    monitor::overload(&config.overload, role)?;
     let transport = Transport {
         link_capacity: (capacity_mbps * 1e6) as u64,
         ..Transport::default()

@@ -66,29 +66,56 @@ fn crates_point_only_where_the_architecture_says() {
     let allowed = [
         ("proto", vec![]),
         ("topology", vec!["proto"]),
+        ("clock", vec![]),
         ("files", vec![]),
-        ("records", vec!["proto"]),
-        ("tls", vec!["task"]),
+        ("http", vec!["proto", "tls"]),
+        ("acme", vec!["proto", "clock", "files", "http", "tls"]),
+        ("telemetry", vec!["proto"]),
+        ("tls", vec!["clock", "task"]),
         ("task", vec![]),
-        ("relay", vec!["proto", "files", "task", "tls", "topology"]),
-        ("roomlog", vec!["proto", "task", "relay"]),
+        (
+            "relay",
+            vec!["proto", "clock", "files", "task", "tls", "topology"],
+        ),
+        (
+            "monitor",
+            vec![
+                "proto",
+                "clock",
+                "files",
+                "http",
+                "task",
+                "telemetry",
+                "relay",
+            ],
+        ),
+        ("roomlog", vec!["proto", "clock", "task", "relay"]),
         ("media", vec!["proto"]),
         ("transcode", vec!["media"]),
         (
             "streams",
-            vec!["proto", "records", "relay", "media", "transcode"],
+            vec![
+                "proto",
+                "clock",
+                "http",
+                "telemetry",
+                "relay",
+                "media",
+                "transcode",
+            ],
         ),
         ("tracker", vec!["proto"]),
-        ("rtmp", vec!["proto", "tls", "media", "streams"]),
+        ("rtmp", vec!["proto", "http", "tls", "media", "streams"]),
         ("webrtc", vec!["proto", "task", "media", "streams"]),
         (
             "messages",
-            vec!["proto", "task", "relay", "roomlog", "streams"],
+            vec!["proto", "clock", "task", "relay", "roomlog", "streams"],
         ),
         (
             "edge",
             vec![
                 "proto",
+                "clock",
                 "task",
                 "tls",
                 "relay",
@@ -103,14 +130,47 @@ fn crates_point_only_where_the_architecture_says() {
         ),
         (
             "recording",
-            vec!["proto", "relay", "media", "streams", "messages"],
+            vec![
+                "proto", "clock", "http", "relay", "media", "streams", "messages",
+            ],
         ),
         ("api", vec!["proto"]),
         ("routing", vec!["proto", "api", "topology"]),
+        ("store", vec!["proto", "clock", "api", "task", "tls"]),
+        (
+            "core",
+            vec!["proto", "api", "telemetry", "topology", "routing", "store"],
+        ),
+        (
+            "platform",
+            vec![
+                "proto",
+                "clock",
+                "http",
+                "api",
+                "telemetry",
+                "tls",
+                "topology",
+                "routing",
+                "store",
+                "core",
+            ],
+        ),
         (
             "controller",
             vec![
-                "proto", "api", "topology", "routing", "records", "task", "tls",
+                "proto",
+                "clock",
+                "http",
+                "api",
+                "telemetry",
+                "task",
+                "tls",
+                "topology",
+                "routing",
+                "store",
+                "core",
+                "platform",
             ],
         ),
         ("lab", vec!["proto", "files"]),
@@ -119,22 +179,24 @@ fn crates_point_only_where_the_architecture_says() {
             vec![
                 "proto",
                 "api",
-                "records",
+                "telemetry",
                 "topology",
                 "relay",
                 "routing",
-                "controller",
+                "store",
+                "core",
                 "lab",
             ],
         ),
         (
             "command",
-            vec!["proto", "api", "files", "tls", "roomlog", "lab"],
+            vec!["proto", "http", "api", "files", "tls", "roomlog", "lab"],
         ),
         (
             "bench",
             vec![
                 "proto",
+                "clock",
                 "topology",
                 "relay",
                 "media",
@@ -150,8 +212,12 @@ fn crates_point_only_where_the_architecture_says() {
             "root",
             vec![
                 "proto",
+                "acme",
+                "clock",
+                "http",
+                "monitor",
                 "files",
-                "records",
+                "telemetry",
                 "task",
                 "tls",
                 "topology",
@@ -159,6 +225,7 @@ fn crates_point_only_where_the_architecture_says() {
                 "roomlog",
                 "edge",
                 "routing",
+                "store",
                 "controller",
                 "api",
                 "lab",
@@ -169,9 +236,10 @@ fn crates_point_only_where_the_architecture_says() {
         (
             "fuzz",
             vec![
-                "controller",
+                "platform",
+                "store",
                 "proto",
-                "records",
+                "telemetry",
                 "relay",
                 "roomlog",
                 "media",
@@ -202,6 +270,22 @@ fn crates_point_only_where_the_architecture_says() {
     }
 }
 
+#[test]
+fn libraries_depend_only_on_each_other_and_on_proto() {
+    let mut libraries = crates();
+    libraries.retain(|library| library.src.starts_with(root().join("lib")));
+    assert!(!libraries.is_empty(), "lib/ holds no crate");
+    for Crate {
+        name, dependencies, ..
+    } in &libraries
+    {
+        for to in dependencies.iter().filter(|to| *to != "proto") {
+            let is_library = libraries.iter().any(|library| library.name == *to);
+            assert!(is_library, "{name} in lib/ must not depend on {to}");
+        }
+    }
+}
+
 /// `cargo build --no-default-features` gives a server without benches, labs and the simulator.
 #[test]
 fn a_build_without_features_links_no_bench() {
@@ -226,14 +310,14 @@ fn a_build_without_features_links_no_bench() {
 const PURE: &[&str] = &[
     "proto/src",
     "topology/src",
-    "lib/records/src/usage.rs",
-    "controller/src/platform/metering/spending.rs",
-    "controller/src/platform/metering/totals.rs",
-    "controller/src/diagnosis",
+    "lib/telemetry/src/usage.rs",
+    "controller/platform/src/metering/spending.rs",
+    "controller/platform/src/metering/totals.rs",
+    "controller/platform/src/metering/calendar.rs",
     "edge/streams/src/cdn_signature.rs",
-    "lib/records/src/block.rs",
-    "lib/records/src/stalls.rs",
-    "src/role/overload/policy.rs",
+    "lib/telemetry/src/block.rs",
+    "lib/telemetry/src/stalls.rs",
+    "relay/monitor/src/overload/policy.rs",
     "relay/src/congestion",
     "relay/src/control/rotation.rs",
     "relay/src/forward",
@@ -256,9 +340,9 @@ const PURE: &[&str] = &[
     "edge/recording/src/manifest.rs",
     "edge/recording/src/pages.rs",
     "edge/recording/src/playlist.rs",
-    "controller/src/platform/jobs/placement.rs",
-    "controller/src/platform/recordings/recording.rs",
-    "controller/src/platform/restreams/restream.rs",
+    "controller/platform/src/jobs/placement.rs",
+    "controller/platform/src/recordings/recording.rs",
+    "controller/platform/src/restreams/restream.rs",
     "edge/tracker/src",
     "edge/transcode/src",
     "edge/streams/src/auth.rs",
@@ -290,9 +374,9 @@ const PURE: &[&str] = &[
     "edge/messages/src/rate.rs",
     "edge/messages/src/view.rs",
     "edge/messages/src/wire",
-    "controller/src/placement",
+    "controller/store/src/table.rs",
     "controller/src/grpc/parse.rs",
-    "controller/src/state",
+    "controller/core/src",
     "controller/routing/src",
     "lab/network/src/history",
     "lab/network/src/matrix.rs",
@@ -306,7 +390,7 @@ const PURE: &[&str] = &[
 ];
 
 /// What a pure core may not name outside its tests.
-const IMPURE: [&str; 14] = [
+const IMPURE: [&str; 15] = [
     "tokio::",
     "quinn::",
     "std::net::Udp",
@@ -315,6 +399,7 @@ const IMPURE: [&str; 14] = [
     "TcpStream",
     "Instant::now",
     "SystemTime",
+    "longspan_clock",
     "rand::rng(",
     "rand::random",
     "thread_rng",
@@ -360,7 +445,7 @@ fn etcd_is_named_in_the_store_only() {
         sources(&src, &mut files);
     }
     for file in files {
-        if file.starts_with(root().join("controller/src/store")) {
+        if file.starts_with(root().join("controller/store")) {
             continue;
         }
         let text = fs::read_to_string(&file).expect("a readable source");

@@ -9,7 +9,7 @@ use longspan_routing::Capacities;
 pub struct Limits {
     /// The capacities of links. One that is used above 80 % gets no new tracks unless there is no other path.
     pub capacities: Capacities,
-    /// How long a node's records outlive its last heartbeat.
+    /// How long a node's resources outlive its last heartbeat.
     pub lease_ttl: Duration,
     /// How long a controller leads after it last renewed its election, which it does every third of this.
     /// When the leader dies, another one leads within 5 s: this, and the time until etcd notices that the

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use longspan_api::{self as api, ApiRole};
+use longspan_clock::unix_ms;
 use longspan_proto::{
     ids::{NodeId, Tenant},
     text::hex,
 };
-use longspan_store::{Author, Collection, Limit, Resource, clock::unix_ms};
+use longspan_store::{Author, Collection, Limit, Resource};
 use serde::{Deserialize, Serialize};
 
 use crate::{

@@ -12,7 +12,7 @@ use longspan_proto::{
 use serde_json::Value;
 
 use crate::{Error, events::RoomLogs};
-use longspan_store::clock::unix_ms;
+use longspan_clock::unix_ms;
 
 /// Where a message goes.
 #[derive(Debug, Clone)]

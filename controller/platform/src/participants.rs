@@ -6,12 +6,12 @@ use std::{
 };
 
 use longspan_api::{self as api, Page, TenantUsage};
+use longspan_clock::unix_ms;
 use longspan_core::state::{State, controls::CountedRoom};
 use longspan_proto::{
     control::{ParticipantsQuery, RoomUsage, Usage, UsageQuery, answer::Reply, query::Request},
     ids::{NodeId, RoomName, Tenant},
 };
-use longspan_store::clock::unix_ms;
 use tokio::time::{Instant, sleep};
 
 use crate::{

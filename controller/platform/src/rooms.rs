@@ -3,12 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use longspan_api::{Applied, Permissions};
-use longspan_core::state::controls::record::{Control, Restriction, Stop};
+use longspan_clock::unix_ms;
+use longspan_core::state::controls::resource::{Control, Restriction, Stop};
 use longspan_proto::{
     control::query::Request,
     ids::{RoomName, Stream},
 };
-use longspan_store::{Author, Collection, Resource, Transaction, clock::unix_ms};
+use longspan_store::{Author, Collection, Resource, Transaction};
 
 use crate::{Error, context::Context, secrets::hashed};
 

@@ -3,11 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use longspan_api::Event;
+use longspan_clock::unix_ms;
 use longspan_proto::{
     ids::{RoomName, Stream, Tenant},
     stream_key::StreamKey,
 };
-use longspan_store::{self as store, Author, Collection, Limit, Resource, Store, clock::unix_ms};
+use longspan_store::{self as store, Author, Collection, Limit, Resource, Store};
 use serde::{Deserialize, Serialize};
 
 use crate::{

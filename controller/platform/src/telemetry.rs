@@ -1,4 +1,4 @@
-//! Reads the records of sessions, rooms and links that nodes keep on their disks (`lib/records`).
+//! Reads the records of sessions, rooms and links that nodes keep on their disks (`lib/telemetry`).
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use longspan_proto::{
     control::{answer::Reply, query::Request},
     ids::NodeId,
 };
-use longspan_records::{Filter, Kind, Record, block};
+use longspan_telemetry::{Filter, Kind, Row, block};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -42,7 +42,7 @@ impl Backbone {
     pub async fn gather_records(
         &self,
         filter: &Filter,
-        take: impl FnMut(&NodeId, Record) + Send,
+        take: impl FnMut(&NodeId, Row) + Send,
     ) -> Result<Vec<Coverage>, Error> {
         let nodes = self.inspect(|state| state.view_nodes()).await?;
         let nodes = nodes.into_iter().map(|it| it.info).collect();
@@ -54,7 +54,7 @@ impl Backbone {
         &self,
         nodes: Vec<api::NodeInfo>,
         filter: &Filter,
-        take: impl FnMut(&NodeId, Record) + Send,
+        take: impl FnMut(&NodeId, Row) + Send,
     ) -> Vec<Coverage> {
         let (take, deadline) = (Mutex::new(take), Instant::now() + TIMEOUT);
         let tenant = filter.query().tenant;
@@ -75,7 +75,7 @@ impl Backbone {
         &self,
         node: api::NodeInfo,
         filter: &Filter,
-        take: &Mutex<impl FnMut(&NodeId, Record)>,
+        take: &Mutex<impl FnMut(&NodeId, Row)>,
         deadline: Instant,
     ) -> Coverage {
         let mut coverage = Coverage {
@@ -116,21 +116,21 @@ impl Backbone {
 }
 
 /// Whether a record of a tenant's edge is about that tenant, or about the edge itself.
-fn may_report(tenant: &str, record: &Record) -> bool {
+fn may_report(tenant: &str, record: &Row) -> bool {
     let is_about_node = matches!(record.kind(), Some(Kind::Link | Kind::Node | Kind::Lost));
     record.tenant == tenant || (record.tenant.is_empty() && is_about_node)
 }
 
 #[cfg(test)]
 mod tests {
-    use longspan_records::Body;
+    use longspan_telemetry::Body;
 
     use super::*;
 
     #[test]
     fn a_tenants_edge_reports_only_on_its_tenant_and_itself() {
         let reports = |tenant: &str, body| {
-            let mut record = Record::new(1, 0, None, body);
+            let mut record = Row::new(1, 0, None, body);
             record.tenant = tenant.into();
             may_report("north", &record)
         };

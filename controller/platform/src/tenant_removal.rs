@@ -1,7 +1,7 @@
 //! Deletes a tenant with what it owns. Each kind of resource names its own tenant, so nothing here lists them.
 
 use longspan_api::Applied;
-use longspan_core::state::controls::record::Control;
+use longspan_core::state::controls::resource::Control;
 use longspan_proto::ids::Tenant;
 use longspan_store::{Author, Resource};
 

@@ -1,9 +1,10 @@
 //! Tenants. [`tenant_removal`](crate::tenant_removal) deletes them.
 
 use longspan_api::{self as api, Quotas};
-use longspan_core::state::{DefaultPolicyRequest, controls::record, key::Key};
+use longspan_clock::unix_ms;
+use longspan_core::state::{DefaultPolicyRequest, controls::resource, key::Key};
 use longspan_proto::ids::Tenant;
-use longspan_store::{Author, Collection, Transaction, Txn, Write, clock::unix_ms, encode};
+use longspan_store::{Author, Collection, Transaction, Txn, Write, encode};
 
 use crate::{Error, context::Context};
 
@@ -11,15 +12,18 @@ use crate::{Error, context::Context};
 #[derive(Clone)]
 pub struct Tenants {
     cx: Context,
-    tenants: Collection<record::Tenant>,
+    tenants: Collection<resource::Tenant>,
 }
 
-fn or_default(tenant: &Tenant, stored: Option<record::Tenant>) -> Result<record::Tenant, Error> {
-    let default = (*tenant == Tenant::default_tenant()).then(record::Tenant::default);
+fn or_default(
+    tenant: &Tenant,
+    stored: Option<resource::Tenant>,
+) -> Result<resource::Tenant, Error> {
+    let default = (*tenant == Tenant::default_tenant()).then(resource::Tenant::default);
     (stored.or(default)).ok_or_else(|| Error::NotFound(format!("tenant {tenant}")))
 }
 
-fn view(tenant: &Tenant, stored: &record::Tenant) -> api::Tenant {
+fn view(tenant: &Tenant, stored: &resource::Tenant) -> api::Tenant {
     let policy = stored.policy.as_ref().filter(|policy| !policy.is_reset());
     api::Tenant {
         tenant: tenant.to_string(),
@@ -99,9 +103,9 @@ impl Tenants {
                 (Ok(_), true) => {
                     return Err(Error::Refused(format!("tenant {tenant} already exists")));
                 }
-                (Err(_), true) => record::Tenant {
+                (Err(_), true) => resource::Tenant {
                     created_ms: unix_ms(),
-                    ..record::Tenant::default()
+                    ..resource::Tenant::default()
                 },
                 (before, false) => before?,
             };

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use longspan_proto::{features, ids::NodeId};
 
-use longspan_core::state::{key::Key, record};
-use longspan_store::{Store, Txn, Write, clock::unix_ms};
+use longspan_clock::unix_ms;
+use longspan_core::state::{key::Key, resource};
+use longspan_store::{Store, Txn, Write};
 
 /// How often it says so again: one that was not seen for long is left out.
 const EVERY: Duration = Duration::from_secs(24 * 3_600);
@@ -15,14 +16,15 @@ const RETRY: Duration = Duration::from_secs(10);
 /// Runs as long as the controller, whether it leads or not.
 pub async fn keep(store: &dyn Store, id: &NodeId, url: &str) {
     loop {
-        let record = record::Controller {
+        let resource = resource::Controller {
             url: url.to_owned(),
             seen_ms: unix_ms(),
             features: features::announced(),
+            version: Some(env!("CARGO_PKG_VERSION").into()),
         };
         let write = Write::Put {
             key: Key::Controller(id.clone()).to_string(),
-            value: longspan_store::encode(&record),
+            value: longspan_store::encode(&resource),
             lease: None,
         };
         let txn = Txn {

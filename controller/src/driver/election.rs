@@ -1,4 +1,4 @@
-//! The election: a controller leads while its record is at `election` in the store, under a lease that it
+//! The election: a controller leads while its resource is at `election` in the store, under a lease that it
 //! renews.
 
 use std::{pin::pin, sync::Arc, time::Duration};
@@ -11,7 +11,7 @@ use tokio::{sync::watch, time::Instant};
 use super::{Leadership, renewals::Renewals};
 use longspan_core::state::{
     key::{Key, READ_TO_LEAD},
-    record,
+    resource,
 };
 use longspan_store::{
     Entry, Error, Event, LeaseId, MAX_OPERATIONS, ROOT, Revision, Snapshot, Store, Txn, Watch,
@@ -34,7 +34,7 @@ pub struct Candidate {
 impl Candidate {
     /// Whether this controller itself was elected, in this run or an earlier one. Another one may have its name by
     /// mistake.
-    fn is_self(&self, leader: &record::Election) -> bool {
+    fn is_self(&self, leader: &resource::Election) -> bool {
         let is_here = match (&self.machine, &leader.machine) {
             (Some(own), Some(leaders)) => own == leaders && self.url == leader.url,
             _ => true,
@@ -45,9 +45,9 @@ impl Candidate {
 
 /// An election that was won or is still held, and the store's contents at that time.
 pub struct Elected {
-    /// The lease of the election record.
+    /// The lease of the election resource.
     pub lease: LeaseId,
-    /// The revision of the election record.
+    /// The revision of the election resource.
     pub revision: Revision,
     /// A time at which the lease was certainly alive.
     pub renewed: Instant,
@@ -61,7 +61,7 @@ pub struct Elected {
 pub struct Contents {
     /// The store's era.
     pub era: u16,
-    /// All records below [`READ_TO_LEAD`].
+    /// All resources below [`READ_TO_LEAD`].
     pub snapshot: Snapshot,
     /// The number of the newest audit record.
     pub last_audit: u64,
@@ -130,7 +130,7 @@ pub async fn campaign(
     }
 }
 
-fn name_in_use(candidate: &Candidate, leader: &record::Election) -> String {
+fn name_in_use(candidate: &Candidate, leader: &resource::Election) -> String {
     let Candidate { id, url, .. } = candidate;
     let where_it_is = match leader.url == *url {
         true => format!("it runs on another machine and also advertises {url}"),
@@ -164,7 +164,7 @@ pub async fn resume(
                     .await
                     .map(Some);
             }
-            // The lease exists without the record: somebody deleted the record by hand.
+            // The lease exists without the resource: somebody deleted the resource by hand.
             end_lease(store, lease).await?;
         }
         Err(Error::LeaseNotFound(_)) => {}
@@ -203,18 +203,20 @@ pub async fn end_lease(store: &dyn Store, lease: LeaseId) -> Result<(), Error> {
     }
 }
 
-async fn leader(store: &dyn Store) -> Result<(Revision, Option<(Entry, record::Election)>), Error> {
+async fn leader(
+    store: &dyn Store,
+) -> Result<(Revision, Option<(Entry, resource::Election)>), Error> {
     let key = Key::Election.to_string();
     let snapshot = store.read(&key, None).await?;
     let entry = snapshot.entries.into_iter().find(|e| *e.key == *key);
     let leader = entry.and_then(|entry| {
-        let record = longspan_store::decode(&entry.value)?;
-        Some((entry, record))
+        let resource = longspan_store::decode(&entry.value)?;
+        Some((entry, resource))
     });
     Ok((snapshot.revision, leader))
 }
 
-/// Waits until the leader's record of revision `elected` is deleted or replaced. While the store is lost, the
+/// Waits until the leader's resource of revision `elected` is deleted or replaced. While the store is lost, the
 /// leader stays, and `store_lost` has the reason.
 async fn wait_for_change(
     store: &dyn Store,
@@ -237,14 +239,14 @@ async fn wait_for_change(
     }
 }
 
-/// Waits until the leader's record is deleted.
+/// Waits until the leader's resource is deleted.
 pub(super) async fn wait_for_end(store: &dyn Store, since: Revision) -> Result<(), Error> {
     let key = Key::Election.to_string();
     let mut watch = store.watch(&key, since + 1);
     loop {
         let batch = match watch.next().await {
             Ok(batch) => batch,
-            // The history does not reach back to `since`, so the record has to be read again.
+            // The history does not reach back to `since`, so the resource has to be read again.
             Err(Error::Compacted { .. }) => return Ok(()),
             Err(error) => return Err(error),
         };
@@ -265,20 +267,20 @@ struct Won {
 async fn stand(store: &dyn Store, candidate: &Candidate, ttl: Duration) -> Result<Won, Error> {
     let (lease, renewed) = (random_lease(), Instant::now());
     store.grant(lease, ttl).await?;
-    let record = record::Election {
+    let resource = resource::Election {
         id: candidate.id.clone(),
         url: candidate.url.clone(),
         http: candidate.http.clone(),
         machine: candidate.machine.clone(),
     };
-    match store.commit(record.campaign(lease)).await {
+    match store.commit(resource.campaign(lease)).await {
         Ok(revision) => Ok(Won {
             lease,
             revision,
             renewed,
         }),
         Err(error) => {
-            // Also deletes the record if the commit has happened after all.
+            // Also deletes the resource if the commit has happened after all.
             let _ = store.revoke(lease).await;
             Err(error)
         }
@@ -332,7 +334,7 @@ fn extend_leases(store: &Arc<dyn Store>, nodes: &[Entry]) {
     tokio::spawn(stream::iter(leases).for_each_concurrent(RENEWALS, renew));
 }
 
-/// `with_nodes` gets the records of nodes before the rooms are read, which takes longest.
+/// `with_nodes` gets the resources of nodes before the rooms are read, which takes longest.
 async fn read_all(store: &dyn Store, with_nodes: impl Fn(&[Entry])) -> Result<Contents, Error> {
     let read = async |below: &str, at| {
         // Lets renewals be processed between two reads even if the store answers at once.
@@ -359,7 +361,7 @@ async fn read_all(store: &dyn Store, with_nodes: impl Fn(&[Entry])) -> Result<Co
     })
 }
 
-/// Ends every lease that holds a record, except that of the election, and forgets the nodes that were here, except
+/// Ends every lease that holds a resource, except that of the election, and forgets the nodes that were here, except
 /// revoked ones.
 async fn clear_leases(store: &dyn Store) -> Result<(), Error> {
     let snapshot = store.read(ROOT, None).await?;

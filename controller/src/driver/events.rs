@@ -1,8 +1,8 @@
 //! What becomes of an event: a line in the log, metrics, an entry in the feed, and maybe an audit record.
 
 use longspan_api::Event;
+use longspan_clock::unix_ms;
 use longspan_platform::feed::Feed;
-use longspan_store::clock::unix_ms;
 
 /// Logs and counts an event, and sends it to those who follow the feed.
 pub fn publish(feed: &Feed, event: &Event) {

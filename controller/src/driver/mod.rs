@@ -42,7 +42,7 @@ use longspan_core::{
     state::{
         Claim, ClaimError, CloseReason, Conn, Granted, Join, MembershipRequest, MoveRequest,
         MoveStarted, NodeMessage, OverrideRequest, PolicyRequest, RequestError, RoomPolicy,
-        RoomTrace, State, record,
+        RoomTrace, State, resource,
     },
 };
 use longspan_store::{Error, LeaseId, Revision, Store};
@@ -58,7 +58,7 @@ pub enum Leadership {
     /// It is not known; the reason.
     Unknown(Arc<str>),
     /// Another one.
-    Other(record::Election),
+    Other(resource::Election),
     /// This one.
     Own,
 }

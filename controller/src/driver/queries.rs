@@ -1,4 +1,4 @@
-//! Requests to single nodes over their sessions (`Query` in `control.proto`).
+//! Requests to single nodes over their sessions (`Query` in `queries.proto`).
 
 use longspan_platform::backbone::Replier;
 use longspan_proto::{

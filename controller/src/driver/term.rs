@@ -30,11 +30,12 @@ use super::{
     events,
     renewals::Renewals,
 };
+use longspan_clock::unix_ms;
 use longspan_core::state::{
     CallId, ClaimError, Computation, Conn, Granted, Input, MoveStarted, NodeMessage, Now,
     RequestError, RequestId, RoomPolicy, RoomTrace, State, StoreReply, key::Key,
 };
-use longspan_store::{Error, LeaseId, Revision, Store, Watch, clock::unix_ms};
+use longspan_store::{Error, LeaseId, Revision, Store, Watch};
 
 /// Calls on the store at once; further ones wait. etcd commits some hundreds together.
 const MAX_CALLS: usize = 128;

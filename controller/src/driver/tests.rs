@@ -17,12 +17,13 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::{Candidate, Driver, Handle, Leadership, Message, Session, election, pushes};
+use crate::tests::test_etcd;
 use longspan_core::{
     limits::Limits,
-    state::{Caller, Claim, Join, key::Key, record},
+    state::{Caller, Claim, Join, key::Key, resource},
 };
 use longspan_store::{
-    Error, LeaseId, Revision, Snapshot, Store, Txn, Watch, Write, embedded::Embedded, test_etcd,
+    Error, LeaseId, Order, Revision, Snapshot, Store, Txn, Watch, Write, embedded::Embedded,
 };
 
 /// The longest wait for something that must happen.
@@ -42,7 +43,7 @@ struct SlowStore {
     grants: AtomicU32,
     /// Each read, except of the election, blocks until there were this many renewals.
     renewals_per_read: u32,
-    /// Writes of nodes' records fail, and their times are sent to `refused`.
+    /// Writes of nodes' resources fail, and their times are sent to `refused`.
     full: AtomicBool,
     refused: mpsc::UnboundedSender<Instant>,
     _data: tempfile::TempDir,
@@ -95,6 +96,16 @@ impl Store for SlowStore {
             self.inner.read(prefix, at).await
         }
         .boxed()
+    }
+
+    fn range<'a>(
+        &'a self,
+        prefix: &'a str,
+        order: Order,
+        after: Option<&'a str>,
+        limit: usize,
+    ) -> BoxFuture<'a, Result<Snapshot, Error>> {
+        self.inner.range(prefix, order, after, limit)
     }
 
     fn commit(&self, txn: Txn) -> BoxFuture<'_, Result<Revision, Error>> {
@@ -174,7 +185,7 @@ fn rooms() -> usize {
 
 /// A controller is elected with many rooms in the store; it must not lose the election.
 async fn leads_without_losing_the_election(store: Arc<dyn Store>) {
-    let value = longspan_store::encode(&record::Room {
+    let value = longspan_store::encode(&resource::Room {
         created_ms: 1,
         group: None,
         moved: None,
@@ -245,7 +256,7 @@ const SESSION: LeaseId = 7;
 
 /// The join of a node without any state.
 fn new_node(id: &str, role: Role) -> Join {
-    let node = record::Node {
+    let node = resource::Node {
         id: id.parse().unwrap(),
         role,
         boot: BootId(1),

@@ -15,12 +15,12 @@ use tonic::{Request, Response, Status};
 
 use super::{certificate, services};
 use crate::driver::Handle;
+use longspan_clock::unix_ms;
 use longspan_core::state::State;
 use longspan_platform::{
     Services,
     enrolment::{self, Enrolled, Enrolment, Error},
 };
-use longspan_store::clock::unix_ms;
 
 /// Names and addresses of a controller that joins.
 const MAX_HOSTS: usize = 8;

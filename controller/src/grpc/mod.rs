@@ -1,4 +1,4 @@
-//! gRPC for nodes: the service of `control.proto`.
+//! gRPC for nodes: the services of `control.proto` and `enrolment.proto`.
 //!
 //! Only the leader serves. Other controllers answer UNAVAILABLE and name the leader, to which nodes connect
 //! at once. Nodes also have a list of all controllers.
@@ -34,12 +34,12 @@ use tokio::sync::oneshot;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::driver::{Handle, Leadership, Message, Session, SessionEnd, pushes};
+use longspan_clock::unix_ms;
 use longspan_core::{
     limits::Limits,
     state::{Caller, ClaimError, CloseReason, Conn, State},
 };
 use longspan_platform::Services;
-use longspan_store::clock::unix_ms;
 pub use serve::{client_config, serve, server_config};
 
 /// How long a new session may take to send its join.

@@ -19,7 +19,7 @@ use longspan_topology::{
 use longspan_core::state::{
     Caller, CertificateTimes, Claim, GroupStatus, HeldGroup, HeldStream, Join, MoveProgress,
     MoveReport, MoveStage, NodeMessage, NodeStatus, PolicyReport, RetentionLimits, TracedTrack,
-    record,
+    resource,
 };
 
 /// The longest free text of a node (city, URL, version), in bytes.
@@ -110,7 +110,7 @@ pub fn join(join: control::Join) -> Parsed<Join> {
         ));
     }
     Ok(Join {
-        node: record::Node {
+        node: resource::Node {
             id: name("join.node.id", &node.id)?,
             role,
             boot: BootId(node.boot_id),
@@ -342,18 +342,18 @@ fn held_group(held: control::PlacementGroup) -> Parsed<HeldGroup> {
         ));
     }
     let member = |member: control::GroupMember| {
-        Ok(record::Member {
+        Ok(resource::Member {
             number: member.number,
             node: name("join.groups.members.node", &member.node)?,
             disk: member.disk,
         })
     };
-    let members: Vec<record::Member> = held
+    let members: Vec<resource::Member> = held
         .members
         .into_iter()
         .map(member)
         .collect::<Parsed<_>>()?;
-    let leaving: Vec<record::Member> = held
+    let leaving: Vec<resource::Member> = held
         .leaving
         .into_iter()
         .map(member)

@@ -9,8 +9,8 @@ use tonic::{Request, Response, Status};
 
 use super::{certificate, rejected};
 use crate::driver::Handle;
+use longspan_clock::unix_ms;
 use longspan_platform::stream_keys::{self, Error, Grant};
-use longspan_store::clock::unix_ms;
 
 pub async fn check(
     handle: &Handle,

@@ -13,8 +13,9 @@ use longspan_api::{ApiRole, ErrorCode};
 use longspan_proto::ids::{RoomName, Tenant};
 
 use super::{App, Failure, author};
+use longspan_clock::unix_ms;
 use longspan_platform::api_tokens;
-use longspan_store::{Author, clock::unix_ms};
+use longspan_store::Author;
 
 /// The role of a user whose access token has `roomAdmin`, and who sends requests through an edge.
 const ROOM_ADMIN: &str = "room_admin";

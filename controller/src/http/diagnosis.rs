@@ -11,7 +11,7 @@ use longspan_proto::{
     ids::{Net, NodeId},
     time::Utc,
 };
-use longspan_records::{Body, Filter, Kind, Record};
+use longspan_telemetry::{Body, Filter, Kind, Row};
 use serde::Deserialize;
 
 use super::{
@@ -19,11 +19,11 @@ use super::{
     auth::Call,
     input::{NamedRoom, Path, Query, parsed, within},
 };
+use longspan_clock::unix_ms;
 use longspan_core::diagnosis::{
     diagnose,
     link_history::{Ends, Points},
 };
-use longspan_store::clock::unix_ms;
 
 use longspan_platform::telemetry::Coverage;
 
@@ -106,7 +106,7 @@ pub async fn diagnose_room(
     }))
 }
 
-fn collect(records: &mut Vec<(NodeId, Record)>) -> impl FnMut(&NodeId, Record) + Send {
+fn collect(records: &mut Vec<(NodeId, Row)>) -> impl FnMut(&NodeId, Row) + Send {
     |node, record| {
         let is_overhead = record.kind() == Some(Kind::Traffic) && record.room.is_empty();
         if !is_overhead && records.len() < MAX_RECORDS {
@@ -118,7 +118,7 @@ fn collect(records: &mut Vec<(NodeId, Record)>) -> impl FnMut(&NodeId, Record) +
 /// One entry for each node whose records of the filter's time are incomplete.
 fn missing(
     coverage: &[Coverage],
-    records: &[(NodeId, Record)],
+    records: &[(NodeId, Row)],
     filter: &Filter,
 ) -> Vec<MissingRecords> {
     let lost = records
@@ -189,7 +189,7 @@ pub async fn get_link_history(
         ..Filter::default()
     };
     let (services, mut points, mut lost) = (app.services()?, Points::new(window_ms), Vec::new());
-    let take = |node: &NodeId, record: Record| match &record.body {
+    let take = |node: &NodeId, record: Row| match &record.body {
         Some(Body::Link(link)) if link.net == *net => {
             points.add(record.at_ms, record.span_ms, link)
         }

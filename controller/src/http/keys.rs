@@ -15,8 +15,8 @@ use super::{
     input::{Body, Path, Query, parsed, seconds, within},
     page::Paging,
 };
+use longspan_clock::unix_ms;
 use longspan_platform::keys::{NewKey, public};
-use longspan_store::clock::unix_ms;
 
 const MIN_TTL: Duration = Duration::from_secs(1);
 const MAX_TTL: Duration = Duration::from_secs(10 * 365 * 24 * 3_600);

@@ -15,13 +15,13 @@ use super::{
     page::Paging,
 };
 use crate::driver::Message;
+use longspan_clock::unix_ms;
 use longspan_core::state::{
     OverrideAction::{self, Clear, Set},
     OverrideRequest,
     key::{Link, Scope, Target},
-    record::OverrideKind,
+    resource::OverrideKind,
 };
-use longspan_store::clock::unix_ms;
 
 /// A shorter time is a typing error.
 const MIN_TTL: Duration = Duration::from_secs(1);

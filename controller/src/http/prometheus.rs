@@ -6,7 +6,7 @@ use axum::{Json, extract::State};
 use longspan_api::{PageQuery, PrometheusLabels, PrometheusTarget};
 
 use super::{App, Failure, Reply, page::Paging};
-use longspan_core::state::record::{self, Node};
+use longspan_core::state::resource::{self, Node};
 use longspan_store::ROOT;
 
 /// List metrics endpoints for Prometheus HTTP service discovery
@@ -27,7 +27,7 @@ pub async fn list_prometheus_targets(
         Some(PrometheusTarget {
             targets: vec![address(&node)?.to_string()],
             labels: PrometheusLabels {
-                role: record::role_name(node.role).into(),
+                role: resource::role_name(node.role).into(),
                 region: node.region.into(),
                 node: node.id.into(),
             },

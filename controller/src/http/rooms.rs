@@ -21,7 +21,8 @@ use super::{
 };
 use crate::driver::Message;
 use longspan_core::state::{
-    MoveRequest, MoveTarget, PathPolicyChange, PolicyRequest, key::parse_generation, record::Scope,
+    MoveRequest, MoveTarget, PathPolicyChange, PolicyRequest, key::parse_generation,
+    resource::Scope,
 };
 
 /// The highest retention that can be requested: any number that is exact in JSON, and ten years. The limits of

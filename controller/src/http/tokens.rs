@@ -25,9 +25,9 @@ use super::{
     input::{Body, Path, parsed, seconds, within},
     page::Paging,
 };
+use longspan_clock::unix_ms;
 use longspan_core::state::State;
-use longspan_platform::enrolment::{Error, NewToken, record::Kind};
-use longspan_store::clock::unix_ms;
+use longspan_platform::enrolment::{Error, NewToken, resource::Kind};
 
 const DEFAULT_TTL: Duration = Duration::from_secs(3_600);
 const MIN_TTL: Duration = Duration::from_secs(1);
@@ -178,7 +178,7 @@ async fn remove_after(app: &Call, body: &JoinTokenRequest) -> Result<Option<Dura
     // A controller without this feature would drop the field when it updates the token's record.
     let controllers = announced(app).await.map_err(Failure::unavailable)?;
     let mut controllers = controllers.into_iter();
-    match controllers.find(|(id, (_, bits))| *app.id != **id && !ROOM_CONTROL.is_in(*bits)) {
+    match controllers.find(|(id, other)| *app.id != **id && !ROOM_CONTROL.is_in(other.features)) {
         Some((old, _)) => Err(Failure::conflict(
             ErrorCode::Refused,
             format!("controller {old} does not support ephemeral edges; upgrade or remove it"),

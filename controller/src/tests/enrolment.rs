@@ -1,6 +1,10 @@
 //! Machines join by a token, and get what opens the controller to nodes.
 
-use std::time::{Duration, SystemTime};
+use longspan_store::Store;
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use longspan_proto::{
     control::{
@@ -22,8 +26,8 @@ use super::{
     node::{self, Node},
     soon,
 };
+use crate::tests::test_etcd;
 use crate::{Access, Config, EnrolmentConfig, EtcdConfig, StoreConfig};
-use longspan_store::test_etcd;
 
 pub const DAY: Duration = Duration::from_secs(24 * 3_600);
 
@@ -39,6 +43,10 @@ impl World {
     }
 
     async fn with(change: impl FnOnce(&mut Config)) -> World {
+        World::on(None, change).await
+    }
+
+    pub async fn on(store: Option<Arc<dyn Store>>, change: impl FnOnce(&mut Config)) -> World {
         let now = SystemTime::now();
         let ca = Authority::create(now).unwrap();
         let authority = Authority::open(&ca.certificate, &ca.key).unwrap();
@@ -49,7 +57,7 @@ impl World {
             cert: own.certificate.into(),
             key: own.key.into(),
         };
-        let controller = Running::embedded_with(|config| {
+        let controller = Running::on(store, |config| {
             config.tls = Some(tls);
             config.enrolment = Some(EnrolmentConfig {
                 ca_key: Some(ca.key),

@@ -6,18 +6,22 @@ use longspan_proto::ids::NodeId;
 use serde_json::json;
 
 use super::enrolment::World;
-use longspan_platform::{enrolment::forget_gone, records::put};
-use longspan_store::{ROOT, Store, Txn, embedded::Embedded, encode};
+use longspan_platform::enrolment::forget_gone;
+use longspan_store::{ELECTION, Leader, ROOT, Txn, Write, embedded::Embedded, encode};
 
 const LIFETIME: Duration = Duration::from_secs(1_000);
 
-struct Records(Embedded);
+struct Members(Leader);
 
-impl Records {
-    async fn put(&self, key: &str, value: serde_json::Value) {
-        let writes = vec![put(&format!("{ROOT}{key}"), write(&value))];
+impl Members {
+    async fn put(&self, key: &str, value: serde_json::Value) -> u64 {
+        let writes = vec![Write::put(format!("{ROOT}{key}"), encode(&value))];
         let compares = Vec::new();
-        self.0.commit(Txn { compares, writes }).await.unwrap();
+        self.0
+            .store()
+            .commit(Txn { compares, writes })
+            .await
+            .unwrap()
     }
 
     /// A member in its stored format, which later releases must read.
@@ -45,7 +49,8 @@ impl Records {
     async fn sweep(&self, now_ms: u64) -> (String, String) {
         let removed = forget_gone(&self.0, LIFETIME, now_ms).await.unwrap();
         let removed: Vec<&str> = removed.iter().map(NodeId::as_str).collect();
-        let entries = self.0.read(ROOT, None).await.unwrap().entries;
+        let mut entries = self.0.store().read(ROOT, None).await.unwrap().entries;
+        entries.retain(|entry| &*entry.key != ELECTION);
         let keys: Vec<&str> = entries.iter().map(|it| &it.key[ROOT.len()..]).collect();
         (removed.join(" "), keys.join(" "))
     }
@@ -54,7 +59,9 @@ impl Records {
 #[tokio::test]
 async fn a_name_is_reserved_until_its_last_certificate_has_expired() {
     let dir = tempfile::tempdir().unwrap();
-    let store = Records(Embedded::open(&dir.path().join("store")).await.unwrap());
+    let store = Embedded::open(&dir.path().join("store")).await.unwrap();
+    let store = Members(Leader::new(std::sync::Arc::new(store), |_| {}));
+    store.0.elected(store.put("election", json!({})).await, 0);
     let left = |removed: &str, keys: &str| (removed.to_owned(), keys.to_owned());
     store.join("a", true).await;
     store.list("a", Some(10_000)).await;

@@ -1,23 +1,33 @@
 //! The whole controller over real gRPC and HTTP, with mock nodes.
 
+mod atomicity;
 mod changes;
 mod enrolment;
 mod ephemeral;
+mod faulty_store;
 mod groups;
 mod membership;
 mod node;
 mod outage;
+mod pages;
+mod platform;
 mod sessions;
 mod stream_keys;
 mod takeover;
+#[path = "../../store/src/test_etcd.rs"]
+#[expect(dead_code, reason = "the store's own tests use the rest")]
+pub mod test_etcd;
 mod tls;
 
-use std::{net::Ipv4Addr, time::Duration};
+use longspan_store::{Error, Store, etcd};
+use std::{net::Ipv4Addr, sync::Arc, time::Duration};
 
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::{BindError, Config, Controller, EtcdConfig, Limits, Ready, StoreConfig, Tls};
+use crate::{
+    BindError, Config, Controller, EtcdConfig, Limits, Ready, StoreConfig, Tls, driver::Handle,
+};
 
 /// The longest wait for something that must happen.
 const TIMEOUT: Duration = Duration::from_secs(40);
@@ -35,6 +45,7 @@ struct Running {
     grpc: String,
     http: String,
     ready: Ready,
+    handle: Handle,
     shutdown: CancellationToken,
     task: Option<JoinHandle<()>>,
     /// An embedded store's folder.
@@ -73,30 +84,45 @@ impl Running {
     }
 
     async fn embedded_with(change: impl FnOnce(&mut Config)) -> Running {
+        Running::on(None, change).await
+    }
+
+    /// Without `store` it has an embedded one of its own.
+    async fn on(store: Option<Arc<dyn Store>>, change: impl FnOnce(&mut Config)) -> Running {
         let data = tempfile::tempdir().unwrap();
         let path = data.path().join("store.redb");
         let mut config = Running::config("controller-1", StoreConfig::Embedded { path });
         change(&mut config);
-        let mut running = Running::start(config).await;
+        let mut running = Running::begin_on(store, config).await;
         running._data = Some(data);
-        running
+        running.ready().await
     }
 
     /// Starts it, and waits until it is ready.
     async fn start(config: Config) -> Running {
-        let mut running = Running::begin(config).await;
-        soon(running.ready.wait()).await;
-        assert_eq!(running.ready.check(), Ok(()));
-        running
+        Running::begin(config).await.ready().await
+    }
+
+    async fn ready(mut self) -> Running {
+        soon(self.ready.wait()).await;
+        assert_eq!(self.ready.check(), Ok(()));
+        self
     }
 
     async fn begin(config: Config) -> Running {
-        let controller = Controller::bind(config).await.expect("it binds");
+        Running::begin_on(None, config).await
+    }
+
+    async fn begin_on(store: Option<Arc<dyn Store>>, config: Config) -> Running {
+        let controller = Controller::bind_with(config, store)
+            .await
+            .expect("it binds");
         let shutdown = CancellationToken::new();
         Running {
             grpc: format!("http://{}", controller.grpc_addr()),
             http: format!("http://{}", controller.http_addr()),
             ready: controller.ready(),
+            handle: controller.handle(),
             task: Some(tokio::spawn(controller.run(shutdown.clone()))),
             shutdown,
             _data: None,
@@ -162,7 +188,7 @@ impl Running {
         path: &str,
         right: impl Fn(&serde_json::Value) -> bool,
     ) -> serde_json::Value {
-        let mut every = tokio::time::interval(Duration::from_millis(50));
+        let mut every = tokio::time::interval(Duration::from_millis(10));
         let mut last = serde_json::Value::Null;
         let asking = async {
             loop {

@@ -206,6 +206,14 @@ impl Node {
                     encoding::decode(&table, &last).expect("a difference to the last table");
                 self.table = Some(table);
             }
+            ToNodeMessage::Query(control::Query {
+                id,
+                request: Some(control::query::Request::Jobs(_)),
+            }) => {
+                let reply = Some(control::answer::Reply::Jobs(Default::default()));
+                self.try_send(FromNodeMessage::Answer(control::Answer { id, reply }))
+                    .await;
+            }
             ToNodeMessage::Moves(_)
             | ToNodeMessage::Policies(_)
             | ToNodeMessage::Ticket(_)

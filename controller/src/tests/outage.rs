@@ -10,7 +10,8 @@ use super::{
     node::{self, Node},
 };
 use crate::EtcdConfig;
-use longspan_store::{Error, Store, test_etcd};
+use crate::tests::test_etcd;
+use longspan_store::{Error, Store};
 
 fn config(id: &str, etcd: &test_etcd::Server) -> crate::Config {
     let endpoints = vec![etcd.endpoint()];

@@ -1,14 +1,19 @@
-//! Two controllers with different key files over one store, and the stored form of the platform's records.
+//! Two controllers with different key files over one store, and the stored form of the platform's resources.
 
-use std::{collections::BTreeMap, fs, path::Path};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use longspan_api::ApiRole;
+use longspan_platform::Services;
 use longspan_proto::ids::{RoomName, Tenant};
-use tokio_util::sync::{CancellationToken, DropGuard};
+use longspan_store::{Author, Store, Txn, Write, embedded::Embedded};
 
-use super::*;
-use crate::{Limits, driver::{Candidate, Driver}};
-use longspan_store::{Txn, embedded::Embedded};
+use super::{Running, enrolment::DAY};
+use crate::EnrolmentConfig;
 
 const SECRET: &str = "the-admin-token-of-all-controllers";
 
@@ -17,37 +22,18 @@ async fn store(dir: &Path) -> Arc<dyn Store> {
 }
 
 /// Returns when it knows who leads.
-async fn start(
-    id: &str,
-    store: &Arc<dyn Store>,
-    key_file: Option<PathBuf>,
-) -> (Platform, DropGuard) {
-    let id: NodeId = id.parse().unwrap();
-    let candidate = Candidate {
-        id: id.clone(),
-        url: format!("http://{id}"),
-        http: None,
-        machine: None,
-    };
-    let (driver, mut handle) = Driver::new(candidate, Limits::default(), store.clone());
-    let stop = CancellationToken::new();
-    tokio::spawn(driver.run(false, stop.clone()));
-    let is_known = |it: &Leadership| !matches!(it, Leadership::Unknown(_));
-    handle.leadership.wait_for(is_known).await.unwrap();
-    let platform = Platform {
-        vault: Vault::new(id.clone(), [SECRET.as_bytes()]),
-        outbound: Outbound::new(Default::default()),
-        keys: Default::default(),
-        month: Default::default(),
-        jobs: Default::default(),
-        recordings: Default::default(),
-        restreams: Default::default(),
-        webhook_errors: Default::default(),
-        id,
-        handle,
-        key_file,
-    };
-    (platform, stop.drop_guard())
+async fn start(id: &str, store: &Arc<dyn Store>, user_keys: Option<PathBuf>) -> Running {
+    let running = Running::on(Some(store.clone()), |config| {
+        (config.id, config.admin_token) = (id.parse().unwrap(), SECRET.into());
+        config.limits.election_ttl = DAY;
+        config.enrolment = Some(EnrolmentConfig {
+            ca_key: None,
+            lifetime: DAY,
+            user_keys,
+            renew_own: false,
+        });
+    });
+    running.await
 }
 
 fn author() -> Author {
@@ -57,8 +43,8 @@ fn author() -> Author {
     }
 }
 
-async fn file_for_edges(platform: &Platform) -> BTreeMap<String, String> {
-    toml::from_str(&platform.key_file_for_joining().await.unwrap()).unwrap()
+async fn file_for_edges(services: &Services) -> BTreeMap<String, String> {
+    toml::from_str(&services.keys.file_for_joining().await.unwrap()).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -70,9 +56,15 @@ async fn edges_get_the_union_of_all_key_files_until_a_key_is_bound_or_revoked() 
         fs::write(dir.path().join(name), format!("\u{feff}{}", lines.concat())).unwrap();
         Some(dir.path().join(name))
     };
-    let (leader, _a) = start("a", &store, file("a", [("north", "n"), ("both", "1")])).await;
-    let (follower, _b) = start("b", &store, file("b", [("south", "s"), ("both", "2")])).await;
-    file_for_edges(&follower).await;
+    let running = start("a", &store, file("a", [("north", "n"), ("both", "1")])).await;
+    let leader = running.handle.services().unwrap();
+    let _follower = start("b", &store, file("b", [("south", "s"), ("both", "2")])).await;
+    let has_both = async {
+        while !file_for_edges(&leader).await.contains_key("south") {
+            tokio::task::yield_now().await;
+        }
+    };
+    super::soon(has_both).await;
     let ids = async || {
         file_for_edges(&leader)
             .await
@@ -80,7 +72,7 @@ async fn edges_get_the_union_of_all_key_files_until_a_key_is_bound_or_revoked() 
             .collect::<Vec<_>>()
     };
     assert_eq!(ids().await, ["both", "north", "south"]);
-    let keys = leader.signing_keys(None).await.unwrap();
+    let keys = leader.keys.list(None).await.unwrap();
     assert!(
         keys[0].warnings[1].contains("different secrets"),
         "{keys:?}"
@@ -92,33 +84,61 @@ async fn edges_get_the_union_of_all_key_files_until_a_key_is_bound_or_revoked() 
 
     let default = Tenant::default_tenant();
     leader
-        .bind_key("south", &default, false, &author())
+        .keys
+        .bind("south", &default, false, &author())
         .await
         .unwrap();
-    leader.revoke_key("north", None, &author()).await.unwrap();
+    leader.keys.revoke("north", None, &author()).await.unwrap();
     assert_eq!(ids().await, ["both"]);
     assert!(
         leader
-            .bind_key("north", &default, false, &author())
+            .keys
+            .bind("north", &default, false, &author())
             .await
             .is_err()
     );
     // An older edge would keep its keys if the file were empty.
-    leader.revoke_key("both", None, &author()).await.unwrap();
+    leader.keys.revoke("both", None, &author()).await.unwrap();
     assert_eq!(ids().await, ["_unused"]);
     let stored = store.read("/", None).await.unwrap().entries;
     assert!(stored.iter().all(|it| !it.value.contains(&"s".repeat(32))));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_of_version_1_open() {
+async fn a_removed_tenants_key_stays_revoked_if_a_key_file_has_its_id() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, file) = (store(dir.path()).await, dir.path().join("keys"));
+    let running = start("a", &store, Some(file.clone())).await;
+    running
+        .post("/api/v1/tenants", serde_json::json!({"tenant": "north"}))
+        .await;
+    let (_, key) = running
+        .post("/api/v1/keys", serde_json::json!({"tenant": "north"}))
+        .await;
+    let mut changes = store.watch(
+        "/longspan/v1/platform/keys/ids/",
+        store.read("/", None).await.unwrap().revision + 1,
+    );
+    fs::write(&file, format!("{} = {}", key["id"], key["secret"])).unwrap();
+    super::soon(changes.next()).await.unwrap();
+    running
+        .post(
+            "/api/v1/tenants/north/remove",
+            serde_json::json!({"force": true}),
+        )
+        .await;
+    assert_eq!(running.get("/api/v1/keys").await[0]["kind"], "revoked");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn resources_of_version_1_open() {
     let dir = tempfile::tempdir().unwrap();
     let store = store(dir.path()).await;
     let fixture: BTreeMap<String, serde_json::Value> =
-        serde_json::from_str(include_str!("fixture-v1.json")).unwrap();
+        serde_json::from_str(include_str!("platform-v1.json")).unwrap();
     let writes = fixture
         .iter()
-        .map(|(key, it)| records::put(key, it.to_string()))
+        .map(|(key, it)| Write::put(key.clone(), it.to_string()))
         .collect();
     store
         .commit(Txn {
@@ -127,15 +147,16 @@ async fn records_of_version_1_open() {
         })
         .await
         .unwrap();
-    let (platform, _running) = start("other", &store, None).await;
+    let running = start("other", &store, None).await;
+    let services = running.handle.services().unwrap();
 
-    let tenant = &platform.tenants().await.unwrap()[1];
+    let tenant = &services.tenants.list().await.unwrap()[1];
     assert_eq!(
         (&*tenant.tenant, tenant.quotas.viewers),
         ("north", Some(300))
     );
     assert_eq!(tenant.policy.as_ref().unwrap().retention.messages, Some(50));
-    let keys = platform.signing_keys(None).await.unwrap();
+    let keys = services.keys.list(None).await.unwrap();
     let kinds: Vec<_> = keys
         .iter()
         .map(|it| (&*it.id, it.kind.as_str(), it.tenant.as_deref()))
@@ -151,23 +172,31 @@ async fn records_of_version_1_open() {
             ("unbound", "secret", None)
         ]
     );
-    assert_eq!(file_for_edges(&platform).await["unbound"], "u".repeat(32));
-    let leased = &platform.spending().await.unwrap().nets[0];
+    assert_eq!(file_for_edges(&services).await["unbound"], "u".repeat(32));
+    let leased = &services.metering.spending().await.unwrap().nets[0];
     assert_eq!(
         [leased.price, leased.committed_mbps, leased.budget],
         [0.96, 50.0, 4000.0].map(Some)
     );
-    platform.publish_keys().await.unwrap();
-    assert_eq!(platform.api_tokens().await.unwrap()[0].role, ApiRole::App);
+
+    assert_eq!(
+        services.api_tokens.list().await.unwrap()[0].role,
+        ApiRole::App
+    );
     let room = RoomName {
         tenant: "north".parse().unwrap(),
         room: "math".parse().unwrap(),
     };
-    let control = platform
+    let control = running
+        .handle
         .inspect(move |state| state.room_control(&room))
         .await
         .unwrap();
-    let cdns = platform.inspect(|state| state.cdns(None)).await.unwrap();
+    let cdns = running
+        .handle
+        .inspect(|state| state.cdns(None))
+        .await
+        .unwrap();
     let cdns: Vec<_> = cdns.iter().map(|it| (it.url.is_some(), it.above)).collect();
     assert_eq!(cdns, [(true, 100), (false, 0)]);
     assert_eq!(

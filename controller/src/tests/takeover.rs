@@ -14,8 +14,8 @@ use super::{
     Running, StoreConfig, TOKEN,
     node::{self, Node, info},
 };
+use crate::tests::test_etcd;
 use crate::{EtcdConfig, Limits};
-use longspan_store::test_etcd;
 
 /// With the default election TTL.
 async fn start(id: &str, etcd: &test_etcd::Server) -> Running {

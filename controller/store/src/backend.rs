@@ -19,7 +19,7 @@ pub type LeaseId = i64;
 /// The most writes (and compares) in one [`Txn`]: below etcd's default of 128 operations.
 pub const MAX_OPERATIONS: usize = 100;
 
-/// The longest value in bytes. etcd refuses requests above 1.5 MB; our records are below 4 KB.
+/// The longest value in bytes. etcd refuses requests above 1.5 MB; our resources are below 4 KB.
 pub const MAX_VALUE: usize = 64 * 1024;
 
 /// A key and its value.
@@ -27,7 +27,7 @@ pub const MAX_VALUE: usize = 64 * 1024;
 pub struct Entry {
     /// The key.
     pub key: Arc<str>,
-    /// Text; all our records are JSON.
+    /// Text; all our resources are JSON.
     pub value: Arc<str>,
     /// The revision of its last put.
     pub revision: Revision,

@@ -1,4 +1,4 @@
-//! The store's era. It is raised when the store may have lost records (after a restore from a backup), so that
+//! The store's era. It is raised when the store may have lost resources (after a restore from a backup), so that
 //! generations and table versions are never assigned twice.
 
 use serde::{Deserialize, Serialize};
@@ -25,10 +25,10 @@ pub async fn at_least(store: &dyn Store, least: u16, fence: Option<Compare>) -> 
     for _ in 0..MAX_ATTEMPTS {
         let compare = match store.get(&key()).await? {
             Some(entry) => {
-                let record: Record = serde_json::from_str(&entry.value)
+                let resource: Record = serde_json::from_str(&entry.value)
                     .map_err(|e| Error::Invalid(format!("{}: {e}", entry.key)))?;
-                if record.era >= least {
-                    return Ok(record.era);
+                if resource.era >= least {
+                    return Ok(resource.era);
                 }
                 Compare::Revision(key(), entry.revision)
             }

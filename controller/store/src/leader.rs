@@ -19,10 +19,10 @@ use crate::{
     Transaction, Txn, Write,
     audit::{self, Number},
     cache::{Feed, Sink},
-    clock::unix_ms,
     collection::{Kind, Removal},
     encode,
 };
+use longspan_clock::unix_ms;
 
 /// The key of the election. Its revision is the fence of every transaction.
 pub const ELECTION: &str = "/longspan/v1/election";

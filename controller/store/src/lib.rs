@@ -3,12 +3,11 @@
 //! * [`Store`]: keys and values. [`etcd`] and [`embedded`] implement it, and pass the same suite (`conformance`).
 //! * [`Resource`]: a kind of value, with its key, version, tenant and limit. [`Collection`]: all resources of a kind.
 //! * [`Leader`]: the store as the elected controller uses it. It caches the collections, and commits each
-//!   [`Transaction`] together with its [`audit`] records, unless another controller has been elected.
+//!   [`Transaction`] together with its [`audit`] resources, unless another controller has been elected.
 
 pub mod audit;
 mod backend;
 mod cache;
-pub mod clock;
 mod collection;
 pub mod embedded;
 pub mod era;

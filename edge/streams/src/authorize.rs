@@ -2,6 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
+use longspan_clock::{unix_ms, unix_seconds};
 use longspan_proto::{
     ids::{NodeId, Room, Stream},
     stream_key::{Error as KeyError, StreamKey},
@@ -11,8 +12,8 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     auth::{Access, Denied, Verb},
-    clock::{wall_micros, wall_seconds},
     control::{self, Marks},
+    controller,
     permit::Permit,
     protocol::Protocol,
     stream_key,
@@ -168,7 +169,7 @@ impl Streams {
         );
         let (control, access) = (sent.unwrap_or(&none), &permit.access);
         let published = permit.published().cloned();
-        let now_ms = wall_micros() / 1_000;
+        let now_ms = unix_ms();
         match permit.verb {
             Verb::Replay => control::check_identity(control, access, now_ms)?,
             _ => control::check(control, access, published.as_ref(), now_ms)?,
@@ -202,8 +203,8 @@ impl Streams {
             // Anybody can send such a token. Those who waited here use the keys of the request before.
             if refreshed.is_none_or(|at| at.elapsed() >= CONTROLLER_WAIT) {
                 // The controller also sends them over the session, in order with other changes.
-                let mut sent = self.node.keyring();
-                if let Ok(fresh) = self.node.refresh_keys().await {
+                let mut sent = self.keys.keyring.clone();
+                if let Ok(fresh) = controller::refresh_keys(&self.node).await {
                     let has_arrived = sent.wait_for(|it| it.as_deref() == Some(&fresh));
                     let _ = timeout(CONTROLLER_WAIT, has_arrived).await;
                 }
@@ -212,7 +213,7 @@ impl Streams {
         } else if self.node.has_controller() {
             let _ = timeout(
                 CONTROLLER_WAIT,
-                self.node.keyring().wait_for(Option::is_some),
+                self.keys.keyring.clone().wait_for(Option::is_some),
             )
             .await;
         }
@@ -227,18 +228,18 @@ impl Streams {
         let admit = || {
             self.update_keyring();
             self.auth
-                .admit(credential.secret, room, verb, wall_seconds())
+                .admit(credential.secret, room, verb, unix_seconds())
         };
         let token = credential.secret.unwrap_or_default();
         match admit() {
             Err(Denied::UnknownKey) if self.auth.needs_controller(token) => {
-                let access = (self.auth).admit_unverified(token, room, verb, wall_seconds())?;
-                let ask = Box::pin(self.node.verify_token(token));
+                let access = (self.auth).admit_unverified(token, room, verb, unix_seconds())?;
+                let ask = Box::pin(controller::verify_token(&self.node, token));
                 self.verdicts.check(token, ask).await?;
                 Ok(access)
             }
             Err(Denied::UnknownKey)
-                if !self.node.has_controller() && self.node.keyring().borrow().is_none() =>
+                if !self.node.has_controller() && self.keys.keyring.borrow().is_none() =>
             {
                 Err(Denied::KeysUnavailable)
             }

@@ -13,7 +13,7 @@ use longspan_core::{
         self, CallId, Granted, Input, Join, NodeMessage, Now, Output, OverrideAction,
         OverrideRequest, RequestId, State, StoreCall, StoreReply,
         key::{Key, READ_TO_LEAD, Target},
-        record,
+        resource,
     },
 };
 use longspan_proto::{
@@ -197,7 +197,7 @@ impl ControlPlane {
     }
 
     /// The leader according to the store.
-    pub fn leader(&self) -> Option<(record::Election, Revision, Option<LeaseId>)> {
+    pub fn leader(&self) -> Option<(resource::Election, Revision, Option<LeaseId>)> {
         let key = Key::Election.to_string();
         let snapshot = self.engine.read(&key, None).ok()?;
         let entry = snapshot.entries.into_iter().find(|e| *e.key == *key)?;
@@ -296,7 +296,7 @@ impl World {
         let Some(c) = self.leading() else { return };
         let change = OverrideRequest {
             target: Target::Node(self.layout.name(relay).clone()),
-            action: OverrideAction::Set(record::OverrideKind::Drain { deadline_ms: 0 }),
+            action: OverrideAction::Set(resource::OverrideKind::Drain { deadline_ms: 0 }),
             reason: "it is taken away".into(),
             owner: "operator".into(),
             ttl: Some(for_),

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use longspan_core::state::{
     key::Key,
-    record::{self, PathPolicy, PolicyClass, Retention, Scope},
+    resource::{self, PathPolicy, PolicyClass, Retention, Scope},
 };
 use longspan_proto::{
     ids::{Generation, RoomName, Stream, TrackId},
@@ -66,7 +66,7 @@ impl World {
         }
         policies.push(Some(paths.clone()));
         let index = policies.len() - 1;
-        let policy = record::Policy {
+        let policy = resource::Policy {
             version: Generation(policies.len() as u64),
             retention: Retention::default(),
             paths: Some(paths.clone()),

@@ -90,7 +90,7 @@ impl World {
         // TCP and TLS.
         session.last_arrival = [self.now + one_way * 4; 2];
         let placed = &self.layout.nodes[node];
-        let info = state::record::Node {
+        let info = state::resource::Node {
             id: placed.name.clone(),
             role: placed.role,
             boot: BootId(((node as u64) << 32) | boot),

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use longspan_core::state::record::PolicyClass;
+use longspan_core::state::resource::PolicyClass;
 use longspan_lab::wan::{Direction, Profile};
 use longspan_proto::{
     ids::{NodeId, TrackId},

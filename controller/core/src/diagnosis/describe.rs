@@ -1,7 +1,7 @@
 //! What one record shows, as a level and in words.
 
 use longspan_api::{Evidence, Level};
-use longspan_records::{Failover, Feed, Link, Node, Player, Session};
+use longspan_telemetry::{Failover, Feed, Link, Node, Player, Session};
 
 use super::index::Seen;
 

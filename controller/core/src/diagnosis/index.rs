@@ -6,7 +6,7 @@ use std::{
 };
 
 use longspan_proto::ids::NodeId;
-use longspan_records::{Body, Failover, Feed, Link, Lost, Node, Player, Record, Session};
+use longspan_telemetry::{Body, Failover, Feed, Link, Lost, Node, Player, Row, Session};
 
 /// A record's body, with its node and its span.
 #[derive(Debug)]
@@ -63,11 +63,11 @@ pub(super) fn is_near(a: &Range<u64>, b: &Range<u64>, slack_ms: i64) -> bool {
 }
 
 impl<'a> Index<'a> {
-    pub fn new(records: &'a [(NodeId, Record)]) -> Index<'a> {
+    pub fn new(records: &'a [(NodeId, Row)]) -> Index<'a> {
         fn add<'a, K: Ord, T>(
             table: &mut Table<'a, K, T>,
             key: K,
-            (node, record): &'a (NodeId, Record),
+            (node, record): &'a (NodeId, Row),
             body: &'a T,
         ) {
             let (node, span) = (node.as_str(), record.start_ms()..record.at_ms);

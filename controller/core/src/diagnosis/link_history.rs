@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use longspan_api::{Event, HopNets, LinkMark, LinkPoint, MarkKind, NodeInfo, Switch};
 use longspan_proto::ids::NodeId;
-use longspan_records::{INTERVAL, Link};
+use longspan_telemetry::{INTERVAL, Link};
 
 /// Five minutes each in a day.
 const POINTS: u64 = 288;

@@ -18,7 +18,7 @@ use std::{cmp::Reverse, collections::BTreeMap, ops::Range};
 
 use longspan_api::{Cause, Diagnosis, Evidence};
 use longspan_proto::{ids::NodeId, time::Utc};
-use longspan_records::Record;
+use longspan_telemetry::Row;
 
 use self::{describe::seconds, index::Index, viewer::Viewer};
 
@@ -62,11 +62,7 @@ fn main_finding<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> Option<F
 }
 
 /// Explains the playback of one `member`, or of all, from the records of one room and of the nodes on its paths.
-pub fn diagnose(
-    records: &[(NodeId, Record)],
-    window: Range<u64>,
-    member: Option<&str>,
-) -> Diagnosis {
+pub fn diagnose(records: &[(NodeId, Row)], window: Range<u64>, member: Option<&str>) -> Diagnosis {
     let index = Index::new(records);
     let paths = index
         .feeds

@@ -7,7 +7,7 @@
 use std::{collections::BTreeSet, ops::Range};
 
 use longspan_api::{Cause, Evidence, Level};
-use longspan_records::{Failover, Feed, Link, Node, STALL_MS};
+use longspan_telemetry::{Failover, Feed, Link, Node, STALL_MS};
 
 use super::{
     Finding,

@@ -1,7 +1,7 @@
 //! What the simulation (`lab/sim/src/diagnosis.rs`) does not inject.
 
 use longspan_api::{Cause, Diagnosis, LaneKind, Level};
-use longspan_records::{Body, Feed, Link, Lost, Node, Player, Record, Session, Traffic};
+use longspan_telemetry::{Body, Feed, Link, Lost, Node, Player, Row, Session, Traffic};
 
 use super::{diagnose, link_history::Points};
 
@@ -61,9 +61,9 @@ fn lesson(member: Option<&str>, change: impl Fn(&str, &mut Body)) -> Diagnosis {
             if at_ms == 20_000 {
                 change(node, &mut body);
             }
-            let record = Record {
+            let record = Row {
                 room: "math".into(),
-                ..Record::new(at_ms, 10_000, None, body)
+                ..Row::new(at_ms, 10_000, None, body)
             };
             records.push((node.parse().unwrap(), record));
         }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use longspan_api::{Cause, Evidence, Level, MemberQuality};
-use longspan_records::{Player, STALL_MS, Session};
+use longspan_telemetry::{Player, STALL_MS, Session};
 
 use super::{
     Finding,

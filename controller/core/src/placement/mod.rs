@@ -2,7 +2,7 @@
 //!
 //! A placement group is three relays that replicate the logs of many rooms. `choose` picks its members,
 //! `repair` replaces those whose relays are gone, drained, or have lost their disk. A decision takes effect
-//! in two steps: the new record is committed to the store, then the group itself changes its members.
+//! in two steps: the new resource is committed to the store, then the group itself changes its members.
 
 mod choose;
 mod repair;

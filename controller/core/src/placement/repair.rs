@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeSet};
 use longspan_proto::ids::NodeId;
 
 use super::{Backbone, Loads, MEMBERS, Requirements, Site, choose};
-use crate::state::record::{Group, Member};
+use crate::state::resource::{Group, Member};
 
 /// Members that leave a group at once, at most. Each new member that is lost before it has joined adds
 /// one; at the limit the last of them is waited for.
@@ -66,7 +66,7 @@ impl LeaderReport {
 
 /// What is known of a group.
 pub struct GroupFacts<'a> {
-    /// Its record.
+    /// Its resource.
     pub group: &'a Group,
     /// The state of each member's relay.
     pub member_state: &'a dyn Fn(&Member) -> MemberState,
@@ -85,11 +85,11 @@ pub enum Step {
     None,
     /// Nothing can be done now; the reason.
     Wait(String),
-    /// Write this record; the reason.
+    /// Write this resource; the reason.
     Change(Box<Group>, String),
 }
 
-/// The next step for a group. A changed record has a higher revision, and numbers of new members are never
+/// The next step for a group. A changed resource has a higher revision, and numbers of new members are never
 /// reused.
 pub fn next_step(facts: &GroupFacts<'_>, requirements: Requirements<'_>) -> Step {
     let GroupFacts { group, report, .. } = facts;
@@ -98,7 +98,7 @@ pub fn next_step(facts: &GroupFacts<'_>, requirements: Requirements<'_>) -> Step
     };
     let (left, leaving): (Vec<Member>, Vec<Member>) = {
         let all = group.leaving.iter().cloned();
-        all.partition(|m| facts.leader_knows_record(report) && !report.has(m.number))
+        all.partition(|m| facts.leader_knows_resource(report) && !report.has(m.number))
     };
     if !left.is_empty() {
         let left = left.iter().map(|m| format!("{} at {}", m.number, m.node));
@@ -116,7 +116,7 @@ pub fn next_step(facts: &GroupFacts<'_>, requirements: Requirements<'_>) -> Step
         .voters
         .union(&report.learners)
         .find(|n| !named.contains(n));
-    // The record is older than the group's own. Some relay has the newer one on its disk.
+    // The resource is older than the group's own. Some relay has the newer one on its disk.
     if let Some(unknown) = unknown {
         return Step::Wait(format!("the group still has former member {unknown}"));
     }
@@ -136,10 +136,10 @@ pub fn next_step(facts: &GroupFacts<'_>, requirements: Requirements<'_>) -> Step
 }
 
 impl GroupFacts<'_> {
-    /// Whether the leader's report was made with this record or a newer one. Only then has a member left
-    /// that the report does not name; otherwise it may not have joined yet. The leader knew the record if it
-    /// names the newest member, or if its members are exactly those of the record.
-    fn leader_knows_record(&self, report: &LeaderReport) -> bool {
+    /// Whether the leader's report was made with this resource or a newer one. Only then has a member left
+    /// that the report does not name; otherwise it may not have joined yet. The leader knew the resource if it
+    /// names the newest member, or if its members are exactly those of the resource.
+    fn leader_knows_resource(&self, report: &LeaderReport) -> bool {
         let members: BTreeSet<u64> = self.group.members.iter().map(|m| m.number).collect();
         let newest = self.group.next.saturating_sub(1);
         let has_newest = members.contains(&newest) && report.has(newest);

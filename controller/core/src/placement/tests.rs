@@ -5,7 +5,7 @@ use longspan_topology::graph::Country;
 use proptest::prelude::*;
 
 use super::*;
-use crate::state::record::{Group, Member};
+use crate::state::resource::{Group, Member};
 
 const ANYWHERE: &BTreeSet<Country> = &BTreeSet::new();
 
@@ -159,7 +159,7 @@ enum Op {
     /// The relay returns, with its own disk if `true`, else with a new one.
     Return(usize, bool),
     Drain(usize, bool),
-    /// The leader receives the newest record.
+    /// The leader receives the newest resource.
     Deliver,
     /// The group changes one member if it can.
     ChangeMember,
@@ -192,12 +192,12 @@ struct Relay {
 /// the controller.
 struct World {
     relays: BTreeMap<NodeId, Relay>,
-    record: Group,
+    resource: Group,
     /// All members that the group ever had.
     all_members: BTreeMap<u64, Member>,
     voters: BTreeSet<u64>,
     learners: BTreeSet<u64>,
-    /// The members in the newest record that the leader has.
+    /// The members in the newest resource that the leader has.
     wanted: Vec<u64>,
     reported: Option<LeaderReport>,
     last_disk: u64,
@@ -225,7 +225,7 @@ impl World {
         World {
             relays: names.map(|(n, id)| (name(id), relay(n))).collect(),
             all_members: members.iter().map(|m| (m.number, m.clone())).collect(),
-            record: Group {
+            resource: Group {
                 residency: BTreeSet::new(),
                 region: region("hk"),
                 era: 1,
@@ -267,7 +267,7 @@ impl World {
                 }
             }
             Op::Drain(relay, draining) => self.relay(relay).draining = draining,
-            Op::Deliver => self.wanted = self.record.members.iter().map(|m| m.number).collect(),
+            Op::Deliver => self.wanted = self.resource.members.iter().map(|m| m.number).collect(),
             Op::ChangeMember => self.change_member(),
             Op::Report => self.report(),
             Op::Decide => self.decide(),
@@ -344,7 +344,7 @@ impl World {
             });
         let backbone = Backbone::new(sites, |_, _| None);
         let facts = GroupFacts {
-            group: &self.record,
+            group: &self.resource,
             member_state: &member_state,
             report: self.reported.as_ref(),
             backbone: &backbone,
@@ -357,7 +357,7 @@ impl World {
         let Step::Change(after, why) = next_step(&facts, requirements) else {
             return;
         };
-        let before = &self.record;
+        let before = &self.resource;
         let reports = self
             .reported
             .as_ref()
@@ -395,13 +395,13 @@ impl World {
             .iter()
             .filter(|m| reports.voters.contains(&m.number));
         assert!(outgoing.count() <= 1, "{why}: {after:?}, {reports:?}");
-        // A member that may still vote stays in the record.
+        // A member that may still vote stays in the resource.
         let all: BTreeSet<u64> = after.all().map(|m| m.number).collect();
         let lost = before.all().find(|m| !all.contains(&m.number));
         assert!(lost.is_none_or(|m| !reports.has(m.number)), "{why}");
         self.all_members
             .extend(after.members.iter().map(|m| (m.number, m.clone())));
-        self.record = *after;
+        self.resource = *after;
     }
 
     /// Delivers everything repeatedly.
@@ -426,7 +426,7 @@ proptest! {
             let before = world.has_quorum();
             world.apply(op);
             if matches!(op, Op::ChangeMember | Op::Decide | Op::Report | Op::Deliver) {
-                prop_assert!(!before || world.has_quorum(), "{:?} broke {:?}", op, world.record);
+                prop_assert!(!before || world.has_quorum(), "{:?} broke {:?}", op, world.resource);
             }
         }
         if world.has_quorum() {
@@ -435,13 +435,13 @@ proptest! {
                 world.apply(&Op::Drain(relay, relay == 1));
             }
             world.settle();
-            let record = &world.record;
-            let members: BTreeSet<u64> = record.members.iter().map(|m| m.number).collect();
-            prop_assert_eq!(&world.voters, &members, "{:?}", record);
+            let resource = &world.resource;
+            let members: BTreeSet<u64> = resource.members.iter().map(|m| m.number).collect();
+            prop_assert_eq!(&world.voters, &members, "{:?}", resource);
             prop_assert!(world.voters.iter().all(|n| world.is_alive(*n)));
             prop_assert_eq!(members.len(), MEMBERS);
-            prop_assert!(record.leaving.is_empty() && world.learners.is_empty());
-            prop_assert!(record.members.iter().all(|m| m.node != name(RELAYS[1])), "it drains");
+            prop_assert!(resource.leaving.is_empty() && world.learners.is_empty());
+            prop_assert!(resource.members.iter().all(|m| m.node != name(RELAYS[1])), "it drains");
         }
     }
 }

@@ -20,15 +20,15 @@ pub(super) enum Purpose {
     RenewLease(NodeId, LeaseId),
     /// Ends the lease of a node's earlier run.
     RevokeStale,
-    /// Writes the records that end with a node's lease.
+    /// Writes the resources that end with a node's lease.
     SyncNode(NodeId, Vec<Write>),
     /// A step of a claim.
     Claim(RoomName, Stream),
-    /// Deletes the record of a stream that is no longer published.
+    /// Deletes the resource of a stream that is no longer published.
     DeleteStream(RoomName, Stream, Generation),
-    /// Writes the record of a published stream again.
+    /// Writes the resource of a published stream again.
     RestoreStream(RoomName, Stream, Vec<Write>),
-    /// Changes records that no lease holds.
+    /// Changes resources that no lease holds.
     Change(Box<PendingChange>),
 }
 
@@ -63,14 +63,14 @@ pub(super) enum Initiator {
     Groups(Vec<GroupId>, GroupsChange),
 }
 
-/// Why records of placement groups are written.
+/// Why resources of placement groups are written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum GroupsChange {
     /// The groups are new, for rooms of this pool.
     Created(Pool),
     /// The members of a group change.
     Members,
-    /// Relays' disks had newer records than the store.
+    /// Relays' disks had newer resources than the store.
     Restored,
 }
 
@@ -111,7 +111,7 @@ impl State {
                 Ok(_) => {
                     self.mirror.remove(&Key::Stream(room, stream));
                 }
-                // A newer record has replaced it.
+                // A newer resource has replaced it.
                 Err(Error::Conflict) => {}
                 Err(_) => self.claims.mark_uncertain(room, stream, generation),
             },
@@ -132,7 +132,7 @@ impl State {
                         Error::Unavailable("the connection was lost during the write".into());
                     self.change_committed(now, *change, Err(lost));
                 }
-                // The record may still exist although nobody publishes the stream.
+                // The resource may still exist although nobody publishes the stream.
                 Purpose::DeleteStream(room, stream, generation) => {
                     self.claims.mark_uncertain(room, stream, generation);
                 }

@@ -1,4 +1,4 @@
-//! Which CDN a room uses (docs/cdn.md). `platform::cdns` writes these records.
+//! Which CDN a room uses (docs/cdn.md). `platform::cdns` writes these resources.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,7 +43,7 @@ impl Resource for Cdn {
 }
 
 impl State {
-    /// A record was written, or deleted.
+    /// A resource was written, or deleted.
     pub(super) fn cdn_stored(&mut self, scope: Scope, value: Option<&str>) {
         let cdn = value.and_then(decode);
         if self.controls.cdns.get(&scope) == cdn.as_ref() {

@@ -13,7 +13,7 @@ use longspan_proto::{
 
 use super::{
     Claim, ClaimError, Granted, Node, Now, Output, RequestId, State, StoreCall, StoreReply,
-    calls::Purpose, key::Key, record,
+    calls::Purpose, key::Key, resource,
 };
 use longspan_store::{Entry, Error, Write};
 
@@ -28,7 +28,7 @@ pub(super) struct Claims {
     /// Claims in all queues.
     waiting: usize,
     /// Generations whose commit may have happened although the publisher was refused or has left. Their
-    /// records are deleted when they appear.
+    /// resources are deleted when they appear.
     uncertain: HashMap<StreamName, BTreeSet<Generation>>,
     /// The streams published at each edge.
     held: HashMap<NodeId, BTreeSet<StreamName>>,
@@ -51,8 +51,8 @@ enum Step {
     /// The edge's lease is not in the store yet.
     Lease,
     Reading,
-    Committing(record::Stream, Vec<Write>),
-    /// The stream's record is being restored.
+    Committing(resource::Stream, Vec<Write>),
+    /// The stream's resource is being restored.
     Occupied,
 }
 
@@ -95,7 +95,7 @@ impl Claims {
         queue.is_some_and(|queue| !matches!(queue.step, Step::Idle))
     }
 
-    /// Holds back claims while the stream's record is being restored.
+    /// Holds back claims while the stream's resource is being restored.
     pub(super) fn occupy(&mut self, room: &RoomName, stream: &Stream) {
         let queue = self.queues.entry((room.clone(), stream.clone()));
         queue.or_default().step = Step::Occupied;
@@ -173,11 +173,11 @@ impl State {
             }
             None => {}
             Some(room) => match room.streams.get(&claim.stream) {
-                Some(published) if published.record.identity != claim.identity => {
+                Some(published) if published.resource.identity != claim.identity => {
                     return Err(ClaimError::Held {
                         room: claim.room.clone(),
                         stream: claim.stream.clone(),
-                        origin: published.record.origin.clone(),
+                        origin: published.resource.origin.clone(),
                     });
                 }
                 None if room.streams.len() >= self.limits.streams_per_room => {
@@ -263,8 +263,8 @@ impl State {
         for name in names {
             let queue = self.claims.queues.get(&name);
             let (room, stream) = name;
-            if let Some(Step::Committing(record, _)) = queue.map(|queue| &queue.step) {
-                let generation = record.generation;
+            if let Some(Step::Committing(resource, _)) = queue.map(|queue| &queue.step) {
+                let generation = resource.generation;
                 self.claims
                     .mark_uncertain(room.clone(), stream.clone(), generation);
             }
@@ -297,13 +297,13 @@ impl State {
                     Err(why) => Err(why),
                 }
             }
-            (Step::Committing(record, writes), Ok(StoreReply::Committed(revision))) => {
+            (Step::Committing(resource, writes), Ok(StoreReply::Committed(revision))) => {
                 self.mirror_writes(&writes, revision);
                 let granted = Granted {
-                    generation: record.generation,
-                    hls_base: record.hls_base,
+                    generation: resource.generation,
+                    hls_base: resource.hls_base,
                 };
-                self.stream_granted(now, &claim, record);
+                self.stream_granted(now, &claim, resource);
                 Ok(granted)
             }
             (Step::Committing(..), Err(Error::Conflict)) if may_repeat => {
@@ -315,10 +315,11 @@ impl State {
                 self.read_generation(name);
                 return;
             }
-            (Step::Committing(record, _), Err(error)) => {
+            (Step::Committing(resource, _), Err(error)) => {
                 if matches!(error, Error::Unavailable(_)) {
                     let (room, stream) = name.clone();
-                    self.claims.mark_uncertain(room, stream, record.generation);
+                    self.claims
+                        .mark_uncertain(room, stream, resource.generation);
                 }
                 Err(unavailable(&error))
             }
@@ -340,15 +341,15 @@ impl State {
     ) -> Result<(), ClaimError> {
         let (room, stream) = (claim.room.clone(), claim.stream.clone());
         let published = self.rooms.get(&room).and_then(|r| r.streams.get(&stream));
-        let took_over = published.map(|published| published.record.origin.to_string());
-        let published = published.map(|p| record::Issued {
-            generation: p.record.generation,
-            hls_base: p.record.hls_base,
+        let took_over = published.map(|published| published.resource.origin.to_string());
+        let published = published.map(|p| resource::Issued {
+            generation: p.resource.generation,
+            hls_base: p.resource.hls_base,
         });
         let key = Key::Generation(room.clone(), stream.clone()).to_string();
         let (compare, last) = self.last_issued(key.clone(), last, published)?;
         let issued = self.next_issued(last, now.unix_ms / 1_000);
-        let record = record::Stream {
+        let resource = resource::Stream {
             origin: claim.edge.clone(),
             generation: issued.generation,
             hls_base: issued.hls_base,
@@ -364,7 +365,7 @@ impl State {
             },
             Write::Put {
                 key: Key::Stream(room.clone(), stream.clone()).to_string(),
-                value: longspan_store::encode(&record),
+                value: longspan_store::encode(&resource),
                 lease: Some(claim.session),
             },
         ];
@@ -378,7 +379,7 @@ impl State {
         };
         let name = (room.clone(), stream.clone());
         if let Some(queue) = self.claims.queues.get_mut(&name) {
-            queue.step = Step::Committing(record, writes);
+            queue.step = Step::Committing(resource, writes);
         }
         self.call(Purpose::Claim(room, stream), call);
         Ok(())

@@ -1,8 +1,8 @@
-//! Changes of records that no lease holds: overrides, policies, rooms, placement groups.
+//! Changes of resources that no lease holds: overrides, policies, rooms, placement groups.
 //!
-//! Each of these modules checks its own rules and names the new records. [`State::commit`] writes them in one
-//! transaction, which fails if this controller no longer leads or if a record was changed since it was read.
-//! Committed records are applied exactly as if the store's watch had reported them. Then the [`Initiator`] gets
+//! Each of these modules checks its own rules and names the new resources. [`State::commit`] writes them in one
+//! transaction, which fails if this controller no longer leads or if a resource was changed since it was read.
+//! Committed resources are applied exactly as if the store's watch had reported them. Then the [`Initiator`] gets
 //! the result.
 
 use std::fmt::Display;
@@ -14,13 +14,13 @@ use super::{
 };
 use longspan_store::{self as store, Batch, Compare, Entry, Error, Write};
 
-/// New values of records.
+/// New values of resources.
 pub(super) struct Change {
     /// Gets the result.
     pub initiator: Initiator,
-    /// Each record's new value ([`encode`](longspan_store::encode)); none deletes it.
-    pub records: Vec<(Key, Option<String>)>,
-    /// A condition besides that the records are unchanged.
+    /// Each resource's new value ([`encode`](longspan_store::encode)); none deletes it.
+    pub resources: Vec<(Key, Option<String>)>,
+    /// A condition besides that the resources are unchanged.
     pub condition: Option<Compare>,
     /// Its audit record is part of the transaction. It is emitted once the change is committed.
     pub event: Option<Event>,
@@ -29,12 +29,12 @@ pub(super) struct Change {
 }
 
 impl State {
-    /// Commits a change if this controller still leads and nobody else has changed its records.
+    /// Commits a change if this controller still leads and nobody else has changed its resources.
     pub(super) fn commit(&mut self, change: Change) {
-        let unchanged = change.records.iter().map(|(key, _)| self.unchanged(key));
+        let unchanged = change.resources.iter().map(|(key, _)| self.unchanged(key));
         let compares = unchanged.chain(change.condition).collect();
         let writes: Vec<Write> = change
-            .records
+            .resources
             .into_iter()
             .map(|(key, value)| match value {
                 Some(value) => Write::put(key.to_string(), value),
@@ -54,7 +54,7 @@ impl State {
         self.call(Purpose::Change(Box::new(pending)), call);
     }
 
-    /// The condition that a record is as this controller knows it.
+    /// The condition that a resource is as this controller knows it.
     pub(super) fn unchanged(&self, key: &Key) -> Compare {
         let stored = self.mirror.get(key);
         Compare::unchanged(key.to_string(), stored.map(|stored| stored.revision))

@@ -1,7 +1,7 @@
-//! Tenants, and what edges enforce in their rooms. `platform` writes these records; here they are mirrored and sent to
+//! Tenants, and what edges enforce in their rooms. `platform` writes these resources; here they are mirrored and sent to
 //! edges with each room.
 
-pub mod record;
+pub mod resource;
 
 use std::collections::BTreeMap;
 
@@ -20,14 +20,14 @@ use super::{
     rooms::Room,
 };
 
-/// The parsed records.
+/// The parsed resources.
 #[derive(Debug, Default)]
 pub(super) struct Controls {
-    pub tenants: BTreeMap<Tenant, record::Tenant>,
-    pub rooms: BTreeMap<RoomName, record::Control>,
+    pub tenants: BTreeMap<Tenant, resource::Tenant>,
+    pub rooms: BTreeMap<RoomName, resource::Control>,
     pub cdns: Cdns,
     /// By the hash in their keys.
-    restrictions: BTreeMap<RoomName, BTreeMap<String, record::Restriction>>,
+    restrictions: BTreeMap<RoomName, BTreeMap<String, resource::Restriction>>,
 }
 
 /// A room whose participants must be counted.
@@ -37,8 +37,8 @@ pub struct CountedRoom {
     pub name: RoomName,
     /// The edges that serve it.
     pub edges: Vec<NodeId>,
-    /// Its record, if it was created and has not ended.
-    pub control: Option<record::Control>,
+    /// Its resource, if it was created and has not ended.
+    pub control: Option<resource::Control>,
     /// Its tenant has a quota that edges enforce.
     pub has_quota: bool,
     /// It has streams, viewers or members. That includes anonymous users and those at older edges.
@@ -55,7 +55,7 @@ fn set<K: Ord, V: PartialEq>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>)
 }
 
 impl State {
-    /// A record was written, or deleted.
+    /// A resource was written, or deleted.
     pub(super) fn platform_stored(&mut self, now: Now, key: PlatformKey, value: Option<&str>) {
         let controls = &mut self.controls;
         match key {
@@ -102,7 +102,7 @@ impl State {
         }
     }
 
-    /// Forgets the records that were deleted while the store was lost.
+    /// Forgets the resources that were deleted while the store was lost.
     pub(super) fn forget_deleted_controls(&mut self, now: Now) {
         let Controls {
             tenants,
@@ -197,7 +197,7 @@ impl State {
 
     /// What edges enforce in a room.
     pub fn room_control(&self, name: &RoomName) -> control::RoomControl {
-        let record = self.controls.rooms.get(name).cloned().unwrap_or_default();
+        let resource = self.controls.rooms.get(name).cloned().unwrap_or_default();
         let quotas = self.quotas(&name.tenant);
         let is_beyond = |quota: &u32| {
             let position = self
@@ -217,16 +217,16 @@ impl State {
                 messages: it.permissions.messages,
             }),
         });
-        let stopped = record.stopped.iter();
+        let stopped = resource.stopped.iter();
         let stopped = stopped.map(|(stream, stop)| control::StoppedStream {
             stream: stream.to_string(),
             stopped_ms: stop.at_ms,
             until_ms: stop.until_ms,
         });
-        let created = record.is_created().then_some(&record);
+        let created = resource.is_created().then_some(&resource);
         control::RoomControl {
-            ended_ms: record.ended_ms,
-            closed_until_ms: record.closed_until_ms,
+            ended_ms: resource.ended_ms,
+            closed_until_ms: resource.closed_until_ms,
             max_participants: created.and_then(|it| it.max_participants).unwrap_or(0),
             metadata: created
                 .and_then(|it| it.metadata.clone())
@@ -235,7 +235,7 @@ impl State {
             stopped: stopped.collect(),
             quota_viewers: quotas.viewers,
             quota_bps: quotas.mbps.map(|mbps| (mbps * 1e6) as u64),
-            recording: record.recording.clone().unwrap_or_default(),
+            recording: resource.recording.clone().unwrap_or_default(),
             cdn: self.cdn_of(name),
             p2p: self.has_p2p(name),
             exceeded_quota_rooms: quotas.rooms.filter(is_beyond),
@@ -262,7 +262,7 @@ impl State {
     }
 
     /// A room's restrictions that are in effect, ordered by identity.
-    pub fn restrictions(&self, name: &RoomName) -> Vec<record::Restriction> {
+    pub fn restrictions(&self, name: &RoomName) -> Vec<resource::Restriction> {
         let ended_ms = self.controls.rooms.get(name).map_or(0, |it| it.ended_ms);
         let all = self.controls.restrictions.get(name).into_iter().flatten();
         let current = all.filter_map(|(_, it)| it.in_effect(self.now.unix_ms, ended_ms));
@@ -272,18 +272,18 @@ impl State {
     }
 
     /// How a room was created or ended; none if it was neither.
-    pub fn room_record(&self, name: &RoomName) -> Option<&record::Control> {
+    pub fn room_resource(&self, name: &RoomName) -> Option<&resource::Control> {
         self.controls.rooms.get(name)
     }
 
     pub(super) fn room_settings(&self, name: &RoomName) -> RoomSettings {
-        let record = self.controls.rooms.get(name).cloned().unwrap_or_default();
-        let closed = record.is_closed(self.now.unix_ms);
-        let shown = Some(&record).filter(|it| closed || it.is_created());
+        let resource = self.controls.rooms.get(name).cloned().unwrap_or_default();
+        let closed = resource.is_closed(self.now.unix_ms);
+        let shown = Some(&resource).filter(|it| closed || it.is_created());
         RoomSettings {
             closed,
-            ended_ms: Some(record.ended_ms).filter(|ms| *ms > 0),
-            closed_until_ms: closed.then_some(record.closed_until_ms),
+            ended_ms: Some(resource.ended_ms).filter(|ms| *ms > 0),
+            closed_until_ms: closed.then_some(resource.closed_until_ms),
             metadata: shown.and_then(|it| it.metadata.clone()),
             max_participants: shown.and_then(|it| it.max_participants),
             end_when_empty_s: shown.and_then(|it| Some(it.end_when_empty_ms? as f64 / 1e3)),

@@ -15,7 +15,7 @@ use longspan_proto::{
     wire::Role,
 };
 
-use super::{Conn, Now, Output, State, edge_drain, record};
+use super::{Conn, Now, Output, State, edge_drain, resource};
 
 /// Changes of the directory are gathered for this long before it is sent to all nodes.
 const DIRECTORY_DELAY: Duration = Duration::from_millis(100);
@@ -149,12 +149,12 @@ impl State {
 }
 
 /// A node's entry while it has no override and no relay has lost it.
-pub(super) fn entry(info: &record::Node) -> Entry {
+pub(super) fn entry(info: &resource::Node) -> Entry {
     Entry::new(to_control(info, &info.attached))
 }
 
 /// A node as other nodes are sent it, without overrides.
-fn to_control(info: &record::Node, attached: &[NodeId]) -> control::Node {
+fn to_control(info: &resource::Node, attached: &[NodeId]) -> control::Node {
     let role = match info.role {
         Role::Relay => control::Role::Relay,
         Role::Edge => control::Role::Edge,

@@ -8,7 +8,7 @@ use longspan_proto::{
 
 use super::{
     Node, RequestError, State,
-    record::{Override, OverrideKind},
+    resource::{Override, OverrideKind},
 };
 
 /// Other edges that a refusal names, each with the reason why it takes nobody.

@@ -100,7 +100,7 @@ impl State {
 
     /// The activity in a room.
     pub fn room_activity(&self, name: &RoomName) -> RoomActivity {
-        let (room, control) = (self.rooms.get(name), self.room_record(name));
+        let (room, control) = (self.rooms.get(name), self.room_resource(name));
         let streams = || room.into_iter().flat_map(|it| it.streams.values());
         let edges = || room.into_iter().flat_map(|it| &it.edges);
         let is_older = |id: &&NodeId| {
@@ -114,7 +114,7 @@ impl State {
             ended_ms: control.map_or(0, |it| it.ended_ms),
             is_closed: control.is_some_and(|it| it.is_closed(self.now.unix_ms)),
             is_uncertain: self.grace.until().is_some(),
-            published_ms: streams().map(|it| it.record.claimed_ms).min(),
+            published_ms: streams().map(|it| it.resource.claimed_ms).min(),
             has_sessions: streams().next().is_some()
                 || edges().any(|(_, it)| it.viewers > 0 || it.members > 0),
             countries: paths.flat_map(|it| it.class.residency).collect(),
@@ -122,7 +122,7 @@ impl State {
                 .into_iter()
                 .flat_map(|room| room.streams.keys().cloned())
                 .collect(),
-            origins: streams().map(|it| it.record.origin.clone()).collect(),
+            origins: streams().map(|it| it.resource.origin.clone()).collect(),
             edges: edges().map(|(id, _)| id.clone()).collect(),
             older_edges: edges()
                 .map(|(id, _)| id)

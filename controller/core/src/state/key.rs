@@ -1,4 +1,4 @@
-//! Keys of records in the store.
+//! Keys of resources in the store.
 
 use std::{fmt, str::FromStr};
 
@@ -35,7 +35,7 @@ pub const READ_TO_LEAD: [&str; 10] = [
 /// Identifies a placement group; shown as `era.counter` like a generation, never reused.
 pub type GroupId = Generation;
 
-/// A record's key. Names contain no `/`, so a key can be parsed unambiguously.
+/// A resource's key. Names contain no `/`, so a key can be parsed unambiguously.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Key {
     /// `nodes/{id}`; leased.
@@ -72,7 +72,7 @@ pub enum Key {
     Platform(PlatformKey),
 }
 
-/// A record below `platform/` that the state mirrors.
+/// A resource below `platform/` that the state mirrors.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PlatformKey {
     /// A tenant.
@@ -128,7 +128,7 @@ impl Target {
 /// A region sorts first, so of two overrides of a link the more specific one is applied last.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Scope {
-    /// `region:{region}`. That is no valid name of a node, so older controllers ignore its records.
+    /// `region:{region}`. That is no valid name of a node, so older controllers ignore its resources.
     Region(Region),
     /// `{id}`.
     Node(NodeId),

@@ -16,7 +16,7 @@ use super::{
     calls::{Initiator, Purpose},
     commit::{Change, refusal},
     key::{Key, Target},
-    record,
+    resource,
 };
 use longspan_store::Error;
 
@@ -28,9 +28,9 @@ pub const CONTROLLER_KEPT: Duration = Duration::from_secs(30 * 24 * 3_600);
 #[derive(Debug, Default)]
 pub(super) struct Membership {
     /// All nodes that were here once.
-    known: BTreeMap<NodeId, record::KnownNode>,
-    revoked: BTreeMap<NodeId, record::Revocation>,
-    controllers: BTreeMap<NodeId, record::Controller>,
+    known: BTreeMap<NodeId, resource::KnownNode>,
+    revoked: BTreeMap<NodeId, resource::Revocation>,
+    controllers: BTreeMap<NodeId, resource::Controller>,
     /// When nodes were seen last that have gone, Unix ms, until that is recorded.
     gone: BTreeMap<NodeId, u64>,
     /// Revoked nodes whose attempts to come back were reported.
@@ -38,11 +38,11 @@ pub(super) struct Membership {
 }
 
 impl Membership {
-    pub fn known(&self) -> impl Iterator<Item = (&NodeId, &record::KnownNode)> {
+    pub fn known(&self) -> impl Iterator<Item = (&NodeId, &resource::KnownNode)> {
         self.known.iter()
     }
 
-    pub fn revocation(&self, node: &NodeId) -> Option<&record::Revocation> {
+    pub fn revocation(&self, node: &NodeId) -> Option<&resource::Revocation> {
         self.revoked.get(node)
     }
 
@@ -58,7 +58,7 @@ impl Membership {
             .collect()
     }
 
-    /// The store's records are read again.
+    /// The store's resources are read again.
     pub fn clear(&mut self) {
         self.known.clear();
         self.revoked.clear();
@@ -69,7 +69,7 @@ impl Membership {
     pub fn recent_controllers(
         &self,
         unix_ms: u64,
-    ) -> impl Iterator<Item = (&NodeId, &record::Controller)> {
+    ) -> impl Iterator<Item = (&NodeId, &resource::Controller)> {
         let since_ms = unix_ms.saturating_sub(CONTROLLER_KEPT.as_millis() as u64);
         let controllers = self.controllers.iter();
         controllers.filter(move |(_, controller)| controller.seen_ms >= since_ms)
@@ -81,18 +81,18 @@ impl Membership {
         controllers.map(|(_, it)| it.url.clone()).collect()
     }
 
-    pub fn controller_stored(&mut self, id: NodeId, record: Option<record::Controller>) {
-        match record {
-            Some(record) => drop(self.controllers.insert(id, record)),
+    pub fn controller_stored(&mut self, id: NodeId, resource: Option<resource::Controller>) {
+        match resource {
+            Some(resource) => drop(self.controllers.insert(id, resource)),
             None => drop(self.controllers.remove(&id)),
         }
     }
 
-    /// A node's record was written; none: it was deleted.
-    pub fn known_stored(&mut self, node: NodeId, record: Option<record::KnownNode>) {
+    /// A node's resource was written; none: it was deleted.
+    pub fn known_stored(&mut self, node: NodeId, resource: Option<resource::KnownNode>) {
         self.gone.remove(&node);
-        match record {
-            Some(record) => drop(self.known.insert(node, record)),
+        match resource {
+            Some(resource) => drop(self.known.insert(node, resource)),
             None => drop(self.known.remove(&node)),
         }
     }
@@ -123,7 +123,7 @@ impl State {
         &mut self,
         now: Now,
         node: NodeId,
-        revocation: Option<record::Revocation>,
+        revocation: Option<resource::Revocation>,
     ) {
         self.membership.reported.remove(&node);
         match revocation {
@@ -195,22 +195,22 @@ impl State {
         let known = self.membership.known();
         let gone =
             known.filter(|(id, known)| known.down_ms.is_none() && !self.nodes.contains_key(*id));
-        let records: Vec<(Key, Option<String>)> = gone
+        let resources: Vec<(Key, Option<String>)> = gone
             .take(AT_ONCE)
             .map(|(id, known)| {
-                let down = record::KnownNode {
+                let down = resource::KnownNode {
                     down_ms: Some(*self.membership.gone.get(id).unwrap_or(&now.unix_ms)),
                     ..known.clone()
                 };
                 (Key::Known(id.clone()), Some(longspan_store::encode(&down)))
             })
             .collect();
-        if records.is_empty() {
+        if resources.is_empty() {
             return;
         }
         self.commit(Change {
             initiator: Initiator::DownNodes,
-            records,
+            resources,
             condition: None,
             event: None,
             audit_actor: None,
@@ -220,9 +220,9 @@ impl State {
     /// Carries out an operator's request.
     pub(super) fn request_membership(&mut self, now: Now, id: RequestId, asked: MembershipRequest) {
         match self.membership_change(now, &asked) {
-            Ok(Some((records, event))) => self.commit(Change {
+            Ok(Some((resources, event))) => self.commit(Change {
                 initiator: Initiator::Membership(asked.node, id),
-                records,
+                resources,
                 condition: None,
                 event: Some(event),
                 audit_actor: Some(format!("operator {}", asked.owner)),
@@ -234,7 +234,7 @@ impl State {
         }
     }
 
-    /// The records to write, and what is reported then. `None`: it is so already.
+    /// The resources to write, and what is reported then. `None`: it is so already.
     #[allow(
         clippy::type_complexity,
         reason = "a change's two parts, named where they are used"
@@ -264,19 +264,19 @@ impl State {
                 if !self.is_listed(&node) {
                     return Err(self.no_member(&node));
                 }
-                let revocation = record::Revocation {
+                let revocation = resource::Revocation {
                     reason: reason.clone(),
                     owner: owner.clone(),
                     since_ms: now.unix_ms,
                     accepted_key: None,
                 };
-                let records = vec![(key, Some(longspan_store::encode(&revocation)))];
+                let resources = vec![(key, Some(longspan_store::encode(&revocation)))];
                 let event = Event::NodeRevoked {
                     node: node.to_string(),
                     reason,
                     owner,
                 };
-                Some((records, event))
+                Some((resources, event))
             }
             MembershipAction::Unrevoke => match revocation {
                 None if !self.is_listed(&node) => return Err(self.no_member(&node)),
@@ -305,8 +305,8 @@ impl State {
                         "{node} is up: stop it first, or revoke it if you no longer control its machine"
                     )));
                 }
-                let records = self.records_of(&node);
-                if records.is_empty() {
+                let resources = self.resources_of(&node);
+                if resources.is_empty() {
                     return Err(self.no_member(&node));
                 }
                 let event = Event::NodeRemoved {
@@ -314,13 +314,13 @@ impl State {
                     reason,
                     owner,
                 };
-                Some((records, event))
+                Some((resources, event))
             }
         })
     }
 
     /// The deletion of all that is stored of a node but its revocation: the name stays refused to the old machine.
-    fn records_of(&self, node: &NodeId) -> Vec<(Key, Option<String>)> {
+    fn resources_of(&self, node: &NodeId) -> Vec<(Key, Option<String>)> {
         let keys = [
             Key::Known(node.clone()),
             Key::Member(node.clone()),

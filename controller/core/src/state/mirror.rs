@@ -1,4 +1,4 @@
-//! A copy of the store's records, and what they say about nodes and rooms.
+//! A copy of the store's resources, and what they say about nodes and rooms.
 
 use std::sync::Arc;
 
@@ -6,24 +6,24 @@ use longspan_proto::ids::{NodeId, RoomName, Stream};
 
 use super::{
     Event, Node, Now, PublishedStream, Room, RoomEdge, State, StoreCall, calls::Purpose, key::Key,
-    record,
+    resource,
 };
 use longspan_store::{self as store, Batch, Entry, LeaseId, Revision, Snapshot, Write};
 
 /// How often idle rooms and expired nodes are looked for.
 pub(super) const SWEEP_INTERVAL: std::time::Duration = std::time::Duration::from_secs(60);
 
-/// A record as the store had it last.
+/// A resource as the store had it last.
 #[derive(Debug, Clone)]
-pub(super) struct StoredRecord {
+pub(super) struct StoredValue {
     pub revision: Revision,
     pub lease: Option<LeaseId>,
     pub value: Arc<str>,
 }
 
-impl From<&Entry> for StoredRecord {
-    fn from(entry: &Entry) -> StoredRecord {
-        StoredRecord {
+impl From<&Entry> for StoredValue {
+    fn from(entry: &Entry) -> StoredValue {
+        StoredValue {
             revision: entry.revision,
             lease: entry.lease,
             value: entry.value.clone(),
@@ -32,7 +32,7 @@ impl From<&Entry> for StoredRecord {
 }
 
 impl State {
-    /// This controller was elected, or the store is back: all records were read again.
+    /// This controller was elected, or the store is back: all resources were read again.
     pub(super) fn leading(&mut self, now: Now, election: Revision, era: u16, snapshot: Snapshot) {
         let is_first = self.election == 0;
         self.election = election;
@@ -88,14 +88,14 @@ impl State {
     }
 
     fn observe_revision(&mut self, revision: Revision) {
-        // While the store is lost, records are read again, maybe of an older revision.
+        // While the store is lost, resources are read again, maybe of an older revision.
         if self.store_up {
             self.read_revision = self.read_revision.max(revision);
         }
         self.revision = self.revision.max(revision);
     }
 
-    fn mirror_put(&mut self, key: Key, stored: StoredRecord) {
+    fn mirror_put(&mut self, key: Key, stored: StoredValue) {
         if let Key::Known(id) = &key {
             let known = longspan_store::decode(&stored.value);
             self.membership.known_stored(id.clone(), known);
@@ -121,22 +121,22 @@ impl State {
     }
 
     fn apply_all(&mut self, now: Now) {
-        let records: Vec<(Key, StoredRecord)> = self
+        let resources: Vec<(Key, StoredValue)> = self
             .mirror
             .iter()
             .map(|(key, stored)| (key.clone(), stored.clone()))
             .collect();
-        for (key, stored) in records {
+        for (key, stored) in resources {
             self.apply_put(now, key, &stored);
         }
     }
 
-    /// Applies a record that was written. Records that this program cannot read are ignored.
-    fn apply_put(&mut self, now: Now, key: Key, stored: &StoredRecord) {
+    /// Applies a resource that was written. Resources that this program cannot read are ignored.
+    fn apply_put(&mut self, now: Now, key: Key, stored: &StoredValue) {
         let value = &*stored.value;
         match (key, stored.lease) {
             (Key::Node(id), Some(lease)) => {
-                if let Some(info) = longspan_store::decode::<record::Node>(value)
+                if let Some(info) = longspan_store::decode::<resource::Node>(value)
                     && !self.nodes.contains_key(&id)
                 {
                     let mut node = Node::new(info, lease, now.time);
@@ -183,13 +183,13 @@ impl State {
                 }
             }
             (Key::Stream(name, stream), Some(lease)) => {
-                if let Some(record) = longspan_store::decode(value) {
-                    self.stream_stored(&name, &stream, record, lease);
+                if let Some(resource) = longspan_store::decode(value) {
+                    self.stream_stored(&name, &stream, resource, lease);
                 }
             }
             (Key::Edge(name, edge), Some(_)) => {
-                if let Some(record) = longspan_store::decode(value) {
-                    self.edge_stored(name, edge, &record);
+                if let Some(resource) = longspan_store::decode(value) {
+                    self.edge_stored(name, edge, &resource);
                 }
             }
             _ => {}
@@ -200,28 +200,28 @@ impl State {
         &mut self,
         name: &RoomName,
         stream: &Stream,
-        record: record::Stream,
+        resource: resource::Stream,
         session: LeaseId,
     ) {
-        if self.claims.is_uncertain(name, stream, record.generation) {
-            self.delete_stream_record(name, stream);
+        if self.claims.is_uncertain(name, stream, resource.generation) {
+            self.delete_stream_resource(name, stream);
             return;
         }
         let known = self.rooms.get(name).and_then(|r| r.streams.get(stream));
-        if known.is_none_or(|known| known.record.generation < record.generation) {
-            self.set_stream(name, stream, PublishedStream { record, session });
+        if known.is_none_or(|known| known.resource.generation < resource.generation) {
+            self.set_stream(name, stream, PublishedStream { resource, session });
             self.notify_room(name);
         }
     }
 
-    fn edge_stored(&mut self, name: RoomName, edge: NodeId, record: &record::Edge) {
+    fn edge_stored(&mut self, name: RoomName, edge: NodeId, resource: &resource::Edge) {
         let room = self.rooms.entry(name.clone()).or_default();
         let serving = RoomEdge {
-            since_ms: record.since_ms,
+            since_ms: resource.since_ms,
             ..RoomEdge::default()
         };
-        if room.edges.is_empty() || record.since_ms < room.used_since_ms {
-            room.used_since_ms = record.since_ms;
+        if room.edges.is_empty() || resource.since_ms < room.used_since_ms {
+            room.used_since_ms = resource.since_ms;
         }
         room.edges.entry(edge.clone()).or_insert(serving);
         if let Some(node) = self.nodes.get_mut(&edge) {
@@ -242,7 +242,7 @@ impl State {
                     if known.is_some_and(|known| known.revision >= entry.revision) {
                         continue;
                     }
-                    let stored = StoredRecord::from(&entry);
+                    let stored = StoredValue::from(&entry);
                     self.mirror_put(key.clone(), stored.clone());
                     self.apply_put(now, key, &stored);
                 }
@@ -261,7 +261,7 @@ impl State {
         }
     }
 
-    /// Applies the deletion of a record that `lease` held. If its node is still connected, the record is
+    /// Applies the deletion of a resource that `lease` held. If its node is still connected, the resource is
     /// written again.
     fn apply_delete(&mut self, now: Now, key: Key, lease: Option<LeaseId>) {
         match key {
@@ -294,7 +294,7 @@ impl State {
                 let Some(published) = room.and_then(|r| r.streams.get(&stream)) else {
                     return;
                 };
-                let (origin, session) = (published.record.origin.clone(), published.session);
+                let (origin, session) = (published.resource.origin.clone(), published.session);
                 if lease.is_some_and(|lease| lease != session) {
                     return;
                 }
@@ -314,7 +314,7 @@ impl State {
             Key::Override(target) => self.override_stored(now, target, None),
             Key::Policy(name) => self.policy_stored(now, name, None),
             Key::Platform(key) => self.platform_stored(now, key, None),
-            Key::Group(id) => self.group_record_deleted(now, id),
+            Key::Group(id) => self.group_resource_deleted(now, id),
             Key::Class(number) => self.class_deleted(now, number),
             Key::Member(_)
             | Key::Room(_)
@@ -324,7 +324,7 @@ impl State {
         }
     }
 
-    /// Removes nodes that have neither a session nor a record: their leases ended while the store was lost
+    /// Removes nodes that have neither a session nor a resource: their leases ended while the store was lost
     /// or nobody led. Then removes edges and streams of unknown nodes.
     pub(super) fn remove_expired(&mut self, now: Now) {
         let has_expired = |node: &&Node| {
@@ -356,7 +356,7 @@ impl State {
         }
     }
 
-    /// Edges and streams of a room that have no record, and whose nodes are unknown.
+    /// Edges and streams of a room that have no resource, and whose nodes are unknown.
     fn orphans(&self, name: &RoomName, room: &Room) -> (Vec<NodeId>, Vec<Stream>) {
         let edges = room.edges.keys().filter(|edge| {
             let key = Key::Edge(name.clone(), (*edge).clone());
@@ -364,14 +364,14 @@ impl State {
         });
         let streams = room.streams.iter().filter(|(stream, published)| {
             let key = Key::Stream(name.clone(), (*stream).clone());
-            let origin = self.nodes.get(&published.record.origin);
+            let origin = self.nodes.get(&published.resource.origin);
             origin.is_none_or(|n| n.lease != published.session) && !self.mirror.contains_key(&key)
         });
         let streams = streams.map(|(stream, _)| stream.clone());
         (edges.cloned().collect(), streams.collect())
     }
 
-    /// Compares all records of connected nodes with the store.
+    /// Compares all resources of connected nodes with the store.
     fn sync_all(&mut self) {
         let ids: Vec<NodeId> = self.nodes.keys().cloned().collect();
         for id in ids {
@@ -382,7 +382,7 @@ impl State {
                 continue;
             }
             node.renew_lease = true;
-            node.dirty = node.record_keys();
+            node.dirty = node.resource_keys();
             self.sync(&id);
         }
     }
@@ -400,7 +400,7 @@ impl State {
             }
             match write {
                 Write::Put { value, lease, .. } => {
-                    let stored = StoredRecord {
+                    let stored = StoredValue {
                         revision,
                         lease: *lease,
                         value: value.as_str().into(),

@@ -6,9 +6,9 @@
 //!
 //! Invariants:
 //!
-//! * Every commit compares the election record, so a controller that was deposed without noticing it
+//! * Every commit compares the election resource, so a controller that was deposed without noticing it
 //!   writes nothing.
-//! * A generation exists once its record is committed. No node is sent it earlier.
+//! * A generation exists once its resource is committed. No node is sent it earlier.
 //! * What nodes report (themselves, edges in rooms) is kept in memory and written when the store can be
 //!   reached, so it survives a lost store. Streams that are published survive too: each is written again
 //!   under its generation unless a later one was granted.
@@ -39,8 +39,8 @@ mod policies;
 mod pool;
 mod preview;
 mod publishers;
-pub mod record;
-mod record_views;
+pub mod resource;
+mod resource_views;
 mod rooms;
 mod tables;
 mod takeover_grace;
@@ -67,7 +67,7 @@ use longspan_routing::Router;
 use longspan_topology::routes::Version;
 
 use self::{
-    mirror::StoredRecord,
+    mirror::StoredValue,
     nodes::Node,
     rooms::{PublishedStream, Room, RoomEdge},
 };
@@ -86,7 +86,7 @@ pub struct State {
     /// The time of the last input.
     now: Now,
 
-    /// The revision of this controller's election record; 0 before it was elected.
+    /// The revision of this controller's election resource; 0 before it was elected.
     election: Revision,
     /// This controller may push route tables until then. Another may lead afterwards.
     lead_until: Time,
@@ -103,11 +103,11 @@ pub struct State {
     wanted_era: u16,
     /// The store's highest revision so far.
     revision: Revision,
-    /// The store's highest revision since all records were last read. It is lower than `revision` if the
+    /// The store's highest revision since all resources were last read. It is lower than `revision` if the
     /// store was restored from a backup.
     read_revision: Revision,
-    /// The store's records, as far as they are known.
-    mirror: BTreeMap<key::Key, StoredRecord>,
+    /// The store's resources, as far as they are known.
+    mirror: BTreeMap<key::Key, StoredValue>,
     calls: BTreeMap<CallId, calls::Purpose>,
     next_call: CallId,
 
@@ -118,7 +118,7 @@ pub struct State {
     directory_due: Option<Time>,
 
     rooms: BTreeMap<RoomName, Room>,
-    /// Rooms in use that may lack their record or their group.
+    /// Rooms in use that may lack their resource or their group.
     unplaced: BTreeSet<RoomName>,
     /// Rooms that were withheld during the grace period and are still to be sent.
     withheld: VecDeque<RoomName>,

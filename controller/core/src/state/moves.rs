@@ -1,6 +1,6 @@
 //! Moves of a room's log to another placement group (docs/decisions/placement-groups.md).
 //!
-//! The room's record names the target group. The group that has the log is sent the move, carries it
+//! The room's resource names the target group. The group that has the log is sent the move, carries it
 //! out and decides whether it succeeds; the reports of its members end the move here. So a move goes on
 //! while no controller leads, and edges learn from the group itself where a room went.
 
@@ -24,7 +24,7 @@ use super::{
     calls::Initiator,
     commit::{Change, refusal},
     key::{GroupId, Key},
-    record::{self, LastMove, PendingMove, TransferId},
+    resource::{self, LastMove, PendingMove, TransferId},
 };
 use longspan_store::Error;
 
@@ -42,7 +42,7 @@ pub(super) struct Moves {
     under_way: BTreeSet<RoomName>,
     /// Requests that wait for a target, each with its deadline.
     waiting: VecDeque<(RequestId, MoveRequest, Time)>,
-    /// Moves that have ended and whose records do not say so yet.
+    /// Moves that have ended and whose resources do not say so yet.
     ended: BTreeMap<RoomName, EndedMove>,
     due: Option<Time>,
 }
@@ -132,7 +132,7 @@ impl State {
         let last = room.last_move.as_ref().map(|last| last.transfer_id);
         let next = last.max(room.moved).map_or(0, |last| last.0 + 1);
         let transfer_id = Generation(self.wire_revision().max(next));
-        let record = record::Room {
+        let resource = resource::Room {
             moving: Some(PendingMove {
                 transfer_id,
                 to,
@@ -140,7 +140,7 @@ impl State {
                 owner: owner.clone(),
                 since_ms: now.unix_ms,
             }),
-            ..room.record()
+            ..room.resource()
         };
         let started = MoveStarted {
             room: name.room.to_string(),
@@ -160,7 +160,7 @@ impl State {
         };
         self.commit_move(
             name,
-            &record,
+            &resource,
             event,
             id.map(|id| (id, started)),
             Some(actor),
@@ -170,7 +170,7 @@ impl State {
     fn commit_move(
         &mut self,
         name: RoomName,
-        record: &record::Room,
+        resource: &resource::Room,
         event: Event,
         started: Option<(RequestId, MoveStarted)>,
         audit_actor: Option<String>,
@@ -179,9 +179,9 @@ impl State {
             room.commit_pending = true;
         }
         self.commit(Change {
-            records: vec![(
+            resources: vec![(
                 Key::Room(name.clone()),
-                Some(longspan_store::encode(record)),
+                Some(longspan_store::encode(resource)),
             )],
             initiator: Initiator::Move(name, started),
             condition: None,
@@ -222,8 +222,8 @@ impl State {
         }
     }
 
-    /// A room's record was written, by this controller or anybody else.
-    pub(super) fn room_stored(&mut self, name: RoomName, stored: record::Room) {
+    /// A room's resource was written, by this controller or anybody else.
+    pub(super) fn room_stored(&mut self, name: RoomName, stored: resource::Room) {
         let room = self.rooms.entry(name.clone()).or_default();
         room.created_ms = stored.created_ms;
         // A store restored from a backup may not know the last move.
@@ -245,7 +245,7 @@ impl State {
         };
     }
 
-    /// All records were read from the store.
+    /// All resources were read from the store.
     pub(super) fn resume_moves(&mut self, now: Now) {
         self.moves.schedule(now.time + RETRY);
         self.push_moves();
@@ -288,7 +288,11 @@ impl State {
                 to: moving.to.0,
                 nodes: self.member_names(moving.to),
             };
-            for member in self.group_record(from).iter().flat_map(|group| group.all()) {
+            for member in self
+                .group_resource(from)
+                .iter()
+                .flat_map(|group| group.all())
+            {
                 let list = lists.entry(member.node.clone()).or_default();
                 if !list.contains(&message) {
                     list.push(message.clone());
@@ -324,7 +328,7 @@ impl State {
             return;
         };
         let moved = room.moved;
-        let group = self.group_record(from);
+        let group = self.group_resource(from);
         let is_member = group.is_some_and(|group| group.all().any(|m| m.node == *node));
         if !is_member || report.from != from {
             return;
@@ -364,7 +368,7 @@ impl State {
         self.end_move(now, &report.room);
     }
 
-    /// Writes into the room's record how its move ended.
+    /// Writes into the room's resource how its move ended.
     fn end_move(&mut self, now: Now, name: &RoomName) {
         let Some(ended) = self.moves.ended.get(name).cloned() else {
             return;
@@ -383,7 +387,7 @@ impl State {
         }
         let transfer_id = ended.transfer_id;
         let from = room.group.unwrap_or(ended.group);
-        let record = record::Room {
+        let resource = resource::Room {
             group: Some(ended.group),
             moved: ended.moved,
             moving: None,
@@ -394,7 +398,7 @@ impl State {
                 ended_ms: now.unix_ms,
                 failed: ended.failed.clone(),
             }),
-            ..room.record()
+            ..room.resource()
         };
         let room = name.clone();
         let event = match ended.failed {
@@ -412,6 +416,6 @@ impl State {
                 reason,
             },
         };
-        self.commit_move(name.clone(), &record, event, None, None);
+        self.commit_move(name.clone(), &resource, event, None, None);
     }
 }

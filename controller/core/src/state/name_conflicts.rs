@@ -64,7 +64,7 @@ impl State {
         let known = known.filter(|known| known.info.boot != join.node.boot);
         let Some(connected) = known.and_then(|known| known.conn) else {
             self.name_conflicts.take(&id);
-            self.check_lost_records(&join);
+            self.check_lost_resources(&join);
             self.joined(now, conn, join, fresh);
             return;
         };
@@ -92,7 +92,7 @@ impl State {
             return;
         };
         let caller = &newcomer.join.caller.address;
-        let advertised = |info: &super::record::Node| info.quic.first().cloned();
+        let advertised = |info: &super::resource::Node| info.quic.first().cloned();
         let (at, from) = match (advertised(&connected.info), advertised(&newcomer.join.node)) {
             (Some(at), Some(from)) if at != from => (at, from),
             // A copied configuration.
@@ -120,7 +120,7 @@ impl State {
     /// The earlier process of a name is gone: whoever waits for that takes its place.
     pub(super) fn admit_newcomer(&mut self, now: Now, id: &NodeId) {
         if let Some(newcomer) = self.name_conflicts.take(id) {
-            self.check_lost_records(&newcomer.join);
+            self.check_lost_resources(&newcomer.join);
             self.joined(now, newcomer.conn, newcomer.join, newcomer.fresh);
         }
     }

@@ -1,13 +1,13 @@
-//! Writes each node's lease and records to the store, one call at a time.
+//! Writes each node's lease and resources to the store, one call at a time.
 
 use longspan_proto::ids::{NodeId, RoomName, Stream};
 
-use super::{CallId, Node, Now, State, StoreCall, StoreReply, calls::Purpose, key::Key, record};
+use super::{CallId, Node, Now, State, StoreCall, StoreReply, calls::Purpose, key::Key, resource};
 use longspan_store::{Compare, Error, LeaseId, MAX_OPERATIONS, Write};
 
 impl State {
     /// Makes the node's next call on the store, unless one is under way: creates its lease, renews it,
-    /// writes its records, then restores its streams.
+    /// writes its resources, then restores its streams.
     pub(super) fn sync(&mut self, id: &NodeId) {
         if !self.store_up || self.election == 0 {
             return;
@@ -27,7 +27,7 @@ impl State {
             let call = StoreCall::KeepAlive(lease);
             (Purpose::RenewLease(id.clone(), lease), call)
         } else {
-            let (writes, compared) = self.differing_records(id);
+            let (writes, compared) = self.differing_resources(id);
             let Some(node) = self.nodes.get_mut(id) else {
                 return;
             };
@@ -47,15 +47,15 @@ impl State {
         }
     }
 
-    /// Compares dirty records with the store: the writes that differ, as many as fit into one commit,
+    /// Compares dirty resources with the store: the writes that differ, as many as fit into one commit,
     /// and the keys that were compared.
-    fn differing_records(&self, id: &NodeId) -> (Vec<Write>, Vec<Key>) {
+    fn differing_resources(&self, id: &NodeId) -> (Vec<Write>, Vec<Key>) {
         let (mut writes, mut compared) = (Vec::new(), Vec::new());
         let Some(node) = self.nodes.get(id) else {
             return (writes, compared);
         };
         for key in &node.dirty {
-            // One operation is left for the election record.
+            // One operation is left for the election resource.
             if writes.len() == MAX_OPERATIONS - 1 {
                 break;
             }
@@ -78,12 +78,12 @@ impl State {
         (writes, compared)
     }
 
-    /// The value that a node's record should have; none: it should not exist.
+    /// The value that a node's resource should have; none: it should not exist.
     fn expected_value(&self, node: &Node, key: &Key) -> Option<String> {
         match key {
             Key::Node(_) => Some(longspan_store::encode(&node.info)),
-            Key::Known(_) => Some(longspan_store::encode(&record::KnownNode {
-                info: record::Node {
+            Key::Known(_) => Some(longspan_store::encode(&resource::KnownNode {
+                info: resource::Node {
                     attached: Vec::new(),
                     ..node.info.clone()
                 },
@@ -92,7 +92,7 @@ impl State {
             Key::Edge(name, edge) => {
                 let since_ms = self.rooms.get(name)?.edges.get(edge)?.since_ms;
                 let serves = node.rooms.contains(name);
-                serves.then(|| longspan_store::encode(&record::Edge { since_ms }))
+                serves.then(|| longspan_store::encode(&resource::Edge { since_ms }))
             }
             _ => None,
         }
@@ -114,7 +114,7 @@ impl State {
         }
         node.has_lease = true;
         node.renew_lease |= result.is_err();
-        node.dirty = node.record_keys();
+        node.dirty = node.resource_keys();
         self.sync(id);
         self.resume_claims_of(id);
     }
@@ -153,7 +153,7 @@ impl State {
                 self.lease_lost(id);
             }
             // Where another controller leads, the driver notices it by the election. Where the store was
-            // lost, all records are compared again when it is back.
+            // lost, all resources are compared again when it is back.
             _ => return,
         }
         if is_awaited {
@@ -171,18 +171,18 @@ impl State {
         Some(node)
     }
 
-    /// The lease of a node that is still here has ended in the store, and its records with it.
+    /// The lease of a node that is still here has ended in the store, and its resources with it.
     pub(super) fn lease_lost(&mut self, id: &NodeId) {
         let Some(node) = self.nodes.get_mut(id) else {
             return;
         };
         node.has_lease = false;
-        node.dirty = node.record_keys();
+        node.dirty = node.resource_keys();
         let lease = Some(node.lease);
         self.mirror.retain(|_, stored| stored.lease != lease);
     }
 
-    /// Writes again the records of streams that a node publishes and the store has lost. Each keeps its
+    /// Writes again the resources of streams that a node publishes and the store has lost. Each keeps its
     /// generation; it fails if a later one was granted.
     fn restore_streams(&mut self, id: &NodeId) {
         let Some(node) = self.nodes.get(id) else {
@@ -205,9 +205,9 @@ impl State {
             if published.session != lease {
                 continue;
             }
-            let issued = longspan_store::encode(&record::Issued {
-                generation: published.record.generation,
-                hls_base: published.record.hls_base,
+            let issued = longspan_store::encode(&resource::Issued {
+                generation: published.resource.generation,
+                hls_base: published.resource.hls_base,
             });
             let generation = Key::Generation(name.clone(), stream.clone()).to_string();
             let key = Key::Stream(name.clone(), stream.clone()).to_string();
@@ -215,7 +215,7 @@ impl State {
                 Compare::Value(generation, issued),
                 Compare::Absent(key.clone()),
             ];
-            let value = longspan_store::encode(&published.record);
+            let value = longspan_store::encode(&published.resource);
             let lease = Some(lease);
             let writes = vec![Write::Put { key, value, lease }];
             let txn = self.fenced(compares, writes.clone());
@@ -244,16 +244,16 @@ impl State {
         self.next_claim(name, stream);
     }
 
-    /// Deletes the record of a stream that is no longer published.
-    pub(super) fn delete_stream_record(&mut self, name: &RoomName, stream: &Stream) {
+    /// Deletes the resource of a stream that is no longer published.
+    pub(super) fn delete_stream_resource(&mut self, name: &RoomName, stream: &Stream) {
         let key = Key::Stream(name.clone(), stream.clone());
         let Some(stored) = self.mirror.get(&key) else {
             return;
         };
-        let Some(record) = longspan_store::decode::<record::Stream>(&stored.value) else {
+        let Some(resource) = longspan_store::decode::<resource::Stream>(&stored.value) else {
             return;
         };
-        let generation = record.generation;
+        let generation = resource.generation;
         if !self.store_up {
             self.claims
                 .mark_uncertain(name.clone(), stream.clone(), generation);

@@ -16,7 +16,7 @@ use super::{
     CallId, Caller, CloseReason, Conn, Event, GroupStatus, Join, NodeMessage, NodeStatus, Now,
     Output, RetentionLimits, State, directory,
     key::{GroupId, Key},
-    record,
+    resource,
     tables::TableState,
     tickets::GivenTickets,
     update_pacing::UpdatePacing,
@@ -26,7 +26,7 @@ use longspan_store::LeaseId;
 /// A node that has a session or a lease.
 #[derive(Debug)]
 pub(super) struct Node {
-    pub info: record::Node,
+    pub info: resource::Node,
     /// `info` as it is in the directory.
     pub entry: Entry,
     /// The session.
@@ -48,9 +48,9 @@ pub(super) struct Node {
     pub renew_lease: bool,
     /// When the lease was last renewed for a neighbour's report, without a session.
     pub reported: Time,
-    /// A call about the lease or the node's records is under way.
+    /// A call about the lease or the node's resources is under way.
     pub pending_call: Option<CallId>,
-    /// Records that may differ from the store's.
+    /// Resources that may differ from the store's.
     pub dirty: BTreeSet<Key>,
 
     pub table: TableState,
@@ -67,7 +67,7 @@ pub(super) struct Node {
     /// The groups of which it says that it is a member.
     pub held_groups: BTreeSet<GroupId>,
     pub group_status: BTreeMap<GroupId, GroupStatus>,
-    /// The groups it was last sent, with the age of each record.
+    /// The groups it was last sent, with the age of each resource.
     pub groups_sent: Vec<(GroupId, (u16, u64))>,
     pub moves_sent: control::Moves,
     pub policies_sent: control::Policies,
@@ -101,7 +101,7 @@ impl Node {
         events
     }
 
-    pub(super) fn new(info: record::Node, lease: LeaseId, now: Time) -> Node {
+    pub(super) fn new(info: resource::Node, lease: LeaseId, now: Time) -> Node {
         Node {
             entry: directory::entry(&info),
             info,
@@ -140,8 +140,8 @@ impl Node {
         self.info.tenant_edge.is_some()
     }
 
-    /// The keys of all its records, except streams.
-    pub(super) fn record_keys(&self) -> BTreeSet<Key> {
+    /// The keys of all its resources, except streams.
+    pub(super) fn resource_keys(&self) -> BTreeSet<Key> {
         let id = &self.info.id;
         let edges = self.rooms.iter();
         edges
@@ -151,7 +151,7 @@ impl Node {
     }
 
     /// Begins a session on a new connection. What the node was sent on an earlier one counts no more.
-    fn connect(&mut self, conn: Conn, info: record::Node, disk: u64, now: Time) {
+    fn connect(&mut self, conn: Conn, info: resource::Node, disk: u64, now: Time) {
         let lease = self.lease;
         *self = Node {
             conn: Some(conn),
@@ -162,7 +162,7 @@ impl Node {
             disk: Some(disk),
             ..Node::new(info, lease, now)
         };
-        self.dirty = self.record_keys();
+        self.dirty = self.resource_keys();
     }
 }
 
@@ -228,7 +228,7 @@ impl State {
 
     /// Raises the era if a node has seen more than this store ever assigned: the store was restored from a
     /// backup, or replaced. New numbers are then above the lost ones.
-    pub(super) fn check_lost_records(&mut self, join: &Join) {
+    pub(super) fn check_lost_resources(&mut self, join: &Join) {
         let room_era =
             (join.revision > self.wire_revision()).then_some((join.revision >> 48) as u16);
         let generation_era = Some(join.highest.era()).filter(|era| *era > self.era);

@@ -1,7 +1,7 @@
 //! Operators' overrides: cordons, drains, costs, prices, pins (`overrides/…` in the store).
 //!
-//! No lease holds their records, so they outlive the controller that wrote them. An expired override
-//! loses its effect at once, even while the store is lost; its record is deleted when the store is back.
+//! No lease holds their resources, so they outlive the controller that wrote them. An expired override
+//! loses its effect at once, even while the store is lost; its resource is deleted when the store is back.
 
 mod regions;
 pub mod tariffs;
@@ -22,17 +22,17 @@ use super::{
     calls::Initiator,
     commit::{Change, refusal},
     key::{Key, Link, Scope, Target},
-    record::{self, OverrideKind},
+    resource::{self, OverrideKind},
 };
 use longspan_store::Error;
 
-/// The pause before the record of an expired override is deleted again after a failure.
+/// The pause before the resource of an expired override is deleted again after a failure.
 const RETRY: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Overrides {
-    in_force: BTreeMap<Target, record::Override>,
-    /// Expired overrides whose records are still in the store.
+    in_force: BTreeMap<Target, resource::Override>,
+    /// Expired overrides whose resources are still in the store.
     expired: BTreeSet<Target>,
     due: Option<Time>,
     /// The region of each node. Only kept up to date while an override names a region, or there are tariffs.
@@ -41,17 +41,17 @@ pub(super) struct Overrides {
 }
 
 impl Overrides {
-    /// When the next override expires, or an expired record is to be deleted.
+    /// When the next override expires, or an expired resource is to be deleted.
     pub fn due(&self) -> Option<Time> {
         self.due
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (&Target, &record::Override)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&Target, &resource::Override)> {
         self.in_force.iter()
     }
 
     /// All nodes that are cordoned or draining; some of them twice.
-    pub fn of_nodes(&self) -> impl Iterator<Item = (&NodeId, &record::Override)> {
+    pub fn of_nodes(&self) -> impl Iterator<Item = (&NodeId, &resource::Override)> {
         let named = self.in_force.keys().filter_map(|target| match target {
             Target::Node(id) => Some(id),
             _ => None,
@@ -61,7 +61,7 @@ impl Overrides {
     }
 
     /// A node's own override or its region's. A drain takes precedence over a cordon.
-    pub fn node(&self, node: &NodeId) -> Option<&record::Override> {
+    pub fn node(&self, node: &NodeId) -> Option<&resource::Override> {
         let own = self.in_force.get(&Target::Node(node.clone()));
         let both = own
             .into_iter()
@@ -69,7 +69,7 @@ impl Overrides {
         both.min_by_key(|set| set.kind == OverrideKind::Cordon)
     }
 
-    fn of_region(&self, node: &NodeId) -> Option<(&Target, &record::Override)> {
+    fn of_region(&self, node: &NodeId) -> Option<(&Target, &resource::Override)> {
         let region = self.regions.get(node)?.clone();
         self.in_force.get_key_value(&Target::Region(region))
     }
@@ -109,7 +109,7 @@ impl Overrides {
     pub fn with(
         &self,
         targets: BTreeSet<Target>,
-        set: Option<record::Override>,
+        set: Option<resource::Override>,
         regions: BTreeMap<NodeId, Region>,
     ) -> RouterOverrides {
         let mut in_force = self.in_force.clone();
@@ -191,13 +191,13 @@ impl Overrides {
     }
 }
 
-fn has_expired(set: &record::Override, now: Now) -> bool {
+fn has_expired(set: &resource::Override, now: Now) -> bool {
     set.until_ms.is_some_and(|until| until <= now.unix_ms)
 }
 
 impl State {
     /// All overrides in force.
-    pub fn overrides(&self) -> impl Iterator<Item = (&Target, &record::Override)> {
+    pub fn overrides(&self) -> impl Iterator<Item = (&Target, &resource::Override)> {
         self.overrides.iter()
     }
 
@@ -218,12 +218,12 @@ impl State {
         self.overrides_changed(now);
     }
 
-    /// An override's record was written or deleted, by this controller or anybody else.
+    /// An override's resource was written or deleted, by this controller or anybody else.
     pub(super) fn override_stored(
         &mut self,
         now: Now,
         target: Target,
-        stored: Option<record::Override>,
+        stored: Option<resource::Override>,
     ) {
         self.overrides.expired.remove(&target);
         let in_force = &mut self.overrides.in_force;
@@ -246,12 +246,12 @@ impl State {
         self.outputs.push_back(Output::AnswerOverride(id, answer));
     }
 
-    /// The record to write, or `Some(None)` to delete it. `None`: there is nothing to end.
+    /// The resource to write, or `Some(None)` to delete it. `None`: there is nothing to end.
     pub(super) fn check_override(
         &self,
         now: Now,
         request: &OverrideRequest,
-    ) -> Result<Option<Option<record::Override>>, RequestError> {
+    ) -> Result<Option<Option<resource::Override>>, RequestError> {
         if let Some(why) = self.store_refuses("nothing can be changed now") {
             return Err(RequestError::Unavailable(why));
         }
@@ -299,7 +299,7 @@ impl State {
                 "overrides: the limit of {limit} is reached"
             )));
         }
-        Ok(Some(Some(record::Override {
+        Ok(Some(Some(resource::Override {
             kind: kind.clone(),
             reason: request.reason.clone(),
             owner: request.owner.clone(),
@@ -384,7 +384,7 @@ impl State {
         &mut self,
         id: Option<RequestId>,
         request: OverrideRequest,
-        new: Option<record::Override>,
+        new: Option<resource::Override>,
     ) {
         let subject = request.subject();
         let keys: Vec<Key> = request.targets().into_iter().map(Key::Override).collect();
@@ -401,7 +401,7 @@ impl State {
         let value = new.as_ref().map(longspan_store::encode);
         let stored = keys.iter().find_map(|key| self.mirror.get(key));
         let before =
-            stored.and_then(|stored| longspan_store::decode::<record::Override>(&stored.value));
+            stored.and_then(|stored| longspan_store::decode::<resource::Override>(&stored.value));
         let event = match new {
             Some(new) => Event::OverrideSet {
                 target: subject,
@@ -419,7 +419,7 @@ impl State {
         };
         self.commit(Change {
             initiator: Initiator::Override(target, id),
-            records: keys.into_iter().map(|key| (key, value.clone())).collect(),
+            resources: keys.into_iter().map(|key| (key, value.clone())).collect(),
             condition: None,
             event: Some(event),
             audit_actor: Some(actor),
@@ -439,7 +439,7 @@ impl State {
                 let answer = answer.map_err(|why| refusal(why, target, "was changed"));
                 self.outputs.push_back(Output::AnswerOverride(id, answer));
             }
-            // After a conflict somebody else has changed the record.
+            // After a conflict somebody else has changed the resource.
             (None, Ok(()) | Err(Error::Conflict)) => {}
             (None, Err(why)) => {
                 tracing::debug!(%why, "cannot delete an expired override yet");
@@ -465,7 +465,7 @@ impl State {
         self.membership_changed(now);
     }
 
-    /// Ends expired overrides and deletes their records.
+    /// Ends expired overrides and deletes their resources.
     pub(super) fn expire_overrides(&mut self, now: Now) {
         if self.overrides.due.is_none_or(|due| due > now.time) {
             return;

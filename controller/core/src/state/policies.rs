@@ -1,7 +1,7 @@
 //! Policies of rooms: how much of their logs is kept, and which paths their tracks may take
 //! (docs/decisions/room-policies.md).
 //!
-//! A policy's record is separate from the room's and outlives it, so it applies to rooms that are not open
+//! A policy's resource is separate from the room's and outlives it, so it applies to rooms that are not open
 //! yet. Retention is sent to the members of the room's placement group, whose leader applies it within the
 //! group's limits and reports what is in effect; edges receive it with the room.
 //!
@@ -33,7 +33,7 @@ use super::{
     calls::Initiator,
     commit::{Change, refusal},
     key::Key,
-    record::{self, PathPolicy, Retention, Scope},
+    resource::{self, PathPolicy, Retention, Scope},
 };
 use longspan_store::Error;
 
@@ -45,7 +45,7 @@ const MAX_DELETED: usize = 256;
 
 #[derive(Debug, Default)]
 pub(super) struct Policies {
-    by_room: BTreeMap<RoomName, record::Policy>,
+    by_room: BTreeMap<RoomName, resource::Policy>,
     /// Since when policy classes have been unused.
     unused_classes: BTreeMap<u8, Time>,
     due: Option<Time>,
@@ -62,7 +62,7 @@ impl Policies {
     }
 }
 
-impl record::Policy {
+impl resource::Policy {
     /// Whether it sets nothing.
     pub fn is_reset(&self) -> bool {
         self.retention == Retention::default() && self.paths.is_none()
@@ -83,7 +83,7 @@ impl State {
         &self,
         now: Now,
         request: &PolicyRequest,
-    ) -> Result<record::Policy, RequestError> {
+    ) -> Result<resource::Policy, RequestError> {
         if let Some(why) = self.store_refuses("nothing can be changed now") {
             return Err(RequestError::Unavailable(why));
         }
@@ -111,7 +111,7 @@ impl State {
             }
         };
         let next = before.map_or(1, |before| self.wire_version(before).0 + 1);
-        Ok(record::Policy {
+        Ok(resource::Policy {
             version: Generation(self.wire_revision().max(next)),
             retention,
             paths,
@@ -166,15 +166,15 @@ impl State {
         }))
     }
 
-    fn commit_policy(&mut self, id: RequestId, room: RoomName, policy: record::Policy) {
-        let mut records = vec![(
+    fn commit_policy(&mut self, id: RequestId, room: RoomName, policy: resource::Policy) {
+        let mut resources = vec![(
             Key::Policy(room.clone()),
             Some(longspan_store::encode(&policy)),
         )];
         let paths = policy.paths.as_ref();
         let condition = paths.and_then(|paths| self.class_write_condition(paths.number));
         if let Some(paths) = paths.filter(|_| condition.is_some()) {
-            records.push((
+            resources.push((
                 Key::Class(paths.number),
                 Some(longspan_store::encode(&paths.class)),
             ));
@@ -196,7 +196,7 @@ impl State {
         };
         self.commit(Change {
             initiator: Initiator::Policy(room, Some(id)),
-            records,
+            resources,
             condition,
             event: Some(event),
             audit_actor: Some(actor),
@@ -236,7 +236,7 @@ impl State {
             Key::Policy(room) => Some((room.clone(), longspan_store::decode(&stored.value)?)),
             _ => None,
         });
-        let mut stored: BTreeMap<RoomName, record::Policy> = stored.collect();
+        let mut stored: BTreeMap<RoomName, resource::Policy> = stored.collect();
         let known: Vec<RoomName> = self.policies.by_room.keys().cloned().collect();
         for name in known {
             let policy = stored.remove(&name);
@@ -248,12 +248,12 @@ impl State {
         self.policies.schedule(now.time);
     }
 
-    /// A policy's record was written or deleted, by this controller or anybody else.
+    /// A policy's resource was written or deleted, by this controller or anybody else.
     pub(super) fn policy_stored(
         &mut self,
         now: Now,
         name: RoomName,
-        stored: Option<record::Policy>,
+        stored: Option<resource::Policy>,
     ) {
         let by_room = &mut self.policies.by_room;
         let before = match stored.clone() {
@@ -282,9 +282,9 @@ impl State {
         }
     }
 
-    /// The version that relays compare. A store that lost records has a higher era: its policies then
+    /// The version that relays compare. A store that lost resources has a higher era: its policies then
     /// replace all that relays were sent before.
-    fn wire_version(&self, policy: &record::Policy) -> Generation {
+    fn wire_version(&self, policy: &resource::Policy) -> Generation {
         policy.version.max(Generation::new(self.era, 0))
     }
 
@@ -320,8 +320,8 @@ impl State {
                 keep: Some(to_control(policy.retention)),
                 ticket: self.room_terms(name).messages.ticket(),
             };
-            let record = self.group_record(group);
-            let members = record.iter().flat_map(|group| group.all());
+            let resource = self.group_resource(group);
+            let members = resource.iter().flat_map(|group| group.all());
             let nodes: BTreeSet<&NodeId> = members.map(|member| &member.node).collect();
             for node in nodes {
                 lists.entry(node.clone()).or_default().push(message.clone());
@@ -364,7 +364,7 @@ impl State {
             .collect();
         for name in names {
             self.commit(Change {
-                records: vec![(Key::Policy(name.clone()), None)],
+                resources: vec![(Key::Policy(name.clone()), None)],
                 initiator: Initiator::Policy(name, None),
                 condition: None,
                 event: None,

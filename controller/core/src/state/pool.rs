@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use longspan_proto::ids::Region;
 
-use super::record;
+use super::resource;
 
 /// The groups among which a room is placed: those of one region with the same residency.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -15,12 +15,12 @@ pub(super) struct Pool {
 }
 
 impl Pool {
-    pub fn has(&self, group: &record::Group) -> bool {
+    pub fn has(&self, group: &resource::Group) -> bool {
         group.region == self.region && group.residency == self.residency
     }
 }
 
 /// Whether a node may be a member of groups with this residency.
-pub(super) fn is_allowed(residency: &BTreeSet<String>, node: &record::Node) -> bool {
+pub(super) fn is_allowed(residency: &BTreeSet<String>, node: &resource::Node) -> bool {
     residency.is_empty() || residency.contains(&node.country)
 }

@@ -6,7 +6,7 @@ use longspan_routing::{HOLD, Router};
 use longspan_topology::routes::Path;
 
 use super::{
-    Now, OverrideAction, OverrideRequest, RequestError, State, key::Target, record::OverrideKind,
+    Now, OverrideAction, OverrideRequest, RequestError, State, key::Target, resource::OverrideKind,
 };
 
 /// The most streams that a preview names.
@@ -56,8 +56,8 @@ impl State {
         let mut changes = StreamChanges::default();
         for (name, room) in &self.rooms {
             for (stream, published) in &room.streams {
-                let class = self.stream_class(name, &published.record);
-                let origin = &published.record.origin;
+                let class = self.stream_class(name, &published.resource);
+                let origin = &published.resource.origin;
                 for edge in room.edges.keys().filter(|edge| *edge != origin) {
                     let before = self.path(class, edge, origin);
                     let after = self.path_by(router, class, edge, origin);

@@ -2,7 +2,7 @@
 
 use longspan_proto::ids::{Generation, RoomName, Stream};
 
-use super::{Claim, ClaimError, Event, Now, PublishedStream, State, record};
+use super::{Claim, ClaimError, Event, Now, PublishedStream, State, resource};
 use longspan_store::{Compare, Entry, LeaseId};
 
 impl Claim {
@@ -25,14 +25,14 @@ impl State {
         &self,
         key: String,
         entry: Option<&Entry>,
-        published: Option<record::Issued>,
-    ) -> Result<(Compare, Option<record::Issued>), ClaimError> {
+        published: Option<resource::Issued>,
+    ) -> Result<(Compare, Option<resource::Issued>), ClaimError> {
         let Some(entry) = entry else {
             return Ok((Compare::Absent(key), published));
         };
-        let stored: record::Issued = longspan_store::decode(&entry.value).ok_or_else(|| {
+        let stored: resource::Issued = longspan_store::decode(&entry.value).ok_or_else(|| {
             // Not overwritten: it may be higher than any generation granted here.
-            ClaimError::Unavailable(format!("the record {key} cannot be read by this version"))
+            ClaimError::Unavailable(format!("the resource {key} cannot be read by this version"))
         })?;
         let last = match published {
             Some(published) if published.generation > stored.generation => published,
@@ -44,11 +44,11 @@ impl State {
     /// A generation and HLS base above all earlier ones.
     pub(super) fn next_issued(
         &self,
-        last: Option<record::Issued>,
+        last: Option<resource::Issued>,
         unix_seconds: u64,
-    ) -> record::Issued {
+    ) -> resource::Issued {
         match last {
-            None => record::Issued {
+            None => resource::Issued {
                 generation: Generation::new(self.era, 1),
                 hls_base: unix_seconds,
             },
@@ -59,7 +59,7 @@ impl State {
                 } else {
                     Generation::new(era, counter + 1)
                 };
-                record::Issued {
+                resource::Issued {
                     generation,
                     hls_base: unix_seconds.max(last.hls_base + 1),
                 }
@@ -68,18 +68,21 @@ impl State {
     }
 
     /// A claim was committed.
-    pub(super) fn stream_granted(&mut self, now: Now, claim: &Claim, record: record::Stream) {
+    pub(super) fn stream_granted(&mut self, now: Now, claim: &Claim, resource: resource::Stream) {
         let (room, stream) = (&claim.room, &claim.stream);
-        let generation = record.generation;
+        let generation = resource.generation;
         let published = PublishedStream {
-            record,
+            resource,
             session: claim.session,
         };
         self.claims.clear_uncertain(room, stream);
         // The store's watch may have delivered this claim before its commit returned.
         let before = self.set_stream(room, stream, published);
-        let before = before.filter(|before| before.record.generation != generation);
-        self.event(claim.event(generation, before.map(|before| before.record.origin.into())));
+        let before = before.filter(|before| before.resource.generation != generation);
+        self.event(claim.event(
+            generation,
+            before.map(|before| before.resource.origin.into()),
+        ));
         self.notify_room(room);
         self.place_room(now, room);
     }
@@ -93,9 +96,9 @@ impl State {
         generation: Generation,
     ) {
         let published = self.rooms.get(room).and_then(|r| r.streams.get(stream));
-        if published.is_some_and(|p| p.record.generation == generation && p.session == session) {
+        if published.is_some_and(|p| p.resource.generation == generation && p.session == session) {
             self.stream_ended(now, room, stream);
-            self.delete_stream_record(room, stream);
+            self.delete_stream_resource(room, stream);
         }
     }
 
@@ -109,11 +112,11 @@ impl State {
         };
         room.update_idle(now.time);
         self.claims
-            .remove_held(&published.record.origin, name, stream);
+            .remove_held(&published.resource.origin, name, stream);
         self.event(Event::StreamEnded {
             room: name.to_string(),
             stream: stream.to_string(),
-            generation: published.record.generation.to_string(),
+            generation: published.resource.generation.to_string(),
         });
         self.notify_room(name);
     }
@@ -125,12 +128,13 @@ impl State {
         stream: &Stream,
         published: PublishedStream,
     ) -> Option<PublishedStream> {
-        let origin = published.record.origin.clone();
+        let origin = published.resource.origin.clone();
         let room = self.rooms.entry(name.clone()).or_default();
         room.idle_since = None;
         let before = room.streams.insert(stream.clone(), published);
         if let Some(before) = &before {
-            self.claims.remove_held(&before.record.origin, name, stream);
+            self.claims
+                .remove_held(&before.resource.origin, name, stream);
         }
         self.claims.add_held(origin, name, stream);
         before

@@ -18,11 +18,11 @@ use super::{
     commit::Change,
     key::{GroupId, Key},
     mirror::SWEEP_INTERVAL,
-    record::{self, LastMove, PendingMove, TransferId},
+    resource::{self, LastMove, PendingMove, TransferId},
 };
 use longspan_store::{Error, LeaseId};
 
-/// A room without edges, relays and streams loses its record after this.
+/// A room without edges, relays and streams loses its resource after this.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Idle rooms that are deleted in one sweep. The rest waits for the next.
 const MAX_DELETED: usize = 256;
@@ -38,9 +38,9 @@ pub(super) struct Room {
     /// The stage of `moving`, as the group's leader reported last.
     pub stage: MoveStage,
     pub last_move: Option<LastMove>,
-    /// A change of its record is under way.
+    /// A change of its resource is under way.
     pub commit_pending: bool,
-    /// The deletion of its record is under way.
+    /// The deletion of its resource is under way.
     pub deleting: bool,
     pub streams: BTreeMap<Stream, PublishedStream>,
     pub edges: BTreeMap<NodeId, RoomEdge>,
@@ -53,7 +53,7 @@ pub(super) struct Room {
 
 #[derive(Debug, Clone)]
 pub(super) struct PublishedStream {
-    pub record: record::Stream,
+    pub resource: resource::Stream,
     /// The session of the publisher's edge.
     pub session: LeaseId,
 }
@@ -183,14 +183,14 @@ impl State {
         let room = self.rooms.get(name)?;
         let terms = self.room_terms(name);
         let streams = room.streams.iter().map(|(stream, published)| {
-            let record = &published.record;
+            let resource = &published.resource;
             control::StreamState {
                 stream: stream.to_string(),
-                origin: record.origin.to_string(),
-                generation: record.generation.0,
-                hls_base: record.hls_base,
-                claimed_ms: record.claimed_ms,
-                ticket: terms.of(record).ticket(),
+                origin: resource.origin.to_string(),
+                generation: resource.generation.0,
+                hls_base: resource.hls_base,
+                claimed_ms: resource.claimed_ms,
+                ticket: terms.of(resource).ticket(),
             }
         });
         let state = control::RoomState {
@@ -258,7 +258,7 @@ impl State {
             }
             self.commit(Change {
                 initiator: Initiator::IdleRoom(name),
-                records: vec![(key, None)],
+                resources: vec![(key, None)],
                 condition: None,
                 event: None,
                 audit_actor: None,
@@ -280,7 +280,7 @@ impl State {
             return;
         }
         if room.is_used() {
-            // It came into use in the meantime and needs its record again.
+            // It came into use in the meantime and needs its resource again.
             self.place_room(now, name);
         } else {
             self.rooms.remove(name);

@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use longspan_proto::{ids::NodeId, time::Time};
 
-use super::{Join, Now, PublishedStream, State, record};
+use super::{Join, Now, PublishedStream, State, resource};
 use longspan_store::LeaseId;
 
 /// A node notices after 5 s that its controller has stopped (a ping every 2 s, answered within 3 s), may try
@@ -25,7 +25,7 @@ pub(super) struct TakeoverGrace {
     until: Option<Time>,
     /// Relays that have not reported yet.
     awaited: BTreeSet<NodeId>,
-    /// The store lacks records of running nodes. There may be more such nodes, so the full period is waited.
+    /// The store lacks resources of running nodes. There may be more such nodes, so the full period is waited.
     is_incomplete: bool,
 }
 
@@ -82,10 +82,10 @@ impl State {
         }
         for held in join.streams {
             let (room, stream) = (held.room, held.stream);
-            // Only an older record of the same node is replaced.
+            // Only an older resource of the same node is replaced.
             let known = self.rooms.get(&room).and_then(|r| r.streams.get(&stream));
             let is_newer = known.is_none_or(|known| {
-                known.record.origin == *id && known.record.generation < held.generation
+                known.resource.origin == *id && known.resource.generation < held.generation
             });
             if !is_newer || self.claims.is_busy(&room, &stream) {
                 continue;
@@ -93,7 +93,7 @@ impl State {
             if self.rooms.len() >= self.limits.rooms && !self.rooms.contains_key(&room) {
                 continue;
             }
-            let record = record::Stream {
+            let resource = resource::Stream {
                 origin: id.clone(),
                 generation: held.generation,
                 hls_base: held.hls_base,
@@ -101,9 +101,9 @@ impl State {
                 claimed_ms: now.unix_ms,
                 paths: self.path_policy_of(&room),
             };
-            // Written with the node's records, unless a later generation was granted.
+            // Written with the node's resources, unless a later generation was granted.
             let session = lease;
-            self.set_stream(&room, &stream, PublishedStream { record, session });
+            self.set_stream(&room, &stream, PublishedStream { resource, session });
             self.notify_room(&room);
             self.unplaced.insert(room);
         }

@@ -57,7 +57,7 @@ impl State {
         };
         let id = id.clone();
         let current = self.room_terms(name);
-        let streams = room.streams.values().map(|it| current.of(&it.record));
+        let streams = room.streams.values().map(|it| current.of(&it.resource));
         let mut wanted: Vec<Terms> = streams.collect();
         // Edges of older releases call with the default terms.
         if !current.media.binds_all {

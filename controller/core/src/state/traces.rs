@@ -118,9 +118,9 @@ impl State {
     ) -> Option<RoomTrace> {
         let room = self.rooms.get(name)?;
         let published = room.streams.iter().map(|(stream, published)| {
-            let record = &published.record;
-            let class = self.stream_class(name, record);
-            (stream.clone(), &record.origin, record.generation, class)
+            let resource = &published.resource;
+            let class = self.stream_class(name, resource);
+            (stream.clone(), &resource.origin, resource.generation, class)
         });
         let leader = room.group.and_then(|group| self.group_leader(group));
         let messages = leader.map(|(leader, term)| (Stream::room(), leader, term, 0));

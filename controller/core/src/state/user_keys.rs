@@ -69,7 +69,7 @@ impl State {
 
     /// Whether it is the machine that joined by a token under its name.
     fn is_member(&self, node: &Node) -> bool {
-        // Of `enrolment::record::Member` only this: enrolment builds on this module, not the other way round.
+        // Of `enrolment::resource::Member` only this: enrolment builds on this module, not the other way round.
         #[derive(Deserialize)]
         struct Member {
             key: String,

@@ -17,7 +17,7 @@ use super::{
     Node, PublishedStream, RequestError, State,
     key::Target,
     preview::path_change,
-    record::{self, OverrideKind},
+    resource::{self, OverrideKind},
     tables::{TableState, format_version},
 };
 
@@ -54,7 +54,7 @@ impl State {
         nodes
     }
 
-    fn view_gone(&self, known: &record::KnownNode, links_up: bool) -> api::Node {
+    fn view_gone(&self, known: &resource::KnownNode, links_up: bool) -> api::Node {
         let id = &known.info.id;
         let revoked = self.membership.revocation(id).cloned();
         let is_out = revoked.as_ref().is_some_and(|it| it.accepted_key.is_none());
@@ -244,7 +244,7 @@ impl State {
         self.now.unix_ms.saturating_sub(ago.as_millis() as u64)
     }
 
-    fn link_overrides(&self, link: &LinkMetrics) -> impl Iterator<Item = &record::Override> {
+    fn link_overrides(&self, link: &LinkMetrics) -> impl Iterator<Item = &resource::Override> {
         self.overrides
             .iter()
             .filter_map(move |(target, set)| match target {
@@ -289,10 +289,10 @@ impl State {
 
     fn view(&self, name: &RoomName, with_details: bool) -> Option<api::Room> {
         // A room that was created or ended exists before anybody joins it.
-        let record = self.room_record(name);
-        let record = record.filter(|it| it.is_created() || it.is_closed(self.now.unix_ms));
-        let unused = record.map(|record| super::Room {
-            created_ms: record.created_ms,
+        let resource = self.room_resource(name);
+        let resource = resource.filter(|it| it.is_created() || it.is_closed(self.now.unix_ms));
+        let unused = resource.map(|resource| super::Room {
+            created_ms: resource.created_ms,
             ..Default::default()
         });
         let room = self.rooms.get(name).or(unused.as_ref())?;
@@ -301,19 +301,19 @@ impl State {
             .iter()
             .map(|(stream, published)| api::RoomStream {
                 stream: stream.clone(),
-                origin: published.record.origin.clone(),
-                generation: published.record.generation.to_string(),
-                hls_base: published.record.hls_base,
-                identity: published.record.identity.clone(),
-                claimed_ms: published.record.claimed_ms,
+                origin: published.resource.origin.clone(),
+                generation: published.resource.generation.to_string(),
+                hls_base: published.resource.hls_base,
+                identity: published.resource.identity.clone(),
+                claimed_ms: published.resource.claimed_ms,
             });
         let edges = room.edges.iter().map(|(edge, serving)| {
             let path = |(stream, published): (&Stream, &PublishedStream)| StreamPath {
                 stream: stream.clone(),
                 path: self.path(
-                    self.stream_class(name, &published.record),
+                    self.stream_class(name, &published.resource),
                     edge,
-                    &published.record.origin,
+                    &published.resource.origin,
                 ),
             };
             api::RoomEdge {
@@ -384,8 +384,8 @@ impl State {
     ) -> Option<Vec<(Stream, Explained)>> {
         let room = self.rooms.get(name)?;
         let explained = room.streams.iter().map(|(stream, published)| {
-            let origin = &published.record.origin;
-            let class = self.stream_class(name, &published.record);
+            let origin = &published.resource.origin;
+            let class = self.stream_class(name, &published.resource);
             let attached = self.attached(origin);
             let why = self.router.explain_in(class, from, origin, &attached);
             (stream.clone(), why)

@@ -17,15 +17,12 @@ use serde::de::DeserializeOwned;
 
 use super::{
     Enrolment, Error, Members,
-    record::{self, Ephemeral, Member, Place, Refused, Token},
+    resource::{self, Ephemeral, Member, Place, Refused, Token},
 };
-use longspan_core::state::{
-    key::Key,
-    record::{self as stored, Revocation},
-};
+use longspan_core::state::resource::{self as stored, Revocation};
 use longspan_store::{self as store, Compare, Entry, ROOT, Store, Txn, Write, decode, encode};
 
-/// How often a commit is tried while others change the same records.
+/// How often a commit is tried while others change the same resources.
 const TRIES: usize = 8;
 
 /// What a machine brings.
@@ -185,15 +182,15 @@ impl Members {
     }
 }
 
-/// All records below a prefix that this program can read, by the node that they are about.
+/// All resources below a prefix that this program can read, by the node that they are about.
 async fn read_all<T: DeserializeOwned>(
     store: &dyn Store,
     below: &str,
 ) -> Result<BTreeMap<NodeId, T>, Error> {
     let entries = read_entries(store, below).await?;
-    let records = entries.into_iter();
-    let records = records.filter_map(|(id, entry)| Some((id, decode(&entry.value)?)));
-    Ok(records.collect())
+    let resources = entries.into_iter();
+    let resources = resources.filter_map(|(id, entry)| Some((id, decode(&entry.value)?)));
+    Ok(resources.collect())
 }
 
 pub(super) async fn read_entries(
@@ -290,7 +287,7 @@ fn name(
             let is_taken = |name: &str| {
                 is_controller(name) || names.is_taken(name) || names.revoked.contains_key(name)
             };
-            record::free_name(region, token.kind.role(), is_taken).ok_or_else(|| {
+            resource::free_name(region, token.kind.role(), is_taken).ok_or_else(|| {
                 Error::Invalid(format!(
                     "no unused node name is left in {region}; set one with --name"
                 ))

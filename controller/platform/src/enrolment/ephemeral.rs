@@ -1,25 +1,26 @@
 //! Forgets edges that joined with an ephemeral token and are gone.
 //!
-//! An edge leaves the node list when it has been down for the token's time. Its member record stays until its last
+//! An edge leaves the node list when it has been down for the token's time. Its member resource stays until its last
 //! certificate has expired: until then it can come back, and no other machine gets its name. So nothing has to be
 //! revoked.
 
 use std::time::Duration;
 
 use longspan_api::Event;
+use longspan_clock::unix_ms;
 use longspan_proto::ids::NodeId;
-use longspan_store::{Transaction, clock::unix_ms};
+use longspan_store::Transaction;
 
 use super::{
     Error, Members,
     enrol::read_entries,
-    record::{Ephemeral, Member},
+    resource::{Ephemeral, Member},
 };
 use longspan_core::state::{
     key::{Key, Target},
-    record::KnownNode,
+    resource::KnownNode,
 };
-use longspan_store::{self as store, Compare, Entry, Store, Txn, Write, decode, encode};
+use longspan_store::{self as store, Compare, Entry, Leader, Txn, Write, decode, encode};
 
 /// Edges that are changed in one sweep; the rest waits for the next.
 const PER_SWEEP: usize = 200;
@@ -32,41 +33,45 @@ impl Members {
     pub(crate) async fn remove_ephemeral_edges(&self) {
         while let Some(enrolment) = &self.enrolment {
             tokio::time::sleep(SWEEP).await;
-            if let Err(why) = self.forget_gone(enrolment.lifetime, unix_ms()).await {
+            if let Err(why) = forget_gone(&self.cx.leader, enrolment.lifetime, unix_ms()).await {
                 tracing::debug!(%why, "cannot remove an ephemeral edge");
             }
         }
     }
+}
 
-    /// Returns the edges that it took off the list. `lifetime` is that of certificates.
-    pub async fn forget_gone(&self, lifetime: Duration, now_ms: u64) -> Result<Vec<NodeId>, Error> {
-        let store = self.cx.leader.store();
-        let members = read_entries(store, "members/").await?;
-        let known = read_entries(store, "known/").await?;
-        let due = members.iter().filter_map(|(id, member)| {
-            let txn = change(id, member, known.get(id), lifetime, now_ms)?;
-            Some((id, txn))
-        });
-        let mut removed = Vec::new();
-        for (id, txn) in due.take(PER_SWEEP).collect::<Vec<_>>() {
-            let (mut tx, is_listed) = (Transaction::default(), known.contains_key(id));
-            tx.include(txn);
-            if is_listed {
-                tx.report(Event::NodeRemoved {
-                    node: id.to_string(),
-                    reason: "the ephemeral edge is gone".to_owned(),
-                    owner: "controller".to_owned(),
-                });
-            }
-            match self.cx.leader.commit(tx).await {
-                Ok(_) => removed.extend(is_listed.then(|| id.clone())),
-                // It has just come back, or an operator has removed it.
-                Err(store::Error::Conflict) => {}
-                Err(why) => return Err(why.into()),
-            }
+/// Returns the edges that it took off the list. `lifetime` is that of certificates.
+pub async fn forget_gone(
+    leader: &Leader,
+    lifetime: Duration,
+    now_ms: u64,
+) -> Result<Vec<NodeId>, Error> {
+    let store = leader.store();
+    let members = read_entries(store, "members/").await?;
+    let known = read_entries(store, "known/").await?;
+    let due = members.iter().filter_map(|(id, member)| {
+        let txn = change(id, member, known.get(id), lifetime, now_ms)?;
+        Some((id, txn))
+    });
+    let mut removed = Vec::new();
+    for (id, txn) in due.take(PER_SWEEP).collect::<Vec<_>>() {
+        let (mut tx, is_listed) = (Transaction::default(), known.contains_key(id));
+        tx.include(txn);
+        if is_listed {
+            tx.report(Event::NodeRemoved {
+                node: id.to_string(),
+                reason: "the ephemeral edge is gone".to_owned(),
+                owner: "controller".to_owned(),
+            });
         }
-        Ok(removed)
+        match leader.commit(tx).await {
+            Ok(_) => removed.extend(is_listed.then(|| id.clone())),
+            // It has just come back, or an operator has removed it.
+            Err(store::Error::Conflict) => {}
+            Err(why) => return Err(why.into()),
+        }
     }
+    Ok(removed)
 }
 
 /// The change that is due for a member, if any.

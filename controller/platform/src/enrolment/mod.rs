@@ -1,14 +1,14 @@
 //! How a machine becomes a node: an operator makes a join token, the new machine brings it with a request for a
 //! certificate.
 //!
-//! * [`record`]: what is kept of tokens and members, and what they allow.
+//! * [`resource`]: what is kept of tokens and members, and what they allow.
 //! * `tokens`: creates, lists and revokes tokens. `enrol`: accepts a machine. `renewal`: certificates that stay valid.
 //!   `ephemeral`: forgets edges that are gone.
 
 mod enrol;
 mod ephemeral;
-pub mod record;
 mod renewal;
+pub mod resource;
 mod tokens;
 
 use std::{
@@ -18,6 +18,7 @@ use std::{
 
 pub use enrol::{Enrolled, Request, known_controllers};
 
+pub use ephemeral::forget_gone;
 pub use renewal::{keep_own, renew, renew_own};
 pub use tokens::NewToken;
 
@@ -38,8 +39,8 @@ pub struct Members {
     cx: Context,
     tenants: Tenants,
     enrolment: Shared,
-    tokens: Collection<record::Token>,
-    members: Collection<record::Member>,
+    tokens: Collection<resource::Token>,
+    members: Collection<resource::Member>,
 }
 
 impl Members {
@@ -81,7 +82,7 @@ pub struct Enrolment {
 pub enum Error {
     /// The token opens nothing.
     #[error(transparent)]
-    Token(#[from] record::Refused),
+    Token(#[from] resource::Refused),
     /// A name or an address cannot be used.
     #[error("{0}")]
     Invalid(String),
@@ -119,7 +120,7 @@ impl Enrolment {
         &self,
         request: &[u8],
         names: &[String],
-        kind: &record::Kind,
+        kind: &resource::Kind,
         now: SystemTime,
     ) -> Result<String, longspan_tls::Error> {
         let (authority, lifetime) = (&self.authority, self.lifetime);

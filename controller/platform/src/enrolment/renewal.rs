@@ -9,8 +9,8 @@ use longspan_proto::{ids::NodeId, text::hex};
 use longspan_tls::{Certificate, PeerCertificate, Role, authority::key_hash};
 use serde::de::DeserializeOwned;
 
-use super::{Enrolment, Error, record::Member};
-use longspan_core::state::{key::Key, record::Revocation};
+use super::{Enrolment, Error, resource::Member};
+use longspan_core::state::{key::Key, resource::Revocation};
 use longspan_store::{Store, decode};
 
 /// A certificate is renewed after this part of its life: one of a week every day.
@@ -51,7 +51,7 @@ pub async fn renew(
     signed.map_err(unusable)
 }
 
-/// A record of the store.
+/// A resource of the store.
 async fn find<T: DeserializeOwned>(store: &dyn Store, key: &Key) -> Result<Option<T>, Error> {
     let entry = store.get(&key.to_string()).await?;
     Ok(entry.and_then(|entry| decode(&entry.value)))

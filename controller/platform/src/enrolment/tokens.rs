@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use longspan_api::Event;
+use longspan_clock::unix_ms;
 use longspan_proto::join_token::{JoinToken, Role};
-use longspan_store::{Author, Resource, clock::unix_ms};
+use longspan_store::{Author, Resource};
 
 use super::{
     Enrolment, Error, Members,
-    record::{Kind, Place, Token},
+    resource::{Kind, Place, Token},
 };
 use crate::secrets::{random, secret_hash};
 

@@ -5,7 +5,8 @@
 use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt, future::join_all, stream};
-use longspan_core::state::{State, controls::record::Control, key::GroupId};
+use longspan_clock::unix_ms;
+use longspan_core::state::{State, controls::resource::Control, key::GroupId};
 use longspan_proto::{
     control::{
         JournalChange, JournalPage, JournalStatus, RoomEnd, WebhookCursor, group_query::Request,
@@ -13,7 +14,6 @@ use longspan_proto::{
     },
     ids::RoomName,
 };
-use longspan_store::clock::unix_ms;
 use tokio::time::sleep;
 
 use super::RoomLogs;

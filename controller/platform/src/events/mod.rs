@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use longspan_api::{self as api, Page};
+use longspan_clock::unix_ms;
 use longspan_core::state::{State, key::GroupId};
 use longspan_proto::{
     control::{
@@ -15,7 +16,6 @@ use longspan_proto::{
     },
     ids::RoomName,
 };
-use longspan_store::clock::unix_ms;
 use tokio::{sync::Semaphore, time::sleep};
 
 use crate::{

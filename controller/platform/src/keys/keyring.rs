@@ -3,12 +3,12 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use longspan_api::Applied;
+use longspan_clock::unix_ms;
 use longspan_core::state::{Keys, State};
 use longspan_proto::{
     control::{Confirm, Keyring, UserKey, UserKeys, query::Request, user_key},
     text::hex,
 };
-use longspan_store::clock::unix_ms;
 use tokio::time::sleep;
 
 use super::{Key, Material, PLACEHOLDER, SigningKeys, Stored, files, public::PublicKey};

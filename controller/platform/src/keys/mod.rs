@@ -17,9 +17,10 @@ use std::{
 };
 
 use longspan_api::{Applied, KeyKind, NewSigningKey, SigningKey};
+use longspan_clock::unix_ms;
 use longspan_core::state::State;
 use longspan_proto::{ids::Tenant, text::hex};
-use longspan_store::{Author, Collection, Limit, Resource, Transaction, clock::unix_ms};
+use longspan_store::{Author, Collection, Limit, Resource, Transaction};
 use serde::{Deserialize, Serialize};
 use tokio::{sync::Mutex, time::Instant};
 

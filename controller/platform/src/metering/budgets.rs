@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use longspan_api::{BudgetState, NetSpending, Spending, TariffRequest};
+use longspan_clock::unix_ms;
 use longspan_core::state::{State, Tariff};
 use longspan_proto::ids::Net;
-use longspan_records::usage::HOUR_MS;
-use longspan_store::{Author, Resource, Transaction, clock::unix_ms};
+use longspan_store::{Author, Resource, Transaction};
+use longspan_telemetry::usage::HOUR_MS;
 use metrics::{describe_gauge, gauge};
 
 use super::{

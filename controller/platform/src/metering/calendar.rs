@@ -1,7 +1,7 @@
 //! The names and starts of hours, days and months in UTC. Times are Unix ms. Pure.
 
 use chrono::{DateTime, Datelike, Months, NaiveDate, NaiveDateTime, NaiveTime};
-use longspan_records::usage::HOUR_MS;
+use longspan_telemetry::usage::HOUR_MS;
 
 pub const DAY_MS: u64 = 24 * HOUR_MS;
 

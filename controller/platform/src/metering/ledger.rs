@@ -18,9 +18,9 @@ use longspan_proto::{
     control::{BatchId, UsageBacklog, UsageBatch},
     ids::NodeId,
 };
-use longspan_records::usage::{HOUR_MS, MAX_AGE_MS, SLOT_MS};
 use longspan_routing::Overrides;
 use longspan_store::{Collection, Leader, MAX_OPERATIONS, Resource, Stored, Transaction};
+use longspan_telemetry::usage::{HOUR_MS, MAX_AGE_MS, SLOT_MS};
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 

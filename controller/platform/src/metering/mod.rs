@@ -20,14 +20,15 @@ use std::{collections::BTreeMap, sync::LazyLock, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use longspan_api as api;
+use longspan_clock::unix_ms;
 use longspan_core::state::{State, Tariff};
 use longspan_proto::{
     control::{BacklogQuery, answer::Reply, query::Request},
     features::USAGE,
     ids::NodeId,
 };
-use longspan_records::{INTERVAL, usage::HOUR_MS};
-use longspan_store::{Collection, clock::unix_ms};
+use longspan_store::Collection;
+use longspan_telemetry::{INTERVAL, usage::HOUR_MS};
 use tokio::{sync::Mutex, time::sleep};
 
 use self::{

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 use longspan_api::{IncompleteNode, UsageGrouping, UsageReport, UsageRow};
 use longspan_proto::ids::Tenant;
-use longspan_records::{Filter, INTERVAL, Kind, usage};
+use longspan_telemetry::{Filter, INTERVAL, Kind, usage};
 use tokio::sync::Semaphore;
 
 use super::{
@@ -15,8 +15,8 @@ use super::{
     why_uncollected,
 };
 use crate::Error;
+use longspan_clock::unix_ms;
 use longspan_core::state::State;
-use longspan_store::clock::unix_ms;
 
 /// Reports that are computed at once; further ones wait. Each may hold a month's totals in memory.
 static REPORTS: Semaphore = Semaphore::const_new(2);

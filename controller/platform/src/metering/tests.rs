@@ -8,11 +8,11 @@ use longspan_proto::{
     control::{BatchId, UsageBacklog, UsageBatch, UsageRow},
     ids::Net,
 };
-use longspan_records::{
-    Body, Record, Room,
+use longspan_routing::{LinkOverride, Overrides};
+use longspan_telemetry::{
+    Body, Room, Row,
     usage::{Backlog, SLOT_MS},
 };
-use longspan_routing::{LinkOverride, Overrides};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tempfile::TempDir;
 
@@ -136,7 +136,7 @@ async fn usage_counts_once_whatever_is_repeated_lost_or_restarted() {
                         ..Room::default()
                     };
                     used += room.sent_bytes;
-                    let mut record = Record::new(now_ms, 0, None, Body::Room(room));
+                    let mut record = Row::new(now_ms, 0, None, Body::Room(room));
                     record.tenant = "north".into();
                     backlog.add(&[record]);
                     file = backlog.encode();

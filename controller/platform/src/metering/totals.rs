@@ -6,8 +6,8 @@ use longspan_proto::{
     control::{UsageBatch, UsageRow},
     ids::{Net, NodeId},
 };
-use longspan_records::usage::SLOT_MS;
 use longspan_routing::Overrides;
+use longspan_telemetry::usage::SLOT_MS;
 use serde::{Deserialize, Serialize};
 
 /// The tenant of backbone traffic that belongs to no room. Like [`OTHER`] it is no valid name.

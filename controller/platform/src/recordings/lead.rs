@@ -4,12 +4,13 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, stream};
 use longspan_api::{RecordingState, RoomEvent, RoomEventType};
+use longspan_clock::unix_ms;
 use longspan_core::state::{State, jobs::RoomActivity};
 use longspan_proto::{
     control::Job,
     ids::{NodeId, RoomName},
 };
-use longspan_store::{Collection, Transaction, clock::unix_ms};
+use longspan_store::{Collection, Transaction};
 use metrics::{counter, gauge};
 use tokio::time::sleep;
 

@@ -2,13 +2,14 @@
 
 use aws_lc_rs::{constant_time::verify_slices_are_equal, hmac};
 use longspan_api::{RecordingLink, RecordingState};
+use longspan_clock::unix_ms;
 use longspan_core::state::jobs::RoomActivity;
 use longspan_proto::{
     control::FoundRecording,
     ids::{NodeId, RoomName, Tenant},
     text::hex,
 };
-use longspan_store::{Author, Resource, clock::unix_ms};
+use longspan_store::{Author, Resource};
 
 use super::{Recordings, recording::Recording, stores};
 use crate::{

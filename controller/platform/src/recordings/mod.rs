@@ -15,12 +15,13 @@ mod view;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use longspan_api::{self as api, Page};
+use longspan_clock::unix_ms;
 use longspan_core::state::jobs::RoomActivity;
 use longspan_proto::{
     ids::{RoomName, Tenant},
     text::hex,
 };
-use longspan_store::{Author, Collection, Resource, Table, clock::unix_ms};
+use longspan_store::{Author, Collection, Resource, Table};
 use metrics::{counter, describe_counter, describe_gauge};
 use tokio::time::sleep;
 

@@ -4,11 +4,11 @@ mod trail;
 
 use longspan_api::{DataKind, ResidencyAudit};
 use longspan_proto::ids::RoomName;
-use longspan_records::{Filter, Kind};
+use longspan_telemetry::{Filter, Kind};
 
 use self::trail::{Span, Trail};
 use crate::{Error, Services};
-use longspan_store::clock::unix_ms;
+use longspan_clock::unix_ms;
 
 /// The places of a room's data in the last `window_ms`.
 pub async fn audit(

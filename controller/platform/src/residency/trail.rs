@@ -6,7 +6,7 @@ use longspan_api::{
     DataKind, DataPlace, RecordGap, RequestedPolicy, ResidencyAudit, ResidencyScope, Role,
 };
 use longspan_proto::ids::RoomName;
-use longspan_records::{Body, INTERVAL, Record};
+use longspan_telemetry::{Body, INTERVAL, Row};
 
 use crate::telemetry::Coverage;
 
@@ -107,7 +107,7 @@ impl Trail {
     }
 
     /// Takes a record of the room, or of a node itself. Those of one node must come in the order of writing.
-    pub fn add(&mut self, node: &str, record: Record) {
+    pub fn add(&mut self, node: &str, record: Row) {
         let span = Span {
             from_ms: record.start_ms(),
             to_ms: record.at_ms,

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use longspan_api::{RestreamState, RoomEvent};
+use longspan_clock::unix_ms;
 use longspan_core::state::{State, jobs::RoomActivity};
 use longspan_proto::{
     control::{self, Job, job::Task},
     ids::{NodeId, RoomName},
 };
-use longspan_store::{Collection, Transaction, clock::unix_ms};
+use longspan_store::{Collection, Transaction};
 use metrics::gauge;
 
 use super::{

@@ -9,13 +9,14 @@ mod restream;
 mod tests;
 
 use longspan_api as api;
+use longspan_clock::unix_ms;
 use longspan_core::state::State;
 use longspan_proto::{
     destination::Destination,
     ids::{RoomName, Stream, Tenant},
     text::hex,
 };
-use longspan_store::{Author, Collection, Resource, Table, Transaction, clock::unix_ms};
+use longspan_store::{Author, Collection, Resource, Table, Transaction};
 use metrics::describe_gauge;
 
 pub use self::restream::Near;

@@ -9,6 +9,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use http::{Request, header};
 use longspan_api as api;
+use longspan_clock::unix_ms;
 use longspan_proto::{
     backoff::Backoff,
     control::RoomEvent,
@@ -16,7 +17,7 @@ use longspan_proto::{
     text::hex,
     time::Utc,
 };
-use longspan_store::{Author, Collection, Resource, clock::unix_ms};
+use longspan_store::{Author, Collection, Resource};
 use metrics::counter;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

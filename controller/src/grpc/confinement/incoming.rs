@@ -9,7 +9,7 @@ use longspan_tls::TenantScope;
 use super::outgoing::usage;
 use longspan_core::state::{
     Join, NodeMessage,
-    record::{self, NodeNet, TenantEdge},
+    resource::{self, NodeNet, TenantEdge},
 };
 
 /// Its first message. It restores nothing, because its generations and tables could exhaust the store's eras. The edge
@@ -23,7 +23,7 @@ pub fn join(scope: &TenantScope, join: Join) -> Join {
     });
     Join {
         // Nothing of the operator's is to connect to an address that it names, such as Prometheus.
-        node: record::Node {
+        node: resource::Node {
             quic: Vec::new(),
             nets: nets.collect(),
             http: String::new(),
@@ -83,7 +83,7 @@ fn answer(tenant: &str, reply: Reply) -> Option<Reply> {
     Some(match reply {
         Reply::Error(_) | Reply::Done(_) | Reply::Participants(_) | Reply::Connections(_) => reply,
         Reply::Usage(it) => Reply::Usage(usage(tenant, it)),
-        // `platform::node_records` checks each record as it decodes them.
+        // `platform::node_telemetry` checks each record as it decodes them.
         Reply::Records(_) => reply,
         // What it sends over its links is the tenant's cost, not the operator's.
         Reply::Backlog(mut backlog) => {

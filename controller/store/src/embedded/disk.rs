@@ -29,7 +29,7 @@ const FORMAT: u64 = 1;
 
 /// Exists only while [`Disk::probe`] runs.
 const PROBE: TableDefinition<(), &[u8]> = TableDefinition::new("probe");
-/// A disk that was full must accept this much before it is used again. It is more than the records of a node with
+/// A disk that was full must accept this much before it is used again. It is more than the resources of a node with
 /// 1,000 rooms, the longest common write.
 const PROBE_BYTES: usize = 1 << 20;
 

@@ -35,7 +35,7 @@ use super::{Entry, Error, LeaseId, Order, Revision, Snapshot, Store, Txn, Watch,
 const PAGE: usize = 1_000;
 /// etcd counts all remaining keys for each answer, so further answers are larger: up to this many keys …
 const MAX_PAGE: usize = 16_000;
-/// … or about this many bytes, by the size of the records so far.
+/// … or about this many bytes, by the size of the resources so far.
 const PAGE_BYTES: usize = 4 << 20;
 /// Batches that wait for one watcher; further ones wait in etcd.
 const WATCH_QUEUE: usize = 1_024;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use longspan_core::state::{Input, State, record};
+use longspan_core::state::{Input, State, resource};
 
 use super::{CAMPAIGN_EVERY, Event};
 use crate::world::{self, World};
@@ -38,7 +38,7 @@ impl World {
         let lease = self.control_plane.new_lease(&mut self.rng);
         let ttl = self.control_plane.limits.election_ttl;
         let now = self.now;
-        let record = record::Election {
+        let record = resource::Election {
             id: self.control_plane.controllers[c].id.clone(),
             url: String::new(),
             http: None,

@@ -49,7 +49,7 @@ impl State {
     fn groups_without_replacement(&self, relay: &NodeId) -> BTreeMap<usize, usize> {
         let (backbone, loads) = (self.backbone(), Loads::new());
         let mut groups = BTreeMap::new();
-        for group in self.groups.known.values().map(|known| &known.record) {
+        for group in self.groups.known.values().map(|known| &known.resource) {
             let members: Vec<NodeId> = group.members.iter().map(|it| it.node.clone()).collect();
             let requirements = Requirements {
                 region: &group.region,

@@ -1,9 +1,9 @@
 //! Placement groups: the relays that replicate the logs of rooms.
 //!
-//! A record takes effect, and is sent to relays, once it is committed. Relays keep copies on their disks,
+//! A resource takes effect, and is sent to relays, once it is committed. Relays keep copies on their disks,
 //! which restore a store that has lost some.
 //!
-//! * here: records, from and to the store. `reconcile`: changes of members, new groups.
+//! * here: resources, from and to the store. `reconcile`: changes of members, new groups.
 //! * `room_placement`: which group a room is placed in. `push`: what relays and rooms are sent.
 //! * `view`: what operators see.
 
@@ -31,14 +31,14 @@ use super::{
     commit::Change,
     key::{GroupId, Key},
     pool::Pool,
-    record,
+    resource,
 };
 use longspan_store::Error;
 
 /// Events are gathered for this long before groups are reconciled: a relay that dies changes dozens of
 /// groups at once.
 const RECONCILE_DELAY: Duration = Duration::from_millis(100);
-/// Records from relays' disks that are restored in one commit. The rest waits for the next.
+/// Resources from relays' disks that are restored in one commit. The rest waits for the next.
 const MAX_RESTORED: usize = 64;
 /// The pause before a failed commit is repeated.
 const RETRY: Duration = Duration::from_secs(1);
@@ -50,19 +50,19 @@ pub(super) struct Groups {
     wanted: BTreeSet<Pool>,
     /// A commit of new groups is under way.
     creating: bool,
-    /// A commit of records from relays' disks is under way.
+    /// A commit of resources from relays' disks is under way.
     restoring: bool,
     /// Since when members' relays are missing.
     missing: BTreeMap<NodeId, Time>,
     due: Option<Time>,
     rings: HashMap<Pool, Ring>,
-    /// Records changed since the router was told which relays share a group.
+    /// Resources changed since the router was told which relays share a group.
     peers_changed: bool,
 }
 
 struct Known {
-    record: record::Group,
-    /// The store has this record.
+    resource: resource::Group,
+    /// The store has this resource.
     is_stored: bool,
     commit_pending: bool,
     /// What the group waits for, or why it cannot be repaired.
@@ -81,27 +81,27 @@ impl Groups {
         self.due = Some(self.due.map_or(at, |due| due.min(at)));
     }
 
-    fn insert(&mut self, id: GroupId, record: record::Group, is_stored: bool) {
+    fn insert(&mut self, id: GroupId, resource: resource::Group, is_stored: bool) {
         let known = self.known.entry(id);
         let known = known.or_insert_with(|| {
             self.rings.clear();
             Known {
-                record: record.clone(),
+                resource: resource.clone(),
                 is_stored,
                 commit_pending: false,
                 waits_for: None,
                 members_sent: Vec::new(),
             }
         });
-        (known.record, known.is_stored) = (record, is_stored);
+        (known.resource, known.is_stored) = (resource, is_stored);
         self.peers_changed = true;
     }
 
-    /// Whether the known record is older than `age`, or there is none.
+    /// Whether the known resource is older than `age`, or there is none.
     fn is_older(&self, id: GroupId, age: (u16, u64)) -> bool {
         self.known
             .get(&id)
-            .is_none_or(|known| known.record.age() < age)
+            .is_none_or(|known| known.resource.age() < age)
     }
 }
 
@@ -110,8 +110,8 @@ impl State {
         self.groups.known.keys().copied().collect()
     }
 
-    pub(super) fn group_record(&self, id: GroupId) -> Option<&record::Group> {
-        self.groups.known.get(&id).map(|known| &known.record)
+    pub(super) fn group_resource(&self, id: GroupId) -> Option<&resource::Group> {
+        self.groups.known.get(&id).map(|known| &known.resource)
     }
 
     /// Creates the groups that a pool lacks, for rooms that are to come. Returns whether it lacks any.
@@ -128,32 +128,32 @@ impl State {
         self.groups.schedule(now.time + RECONCILE_DELAY);
     }
 
-    /// A group's record was written, by this controller or anybody else.
-    pub(super) fn group_stored(&mut self, now: Now, id: GroupId, stored: record::Group) {
+    /// A group's resource was written, by this controller or anybody else.
+    pub(super) fn group_stored(&mut self, now: Now, id: GroupId, stored: resource::Group) {
         if self.groups.is_older(id, stored.age()) {
             self.groups.insert(id, stored, true);
         } else if let Some(known) = self.groups.known.get_mut(&id) {
-            // An older record from a backup is overwritten with the known one.
-            known.is_stored = known.record == stored;
+            // An older resource from a backup is overwritten with the known one.
+            known.is_stored = known.resource == stored;
         }
         self.check_groups_soon(now);
     }
 
-    /// All records were read from the store.
+    /// All resources were read from the store.
     pub(super) fn compare_groups(&mut self, now: Now) {
         (self.groups.creating, self.groups.restoring) = (false, false);
         for (id, known) in &mut self.groups.known {
             let stored = self.mirror.get(&Key::Group(*id));
             let stored =
-                stored.and_then(|stored| longspan_store::decode::<record::Group>(&stored.value));
-            known.is_stored = stored.as_ref() == Some(&known.record);
+                stored.and_then(|stored| longspan_store::decode::<resource::Group>(&stored.value));
+            known.is_stored = stored.as_ref() == Some(&known.resource);
             known.commit_pending = false;
         }
         self.check_groups_soon(now);
     }
 
-    /// Groups are never deleted: a record that was deleted by hand is written again.
-    pub(super) fn group_record_deleted(&mut self, now: Now, id: GroupId) {
+    /// Groups are never deleted: a resource that was deleted by hand is written again.
+    pub(super) fn group_resource_deleted(&mut self, now: Now, id: GroupId) {
         if let Some(known) = self.groups.known.get_mut(&id) {
             known.is_stored = false;
             self.check_groups_soon(now);
@@ -162,12 +162,12 @@ impl State {
 
     /// The disk id of a node that joins; 0 if another relay has the id already. With a copied log file
     /// one member would vote twice.
-    pub(super) fn accept_disk(&mut self, node: &record::Node, disk: u64) -> u64 {
+    pub(super) fn accept_disk(&mut self, node: &resource::Node, disk: u64) -> u64 {
         if disk == 0 || node.role != Role::Relay {
             return 0;
         }
         let member_with_disk = |is_same_node: bool| {
-            let mut members = self.groups.known.values().flat_map(|k| k.record.all());
+            let mut members = self.groups.known.values().flat_map(|k| k.resource.all());
             members.find(move |m| m.disk == disk && (m.node == node.id) == is_same_node)
         };
         let other_member = member_with_disk(false).map(|member| member.node.clone());
@@ -226,7 +226,7 @@ impl State {
         self.check_groups_soon(now);
     }
 
-    /// Whether the relay's record was newer; the error says why it is rejected.
+    /// Whether the relay's resource was newer; the error says why it is rejected.
     fn restore_group(&mut self, node: &NodeId, disk: u64, held: HeldGroup) -> Result<bool, String> {
         let id = held.id;
         let mut named = held.members.iter().chain(&held.leaving);
@@ -234,15 +234,15 @@ impl State {
             return Err(format!("group {id} does not list {node} with this disk"));
         }
         let stored = self.mirror.get(&Key::Group(id));
-        if stored.is_some_and(|s| longspan_store::decode::<record::Group>(&s.value).is_none()) {
+        if stored.is_some_and(|s| longspan_store::decode::<resource::Group>(&s.value).is_none()) {
             return Err(format!(
-                "the record of group {id} was written by a newer version"
+                "the resource of group {id} was written by a newer version"
             ));
         }
         if !self.groups.is_older(id, (held.era, held.revision)) {
             return Ok(false);
         }
-        let known = self.groups.known.get(&id).map(|known| &known.record);
+        let known = self.groups.known.get(&id).map(|known| &known.resource);
         let limit = self.limits.groups;
         if known.is_none() && self.groups.known.len() >= limit {
             return Err(format!(
@@ -257,7 +257,7 @@ impl State {
         let numbers = held.members.iter().chain(&held.leaving).map(|m| m.number);
         let highest = numbers.chain(held.born.iter().copied()).max().unwrap_or(0);
         let next = highest.max(held.revision + 2) + 1;
-        let record = record::Group {
+        let resource = resource::Group {
             region,
             // Relays do not store it either. Rooms with a residency leave a group that has lost its own.
             residency: known.map(|it| it.residency.clone()).unwrap_or_default(),
@@ -268,7 +268,7 @@ impl State {
             born: held.born,
             leaving: held.leaving,
         };
-        self.groups.insert(id, record, false);
+        self.groups.insert(id, resource, false);
         Ok(true)
     }
 
@@ -300,7 +300,7 @@ impl State {
     }
 
     /// The region of most members, as far as they are known: relays do not store the group's region.
-    fn region_of(&self, members: &[record::Member], node: &NodeId) -> Option<Region> {
+    fn region_of(&self, members: &[resource::Member], node: &NodeId) -> Option<Region> {
         let mut count: BTreeMap<&Region, usize> = BTreeMap::new();
         let known = members.iter().filter_map(|m| self.nodes.get(&m.node));
         for node in known.chain(self.nodes.get(node)) {
@@ -310,10 +310,10 @@ impl State {
         most.map(|(region, _)| region.clone())
     }
 
-    /// Writes records of groups in one commit, and `groups/last` where it has to rise.
+    /// Writes resources of groups in one commit, and `groups/last` where it has to rise.
     fn commit_groups(
         &mut self,
-        groups: Vec<(GroupId, record::Group)>,
+        groups: Vec<(GroupId, resource::Group)>,
         change: GroupsChange,
         event: Option<Event>,
     ) {
@@ -324,20 +324,20 @@ impl State {
         }
         let stored = self.mirror.get(&Key::LastGroup);
         let last = stored.map(|stored| {
-            let last: Option<record::LastGroup> = longspan_store::decode(&stored.value);
+            let last: Option<resource::LastGroup> = longspan_store::decode(&stored.value);
             last.map(|last| last.id)
         });
         if let Some(None) = last {
             // Written by a newer program: any id may be in use.
             return;
         }
-        let mut records = Vec::new();
+        let mut resources = Vec::new();
         if let Some(id) = highest.filter(|id| last.flatten() < Some(*id)) {
-            let value = longspan_store::encode(&record::LastGroup { id });
-            records.push((Key::LastGroup, Some(value)));
+            let value = longspan_store::encode(&resource::LastGroup { id });
+            resources.push((Key::LastGroup, Some(value)));
         }
-        for (id, record) in &groups {
-            records.push((Key::Group(*id), Some(longspan_store::encode(record))));
+        for (id, resource) in &groups {
+            resources.push((Key::Group(*id), Some(longspan_store::encode(resource))));
             if let Some(known) = self.groups.known.get_mut(id) {
                 known.commit_pending = true;
             }
@@ -350,7 +350,7 @@ impl State {
         let ids = groups.into_iter().map(|(id, _)| id).collect();
         self.commit(Change {
             initiator: Initiator::Groups(ids, change),
-            records,
+            resources,
             condition: None,
             event,
             audit_actor: None,
@@ -392,11 +392,11 @@ impl State {
     fn new_group_ids(&self, count: usize) -> Vec<GroupId> {
         let last = self.mirror.get(&Key::LastGroup);
         let last =
-            last.and_then(|stored| longspan_store::decode::<record::LastGroup>(&stored.value));
+            last.and_then(|stored| longspan_store::decode::<resource::LastGroup>(&stored.value));
         let known = self.groups.known.keys().next_back().copied();
         let mut last = last.map(|last| last.id).max(known);
         let next = || {
-            let issued = last.map(|generation| record::Issued {
+            let issued = last.map(|generation| resource::Issued {
                 generation,
                 hls_base: 0,
             });

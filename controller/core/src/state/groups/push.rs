@@ -1,4 +1,4 @@
-//! Sends relays the records of their groups, and rooms the members of theirs.
+//! Sends relays the resources of their groups, and rooms the members of theirs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,10 +7,10 @@ use longspan_proto::{
     ids::{NodeId, RoomName},
 };
 
-use super::super::{Output, State, key::GroupId, record};
+use super::super::{Output, State, key::GroupId, resource};
 
 impl State {
-    /// Sends each relay the records of its groups if they changed since it was last sent them, and tells
+    /// Sends each relay the resources of its groups if they changed since it was last sent them, and tells
     /// the router which relays share a group.
     pub(super) fn push_groups(&mut self) {
         if std::mem::take(&mut self.groups.peers_changed) {
@@ -19,7 +19,7 @@ impl State {
         }
         let mut by_node: BTreeMap<&NodeId, BTreeSet<GroupId>> = BTreeMap::new();
         for (id, known) in &self.groups.known {
-            for member in known.record.all() {
+            for member in known.resource.all() {
                 by_node.entry(&member.node).or_default().insert(*id);
             }
         }
@@ -39,10 +39,10 @@ impl State {
         }
     }
 
-    /// Sends a relay that has joined the records of its groups.
+    /// Sends a relay that has joined the resources of its groups.
     pub(in super::super) fn push_groups_to(&mut self, node: &NodeId) {
         let named = self.groups.known.iter().filter_map(|(id, known)| {
-            let mut all = known.record.all();
+            let mut all = known.resource.all();
             all.any(|member| member.node == *node).then_some(*id)
         });
         let mut list: BTreeSet<GroupId> = named.collect();
@@ -54,9 +54,9 @@ impl State {
 
     fn push_group_list(&mut self, id: &NodeId, list: BTreeSet<GroupId>) {
         let known = &self.groups.known;
-        let groups: Vec<(GroupId, &record::Group)> = list
+        let groups: Vec<(GroupId, &resource::Group)> = list
             .into_iter()
-            .filter_map(|id| Some((id, &known.get(&id)?.record)))
+            .filter_map(|id| Some((id, &known.get(&id)?.resource)))
             .collect();
         let ages: Vec<(GroupId, (u16, u64))> = groups
             .iter()
@@ -78,7 +78,7 @@ impl State {
             groups: groups.collect(),
             has_residency,
         };
-        // The records name nodes, which the relay has to know first.
+        // The resources name nodes, which the relay has to know first.
         if self.directory_due.is_some() && self.grace.until().is_none() {
             self.push_directory();
         }
@@ -91,8 +91,8 @@ impl State {
     fn group_peers(&self) -> BTreeSet<(NodeId, NodeId)> {
         let mut pairs = BTreeSet::new();
         for known in self.groups.known.values() {
-            for a in known.record.all() {
-                let others = known.record.all().filter(|b| a.node < b.node);
+            for a in known.resource.all() {
+                let others = known.resource.all().filter(|b| a.node < b.node);
                 pairs.extend(others.map(|b| (a.node.clone(), b.node.clone())));
             }
         }
@@ -128,15 +128,15 @@ impl State {
             return Vec::new();
         };
         let report = self.group_report(id);
-        let leads = |m: &&record::Member| report.as_ref().is_some_and(|r| r.leader == m.number);
-        let votes = |m: &&record::Member| {
+        let leads = |m: &&resource::Member| report.as_ref().is_some_and(|r| r.leader == m.number);
+        let votes = |m: &&resource::Member| {
             let report = report.as_ref();
             report.is_none_or(|report| report.voters.contains(&m.number))
         };
-        let leader = known.record.all().filter(leads);
-        let leaving = known.record.leaving.iter().filter(votes);
+        let leader = known.resource.all().filter(leads);
+        let leaving = known.resource.leaving.iter().filter(votes);
         let mut nodes: Vec<NodeId> = Vec::new();
-        for member in leader.chain(&known.record.members).chain(leaving) {
+        for member in leader.chain(&known.resource.members).chain(leaving) {
             if !nodes.contains(&member.node) {
                 nodes.push(member.node.clone());
             }
@@ -151,8 +151,8 @@ impl State {
     }
 }
 
-fn to_control(id: GroupId, group: &record::Group) -> control::PlacementGroup {
-    let member = |member: &record::Member| control::GroupMember {
+fn to_control(id: GroupId, group: &resource::Group) -> control::PlacementGroup {
+    let member = |member: &resource::Member| control::GroupMember {
         number: member.number,
         node: member.node.to_string(),
         disk: member.disk,

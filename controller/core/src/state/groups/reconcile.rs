@@ -11,7 +11,7 @@ use super::{
         calls::GroupsChange,
         key::GroupId,
         pool::{Pool, is_allowed},
-        record,
+        resource,
     },
     MAX_RESTORED, RECONCILE_DELAY,
 };
@@ -40,7 +40,7 @@ impl State {
 
     /// Notes since when members' relays are missing, and wakes when the next one is to be replaced.
     fn track_missing_relays(&mut self, now: Time) {
-        let all = self.groups.known.values().flat_map(|k| k.record.all());
+        let all = self.groups.known.values().flat_map(|k| k.resource.all());
         let missing: BTreeSet<NodeId> = all
             .map(|member| &member.node)
             .filter(|node| !self.nodes.contains_key(*node))
@@ -58,8 +58,8 @@ impl State {
 
     fn repair_groups(&mut self, now: Time) {
         let mut loads = self.group_loads();
-        let mut changes: Vec<(GroupId, record::Group, Event)> = Vec::new();
-        let mut restored: Vec<(GroupId, record::Group)> = Vec::new();
+        let mut changes: Vec<(GroupId, resource::Group, Event)> = Vec::new();
+        let mut restored: Vec<(GroupId, resource::Group)> = Vec::new();
         let mut waits: Vec<(GroupId, Option<String>)> = Vec::new();
         let backbone = self.backbone();
         for (id, known) in &self.groups.known {
@@ -68,18 +68,18 @@ impl State {
             }
             if !known.is_stored {
                 if !self.groups.restoring && restored.len() < MAX_RESTORED {
-                    restored.push((*id, known.record.clone()));
+                    restored.push((*id, known.resource.clone()));
                 }
                 continue;
             }
             let report = self.group_report(*id);
             // A relay that has returned with another country leaves like one that drains.
-            let has_emigrated = |member: &record::Member| {
+            let has_emigrated = |member: &resource::Member| {
                 let node = self.nodes.get(&member.node);
-                node.is_some_and(|node| !is_allowed(&known.record.residency, &node.info))
+                node.is_some_and(|node| !is_allowed(&known.resource.residency, &node.info))
             };
             let facts = GroupFacts {
-                group: &known.record,
+                group: &known.resource,
                 member_state: &|member| match self.member_state(member, now) {
                     MemberState::Present if has_emigrated(member) => MemberState::Draining,
                     state => state,
@@ -89,23 +89,23 @@ impl State {
                 loads: &loads,
             };
             let requirements = Requirements {
-                region: &known.record.region,
-                residency: &known.record.countries(),
+                region: &known.resource.region,
+                residency: &known.resource.countries(),
             };
             match placement::next_step(&facts, requirements) {
                 Step::None => waits.push((*id, None)),
                 Step::Wait(why) => waits.push((*id, Some(why))),
-                Step::Change(record, reason) => {
-                    let newest = record.members.last();
-                    if let Some(new) = newest.filter(|m| m.number >= known.record.next) {
+                Step::Change(resource, reason) => {
+                    let newest = resource.members.last();
+                    if let Some(new) = newest.filter(|m| m.number >= known.resource.next) {
                         *loads.entry(new.node.clone()).or_default() += 1;
                     }
                     let event = Event::GroupChanged {
                         group: id.to_string(),
-                        revision: record.revision,
+                        revision: resource.revision,
                         reason,
                     };
-                    changes.push((*id, *record, event));
+                    changes.push((*id, *resource, event));
                 }
             }
         }
@@ -115,8 +115,8 @@ impl State {
                 known.waits_for = why;
             }
         }
-        for (id, record, event) in changes {
-            self.commit_groups(vec![(id, record)], GroupsChange::Members, Some(event));
+        for (id, resource, event) in changes {
+            self.commit_groups(vec![(id, resource)], GroupsChange::Members, Some(event));
         }
         if !restored.is_empty() {
             self.commit_groups(restored, GroupsChange::Restored, None);
@@ -145,8 +145,8 @@ impl State {
                 region: pool.region.to_string(),
                 groups: ids.iter().map(ToString::to_string).collect(),
             };
-            let records = members.into_iter().map(|relays| new_group(&pool, relays));
-            let groups: Vec<_> = ids.into_iter().zip(records).collect();
+            let resources = members.into_iter().map(|relays| new_group(&pool, relays));
+            let groups: Vec<_> = ids.into_iter().zip(resources).collect();
             if !groups.is_empty() {
                 self.commit_groups(groups, GroupsChange::Created(pool), Some(event));
             }
@@ -165,7 +165,7 @@ impl State {
         };
         let relays = self.nodes.values().filter(is_usable).count();
         let known = &self.groups.known;
-        let existing = known.values().filter(|k| pool.has(&k.record));
+        let existing = known.values().filter(|k| pool.has(&k.resource));
         let missing = relays
             .min(placement::MAX_GROUPS)
             .saturating_sub(existing.count());
@@ -187,7 +187,7 @@ impl State {
     /// The number of groups per relay, without those that it leaves.
     fn group_loads(&self) -> Loads {
         let mut loads: Loads = BTreeMap::new();
-        for member in self.groups.known.values().flat_map(|k| &k.record.members) {
+        for member in self.groups.known.values().flat_map(|k| &k.resource.members) {
             *loads.entry(member.node.clone()).or_default() += 1;
         }
         loads
@@ -207,7 +207,7 @@ impl State {
         Backbone::new(sites, |a, b| self.router.rtt_us(a, b))
     }
 
-    pub(super) fn member_state(&self, member: &record::Member, now: Time) -> MemberState {
+    pub(super) fn member_state(&self, member: &resource::Member, now: Time) -> MemberState {
         let Some(node) = self.nodes.get(&member.node) else {
             let since = self.groups.missing.get(&member.node);
             return match since.is_none_or(|since| now < *since + self.limits.member_grace) {
@@ -226,7 +226,7 @@ impl State {
     pub(super) fn group_status(
         &self,
         id: GroupId,
-        member: &record::Member,
+        member: &resource::Member,
     ) -> Option<&GroupStatus> {
         let node = self.nodes.get(&member.node)?;
         let is_member = node.conn.is_some() && node.disk == Some(member.disk);
@@ -238,7 +238,7 @@ impl State {
     /// later leader.
     pub(in super::super) fn group_report(&self, id: GroupId) -> Option<LeaderReport> {
         let known = self.groups.known.get(&id)?;
-        let all = known.record.all();
+        let all = known.resource.all();
         let statuses: Vec<&GroupStatus> = all
             .filter_map(|member| self.group_status(id, member))
             .collect();
@@ -255,12 +255,12 @@ impl State {
     }
 }
 
-fn new_group(pool: &Pool, relays: Vec<(NodeId, u64)>) -> record::Group {
-    let members: Vec<record::Member> = (1..)
+fn new_group(pool: &Pool, relays: Vec<(NodeId, u64)>) -> resource::Group {
+    let members: Vec<resource::Member> = (1..)
         .zip(relays)
-        .map(|(number, (node, disk))| record::Member { number, node, disk })
+        .map(|(number, (node, disk))| resource::Member { number, node, disk })
         .collect();
-    record::Group {
+    resource::Group {
         region: pool.region.clone(),
         residency: pool.residency.clone(),
         era: 1,

@@ -1,4 +1,4 @@
-//! Creates the records of rooms in use, and places each room once in a group of its region, by the
+//! Creates the resources of rooms in use, and places each room once in a group of its region, by the
 //! consistent-hash ring over that region's groups. A room whose residency binds its log has groups of that residency.
 
 use longspan_proto::ids::{Generation, RoomName};
@@ -10,7 +10,7 @@ use super::super::{
     commit::Change,
     key::{GroupId, Key},
     pool::{Pool, is_allowed},
-    record,
+    resource,
 };
 use longspan_store::{Compare, Error};
 
@@ -18,9 +18,9 @@ use longspan_store::{Compare, Error};
 const MAX_RETRIES: u32 = 5;
 
 impl Room {
-    /// The record that the store should have.
-    pub(in super::super) fn record(&self) -> record::Room {
-        record::Room {
+    /// The resource that the store should have.
+    pub(in super::super) fn resource(&self) -> resource::Room {
+        resource::Room {
             created_ms: self.created_ms,
             group: self.group,
             moved: self.moved,
@@ -31,7 +31,7 @@ impl Room {
 }
 
 impl State {
-    /// Places all rooms that have no record or no group.
+    /// Places all rooms that have no resource or no group.
     pub(in super::super) fn place_rooms(&mut self, now: Now) {
         let is_stored = |name: &RoomName| self.mirror.contains_key(&Key::Room(name.clone()));
         let rooms = self.rooms.iter();
@@ -51,7 +51,7 @@ impl State {
         }
     }
 
-    /// Creates the record of a room in use if there is none, and places the room in a group if it is in
+    /// Creates the resource of a room in use if there is none, and places the room in a group if it is in
     /// none. Where groups are missing, they are requested; the room is placed when they exist.
     pub(in super::super) fn place_room(&mut self, now: Now, name: &RoomName) {
         self.try_to_place(now, name, 0);
@@ -80,20 +80,20 @@ impl State {
             return;
         };
         room.commit_pending = true;
-        let record = record::Room {
+        let resource = resource::Room {
             created_ms: match room.created_ms {
                 0 => now.unix_ms,
                 known => known,
             },
             group,
-            ..room.record()
+            ..room.resource()
         };
         self.commit(Change {
             initiator: Initiator::Placement {
                 room: name.clone(),
                 attempt,
             },
-            records: vec![(key, Some(longspan_store::encode(&record)))],
+            resources: vec![(key, Some(longspan_store::encode(&resource)))],
             condition: group.map(|group| Compare::Present(Key::Group(group).to_string())),
             event: None,
             audit_actor: None,
@@ -147,7 +147,7 @@ impl State {
         let relays = self.nodes.values().filter(is_usable).map(|node| &node.info);
         let first_edge = room.edges.iter().min_by_key(|(_, edge)| edge.since_ms);
         let first_edge = first_edge.map(|(edge, _)| edge);
-        let publisher = room.streams.values().next().map(|s| &s.record.origin);
+        let publisher = room.streams.values().next().map(|s| &s.resource.origin);
         let leader = || Some(self.group_leader(room.group?)?.0);
         let at = &self
             .nodes
@@ -167,7 +167,7 @@ impl State {
     fn group_on_ring(&mut self, pool: &Pool, room: &RoomName) -> Option<GroupId> {
         let known = &self.groups.known;
         let ring = self.groups.rings.entry(pool.clone()).or_insert_with(|| {
-            let here = known.iter().filter(|(_, k)| pool.has(&k.record));
+            let here = known.iter().filter(|(_, k)| pool.has(&k.resource));
             Ring::new(here.map(|(id, _)| id.0))
         });
         ring.group(room).map(Generation)

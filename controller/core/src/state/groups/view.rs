@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use longspan_api::{Group, GroupMember, GroupState, MemberRole, MemberStatus, NodeGroup};
 use longspan_proto::ids::{Generation, NodeId};
 
-use super::super::{State, key::GroupId, record};
+use super::super::{State, key::GroupId, resource};
 use crate::placement::{LeaderReport, MEMBERS, MemberState};
 
 impl State {
@@ -27,7 +27,7 @@ impl State {
 
     /// The relay that leads a group, and its generation.
     pub fn group_leader(&self, id: GroupId) -> Option<(&NodeId, Generation)> {
-        let group = &self.groups.known.get(&id)?.record;
+        let group = &self.groups.known.get(&id)?.resource;
         let number = self.group_report(id)?.leader;
         let leader = group.all().find(|member| member.number == number)?;
         let status = self.group_status(id, leader)?;
@@ -36,12 +36,12 @@ impl State {
 
     fn group_view(&self, id: GroupId, rooms: usize) -> Option<Group> {
         let known = self.groups.known.get(&id)?;
-        let group = &known.record;
+        let group = &known.resource;
         let report = self.group_report(id);
         let report = report.as_ref();
         let leader = self.group_leader(id);
         let member = |leaving: bool| {
-            move |member: &record::Member| {
+            move |member: &resource::Member| {
                 let status = self.group_status(id, member);
                 GroupMember {
                     number: member.number,
@@ -80,16 +80,16 @@ impl State {
         })
     }
 
-    fn halt_reason(&self, id: GroupId, member: &record::Member) -> Option<String> {
+    fn halt_reason(&self, id: GroupId, member: &resource::Member) -> Option<String> {
         let status = self.group_status(id, member)?;
         Some(status.halted.clone()).filter(|why| !why.is_empty())
     }
 
-    fn group_state(&self, group: &record::Group, report: Option<&LeaderReport>) -> GroupState {
+    fn group_state(&self, group: &resource::Group, report: Option<&LeaderReport>) -> GroupState {
         let Some(report) = report else {
             return GroupState::Stopped;
         };
-        let votes = |m: &&record::Member| {
+        let votes = |m: &&resource::Member| {
             report.voters.contains(&m.number) && self.member_state(m, self.now.time).is_alive()
         };
         let is_settled = group.leaving.is_empty()
@@ -109,7 +109,7 @@ impl State {
         let known = self.groups.known.iter();
         let states = known.map(|(id, known)| {
             let report = self.group_report(*id);
-            self.group_state(&known.record, report.as_ref())
+            self.group_state(&known.resource, report.as_ref())
         });
         states.fold([0; 3], |[all, reduced, stopped], state| {
             [
@@ -121,7 +121,7 @@ impl State {
     }
 
     pub(in super::super) fn is_group_member(&self, node: &NodeId) -> bool {
-        let mut all = self.groups.known.values().flat_map(|k| k.record.all());
+        let mut all = self.groups.known.values().flat_map(|k| k.resource.all());
         all.any(|member| member.node == *node)
     }
 
@@ -130,8 +130,8 @@ impl State {
         let mut memberships: BTreeMap<&NodeId, Vec<NodeGroup>> = BTreeMap::new();
         for (id, known) in &self.groups.known {
             let report = self.group_report(*id);
-            let leaving = known.record.leaving.iter().map(|member| (member, true));
-            let members = known.record.members.iter().map(|member| (member, false));
+            let leaving = known.resource.leaving.iter().map(|member| (member, true));
+            let members = known.resource.members.iter().map(|member| (member, false));
             for (member, leaving) in members.chain(leaving) {
                 memberships
                     .entry(&member.node)
@@ -145,12 +145,12 @@ impl State {
                     });
             }
         }
-        // Groups that a relay reports although their records do not name it.
+        // Groups that a relay reports although their resources do not name it.
         for node in self.nodes.values() {
             let id = &node.info.id;
             let is_named = |group: &GroupId| {
-                let record = self.group_record(*group);
-                record.is_some_and(|group| group.all().any(|m| m.node == *id))
+                let resource = self.group_resource(*group);
+                resource.is_some_and(|group| group.all().any(|m| m.node == *id))
             };
             for group in node.held_groups.iter().filter(|group| !is_named(group)) {
                 memberships.entry(id).or_default().push(NodeGroup {

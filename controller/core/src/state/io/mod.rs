@@ -35,11 +35,11 @@ pub type CallId = u64;
 pub enum Input {
     /// This controller was elected, or reaches the store again after losing it.
     Leading {
-        /// The revision of the election record.
+        /// The revision of the election resource.
         election: Revision,
         /// The store's era.
         era: u16,
-        /// All records below [`READ_TO_LEAD`](super::key::READ_TO_LEAD).
+        /// All resources below [`READ_TO_LEAD`](super::key::READ_TO_LEAD).
         snapshot: Snapshot,
     },
     /// The election's lease was renewed at this time and lasts its TTL from then on.

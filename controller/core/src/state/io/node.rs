@@ -7,15 +7,15 @@ use longspan_topology::routes::{Routes, Version};
 
 use super::super::{
     key::GroupId,
-    record::{self, TransferId},
+    resource::{self, TransferId},
 };
 use longspan_store::LeaseId;
 
 /// A node's first message. It restores what the controller or its store may have lost.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Join {
-    /// The node's own record.
-    pub node: record::Node,
+    /// The node's own resource.
+    pub node: resource::Node,
     /// The session it had, or 0.
     pub session: LeaseId,
     /// The highest generation it has seen.
@@ -47,21 +47,21 @@ pub struct Caller {
     pub address: String,
 }
 
-/// A placement group as stored on a relay's disk; the fields are those of [`record::Group`].
+/// A placement group as stored on a relay's disk; the fields are those of [`resource::Group`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HeldGroup {
     /// The group.
     pub id: GroupId,
-    /// See [`record::Group::era`].
+    /// See [`resource::Group::era`].
     pub era: u16,
-    /// See [`record::Group::revision`].
+    /// See [`resource::Group::revision`].
     pub revision: u64,
-    /// See [`record::Group::members`].
-    pub members: Vec<record::Member>,
-    /// See [`record::Group::born`].
+    /// See [`resource::Group::members`].
+    pub members: Vec<resource::Member>,
+    /// See [`resource::Group::born`].
     pub born: Vec<u64>,
-    /// See [`record::Group::leaving`].
-    pub leaving: Vec<record::Member>,
+    /// See [`resource::Group::leaving`].
+    pub leaving: Vec<resource::Member>,
 }
 
 /// A stream that a node was granted.

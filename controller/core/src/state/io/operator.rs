@@ -7,7 +7,7 @@ use longspan_topology::{graph::Country, policy::Mode};
 
 use super::super::{
     key::{GroupId, Target},
-    record::{OverrideKind, Retention, Scope},
+    resource::{OverrideKind, Retention, Scope},
 };
 
 /// Why an operator's request was not carried out.

@@ -134,7 +134,7 @@ impl State {
         drop(nodes);
         self.request_groups(now, &pool);
         let others = self.group_ids().into_iter().filter(|id| {
-            let group = self.group_record(*id);
+            let group = self.group_resource(*id);
             *id != from
                 && self.suits(room, *id)
                 && group.is_some_and(|group| group.region == *region)
@@ -147,7 +147,7 @@ impl State {
 
     /// Whether a group is within a room's residency, or has none like the room.
     fn suits(&self, room: &RoomName, group: GroupId) -> bool {
-        let group = self.group_record(group);
+        let group = self.group_resource(group);
         group.is_some_and(|group| match self.allowed_countries(room) {
             Some(countries) => group.is_within(&countries),
             None => group.residency.is_empty(),

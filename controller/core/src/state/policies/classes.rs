@@ -5,7 +5,9 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use super::super::{Now, RequestError, State, calls::Initiator, commit::Change, key::Key, record};
+use super::super::{
+    Now, RequestError, State, calls::Initiator, commit::Change, key::Key, resource,
+};
 use longspan_store::Compare;
 
 /// How long a class stays after its last use: far longer than the commit of a policy that uses it again takes.
@@ -13,7 +15,7 @@ const KEPT_UNUSED: Duration = Duration::from_secs(120);
 
 impl State {
     /// The number of a class, or the one that it would get. The router learns a new class from the store.
-    pub(super) fn class_number(&self, class: &record::PolicyClass) -> Result<u8, RequestError> {
+    pub(super) fn class_number(&self, class: &resource::PolicyClass) -> Result<u8, RequestError> {
         let number = self.router.classes().clone().number(&class.policy());
         number.map_err(|why| {
             RequestError::Refused(format!(
@@ -22,12 +24,12 @@ impl State {
         })
     }
 
-    /// The condition under which a policy that is about to use this class must write its record; none: it need not.
+    /// The condition under which a policy that is about to use this class must write its resource; none: it need not.
     /// An unused class is written again, so that its deletion and its new use cannot both succeed.
     pub(super) fn class_write_condition(&self, number: u8) -> Option<Compare> {
         let key = Key::Class(number);
         if self.router.classes().get(number).is_none() {
-            // Even a record that this program cannot read keeps its number.
+            // Even a resource that this program cannot read keeps its number.
             return Some(Compare::Absent(key.to_string()));
         }
         let is_unused = self.policies.unused_classes.contains_key(&number);
@@ -39,7 +41,7 @@ impl State {
         &mut self,
         now: Now,
         number: u8,
-        class: &record::PolicyClass,
+        class: &resource::PolicyClass,
     ) {
         self.policies.unused_classes.remove(&number);
         if let Err(why) = self.router.set_class(now.time, number, &class.policy()) {
@@ -68,7 +70,7 @@ impl State {
             if now.time.saturating_since(*since) >= KEPT_UNUSED {
                 self.commit(Change {
                     initiator: Initiator::UnusedClass,
-                    records: vec![(Key::Class(*number), None)],
+                    resources: vec![(Key::Class(*number), None)],
                     condition: None,
                     event: None,
                     audit_actor: None,
@@ -87,7 +89,7 @@ impl State {
             .filter_map(|it| it.policy.as_ref());
         let policies = self.policies.by_room.values().chain(tenants);
         let streams = self.rooms.values().flat_map(|room| room.streams.values());
-        let all = (policies.map(|it| &it.paths)).chain(streams.map(|it| &it.record.paths));
+        let all = (policies.map(|it| &it.paths)).chain(streams.map(|it| &it.resource.paths));
         all.flatten().map(|paths| paths.number).chain([0]).collect()
     }
 }

@@ -4,7 +4,7 @@ use longspan_proto::ids::{Generation, RoomName, Tenant};
 
 use super::super::{
     DefaultPolicyRequest, Now, RequestError, State,
-    record::{Policy, Retention},
+    resource::{Policy, Retention},
 };
 use longspan_store::Compare;
 

@@ -9,7 +9,7 @@ use longspan_proto::{
 
 use super::super::{
     ClaimError, Now, RequestError, State,
-    record::{self, Scope},
+    resource::{self, Scope},
 };
 use crate::placement::MEMBERS;
 
@@ -29,7 +29,7 @@ impl State {
 
     /// The relays that store a room's log now, or are receiving it.
     pub fn log_replicas(&self, room: &RoomName) -> Vec<NodeId> {
-        let members = self.groups_of_log(room).flat_map(record::Group::all);
+        let members = self.groups_of_log(room).flat_map(resource::Group::all);
         members.map(|member| member.node.clone()).collect()
     }
 
@@ -117,10 +117,10 @@ impl State {
     }
 
     /// The group that has a room's log, and the one to which it is moving.
-    pub(super) fn groups_of_log(&self, name: &RoomName) -> impl Iterator<Item = &record::Group> {
+    pub(super) fn groups_of_log(&self, name: &RoomName) -> impl Iterator<Item = &resource::Group> {
         let room = self.rooms.get(name).into_iter();
         let ids = room.flat_map(|room| [room.group, room.moving.as_ref().map(|it| it.to)]);
-        ids.filter_map(|id| self.group_record(id?))
+        ids.filter_map(|id| self.group_resource(id?))
     }
 
     /// True for a room that is in no group yet: it will be placed within them.

@@ -11,7 +11,7 @@ use longspan_proto::{
 use super::super::{
     State,
     key::{Key, PlatformKey},
-    record::{self, PathPolicy, Scope},
+    resource::{self, PathPolicy, Scope},
 };
 
 /// The terms of a room's current policy; the default ones if it does not apply to running tracks.
@@ -23,7 +23,7 @@ pub(in crate::state) struct RoomTerms {
 
 impl RoomTerms {
     /// The terms of one of the room's streams.
-    pub fn of(&self, stream: &record::Stream) -> Terms {
+    pub fn of(&self, stream: &resource::Stream) -> Terms {
         match (self.media.version, &stream.paths) {
             (0, Some(claimed)) => claimed.terms(),
             _ => self.media.clone(),
@@ -90,7 +90,7 @@ impl State {
     }
 
     /// The number of the policy class whose paths a stream's tracks take.
-    pub(in crate::state) fn stream_class(&self, room: &RoomName, stream: &record::Stream) -> u8 {
+    pub(in crate::state) fn stream_class(&self, room: &RoomName, stream: &resource::Stream) -> u8 {
         self.room_terms(room).of(stream).policy
     }
 

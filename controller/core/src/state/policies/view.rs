@@ -44,7 +44,7 @@ impl State {
         let room = self.rooms.get(name);
         if room.is_none()
             && !self.policies.by_room.contains_key(name)
-            && self.room_record(name).is_none()
+            && self.room_resource(name).is_none()
         {
             return Err(self.no_room(name));
         }

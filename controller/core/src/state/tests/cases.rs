@@ -40,7 +40,7 @@ fn unavailable(claim: Result<Granted, ClaimError>) {
 }
 
 #[test]
-fn records_end_with_the_lease_of_their_node() {
+fn resources_end_with_the_lease_of_their_node() {
     let (mut world, [relay, hk, sg]) = class();
     granted(1, world.claim("hk-edge-1", CLASS, "ann"));
     let all = [
@@ -54,7 +54,7 @@ fn records_end_with_the_lease_of_their_node() {
         "tenants/default/rooms/class/streams/teacher",
     ];
     assert_eq!(world.keys(), all);
-    // Hong Kong's edge dies. Its session ends at once, its records with its lease.
+    // Hong Kong's edge dies. Its session ends at once, its resources with its lease.
     world.input(0, Input::Disconnected(hk));
     world.advance_with_heartbeats(&[relay, sg], 14);
     assert_eq!(world.keys(), all);
@@ -132,13 +132,13 @@ fn claims_of_one_stream_are_processed_in_order() {
 }
 
 #[test]
-fn room_without_relays_has_a_record_and_no_group() {
+fn room_without_relays_has_a_resource_and_no_group() {
     let mut world = World::new();
     let edge = world.join("bj-edge-1", 1, 0);
     world.watch(edge, "class");
     world.settle();
     let key = "tenants/default/rooms/class".to_owned();
-    assert!(world.keys().contains(&key), "it has a record meanwhile");
+    assert!(world.keys().contains(&key), "it has a resource meanwhile");
     assert_eq!(world.state().rooms[&room("class")].group, None);
     // For rooms with relays that keep logs see `groups`.
 }
@@ -153,17 +153,17 @@ fn claim_with_unknown_outcome_does_not_block_other_publishers() {
     assert!(world.lose(0, true) && world.answer(0));
     let claim = world.controllers[0].claim_answers.remove(&id).unwrap();
     unavailable(claim);
-    let record = "tenants/default/rooms/class/streams/teacher".to_owned();
-    assert!(world.keys().contains(&record));
+    let resource = "tenants/default/rooms/class/streams/teacher".to_owned();
+    assert!(world.keys().contains(&resource));
     unavailable(world.claim("sg-edge-1", CLASS, "bob"));
     world.lead(0, false);
     world.settle();
-    assert!(!world.keys().contains(&record), "nobody holds it");
+    assert!(!world.keys().contains(&resource), "nobody holds it");
     granted(2, world.claim("sg-edge-1", CLASS, "bob"));
 }
 
 #[test]
-fn records_of_connected_nodes_survive_leases_that_expire_in_an_outage() {
+fn resources_of_connected_nodes_survive_leases_that_expire_in_an_outage() {
     let (mut world, [relay, hk, sg]) = class();
     granted(1, world.claim("hk-edge-1", CLASS, "ann"));
     granted(1, world.claim("sg-edge-1", ("class", "screen"), "bob"));
@@ -202,7 +202,7 @@ fn records_of_connected_nodes_survive_leases_that_expire_in_an_outage() {
 }
 
 #[test]
-fn records_of_connected_nodes_are_written_again_after_their_leases_expire() {
+fn resources_of_connected_nodes_are_written_again_after_their_leases_expire() {
     let (mut world, [_, hk, sg]) = class();
     granted(1, world.claim("hk-edge-1", CLASS, "ann"));
     let before = world.keys();
@@ -231,7 +231,7 @@ fn deposed_controller_writes_nothing() {
     world.input(0, Input::Disconnected(hk));
     world.settle();
     assert_eq!(world.keys(), before);
-    // The present leader has read all records and continues from the last generation.
+    // The present leader has read all resources and continues from the last generation.
     let lease = world.controllers[second].state.nodes[&node("sg-edge-1")].lease;
     world.join_at(second, "sg-edge-1", 1, lease);
     world.settle();
@@ -486,7 +486,7 @@ fn operators_learn_that_an_outcome_was_lost_with_the_store() {
     let (name, reason, owner) = (room("class"), "new disks".to_owned(), "ann".to_owned());
     let cordon = OverrideRequest {
         target: Target::Node(node("hk-relay-1")),
-        action: OverrideAction::Set(record::OverrideKind::Cordon),
+        action: OverrideAction::Set(resource::OverrideKind::Cordon),
         reason: reason.clone(),
         owner: owner.clone(),
         ttl: None,
@@ -494,9 +494,9 @@ fn operators_learn_that_an_outcome_was_lost_with_the_store() {
         both: false,
     };
     world.input(0, Input::Override(cordon_id, cordon));
-    let messages = record::Retention {
+    let messages = resource::Retention {
         messages: Some(5),
-        ..record::Retention::default()
+        ..resource::Retention::default()
     };
     let request = PolicyRequest {
         room: name.clone(),
@@ -614,5 +614,5 @@ fn claim_delayed_on_an_old_connection_is_refused() {
         "{answer:?}"
     );
     let held = &world.state().rooms[&room("class")].streams[&stream("teacher")];
-    assert_eq!(held.record.generation.counter(), 1);
+    assert_eq!(held.resource.generation.counter(), 1);
 }

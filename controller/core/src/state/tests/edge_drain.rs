@@ -1,7 +1,7 @@
 //! Cordoned and draining edges.
 
 use super::*;
-use crate::state::record::OverrideKind;
+use crate::state::resource::OverrideKind;
 
 /// The deadline of drains, Unix ms. The clock starts at 1,000,001,000.
 const DEADLINE_MS: u64 = 1_000_061_000;
@@ -181,7 +181,7 @@ fn edge_is_drained_when_it_has_no_clients() {
 
 fn view_stream(world: &World) -> Generation {
     let held = &world.state().rooms[&room("class")].streams[&stream("teacher")];
-    held.record.generation
+    held.resource.generation
 }
 
 #[test]

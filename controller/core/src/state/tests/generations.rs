@@ -78,7 +78,7 @@ fn apply(world: &mut World, asked: &mut BTreeMap<(usize, RequestId), usize>, op:
                     session: held.session,
                     room: in_room,
                     stream: name,
-                    generation: held.record.generation,
+                    generation: held.resource.generation,
                 };
                 world.input(c, release);
             }
@@ -91,8 +91,8 @@ fn apply(world: &mut World, asked: &mut BTreeMap<(usize, RequestId), usize>, op:
             // The driver drops the state of a deposed controller.
             let c = within(c);
             let key = key::Key::Election.to_string();
-            let record = world.engine.read(&key, None).unwrap();
-            let current = record.entries.first().map(|e| e.revision);
+            let resource = world.engine.read(&key, None).unwrap();
+            let current = resource.entries.first().map(|e| e.revision);
             if current == Some(world.controllers[c].state.election) {
                 world.lead(c, false);
             }
@@ -156,7 +156,7 @@ fn check(world: &World, asked: &BTreeMap<(usize, RequestId), usize>) {
             );
         }
     }
-    // No record in the store has a generation that was not committed.
+    // No resource in the store has a generation that was not committed.
     for entry in world
         .engine
         .read(longspan_store::ROOT, None)
@@ -164,9 +164,9 @@ fn check(world: &World, asked: &BTreeMap<(usize, RequestId), usize>) {
         .entries
     {
         if let Some(key::Key::Stream(room, stream)) = key::Key::parse(&entry.key) {
-            let record: record::Stream = longspan_store::decode(&entry.value).unwrap();
+            let resource: resource::Stream = longspan_store::decode(&entry.value).unwrap();
             let key = key::Key::Generation(room, stream).to_string();
-            assert!(committed[&key].contains(&record.generation));
+            assert!(committed[&key].contains(&resource.generation));
         }
     }
 }

@@ -55,7 +55,7 @@ pub fn stream(name: &str) -> Stream {
 }
 
 /// `hk-relay-1` is a relay in `hk`, `hk-edge-1` an edge there.
-pub fn info(id: &str, boot: u64) -> record::Node {
+pub fn info(id: &str, boot: u64) -> resource::Node {
     let region = id.split('-').next().unwrap();
     let (lat, lon) = match region {
         "bj" => (40.0, 116.0),
@@ -63,7 +63,7 @@ pub fn info(id: &str, boot: u64) -> record::Node {
         "sg" => (1.0, 104.0),
         _ => (50.0, 8.0),
     };
-    record::Node {
+    resource::Node {
         id: node(id),
         role: if id.contains("relay") {
             Role::Relay
@@ -207,7 +207,7 @@ impl World {
         index
     }
 
-    /// The controller reads all records. It keeps its election, or wins a new one if `campaign`.
+    /// The controller reads all resources. It keeps its election, or wins a new one if `campaign`.
     pub fn lead(&mut self, index: usize, campaign: bool) {
         let now = self.now();
         let key = key::Key::Election.to_string();
@@ -228,9 +228,9 @@ impl World {
             };
             self.engine.commit(&txn).unwrap();
         }
-        let record = self.engine.read(&key, None).unwrap().entries.remove(0);
+        let resource = self.engine.read(&key, None).unwrap().entries.remove(0);
         let election = if campaign {
-            record.revision
+            resource.revision
         } else {
             self.controllers[index].state.election
         };
@@ -577,9 +577,9 @@ pub fn issued(engine: &Engine) -> BTreeMap<String, Vec<(Generation, String)>> {
                 continue;
             };
             if let Some(key::Key::Generation(..)) = key::Key::parse(&entry.key) {
-                let record: record::Issued = longspan_store::decode(&entry.value).unwrap();
+                let resource: resource::Issued = longspan_store::decode(&entry.value).unwrap();
                 let list = issued.entry(entry.key.to_string()).or_default();
-                list.push((record.generation, entry.value.to_string()));
+                list.push((resource.generation, entry.value.to_string()));
             }
         }
     }

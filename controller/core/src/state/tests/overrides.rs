@@ -1,7 +1,7 @@
 //! Overrides: stored with an audit record, in force until they are ended or expire.
 
 use super::*;
-use crate::state::{key::Link, record::OverrideKind};
+use crate::state::{key::Link, resource::OverrideKind};
 
 /// Relays in Beijing, Hong Kong and Singapore, all linked, and an edge in Hong Kong.
 fn backbone() -> (World, [Conn; 4]) {
@@ -103,7 +103,7 @@ fn drain_is_audited_and_survives_a_takeover() {
 }
 
 #[test]
-fn expired_override_ends_and_its_record_is_deleted() {
+fn expired_override_ends_and_its_resource_is_deleted() {
     let (mut world, [bj, hk, sg, edge]) = backbone();
     let asked = request(
         of_node("hk-relay-1"),

@@ -4,7 +4,7 @@ use longspan_proto::wire::ticket::Terms;
 use longspan_topology::policy::Mode;
 
 use super::{groups::led_groups, *};
-use crate::state::record::Retention;
+use crate::state::resource::Retention;
 
 pub fn within(countries: &[&[u8; 2]]) -> PathPolicyChange {
     PathPolicyChange {

@@ -4,7 +4,7 @@ use super::{
     groups::{LIMITS, led_groups, member_number, reconcile, relay_with_disk, status_of},
     *,
 };
-use crate::state::{key::GroupId, record::Retention};
+use crate::state::{key::GroupId, resource::Retention};
 
 fn messages(messages: u64) -> Retention {
     Retention {
@@ -337,7 +337,7 @@ fn policy_deleted_while_the_store_was_lost_ends() {
     let (mut world, relays, edge, _) = led_groups();
     request(&mut world, "class", Some(messages(10)));
     world.input(0, Input::StoreLost("it is full".into()));
-    // Somebody deletes the record while the store is lost.
+    // Somebody deletes the resource while the store is lost.
     let key = key::Key::Policy(room("class")).to_string();
     let txn = Txn {
         compares: vec![],

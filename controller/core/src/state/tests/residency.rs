@@ -7,7 +7,7 @@ use super::{
     path_policies::{request, terms, within},
     *,
 };
-use crate::state::{key::GroupId, record::Scope};
+use crate::state::{key::GroupId, resource::Scope};
 
 /// Three relays and an edge in Hong Kong, and two relays and an edge in Singapore.
 struct Backbone {

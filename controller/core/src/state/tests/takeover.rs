@@ -97,7 +97,7 @@ fn no_path_is_reported_lost_before_its_edge_has_reported_links() {
 }
 
 #[test]
-fn records_that_expired_while_no_controller_ran_are_restored() {
+fn resources_that_expired_while_no_controller_ran_are_restored() {
     let mut world = World::new();
     let [bj, ..] = triangle(&mut world, 0, None);
     let edge = world.join("hk-edge-1", 1, 0);
@@ -178,7 +178,7 @@ fn leases_that_expire_in_the_grace_period_remove_no_streams() {
     let nodes = ["bj-relay-1", "hk-relay-1", "sg-relay-1", "hk-edge-1"];
     let leases = nodes.map(|id| world.state().nodes[&node(id)].lease);
 
-    // The next leader reads all records, and then all leases expire at once.
+    // The next leader reads all resources, and then all leases expire at once.
     world.at += Duration::from_secs(60);
     let second = world.elect();
     world.settle();
@@ -248,7 +248,7 @@ fn stream_granted_to_another_edge_is_not_restored() {
     world.join_with(0, back.clone());
     world.settle();
     let held = &world.state().rooms[&room("class")].streams[&stream("teacher")];
-    assert_eq!(held.record.generation, second.generation);
+    assert_eq!(held.resource.generation, second.generation);
 
     // Also after the other edge has released the stream, its generation stays the last one.
     let release = Input::Release {

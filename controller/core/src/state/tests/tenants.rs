@@ -54,10 +54,10 @@ fn a_room_beyond_the_quota_opens_when_another_falls_out_of_use() {
     let edge = world.join("hk-edge-1", 1, 0);
     world.settle();
     let (now, tenant) = (world.now(), PlatformKey::Tenant(room("math").tenant));
-    let record = r#"{"v": 1, "created_ms": 1, "quotas": {"rooms": 1}}"#;
+    let resource = r#"{"v": 1, "created_ms": 1, "quotas": {"rooms": 1}}"#;
     world.controllers[0]
         .state
-        .platform_stored(now, tenant, Some(record));
+        .platform_stored(now, tenant, Some(resource));
     for name in ["math", "art"] {
         world.watch(edge, name);
         world.advance(Duration::from_millis(10));

@@ -1,5 +1,5 @@
 use longspan_proto::ids::Tenant;
-use longspan_records::{Lost, Node, Traffic};
+use longspan_telemetry::{Lost, Node, Traffic};
 use serde_json::json;
 
 use super::*;
@@ -40,7 +40,7 @@ fn send(trail: &mut Trail, (from, to): (&str, &str), at_s: u64, message_bytes: u
     };
     trail.add(
         from,
-        Record::new(at_s * 1_000, 10_000, Some(&room()), Body::Traffic(traffic)),
+        Row::new(at_s * 1_000, 10_000, Some(&room()), Body::Traffic(traffic)),
     );
 }
 
@@ -53,7 +53,7 @@ fn run(trail: &mut Trail, name: &str, intervals: impl IntoIterator<Item = u64>) 
         };
         trail.add(
             name,
-            Record::new(interval * 10_000, 10_000, None, Body::Node(node)),
+            Row::new(interval * 10_000, 10_000, None, Body::Node(node)),
         );
     }
 }
@@ -108,7 +108,7 @@ fn each_way_of_losing_records_is_named() {
     run(&mut trail, "jp-relay", 2..=15);
     run(&mut trail, "sg-relay", 2..=6);
     let lost = Body::Lost(Lost { records: 7 });
-    trail.add("jp-relay", Record::new(40_000, 10_000, None, lost));
+    trail.add("jp-relay", Row::new(40_000, 10_000, None, lost));
     let mut nodes = ["cn-relay", "de-relay", "hk-relay", "jp-relay", "sg-relay"].map(known);
     nodes[1].oldest_ms = Some(80_000);
     nodes[2].error = Some("it is down".into());

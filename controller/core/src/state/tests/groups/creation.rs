@@ -176,11 +176,11 @@ fn messages_are_traced_from_the_group_leader() {
 }
 
 #[test]
-fn group_limit_is_enforced_and_deleted_records_are_restored() {
+fn group_limit_is_enforced_and_deleted_resources_are_restored() {
     let (mut world, _, _, ids) = led_groups();
     let mut flood = relay_with_disk("hk-relay-4", 1, 4);
     let limit = Limits::default().groups;
-    let member = record::Member {
+    let member = resource::Member {
         number: 1,
         node: node("hk-relay-4"),
         disk: 4,

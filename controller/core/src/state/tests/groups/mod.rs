@@ -7,7 +7,7 @@ mod restore;
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::state::{key::GroupId, record::OverrideKind};
+use crate::state::{key::GroupId, resource::OverrideKind};
 
 /// The limits of all groups.
 pub const LIMITS: RetentionLimits = RetentionLimits {
@@ -51,7 +51,7 @@ fn groups_sent(world: &World, index: usize, conn: Conn) -> Vec<control::Placemen
     groups.next().unwrap_or_default()
 }
 
-pub fn stored(world: &World, id: GroupId) -> record::Group {
+pub fn stored(world: &World, id: GroupId) -> resource::Group {
     let key = key::Key::Group(id).to_string();
     let found = world.engine.read(&key, None).unwrap().entries;
     let entry = found.iter().find(|entry| *entry.key == *key);
@@ -64,8 +64,8 @@ pub fn all_stored(world: &World) -> Vec<GroupId> {
     ids.filter_map(key::parse_generation).collect()
 }
 
-fn numbers(group: &record::Group) -> (Vec<u64>, Vec<u64>) {
-    let of = |members: &[record::Member]| members.iter().map(|m| m.number).collect();
+fn numbers(group: &resource::Group) -> (Vec<u64>, Vec<u64>) {
+    let of = |members: &[resource::Member]| members.iter().map(|m| m.number).collect();
     (of(&group.members), of(&group.leaving))
 }
 

@@ -86,14 +86,14 @@ fn lost_member_is_replaced_after_the_grace_period() {
             .any(|g| g.id == id.0 && g.revision == 3)
     );
 
-    // The relay returns with its old disk and is sent the record without it.
+    // The relay returns with its old disk and is sent the resource without it.
     let mut back = relay_with_disk("hk-relay-3", 2, 3);
     let held = |id: GroupId| HeldGroup {
         id,
         era: 1,
         revision: 1,
         members: [(1, "hk-relay-1"), (2, "hk-relay-2"), (3, "hk-relay-3")]
-            .map(|(number, id)| record::Member {
+            .map(|(number, id)| resource::Member {
                 number,
                 node: node(id),
                 disk: number,

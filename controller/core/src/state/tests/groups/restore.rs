@@ -71,7 +71,7 @@ fn next_controller_continues_a_replacement() {
 }
 
 /// The group as a relay has it on its disk.
-fn held(id: GroupId, group: &record::Group) -> HeldGroup {
+fn held(id: GroupId, group: &resource::Group) -> HeldGroup {
     HeldGroup {
         id,
         era: group.era,
@@ -87,13 +87,13 @@ fn groups_are_restored_from_relays_disks() {
     let (mut world, _, _, ids) = led_groups();
     world.join_with(0, relay_with_disk("hk-relay-2", 2, 22));
     reconcile(&mut world);
-    let groups: Vec<(GroupId, record::Group)> =
+    let groups: Vec<(GroupId, resource::Group)> =
         ids.iter().map(|id| (*id, stored(&world, *id))).collect();
     // An empty store.
     let mut world = World::new();
     let mut back = relay_with_disk("hk-relay-1", 1, 1);
     back.groups = groups.iter().map(|(id, group)| held(*id, group)).collect();
-    // Another relay has an older record of one group, and a record that does not name it.
+    // Another relay has an older resource of one group, and a resource that does not name it.
     let mut other = relay_with_disk("hk-relay-3", 1, 3);
     let mut older = held(ids[0], &groups[0].1);
     older.revision -= 1;
@@ -143,7 +143,7 @@ fn groups_are_restored_from_relays_disks() {
     assert_eq!(new.len(), 1);
     assert!(ids.iter().all(|id| *id < new[0]));
 
-    // The same records and older ones change nothing.
+    // The same resources and older ones change nothing.
     let before = stored(&world, ids[1]);
     let mut again = back.clone();
     again.groups[1].revision -= 1;
@@ -151,7 +151,7 @@ fn groups_are_restored_from_relays_disks() {
     world.join_with(0, again);
     reconcile(&mut world);
     assert_eq!(stored(&world, ids[1]), before);
-    // A higher era replaces the record, whatever its revision.
+    // A higher era replaces the resource, whatever its revision.
     let mut anew = back;
     (anew.groups[1].era, anew.groups[1].revision) = (2, 1);
     world.join_with(0, anew);
@@ -216,7 +216,7 @@ fn copied_disks_and_false_reports_are_ignored() {
 }
 
 #[test]
-fn records_of_newer_versions_are_not_overwritten() {
+fn resources_of_newer_versions_are_not_overwritten() {
     let (mut world, _, edge) = hong_kong();
     let id = Generation::new(0, 7);
     let later = r#"{"v":2,"what":"nobody knows"}"#;
@@ -243,7 +243,7 @@ fn records_of_newer_versions_are_not_overwritten() {
         id,
         era: 1,
         revision: 9,
-        members: vec![record::Member {
+        members: vec![resource::Member {
             number: 1,
             node: node("hk-relay-1"),
             disk: 1,

@@ -1,0 +1,402 @@
+//! A change and its audit record both exist or neither does, wherever the leader dies or is deposed.
+//!
+//! Each change of [`script`] runs once for every fault at every one of its commits, on a copy of the store. The script
+//! must cover every kind of resource that the services have, and every `POST` route.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use longspan_proto::{
+    control::{Role, nodes_client::NodesClient},
+    features::{RECORDING, ROOM_CONTROL},
+};
+use longspan_store::{Entry, ROOT, Txn};
+use rcgen::KeyPair;
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+use tonic::transport::Identity;
+
+use super::{
+    enrolment::{DAY, World},
+    faulty_store::{Fault, FaultyStore},
+    node::{self, Node},
+    soon,
+};
+
+/// Kinds that only the controller itself changes, without an audit record.
+const UNAUDITED_KINDS: [&str; 4] = ["vault", "key file", "usage", "event history"];
+
+/// Routes that the script leaves out, and why.
+const OTHER_ROUTES: [(&str, &str); 5] = [
+    ("/rooms/{room}/messages", "it writes to the room log"),
+    ("/rooms/{room}/state", "it writes to the room log"),
+    (
+        "/rooms/{room}/participants/{identity}/permissions",
+        "it is not audited",
+    ),
+    ("/recordings/{id}/link", "it only writes an audit record"),
+    (
+        "/rooms/{room}/move",
+        "it needs two placement groups; `state::tests::moves` checks its transaction",
+    ),
+];
+
+/// Stands for a machine that joins with the last join token.
+const ENROL: &str = "enrol";
+
+/// Paths with their bodies. `$` is the ID of what was created last.
+#[rustfmt::skip]
+fn script() -> Vec<(&'static str, Value)> {
+    let north = |mut body: Value| {
+        body["tenant"] = "north".into();
+        body
+    };
+    let why = |mut body: Value| {
+        body["reason"] = "test".into();
+        body
+    };
+    let route = why(json!({"from": "bj-relay-1", "to": "hk-relay-1"}));
+    let store = north(json!({"name": "s3", "endpoint": "http://127.0.0.1:1", "bucket": "b", "country": "HK", "access_key": "a", "secret_key": "s"}));
+    let created = [
+        ("/api-tokens", north(json!({"name": "backend", "role": "app"})), "/api-tokens/backend/revoke", json!({})),
+        ("/keys", north(json!({})), "/keys/$/revoke", json!({})),
+        ("/stream-keys", north(json!({"room": "math", "stream": "teacher", "identity": "ann"})), "/stream-keys/$/revoke", json!({})),
+        ("/join-tokens", north(json!({"role": "edge", "region": "ap-east-1"})), "/join-tokens/$/revoke", json!({})),
+        ("/webhooks", north(json!({"url": "http://127.0.0.1:1/"})), "/webhooks/$/remove", json!({})),
+        ("/cdns", north(json!({"url": "http://127.0.0.1:1"})), "/cdns/remove", north(json!({}))),
+        ("/tariffs/internet", json!({"price": 0.1}), "/tariffs/internet/remove", json!({})),
+        ("/recording-stores", store, "/recording-stores/s3/remove", json!({})),
+        ("/recording-policies", north(json!({"keep_s": 3600})), "/recording-policies", north(json!({"reset": true}))),
+        ("/restreams", north(json!({"room": "math", "stream": "teacher", "url": "rtmp://127.0.0.1:1/live", "key": "k"})), "/restreams/$/remove", json!({})),
+        ("/rooms/math/participants/bob/ban?tenant=north", json!({"ttl_s": 3600}), "/rooms/math/participants/bob/unban?tenant=north", json!({})),
+    ];
+    let mut script = vec![
+        ("/tenants", north(json!({}))),
+        ("/tenants/north", json!({"quotas": {"viewers": 9}, "policy": {"mode": "lecture", "force": true}})),
+        ("/rooms", north(json!({"room": "math"}))),
+        ("/keys/from-file/bind", north(json!({}))),
+    ];
+    // Each is created again, for the removal of the tenant.
+    for (create, body, remove, removal) in created {
+        script.extend([(create, body.clone()), (remove, removal), (create, body)]);
+    }
+    script.extend([
+        ("/rooms/math/policy?tenant=north", why(json!({"messages": 10}))),
+        ("/rooms/math/participants/eve/remove?tenant=north", json!({})),
+        ("/rooms/math/streams/screen/stop?tenant=north", json!({})),
+        ("/rooms/math/recordings/start?tenant=north", json!({})),
+        ("/rooms/math/recordings/stop?tenant=north", json!({})),
+        ("/recordings/$/remove", json!({})),
+        ("/rooms/math/end?tenant=north", json!({})),
+        ("/rooms", north(json!({"room": "art"}))),
+        ("/rooms/art/recordings/start?tenant=north", json!({})),
+        ("/tenants/north/remove", json!({"force": true})),
+        ("/routes/pin", route.clone()),
+        ("/routes/unpin", route),
+        ("/links/bj-relay-1/hk-relay-1/cordon", why(json!({}))),
+        ("/links/bj-relay-1/hk-relay-1/uncordon", why(json!({}))),
+        ("/links/bj-relay-1/hk-relay-1/cost", why(json!({"added_ms": 5}))),
+        ("/links/bj-relay-1/hk-relay-1/price", why(json!({"price": 1}))),
+        ("/nodes/hk-relay-1/cordon", why(json!({}))),
+        ("/nodes/hk-relay-1/uncordon", why(json!({}))),
+        ("/nodes/hk-relay-1/drain", why(json!({"force": true}))),
+        ("/nodes/hk-relay-1/undrain", why(json!({}))),
+        ("/join-tokens", json!({"role": "relay", "region": "ap-east-1"})),
+        (ENROL, json!({})),
+        ("/nodes/ap-east-1-relay-1/revoke", why(json!({}))),
+        ("/nodes/ap-east-1-relay-1/unrevoke", why(json!({}))),
+        ("/nodes/ap-east-1-relay-1/remove", why(json!({}))),
+    ]);
+    script
+}
+
+/// Whether requests change this key, and not the controller and its nodes by themselves.
+fn is_requested(key: &str) -> bool {
+    let own = [
+        "audit/",
+        "controllers/",
+        "election",
+        "era",
+        "history/",
+        "known/",
+        "nodes/",
+        "platform/keys/files/",
+        "platform/vault",
+        "usage/",
+    ];
+    !own.iter()
+        .any(|prefix| key[ROOT.len()..].starts_with(prefix))
+}
+
+/// The reconciler also commits recordings. A request that does so has a step at its audit record.
+fn is_step(txn: &Txn) -> bool {
+    let mut keys = txn.writes.iter().map(|write| write.key());
+    keys.any(|key| {
+        key.contains("/audit/") || (is_requested(key) && !key.contains("/recordings/all/"))
+    })
+}
+
+/// What requests have made of the store, and the number of their audit records.
+fn essence(entries: &[Entry]) -> (BTreeMap<&str, Value>, usize) {
+    let requested = entries.iter().filter(|entry| is_requested(&entry.key));
+    let values = requested.map(|entry| {
+        let value: Value = serde_json::from_str(&entry.value).unwrap();
+        match entry.key.contains("/recordings/all/") {
+            true => (&*entry.key, json!([value["ended_ms"], value["deleted_ms"]])),
+            false => (&*entry.key, value),
+        }
+    });
+    let is_audit =
+        |entry: &&Entry| entry.key.contains("/audit/") && !entry.value.contains("\"leading\"");
+    (values.collect(), entries.iter().filter(is_audit).count())
+}
+
+/// Returns whether the store has changed.
+fn assert_atomic(before: &[Entry], after: &[Entry], case: &str) -> bool {
+    let (before, after) = (essence(before), essence(after));
+    let (is_changed, is_audited) = (before.0 != after.0, before.1 < after.1);
+    assert_eq!(
+        is_changed, is_audited,
+        "{case}: changed and audited; {before:#?} became {after:#?}"
+    );
+    is_changed
+}
+
+/// A leader on a copy of the store.
+struct Trial {
+    store: Arc<FaultyStore>,
+    world: World,
+    _nodes: JoinSet<()>,
+}
+
+impl Trial {
+    async fn start(entries: &[Entry], key_file: &std::path::Path, path: &str) -> Trial {
+        let store = FaultyStore::new(entries, is_step).await;
+        let world = World::on(Some(store.clone()), |config| {
+            config.enrolment.as_mut().unwrap().user_keys = Some(key_file.into());
+            config.outbound = crate::AllowList::parse(&["127.0.0.1".into()]).unwrap();
+            // No busy machine ends them.
+            (config.limits.election_ttl, config.limits.lease_ttl) = (DAY, DAY);
+        });
+        let (world, mut nodes) = (world.await, JoinSet::new());
+        let audits = entries
+            .iter()
+            .filter(|entry| entry.key.contains("/audit/"))
+            .count();
+        let is_leading = |audit: &Value| audit.as_array().unwrap().len() > audits;
+        world
+            .controller
+            .until("/api/v1/audit?limit=1000", is_leading)
+            .await;
+        world
+            .controller
+            .until("/api/v1/keys", |keys| keys != &json!([]))
+            .await;
+        if ["/routes/", "/links/", "/nodes/hk", "/recordings/start"]
+            .iter()
+            .any(|part| path.contains(part))
+        {
+            join_nodes(&world, &mut nodes).await;
+        }
+        Trial {
+            store,
+            world,
+            _nodes: nodes,
+        }
+    }
+
+    /// The error is the refusal.
+    async fn request(&self, path: &str, body: &Value, last: &Value) -> Result<Value, Value> {
+        if path == ENROL {
+            let (token, key) = (
+                last["token"].as_str().unwrap(),
+                KeyPair::generate().unwrap(),
+            );
+            let reply = self.world.enrol(token, &key, "").await;
+            return reply
+                .map(|_| json!({}))
+                .map_err(|why| why.to_string().into());
+        }
+        let path = path.replace('$', last["id"].as_str().unwrap_or_default());
+        match self
+            .world
+            .controller
+            .post(&format!("/api/v1{path}"), body.clone())
+            .await
+        {
+            (200, reply) => Ok(reply),
+            (_, refusal) => Err(refusal),
+        }
+    }
+}
+
+/// Two relays with a link, and an edge that accepts jobs.
+async fn join_nodes(world: &World, running: &mut JoinSet<()>) {
+    for (id, role, peer) in [
+        ("bj-relay-1", Role::Relay, "hk-relay-1"),
+        ("hk-relay-1", Role::Relay, "bj-relay-1"),
+        ("hk-edge-1", Role::Edge, "hk-relay-1"),
+    ] {
+        let pair = world
+            .authority
+            .issue(&[id.into()], None, std::time::SystemTime::now(), DAY)
+            .unwrap();
+        let channel = world
+            .channel(Some(Identity::from_pem(pair.certificate, pair.key)))
+            .await;
+        let bits = (0..u64::BITS).map(|bit| 1 << bit);
+        let features = bits
+            .filter(|bit| ROOM_CONTROL.is_in(*bit) || RECORDING.is_in(*bit))
+            .sum();
+        let mut info = node::info(id, role, 1);
+        if role == Role::Edge {
+            (info.features, info.attached) = (features, vec![peer.into()]);
+        }
+        let mut node = Node::join_by(NodesClient::new(channel), info, 0, 0, None)
+            .await
+            .unwrap();
+        if role == Role::Relay {
+            node.links(&[(peer, 10)]).await;
+        }
+        running.spawn(async move { while node.next().await.is_ok() {} });
+    }
+    world
+        .controller
+        .until("/api/v1/links", |links| links[1].is_object())
+        .await;
+}
+
+/// Whether a path is an instance of a route of the OpenAPI document.
+fn matches(route: &str, path: &str) -> bool {
+    let (route, path) = (route.split('/'), path.split('?').next().unwrap().split('/'));
+    route.clone().count() == path.clone().count()
+        && route
+            .zip(path)
+            .all(|(part, own)| part == own || part.starts_with('{'))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_and_its_audit_record_both_exist_or_neither_does() {
+    let key_file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&key_file, format!("from-file = \"{}\"", "s".repeat(32))).unwrap();
+    let (mut entries, mut last, mut audited, mut faults) = (Vec::new(), json!({}), Vec::new(), 0);
+    for (path, body) in script() {
+        let mut outcomes = Vec::new();
+        let plans = (0..).flat_map(|step| {
+            [Fault::KilledBefore, Fault::KilledAfter, Fault::Deposed].map(|fault| (fault, step))
+        });
+        for (fault, step) in plans {
+            let case = format!("{path}, {fault:?} at commit {step}");
+            let trial = Trial::start(&entries, key_file.path(), path).await;
+            let (before, mut at_fault) = (
+                trial.store.contents().await,
+                trial.store.at_fault.subscribe(),
+            );
+            *trial.store.plan.lock() = Some((fault, step));
+            let is_killed = async { at_fault.wait_for(Option::is_some).await.is_ok() };
+            let reply = tokio::select! {
+                reply = trial.request(path, &body, &last) => reply,
+                _ = is_killed, if fault != Fault::Deposed => Err("killed".into()),
+            };
+            let after = trial.store.contents().await;
+            let Some(at_fault) = trial.store.at_fault.borrow().clone() else {
+                // It has fewer commits, so it has run without a fault.
+                assert!(assert_atomic(&before, &after, &case), "{case}: {reply:?}");
+                let reply = reply.unwrap_or_else(|why| panic!("{case}: {why}"));
+                (entries, last) = (after, if reply["id"].is_string() { reply } else { last });
+                audited.append(&mut trial.store.audited.lock());
+                break;
+            };
+            assert!(reply.is_err(), "{case} reports success");
+            assert_atomic(&before, &at_fault, &case);
+            let is_changed = assert_atomic(&at_fault, &after, &case);
+            assert_eq!(is_changed, fault == Fault::KilledAfter, "{case}");
+            outcomes.push(after);
+            faults += 1;
+        }
+        assert!(!outcomes.is_empty(), "{path} has no commit");
+        if path == "/tenants/north/remove" {
+            assert_removal_resumes(&outcomes, &entries, key_file.path()).await;
+        }
+    }
+    println!("{} changes, {faults} faults", script().len());
+
+    let trial = Trial::start(&entries, key_file.path(), "").await;
+    let services = trial.world.controller.handle.services().unwrap();
+    for (kind, is_covered) in services.leader().kinds_of(&audited) {
+        assert_ne!(
+            is_covered,
+            UNAUDITED_KINDS.contains(&kind),
+            "the script must change the kind {kind}"
+        );
+    }
+    let document = trial.world.controller.get("/api/v1/openapi.json").await;
+    for (route, operations) in document["paths"].as_object().unwrap() {
+        let route = route.trim_start_matches("/api/v1");
+        let is_covered = script().iter().any(|(path, _)| matches(route, path));
+        let is_listed = OTHER_ROUTES.iter().any(|(other, _)| *other == route);
+        assert!(
+            operations["post"].is_null() || is_covered != is_listed,
+            "the script must call {route}"
+        );
+    }
+}
+
+/// The next leader completes an interrupted removal, and only the tenant's work in progress is left.
+async fn assert_removal_resumes(
+    interrupted: &[Vec<Entry>],
+    complete: &[Entry],
+    key_file: &std::path::Path,
+) {
+    let keys =
+        |entries: &[Entry]| Vec::from_iter(essence(entries).0.into_keys().map(str::to_owned));
+    for entries in interrupted.iter().step_by(3) {
+        let trial = Trial::start(entries, key_file, "").await;
+        let reply = trial
+            .request("/tenants/north/remove", &json!({"force": true}), &json!({}))
+            .await;
+        assert_eq!(
+            keys(&trial.store.contents().await),
+            keys(complete),
+            "{reply:?}"
+        );
+    }
+    let owned = complete.iter().filter(|entry| is_requested(&entry.key));
+    for entry in owned.filter(|entry| entry.key.contains("north") || entry.value.contains("north"))
+    {
+        let value: Value = serde_json::from_str(&entry.value).unwrap();
+        let is_leaving = value["deleted_ms"].as_u64() > Some(0)
+            || value["is_retired"] == true
+            || value["material"] == "revoked";
+        // The state keeps a room's policy, which confines the room's log for as long as that exists.
+        assert!(
+            is_leaving || entry.key.ends_with("/policy"),
+            "{entry:?} is left"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_api_token_is_accepted_while_the_loop_is_busy() {
+    let controller = super::Running::embedded().await;
+    let token = json!({"name": "backend", "role": "admin"});
+    let (_, created) = controller.post("/api/v1/api-tokens", token).await;
+    let ((blocked, is_blocked), (release, released)) = (
+        tokio::sync::oneshot::channel(),
+        std::sync::mpsc::channel::<()>(),
+    );
+    let handle = controller.handle.clone();
+    tokio::spawn(async move {
+        let block = move |_: &_| {
+            blocked
+                .send(())
+                .map(|()| released.recv_timeout(Duration::from_secs(60)))
+        };
+        handle.inspect(block).await
+    });
+    soon(is_blocked).await.unwrap();
+    let (status, body) = controller
+        .get_as("/api/v1/api-tokens", created["token"].as_str())
+        .await;
+    assert_eq!(status, 200, "{body}");
+    release.send(()).unwrap();
+}

@@ -1,0 +1,111 @@
+//! Measures the process's CPU use, and tells its node how much new work to take (docs/deploying.md, "Overload").
+
+mod policy;
+
+use std::time::Duration;
+
+use longspan_proto::wire::Role;
+use longspan_relay::{forward::Headroom, node::Handle};
+use longspan_task::essential;
+use longspan_telemetry::{cores, cpu_seconds};
+use metrics::{describe_gauge, gauge};
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
+use tokio_util::sync::CancellationToken;
+
+pub use self::policy::Load;
+use self::policy::Policy;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// How often the delay is measured in an interval.
+const PROBES: u32 = 10;
+
+/// The limits of a node that does not run yet.
+pub struct Monitor {
+    /// None: the node takes all work.
+    policy: Option<Policy>,
+    role: Role,
+}
+
+impl Monitor {
+    /// With a CPU limit of 0 the node takes all work.
+    pub fn new(limit: Load, role: Role) -> Monitor {
+        let policy = (limit.cpu > 0.0).then(|| Policy::new(limit));
+        Monitor { policy, role }
+    }
+
+    /// Calls `apply` once a second until `shutdown`. A relay's work waits in its sockets, and an edge's in its tasks.
+    pub fn start(
+        self,
+        shutdown: &CancellationToken,
+        node: Handle,
+        apply: impl Fn(Headroom) + Send + 'static,
+    ) {
+        describe_gauge!(
+            "longspan_cpu_ratio",
+            "CPU use of a relay or edge in the last second, as a ratio of what its affinity and its cgroup's quota allow"
+        );
+        describe_gauge!(
+            "longspan_overloaded",
+            "1 while a relay or edge limits new work because it is short of CPU, otherwise 0"
+        );
+        let run = essential("overload monitor", self.run(node, apply));
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(run));
+    }
+
+    async fn run(mut self, node: Handle, apply: impl Fn(Headroom)) {
+        let mut before = (Instant::now(), cpu_seconds());
+        let mut was_overloaded = false;
+        loop {
+            let needs_delay = self.policy.as_ref().is_some_and(Policy::needs_delay);
+            let delay = if needs_delay && self.role == Role::Edge {
+                task_delay().await
+            } else {
+                sleep(INTERVAL).await;
+                let relay = needs_delay.then_some(&node);
+                relay.map_or(Duration::ZERO, Handle::packet_delay)
+            };
+            // A container's quota can change while it runs.
+            let (now, cores) = ((Instant::now(), cpu_seconds()), cores());
+            let cpu = (now.1 - before.1) / (now.0 - before.0).as_secs_f64() / cores;
+            before = now;
+            let policy = self.policy.as_mut();
+            let headroom = policy.map_or(Headroom::Unlimited, |it| it.sample(Load { cpu, delay }));
+            apply(headroom);
+            let is_overloaded = headroom != Headroom::Unlimited;
+            node.set_overloaded(is_overloaded);
+            gauge!("longspan_cpu_ratio").set(cpu);
+            gauge!("longspan_overloaded").set(u8::from(is_overloaded));
+            tracing::debug!(cpu, ?delay, ?headroom, "CPU use");
+            match (
+                std::mem::replace(&mut was_overloaded, is_overloaded),
+                is_overloaded,
+            ) {
+                (false, true) => tracing::warn!(
+                    cpu_percent = (cpu * 100.0).round(),
+                    cores,
+                    "overloaded: limiting new work (see overload.cpu_percent)"
+                ),
+                (true, false) => tracing::info!("no longer overloaded"),
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Measures for an interval how long a task waits to run.
+async fn task_delay() -> Duration {
+    let (start, pause) = (Instant::now(), INTERVAL / PROBES);
+    let mut probes = 0;
+    while start.elapsed() < INTERVAL {
+        sleep(pause).await;
+        // From another thread a task joins the end of the runtime's shared queue. One from here would run next.
+        if let Ok(probe) = spawn_blocking(|| tokio::spawn(async {})).await {
+            let _ = probe.await;
+        }
+        probes += 1;
+    }
+    (start.elapsed() / probes.max(1)).saturating_sub(pause)
+}
