@@ -1,4 +1,4 @@
-"""The backend of a small school. docs/backend.md explains how to set it up.
+"""The backend of a small school. docs/developer/backend.md explains how to set it up.
 
 Usage: backend.py start ROOM TEACHER STUDENT... | remove ROOM STUDENT | end ROOM | listen
 """

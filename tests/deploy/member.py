@@ -1,7 +1,7 @@
 """A member of a room who counts messages: LOG NAME TOKEN OTHERS EDGE…
 
 Sends numbered messages over the WebSocket of the first edge (HOST:PORT) and checks that those of the others (names with
-commas) come completely, once and in order. It moves and comes back as docs/messages.md says. SIGTERM ends it: it sends
+commas) come completely, once and in order. It moves and comes back as docs/developer/messages.md says. SIGTERM ends it: it sends
 its last message, waits for the last ones of the others, and exits with 0 if nothing was lost or repeated.
 Each second LOG gets a line: TIME LONGEST-DELIVERY-IN-MS SENT RECEIVED LOST REPEATED EDGE.
 """

@@ -1,4 +1,4 @@
-//! A backbone on separate machines, set up by the commands of docs/install.md.
+//! A backbone on separate machines, set up by the commands of docs/operator/install.md.
 
 use std::{
     net::SocketAddr,

@@ -2,7 +2,7 @@
 //!
 //! * `bench`: each verb of `longspan bench` once.
 //! * `lab`: unmodified programs between hosts of an emulated network; needs /dev/net/tun.
-//! * `join`: a backbone on separate machines is set up as docs/install.md says; needs /dev/net/tun.
+//! * `join`: a backbone on separate machines is set up as docs/operator/install.md says; needs /dev/net/tun.
 //! * `structure`: the arrows between crates and the purity of cores, as ARCHITECTURE.md tells them.
 //! * `relay`: relays of one process over real sockets.
 //! * `congestion`: congestion controllers over an emulated link in virtual time.

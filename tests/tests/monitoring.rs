@@ -55,7 +55,7 @@ fn alerts_fire_when_they_should() {
 
 #[test]
 fn alerts_name_sections_of_the_manual() {
-    let manual = read(&root().join("docs/operating.md"));
+    let manual = read(&root().join("docs/operator/troubleshooting.md"));
     let headings = manual.lines().filter_map(|line| line.strip_prefix("## "));
     // As GitHub makes anchors of them.
     let is_kept = |c: &char| c.is_alphanumeric() || *c == '-';
@@ -70,7 +70,7 @@ fn alerts_name_sections_of_the_manual() {
     });
     let mut count = 0;
     for runbook in runbooks {
-        let anchor = runbook.strip_prefix("docs/operating.md#");
+        let anchor = runbook.strip_prefix("docs/operator/troubleshooting.md#");
         let anchor = anchor.unwrap_or_else(|| panic!("{runbook} is no section of the manual"));
         assert!(
             anchors.contains(anchor),

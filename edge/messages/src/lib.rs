@@ -1,5 +1,5 @@
 //! The room's messages at the edge: a WebSocket for each member, `GET /rooms/ROOM/messages`
-//! (docs/messages.md).
+//! (docs/developer/messages.md).
 //!
 //! Pure: [`wire`] (the protocol with members, in JSON and CBOR), [`member`] (the protocol state of
 //! one member), [`view`] (state and recent messages of a room), [`outbox`] (requests that the

@@ -1,4 +1,4 @@
-//! Records rooms to an object store, and replays them (docs/recording.md).
+//! Records rooms to an object store, and replays them (docs/developer/recording.md).
 //!
 //! ```text
 //! Reader, Follower ─► capture ─► spool ─► upload ═► copies/EDGE/… ═► Archive ─┬─► finish ═► manifest, playlists

@@ -1,4 +1,4 @@
-//! A CDN in front of HLS (docs/cdn.md): exchanges a viewer's permit for signed paths, and a signed path for the permit
+//! A CDN in front of HLS (docs/operator/cdn.md): exchanges a viewer's permit for signed paths, and a signed path for the permit
 //! of the CDN.
 
 use std::net::IpAddr;

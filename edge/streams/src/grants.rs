@@ -1,4 +1,4 @@
-//! Which messages a token allows to publish: the claim `messages` (docs/messages.md).
+//! Which messages a token allows to publish: the claim `messages` (docs/developer/messages.md).
 //!
 //! ```json
 //! {"messages": {"publish": [

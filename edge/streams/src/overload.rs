@@ -1,4 +1,4 @@
-//! Which users an edge refuses while it is short of CPU (docs/deploying.md, "Overload").
+//! Which users an edge refuses while it is short of CPU (docs/operator/configuration.md, "Overload").
 //!
 //! Viewers are refused first. Publishers and members are refused only while the edge is saturated: a class depends on
 //! its teacher, and a student without video still has the chat.

@@ -1,4 +1,4 @@
-//! The examples of docs/tokens.md make tokens that an edge accepts.
+//! The examples of docs/developer/tokens.md make tokens that an edge accepts.
 
 use std::{
     io::Write,
@@ -13,7 +13,7 @@ use super::client::SECRET;
 
 /// Runs the page's example in a language; returns what it prints.
 fn run(language: &str, program: &str, args: &[&str]) -> String {
-    let page = include_str!("../../../docs/tokens.md");
+    let page = include_str!("../../../docs/developer/tokens.md");
     let (_, rest) = page.split_once(&format!("```{language}\n")).unwrap();
     let (code, _) = rest.split_once("```").unwrap();
     let mut running = Command::new(program)

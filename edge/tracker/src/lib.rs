@@ -1,4 +1,4 @@
-//! The tracker of P2P delivery (docs/p2p.md): it forwards WebRTC offers and answers between the viewers of one stream
+//! The tracker of P2P delivery (docs/developer/p2p.md): it forwards WebRTC offers and answers between the viewers of one stream
 //! behind one public address, in the WebSocket protocol of WebTorrent. Pure.
 
 mod network;

@@ -12,7 +12,7 @@ groups:
         annotations:
           summary: "{{ $labels.role }} {{ or $labels.node $labels.instance }} is down"
           description: Check the process, its log and the host. Traffic has failed over to other nodes.
-          runbook: docs/operating.md#a-node-does-not-respond
+          runbook: docs/operator/troubleshooting.md#a-node-does-not-respond
 
       - alert: LongspanLinkDown
         expr: longspan_link_up == 0
@@ -21,7 +21,7 @@ groups:
         annotations:
           summary: Link from {{ $labels.from }} to {{ $labels.to }} over {{ $labels.net }} is down
           description: Streams are rerouted. Check UDP connectivity between the two hosts, and contact the network provider.
-          runbook: docs/operating.md#a-link-is-down-or-degraded
+          runbook: docs/operator/troubleshooting.md#a-link-is-down-or-degraded
 
       - alert: LongspanLinkLossy
         expr: longspan_link_state{state="lossy"} == 1
@@ -30,7 +30,7 @@ groups:
         annotations:
           summary: Link from {{ $labels.from }} to {{ $labels.to }} over {{ $labels.net }} has packet loss
           description: FEC repairs it, and streams use a better path where one exists. Contact the network provider if it persists.
-          runbook: docs/operating.md#a-link-is-down-or-degraded
+          runbook: docs/operator/troubleshooting.md#a-link-is-down-or-degraded
 
       # These two states depend on the load and come and go with it, so their share of the time counts.
       - alert: LongspanLinkCongested
@@ -40,7 +40,7 @@ groups:
         annotations:
           summary: Link from {{ $labels.from }} to {{ $labels.to }} over {{ $labels.net }} is congested
           description: Its load exceeds its capacity, which `longspan link ls` shows. Add capacity or another path.
-          runbook: docs/operating.md#a-link-is-down-or-degraded
+          runbook: docs/operator/troubleshooting.md#a-link-is-down-or-degraded
 
       - alert: LongspanLinkPoliced
         expr: avg_over_time(longspan_link_state{state="policed"}[5m]) > 0.25
@@ -49,7 +49,7 @@ groups:
         annotations:
           summary: Link from {{ $labels.from }} to {{ $labels.to }} over {{ $labels.net }} is policed
           description: A rate limiter drops packets. Ask the network provider to raise the limit, or cordon the link.
-          runbook: docs/operating.md#a-link-is-down-or-degraded
+          runbook: docs/operator/troubleshooting.md#a-link-is-down-or-degraded
 
       - alert: LongspanLinkUsesTcp
         expr: longspan_link_tcp == 1
@@ -58,7 +58,7 @@ groups:
         annotations:
           summary: Link from {{ $labels.from }} to {{ $labels.to }} over {{ $labels.net }} uses TCP
           description: UDP is blocked or performs worse, so packet loss causes more delay. Run `longspan netcheck` on both hosts.
-          runbook: docs/operating.md#a-link-is-down-or-degraded
+          runbook: docs/operator/troubleshooting.md#a-link-is-down-or-degraded
 
       # For older nodes, which report no state.
       - alert: LongspanLinkDegraded
@@ -68,7 +68,7 @@ groups:
         annotations:
           summary: Link from {{ $labels.from }} to {{ $labels.to }} has {{ $value | humanizePercentage }} packet loss
           description: Streams use a better path where one exists. Contact the network provider; raise the link's cost if it persists.
-          runbook: docs/operating.md#a-link-is-down-or-degraded
+          runbook: docs/operator/troubleshooting.md#a-link-is-down-or-degraded
 
       - alert: LongspanNoLeader
         expr: absent(longspan_leader == 1)
@@ -77,7 +77,7 @@ groups:
         annotations:
           summary: No controller is the leader
           description: Active streams continue, but new ones cannot start. Check `/readyz` on each controller.
-          runbook: docs/operating.md#no-controller-responds
+          runbook: docs/operator/troubleshooting.md#no-controller-responds
 
       - alert: LongspanStoreDown
         expr: longspan_leader == 1 and longspan_store_up == 0
@@ -86,7 +86,7 @@ groups:
         annotations:
           summary: The leader cannot write to its store
           description: Active streams continue, but new ones cannot start. Check `/readyz` on {{ $labels.instance }}.
-          runbook: docs/operating.md#no-controller-responds
+          runbook: docs/operator/troubleshooting.md#no-controller-responds
 
       - alert: LongspanRoutesStale
         expr: longspan_config_age_seconds > 60
@@ -95,7 +95,7 @@ groups:
         annotations:
           summary: Node {{ or $labels.node $labels.instance }} has had no controller updates for {{ $value | humanizeDuration }}
           description: The node keeps using its last route table. Check that it can reach the controllers on TCP port 7440.
-          runbook: docs/operating.md#no-controller-responds
+          runbook: docs/operator/troubleshooting.md#no-controller-responds
 
       # Automatically renewed certificates have at least six days left, with the default `tls.lifetime_hours`.
       - alert: LongspanCertificateExpiresSoon
@@ -105,7 +105,7 @@ groups:
         annotations:
           summary: The certificate of {{ or $labels.node $labels.instance }} expires in {{ $value | humanizeDuration }}
           description: Replace it, or check the node's log for renewal errors. Other nodes reject an expired certificate.
-          runbook: docs/operating.md#a-certificate-expires
+          runbook: docs/operator/troubleshooting.md#a-certificate-expires
 
       # Only if there were enough relays for three replicas.
       - alert: LongspanRoomLogReduced
@@ -117,7 +117,7 @@ groups:
         annotations:
           summary: Some room message logs have fewer than three replicas
           description: Restore the missing relay or add one. `longspan room groups` shows the under-replicated placement groups.
-          runbook: docs/operating.md#messages-cannot-be-published
+          runbook: docs/operator/troubleshooting.md#messages-cannot-be-published
 
       - alert: LongspanRoomLogStopped
         expr: longspan_placement_groups_stopped > 0 and longspan_leader == 1
@@ -126,7 +126,7 @@ groups:
         annotations:
           summary: Some rooms cannot accept messages
           description: Their placement group lost quorum. Restore one of the missing relays, which `longspan room groups` lists.
-          runbook: docs/operating.md#messages-cannot-be-published
+          runbook: docs/operator/troubleshooting.md#messages-cannot-be-published
 
       - alert: LongspanDiskFailing
         expr: longspan_log_disk_up == 0
@@ -135,7 +135,7 @@ groups:
         annotations:
           summary: Relay {{ or $labels.node $labels.instance }} cannot write to its disk
           description: Free at least 1 MB of disk space. `/readyz` on the relay shows the file and the error.
-          runbook: docs/operating.md#a-relays-disk-is-full
+          runbook: docs/operator/troubleshooting.md#a-relays-disk-is-full
 
       - alert: LongspanEdgeRejecting
         expr: sum by (instance, node, reason) (increase(longspan_rejected_total{reason=~"too_many_.*|unavailable"}[5m])) > 0
@@ -144,7 +144,7 @@ groups:
         annotations:
           summary: Edge {{ or $labels.node $labels.instance }} is rejecting connections ({{ $labels.reason }})
           description: Add an edge or direct users to other edges. For `unavailable`, check that a controller is the leader.
-          runbook: docs/operating.md#an-encoder-cannot-publish
+          runbook: docs/operator/troubleshooting.md#an-encoder-cannot-publish
 
       - alert: LongspanOverloaded
         expr: avg_over_time(longspan_overloaded[5m]) > 0.2
@@ -152,7 +152,7 @@ groups:
         annotations:
           summary: Node {{ or $labels.node $labels.instance }} is short of CPU and limits new work
           description: Add a node in its region, or give it more CPU.
-          runbook: docs/operating.md#a-node-is-overloaded
+          runbook: docs/operator/troubleshooting.md#a-node-is-overloaded
 
       - alert: LongspanTracksShed
         expr: increase(longspan_tracks_shed_total[10m]) > 0
@@ -160,7 +160,7 @@ groups:
         annotations:
           summary: A link to {{ or $labels.node $labels.instance }} is at capacity
           description: Tracks are rerouted. Add capacity, or set the link's actual capacity in `links.capacities`.
-          runbook: docs/operating.md#a-link-is-down-or-degraded
+          runbook: docs/operator/troubleshooting.md#a-link-is-down-or-degraded
 
       - alert: LongspanFramesDropped
         expr: sum by (instance, node, reason) (rate(longspan_frames_dropped_total{reason!="duplicate"}[5m])) > 1
@@ -169,7 +169,7 @@ groups:
         annotations:
           summary: Node {{ or $labels.node $labels.instance }} is dropping frames ({{ $labels.reason }})
           description: For `cache_full`, raise the node's `cache.size_mb`. Otherwise check the links on the path.
-          runbook: docs/operating.md#a-viewer-sees-nothing
+          runbook: docs/operator/troubleshooting.md#a-viewer-sees-nothing
 
       - alert: LongspanBudgetAtRisk
         expr: longspan_net_budget_state == 1
@@ -178,7 +178,7 @@ groups:
         annotations:
           summary: The budget of the net {{ $labels.net }} may not last the month
           description: Run `longspan tariff ls`. Routing is not affected yet.
-          runbook: docs/operating.md#a-budget-runs-low
+          runbook: docs/operator/troubleshooting.md#a-budget-runs-low
 
       - alert: LongspanBudgetLow
         expr: longspan_net_budget_state >= 2
@@ -186,7 +186,7 @@ groups:
         annotations:
           summary: Tracks avoid the net {{ $labels.net }}, as its budget is low
           description: Classes continue on the next best path, which may be worse or more expensive. Run `longspan tariff ls`.
-          runbook: docs/operating.md#a-budget-runs-low
+          runbook: docs/operator/troubleshooting.md#a-budget-runs-low
 
       - alert: LongspanRecordingImpaired
         expr: longspan_recordings{state="impaired"} > 0
@@ -195,7 +195,7 @@ groups:
         annotations:
           summary: Recordings have a problem ({{ $value }})
           description: Run `longspan recording ls`, then `longspan recording show`. Uploads wait in the spool meanwhile.
-          runbook: docs/operating.md#a-recording-has-a-problem
+          runbook: docs/operator/troubleshooting.md#a-recording-has-a-problem
 
       - alert: LongspanSpoolFillingUp
         expr: longspan_recording_spool_bytes > 0 and predict_linear(longspan_recording_spool_free_bytes[5m], 3600) < 0
@@ -204,7 +204,7 @@ groups:
         annotations:
           summary: The spool of edge {{ or $labels.node $labels.instance }} is full within an hour
           description: Then its recordings get gaps. Repair the store, or free disk space and raise `recording.spool_mb`.
-          runbook: docs/operating.md#a-recording-has-a-problem
+          runbook: docs/operator/troubleshooting.md#a-recording-has-a-problem
 
       - alert: LongspanRecordingFailed
         expr: increase(longspan_recordings_failed_total[15m]) > 0
@@ -212,4 +212,4 @@ groups:
         annotations:
           summary: A recording has failed
           description: Run `longspan recording ls`, then `longspan recording show` for the reason.
-          runbook: docs/operating.md#a-recording-has-a-problem
+          runbook: docs/operator/troubleshooting.md#a-recording-has-a-problem

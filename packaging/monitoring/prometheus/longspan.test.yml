@@ -46,7 +46,7 @@ tests:
               summary: edge sg-edge-1 is down
               <<: &down
                 description: Check the process, its log and the host. Traffic has failed over to other nodes.
-                runbook: docs/operating.md#a-node-does-not-respond
+                runbook: docs/operator/troubleshooting.md#a-node-does-not-respond
           - exp_labels: { severity: critical, job: longspan, instance: 'r:9090', node: sg-relay-1, role: relay }
             exp_annotations: { summary: relay sg-relay-1 is down, <<: *down }
       # Removed permanently.

@@ -1,4 +1,4 @@
-# Scrapes a Longspan backbone. See "Monitoring" in docs/operating.md for how to expose the nodes' metrics.
+# Scrapes a Longspan backbone. See docs/operator/monitoring.md for how to expose the nodes' metrics.
 
 global:
   scrape_interval: 15s

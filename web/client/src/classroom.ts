@@ -1,4 +1,4 @@
-// The reference schema of a classroom (docs/classroom.md): topics, keys and bodies of its messages,
+// The reference schema of a classroom (docs/developer/classroom.md): topics, keys and bodies of its messages,
 // and how to read them from the state. Pure; the backbone knows nothing of it.
 
 import type { Entry, Message } from "./wire.js";

@@ -1,4 +1,4 @@
-// The tokens of docs/classroom.md, as they stand there: a student may do what a student does, the
+// The tokens of docs/developer/classroom.md, as they stand there: a student may do what a student does, the
 // teacher the rest.
 
 import assert from "node:assert/strict";

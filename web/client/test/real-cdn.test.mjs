@@ -1,4 +1,4 @@
-// The classroom page behind nginx, configured as in docs/cdn.md. It also prints the delay and how long the video stood
+// The classroom page behind nginx, configured as in docs/operator/cdn.md. It also prints the delay and how long the video stood
 // still, which mean something on an idle machine only.
 
 import assert from "node:assert/strict";
@@ -37,7 +37,7 @@ async function startNginx(directory, edge) {
   await once(probe, "listening");
   const address = `127.0.0.1:${probe.address().port}`;
   await once(probe.close(), "close");
-  const [, site] = /```nginx\n([^`]*)```/.exec(await readFile(path("docs/cdn.md"), "utf8"));
+  const [, site] = /```nginx\n([^`]*)```/.exec(await readFile(path("docs/operator/cdn.md"), "utf8"));
   await writeFile(join(directory, "site.conf"), site
     .replace(/edge-\d\.example\.org:8080/g, new URL(edge).host).replace("listen 80", `listen ${address}`).replace("/var/cache/longspan", "cache"));
   await copyFile(path("tests/nginx.conf"), join(directory, "nginx.conf"));

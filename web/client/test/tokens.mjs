@@ -1,10 +1,10 @@
-// The tokens of docs/classroom.md, as they stand there.
+// The tokens of docs/developer/classroom.md, as they stand there.
 
 import { createHmac } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 
-const DOC = new URL("../../../docs/classroom.md", import.meta.url);
+const DOC = new URL("../../../docs/developer/classroom.md", import.meta.url);
 
 /** A JWT (RFC 7515, HS256) with the claims of "anna" or "ms-li", for the member `sub`. `video` overrides grants. */
 export async function tokenOf(backbone, example, sub = example, video = {}) {

@@ -1,4 +1,4 @@
-// The lesson: the room's messages by the reference schema (docs/classroom.md), sent and received
+// The lesson: the room's messages by the reference schema (docs/developer/classroom.md), sent and received
 // with web/client. Each tab draws from the room's state and keeps none of its own.
 //
 // A hidden page gets no animation frames, so only `draw` waits for one. Every other effect of a message is in `update`.

@@ -1,4 +1,4 @@
-//! The protocol between members and the edge (docs/messages.md): the same messages in JSON (text
+//! The protocol between members and the edge (docs/developer/messages.md): the same messages in JSON (text
 //! frames) and in CBOR (RFC 8949, binary frames).
 
 mod body;

@@ -1,4 +1,4 @@
-//! Chooses the edge for a user (docs/steering.md).
+//! Chooses the edge for a user (docs/operator/steering.md).
 //!
 //! Pure: `choice` (the order of edges), `credential` (what a redirect carries), `proxies` (the client's address) and
 //! `locator` (its place). `load` measures what this edge reports to the controller, which sends it to all others.

@@ -1,4 +1,4 @@
-//! A school's own edge behind NAT, set up by the commands of docs/school-edge.md.
+//! A school's own edge behind NAT, set up by the commands of docs/operator/school-edge.md.
 
 mod guards;
 mod network;

@@ -1,4 +1,4 @@
-//! nginx, configured as in docs/cdn.md, in front of a class that needs tokens.
+//! nginx, configured as in docs/operator/cdn.md, in front of a class that needs tokens.
 
 use std::{
     collections::HashSet,
@@ -31,7 +31,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{Api, BOUND, Backbone, School, http};
 use crate::e2e::{media, process::Process};
 
-const DOC: &str = include_str!("../../../../docs/cdn.md");
+const DOC: &str = include_str!("../../../../docs/operator/cdn.md");
 
 struct Nginx {
     url: String,

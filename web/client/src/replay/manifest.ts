@@ -1,4 +1,4 @@
-// A recording's manifest (docs/recording.md), and what it says about a moment. Pure.
+// A recording's manifest (docs/developer/recording.md), and what it says about a moment. Pure.
 //
 // Times are Unix ms on the recording's timeline. A position is ms from the start of a stream's playlist.
 

@@ -1,4 +1,4 @@
-// The room's state at a moment of a recording, from its pages of messages (docs/recording.md). Pure.
+// The room's state at a moment of a recording, from its pages of messages (docs/developer/recording.md). Pure.
 //
 // Contract: pass the page that covers a time to `advance`, with times that never decrease except after `seek`.
 
