@@ -1,5 +1,6 @@
 //! The command line as scripts see it: exit codes, one line on stderr, JSON.
 
+pub mod help;
 mod responses;
 mod tenants;
 

@@ -1,18 +1,22 @@
-//! Every command and flag, as `--help` tells them, and every configuration key.
+//! Every command and flag, as `--help` lists them, and every configuration key.
 
 use serde_json::Value;
 
 use super::list::{List, Names};
-use crate::cli::longspan;
+use crate::cli::{
+    help::{self, Help},
+    longspan,
+};
 
 #[test]
 fn every_listed_command_and_flag_is_there() {
-    let mut commands = Vec::new();
-    walk("longspan", &mut commands);
+    let commands = help::all();
     // Global options are listed once. Commands that ignore them accept them without showing them.
-    let common = commands[0].options.clone();
-    let mut found: Names = common.iter().map(|it| format!("longspan {it}")).collect();
-    for Help { name, options, .. } in &commands {
+    let common = options(&commands[0]);
+    let global = common.iter().map(|option| format!("longspan {option}"));
+    let mut found: Names = global.collect();
+    for command in &commands {
+        let (name, options) = (&command.name, options(command));
         found.insert(name.clone());
         let own = options.difference(&common);
         found.extend(own.map(|option| format!("{name} {option}")));
@@ -42,86 +46,35 @@ fn run(args: &[&str]) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// What a command's help says.
-#[derive(Default)]
-struct Help {
-    name: String,
-    commands: Vec<String>,
-    /// Flags, arguments, and what they take.
-    options: Names,
-}
-
-/// Reads the help of a command and of all below it.
-fn walk(name: &str, into: &mut Vec<Help>) {
-    let args: Vec<&str> = name.split(' ').skip(1).chain(["--help"]).collect();
-    let help = Help::read(name, &run(&args));
-    let below = help.commands.clone();
-    into.push(help);
-    for command in below {
-        walk(&format!("{name} {command}"), into);
+/// A command's flags and arguments, and the values that they take.
+fn options(help: &Help) -> Names {
+    let mut names = Names::new();
+    let mut add = |name: &str, value: &str, description: &[String]| {
+        names.insert(format!("{name}{value}"));
+        let values = taken(description).into_iter();
+        names.extend(values.map(|value| format!("{name} {value}")));
+    };
+    for (position, argument) in (1..).zip(&help.arguments) {
+        let name = argument.syntax.trim_matches(['[', ']', '<', '>', '.']);
+        add(&format!("{position}:{name}"), "", &argument.description);
     }
-}
-
-impl Help {
-    /// Reads clap's layout: sections under a heading, their entries indented by 2 (by 6 for an option without a short
-    /// name), what is said of them further.
-    fn read(name: &str, text: &str) -> Help {
-        let mut help = Help {
-            name: name.to_owned(),
-            ..Help::default()
-        };
-        let lines = text.lines().skip_while(|line| !line.starts_with("Usage:"));
-        let mut section = "";
-        let mut entries: Vec<(String, Vec<&str>)> = Vec::new();
-        let mut arguments = 0;
-        for line in lines.skip(1) {
-            let said = line.trim_start();
-            let indent = line.len() - said.len();
-            // Where all descriptions are short, they start on their entry's line.
-            let (said, description) = match said.split_once("  ") {
-                Some((entry, description)) if indent <= 6 => {
-                    (entry, vec![description.trim_start()])
-                }
-                _ => (said, Vec::new()),
-            };
-            if let (0, Some(heading)) = (indent, line.strip_suffix(':')) {
-                section = heading;
-            } else if section == "Commands" {
-                let command = said.split(' ').next().filter(|_| indent == 2);
-                help.commands
-                    .extend(command.filter(|it| *it != "help").map(str::to_owned));
-            } else if section == "Arguments" && indent == 2 {
-                arguments += 1;
-                let argument = said.trim_matches(['[', ']', '<', '>', '.']);
-                entries.push((format!("{arguments}:{argument}"), description));
-            } else if said.starts_with('-') && matches!(indent, 2 | 6) {
-                let (short, long) = match said.split_once(", ") {
-                    Some((short, long)) => (Some(short), long),
-                    None => (None, said),
-                };
-                help.options.extend(short.map(str::to_owned));
-                // The name of what it takes is for people.
-                let flag = match long.split_once(' ') {
-                    Some((flag, _)) => format!("{flag} VALUE"),
-                    None => long.to_owned(),
-                };
-                entries.push((flag, description));
-            } else if let Some((_, more)) = entries.last_mut() {
-                more.push(said);
-            }
+    for option in &help.options {
+        let mut long = option.syntax.as_str();
+        if let Some((short, rest)) = long.split_once(", ") {
+            add(short, "", &[]);
+            long = rest;
         }
-        for (entry, more) in entries {
-            let flag = entry.trim_end_matches(" VALUE");
-            let takes = taken(&more).into_iter();
-            help.options.extend(takes.map(|it| format!("{flag} {it}")));
-            help.options.insert(entry);
+        // The name of the value is only for people.
+        match long.split_once(' ') {
+            Some((flag, _)) => add(flag, " VALUE", &option.description),
+            None => add(long, "", &option.description),
         }
-        help
     }
+    names
 }
 
 /// The values that an option's description names, and the environment's variable.
-fn taken(description: &[&str]) -> Vec<String> {
+fn taken(description: &[String]) -> Vec<String> {
     let bullets = description
         .iter()
         .skip_while(|line| **line != "Possible values:")

@@ -4,6 +4,7 @@
 //! LONGSPAN_UPDATE_DOCS=1 dev/test reference
 //! ```
 
+mod cli;
 mod configuration;
 mod edge_api;
 pub mod http;
