@@ -51,7 +51,7 @@ pub enum Purpose {
 }
 
 impl Purpose {
-    /// The default port (docs/deploying.md). On one machine there are many nodes, so this is the port of the
+    /// The default port (docs/operator/planning.md). On one machine there are many nodes, so this is the port of the
     /// first one, and the others follow.
     fn default_port(self) -> u16 {
         match self {

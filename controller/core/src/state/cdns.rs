@@ -1,4 +1,4 @@
-//! Which CDN a room uses (docs/cdn.md). `platform::cdns` writes these resources.
+//! Which CDN a room uses (docs/operator/cdn.md). `platform::cdns` writes these resources.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -241,7 +241,7 @@ fn the_95th_percentile_ignores_the_busiest_twentieth() {
     }
 }
 
-/// The sizes in docs/usage.md.
+/// The sizes in docs/operator/usage.md.
 #[tokio::test]
 async fn a_large_backbone_fits_one_transaction_and_keeps_its_sums() {
     for (tenants, most_bytes) in [(1_000, 360_000), (10_000, 920_000)] {

@@ -1,4 +1,4 @@
-//! Finds out where a room's data has been (docs/residency.md).
+//! Finds out where a room's data has been (docs/operator/residency.md).
 
 mod trail;
 

@@ -83,7 +83,7 @@ fn answer(tenant: &str, reply: Reply) -> Option<Reply> {
     Some(match reply {
         Reply::Error(_) | Reply::Done(_) | Reply::Participants(_) | Reply::Connections(_) => reply,
         Reply::Usage(it) => Reply::Usage(usage(tenant, it)),
-        // `platform::node_telemetry` checks each record as it decodes them.
+        // `longspan_platform::telemetry` checks each row as it decodes them.
         Reply::Records(_) => reply,
         // What it sends over its links is the tenant's cost, not the operator's.
         Reply::Backlog(mut backlog) => {

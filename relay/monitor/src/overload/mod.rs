@@ -1,4 +1,4 @@
-//! Measures the process's CPU use, and tells its node how much new work to take (docs/deploying.md, "Overload").
+//! Measures the process's CPU use, and tells its node how much new work to take (docs/operator/configuration.md, "Overload").
 
 mod policy;
 

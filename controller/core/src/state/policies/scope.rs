@@ -1,4 +1,4 @@
-//! The residency scope `all`: where a room's data may be, and the move of its log there (docs/residency.md).
+//! The residency scope `all`: where a room's data may be, and the move of its log there (docs/operator/residency.md).
 
 use std::{collections::BTreeSet, time::Duration};
 
