@@ -9,6 +9,7 @@ use std::{
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
+use longspan_platform::backbone::Request;
 use longspan_proto::{
     ids::{BootId, Generation, RoomName, Stream},
     wire::Role,
@@ -293,10 +294,10 @@ fn new_node(id: &str, role: Role) -> Join {
 
 /// A message that is sent again when it is processed, so that the queue is never empty.
 fn endless(messages: mpsc::Sender<Message>) -> Message {
-    Message::Inspect(Box::new(move |_| {
+    Message::Platform(Request::Inspect(Box::new(move |_| {
         let again = endless(messages.clone());
         let _ = messages.try_send(again);
-    }))
+    })))
 }
 
 #[tokio::test]
@@ -316,12 +317,12 @@ async fn election_is_renewed_while_the_loop_computes() {
     let began = *store.renewals.borrow();
     let (renewals, deadline) = (store.renewals.subscribe(), Instant::now() + TIMEOUT);
     let (done, computed) = oneshot::channel();
-    let compute = Message::Inspect(Box::new(move |_| {
+    let compute = Message::Platform(Request::Inspect(Box::new(move |_| {
         while *renewals.borrow() < began + 5 && Instant::now() < deadline {
             std::thread::yield_now();
         }
         let _ = done.send(*renewals.borrow());
-    }));
+    })));
     assert!(handle.messages.send(compute).await.is_ok());
     assert!(soon(computed).await.unwrap() >= began + 5);
     shutdown.cancel();

@@ -168,7 +168,7 @@ async fn a_further_controller_gets_what_opens_the_etcd() {
     let etcd = EtcdConfig {
         prefix: "/school".into(),
         compact: Some(false),
-        access: std::sync::Arc::new(move || Ok(access.clone())),
+        access: Arc::new(move || Ok(access.clone())),
         ..EtcdConfig::open_to_all(endpoints.clone())
     };
     let world = World::with(|config| config.store = StoreConfig::Etcd(etcd)).await;

@@ -551,6 +551,8 @@ pub fn role_name(role: Role) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use longspan_store::{decode, encode};
+
     use super::*;
 
     /// What operators see in `etcdctl get --prefix /longspan/v1/`.
@@ -564,25 +566,25 @@ mod tests {
             claimed_ms: 1_700_000_000_000,
             paths: None,
         };
-        let text = write(&stream);
+        let text = encode(&stream);
         assert_eq!(
             text,
             r#"{"v":1,"origin":"hk-edge-1","generation":"1.7","hls_base":1700000000,"identity":"ann","claimed_ms":1700000000000}"#
         );
-        assert_eq!(read::<Stream>(&text), Some(stream));
-        assert_eq!(read::<Stream>(&text.replace("\"v\":1", "\"v\":2")), None);
-        assert_eq!(read::<Stream>(&text.replace("1.7", "7")), None);
-        assert_eq!(read::<Stream>("nonsense"), None);
+        assert_eq!(decode::<Stream>(&text), Some(stream));
+        assert_eq!(decode::<Stream>(&text.replace("\"v\":1", "\"v\":2")), None);
+        assert_eq!(decode::<Stream>(&text.replace("1.7", "7")), None);
+        assert_eq!(decode::<Stream>("nonsense"), None);
     }
 
     #[test]
     fn a_path_policy_without_a_scope_binds_media() {
         let before = r#"{"v":1,"class":1,"mode":"lecture","residency":["CN"]}"#;
-        let mut paths: PathPolicy = read(before).unwrap();
-        assert_eq!((paths.scope, &*write(&paths)), (Scope::Media, before));
+        let mut paths: PathPolicy = decode(before).unwrap();
+        assert_eq!((paths.scope, &*encode(&paths)), (Scope::Media, before));
         paths.scope = Scope::All;
-        assert_eq!(write(&paths), before.replace('}', r#","scope":"all"}"#));
-        assert_eq!(read(&write(&paths)), Some(paths));
+        assert_eq!(encode(&paths), before.replace('}', r#","scope":"all"}"#));
+        assert_eq!(decode(&encode(&paths)), Some(paths));
     }
 
     #[test]
@@ -601,22 +603,22 @@ mod tests {
             leaving: Vec::new(),
             next: 5,
         };
-        let text = write(&group);
+        let text = encode(&group);
         assert_eq!(
             text,
             r#"{"v":1,"region":"hk","era":1,"revision":2,"members":[{"number":4,"node":"hk-relay-1","disk":"ffffffffffffffff"}],"born":[1,2,3],"leaving":[],"next":5}"#
         );
-        assert_eq!(read::<Group>(&text), Some(group));
+        assert_eq!(decode::<Group>(&text), Some(group));
         let before = r#"{"v":1,"created_ms":5}"#;
-        let room: Room = read(before).unwrap();
+        let room: Room = decode(before).unwrap();
         assert_eq!(room.group, None);
-        assert_eq!(write(&room), before);
+        assert_eq!(encode(&room), before);
         let placed = Room {
             group: Some(Generation::new(2, 7)),
             ..room
         };
-        assert!(write(&placed).ends_with(r#""group":"2.7"}"#));
-        assert_eq!(read::<Room>(&write(&placed)), Some(placed.clone()));
+        assert!(encode(&placed).ends_with(r#""group":"2.7"}"#));
+        assert_eq!(decode::<Room>(&encode(&placed)), Some(placed.clone()));
         let (from, to, transfer_id) = (
             Generation::new(2, 7),
             Generation::new(2, 8),
@@ -633,7 +635,7 @@ mod tests {
             ..placed
         };
         assert_eq!(
-            write(&moving),
+            encode(&moving),
             r#"{"v":1,"created_ms":5,"group":"2.7","moving":{"word":"1.40","to":"2.8","reason":"new disks","owner":"ann","since_ms":9}}"#
         );
         let moved = Room {
@@ -650,9 +652,9 @@ mod tests {
             ..moving
         };
         assert_eq!(
-            write(&moved),
+            encode(&moved),
             r#"{"v":1,"created_ms":5,"group":"2.8","moved":"1.40","last_move":{"word":"1.40","from":"2.7","to":"2.8","ended_ms":11}}"#
         );
-        assert_eq!(read::<Room>(&write(&moved)), Some(moved));
+        assert_eq!(decode::<Room>(&encode(&moved)), Some(moved));
     }
 }

@@ -240,12 +240,15 @@ mod tests {
             format!(r#"{{"v":1,"role":{role},"place":{place},"key":"00","joined_ms":1}}"#)
         };
         let plain = stored(r#""edge""#);
-        assert_eq!(read::<Member>(&plain).unwrap().kind, Kind::Role(Role::Edge));
-        assert!(read::<Earlier>(&plain).is_some());
+        assert_eq!(
+            decode::<Member>(&plain).unwrap().kind,
+            Kind::Role(Role::Edge)
+        );
+        assert!(decode::<Earlier>(&plain).is_some());
         let confined = stored(r#"{"tenant":"north","serves":["203.0.113.0/24"]}"#);
-        let scope = read::<Member>(&confined).unwrap().kind.scope().unwrap();
+        let scope = decode::<Member>(&confined).unwrap().kind.scope().unwrap();
         assert_eq!(scope.tenant, "north");
-        assert!(read::<Earlier>(&confined).is_none());
+        assert!(decode::<Earlier>(&confined).is_none());
     }
 
     #[test]

@@ -52,7 +52,7 @@ impl World {
             edges: edges.map(|it| (it.info.id.clone(), it)).into(),
             restream: Restream {
                 progress: Progress::default(),
-                ..read(STORED).unwrap()
+                ..decode(STORED).unwrap()
             },
         }
     }

@@ -37,7 +37,7 @@ use longspan_topology::{
 };
 
 use super::{key::Target, *};
-use longspan_store::{self as store, Error, LeaseId, Txn, Write, embedded::Engine};
+use longspan_store::{self as store, Error, LeaseId, Txn, Write, embedded::engine::Engine};
 
 pub fn node(name: &str) -> NodeId {
     NodeId::new(name).unwrap()
