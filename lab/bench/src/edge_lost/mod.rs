@@ -6,9 +6,11 @@
 //!
 //! * `edges`: the testbed and its faults.
 //! * `viewer`, `publisher`: clients over HTTP-FLV and RTMP.
+//! * `playhead`: what a viewer skips after it has switched edges.
 //! * `viewer_trials`, `publisher_trials`: the two kinds of runs.
 
 mod edges;
+mod playhead;
 mod publisher;
 mod publisher_trials;
 mod viewer;

@@ -8,13 +8,15 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
     sync::mpsc,
-    task::{AbortHandle, JoinSet},
+    task::{self, AbortHandle, JoinSet},
     time::{Instant, timeout},
 };
 
+use super::playhead::{Playhead, Received};
 use crate::testbed::HostRuntime;
 
-/// After this time without data the viewer connects to the next edge, like our page (`web/src/failover.ts`).
+/// After this time without data the viewer connects to the next edge, like the TypeScript client
+/// (`web/client/src/media/failover.ts`).
 pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_millis(450);
 /// If the next edge delivers nothing either for this long, another one is tried in addition.
 const NEXT_EDGE_DELAY: Duration = Duration::from_millis(500);
@@ -49,7 +51,11 @@ enum Event {
 struct Connection {
     edge: usize,
     since: Instant,
+    /// Its ID marks the connection's events.
     task: AbortHandle,
+    received: Received,
+    /// A decoder configuration has arrived, and no picture since.
+    config_received: bool,
 }
 
 pub(super) struct Viewer {
@@ -59,14 +65,11 @@ pub(super) struct Viewer {
     path: String,
     connections: JoinSet<()>,
     open_connections: Vec<Connection>,
-    sender: mpsc::Sender<(usize, Event)>,
-    events: mpsc::Receiver<(usize, Event)>,
+    sender: mpsc::Sender<(task::Id, Event)>,
+    events: mpsc::Receiver<(task::Id, Event)>,
     at: usize,
     last_received: Instant,
-    /// Timestamp of the last tag that was shown, for audio and video.
-    last_timestamps: [Option<u32>; 2],
-    /// By edge: whether a decoder configuration has arrived, and no picture since.
-    config_received: Vec<bool>,
+    playhead: Playhead,
     /// Pictures after a decoder configuration that are no key frames: a decoder cannot show them.
     pub(super) not_at_key: u64,
 }
@@ -85,8 +88,7 @@ impl Viewer {
             events,
             at: 0,
             last_received: Instant::now(),
-            last_timestamps: [None; 2],
-            config_received: vec![false; hosts.len()],
+            playhead: Playhead::default(),
             not_at_key: 0,
         };
         viewer.connect(0);
@@ -108,10 +110,13 @@ impl Viewer {
             tokio::select! {
                 event = self.events.recv() => {
                     // We own a sender, so the channel never closes.
-                    let Some((edge, event)) = event else { continue };
+                    let Some((id, event)) = event else { continue };
+                    // Events of a closed connection may still be queued.
+                    let mut open = self.open_connections.iter();
+                    let Some(index) = open.position(|open| open.task.id() == id) else { continue };
                     match event {
-                        Event::Closed => self.closed(edge),
-                        Event::Tag(at, tag) => if let Some(shown) = self.show(edge, at, &tag) {
+                        Event::Closed => self.closed(self.open_connections[index].edge),
+                        Event::Tag(at, tag) => if let Some(shown) = self.show(index, at, &tag) {
                             return shown;
                         },
                     }
@@ -127,15 +132,9 @@ impl Viewer {
         shown.map_err(|_| Failure::failed(format!("{}: no tag within {bound:?}", self.path)))
     }
 
-    fn show(&mut self, edge: usize, at: Instant, tag: &flv::Tag) -> Option<ShownTag> {
-        if self
-            .open_connections
-            .iter()
-            .all(|connection| connection.edge != edge)
-        {
-            // From a connection that was closed.
-            return None;
-        }
+    fn show(&mut self, connection: usize, at: Instant, tag: &flv::Tag) -> Option<ShownTag> {
+        let connection = &mut self.open_connections[connection];
+        let edge = connection.edge;
         let kind = match tag.tag_type {
             8 => Kind::Audio,
             9 => Kind::Video,
@@ -145,23 +144,23 @@ impl Viewer {
             self.last_received = at;
         }
         if flv::is_config(kind, &tag.body) {
-            self.config_received[edge] |= kind == Kind::Video;
+            connection.config_received |= kind == Kind::Video;
             return None;
         }
         let picture = kind == Kind::Video;
-        let new_stream = picture && std::mem::take(&mut self.config_received[edge]);
+        let new_stream = picture && std::mem::take(&mut connection.config_received);
         self.not_at_key += u64::from(new_stream && !flv::is_key(&tag.body));
-        let last = self.last_timestamps[kind as usize];
+        if !self
+            .playhead
+            .advance(&mut connection.received, kind, tag.timestamp)
+        {
+            return None;
+        }
         if edge != self.at {
-            // An edge sends new viewers the newest group from its start: this part was shown already.
-            if last.is_some_and(|last| tag.timestamp <= last) {
-                return None;
-            }
             self.at = edge;
             self.last_received = at;
             self.close(|connection| connection.edge != edge);
         }
-        self.last_timestamps[kind as usize] = Some(tag.timestamp);
         Some(ShownTag {
             at,
             edge,
@@ -215,16 +214,25 @@ impl Viewer {
         let watching = async move {
             let mut delivered = false;
             // The viewer does the same for all errors.
-            let _ = read(&host, &path, edge, &sender, &mut delivered).await;
+            let _ = read(&host, &path, &sender, &mut delivered).await;
             if !delivered {
                 tokio::time::sleep(ERROR_DELAY).await;
             }
             // The viewer may be gone.
-            let _ = sender.send((edge, Event::Closed)).await;
+            let _ = sender.send((task::id(), Event::Closed)).await;
         };
         let task = self.connections.spawn_on(watching, &self.runtime);
-        let since = Instant::now();
-        self.open_connections.push(Connection { edge, since, task });
+        self.open_connections.push(Connection {
+            edge,
+            since: Instant::now(),
+            task,
+            // The edge in use must not end a connection and then repeat tags on the next one.
+            received: match edge == self.at {
+                true => self.playhead.as_received(),
+                false => Received::default(),
+            },
+            config_received: false,
+        });
     }
 }
 
@@ -243,8 +251,7 @@ async fn connected(host: &str) -> std::io::Result<TcpStream> {
 async fn read(
     host: &str,
     path: &str,
-    edge: usize,
-    sender: &mpsc::Sender<(usize, Event)>,
+    sender: &mpsc::Sender<(task::Id, Event)>,
     delivered: &mut bool,
 ) -> std::io::Result<()> {
     let mut tcp = timeout(CONNECT_TIMEOUT, connected(host)).await??;
@@ -281,7 +288,11 @@ async fn read(
         };
         while let Some(tag) = reader.next_tag().map_err(std::io::Error::other)? {
             *delivered = true;
-            if sender.send((edge, Event::Tag(at, tag))).await.is_err() {
+            if sender
+                .send((task::id(), Event::Tag(at, tag)))
+                .await
+                .is_err()
+            {
                 return Ok(());
             }
         }
