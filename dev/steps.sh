@@ -40,25 +40,26 @@ step() {
   current_step=''
 }
 
-# start_step NAME PROGRAM…: starts the program in the background, at low priority. `await_step NAME` shows its output.
+# start_step NAME PROGRAM…: starts the program in the background. `await_steps` shows its output.
 start_step() {
   local start=$SECONDS
   {
     # A background command would ignore Ctrl-C.
-    nice -n 15 env --default-signal=INT,QUIT "${@:2}" >"$step_logs/$1" 2>&1 || exit
+    env --default-signal=INT,QUIT "${@:2}" >"$step_logs/$1" 2>&1 || exit
     record_step "$1 (in the background)" $start
   } &
   background_steps[$1]=$!
 }
 
-# await_step NAME: waits for a step in the background, and exits if it failed.
-await_step() {
+# await_steps: waits for the steps in the background, and exits if one failed.
+await_steps() {
   local status=0
-  current_step=$1
-  say "== $1, started in the background ($(date +%T))"
-  wait "${background_steps[$1]}" || status=$?
-  unset 'background_steps[$1]'
-  cat "$step_logs/$1"
-  [ $status -eq 0 ] || exit $status
+  for current_step in "${!background_steps[@]}"; do
+    say "== $current_step, started in the background ($(date +%T))"
+    wait "${background_steps[$current_step]}" || status=$?
+    unset 'background_steps[$current_step]'
+    cat "$step_logs/$current_step"
+    [ $status -eq 0 ] || exit $status
+  done
   current_step=''
 }

@@ -6,7 +6,6 @@ use std::{
     io::{BufRead, BufReader},
     path::Path,
     process::{Command, Stdio},
-    sync::{Mutex, MutexGuard, PoisonError},
     thread,
     time::{Duration, Instant},
 };
@@ -28,12 +27,6 @@ fn bench(args: &str) -> Value {
         assert!(!report[key].is_null(), "no {key} in {report}");
     }
     report
-}
-
-/// The largest backbones run in turn. Together they starve a small machine until frames exceed their budget.
-fn large_backbone() -> MutexGuard<'static, ()> {
-    static TURN: Mutex<()> = Mutex::new(());
-    TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The number under a JSON pointer.
@@ -194,7 +187,6 @@ fn viewers_go_on_when_their_publisher_comes_back_at_another_edge() {
 /// Three of each fault, on one backbone of real processes; the figures of a hundred are the bench's.
 #[test]
 fn a_lesson_outlives_each_fault_of_its_links_and_relays() {
-    let _turn = large_backbone();
     let faults = ["blackhole", "oneway", "kill", "stop"];
     let args = format!("failover --fault {} --trials 3 --seed 7", faults.join(","));
     let report = bench(&args);
@@ -234,7 +226,6 @@ fn the_simulated_faults_have_their_figures() {
 
 #[test]
 fn a_room_s_messages_reach_all_members_also_when_its_leader_is_killed() {
-    let _turn = large_backbone();
     let report = bench(
         "log --members 12 --edges 3 --rate 20 --seconds 2 --joins 100 --state 40000 --leader-kills 2",
     );
@@ -262,7 +253,6 @@ fn a_room_s_messages_reach_all_members_also_when_its_leader_is_killed() {
 
 #[test]
 fn class() {
-    let _turn = large_backbone();
     let report =
         bench("class --students 12 --hls-percent 50 --join-seconds 2 --seconds 2 --kill-after 1");
     for protocol in ["flv", "hls"] {
@@ -296,7 +286,6 @@ fn overload() {
 /// Half a minute of faults; the figures of ten are the bench's.
 #[test]
 fn a_history_under_faults_keeps_every_law() {
-    let _turn = large_backbone();
     let report =
         bench("history --members 9 --regions 3 --minutes 0.5 --fault-every 6s --rate 10 --seed 5");
     let broken = report["laws_broken"].as_object().expect("laws");

@@ -12,7 +12,6 @@ use super::{
     backbone::Backbone,
     chromium::{Browser, Page},
     slow_link::SlowLink,
-    turn,
     webrtc::{page, sees_and_hears},
 };
 
@@ -112,7 +111,6 @@ impl Lesson {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_viewer_on_a_slow_link_gets_a_smaller_picture() {
-    let _turn = turn::take().await;
     let mut lesson = Lesson::begin(&[]).await;
     let near = &mut lesson.viewer;
     let mut far = page(&lesson.browser, &lesson.backbone.region("sg").http).await;
@@ -135,7 +133,6 @@ async fn a_viewer_on_a_slow_link_gets_a_smaller_picture() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn viewers_behind_a_backbone_that_falls_behind_get_a_smaller_picture() {
-    let _turn = turn::take().await;
     // Without parity, loss makes frames late at whatever rate a busy machine encodes them.
     let mut lesson = Lesson::begin(&[("LONGSPAN_QUIC_REPAIR", "false")]).await;
     let degraded = Instant::now();

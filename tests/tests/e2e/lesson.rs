@@ -9,14 +9,12 @@ use super::{
     flv::Viewer,
     http::{self, metric},
     media::{self, assert_same_run},
-    turn,
 };
 
 const SECONDS: u32 = 12;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_arrives_bit_exact_over_two_relays_and_follows_a_changed_link() {
-    let _turn = turn::take().await;
     let backbone = Backbone::start(&["--no-sample"]);
     let (from, to) = (backbone.region("cn-beijing"), backbone.region("sg"));
     let files = tempfile::tempdir().expect("a temporary directory");

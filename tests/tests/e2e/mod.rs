@@ -1,7 +1,8 @@
 //! Real processes, real clients: `longspan up` with ffmpeg, etcd and Chromium around it.
 //!
 //! Every process belongs to a guard that kills it; every wait has a bound and names what it
-//! waited for; all ports are chosen free, so the cases run beside each other.
+//! waited for; all ports are chosen free, so the cases run beside each other. Tests that encode or play
+//! media in real time belong in the group `media` of `.config/nextest.toml`.
 
 pub mod backbone;
 mod chromium;
@@ -10,12 +11,13 @@ mod encoder;
 pub mod flv;
 pub mod http;
 pub mod media;
+pub mod namespace;
 mod obs;
 mod player;
 pub mod process;
+pub mod releases;
 mod rtmp;
 mod slow_link;
-mod turn;
 
 mod backend;
 mod codecs;
@@ -39,13 +41,13 @@ mod pause;
 mod players;
 mod policy;
 mod publishers;
-mod recording;
+pub mod recording;
 mod refusals;
 mod refused_messages;
 mod renditions;
 mod residency;
 mod restart;
-mod restream;
+pub mod restream;
 mod revoke;
 mod roles;
 mod school;

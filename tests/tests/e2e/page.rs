@@ -5,11 +5,10 @@ use std::time::Duration;
 use longspan_tests::eventually;
 use serde_json::Value;
 
-use super::{backbone::Backbone, chromium::Page, process::signal, turn};
+use super::{backbone::Backbone, chromium::Page, process::signal};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_plays_the_sample_lesson_and_draws_its_path() {
-    let _turn = turn::take().await;
     let backbone = Backbone::start(&[]);
     let mut page = open(&backbone, "sg").await;
     plays_on(&mut page).await;
@@ -35,7 +34,6 @@ async fn it_plays_the_sample_lesson_and_draws_its_path() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_shows_the_path_move_while_the_picture_goes_on() {
-    let _turn = turn::take().await;
     let backbone = Backbone::start(&["--regions", "cn-beijing,cn-shanghai,hk,sg"]);
     let mut page = open(&backbone, "sg").await;
     plays_on(&mut page).await;
@@ -84,7 +82,6 @@ async fn it_shows_the_path_move_while_the_picture_goes_on() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_goes_on_at_another_edge_and_comes_back() {
-    let _turn = turn::take().await;
     let backbone = Backbone::start(&["--regions", "cn-beijing,cn-shanghai,hk,sg"]);
     let mut page = open(&backbone, "sg").await;
     plays_on(&mut page).await;

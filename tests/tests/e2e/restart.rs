@@ -13,6 +13,7 @@ use super::{
     http,
     messages::Member,
     process::{Process, signal},
+    releases,
 };
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -92,12 +93,9 @@ fn admin(config: &Path) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_release_before_is_replaced_one_process_after_the_other() {
-    let before = std::env::var("LONGSPAN_TEST_PREVIOUS_RELEASE").expect(
-        "LONGSPAN_TEST_PREVIOUS_RELEASE names the program that dev/previous-release prints; dev/test sets it",
-    );
-    if before.is_empty() {
-        return eprintln!("not tested: dev/previous-release found no history of the sources");
-    }
+    let Some(before) = releases::previous() else {
+        return;
+    };
     let data: TempDir = tempfile::tempdir().expect("a folder");
     let backbone = Backbone::start_by(
         Command::new(before),

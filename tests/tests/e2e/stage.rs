@@ -10,7 +10,6 @@ use longspan_tests::eventually;
 use super::{
     backbone::Backbone,
     chromium::{Browser, Page},
-    turn,
 };
 
 /// For anything the pages do by themselves, in a debug build on a busy machine.
@@ -34,7 +33,6 @@ async fn a_student_who_watches_by_hls_is_called_on_stage_and_leaves_it() {
 
 /// `transport`: how a student with this `query` in the link watches among the audience.
 async fn on_stage_and_back(query: &str, transport: &str) {
-    let _turn = turn::take().await;
     let watches = format!("document.getElementById('transport').textContent === '{transport}'");
     let backbone = Backbone::start(&["--no-sample", "--regions", "cn-beijing,hk,sg"]);
     let browser = Browser::start().await;
@@ -91,7 +89,6 @@ async fn on_stage_and_back(query: &str, transport: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_teachers_picture_goes_on_when_her_edge_is_killed() {
-    let _turn = turn::take().await;
     let backbone = Backbone::start(&["--no-sample", "--regions", "cn-beijing,cn-shanghai,hk"]);
     let browser = Browser::start().await;
     let mut teacher = join(&backbone, &browser, "cn-shanghai", "?as=teacher", DESKTOP).await;

@@ -11,7 +11,6 @@ use super::{
     chromium::{Browser, Page},
     http, media,
     process::Process,
-    turn,
 };
 
 /// For a picture in a debug build on a busy machine.
@@ -104,7 +103,6 @@ pub async fn rejected(edge: &Region, reason: &str) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_browser_publishes_to_every_kind_of_player() {
-    let _turn = turn::take().await;
     let backbone = Backbone::start(&["--no-sample", "--regions", "cn-beijing,sg"]);
     let (beijing, singapore) = (backbone.region("cn-beijing"), backbone.region("sg"));
     let browser = Browser::start().await;

@@ -11,7 +11,6 @@ use super::{
     flv::Viewer,
     media::{new_ffmpeg, program},
     process::Process,
-    turn,
     webrtc::{every_player_hears, page, rejected, sees_and_hears, watch},
 };
 
@@ -65,7 +64,6 @@ async fn gstreamer_with_an_rsa_certificate_is_refused_and_counted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_client_reaches_every_kind_of_player_and_outlasts_all_timeouts() {
-    let _turn = turn::take().await;
     let backbone = Backbone::start(&["--no-sample", "--regions", "cn-beijing,sg"]);
     let (beijing, singapore) = (backbone.region("cn-beijing"), backbone.region("sg"));
     let browser = Browser::start().await;

@@ -1,4 +1,4 @@
-//! A tenant's edge beside a relay and a controller of the previous release, which would not confine it.
+//! A tenant's edge beside a relay and a controller of the oldest release, which would not confine it.
 
 use std::{fs, path::Path, process::Command};
 
@@ -18,12 +18,11 @@ use tonic::{
 
 use super::{BOUND, Controller, Machine};
 use crate::{
-    e2e::process::Process,
+    e2e::{process::Process, releases},
     relay::world::{Running, config, id, info},
 };
 
-fn previous(role: &str, dir: &Path) -> Command {
-    let program = std::env::var("LONGSPAN_TEST_PREVIOUS_RELEASE").expect("dev/test sets it");
+fn role_command(program: &str, role: &str, dir: &Path) -> Command {
     let mut command = Command::new(program);
     command.env_clear().args([role, "--config"]);
     command.arg(dir.join("config.toml"));
@@ -56,7 +55,10 @@ async fn renew(channel: Channel, edge: &Path) -> Result<String, Status> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_previous_release_refuses_the_certificate_of_a_tenants_edge() {
+async fn the_oldest_release_refuses_the_certificate_of_a_tenants_edge() {
+    let Some(oldest) = releases::oldest() else {
+        return;
+    };
     let mut controller = Controller::start().await;
     let create = |controller: &Controller, options: &str| {
         let line = format!("token create --region sg --role {options}");
@@ -86,13 +88,13 @@ async fn the_previous_release_refuses_the_certificate_of_a_tenants_edge() {
     fs::write(files.join("cert.pem"), renewed.unwrap()).unwrap();
 
     drop(running);
-    let log = relay.dir.path().join("previous.log");
-    let mut command = previous("relay", relay.dir.path());
+    let log = relay.dir.path().join("old.log");
+    let mut command = role_command(&oldest, "relay", relay.dir.path());
     command
         .envs(relay.env.clone())
         .stderr(fs::File::create(&log).unwrap());
-    let _relay = Process::spawn("the previous relay", &mut command);
-    eventually("the previous relay has joined", BOUND, async || {
+    let _relay = Process::spawn("the old relay", &mut command);
+    eventually("the old relay has joined", BOUND, async || {
         let node = controller.run(&["node", "show", "sg-relay-1"]);
         node.is_ok_and(|it| it["lacks"].to_string().contains("tenant_edges"))
     })
@@ -138,7 +140,7 @@ async fn the_previous_release_refuses_the_certificate_of_a_tenants_edge() {
     let settings = fs::read_to_string(dir.join("config.toml")).unwrap();
     let settings = settings.replace("https_listen", "# https_listen");
     fs::write(dir.join("config.toml"), settings).unwrap();
-    let mut command = previous("controller", &dir);
+    let mut command = role_command(&oldest, "controller", &dir);
     command.envs([
         (
             "LONGSPAN_CONTROLLER_GRPC_LISTEN",
@@ -155,7 +157,7 @@ async fn the_previous_release_refuses_the_certificate_of_a_tenants_edge() {
         ("LONGSPAN_ADMIN_LISTEN", free_address().to_string()),
         ("LONGSPAN_LOG_LEVEL", "error".to_owned()),
     ]);
-    let _controller = Process::spawn("the previous controller", &mut command);
+    let _controller = Process::spawn("the old controller", &mut command);
     eventually("it leads", BOUND, async || {
         controller.run(&["node", "ls"]).is_ok()
     })

@@ -1,15 +1,19 @@
 //! The current binary on data that earlier releases stored.
 //!
-//! Each `stored/NAME.tar.gz` is the data directory of a `longspan up` with three regions, and `stored/NAME.json` lists
-//! records that the operator API must return for it. When a format changes, a new fixture is added and the old ones stay.
+//! Each `stored/NAME.tar.gz` is the data directory of a `longspan up` with three regions, and `stored/NAME.json` has, by
+//! path, what the operator API must return for it. When a format changes, a new fixture is added and the old ones stay.
 //!
 //! Idle rooms are deleted after an hour, so each fixture needs a suitable clock:
 //!
-//! * `v1` was created with the clock set to 2080. It has no certificates, and relative paths in its configurations.
-//! * `e32e0c8` is opened with the clock set back to its creation. It has a stream key, in `stream-key.txt`.
+//! * `v1` continues `48ceaba` with the clock set to 2080. It has no certificates, and relative paths in its configurations.
+//! * The others are named for the commit that wrote them, and are opened with the clock set back. `e32e0c8` has a stream
+//!   key in `stream-key.txt`, and `4372360` describes itself in `expected.json`.
+
+mod platform;
 
 use std::{
     fs,
+    iter::zip,
     net::{TcpListener, UdpSocket},
     path::{Path, PathBuf},
     process::Command,
@@ -24,13 +28,37 @@ use tempfile::TempDir;
 use super::messages::{JSON, Socket, hello, with};
 use crate::{
     cli::longspan,
-    e2e::{backbone::Backbone, flv::Viewer, http, media, process::Process},
+    e2e::{
+        backbone::Backbone, flv::Viewer, http, media, namespace::has_run_inside, process::Process,
+        recording::items,
+    },
     relay::world::Ca,
 };
 
 const REGIONS: &str = "cn-beijing,hk,de-frankfurt";
-/// Unix time a minute after the fixture `e32e0c8` was created.
-const E32E0C8_CREATED: i64 = 1_798_238_800;
+const ARGS: [&str; 3] = ["--no-sample", "--regions", REGIONS];
+
+/// A wall clock that runs from another time on, for child processes.
+struct Clock {
+    offset: String,
+}
+
+impl Clock {
+    fn at(unix_time: i64) -> Clock {
+        let now = UNIX_EPOCH.elapsed().expect("a clock after 1970").as_secs() as i64;
+        let offset = format!("{:+}", unix_time - now);
+        Clock { offset }
+    }
+
+    fn env(&self) -> [(&str, &str); 3] {
+        [
+            // The dynamic linker expands `$LIB`.
+            ("LD_PRELOAD", "/usr/$LIB/faketime/libfaketimeMT.so.1"),
+            ("FAKETIME", &self.offset),
+            ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
+        ]
+    }
+}
 
 fn stored(name: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/promises/stored");
@@ -62,17 +90,27 @@ fn configurations_are_still_valid() {
     }
 }
 
-/// Starts a backbone on a fixture, and checks that it has the fixture's records.
-async fn open(fixture: &str, env: &[(&str, &str)]) -> Backbone {
-    let backbone = Backbone::start_in(unpack(fixture), &["--no-sample", "--regions", REGIONS], env);
-    let records = fs::read_to_string(stored(&format!("{fixture}.json"))).expect("the records");
-    let records: Value = serde_json::from_str(&records).expect("JSON");
-    for (kind, records) in records.as_object().expect("kinds") {
-        let found = backbone.api(&format!("/api/v1/{kind}")).await;
-        let found = found.as_array().expect("a list");
-        for record in records.as_array().expect("a list") {
-            let is_there = found.iter().any(|found| holds(found, record));
-            assert!(is_there, "{kind}: {record} is not in {found:#?}");
+/// Starts a backbone on a fixture, and checks the operator API's responses. A list may have more items than expected.
+async fn open(fixture: &str, args: &[&str], env: &[(&str, &str)]) -> Backbone {
+    let backbone = Backbone::start_in(unpack(fixture), args, env);
+    let responses = fs::read(stored(&format!("{fixture}.json"))).expect("the responses");
+    let responses: Value = serde_json::from_slice(&responses).expect("JSON");
+    for (path, expected) in responses.as_object().expect("paths") {
+        // A room's log answers once it has a leader, and a report is complete once every node has answered.
+        let found = eventually(path, Duration::from_secs(60), async || {
+            let found = backbone.api(&format!("/api/v1/{path}")).await;
+            let is_complete = items(&found["incomplete"]).is_empty();
+            (is_complete && found["error"] != "unavailable").then_some(found)
+        })
+        .await;
+        match (found.as_array(), expected.as_array()) {
+            (Some(found), Some(expected)) => {
+                for item in expected {
+                    let count = found.iter().filter(|found| holds(found, item)).count();
+                    assert_eq!(count, 1, "{path}: {item} in {found:#?}");
+                }
+            }
+            _ => assert!(holds(&found, expected), "{path}: {found} lacks {expected}"),
         }
     }
     backbone
@@ -88,16 +126,22 @@ async fn join(backbone: &Backbone, room: &str, query: &str, more: Value) -> (Soc
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn rooms_and_messages_of_48ceaba_are_there() {
+    if has_run_inside("promises::data::rooms_and_messages_of_48ceaba_are_there") {
+        return;
+    }
+    let backbone = open("48ceaba", &ARGS, &Clock::at(1_798_063_500).env()).await;
+    let (mut member, welcome) = join(&backbone, "alpha", "", json!({})).await;
+    assert_eq!(welcome["state"]["k1-2"]["body"], json!({ "v": 2 }));
+    let message = json!({ "t": "pub", "n": 1, "class": "log", "topic": "chat", "body": "again" });
+    let ack = member.ask(message, "ack").await;
+    assert!(ack["seq"].as_u64() > welcome["seq"].as_u64(), "{ack}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn messages_state_and_the_stream_key_of_e32e0c8_are_there() {
-    let now = UNIX_EPOCH.elapsed().expect("a clock after 1970").as_secs() as i64;
-    let offset = format!("{:+}", E32E0C8_CREATED - now);
-    let clock = [
-        // The dynamic linker expands `$LIB`.
-        ("LD_PRELOAD", "/usr/$LIB/faketime/libfaketimeMT.so.1"),
-        ("FAKETIME", &offset),
-        ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
-    ];
-    let backbone = open("e32e0c8", &clock).await;
+    // A minute after the fixture was created.
+    let backbone = open("e32e0c8", &ARGS, &Clock::at(1_798_238_800).env()).await;
     let (_, welcome) = join(&backbone, "alpha", "", json!({})).await;
     for i in 0..60 {
         let state = json!({ "revision": 3 + 2 * i, "topic": "board", "body": { "i": i } });
@@ -124,7 +168,7 @@ async fn messages_state_and_the_stream_key_of_e32e0c8_are_there() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rooms_messages_policies_overrides_and_audit_records_are_there() {
-    let backbone = open("v1", &[]).await;
+    let backbone = open("v1", &ARGS, &[]).await;
     // State, from the log and from before its last snapshot.
     let (mut member, welcome) = join(&backbone, "alpha", "", json!({})).await;
     let first = json!({
@@ -200,6 +244,10 @@ async fn said(member: &mut Socket, last: u64) -> Vec<Value> {
 fn holds(found: &Value, expected: &Value) -> bool {
     match expected {
         Value::Object(fields) => fields.iter().all(|(key, value)| holds(&found[key], value)),
+        Value::Array(expected) => found.as_array().is_some_and(|found| {
+            found.len() == expected.len()
+                && zip(found, expected).all(|(found, item)| holds(found, item))
+        }),
         _ => found == expected,
     }
 }

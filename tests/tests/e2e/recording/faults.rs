@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use tokio::time::{Instant, interval};
 
 use super::{
-    super::{chromium::Browser, flv::Viewer, messages::Member, turn, webrtc},
+    super::{chromium::Browser, flv::Viewer, messages::Member, webrtc},
     s3::{S3, SECRET},
     *,
 };
@@ -52,7 +52,6 @@ async fn write(mut member: Member, is_over: impl Fn() -> bool) -> Vec<Value> {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_frame_and_message_is_recorded_once_although_recorders_and_the_store_fail() {
     let seconds: u32 = std::env::var("LONGSPAN_TEST_CLASS_S").map_or(45, |it| it.parse().unwrap());
-    let _turn = turn::take().await;
     let (folder, mut s3) = (TempDir::new().unwrap(), S3::new().await);
     let backbone = Backbone::start(&["--no-sample", "--regions", &REGIONS.join(",")]);
     // The publishers' edge must not be one of those that fail.

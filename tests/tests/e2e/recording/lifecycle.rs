@@ -13,7 +13,6 @@ use super::{
     super::{
         chromium::Browser,
         player::{Pages, Player},
-        turn,
     },
     *,
 };
@@ -55,7 +54,6 @@ fn segments(folder: &Path) -> Vec<PathBuf> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lesson_of_two_publishers_plays_everywhere_as_one_until_it_expires() {
-    let _turn = turn::take().await;
     let folder = TempDir::new().unwrap();
     let backbone = Backbone::start(&["--no-sample", "--regions", "hk,sg"]);
     let (events, edges) = (

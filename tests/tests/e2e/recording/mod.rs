@@ -3,7 +3,7 @@
 mod faults;
 mod lifecycle;
 mod long;
-mod s3;
+pub mod s3;
 
 use std::{
     path::{Path, PathBuf},
@@ -71,7 +71,7 @@ fn has_problem(recording: &Value, part: &str) -> bool {
 }
 
 /// The link to a room's newest recording, as a user at this edge gets it.
-async fn link(edge: &str, room: &str) -> String {
+pub async fn link(edge: &str, room: &str) -> String {
     eventually("a link", BOUND, async || {
         let listed = http::get(&format!("{edge}/recordings/{room}"))
             .await

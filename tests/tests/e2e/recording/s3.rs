@@ -18,15 +18,28 @@ pub struct S3 {
     process: Option<Process>,
     address: SocketAddr,
     folder: TempDir,
+    bucket: &'static str,
+    /// The access key and its secret.
+    credentials: [&'static str; 2],
 }
 
 impl S3 {
     /// With the bucket `lessons`.
     pub async fn new() -> S3 {
+        S3::at(free_address(), "lessons", ["longspan", SECRET]).await
+    }
+
+    pub async fn at(
+        address: SocketAddr,
+        bucket: &'static str,
+        credentials: [&'static str; 2],
+    ) -> S3 {
         let mut s3 = S3 {
             process: None,
-            address: free_address(),
+            address,
             folder: TempDir::new().unwrap(),
+            bucket,
+            credentials,
         };
         s3.start().await;
         fs::create_dir(s3.bucket()).unwrap();
@@ -40,8 +53,8 @@ impl S3 {
             .arg(self.folder.path().join("data"))
             .stdout(Stdio::null());
         command.envs([
-            ("MINIO_ROOT_USER", "longspan"),
-            ("MINIO_ROOT_PASSWORD", SECRET),
+            ("MINIO_ROOT_USER", self.credentials[0]),
+            ("MINIO_ROOT_PASSWORD", self.credentials[1]),
         ]);
         // It must not look for updates, or write to the user's home.
         command.envs([
@@ -66,7 +79,7 @@ impl S3 {
 
     /// It has a folder for each object.
     pub fn bucket(&self) -> PathBuf {
-        self.folder.path().join("data/lessons")
+        self.folder.path().join("data").join(self.bucket)
     }
 
     /// Makes it the store of all tenants.

@@ -1,6 +1,6 @@
 //! Restreaming to real servers.
 
-mod servers;
+pub mod servers;
 
 use std::{
     fs,
@@ -24,7 +24,7 @@ use super::{
     flv, http, media,
     process::Process,
     recording::{hashes, items, lesson, run, text},
-    turn, webrtc,
+    webrtc,
 };
 
 const BOUND: Duration = Duration::from_secs(90);
@@ -434,7 +434,6 @@ async fn a_destination_that_stalls_loses_only_its_own_frames() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_browsers_stream_arrives_with_aac() {
-    let _turn = turn::take().await;
     let nginx = Nginx::new().await;
     let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
     add(&backbone, &format!("anna {}", nginx.url()), SECRET);

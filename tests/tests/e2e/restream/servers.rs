@@ -31,7 +31,11 @@ pub struct Nginx {
 
 impl Nginx {
     pub async fn new() -> Nginx {
-        let (address, directory) = (free_address(), TempDir::new().unwrap());
+        Nginx::at(free_address()).await
+    }
+
+    pub async fn at(address: SocketAddr) -> Nginx {
+        let directory = TempDir::new().unwrap();
         let root = directory.path().display();
         let module = std::env::var("LONGSPAN_TEST_NGINX_RTMP");
         let module =

@@ -292,7 +292,9 @@ async fn plays_from(page: &mut Page, edge: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_school_gets_one_copy_and_nothing_of_other_tenants() {
-    if network::has_run_inside("e2e::school::a_school_gets_one_copy_and_nothing_of_other_tenants") {
+    if super::namespace::has_run_inside(
+        "e2e::school::a_school_gets_one_copy_and_nothing_of_other_tenants",
+    ) {
         return;
     }
     let (router, backbone) = network::connect().await;

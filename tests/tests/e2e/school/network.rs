@@ -13,33 +13,6 @@ pub const PUBLIC: &str = "203.0.113.2";
 /// The school's machine. Chromium lets no page on plain HTTP reach an address of RFC 1918.
 pub const SCHOOL: &str = "198.51.100.2";
 
-const INSIDE: &str = "LONGSPAN_TEST_IN_SCHOOL";
-
-/// Runs the test of this name again in namespaces of its own, unless this is that run. They end with it.
-pub fn has_run_inside(test: &str) -> bool {
-    if env::var_os(INSIDE).is_some() {
-        return false;
-    }
-    let mut command = Command::new("unshare");
-    command.args([
-        "--user",
-        "--map-root-user",
-        "--net",
-        "--pid",
-        "--mount-proc",
-        "--kill-child",
-    ]);
-    command.arg(env::current_exe().expect("a path"));
-    let run = command
-        .args(["--exact", test, "--nocapture"])
-        .env(INSIDE, "1");
-    let run = run.output().expect("unshare runs");
-    let [out, err] = [&run.stdout, &run.stderr].map(|it| String::from_utf8_lossy(it));
-    println!("{out}");
-    assert!(out.contains(" 1 passed"), "{err}");
-    true
-}
-
 /// Another network namespace.
 pub struct Host(Process);
 
@@ -74,8 +47,7 @@ impl Host {
 pub async fn connect() -> (Host, Host) {
     let (router, backbone) = (Host::new().await, Host::new().await);
     output(&mut shell(&format!(
-        "ip link set lo up
-         ip link add name uplink type veth peer name lan netns {}
+        "ip link add name uplink type veth peer name lan netns {}
          ip address add {SCHOOL}/24 dev uplink && ip link set uplink up
          ip route add default via 198.51.100.1",
         router.0.id()

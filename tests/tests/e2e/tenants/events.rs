@@ -23,6 +23,7 @@ use super::{
         http, media,
         messages::Member,
         process::{Process, signal},
+        releases,
         store::Etcd,
     },
     Api, BOUND, School, Socket,
@@ -416,19 +417,21 @@ async fn the_application_sends_messages_and_the_release_before_continues_the_log
     let events = listed(api, "math", 10).await;
     assert!(events.iter().all(|it| it["data"]["reason"] != "edge_lost"));
 
-    let before = std::env::var("LONGSPAN_TEST_PREVIOUS_RELEASE").expect("dev/test sets it");
-    if before.is_empty() {
-        return eprintln!("not tested: dev/previous-release found no history of the sources");
+    // Earlier releases open the store and the log that this one has written.
+    for release in [releases::previous(), releases::oldest()]
+        .into_iter()
+        .flatten()
+    {
+        backbone.process.signal("TERM");
+        backbone.process.wait(BOUND);
+        let data = std::mem::replace(&mut backbone.data, tempfile::tempdir().unwrap());
+        backbone = Backbone::start_by(Command::new(release), data, &args, &[]);
+        let (edge, session) = (backbone.region("hk").http, "0a".repeat(16));
+        let member = eventually("the room", BOUND, async || {
+            Member::join(&edge, "math", &session).await
+        })
+        .await;
+        assert_eq!(member.welcome["state"]["slide"]["body"], 7);
+        assert_eq!(member.welcome["state"].get("poll"), None);
     }
-    backbone.process.signal("TERM");
-    backbone.process.wait(BOUND);
-    let data = std::mem::replace(&mut backbone.data, tempfile::tempdir().unwrap());
-    let backbone = Backbone::start_by(Command::new(before), data, &args, &[]);
-    let (edge, session) = (backbone.region("hk").http, "0a".repeat(16));
-    let member = eventually("the room", BOUND, async || {
-        Member::join(&edge, "math", &session).await
-    })
-    .await;
-    assert_eq!(member.welcome["state"]["slide"]["body"], 7);
-    assert_eq!(member.welcome["state"].get("poll"), None);
 }

@@ -1,0 +1,46 @@
+# Sourced by dev/test and .ci/run, after packages.sh and steps.sh: builds the test suites and runs them.
+# shellcheck shell=bash
+
+shares=20
+export SIM_SHARE=${SIM_SHARE:-$(($(rotation) % shares + 1))/$shares}
+# Most tests wait for real clocks and processes.
+export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$(($(nproc) * 3))}
+
+# locate VARIABLE COMMAND…: exports the path that the command prints, unless the variable is set.
+locate() {
+  local path
+  [ ! -v "$1" ] || return 0
+  path=$("${@:2}")
+  export "$1=$path"
+}
+
+build_tests() {
+  step "build: web" dev/web
+  step "build: Rust" cargo build --locked --workspace --all-targets
+  step "build: previous release" locate LONGSPAN_TEST_PREVIOUS_RELEASE dev/previous-release
+  step "build: oldest release" locate LONGSPAN_TEST_OLDEST_RELEASE dev/previous-release --oldest
+}
+
+# Call this after dev/test-tools has ended.
+locate_tools() {
+  export LONGSPAN_TEST_ETCD=${LONGSPAN_TEST_ETCD:-/usr/bin/etcd}
+  locate LONGSPAN_TEST_ETCD_35 dev/etcd-3.5
+  locate LONGSPAN_TEST_PLAYERS dev/players
+  locate LONGSPAN_TEST_FFMPEG dev/ffmpeg
+  locate LONGSPAN_TEST_MINIO dev/minio
+  locate LONGSPAN_TEST_NGINX dev/nginx
+  locate LONGSPAN_TEST_NGINX_RTMP dev/nginx-rtmp
+  locate LONGSPAN_TEST_MEDIAMTX dev/mediamtx
+  locate LONGSPAN_TEST_AIORTC dev/aiortc
+  locate LONGSPAN_TEST_OPENAPI_CLIENT dev/openapi-client
+  locate LONGSPAN_TEST_NEXTEST dev/nextest
+}
+
+nextest() { "$LONGSPAN_TEST_NEXTEST" nextest "$@"; }
+
+# test_rust ARGUMENT…: the arguments are those of `cargo nextest run`.
+test_rust() { step "test: Rust (SIM_SHARE=$SIM_SHARE)" nextest run "$@"; }
+
+test_docs() { step "test: doctests" dev/doctests; }
+
+test_typescript() { step "test: TypeScript" node --test web/client/test/*.test.mjs web/test/*.test.mjs; }
