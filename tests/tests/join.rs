@@ -121,6 +121,8 @@ impl Controller {
     fn join_in(&self, machine: &Path, token: &JoinToken, more: &[&str]) -> Result<String, String> {
         let (url, token) = (format!("https://{}", self.grpc), token.to_string());
         let mut command = longspan(&["join", &url, "--token", &token, "--advertise", "127.0.0.1"]);
+        // `join` starts the node to check it, and the default ports may be in use.
+        command.envs(Machine::new("relay").env);
         let ran = command.arg("--data-dir").arg(machine).args(more).output();
         let ran = ran.expect("longspan runs");
         let told = String::from_utf8_lossy(&ran.stderr).into_owned();

@@ -2,14 +2,14 @@
 
 use std::{fs, time::Duration};
 
-use futures_util::SinkExt;
+use futures_util::{SinkExt, StreamExt};
 use longspan_tests::eventually;
 use serde_json::{Value, json};
-use tokio::net::TcpStream;
 use tokio_tungstenite::{
-    MaybeTlsStream, WebSocketStream, connect_async,
+    connect_async,
     tungstenite::{Message, client::IntoClientRequest},
 };
+use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     backbone::Backbone,
@@ -94,12 +94,8 @@ impl School {
         response.json()["error"].as_str().unwrap_or_default().into()
     }
 
-    /// Joins the room's messages, and waits until the identity is listed.
-    async fn join(
-        &self,
-        token: &str,
-        identity: &str,
-    ) -> WebSocketStream<MaybeTlsStream<TcpStream>> {
+    /// Joins the room's messages, and waits until the identity is listed. The returned task keeps the member there.
+    async fn join(&self, token: &str, identity: &str) -> AbortOnDropHandle<()> {
         let edge = self.backbone.region("hk").http.replacen("http", "ws", 1);
         let mut socket = eventually("the edge accepts members", PATIENCE, async || {
             let url = format!("{edge}/rooms/math/messages?token={token}");
@@ -113,13 +109,15 @@ impl School {
         .await;
         let hello = json!({"t": "hello", "session": "1"}).to_string();
         socket.send(Message::text(hello)).await.expect("sent");
+        // Reading answers the edge's pings; it disconnects a member that does not.
+        let reader = tokio::spawn(async move { while let Some(Ok(_)) = socket.next().await {} });
         eventually("the participant is listed", PATIENCE, async || {
             let all = self.json("participant ls math");
             let mut all = all["participants"].as_array()?.iter();
             all.any(|it| it["identity"] == identity).then_some(())
         })
         .await;
-        socket
+        AbortOnDropHandle::new(reader)
     }
 }
 
