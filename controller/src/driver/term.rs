@@ -137,7 +137,7 @@ pub async fn lead(driver: &mut Driver, elected: Elected, shutdown: &Cancellation
         driver,
     };
     term.begin(elected);
-    let services = term.start_services();
+    let mut services = term.start_services();
     term.driver.leadership.send_replace(Leadership::Own);
     metrics::gauge!("longspan_leader").set(1.0);
     let store = term.driver.store.clone();
@@ -146,7 +146,7 @@ pub async fn lead(driver: &mut Driver, elected: Elected, shutdown: &Cancellation
         () = term.run(shutdown) => {}
         never = compact(&*store, history) => match never {},
     }
-    drop(services);
+    services.shutdown().await;
     term.driver.services.send_replace(None);
     term.driver.watched.send_replace(None);
     super::metrics::follow();
@@ -161,7 +161,7 @@ pub async fn lead(driver: &mut Driver, elected: Elected, shutdown: &Cancellation
 }
 
 impl Term<'_> {
-    /// They run until the result is dropped.
+    /// They run until the result is shut down.
     fn start_services(&self) -> JoinSet<()> {
         let mut running = JoinSet::new();
         if let Some((settings, enrolment)) = self.driver.platform.clone() {

@@ -231,6 +231,7 @@ impl Trial {
 
 /// Two relays with a link, and an edge that accepts jobs.
 async fn join_nodes(world: &World, running: &mut JoinSet<()>) {
+    let mut nodes = Vec::new();
     for (id, role, peer) in [
         ("bj-relay-1", Role::Relay, "hk-relay-1"),
         ("hk-relay-1", Role::Relay, "bj-relay-1"),
@@ -251,9 +252,12 @@ async fn join_nodes(world: &World, running: &mut JoinSet<()>) {
         if role == Role::Edge {
             (info.features, info.attached) = (features, vec![peer.into()]);
         }
-        let mut node = Node::join_by(NodesClient::new(channel), info, 0, 0, None)
+        let node = Node::join_by(NodesClient::new(channel), info, 0, 0, None)
             .await
             .unwrap();
+        nodes.push((node, role, peer));
+    }
+    for (mut node, role, peer) in nodes {
         if role == Role::Relay {
             node.links(&[(peer, 10)]).await;
         }

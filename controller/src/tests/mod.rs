@@ -46,6 +46,8 @@ struct Running {
     http: String,
     ready: Ready,
     handle: Handle,
+    /// The file of its embedded store.
+    file: Option<std::path::PathBuf>,
     shutdown: CancellationToken,
     task: Option<JoinHandle<()>>,
     /// An embedded store's folder.
@@ -114,6 +116,10 @@ impl Running {
     }
 
     async fn begin_on(store: Option<Arc<dyn Store>>, config: Config) -> Running {
+        let file = match &config.store {
+            StoreConfig::Embedded { path } => Some(path.clone()),
+            StoreConfig::Etcd(_) => None,
+        };
         let controller = Controller::bind_with(config, store)
             .await
             .expect("it binds");
@@ -123,6 +129,7 @@ impl Running {
             http: format!("http://{}", controller.http_addr()),
             ready: controller.ready(),
             handle: controller.handle(),
+            file,
             task: Some(tokio::spawn(controller.run(shutdown.clone()))),
             shutdown,
             _data: None,
@@ -133,6 +140,18 @@ impl Running {
         self.shutdown.cancel();
         let task = self.task.take().expect("it runs");
         soon(task).await.expect("it ends well");
+        let file = self
+            .file
+            .as_ref()
+            .and_then(|path| std::fs::File::open(path).ok());
+        drop(self);
+        // The store closes its file after its last handle has been dropped.
+        let closed = async {
+            while file.as_ref().is_some_and(|file| file.try_lock().is_err()) {
+                tokio::task::yield_now().await;
+            }
+        };
+        soon(closed).await;
     }
 
     /// GET on the operator API.

@@ -24,7 +24,7 @@ async fn store(dir: &Path) -> Arc<dyn Store> {
 /// Returns when it knows who leads.
 async fn start(id: &str, store: &Arc<dyn Store>, user_keys: Option<PathBuf>) -> Running {
     let running = Running::on(Some(store.clone()), |config| {
-        (config.id, config.admin_token) = (id.parse().unwrap(), SECRET.into());
+        (config.id, config.encryption_key) = (id.parse().unwrap(), Some(SECRET.into()));
         config.limits.election_ttl = DAY;
         config.enrolment = Some(EnrolmentConfig {
             ca_key: None,
