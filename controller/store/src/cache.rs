@@ -53,13 +53,17 @@ impl Feed {
         timeout(TIMEOUT, reached).await.is_ok()
     }
 
-    /// Waits for a commit below the prefix. If the watch does not report it, the tables are read again, and nobody gets
-    /// their outdated contents meanwhile.
+    /// Waits for a commit below the prefix. If the watch does not report it, the tables are outdated.
     pub async fn catch_up(&self, revision: Revision) {
         if !self.reaches(revision).await {
-            self.applied.send_replace(None);
-            self.reload();
+            self.invalidate();
         }
+    }
+
+    /// Has the tables read again, and withholds them until then.
+    pub fn invalidate(&self) {
+        self.reload();
+        self.applied.send_replace(None);
     }
 
     /// Has the tables read again.

@@ -10,7 +10,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::sync::watch;
 
 use crate::{
-    Author, Entry, Error, Event, Limit, MAX_OPERATIONS, Resource, Revision, Table, Transaction,
+    Author, Entry, Error, Event, Id, Limit, MAX_OPERATIONS, Resource, Revision, Table, Transaction,
     Write,
     cache::{Feed, Sink},
     resource::encode_as,
@@ -238,7 +238,7 @@ impl<R: Resource> Kind for Collection<R> {
         let (table, after) = (self.scan(tx)?, after.and_then(R::id));
         let owned = table.of_tenant(Some(removal.tenant));
         let owned = owned.skip_while(|(id, _)| Some(*id) <= after.as_ref());
-        let mut last = None;
+        let (mut last, mut others) = (None, Vec::new());
         for (id, before) in owned.take(BULK) {
             if removal.kept.contains(last.insert(R::key(id))) {
                 continue;
@@ -247,13 +247,15 @@ impl<R: Resource> Kind for Collection<R> {
                 Some(rest) => self.put(tx, id, &rest)?,
                 None => drop(self.delete(tx, id)?),
             }
-            if let Some((name, action)) = before.in_use(id) {
-                tx.audit(removal.author, R::KIND, name, action);
+            match before.in_use(id) {
+                Some((name, action)) => tx.audit(removal.author, R::KIND, name, action),
+                None if tx.writes.contains_key(&R::key(id)) => others.push(id.parts().join("/")),
+                None => {}
             }
         }
-        if let others @ 1.. = tx.writes.len().saturating_sub(tx.events.len()) {
-            let name = format!("{others} of {}", removal.tenant);
-            tx.audit(removal.author, R::KIND, name, "removed with the tenant");
+        if !others.is_empty() {
+            let action = format!("removed with the tenant {}", removal.tenant);
+            tx.audit(removal.author, R::KIND, others.join(", "), &action);
         }
         Ok(last)
     }

@@ -8,15 +8,15 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::{join, join_all};
+use futures_util::future::{join_all, join3};
 use longspan_api::Event;
 use longspan_proto::ids::Tenant;
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::{sync::Notify, time::sleep};
 
 use crate::{
     Author, Collection, Compare, Error, MAX_OPERATIONS, Order, ROOT, Resource, Revision, Store,
-    Transaction, Txn, Write,
+    Transaction, Write,
     audit::{self, Number},
     cache::{Feed, Sink},
     collection::{Kind, Removal},
@@ -34,6 +34,9 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// How often expired resources and old audit records are deleted.
 const SWEEP: Duration = Duration::from_secs(60);
 
+/// How often the leader checks that the store still has its newest audit record.
+const RESTORE_CHECK: Duration = Duration::from_secs(5);
+
 /// Clones are the same leader. Get all [collections](Leader::collection), then [`run`](Leader::run) it.
 #[derive(Clone)]
 pub struct Leader(Arc<Inner>);
@@ -42,6 +45,10 @@ struct Inner {
     store: Arc<dyn Store>,
     election: AtomicU64,
     last_audit: AtomicU64,
+    /// The key of the newest audit record that it has committed. Without it the store has been restored from a backup,
+    /// which revisions do not show once they have overtaken the earlier ones.
+    witness: Mutex<Option<String>>,
+    restored: Notify,
     kinds: Mutex<Vec<Arc<dyn Kind>>>,
     feeds: Mutex<Vec<Arc<Feed>>>,
     observer: Box<dyn Fn(&Event) + Send + Sync>,
@@ -54,6 +61,8 @@ impl Leader {
             store,
             election: AtomicU64::new(0),
             last_audit: AtomicU64::new(0),
+            witness: Mutex::default(),
+            restored: Notify::new(),
             kinds: Mutex::default(),
             feeds: Mutex::default(),
             observer: Box::new(observer),
@@ -68,7 +77,14 @@ impl Leader {
 
     /// Has the cache read again: the store may have been restored from a backup.
     pub fn reload(&self) {
+        self.0.witness.lock().take();
         self.feeds().iter().for_each(|feed| feed.reload());
+    }
+
+    /// Returns when the store has lost committed changes. The cache is read again, and so must any other copy be.
+    pub async fn restored(&self) -> Error {
+        self.0.restored.notified().await;
+        restored()
     }
 
     /// The store, for reading what is not cached.
@@ -120,7 +136,13 @@ impl Leader {
                 }
             }
         };
-        join(join_all(following), sweeping).await;
+        let checking = async {
+            loop {
+                sleep(RESTORE_CHECK).await;
+                let _ = self.check_witness().await;
+            }
+        };
+        join3(join_all(following), sweeping, checking).await;
     }
 
     /// Plans a transaction from the cache and commits it; again if a resource that it read has changed meanwhile.
@@ -160,14 +182,28 @@ impl Leader {
                 .iter()
                 .any(|write| write.key().starts_with(&feed.prefix))
         });
-        let election = self.0.election.load(SeqCst);
-        let revision = match self.store().commit(fenced(txn, election)).await {
+        let (election, prefix) = (self.0.election.load(SeqCst), audit::Record::prefix());
+        txn.compares
+            .push(Compare::Revision(ELECTION.to_owned(), election));
+        txn.compares
+            .extend(self.0.witness.lock().clone().map(Compare::Present));
+        let newest = txn.writes.iter().rev().find_map(|write| match write {
+            Write::Put { key, .. } if key.starts_with(&prefix) => Some(key.clone()),
+            _ => None,
+        });
+        let revision = match self.store().commit(txn).await {
             Err(Error::Conflict) => match self.store().get(ELECTION).await? {
-                Some(entry) if entry.revision == election => Err(Error::Conflict),
+                Some(entry) if entry.revision == election => {
+                    self.check_witness().await.and(Err(Error::Conflict))
+                }
                 _ => Err(Error::Deposed),
             },
             committed => committed,
         }?;
+        {
+            let mut witness = self.0.witness.lock();
+            *witness = witness.take().max(newest);
+        }
         tx.events
             .iter()
             .for_each(|(_, event)| (self.0.observer)(event));
@@ -258,6 +294,20 @@ impl Leader {
         Ok(())
     }
 
+    /// Fails once after the store has lost the witness.
+    async fn check_witness(&self) -> Result<(), Error> {
+        let Some(key) = self.0.witness.lock().clone() else {
+            return Ok(());
+        };
+        if self.store().get(&key).await?.is_some() {
+            return Ok(());
+        }
+        self.0.witness.lock().take();
+        self.feeds().iter().for_each(|feed| feed.invalidate());
+        self.0.restored.notify_one();
+        Err(restored())
+    }
+
     fn feeds(&self) -> Vec<Arc<Feed>> {
         self.0.feeds.lock().clone()
     }
@@ -272,8 +322,6 @@ impl Leader {
     }
 }
 
-fn fenced(mut txn: Txn, election: Revision) -> Txn {
-    txn.compares
-        .push(Compare::Revision(ELECTION.to_owned(), election));
-    txn
+fn restored() -> Error {
+    Error::Unavailable("it was restored from a backup".into())
 }

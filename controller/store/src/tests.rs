@@ -136,6 +136,23 @@ async fn concurrent_transactions_cannot_exceed_a_limit() {
 }
 
 #[tokio::test]
+async fn a_store_that_has_lost_a_commit_is_reported_and_read_again() {
+    let (world, _data) = World::embedded().await;
+    world.change(room("a", 0), |_| {}).await.unwrap();
+    let writes = vec![Write::Delete(format!("{ROOT}audit/000000000001"))];
+    let restore = Txn {
+        writes,
+        ..Txn::default()
+    };
+    world.leader.store().commit(restore).await.unwrap();
+    let refused = world.change(room("a", 1), |_| {}).await;
+    let why = world.leader.restored().await;
+    // The periodic check may have been first.
+    assert!(refused.is_ok() || refused == Err(why));
+    assert_eq!(world.change(room("a", 1), |_| {}).await, Ok(()));
+}
+
+#[tokio::test]
 async fn a_value_of_a_newer_version_is_neither_listed_nor_overwritten() {
     let (world, _data) = World::embedded().await;
     let key = Note::key(&room("a", 0));
