@@ -182,63 +182,67 @@ impl Term<'_> {
             let timeout = self.state.poll_timeout();
             let timeout = timeout.map(|at| self.started + at.saturating_since(Time::ZERO));
             tokio::select! {
-                            biased;
-                            () = shutdown.cancelled() => return,
-                            recovered = optional(&mut self.recovery), if has_router => {
-                                self.recovery = None;
-                                match recovered {
-                                    Some(elected) => self.begin(elected),
-                                    None => return,
-                                }
-                            }
-                            // Before everything that may come without a pause.
-                            (at, result) = next_renewal(&mut self.renewals) => self.election_renewed(at, result),
-                            Some(computed) = self.computing.join_next() => match computed {
-                                Ok(computation) => self.computed(computation),
-                                Err(failed) if failed.is_panic() => std::panic::resume_unwind(failed.into_panic()),
-                                // The runtime stops.
-                                Err(_) => return,
-                            },
-                            why = self.leader.restored() => self.recover(&why),
-            Some(Ok((call, result))) = self.calls.join_next() => {
-                                self.check_store(&call, &result);
-                                self.input(Input::StoreReplied(call.id, result));
-                            }
-                            Some(Ok(result)) = self.eras.join_next() => match result {
-                                Ok(era) => self.input(Input::EraRaised(era)),
-                                // Requested again when the next node joins.
-                                Err(why) => tracing::warn!(%why, "cannot increment the store's era"),
-                            },
-                            Some(Ok((record, result))) = self.auditing.join_next() => match result {
-                                Ok(_) => self.store_accepts_writes(),
-                                Err(why @ (Error::Unavailable(_) | Error::Deposed)) => {
-                                    self.audit.push_front(record);
-                                    self.recover(&why);
-                                }
-                                Err(why) => tracing::warn!(%why, "cannot write audit record; dropping it"),
-                            },
-                            batch = next_batch(&mut self.watch), if has_router => match batch {
-                                Ok(batch) => {
-                                    let revision = batch.revision;
-                                    self.input(Input::StoreChanged(batch));
-                                    self.driver.watched.send_replace(Some(revision));
-                                }
-                                // The watch is too far behind, or closed: all records are read again.
-                                Err(why) => self.recover(&why),
-                            },
-                            message = self.driver.messages.recv(), if has_room => match message {
-                                Some(message) => self.message(message),
-                                None => return,
-                            },
-                            () = sleep_until(timeout) => {
-                                let now = self.now();
-                                self.state.handle_timeout(now);
-                            }
-                            _ = gauges.tick() => {
-                                self.set_gauges();
-                                self.queries.retain(|_, (_, reply)| !reply.is_closed());
-                            }
-                        }
+                                        biased;
+                                        () = shutdown.cancelled() => return,
+                                        recovered = optional(&mut self.recovery), if has_router => {
+                                            self.recovery = None;
+                                            match recovered {
+                                                Some(elected) => {
+            // The store may have been restored from a backup, which no watch reports.
+            self.leader.reload();
+            self.begin(elected);
+            }
+                                                None => return,
+                                            }
+                                        }
+                                        // Before everything that may come without a pause.
+                                        (at, result) = next_renewal(&mut self.renewals) => self.election_renewed(at, result),
+                                        Some(computed) = self.computing.join_next() => match computed {
+                                            Ok(computation) => self.computed(computation),
+                                            Err(failed) if failed.is_panic() => std::panic::resume_unwind(failed.into_panic()),
+                                            // The runtime stops.
+                                            Err(_) => return,
+                                        },
+                                        why = self.leader.restored() => self.recover(&why),
+                        Some(Ok((call, result))) = self.calls.join_next() => {
+                                            self.check_store(&call, &result);
+                                            self.input(Input::StoreReplied(call.id, result));
+                                        }
+                                        Some(Ok(result)) = self.eras.join_next() => match result {
+                                            Ok(era) => self.input(Input::EraRaised(era)),
+                                            // Requested again when the next node joins.
+                                            Err(why) => tracing::warn!(%why, "cannot increment the store's era"),
+                                        },
+                                        Some(Ok((record, result))) = self.auditing.join_next() => match result {
+                                            Ok(_) => self.store_accepts_writes(),
+                                            Err(why @ (Error::Unavailable(_) | Error::Deposed)) => {
+                                                self.audit.push_front(record);
+                                                self.recover(&why);
+                                            }
+                                            Err(why) => tracing::warn!(%why, "cannot write audit record; dropping it"),
+                                        },
+                                        batch = next_batch(&mut self.watch), if has_router => match batch {
+                                            Ok(batch) => {
+                                                let revision = batch.revision;
+                                                self.input(Input::StoreChanged(batch));
+                                                self.driver.watched.send_replace(Some(revision));
+                                            }
+                                            // The watch is too far behind, or closed: all records are read again.
+                                            Err(why) => self.recover(&why),
+                                        },
+                                        message = self.driver.messages.recv(), if has_room => match message {
+                                            Some(message) => self.message(message),
+                                            None => return,
+                                        },
+                                        () = sleep_until(timeout) => {
+                                            let now = self.now();
+                                            self.state.handle_timeout(now);
+                                        }
+                                        _ = gauges.tick() => {
+                                            self.set_gauges();
+                                            self.queries.retain(|_, (_, reply)| !reply.is_closed());
+                                        }
+                                    }
         }
     }
 
@@ -269,16 +273,14 @@ impl Term<'_> {
     fn begin(&mut self, elected: Elected) {
         // The snapshot shows what earlier calls did. Their late timeouts would look like another loss.
         self.calls = JoinSet::new();
-        let (_, before) = std::mem::replace(&mut self.election, (elected.lease, elected.revision));
+        self.election = (elected.lease, elected.revision);
         self.renewals = Some(elected.renewals);
         let contents = elected.contents;
         self.watch = Some(contents.watch);
         self.leader.elected(elected.revision, contents.last_audit);
-        let revision = Some(contents.snapshot.revision);
-        // Both happen when the store is restored from a backup, which the cache's watches do not report.
-        if self.driver.watched.send_replace(revision) > revision || before != elected.revision {
-            self.leader.reload();
-        }
+        self.driver
+            .watched
+            .send_replace(Some(contents.snapshot.revision));
         let at = self.time(elected.renewed);
         self.input(Input::ElectionRenewed(at));
         self.input(Input::Leading {

@@ -81,14 +81,17 @@ pub struct Round {
     pub cipher: Option<Cipher>,
 }
 
+/// The jobs of a feature, and whether it is busy.
+type Outcome = (Vec<(NodeId, Job)>, bool);
+
 /// A [`Feature`], whatever its resource.
 pub trait AnyFeature: Sync {
-    /// Takes all steps that are due. Returns the jobs, and whether it is busy.
+    /// Takes all steps that are due.
     fn reconcile<'a>(
         &'a self,
         cx: &'a Context,
         is_new_leader: bool,
-    ) -> BoxFuture<'a, Result<(Vec<(NodeId, Job)>, bool), Error>>;
+    ) -> BoxFuture<'a, Result<Outcome, Error>>;
     fn deliveries<'a>(&'a self, cx: &'a Context, webhooks: &'a Webhooks) -> Vec<Delivery<'a>>;
     fn clear_gauges(&self);
 }
@@ -161,7 +164,7 @@ impl<F: Feature> AnyFeature for F {
         &'a self,
         cx: &'a Context,
         is_new_leader: bool,
-    ) -> BoxFuture<'a, Result<(Vec<(NodeId, Job)>, bool), Error>> {
+    ) -> BoxFuture<'a, Result<Outcome, Error>> {
         async move {
             let working = self
                 .collection()

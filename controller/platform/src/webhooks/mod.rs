@@ -193,10 +193,11 @@ impl Webhooks {
             let at = own.webhooks.iter().position(|webhook| webhook.id == id);
             own.webhooks.remove(at.ok_or_else(|| not_found(id))?);
             tx.audit(author, Endpoints::KIND, id, "removed");
-            Ok(match own.webhooks.is_empty() {
+            match own.webhooks.is_empty() {
                 true => drop(self.endpoints.delete(tx, &tenant)?),
                 false => self.endpoints.put(tx, &tenant, &own)?,
-            })
+            }
+            Ok(())
         });
         removed.await.map(|()| webhook)
     }
