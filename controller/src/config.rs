@@ -26,7 +26,7 @@ pub struct Config {
     pub http_url: Option<String>,
     /// The same API over TLS, with the certificate of `tls`.
     pub https_listen: Option<SocketAddr>,
-    /// The store of all records.
+    /// The store of all resources.
     pub store: StoreConfig,
     /// TLS for gRPC. `None` is accepted on loopback addresses only: without certificates, whoever reaches the
     /// port can pose as any node.
@@ -39,7 +39,7 @@ pub struct Config {
     pub encryption_key: Option<String>,
     /// Where webhooks and requests for key sets may go.
     pub outbound: AllowList,
-    /// Deletes all leased records of an earlier run at start. For a backbone whose nodes are all restarted
+    /// Deletes all leased resources of an earlier run at start. For a backbone whose nodes are all restarted
     /// together (`longspan up`); never while other controllers run.
     pub clear_leases: bool,
     /// Lets machines join by a token. `None`: certificates are made by hand only.

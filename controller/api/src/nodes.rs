@@ -174,7 +174,7 @@ pub struct NodeStatus {
     /// Conditions that need attention, as in its `/readyz`.
     #[serde(default)]
     pub warnings: Vec<String>,
-    /// The load from its users. Null for a relay, and for an edge of an older release.
+    /// The load from its users. Null for a relay, and for an edge of early 0.1.0.
     pub load: Option<EdgeLoad>,
 }
 

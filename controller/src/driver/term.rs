@@ -95,7 +95,7 @@ pub(super) struct Term<'a> {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PendingCall {
     pub(super) id: CallId,
-    /// It writes a record. Deletions alone also succeed in a full store.
+    /// It writes a value. Deletions alone also succeed in a full store.
     pub(super) puts: bool,
 }
 
@@ -227,7 +227,7 @@ impl Term<'_> {
                                                 self.input(Input::StoreChanged(batch));
                                                 self.driver.watched.send_replace(Some(revision));
                                             }
-                                            // The watch is too far behind, or closed: all records are read again.
+                                            // The watch is too far behind, or closed: everything is read again.
                                             Err(why) => self.recover(&why),
                                         },
                                         message = self.driver.messages.recv(), if has_room => match message {

@@ -175,7 +175,7 @@ async fn remove_after(app: &Call, body: &JoinTokenRequest) -> Result<Option<Dura
     if body.role != api::Role::Edge {
         return Err(Failure::bad("only edges can be ephemeral"));
     }
-    // A controller without this feature would drop the field when it updates the token's record.
+    // A controller without this feature would drop the field when it updates the stored token.
     let controllers = announced(app).await.map_err(Failure::unavailable)?;
     let mut controllers = controllers.into_iter();
     match controllers.find(|(id, other)| *app.id != **id && !ROOM_CONTROL.is_in(other.features)) {

@@ -10,7 +10,7 @@ use crate::ROOT;
 const MAX_ATTEMPTS: u32 = 5;
 
 #[derive(Serialize, Deserialize)]
-struct Record {
+struct Era {
     v: u32,
     era: u16,
 }
@@ -25,7 +25,7 @@ pub async fn at_least(store: &dyn Store, least: u16, fence: Option<Compare>) -> 
     for _ in 0..MAX_ATTEMPTS {
         let compare = match store.get(&key()).await? {
             Some(entry) => {
-                let resource: Record = serde_json::from_str(&entry.value)
+                let resource: Era = serde_json::from_str(&entry.value)
                     .map_err(|e| Error::Invalid(format!("{}: {e}", entry.key)))?;
                 if resource.era >= least {
                     return Ok(resource.era);
@@ -34,7 +34,7 @@ pub async fn at_least(store: &dyn Store, least: u16, fence: Option<Compare>) -> 
             }
             None => Compare::Absent(key()),
         };
-        let value = serde_json::json!(Record { v: 1, era: least }).to_string();
+        let value = serde_json::json!(Era { v: 1, era: least }).to_string();
         let txn = Txn {
             compares: [compare].into_iter().chain(fence.clone()).collect(),
             writes: vec![Write::put(key(), value)],

@@ -97,7 +97,7 @@ impl RoomLogs {
         }
     }
 
-    /// Reads a page of each journal of a room, the oldest journal first. It outlasts the room's record, and a room that
+    /// Reads a page of each journal of a room, the oldest journal first. It outlasts the room in the store, and a room that
     /// is used again may be placed elsewhere, so all groups are asked.
     async fn journals(
         &self,

@@ -13,7 +13,7 @@ use longspan_core::state::{
 };
 
 /// Its first message. It restores nothing, because its generations and tables could exhaust the store's eras. The edge
-/// claims a stream again whose record was lost.
+/// claims a stream again whose key in the store was lost.
 pub fn join(scope: &TenantScope, join: Join) -> Join {
     let TenantScope { tenant, serves } = scope.clone();
     let http = Some(join.node.http.clone()).filter(|it| is_http_url(it));
