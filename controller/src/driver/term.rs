@@ -182,67 +182,67 @@ impl Term<'_> {
             let timeout = self.state.poll_timeout();
             let timeout = timeout.map(|at| self.started + at.saturating_since(Time::ZERO));
             tokio::select! {
-                                        biased;
-                                        () = shutdown.cancelled() => return,
-                                        recovered = optional(&mut self.recovery), if has_router => {
-                                            self.recovery = None;
-                                            match recovered {
-                                                Some(elected) => {
-            // The store may have been restored from a backup, which no watch reports.
-            self.leader.reload();
-            self.begin(elected);
+                biased;
+                () = shutdown.cancelled() => return,
+                recovered = optional(&mut self.recovery), if has_router => {
+                    self.recovery = None;
+                    match recovered {
+                        Some(elected) => {
+                            // The store may have been restored from a backup, which no watch reports.
+                            self.leader.reload();
+                            self.begin(elected);
+                        }
+                        None => return,
+                    }
+                }
+                // Before everything that may come without a pause.
+                (at, result) = next_renewal(&mut self.renewals) => self.election_renewed(at, result),
+                Some(computed) = self.computing.join_next() => match computed {
+                    Ok(computation) => self.computed(computation),
+                    Err(failed) if failed.is_panic() => std::panic::resume_unwind(failed.into_panic()),
+                    // The runtime stops.
+                    Err(_) => return,
+                },
+                why = self.leader.restored() => self.recover(&why),
+                Some(Ok((call, result))) = self.calls.join_next() => {
+                    self.check_store(&call, &result);
+                    self.input(Input::StoreReplied(call.id, result));
+                }
+                Some(Ok(result)) = self.eras.join_next() => match result {
+                    Ok(era) => self.input(Input::EraRaised(era)),
+                    // Requested again when the next node joins.
+                    Err(why) => tracing::warn!(%why, "cannot increment the store's era"),
+                },
+                Some(Ok((record, result))) = self.auditing.join_next() => match result {
+                    Ok(_) => self.store_accepts_writes(),
+                    Err(why @ (Error::Unavailable(_) | Error::Deposed)) => {
+                        self.audit.push_front(record);
+                        self.recover(&why);
+                    }
+                    Err(why) => tracing::warn!(%why, "cannot write audit record; dropping it"),
+                },
+                batch = next_batch(&mut self.watch), if has_router => match batch {
+                    Ok(batch) => {
+                        let revision = batch.revision;
+                        self.input(Input::StoreChanged(batch));
+                        self.driver.watched.send_replace(Some(revision));
+                    }
+                    // The watch is too far behind, or closed: everything is read again.
+                    Err(why) => self.recover(&why),
+                },
+                message = self.driver.messages.recv(), if has_room => match message {
+                    Some(message) => self.message(message),
+                    None => return,
+                },
+                () = sleep_until(timeout) => {
+                    let now = self.now();
+                    self.state.handle_timeout(now);
+                }
+                _ = gauges.tick() => {
+                    self.set_gauges();
+                    self.queries.retain(|_, (_, reply)| !reply.is_closed());
+                }
             }
-                                                None => return,
-                                            }
-                                        }
-                                        // Before everything that may come without a pause.
-                                        (at, result) = next_renewal(&mut self.renewals) => self.election_renewed(at, result),
-                                        Some(computed) = self.computing.join_next() => match computed {
-                                            Ok(computation) => self.computed(computation),
-                                            Err(failed) if failed.is_panic() => std::panic::resume_unwind(failed.into_panic()),
-                                            // The runtime stops.
-                                            Err(_) => return,
-                                        },
-                                        why = self.leader.restored() => self.recover(&why),
-                        Some(Ok((call, result))) = self.calls.join_next() => {
-                                            self.check_store(&call, &result);
-                                            self.input(Input::StoreReplied(call.id, result));
-                                        }
-                                        Some(Ok(result)) = self.eras.join_next() => match result {
-                                            Ok(era) => self.input(Input::EraRaised(era)),
-                                            // Requested again when the next node joins.
-                                            Err(why) => tracing::warn!(%why, "cannot increment the store's era"),
-                                        },
-                                        Some(Ok((record, result))) = self.auditing.join_next() => match result {
-                                            Ok(_) => self.store_accepts_writes(),
-                                            Err(why @ (Error::Unavailable(_) | Error::Deposed)) => {
-                                                self.audit.push_front(record);
-                                                self.recover(&why);
-                                            }
-                                            Err(why) => tracing::warn!(%why, "cannot write audit record; dropping it"),
-                                        },
-                                        batch = next_batch(&mut self.watch), if has_router => match batch {
-                                            Ok(batch) => {
-                                                let revision = batch.revision;
-                                                self.input(Input::StoreChanged(batch));
-                                                self.driver.watched.send_replace(Some(revision));
-                                            }
-                                            // The watch is too far behind, or closed: everything is read again.
-                                            Err(why) => self.recover(&why),
-                                        },
-                                        message = self.driver.messages.recv(), if has_room => match message {
-                                            Some(message) => self.message(message),
-                                            None => return,
-                                        },
-                                        () = sleep_until(timeout) => {
-                                            let now = self.now();
-                                            self.state.handle_timeout(now);
-                                        }
-                                        _ = gauges.tick() => {
-                                            self.set_gauges();
-                                            self.queries.retain(|_, (_, reply)| !reply.is_closed());
-                                        }
-                                    }
         }
     }
 
