@@ -321,6 +321,8 @@ impl Term<'_> {
     fn recover(&mut self, why: &Error) {
         self.watch = None;
         self.renewals = None;
+        // No change is in effect before the store has been read again, whose revisions may be lower then.
+        self.driver.watched.send_replace(Some(0));
         if self.recovery.is_some() {
             return;
         }
