@@ -233,6 +233,9 @@ async fn only_a_stopped_controller_is_removed() {
     let standby = start("controller-2", &etcd).await;
     let both = |all: &serde_json::Value| all["controllers"].as_array().unwrap().len() == 2;
     leader.until("/api/v1/controllers", both).await;
+    // That list is read from the store. A change returns once the leader's state has caught up with the store.
+    let tenant = serde_json::json!({"tenant": "north"});
+    assert_eq!(leader.post("/api/v1/tenants", tenant).await.0, 200);
     let remove = async |id: &str| {
         let body = serde_json::json!({"reason": "retired"});
         leader
