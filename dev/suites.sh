@@ -23,6 +23,7 @@ build_tests() {
 
 # Call this after dev/test-tools has ended.
 locate_tools() {
+  export LONGSPAN_BIN=${LONGSPAN_BIN:-$target/debug/longspan}
   export LONGSPAN_TEST_ETCD=${LONGSPAN_TEST_ETCD:-/usr/bin/etcd}
   locate LONGSPAN_TEST_ETCD_35 dev/etcd-3.5
   locate LONGSPAN_TEST_PLAYERS dev/players
