@@ -92,7 +92,7 @@ impl Leader {
         &*self.0.store
     }
 
-    /// Makes a kind of resource known. Its service calls this once, and shares the result with whoever needs it.
+    /// Makes a kind of resource known. Its service calls this once, and shares the result with other services.
     pub fn collection<R: Resource>(&self) -> Collection<R> {
         let feed = R::IS_CACHED.then(|| {
             let top = R::KEYS[0].split_inclusive('/').next().unwrap_or_default();

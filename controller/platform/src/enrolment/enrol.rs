@@ -112,7 +112,7 @@ impl Members {
                         controllers: &announced,
                     };
                     let node = name(enrolment, request, &token, &names)?;
-                    // Whoever has a copy of the key would be let in as well.
+                    // Any machine with a copy of the key would be accepted as well.
                     if members.get(&node).is_some_and(|old| old.key == key) {
                         let why = "this machine still has the revoked key; remove its key.pem";
                         return Err(Error::Revoked(node, why.to_owned()));
@@ -283,7 +283,7 @@ fn name(
     match &request.name {
         None => {
             let region = &token.place.region;
-            // A revoked name is given only to whoever asks for it.
+            // A revoked name is assigned only on request.
             let is_taken = |name: &str| {
                 is_controller(name) || names.is_taken(name) || names.revoked.contains_key(name)
             };
