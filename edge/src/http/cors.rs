@@ -32,7 +32,7 @@ pub(super) async fn allow_any_origin(request: Request, next: Next) -> Response {
         let allowed = [
             (
                 header::ACCESS_CONTROL_ALLOW_METHODS,
-                "GET, HEAD, OPTIONS, POST, PATCH, DELETE",
+                "GET, HEAD, OPTIONS, POST, PUT, PATCH, DELETE",
             ),
             (
                 header::ACCESS_CONTROL_ALLOW_HEADERS,

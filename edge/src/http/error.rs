@@ -79,6 +79,10 @@ impl ApiError {
         }
     }
 
+    pub(crate) fn slug(&self) -> &'static str {
+        self.error
+    }
+
     pub(crate) fn with_limit(self, limit: usize) -> ApiError {
         ApiError {
             limit: Some(limit),

@@ -1,6 +1,7 @@
 //! The edge's HTTP server: live files, HLS, WHIP and WHEP, rooms as JSON, the classroom page, and the WebSocket of
 //! the rooms' messages.
 
+mod bundle;
 mod caller;
 mod cdn;
 mod connection;

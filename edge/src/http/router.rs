@@ -18,8 +18,8 @@ use utoipa::{
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 use super::{
-    cdn, cors, error::ApiError, go, hls, live, messages, p2p, page, playback, redirect, replay,
-    room, room_admin, webrtc,
+    bundle, cdn, cors, error::ApiError, go, hls, live, messages, p2p, page, playback, redirect,
+    replay, room, room_admin, webrtc,
 };
 use crate::shared::Shared;
 
@@ -59,6 +59,15 @@ fn routes(shared: Option<Arc<Shared>>) -> OpenApiRouter<Arc<Shared>> {
         ))
         // The handlers have a lower limit, and name it.
         .layer(DefaultBodyLimit::max(2 * MAX_OFFER));
+    let bundle = OpenApiRouter::new()
+        .routes(routes!(bundle::open))
+        .routes(routes!(
+            bundle::show,
+            bundle::update,
+            bundle::restart,
+            bundle::end
+        ))
+        .layer(DefaultBodyLimit::max(2 * MAX_OFFER));
     let admin = OpenApiRouter::new()
         .routes(routes!(room_admin::forward))
         .route("/api/v1/rooms/{room}", get(room_admin::forward))
@@ -82,6 +91,7 @@ fn routes(shared: Option<Arc<Shared>>) -> OpenApiRouter<Arc<Shared>> {
     let elsewhere = || from_fn_with_state(shared.clone(), redirect::to_other_edge);
     OpenApiRouter::with_openapi(Document::openapi())
         .merge(hls.layer(elsewhere()))
+        .merge(bundle)
         .routes(routes!(cdn::file))
         .routes(routes!(room::show))
         .routes(routes!(room::edges))

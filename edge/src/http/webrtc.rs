@@ -125,7 +125,7 @@ macro_rules! session_operations {
             ),
             responses((status = NO_CONTENT, description = "The session exists"), Errors))]
         pub(super) async fn $show(app: App, path: SessionPath) -> Result<Response, ApiError> {
-            show(app, path)
+            show(&app, &path.2)
         }
 
         /// Restart ICE, or trickle candidates
@@ -143,7 +143,7 @@ macro_rules! session_operations {
                 Errors,
             ))]
         pub(super) async fn $change(app: App, path: SessionPath, headers: HeaderMap, body: String) -> Result<Response, ApiError> {
-            change(app, path, headers, body).await
+            change(&app, &path.2, headers, body).await
         }
 
         /// End a session
@@ -155,7 +155,7 @@ macro_rules! session_operations {
             ),
             responses((status = OK, description = "The session has ended"), Errors))]
         pub(super) async fn $end(app: App, path: SessionPath) -> Result<StatusCode, ApiError> {
-            end(app, path).await
+            end(&app, &path.2).await
         }
     };
 }
@@ -187,9 +187,9 @@ fn check(State(shared): App, path: Names) -> Result<Response, ApiError> {
     Ok((StatusCode::NO_CONTENT, [(header::CONTENT_TYPE, SDP)]).into_response())
 }
 
-fn show(State(shared): App, Path((_, _, session)): SessionPath) -> Result<Response, ApiError> {
-    let version = server(&shared)?
-        .version(&session)
+pub(super) fn show(shared: &Shared, session: &str) -> Result<Response, ApiError> {
+    let version = server(shared)?
+        .version(session)
         .ok_or(ChangeError::Unknown)?;
     let headers = [
         (header::ETAG, etag(&version)),
@@ -199,9 +199,9 @@ fn show(State(shared): App, Path((_, _, session)): SessionPath) -> Result<Respon
 }
 
 /// Trickles candidates, which an edge does not need, or restarts ICE.
-async fn change(
-    State(shared): App,
-    Path((_, _, session)): SessionPath,
+pub(super) async fn change(
+    shared: &Shared,
+    session: &str,
     headers: HeaderMap,
     body: String,
 ) -> Result<Response, ApiError> {
@@ -209,8 +209,8 @@ async fn change(
     if body.len() > MAX_FRAGMENT {
         return Err(OfferError::TooLarge.into());
     }
-    let server = server(&shared)?;
-    let version = server.version(&session).ok_or(ChangeError::Unknown)?;
+    let server = server(shared)?;
+    let version = server.version(session).ok_or(ChangeError::Unknown)?;
     let expected = headers
         .get(header::IF_MATCH)
         .and_then(|it| it.to_str().ok());
@@ -228,7 +228,7 @@ async fn change(
     let Some(credentials) = Credentials::parse(&body).filter(|_| restarts) else {
         return Ok(StatusCode::NO_CONTENT.into_response());
     };
-    let restarted = server.restart(&session, |offer| credentials.replace_in(offer));
+    let restarted = server.restart(session, |offer| credentials.replace_in(offer));
     let (answer, version) = restarted.await?;
     let headers = [
         (header::CONTENT_TYPE, FRAGMENT.to_owned()),
@@ -237,11 +237,8 @@ async fn change(
     Ok((headers, fragment_of(&answer)).into_response())
 }
 
-async fn end(
-    State(shared): App,
-    Path((_, _, session)): SessionPath,
-) -> Result<StatusCode, ApiError> {
-    match server(&shared)?.close(&session).await {
+pub(super) async fn end(shared: &Shared, session: &str) -> Result<StatusCode, ApiError> {
+    match server(shared)?.close(session).await {
         true => Ok(StatusCode::OK),
         false => Err(ChangeError::Unknown.into()),
     }
@@ -294,6 +291,10 @@ fn server(shared: &Shared) -> Result<&Server, ApiError> {
 impl From<OpenError> for ApiError {
     fn from(error: OpenError) -> ApiError {
         match error {
+            OpenError::Denied(error) => error.into(),
+            OpenError::Streams(why) => {
+                ApiError::new(StatusCode::BAD_REQUEST, "invalid_streams", why)
+            }
             OpenError::Offer(error) => error.into(),
             OpenError::Publish(error) => error.into(),
             OpenError::Watch(error) => error.into(),
@@ -325,6 +326,11 @@ impl From<ChangeError> for ApiError {
             }
             ChangeError::Version(_) => {
                 ApiError::new(StatusCode::PRECONDITION_FAILED, "etag_differs", message)
+            }
+            ChangeError::Streams(why) => OpenError::Streams(why).into(),
+            ChangeError::TooOften(limit) => {
+                ApiError::new(StatusCode::TOO_MANY_REQUESTS, "too_many_changes", message)
+                    .with_limit(limit)
             }
             ChangeError::Offer(error) => error.into(),
         }

@@ -27,6 +27,7 @@ use tokio::{
 };
 
 use super::{
+    budget::PAUSED,
     frame::{Converter, RtcFrame},
     layer_choice::LayerChoice,
     playable::check_playable,
@@ -116,13 +117,8 @@ impl RtcFeed {
         self.needs_key_frame.notify_one();
     }
 
-    /// The bits per second of the video's layers, the largest first. Empty while they are not known.
-    pub fn rates(&self) -> Vec<u64> {
-        self.state.lock().converter.rates()
-    }
-
     /// The largest layer that comes to this edge.
-    pub fn largest(&self) -> usize {
+    fn largest(&self) -> usize {
         self.largest.load(Ordering::Relaxed)
     }
 
@@ -252,9 +248,11 @@ impl Feed for RtcFeed {
 
 impl State {
     fn push(&mut self, id: FeedId, frame: Option<RtcFrame>, largest: usize) {
-        let Some(frame) = frame.map(Arc::new) else {
+        let Some(mut frame) = frame else {
             return;
         };
+        frame.ladder.largest = largest;
+        let frame = Arc::new(frame);
         if frame.kind == Kind::Video && frame.layer == largest {
             if frame.key {
                 self.recent.clear();
@@ -298,30 +296,28 @@ impl RtcViewer {
         }
     }
 
-    /// The layer that it wants.
-    pub fn layer(&self) -> usize {
-        self.layer
-    }
-
-    /// Asks for another layer.
-    pub fn set_layer(&mut self, layer: usize) {
-        self.feed.change_layer(self.layer, layer);
-        self.layer = layer;
-    }
-
-    /// It is sent this layer now.
-    pub fn set_shown(&mut self, layer: usize) {
-        if layer != self.shown {
-            let rendition = (layer > 0).then(|| format!("layer {layer}"));
-            self.log().set_rendition(&rendition.unwrap_or_default());
+    /// Subscribes to the layers that the viewer wants and is sent. Either may be [`PAUSED`].
+    pub fn set_layers(&mut self, wanted: usize, shown: usize) {
+        if shown != self.shown {
+            self.log().set_rendition(&match shown {
+                0 => String::new(),
+                PAUSED => "audio only".to_owned(),
+                layer => format!("layer {layer}"),
+            });
         }
-        self.feed.change_layer(self.shown, layer);
-        self.shown = layer;
+        self.feed.change_layer(self.layer, wanted);
+        self.feed.change_layer(self.shown, shown);
+        (self.layer, self.shown) = (wanted, shown);
     }
 
     /// Counts for the records of its session.
     fn log(&self) -> &SessionLog {
         self.seat.session.log()
+    }
+
+    /// Completes when the feed has ended.
+    pub fn feed_closed(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.feed.closed()
     }
 
     /// The stream's frames.
@@ -332,7 +328,7 @@ impl RtcViewer {
 
 impl Drop for RtcViewer {
     fn drop(&mut self) {
-        self.set_layer(0);
+        self.feed.change_layer(self.layer, 0);
         self.feed.change_layer(self.shown, 0);
     }
 }

@@ -17,8 +17,57 @@ const CACHED_AUDIO: Duration = Duration::from_millis(200);
 /// Over how much of the video its bitrate is measured, in µs: as long as most groups, since key frames are large.
 const RATE_SPAN: u64 = 2_000_000;
 
-/// The most resolution that viewers get. Browsers send three.
-const MAX_LAYERS: usize = 4;
+/// The most resolutions that viewers get. Browsers send three.
+pub(crate) const MAX_LAYERS: usize = 4;
+
+/// The bitrate of audio until it is measured, in bit/s.
+const ASSUMED_AUDIO: u64 = 64_000;
+
+/// The bitrates of a stream, among which its viewers choose.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Ladder {
+    /// In bit/s.
+    pub audio: u64,
+    /// The largest layer that the backbone delivers.
+    pub largest: usize,
+    rungs: [Rung; MAX_LAYERS],
+    count: usize,
+}
+
+/// One layer of a [`Ladder`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Rung {
+    /// In bit/s.
+    pub bitrate: u64,
+    /// In pixels.
+    pub height: u32,
+}
+
+impl Ladder {
+    /// `layers`: bitrate and height, the largest first.
+    pub fn of(audio: u64, layers: &[(u64, u32)]) -> Ladder {
+        let mut rungs = [Rung::default(); MAX_LAYERS];
+        for (rung, &(bitrate, height)) in rungs.iter_mut().zip(layers) {
+            *rung = Rung { bitrate, height };
+        }
+        Ladder {
+            audio,
+            largest: 0,
+            rungs,
+            count: layers.len().min(MAX_LAYERS),
+        }
+    }
+
+    /// The largest first. Empty while their bitrates are unknown.
+    pub fn layers(&self) -> &[Rung] {
+        &self.rungs[..self.count]
+    }
+
+    /// 0 for an unknown layer.
+    pub fn bitrate(&self, layer: usize) -> u64 {
+        self.layers().get(layer).map_or(0, |rung| rung.bitrate)
+    }
+}
 
 /// A frame to send by RTP.
 #[derive(Debug)]
@@ -42,6 +91,8 @@ pub struct RtcFrame {
     /// The payloads of its packets: H.264 with its parameter sets, or Opus. All viewers share them, also in their
     /// retransmission buffers.
     pub payloads: Vec<Arc<[u8]>>,
+    /// The stream's bitrates when it came.
+    pub ladder: Ladder,
 }
 
 impl RtcFrame {
@@ -62,6 +113,7 @@ pub(super) struct Converter {
     epoch: Option<Instant>,
     /// When the first audio came.
     first_audio: Option<Instant>,
+    audio_rate: Rate,
     generation: u64,
     /// How many layers there have been.
     begun: u64,
@@ -73,6 +125,7 @@ struct Layer {
     track: Track,
     /// Width times height.
     pixels: u64,
+    height: u32,
     record: Bytes,
     config: Option<h264::Config>,
     number: u64,
@@ -101,9 +154,12 @@ struct Rate {
 impl Rate {
     fn add(&mut self, time: u64, bytes: usize) {
         let since = *self.since.get_or_insert(time);
-        let span = time.saturating_sub(since);
+        let span = time.abs_diff(since);
         if span >= RATE_SPAN {
-            self.bits_per_s = Some(self.bytes * 8_000_000 / span);
+            // After a pause or in a new generation the previous bitrate is the better guess.
+            if time > since && (span < 4 * RATE_SPAN || self.bits_per_s.is_none()) {
+                self.bits_per_s = Some(self.bytes * 8_000_000 / span);
+            }
             self.since = Some(time);
             self.bytes = 0;
         }
@@ -140,6 +196,7 @@ impl Converter {
                 Layer {
                     track: video.name.clone(),
                     pixels: 0,
+                    height: 0,
                     record: Bytes::new(),
                     config: None,
                     // No viewer takes it for the next frame of another layer.
@@ -148,7 +205,7 @@ impl Converter {
                     rate: Rate::default(),
                 }
             });
-            layer.pixels = pixels(video);
+            (layer.pixels, layer.height) = (pixels(video), video.height.into());
             layer.set_config(&video.config);
             self.layers.push(layer);
         }
@@ -164,21 +221,19 @@ impl Converter {
         self.layers.get(layer).map(|it| &it.track)
     }
 
-    /// The bits per second of each layer. Empty before the first one's is known. Those that nobody watches are estimated
-    /// from their size.
-    pub(super) fn rates(&self) -> Vec<u64> {
+    /// Layers that nobody has watched are estimated from their size.
+    fn ladder(&self) -> Ladder {
+        let audio = self.audio_rate.bits_per_s.unwrap_or(ASSUMED_AUDIO);
         let first = self.layers.first();
         let Some((first, rate)) = first.and_then(|it| Some((it, it.rate.bits_per_s?))) else {
-            return Vec::new();
+            return Ladder::of(audio, &[]);
         };
-        let estimate = |layer: &Layer| {
+        let rung = |layer: &Layer| {
             let share = layer.pixels.min(first.pixels) as f64 / first.pixels.max(1) as f64;
-            (rate as f64 * share) as u64
+            let estimate = (rate as f64 * share) as u64;
+            (layer.rate.bits_per_s.unwrap_or(estimate), layer.height)
         };
-        let rates = self.layers.iter();
-        rates
-            .map(|it| it.rate.bits_per_s.unwrap_or_else(|| estimate(it)))
-            .collect()
+        Ladder::of(audio, &self.layers.iter().map(rung).collect::<Vec<_>>())
     }
 
     /// Takes an event of the stream's first video or audio track.
@@ -233,6 +288,7 @@ impl Converter {
         let TrackEvent::Sample { sample, .. } = event else {
             return None;
         };
+        self.audio_rate.add(sample.timestamp, sample.data.len());
         let first = *self.first_audio.get_or_insert(now);
         let is_cached = now.duration_since(first) < CACHED_AUDIO;
         (!is_cached).then(|| self.frame(0, 0, &sample, vec![Arc::from(&sample.data[..])], now))
@@ -258,6 +314,7 @@ impl Converter {
             at: self.at(time, now),
             arrived: now,
             payloads,
+            ladder: self.ladder(),
         }
     }
 

@@ -14,9 +14,6 @@ const MAX_PATIENCE: Duration = Duration::from_secs(60);
 /// A larger layer that was given up within this time was too large.
 const TRIAL: Duration = Duration::from_secs(15);
 
-/// What a connection carries beside the video: audio, and packets that are sent again.
-const OTHERS: u64 = 80_000;
-
 /// Goes to a smaller layer at once, and back to a larger one with patience.
 #[derive(Debug)]
 pub(crate) struct LayerChoice {
@@ -56,20 +53,23 @@ impl LayerChoice {
         self.layer.min(layers.saturating_sub(1))
     }
 
-    /// Chooses for a connection that carries `estimate` bits per second. `rates`: of each layer, the largest first.
-    pub(crate) fn by_rate(&mut self, now: Instant, estimate: u64, rates: &[u64]) -> usize {
-        let Some(last) = rates.len().checked_sub(1) else {
-            return self.layer;
-        };
-        self.layer = self.layer.min(last);
-        let available = estimate.saturating_sub(OTHERS);
-        if rates[self.layer] > available && self.layer < last {
-            let fitting = rates.iter().position(|rate| *rate <= available);
-            return self.lower(now, fitting.unwrap_or(last).max(self.layer + 1));
+    /// The current choice.
+    pub(crate) fn layer(&self) -> usize {
+        self.layer
+    }
+
+    /// Takes the layer that fits now.
+    pub(crate) fn follow(&mut self, now: Instant, fitting: usize) -> usize {
+        if fitting > self.layer {
+            return self.lower(now, fitting);
         }
-        // Its rate varies, and with it has to fit.
-        let larger = self.layer.checked_sub(1).map(|larger| rates[larger]);
-        self.raise(now, larger.is_some_and(|rate| rate + rate / 5 <= available))
+        self.raise(now, (fitting < self.layer).then_some(fitting))
+    }
+
+    /// Switches at once, because the viewer's wishes have changed and not the connection.
+    pub(crate) fn restart(&mut self, layer: usize) {
+        *self = LayerChoice::new(self.first_patience);
+        self.layer = layer;
     }
 
     /// Chooses among so many layers for a path that only shows whether the present one comes late.
@@ -77,7 +77,7 @@ impl LayerChoice {
         self.layer = self.among(layers);
         match is_late && self.layer + 1 < layers {
             true => self.lower(now, self.layer + 1),
-            false => self.raise(now, !is_late && self.layer > 0),
+            false => self.raise(now, self.layer.checked_sub(1).filter(|_| !is_late)),
         }
     }
 
@@ -92,12 +92,14 @@ impl LayerChoice {
         layer
     }
 
-    /// `fits`: there is a larger layer, and it seems to fit.
-    fn raise(&mut self, now: Instant, fits: bool) -> usize {
-        if !fits {
+    /// `larger`: a layer that seems to fit.
+    fn raise(&mut self, now: Instant, larger: Option<usize>) -> usize {
+        let Some(larger) = larger else {
             self.fits_since = None;
-        } else if now.duration_since(*self.fits_since.get_or_insert(now)) >= self.patience {
-            self.layer -= 1;
+            return self.layer;
+        };
+        if now.duration_since(*self.fits_since.get_or_insert(now)) >= self.patience {
+            self.layer = larger;
             self.fits_since = None;
             self.raised = Some(now);
         }
@@ -109,30 +111,22 @@ impl LayerChoice {
 mod tests {
     use super::*;
 
-    const RATES: [u64; 3] = [1_500_000, 400_000, 120_000];
-
     #[test]
     fn down_at_once_and_up_with_patience() {
         let start = Instant::now();
-        let at = |ms| start + Duration::from_millis(ms);
         let mut choice = LayerChoice::of_viewer();
-        assert_eq!(choice.by_rate(at(0), 100_000, &[]), 0);
-        assert_eq!(choice.by_rate(at(0), 2_500_000, &RATES), 0);
-        assert_eq!(choice.by_rate(at(100), 500_000, &RATES), 1);
-        assert_eq!(choice.by_rate(at(200), 150_000, &RATES), 2);
-        // One layer after the other, each after a while.
-        assert_eq!(choice.by_rate(at(300), 2_500_000, &RATES), 2);
-        assert_eq!(choice.by_rate(at(2_299), 2_500_000, &RATES), 2);
-        assert_eq!(choice.by_rate(at(2_300), 2_500_000, &RATES), 1);
-        assert_eq!(choice.by_rate(at(2_400), 2_500_000, &RATES), 1);
-        assert_eq!(choice.by_rate(at(4_400), 2_500_000, &RATES), 0);
+        let mut follow = |ms, fitting| choice.follow(start + Duration::from_millis(ms), fitting);
+        assert_eq!([follow(0, 0), follow(100, 1), follow(200, 2)], [0, 1, 2]);
+        assert_eq!(
+            [follow(300, 0), follow(2_299, 0), follow(2_300, 0)],
+            [2, 2, 0]
+        );
         // It was too large: the next trial comes later.
-        assert_eq!(choice.by_rate(at(5_000), 700_000, &RATES), 1);
-        assert_eq!(choice.by_rate(at(5_100), 2_500_000, &RATES), 1);
-        assert_eq!(choice.by_rate(at(9_099), 2_500_000, &RATES), 1);
-        assert_eq!(choice.by_rate(at(9_100), 2_500_000, &RATES), 0);
-        // The publisher has stopped the others.
-        assert_eq!(choice.by_rate(at(9_200), 10_000, &RATES[..1]), 0);
+        assert_eq!(follow(5_000, 1), 1);
+        assert_eq!(
+            [follow(5_100, 0), follow(9_099, 0), follow(9_100, 0)],
+            [1, 1, 0]
+        );
     }
 
     #[test]
@@ -154,13 +148,5 @@ mod tests {
         let now = start + Duration::from_secs(200);
         let steps = [(); 3].map(|()| choice.by_lateness(now, true, 3));
         assert_eq!((steps, choice.among(2)), ([1, 2, 2], 1));
-    }
-
-    #[test]
-    fn the_smallest_stays_however_slow_the_connection() {
-        let mut choice = LayerChoice::of_viewer();
-        let now = Instant::now();
-        assert_eq!(choice.by_rate(now, 0, &RATES), 2);
-        assert_eq!(choice.by_rate(now, 0, &RATES), 2);
     }
 }

@@ -1,22 +1,30 @@
-//! WebRTC: browsers publish by WHIP (RFC 9725) and watch by WHEP.
+//! WebRTC: clients publish by WHIP (RFC 9725), watch by WHEP, or do both with many streams in one session.
 //!
 //! ```text
-//! WHIP, WHEP ─► Server ─► Session (str0m)  ◄─► Worker ◄─► UDP socket
-//!                            │     ▲
-//!                 Publisher ◄┘     └ RtcFeed
+//! WHIP, WHEP, Bundle ─► Server ─► Session (str0m)  ◄─► Worker ◄─► UDP socket
+//!                                    │     ▲
+//!                        Publishers ◄┘     └ RtcFeeds
 //! ```
 //!
 //! All sessions share one UDP port; where UDP is blocked, browsers connect to the HTTP port over TCP. Each session
 //! belongs to one worker, which sends a frame to all its viewers before it does anything else. A `Session` is pure:
 //! time and datagrams are its arguments.
 
+mod audio;
+mod budget;
+mod bundle;
 mod candidates;
+mod congestion;
+mod connection;
+mod downlink;
 mod feed;
 mod fragment;
 mod frame;
 mod key_frames;
 mod layer_choice;
 mod layers;
+mod measurement;
+mod notices;
 mod offer;
 mod outbox;
 mod packetizer;
@@ -24,8 +32,11 @@ mod playable;
 mod player;
 mod receiver;
 mod routes;
+mod sequences;
 mod server;
 mod session;
+#[cfg(test)]
+mod simulation;
 mod socket;
 mod tcp;
 mod track_clock;
@@ -35,6 +46,8 @@ mod whip;
 mod worker;
 
 pub use self::{
+    budget::View,
+    bundle::{Client, Refusals, Role, Wanted},
     candidates::Addresses,
     fragment::{Credentials, MAX_FRAGMENT, of_answer as fragment_of},
     offer::{MAX_OFFER, OfferError},

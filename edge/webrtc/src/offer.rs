@@ -6,16 +6,19 @@ use str0m::{
     Candidate, IceCreds, Rtc, RtcConfig,
     bwe::Bitrate,
     change::SdpOffer,
-    format::{Codec, FormatParams},
-    media::{Frequency, MediaKind, Mid, Pt},
-    rtp::{Extension, ExtensionMap},
+    format::Codec,
+    media::{MediaKind, Mid, Pt},
+    rtp::{Extension, ExtensionMap, Ssrc},
 };
 
-/// The longest offer, in bytes. Chrome's have 6 KB.
-pub const MAX_OFFER: usize = 64 * 1024;
+/// The longest offer, in bytes. Chrome's have 6 KB for each stream.
+pub const MAX_OFFER: usize = 256 * 1024;
 
-/// How often packet loss and round trip are measured for the session's records.
-const STATS_INTERVAL: Duration = Duration::from_secs(2);
+/// The most media sections of an offer: audio and video of 32 streams, and a data channel.
+const MAX_SECTIONS: usize = 65;
+
+/// How often packet loss and round trip are measured. Congestion costs audio until it is noticed.
+const STATS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What a link carries at least, until it was measured: enough for a lesson of 720p.
 const FIRST_ESTIMATE: u64 = 2_500_000;
@@ -25,8 +28,8 @@ const FIRST_ESTIMATE: u64 = 2_500_000;
 const RESENDABLE: usize = 1_000;
 const RESENDABLE_FOR: Duration = Duration::from_secs(1);
 
-/// The largest share of retransmissions in a viewer's video: str0m's default.
-const MAX_RESENT: f32 = 0.15;
+/// The largest share of retransmissions in a viewer's video. Repairing a packet loss of 30 % takes 30 %.
+const MAX_RESENT: f32 = 0.4;
 
 /// How many packets to wait for one that is missing. With 20 ms a packet of audio, 200 ms.
 const AUDIO_REORDERING: usize = 10;
@@ -35,8 +38,8 @@ const AUDIO_REORDERING: usize = 10;
 /// client's offer replaces them.
 const CONSTRAINED_HIGH_NUMBERS: (u8, u8) = (37, 38);
 
-/// The usual payload type of Opus.
-const OPUS_NUMBER: u8 = 111;
+/// The most bytes that a data channel holds. It only carries the edge's notices.
+const MAX_CHANNEL_BUFFER: usize = 64 * 1024;
 
 /// Why an offer is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -81,124 +84,192 @@ pub(super) enum Direction {
     In,
     /// The client watches.
     Out,
+    /// The client does either, and may change that.
+    Both,
 }
 
 impl Direction {
     fn verb(self) -> &'static str {
         match self {
-            Direction::In => "accepts",
+            Direction::In | Direction::Both => "accepts",
             Direction::Out => "sends",
         }
     }
 }
 
-/// One medium that both sides agreed on.
+/// A media section that both sides agreed on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Line {
     pub(super) mid: Mid,
+    pub(super) kind: MediaKind,
     pub(super) pt: Pt,
+    /// The payload type of RED, if the client accepts it.
+    pub(super) red: Option<Pt>,
+    /// The SSRCs with which the edge sends and resends. `None` if it does not send.
+    pub(super) ssrcs: Option<(Ssrc, Option<Ssrc>)>,
 }
 
-/// An accepted offer.
-pub(super) struct Negotiated {
-    pub(super) rtc: Rtc,
-    pub(super) answer: String,
+/// The media sections of one stream.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Lines {
     pub(super) video: Option<Line>,
     pub(super) audio: Option<Line>,
 }
 
-/// Accepts a client's offer. `candidates` are the addresses at which it can reach this edge.
+impl Lines {
+    /// The first of each kind.
+    pub(super) fn first(lines: &[Line]) -> Lines {
+        let first = |kind| lines.iter().find(|line| line.kind == kind).copied();
+        Lines {
+            video: first(MediaKind::Video),
+            audio: first(MediaKind::Audio),
+        }
+    }
+
+    pub(super) fn iter(self) -> impl Iterator<Item = Line> {
+        self.video.into_iter().chain(self.audio)
+    }
+
+    pub(super) fn has(self, mid: Mid) -> bool {
+        self.iter().any(|line| line.mid == mid)
+    }
+}
+
+/// The answer to an offer.
+pub(super) struct Answer {
+    pub(super) sdp: String,
+    /// The sections in a codec that the edge knows.
+    pub(super) lines: Vec<Line>,
+}
+
+/// Accepts a client's first offer. `candidates` are the addresses at which it can reach this edge.
 pub(super) fn accept(
     offer: &str,
     direction: Direction,
     credentials: IceCreds,
     candidates: &[Candidate],
     now: Instant,
-) -> Result<Negotiated, OfferError> {
-    if offer.len() > MAX_OFFER {
-        return Err(OfferError::TooLarge);
-    }
-    let invalid = |why: String| OfferError::Invalid(why);
-    let offer = SdpOffer::from_sdp_string(offer).map_err(|why| invalid(why.to_string()))?;
-    let mut rtc = config(direction, credentials).build(now);
+) -> Result<(Rtc, Answer), OfferError> {
+    let parsed = parse(offer)?;
+    // Requested audio is resent in RED, and str0m shows requests only among raw packets.
+    let resends_audio =
+        direction == Direction::Both || (direction == Direction::Out && has_audio_repair(offer));
+    let mut rtc = config(direction, credentials, resends_audio).build(now);
     for candidate in candidates {
         rtc.add_local_candidate(candidate.clone());
     }
-    let answer = rtc.sdp_api().accept_offer(offer);
-    let answer = answer.map_err(|why| invalid(why.to_string()))?;
-    let answer = with_one_stream(&answer.to_sdp_string());
-    let mids = answer
-        .lines()
-        .filter_map(|line| line.trim_end().strip_prefix("a=mid:"));
-    let lines: Vec<(Mid, MediaKind)> = mids
-        .filter_map(|mid| Some((Mid::from(mid), rtc.media(Mid::from(mid))?.kind())))
-        .collect();
-    let has_video = lines.iter().any(|(_, kind)| *kind == MediaKind::Video);
-    let mut line = |wanted, codec| {
-        let of_kind = lines.iter().filter(|(_, kind)| *kind == wanted);
-        of_kind.clone().find_map(|(mid, _)| {
-            Some(Line {
-                mid: *mid,
-                pt: payload_type(&mut rtc, *mid, codec)?,
-            })
-        })
-    };
-    let video = line(MediaKind::Video, Codec::H264);
-    let audio = line(MediaKind::Audio, Codec::Opus);
-    if let Some(video) = video
-        && let Some(stream) = rtc.direct_api().stream_tx_by_mid(video.mid, None)
-    {
-        stream.set_rtx_cache(RESENDABLE, RESENDABLE_FOR, Some(MAX_RESENT));
-    }
+    let answer = answer(&mut rtc, parsed)?;
+    let has_video = offer.lines().any(|line| line.starts_with("m=video"));
+    let Lines { video, audio } = Lines::first(&answer.lines);
     match (video, audio) {
         (None, None) => Err(OfferError::Codecs(direction.verb())),
         (None, _) if has_video => Err(OfferError::VideoCodec(direction.verb())),
-        _ => Ok(Negotiated {
-            rtc,
-            answer,
-            video,
-            audio,
-        }),
+        _ => Ok((rtc, answer)),
     }
 }
 
-/// Puts all media into the first one's stream (`a=msid`, RFC 8830): browsers keep only those in step.
-fn with_one_stream(answer: &str) -> String {
-    let streams = answer
-        .lines()
-        .filter_map(|line| line.strip_prefix("a=msid:")?.split(' ').next());
-    let streams: Vec<&str> = streams.collect();
-    let Some((first, others)) = streams.split_first() else {
-        return answer.to_owned();
+pub(super) fn parse(offer: &str) -> Result<SdpOffer, OfferError> {
+    if offer.len() > MAX_OFFER {
+        return Err(OfferError::TooLarge);
+    }
+    if offer.lines().filter(|line| line.starts_with("m=")).count() > MAX_SECTIONS {
+        let why = format!("it has more than {MAX_SECTIONS} media sections");
+        return Err(OfferError::Invalid(why));
+    }
+    SdpOffer::from_sdp_string(offer).map_err(|why| OfferError::Invalid(why.to_string()))
+}
+
+/// Answers the first or a later offer.
+pub(super) fn answer(rtc: &mut Rtc, offer: SdpOffer) -> Result<Answer, OfferError> {
+    let mids: Vec<Mid> = offer.media_lines.iter().map(|line| line.mid()).collect();
+    let is_new: Vec<bool> = mids.iter().map(|mid| rtc.media(*mid).is_none()).collect();
+    let answer = rtc.sdp_api().accept_offer(offer);
+    let answer = answer.map_err(|why| OfferError::Invalid(why.to_string()))?;
+    let lines = mids.iter().zip(is_new);
+    let lines: Vec<Line> = lines
+        .filter_map(|(mid, is_new)| line(rtc, *mid, is_new))
+        .collect();
+    let sdp = in_pairs(with_stereo(&answer.to_sdp_string()), rtc, &lines);
+    Ok(Answer { sdp, lines })
+}
+
+/// Of H.264 it prefers the mode that allows a frame in several packets (RFC 6184 §6.3).
+fn line(rtc: &mut Rtc, mid: Mid, is_new: bool) -> Option<Line> {
+    let kind = rtc.media(mid).filter(|media| !media.disabled())?.kind();
+    let codec = match kind {
+        MediaKind::Video => Codec::H264,
+        MediaKind::Audio => Codec::Opus,
     };
-    let mut one = answer.to_owned();
-    for other in others {
-        one = one.replace(other, first);
-    }
-    one
+    let writer = rtc.writer(mid)?;
+    let params = writer.payload_params();
+    let params = params.filter(|params| params.spec().codec == codec);
+    let best = *params.max_by_key(|params| params.spec().format.packetization_mode == Some(1))?;
+    let mut api = rtc.direct_api();
+    let ssrcs = api.stream_tx_by_mid(mid, None).map(|stream| {
+        if is_new && kind == MediaKind::Video {
+            stream.set_rtx_cache(RESENDABLE, RESENDABLE_FOR, Some(MAX_RESENT));
+        }
+        (stream.ssrc(), stream.rtx())
+    });
+    Some(Line {
+        mid,
+        kind,
+        pt: best.pt(),
+        red: best.red(),
+        ssrcs,
+    })
 }
 
-fn config(direction: Direction, credentials: IceCreds) -> RtcConfig {
+/// Whether an offer has RED, and NACK for audio.
+fn has_audio_repair(offer: &str) -> bool {
+    let mut sections = offer.split(
+        "
+m=",
+    );
+    sections.any(|section| {
+        let has_nack = section
+            .lines()
+            .any(|line| line.trim_end().ends_with(" nack"));
+        section.starts_with("audio") && has_nack && section.contains(" red/48000")
+    })
+}
+
+/// Without these parameters Opus is mono (RFC 7587 §6.1). str0m offers RED only with its own parameters of Opus.
+fn with_stereo(answer: &str) -> String {
+    answer.replace("useinbandfec=1", "useinbandfec=1;stereo=1;sprop-stereo=1")
+}
+
+/// Puts neighbouring audio and video sections that the edge sends into one media stream (`a=msid`, RFC 8830): browsers
+/// synchronise only those.
+fn in_pairs(mut answer: String, rtc: &Rtc, lines: &[Line]) -> String {
+    let mut sent = lines.iter().filter(|line| line.ssrcs.is_some()).peekable();
+    while let Some(first) = sent.next() {
+        let second = sent.next_if(|second| second.kind != first.kind);
+        let stream = |line: &Line| Some(rtc.media(line.mid)?.stream_id());
+        if let Some((first, second)) = stream(first).zip(second.and_then(stream)) {
+            answer = answer.replace(second, first);
+        }
+    }
+    answer
+}
+
+fn config(direction: Direction, credentials: IceCreds, resends_audio: bool) -> RtcConfig {
     let mut config = Rtc::builder()
         .set_ice_lite(true)
         .set_stats_interval(Some(STATS_INTERVAL))
         .set_local_ice_credentials(credentials)
         .clear_codecs()
         .enable_h264(true)
+        .enable_opus(true, true)
+        .enable_raw_packets(resends_audio)
+        .set_sctp_max_buffered_amount(MAX_CHANNEL_BUFFER)
         .set_extension_map(extensions())
         .set_reordering_size_audio(AUDIO_REORDERING);
-    // Without these parameters Opus is mono (RFC 7587 §6.1).
-    let stereo = FormatParams {
-        min_p_time: Some(10),
-        use_inband_fec: Some(true),
-        stereo: Some(true),
-        sprop_stereo: Some(true),
-        ..FormatParams::default()
-    };
-    let (number, rate) = (OPUS_NUMBER.into(), Frequency::FORTY_EIGHT_KHZ);
-    config
-        .codec_config()
-        .add_config(number, None, Codec::Opus, rate, Some(2), stereo);
+    for params in config.codec_config().iter_mut() {
+        if params.spec().codec == Codec::Opus {
+            params.set_fb_nack(resends_audio || direction == Direction::In);
+        }
+    }
     // Constrained High, which Safari prefers. str0m knows the other profiles of browsers by itself.
     let (number, resent) = CONSTRAINED_HIGH_NUMBERS;
     config
@@ -206,7 +277,7 @@ fn config(direction: Direction, credentials: IceCreds) -> RtcConfig {
         .add_h264(number.into(), Some(resent.into()), true, 0x64_0c1f);
     match direction {
         Direction::In => config,
-        Direction::Out => config.enable_bwe(Some(Bitrate::from(FIRST_ESTIMATE))),
+        _ => config.enable_bwe(Some(Bitrate::from(FIRST_ESTIMATE))),
     }
 }
 
@@ -224,18 +295,6 @@ fn extensions() -> ExtensionMap {
         extensions.set(id, extension);
     }
     extensions
-}
-
-/// The payload type of a codec that both sides know. For H.264 rather one that allows a frame in several packets
-/// (RFC 6184 §6.3).
-fn payload_type(rtc: &mut Rtc, mid: Mid, codec: Codec) -> Option<Pt> {
-    let writer = rtc.writer(mid)?;
-    let params = writer
-        .payload_params()
-        .filter(|it| it.spec().codec == codec);
-    let several = |mode: Option<u8>| mode == Some(1);
-    let best = params.max_by_key(|it| several(it.spec().format.packetization_mode));
-    best.map(|it| it.pt())
 }
 
 /// How long a client may take to connect after its offer was accepted.
@@ -271,7 +330,7 @@ mod tests {
         sdp
     }
 
-    fn accepted(offer: &str) -> Result<Negotiated, OfferError> {
+    fn accepted(offer: &str) -> Result<Answer, OfferError> {
         str0m::crypto::from_feature_flags().install_process_default();
         let credentials = IceCreds {
             ufrag: "abcd".to_owned(),
@@ -285,6 +344,7 @@ mod tests {
             &[candidate],
             Instant::now(),
         )
+        .map(|(_, answer)| answer)
     }
 
     const H264: &str = "level-asymmetry-allowed=1;packetization-mode=1;profile-level-id=";
@@ -294,8 +354,8 @@ mod tests {
         for profile in ["42e01f", "42001f", "4d001f", "640c1f", "42e034"] {
             let offer = offer(&[("VP8", ""), ("H264", &format!("{H264}{profile}"))]);
             let negotiated = accepted(&offer).unwrap_or_else(|why| panic!("{profile}: {why}"));
-            assert!(negotiated.video.is_some() && negotiated.audio.is_some());
-            let answer = negotiated.answer;
+            assert_eq!(Lines::first(&negotiated.lines).iter().count(), 2);
+            let answer = negotiated.sdp;
             assert!(answer.contains("192.0.2.1 8189 typ host"), "{answer}");
             assert!(
                 answer.contains(";stereo=1") && answer.contains("sprop-stereo=1"),
@@ -327,7 +387,7 @@ mod tests {
         assert!(
             refused(&"a".repeat(MAX_OFFER + 1))
                 .unwrap()
-                .contains("65536")
+                .contains("262144")
         );
     }
 }

@@ -1,4 +1,4 @@
-//! What one viewer is sent.
+//! What a viewer is sent of one stream. Pure.
 
 use std::{
     sync::Arc,
@@ -7,15 +7,16 @@ use std::{
 
 use longspan_media::Kind;
 use longspan_streams::metrics::dropped;
-use str0m::{
-    Rtc,
-    bwe::Bitrate,
-    media::Frequency,
-    rtp::{RtpWrite, SeqNo},
-};
+use str0m::{Rtc, media::Frequency, rtp::RtpWrite};
 
-use super::offer::Line;
-use crate::{feed::RtcViewer, frame::RtcFrame, layer_choice::LayerChoice};
+use crate::{
+    audio::AudioSender,
+    budget::{Demand, PAUSED, View},
+    frame::{Ladder, RtcFrame},
+    layer_choice::LayerChoice,
+    offer::Lines,
+    sequences::Sequences,
+};
 
 /// The time between two frames that are sent late, when a viewer joins between two key frames. It sees them at once.
 const CATCH_UP_STEP: u64 = 1_000;
@@ -24,8 +25,11 @@ const CATCH_UP_STEP: u64 = 1_000;
 /// key frames, are spread over time, so that they fit the queues on the way.
 const SMALL: usize = 16_000;
 
-/// How often to look whether another layer fits better.
-const REVIEW: Duration = Duration::from_millis(200);
+/// A track without a frame for this long takes nothing of the budget. A static screen has a frame every 2 s.
+const IDLE: Duration = Duration::from_secs(3);
+
+/// Video that has waited this long for its turn is dropped up to the next key frame.
+const MAX_QUEUED: Duration = Duration::from_millis(700);
 
 /// A layer without a frame for this long has been stopped, in µs.
 const SILENT: u64 = 700_000;
@@ -35,18 +39,29 @@ const OLD: u64 = 100_000;
 
 /// Sends a stream's frames to a viewer. Video begins with a key frame, and again after one that is missing.
 pub(super) struct Player {
-    viewer: RtcViewer,
-    video: Option<Line>,
-    audio: Option<Line>,
-    /// The sequence number of the next packet, by [`Kind`].
-    sequences: [SeqNo; 2],
+    lines: Lines,
+    view: View,
+    /// The view has changed since the last allotment.
+    is_view_new: bool,
+    ladder: Ladder,
+    /// When the newest frame came, by [`Kind`].
+    arrivals: [Option<Instant>; 2],
+    /// Added to the frames' times, in µs. It keeps the timestamps of a media section continuous when it is reused.
+    offset: Option<i64>,
+    audio: AudioSender,
     position: Option<Position>,
     choice: LayerChoice,
-    /// Bits per second that the connection carries.
-    estimate: Option<u64>,
-    reviewed: Option<Instant>,
-    /// What the connection is asked to make room for.
-    desired: u64,
+    /// The connection is congested.
+    is_limited: bool,
+}
+
+/// What a viewer gets of a video.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Layers {
+    /// The layer that it is allotted, or [`PAUSED`].
+    pub(super) wanted: usize,
+    /// The layer that it is sent until the wanted one has a key frame, or [`PAUSED`].
+    pub(super) shown: usize,
 }
 
 /// Where a viewer is in the video.
@@ -87,122 +102,182 @@ impl Position {
     }
 }
 
+/// The video since the newest key frame, for a viewer that has just connected. Its frames are so close together that the
+/// newest one has its own time.
+pub(super) fn catch_up(recent: &[Arc<RtcFrame>]) -> Vec<RtcFrame> {
+    let count = recent.len() as u64;
+    let late = |(position, frame): (u64, &Arc<RtcFrame>)| {
+        let newest = recent.last()?;
+        let before = (count - position) * CATCH_UP_STEP;
+        Some(RtcFrame {
+            time: newest.time.saturating_sub(before),
+            at: newest.at.checked_sub(Duration::from_micros(before))?,
+            payloads: frame.payloads.clone(),
+            ladder: newest.ladder,
+            ..**frame
+        })
+    };
+    (1..).zip(recent).filter_map(late).collect()
+}
+
 impl Player {
-    pub(super) fn new(viewer: RtcViewer, video: Option<Line>, audio: Option<Line>) -> Player {
+    pub(super) fn new(lines: Lines, view: View) -> Player {
         Player {
-            viewer,
-            video,
-            audio,
-            // Random, as RFC 3550 §5.1 asks.
-            sequences: Default::default(),
+            lines,
+            view,
+            is_view_new: true,
+            ladder: Ladder::default(),
+            arrivals: [None; 2],
+            offset: None,
+            audio: AudioSender::default(),
             position: None,
             choice: LayerChoice::of_viewer(),
-            estimate: None,
-            reviewed: None,
-            desired: 0,
+            is_limited: false,
         }
     }
 
-    pub(super) fn viewer(&self) -> &RtcViewer {
-        &self.viewer
+    pub(super) fn lines(&self) -> Lines {
+        self.lines
     }
 
-    /// The video since the newest key frame, for a viewer that has just connected. Its frames are so close together
-    /// that the newest one has its own time.
-    pub(super) fn catch_up(&self) -> Vec<RtcFrame> {
-        let recent = self.viewer.feed().recent();
-        let count = recent.len() as u64;
-        let frames = (1..).zip(&recent);
-        let late = |(position, frame): (u64, &Arc<RtcFrame>)| {
-            let newest = recent.last()?;
-            let before = (count - position) * CATCH_UP_STEP;
-            Some(RtcFrame {
-                time: newest.time.saturating_sub(before),
-                at: newest.at.checked_sub(Duration::from_micros(before))?,
-                payloads: frame.payloads.clone(),
-                ..**frame
-            })
+    pub(super) fn set_view(&mut self, view: View) {
+        self.is_view_new |= view != self.view;
+        self.view = view;
+    }
+
+    pub(super) fn audio_sender(&mut self) -> &mut AudioSender {
+        &mut self.audio
+    }
+
+    /// The audio's bitrate, and whether the client accepts RED. `None` while there is no audio.
+    pub(super) fn audio(&self, now: Instant) -> Option<(u64, bool)> {
+        let line = self
+            .lines
+            .audio
+            .filter(|_| self.is_active(Kind::Audio, now))?;
+        Some((self.ladder.audio, line.red.is_some()))
+    }
+
+    pub(super) fn demand(&self, now: Instant) -> Demand {
+        let is_active = self.lines.video.is_some() && self.is_active(Kind::Video, now);
+        Demand {
+            ladder: match is_active {
+                true => self.ladder,
+                false => Ladder::of(0, &[(0, 0)]),
+            },
+            view: self.view,
+            current: self.choice.layer(),
+        }
+    }
+
+    /// Takes its share of the budget: so many copies of audio packets, and the video layer that fits.
+    pub(super) fn allot(&mut self, now: Instant, copies: usize, layer: usize, is_limited: bool) {
+        (self.audio.copies, self.is_limited) = (copies, is_limited);
+        if std::mem::take(&mut self.is_view_new) {
+            self.choice.restart(layer);
+        }
+        self.choice.follow(now, layer);
+    }
+
+    pub(super) fn layers(&self) -> Layers {
+        let wanted = match self.choice.layer() {
+            PAUSED if self.sends_stills() => self.ladder.layers().len().saturating_sub(1),
+            layer => layer,
         };
-        frames.filter_map(late).collect()
+        let shown = self.position.filter(|_| wanted != PAUSED);
+        let shown = shown.map_or(wanted, |position| position.layer);
+        Layers { wanted, shown }
     }
 
-    /// The connection carries this many bits per second.
-    pub(super) fn set_estimate(&mut self, estimate: u64) {
-        self.estimate = Some(estimate);
-    }
-
-    /// Chooses the layer that fits the connection. Returns whether the viewer needs a key frame for that.
-    pub(super) fn choose_layer(&mut self, rtc: &mut Rtc, now: Instant) -> bool {
-        let is_early = |last: Instant| now.duration_since(last) < REVIEW;
-        let Some(estimate) = self.estimate else {
-            return false;
-        };
-        if self.reviewed.is_some_and(is_early) {
-            return false;
-        }
-        self.reviewed = Some(now);
-        let rates = self.viewer.feed().rates();
-        // str0m finds out by itself whether the connection carries more than it does now, up to this.
-        let largest = rates.first().map_or(0, |rate| rate * 3 / 2);
-        if largest.abs_diff(self.desired) > self.desired / 8 {
-            self.desired = largest;
-            rtc.bwe().set_bitrate(Bitrate::ZERO, Bitrate::from(largest));
-        }
-        let before = self.viewer.layer();
-        let layer = self.choice.by_rate(now, estimate, &rates);
-        if layer != before {
-            tracing::debug!(
-                estimate,
-                ?rates,
-                layer,
-                "a WebRTC viewer switches to another simulcast layer"
-            );
-            self.viewer.set_layer(layer);
-        }
-        layer > before
+    /// Notes a frame before the budget is divided. Returns whether it is the first of its kind after a pause.
+    pub(super) fn observe(&mut self, frame: &RtcFrame, now: Instant) -> bool {
+        let is_new = !self.is_active(frame.kind, now);
+        self.is_view_new |= is_new && frame.kind == Kind::Video;
+        self.arrivals[frame.kind as usize] = Some(now);
+        self.ladder = frame.ladder;
+        is_new
     }
 
     /// Sends a frame, unless the viewer cannot use it.
-    pub(super) fn write(&mut self, rtc: &mut Rtc, frame: &RtcFrame) {
+    pub(super) fn write(
+        &mut self,
+        rtc: &mut Rtc,
+        sequences: &mut Sequences,
+        frame: &RtcFrame,
+        now: Instant,
+    ) {
         let (line, rate) = match frame.kind {
-            Kind::Video => (self.video, Frequency::NINETY_KHZ),
-            Kind::Audio => (self.audio, Frequency::FORTY_EIGHT_KHZ),
+            Kind::Video => (self.lines.video, Frequency::NINETY_KHZ),
+            Kind::Audio => (self.lines.audio, Frequency::FORTY_EIGHT_KHZ),
         };
-        let Some(line) = line else {
-            return;
-        };
-        let mut time = frame.time;
-        if frame.kind == Kind::Video {
-            let wanted = self.viewer.layer().max(self.viewer.feed().largest());
-            match Position::after(self.position, frame, wanted) {
-                Some(after) => {
-                    // The clocks of two layers may differ a little.
-                    let last = self.position.map_or(0, |position| position.time);
-                    time = time.max(last + 1);
-                    self.position = Some(Position { time, ..after });
-                    self.viewer.set_shown(after.layer);
-                }
-                None => {
-                    self.miss(frame);
-                    return;
-                }
-            }
-        }
         let mut api = rtc.direct_api();
-        let Some(stream) = api.stream_tx_by_mid(line.mid, None) else {
+        let stream = line.and_then(|line| api.stream_tx_by_mid(line.mid, None));
+        let Some((line, stream)) = line.zip(stream) else {
             return;
         };
         let is_video = frame.kind == Kind::Video;
+        let mut time = frame.time;
         if is_video {
-            stream.set_unpaced(frame.size() <= SMALL);
+            let oldest = stream.queue_info().and_then(|queue| queue.first_unsent());
+            let queued = oldest.map(|oldest| now.saturating_duration_since(oldest));
+            let Some(next) = self.advance(frame, queued) else {
+                return;
+            };
+            time = next;
+            stream.set_unpaced(!self.is_limited && frame.size() <= SMALL);
         }
-        let units = (u128::from(time) * u128::from(rate.get()) / 1_000_000) as u32;
+        let offset = *(self.offset).get_or_insert(sequences.time(frame.at) - time as i64);
+        let units = i128::from(time as i64 + offset) * i128::from(rate.get()) / 1_000_000;
+        let units = units as u32;
         for (count, payload) in (1..).zip(&frame.payloads) {
-            let number = self.sequences[frame.kind as usize].inc();
-            let packet = RtpWrite::new(line.pt, number, units, frame.at, payload.clone());
+            let number = sequences.next(line.mid);
+            let red = line.red.and_then(|red| {
+                Some((
+                    red,
+                    self.audio.wrap(line.pt, number, units, payload)?.into(),
+                ))
+            });
+            let (pt, payload) = red.unwrap_or_else(|| (line.pt, payload.clone()));
+            let packet = RtpWrite::new(pt, number, units, frame.at, payload);
             let is_last = count == frame.payloads.len();
             stream.write_rtp(packet.marker(is_video && is_last).nackable(is_video));
         }
+    }
+
+    fn is_active(&self, kind: Kind, now: Instant) -> bool {
+        self.arrivals[kind as usize].is_some_and(|arrival| now < arrival + IDLE)
+    }
+
+    /// A screen that does not fit stays readable by its key frames.
+    fn sends_stills(&self) -> bool {
+        self.choice.layer() == PAUSED && self.view.is_screen && self.view.height != Some(0)
+    }
+
+    /// The time with which to send a video frame, if it is to be sent. `queued`: how long the oldest unsent packet
+    /// has waited.
+    fn advance(&mut self, frame: &RtcFrame, queued: Option<Duration>) -> Option<u64> {
+        let wanted = self.layers().wanted.max(self.ladder.largest);
+        let is_withheld = wanted == PAUSED
+            || (self.sends_stills() && (!frame.key || queued.is_some()))
+            || (self.is_limited && queued.is_some_and(|queued| queued > MAX_QUEUED))
+            // On a congested connection a larger layer does not bridge the time until the wanted one's key frame.
+            || (self.is_limited && self.ladder.bitrate(frame.layer) > self.ladder.bitrate(wanted) * 3 / 2);
+        if is_withheld {
+            let position = self.position.as_mut();
+            if let Some(position) = position.filter(|position| position.layer == frame.layer) {
+                position.next = None;
+            }
+            return None;
+        }
+        let Some(after) = Position::after(self.position, frame, wanted) else {
+            self.miss(frame);
+            return None;
+        };
+        // The clocks of two layers may differ a little.
+        let last = self.position.map_or(0, |position| position.time);
+        let time = frame.time.max(last + 1);
+        self.position = Some(Position { time, ..after });
+        Some(time)
     }
 
     /// After a missing frame of its layer the viewer can use none before the next key frame.

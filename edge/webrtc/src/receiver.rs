@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use super::{
     key_frames::KeyFrameRequests,
     layers::{Layers, Place},
-    offer::Line,
+    offer::Lines,
 };
 
 /// How many frames may wait for their publication. Beyond it they are lost, as on a network.
@@ -28,30 +28,29 @@ pub(crate) struct Received {
 
 /// Hands a publisher's frames over, and asks it for key frames.
 pub(super) struct Receiver {
-    video: Option<Line>,
+    lines: Lines,
     media: mpsc::Sender<Received>,
     key_frames: KeyFrameRequests,
     layers: Layers,
 }
 
 impl Receiver {
-    pub(super) fn new(video: Option<Line>, media: mpsc::Sender<Received>) -> Receiver {
+    pub(super) fn new(lines: Lines, media: mpsc::Sender<Received>) -> Receiver {
         Receiver {
-            video,
+            lines,
             media,
             key_frames: KeyFrameRequests::default(),
             layers: Layers::default(),
         }
     }
 
-    /// The publication has ended.
-    pub(super) fn is_unwanted(&self) -> bool {
-        self.media.is_closed()
+    pub(super) fn lines(&self) -> Lines {
+        self.lines
     }
 
     /// Takes a frame.
     pub(super) fn receive(&mut self, now: Instant, data: MediaData) {
-        let is_video = self.video.is_some_and(|video| video.mid == data.mid);
+        let is_video = self.lines.video.is_some_and(|video| video.mid == data.mid);
         let kind = if is_video { Kind::Video } else { Kind::Audio };
         let mut place = Some(Place::FIRST);
         if is_video {
@@ -82,7 +81,7 @@ impl Receiver {
 
     /// Asks the browser for a key frame if it is time.
     pub(super) fn request_key_frame(&mut self, rtc: &mut Rtc, now: Instant) {
-        if let Some(video) = self.video
+        if let Some(video) = self.lines.video
             && self.key_frames.poll(now)
         {
             // Fails before the first packet has come; the next frame asks again.

@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use longspan_streams::{Permit, Streams, metrics, publish::Refused, subscribe::WatchError};
+use longspan_streams::{Streams, auth::Denied, metrics, publish::Refused, subscribe::WatchError};
 use longspan_task::essential;
 use parking_lot::Mutex;
 use rand::distr::{Alphanumeric, SampleString};
@@ -21,13 +21,14 @@ use tokio::{
     sync::{Semaphore, mpsc, oneshot},
     time::sleep,
 };
-use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
+    bundle::Bundle,
     candidates::{Addresses, candidates},
-    offer::{Direction, Line, OfferError, accept},
+    connection::Connection,
+    offer::{Answer, Direction, Line, OfferError, accept, parse},
     routes::{Routes, SessionId, named_by},
-    session::{Session, Side},
+    session::Session,
     socket::{Datagram, READ_SIZE, Socket, canonical},
     tcp::{self, TcpSender},
     worker::{Command, Entry, MAX_COMMANDS, Worker},
@@ -77,30 +78,15 @@ pub struct Opened {
     pub version: String,
 }
 
-/// Controls an open session from another task.
-pub(crate) struct Remote {
-    id: SessionId,
-    worker: mpsc::Sender<Command>,
-    ended: CancellationToken,
-}
-
-impl Remote {
-    pub(crate) fn request_key_frame(&self) {
-        let _ = self.worker.try_send(Command::NeedKeyFrame(self.id));
-    }
-
-    pub(crate) async fn close(&self) {
-        let _ = self.worker.send(Command::Close(self.id)).await;
-    }
-
-    pub(crate) async fn ended(&self) {
-        self.ended.cancelled().await;
-    }
-}
-
 /// Why a session cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
+    /// The user may not do this.
+    #[error(transparent)]
+    Denied(#[from] Denied),
+    /// The request names media sections that do not fit, or too many streams.
+    #[error("{0}")]
+    Streams(String),
     /// The offer is not acceptable.
     #[error(transparent)]
     Offer(#[from] OfferError),
@@ -124,7 +110,13 @@ pub enum ChangeError {
     /// The client names another version than the current one.
     #[error("the session has changed: its ETag is {0:?}")]
     Version(String),
-    /// The new credentials are not acceptable.
+    /// The list of streams is not acceptable.
+    #[error("{0}")]
+    Streams(String),
+    /// It is changed too often.
+    #[error("the session has reached its limit of {0} changes in 10 s; try again")]
+    TooOften(usize),
+    /// The new offer is not acceptable.
     #[error(transparent)]
     Offer(#[from] OfferError),
 }
@@ -136,13 +128,14 @@ struct Known {
     id: SessionId,
     offer: String,
     version: String,
+    /// `None`: it is a session of WHIP or WHEP.
+    bundle: Option<Arc<tokio::sync::Mutex<Bundle>>>,
 }
 
 /// Forgets a session when it ends.
 struct Guard {
     sessions: Arc<Sessions>,
     name: String,
-    _ended: DropGuard,
 }
 
 impl Drop for Guard {
@@ -256,51 +249,54 @@ impl Server {
         }
     }
 
-    /// Accepts an offer.
+    /// Accepts an offer. The session has no stream yet.
     pub(crate) async fn open(
         &self,
-        permit: &Permit,
         offer: String,
         direction: Direction,
-        side: impl FnOnce(Option<Line>, Option<Line>) -> Side,
-    ) -> Result<(Opened, Remote), OpenError> {
-        let meter = self.streams.meter(permit)?;
+    ) -> Result<(Opened, Connection, Vec<Line>), OfferError> {
         let connecting = self.connecting.clone().try_acquire_owned();
         let connecting = connecting.map_err(|_| OfferError::Busy(self.max_connecting))?;
         let now = Instant::now();
         let credentials = credentials();
         let stun_name = credentials.ufrag.clone();
-        let negotiated = accept(&offer, direction, credentials, &self.candidates, now)?;
+        let (rtc, answer) = accept(&offer, direction, credentials, &self.candidates, now)?;
         let id = SessionId(self.next.fetch_add(1, Ordering::Relaxed));
         let name = Alphanumeric.sample_string(&mut rand::rng(), NAME);
+        let connection = Connection::new(id, self.worker(id).clone(), direction);
+        let bundle = || Arc::new(Bundle::new(connection.clone(), answer.lines.clone()).into());
         let known = Known {
             id,
             offer,
             version: stun_name.clone(),
+            bundle: (direction == Direction::Both).then(bundle),
         };
         self.sessions.lock().insert(name.clone(), known);
-        let ended = CancellationToken::new();
         let guard = Guard {
             sessions: self.sessions.clone(),
             name: name.clone(),
-            _ended: ended.clone().drop_guard(),
         };
-        let side = side(negotiated.video, negotiated.audio);
         let entry = Entry {
-            session: Session::new(negotiated.rtc, side, self.candidates.clone(), now),
+            session: Session::new(rtc, self.candidates.clone(), now),
             connecting: Some(connecting),
-            meter: Some(meter),
             guard: Box::new(guard),
         };
         self.routes.add_name(stun_name.clone(), id);
-        let worker = self.worker(id).clone();
-        let _ = worker.send(Command::Open(id, Box::new(entry))).await;
+        let _ = self
+            .worker(id)
+            .send(Command::Open(id, Box::new(entry)))
+            .await;
         let opened = Opened {
-            answer: negotiated.answer,
+            answer: answer.sdp,
             name,
             version: stun_name,
         };
-        Ok((opened, Remote { id, worker, ended }))
+        Ok((opened, connection, answer.lines))
+    }
+
+    /// The streams of a session that can have many.
+    pub(crate) fn bundle(&self, name: &str) -> Option<Arc<tokio::sync::Mutex<Bundle>>> {
+        self.sessions.lock().get(name)?.bundle.clone()
     }
 
     /// Ends a session. `false` if there is none of this name.
@@ -324,21 +320,31 @@ impl Server {
         name: &str,
         change: impl FnOnce(&str) -> String,
     ) -> Result<(String, String), ChangeError> {
-        let (id, offer) = {
-            let mut sessions = self.sessions.lock();
-            let known = sessions.get_mut(name).ok_or(ChangeError::Unknown)?;
-            known.offer = change(&known.offer);
-            (known.id, known.offer.clone())
+        let (answer, version) = self.negotiate(name, change).await?;
+        Ok((answer.sdp, version))
+    }
+
+    /// Answers the offer that `change` makes of the session's last one. Also returns the new version.
+    pub(crate) async fn negotiate(
+        &self,
+        name: &str,
+        change: impl FnOnce(&str) -> String,
+    ) -> Result<(Answer, String), ChangeError> {
+        let (id, text) = {
+            let sessions = self.sessions.lock();
+            let known = sessions.get(name).ok_or(ChangeError::Unknown)?;
+            (known.id, change(&known.offer))
         };
         let (answer, answered) = oneshot::channel();
-        let restart = Command::Restart {
+        let negotiate = Command::Negotiate {
             session: id,
-            offer,
+            offer: Box::new(parse(&text)?),
             answer,
         };
-        let _ = self.worker(id).send(restart).await;
+        let _ = self.worker(id).send(negotiate).await;
         let (answer, version) = answered.await.map_err(|_| ChangeError::Unknown)??;
         if let Some(known) = self.sessions.lock().get_mut(name) {
+            known.offer = text;
             known.version.clone_from(&version);
         }
         Ok((answer, version))

@@ -4,6 +4,7 @@
 //! [`Session::poll_timeout`], and drop the session once it [is over](Session::is_over).
 
 use std::{
+    collections::{BTreeMap, VecDeque},
     net::{IpAddr, SocketAddr},
     time::{Duration, Instant},
 };
@@ -12,15 +13,24 @@ use str0m::{
     Candidate, Event, IceConnectionState, Input, Output, Rtc,
     bwe::BweKind,
     change::SdpOffer,
+    media::MediaData,
     net::{Protocol, Receive},
+    rtp::{RawPacket, rtcp::Rtcp},
+    stats::PeerStats,
 };
 
 use super::{
-    offer::{CONNECT_TIMEOUT, OfferError},
+    budget::{PAUSED, View},
+    congestion::Feedback,
+    downlink::Downlink,
+    measurement::{Measured, Measurement},
+    notices::{Notice, Notices},
+    offer::{self, Answer, CONNECT_TIMEOUT, OfferError},
     outbox::Outbox,
-    player::Player,
+    player::{Layers, Player},
     receiver::Receiver,
     routes,
+    sequences::Sequences,
     socket::Datagram,
     tcp::TcpSender,
 };
@@ -29,6 +39,9 @@ use crate::frame::RtcFrame;
 /// How long a client may be gone: a phone changes from Wi-Fi to mobile data, or drives through a tunnel.
 const ABSENCE: Duration = Duration::from_secs(20);
 
+/// How long a session may have no stream. It counts against no limit meanwhile.
+const EMPTY: Duration = Duration::from_secs(15);
+
 /// str0m gives a frame's packets one by one, each a microsecond after the last one. A timer would take a millisecond for
 /// each, and the packets would not leave together.
 pub(super) const SOON: Duration = Duration::from_micros(100);
@@ -36,16 +49,31 @@ pub(super) const SOON: Duration = Duration::from_micros(100);
 /// How many timeouts are handled at once: as many as a small frame has packets.
 const MAX_TIMEOUTS: usize = 16;
 
-/// What a client does here.
-pub(super) enum Side {
-    Publisher(Receiver),
-    Viewer(Box<Player>),
+/// Identifies a stream within its session. The client chooses it.
+pub(super) type StreamId = u32;
+
+/// What a session needs from its driver.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Request {
+    /// Deliver these layers of a watched stream.
+    Layers(StreamId, Layers),
+    /// Request a key frame from the publisher of a watched stream.
+    KeyFrame(StreamId),
+    /// Record the connection's quality.
+    Record(Measured),
 }
 
 /// See the [module](self).
 pub(super) struct Session {
     rtc: Rtc,
-    side: Side,
+    downlink: Downlink,
+    /// The layers that were last requested for each player.
+    layers: BTreeMap<StreamId, Layers>,
+    sequences: Sequences,
+    receivers: BTreeMap<StreamId, Receiver>,
+    notices: Notices,
+    requests: VecDeque<Request>,
+    measurement: Measurement,
     /// The addresses that the client was told, the first one best.
     candidates: Vec<Candidate>,
     /// The client's TCP connections, by its addresses.
@@ -55,45 +83,66 @@ pub(super) struct Session {
     timeout: Instant,
     /// When it ends unless the client connects.
     absent_until: Option<Instant>,
+    /// When it last had a stream.
+    used: Instant,
     has_connected: bool,
     /// ICE has found a way to the client; DTLS follows.
     is_reachable: bool,
     is_over: bool,
-    /// A viewer needs a key frame.
-    needs_key_frame: bool,
     /// Where the client was last heard from.
     client_address: Option<SocketAddr>,
-    /// Bytes that have not been counted yet.
-    sent: usize,
-    /// For a viewer that reports on packets: the bytes of media to it, and all bytes from it, at the last measurement.
-    with_feedback: Option<(u64, u64)>,
-    /// Packet loss and round trip that have not been recorded yet.
-    measured: Option<(Option<f32>, Option<Duration>)>,
+    /// Bytes that have not been counted yet, by the watched stream that they carried.
+    sent: Vec<(Option<StreamId>, usize)>,
 }
 
 impl Session {
-    pub(super) fn new(rtc: Rtc, side: Side, candidates: Vec<Candidate>, now: Instant) -> Session {
+    pub(super) fn new(rtc: Rtc, candidates: Vec<Candidate>, now: Instant) -> Session {
         Session {
             rtc,
-            side,
+            downlink: Downlink::default(),
+            layers: BTreeMap::new(),
+            sequences: Sequences::new(now),
+            receivers: BTreeMap::new(),
+            notices: Notices::default(),
+            requests: VecDeque::new(),
+            measurement: Measurement::default(),
             candidates,
             tcp: Vec::new(),
             arrivals: Vec::new(),
             timeout: now,
             absent_until: Some(now + CONNECT_TIMEOUT),
+            used: now,
             has_connected: false,
             is_reachable: false,
             is_over: false,
-            needs_key_frame: false,
             client_address: None,
-            sent: 0,
-            measured: None,
-            with_feedback: None,
+            sent: Vec::new(),
         }
     }
 
-    pub(super) fn side(&self) -> &Side {
-        &self.side
+    pub(super) fn add_player(&mut self, id: StreamId, player: Player) {
+        self.downlink.players.insert(id, player);
+        self.layers.insert(id, Layers::default());
+    }
+
+    pub(super) fn add_receiver(&mut self, id: StreamId, receiver: Receiver) {
+        self.receivers.insert(id, receiver);
+    }
+
+    pub(super) fn set_view(&mut self, id: StreamId, view: View) {
+        if let Some(player) = self.downlink.players.get_mut(&id) {
+            player.set_view(view);
+            self.downlink.invalidate();
+        }
+    }
+
+    /// Ends a stream, and tells the client.
+    pub(super) fn remove(&mut self, id: StreamId, now: Instant, outbox: &mut Outbox) {
+        self.downlink.players.remove(&id);
+        self.layers.remove(&id);
+        self.receivers.remove(&id);
+        self.notices.send(&mut self.rtc, id, Notice::Ended);
+        self.drain(now, outbox);
     }
 
     /// Whether the client has ever connected.
@@ -120,19 +169,13 @@ impl Session {
         self.timeout.min(absent_until)
     }
 
-    /// Whether its viewer has asked for a key frame since the last call.
-    pub(super) fn take_key_frame_request(&mut self) -> bool {
-        std::mem::take(&mut self.needs_key_frame)
+    pub(super) fn poll_request(&mut self) -> Option<Request> {
+        self.requests.pop_front()
     }
 
-    /// The bytes sent since the last call.
-    pub(super) fn take_sent(&mut self) -> usize {
-        std::mem::take(&mut self.sent)
-    }
-
-    /// The connection's packet loss and round trip, if they were measured since the last call.
-    pub(super) fn take_measured(&mut self) -> Option<(Option<f32>, Option<Duration>)> {
-        self.measured.take()
+    /// The bytes sent since the last call, by the watched stream that they carried.
+    pub(super) fn take_sent(&mut self) -> impl Iterator<Item = (Option<StreamId>, usize)> {
+        self.sent.drain(..)
     }
 
     /// Whether it is over because the client was not heard from.
@@ -179,7 +222,7 @@ impl Session {
             return;
         }
         // A static screen sends no frame that would trigger the request.
-        if let (Side::Publisher(receiver), true) = (&mut self.side, self.has_connected) {
+        for receiver in self.receivers.values_mut().filter(|_| self.has_connected) {
             receiver.request_key_frame(&mut self.rtc, now);
         }
         let soon = now + SOON;
@@ -192,43 +235,56 @@ impl Session {
         }
     }
 
-    /// Sends a frame to a viewer.
-    pub(super) fn write(&mut self, frame: &RtcFrame, now: Instant, outbox: &mut Outbox) {
-        let Side::Viewer(player) = &mut self.side else {
+    /// Sends a frame of a watched stream.
+    pub(super) fn write(
+        &mut self,
+        id: StreamId,
+        frame: &RtcFrame,
+        now: Instant,
+        outbox: &mut Outbox,
+    ) {
+        let player = self.downlink.players.get_mut(&id);
+        let Some(player) = player.filter(|_| self.has_connected) else {
             return;
         };
-        if self.has_connected {
-            player.write(&mut self.rtc, frame);
-            self.needs_key_frame |= player.choose_layer(&mut self.rtc, now);
-            // str0m takes new packets at a timeout.
-            self.handle_timeout(now, outbox);
+        if player.observe(frame, now) {
+            self.downlink.invalidate();
         }
+        if self.downlink.review(&mut self.rtc, now) {
+            self.request_layers();
+        }
+        if let Some(player) = self.downlink.players.get_mut(&id) {
+            player.write(&mut self.rtc, &mut self.sequences, frame, now);
+        }
+        // str0m takes new packets at a timeout.
+        self.handle_timeout(now, outbox);
     }
 
-    /// Asks a publisher for a key frame, for somebody who watches.
-    pub(super) fn need_key_frame(&mut self, now: Instant, outbox: &mut Outbox) {
-        if let Side::Publisher(receiver) = &mut self.side {
+    /// Asks the client for a key frame of a published stream, for somebody who watches.
+    pub(super) fn need_key_frame(&mut self, id: StreamId, now: Instant, outbox: &mut Outbox) {
+        if let Some(receiver) = self.receivers.get_mut(&id) {
             receiver.need_key_frame();
             receiver.request_key_frame(&mut self.rtc, now);
             self.drain(now, outbox);
         }
     }
 
-    /// Takes the offer again, with other credentials: the client's network has changed (ICE restart, RFC 9725
-    /// §4.3.3). Returns the answer, and the name under which STUN messages now come.
-    pub(super) fn restart(
+    /// Takes another offer: with more media sections, or with other credentials because the client's network has changed
+    /// (ICE restart, RFC 9725 §4.3.3). Returns the answer, and the name under which STUN messages now come.
+    pub(super) fn negotiate(
         &mut self,
-        offer: &str,
+        offer: SdpOffer,
         now: Instant,
         outbox: &mut Outbox,
-    ) -> Result<(String, String), OfferError> {
-        let invalid = |why: String| OfferError::Invalid(why);
-        let offer = SdpOffer::from_sdp_string(offer).map_err(|why| invalid(why.to_string()))?;
-        let answer = self.rtc.sdp_api().accept_offer(offer);
-        let answer = answer.map_err(|why| invalid(why.to_string()))?;
+    ) -> Result<(Answer, String), OfferError> {
+        let before = self.rtc.direct_api().local_ice_credentials().ufrag;
+        let answer = offer::answer(&mut self.rtc, offer)?;
         self.drain(now, outbox);
         let name = self.rtc.direct_api().local_ice_credentials().ufrag;
-        Ok((answer.to_sdp_string(), name))
+        if name != before {
+            self.downlink.congestion.forget_path();
+        }
+        Ok((answer, name))
     }
 
     /// Ends the session, and tells the client.
@@ -236,6 +292,48 @@ impl Session {
         let _ = self.rtc.close();
         self.drain(now, outbox);
         self.is_over = true;
+    }
+
+    fn request_layers(&mut self) {
+        for ((id, player), before) in self.downlink.players.iter().zip(self.layers.values_mut()) {
+            let layers = player.layers();
+            if layers == *before {
+                continue;
+            }
+            self.requests.push_back(Request::Layers(*id, layers));
+            let (is_paused, was_paused) = (layers.wanted == PAUSED, before.wanted == PAUSED);
+            if !is_paused && (was_paused || layers.wanted > before.wanted) {
+                self.requests.push_back(Request::KeyFrame(*id));
+            }
+            if is_paused != was_paused {
+                let notice = if is_paused {
+                    Notice::Paused
+                } else {
+                    Notice::Playing
+                };
+                self.notices.send(&mut self.rtc, *id, notice);
+            }
+            *before = layers;
+        }
+    }
+
+    /// SRTP leaves the SSRC unencrypted, which names the stream.
+    fn count(&mut self, datagram: &[u8]) {
+        let ssrc = datagram.get(8..12).and_then(|bytes| bytes.try_into().ok());
+        let ssrc = ssrc.map(|bytes| u32::from_be_bytes(bytes).into());
+        let carries = |player: &Player| {
+            let mut ssrcs = player.lines().iter().filter_map(|line| line.ssrcs);
+            ssrcs
+                .any(|(main, resent)| ssrc.is_some_and(|ssrc| ssrc == main || Some(ssrc) == resent))
+        };
+        let mut players = self.downlink.players.iter();
+        let stream = players
+            .find(|(_, player)| carries(player))
+            .map(|(id, _)| *id);
+        match self.sent.last_mut() {
+            Some((last, bytes)) if *last == stream => *bytes += datagram.len(),
+            _ => self.sent.push((stream, datagram.len())),
+        }
     }
 
     /// Packets to `client` go over this connection from now on.
@@ -291,8 +389,8 @@ impl Session {
                 Ok(Output::Transmit(transmit)) if transmit.proto == Protocol::Tcp => {
                     let mut known = self.tcp.iter();
                     if let Some((_, sender)) = known.find(|(it, _)| *it == transmit.destination) {
-                        self.sent += transmit.contents.len();
                         sender.send(&transmit.contents);
+                        self.count(&transmit.contents);
                     }
                 }
                 Ok(Output::Transmit(transmit)) => {
@@ -301,7 +399,7 @@ impl Session {
                     if routes::is_stun(&transmit.contents) {
                         self.client_address = Some(transmit.destination);
                     }
-                    self.sent += transmit.contents.len();
+                    self.count(&transmit.contents);
                     outbox.push(transmit.destination, from, &transmit.contents);
                 }
                 Ok(Output::Event(event)) => self.event(event, now),
@@ -318,54 +416,86 @@ impl Session {
         if let Event::IceConnectionStateChange(state) = &event {
             self.is_reachable |= state.is_connected();
         }
-        match (event, &mut self.side) {
-            (Event::Connected, _) => {
+        match event {
+            Event::Connected => {
                 self.has_connected = true;
                 self.absent_until = None;
             }
-            (Event::IceConnectionStateChange(IceConnectionState::Disconnected), _) => {
+            Event::IceConnectionStateChange(IceConnectionState::Disconnected) => {
                 self.absent_until.get_or_insert(now + ABSENCE);
             }
-            (Event::IceConnectionStateChange(state), _)
+            Event::IceConnectionStateChange(state)
                 if state.is_connected() && self.has_connected =>
             {
                 self.absent_until = None;
             }
-            (Event::MediaData(data), Side::Publisher(receiver)) => {
-                receiver.receive(now, data);
-                receiver.request_key_frame(&mut self.rtc, now);
-                if receiver.is_unwanted() {
-                    // Tells the browser, so that it need not find out.
-                    let _ = self.rtc.close();
+            Event::MediaData(data) => self.media(data, now),
+            Event::KeyframeRequest(request) => {
+                let players = self.downlink.players.iter();
+                // A browser keeps asking while its video is paused.
+                let players = players.filter(|(_, player)| {
+                    player.lines().has(request.mid) && player.layers().wanted != PAUSED
+                });
+                self.requests
+                    .extend(players.map(|(id, _)| Request::KeyFrame(*id)));
+            }
+            Event::EgressBitrateEstimate(BweKind::Twcc { estimate, .. }) => {
+                self.downlink.estimate = Some(estimate.as_u64());
+            }
+            Event::PeerStats(stats) => self.stats(&stats, now),
+            Event::RawPacket(packet) => {
+                if let RawPacket::RtcpRx(Rtcp::Nack(nack)) = *packet {
+                    for player in self.downlink.players.values_mut() {
+                        let ssrcs = player.lines().audio.and_then(|line| line.ssrcs);
+                        if ssrcs.is_some_and(|(ssrc, _)| ssrc == nack.ssrc) {
+                            for entry in nack.reports.iter() {
+                                player.audio_sender().request(entry.pid, entry.blp);
+                            }
+                        }
+                    }
                 }
             }
-            (Event::KeyframeRequest(_), Side::Viewer(_)) => self.needs_key_frame = true,
-            (
-                Event::EgressBitrateEstimate(BweKind::Twcc { estimate, .. }),
-                Side::Viewer(player),
-            ) => {
-                player.set_estimate(estimate.as_u64());
-            }
-            (Event::PeerStats(stats), side) => {
-                let loss = match side {
-                    Side::Publisher(_) => stats.ingress_loss_fraction,
-                    Side::Viewer(_) => {
-                        let counts = (stats.bytes_tx, stats.peer_bytes_rx);
-                        // A client that reports on packets, and now answers none, receives none.
-                        let is_silent = self.with_feedback.is_some_and(|(sent, received)| {
-                            counts.0 > sent && counts.1 == received
-                        });
-                        if stats.egress_loss_fraction.is_some() || self.with_feedback.is_some() {
-                            self.with_feedback = Some(counts);
-                        }
-                        is_silent.then_some(1.0).or(stats.egress_loss_fraction)
-                    }
-                };
-                self.measured = Some((loss, stats.rtt));
-            }
-            (Event::Closed, _) => self.is_over = true,
+            Event::ChannelOpen(channel, label) => self.notices.open(&mut self.rtc, channel, &label),
+            Event::Closed => self.is_over = true,
             _ => {}
         }
+    }
+
+    fn media(&mut self, data: MediaData, now: Instant) {
+        let mut receivers = self.receivers.values_mut();
+        if let Some(receiver) = receivers.find(|receiver| receiver.lines().has(data.mid)) {
+            // str0m requests lost packets only where there is RTX. Browsers resend audio without it.
+            if data.params.spec().codec.is_audio()
+                && let Some(stream) = self.rtc.direct_api().stream_rx_by_mid(data.mid, None)
+            {
+                stream.suppress_nack(false);
+            }
+            receiver.receive(now, data);
+            receiver.request_key_frame(&mut self.rtc, now);
+        }
+    }
+
+    fn stats(&mut self, stats: &PeerStats, now: Instant) {
+        if !self.downlink.players.is_empty() || !self.receivers.is_empty() {
+            self.used = now;
+        }
+        self.is_over |= now > self.used + EMPTY;
+        if let (Some(rtt), Some(loss), Some(estimate)) =
+            (stats.rtt, stats.egress_loss_fraction, stats.bwe_tx)
+        {
+            let estimate = estimate.as_u64();
+            (self.downlink.congestion).handle(
+                now,
+                Feedback {
+                    rtt,
+                    loss,
+                    estimate,
+                },
+            );
+            self.downlink.invalidate();
+        }
+        self.requests
+            .extend(self.measurement.add(stats).map(Request::Record));
     }
 
     fn fail(&mut self, error: &str0m::RtcError) {

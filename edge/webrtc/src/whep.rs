@@ -3,17 +3,20 @@
 use longspan_media::AudioCodec;
 use longspan_streams::{
     Permit, Protocol,
-    metrics::rejected,
+    metrics::{Meter, rejected},
     subscribe::{Selection, WatchError},
 };
 
 use crate::{
+    budget::View,
+    connection::Connection,
     feed::{RtcFeed, RtcViewer},
-    offer::Direction,
+    offer::{Direction, Lines},
     playable::check_playable,
     player::Player,
     server::{OpenError, Opened, Server},
-    session::Side,
+    session::StreamId,
+    worker::Side,
 };
 
 /// Watching by WebRTC.
@@ -22,9 +25,25 @@ pub const WHEP: Protocol = Protocol {
     ..Protocol::http("whep")
 };
 
+/// A viewer who is admitted to a stream, and has no session yet.
+pub(crate) struct Admitted {
+    permit: Permit,
+    viewer: RtcViewer,
+    meter: Meter,
+}
+
 impl Server {
     /// Accepts a viewer's offer. The stream need not be published yet.
     pub async fn play(&self, permit: Permit, offer: String) -> Result<Opened, OpenError> {
+        let admitted = self.admit_viewer(permit).await?;
+        let (opened, connection, lines) = self.open(offer, Direction::Out).await?;
+        let (lines, view) = (Lines::first(&lines), View::default());
+        self.start_playing(admitted, &connection, 0, lines, view)
+            .await;
+        Ok(opened)
+    }
+
+    pub(crate) async fn admit_viewer(&self, permit: Permit) -> Result<Admitted, OpenError> {
         let streams = &self.streams;
         let selection = Selection {
             audio: Some(AudioCodec::Opus),
@@ -41,19 +60,37 @@ impl Server {
             check_playable(&catalog).map_err(OpenError::Unplayable)?;
             selection.check_transcoding(&catalog)?;
         }
-        let feed_closed = feed.closed();
-        let side = |video, audio| {
-            Side::Viewer(Player::new(RtcViewer::new(feed, seat), video, audio).into())
-        };
-        let (opened, session) = self.open(&permit, offer, Direction::Out, side).await?;
-        streams.tasks.spawn(async move {
+        Ok(Admitted {
+            viewer: RtcViewer::new(feed, seat),
+            meter: streams.meter(&permit)?,
+            permit,
+        })
+    }
+
+    /// Adds the stream to a session, until it ends or the viewer must leave.
+    pub(crate) async fn start_playing(
+        &self,
+        admitted: Admitted,
+        connection: &Connection,
+        id: StreamId,
+        lines: Lines,
+        view: View,
+    ) {
+        let Admitted {
+            permit,
+            viewer,
+            meter,
+        } = admitted;
+        let feed_closed = viewer.feed_closed();
+        let side = Side::Viewer(Box::new(Player::new(lines, view)), viewer);
+        let stream = connection.attach(id, side, meter).await;
+        self.streams.tasks.spawn(async move {
             tokio::select! {
                 denied = permit.ended() => rejected(denied.slug()),
                 () = feed_closed => permit.set_end("stream_ended"),
-                () = session.ended() => return,
+                () = stream.ended() => return,
             }
-            session.close().await;
+            stream.close().await;
         });
-        Ok(opened)
     }
 }

@@ -15,11 +15,13 @@ use str0m::media::MediaTime;
 use tokio::sync::mpsc;
 
 use crate::{
-    offer::Direction,
+    connection::{Connection, Remote},
+    offer::{Direction, Lines},
     receiver::{MAX_WAITING, Received, Receiver},
-    server::{OpenError, Opened, Remote, Server},
-    session::Side,
+    server::{OpenError, Opened, Server},
+    session::StreamId,
     track_clock::{ClockId, TrackClocks},
+    worker::Side,
 };
 
 /// Publishing by WebRTC.
@@ -39,19 +41,37 @@ impl Server {
         offer: String,
         source: VideoSource,
     ) -> Result<Opened, OpenError> {
+        // An invalid offer must not claim the stream, so it is checked before the claim.
+        let (opened, connection, lines) = self.open(offer, Direction::In).await?;
+        let started = self.start_publishing(permit, source, &connection, 0, Lines::first(&lines));
+        if let Err(error) = started.await {
+            connection.close().await;
+            return Err(error);
+        }
+        Ok(opened)
+    }
+
+    /// Publishes what a session receives in `lines`.
+    pub(crate) async fn start_publishing(
+        &self,
+        permit: Permit,
+        source: VideoSource,
+        connection: &Connection,
+        id: StreamId,
+        lines: Lines,
+    ) -> Result<(), OpenError> {
         let options = Options {
             simulcast: true,
             source,
             overlap: OVERLAP,
         };
-        // An invalid offer must not take the stream over, so it is checked before the claim.
-        let (frames, media) = mpsc::channel(MAX_WAITING);
-        let side = |video, _| Side::Publisher(Receiver::new(video, frames));
-        let (opened, session) = self.open(&permit, offer, Direction::In, side).await?;
-        // Dropping `media` ends the session.
+        let meter = self.streams.meter(&permit)?;
         let publisher = self.streams.publish(permit, options).await?;
+        let (frames, media) = mpsc::channel(MAX_WAITING);
+        let side = Side::Publisher(Receiver::new(lines, frames));
+        let session = connection.attach(id, side, meter).await;
         self.streams.tasks.spawn(run(publisher, media, session));
-        Ok(opened)
+        Ok(())
     }
 }
 

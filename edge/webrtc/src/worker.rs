@@ -1,7 +1,7 @@
 //! Runs sessions: takes in what has come, sends each frame to all its viewers, then everything to the network.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, Once},
     time::{Duration, Instant},
@@ -11,19 +11,23 @@ use longspan_streams::{
     clock::sleep_until_some,
     metrics::{Meter, rejected},
 };
+use str0m::change::SdpOffer;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
+    budget::View,
     candidates::are_private,
-    offer::OfferError,
+    offer::{Answer, OfferError},
     outbox::Outbox,
+    player::{Player, catch_up},
+    receiver::Receiver,
     routes::{Routes, SessionId},
-    session::{SOON, Session, Side},
+    session::{Request, SOON, Session, StreamId},
     socket::{Datagram, Socket},
 };
 use crate::{
-    feed::{FeedId, Frames},
+    feed::{FeedId, Frames, RtcViewer},
     frame::RtcFrame,
 };
 
@@ -49,12 +53,15 @@ static ONLY_PRIVATE: Once = Once::new();
 pub(super) enum Command {
     Open(SessionId, Box<Entry>),
     Datagram(SessionId, Datagram),
-    NeedKeyFrame(SessionId),
+    Attach(SessionId, StreamId, Box<Attachment>),
+    SetView(SessionId, StreamId, View),
+    NeedKeyFrame(SessionId, StreamId),
+    Detach(SessionId, StreamId),
     /// Answered with the answer, and the name under which STUN messages now come.
-    Restart {
+    Negotiate {
         session: SessionId,
-        offer: String,
-        answer: oneshot::Sender<Result<(String, String), OfferError>>,
+        offer: Box<SdpOffer>,
+        answer: oneshot::Sender<Result<(Answer, String), OfferError>>,
     },
     Close(SessionId),
     /// The edge hands its users over to others.
@@ -66,10 +73,22 @@ pub(super) struct Entry {
     pub(super) session: Session,
     /// Until the client has connected.
     pub(super) connecting: Option<OwnedSemaphorePermit>,
-    /// Counts for the metrics and the records.
-    pub(super) meter: Option<Meter>,
     /// Dropped with the session.
     pub(super) guard: Box<dyn Send>,
+}
+
+/// A stream to add to a session.
+pub(super) struct Attachment {
+    pub(super) side: Side,
+    pub(super) meter: Meter,
+    /// Dropped when the stream leaves the session.
+    pub(super) ended: DropGuard,
+}
+
+/// What a client does with a stream.
+pub(super) enum Side {
+    Publisher(Receiver),
+    Viewer(Box<Player>, RtcViewer),
 }
 
 /// See the [module](self).
@@ -88,13 +107,61 @@ struct Running {
     /// Its entry in `timeouts`.
     timeout: Instant,
     connecting: Option<OwnedSemaphorePermit>,
-    meter: Option<Meter>,
+    streams: BTreeMap<StreamId, Attached>,
     _guard: Box<dyn Send>,
+}
+
+struct Attached {
+    /// `None`: the client publishes it.
+    viewer: Option<RtcViewer>,
+    /// Counts for the metrics and the telemetry.
+    meter: Meter,
+    _ended: DropGuard,
 }
 
 #[derive(Default)]
 struct Feed {
-    viewers: Vec<SessionId>,
+    viewers: Vec<(SessionId, StreamId)>,
+}
+
+impl Running {
+    /// Does what the session asks for.
+    fn serve(&mut self) {
+        for (stream, bytes) in self.session.take_sent() {
+            // What belongs to no stream, such as RTCP, counts for the first.
+            let stream = stream.and_then(|stream| self.streams.get(&stream));
+            if let Some(stream) = stream.or(self.streams.values().next()) {
+                stream.meter.sent(bytes);
+            }
+        }
+        while let Some(request) = self.session.poll_request() {
+            match request {
+                Request::Layers(stream, layers) => {
+                    if let Some(viewer) = self.viewer(stream) {
+                        viewer.set_layers(layers.wanted, layers.shown);
+                    }
+                }
+                Request::KeyFrame(stream) => {
+                    if let Some(viewer) = self.viewer(stream) {
+                        viewer.feed().need_key_frame();
+                    }
+                }
+                Request::Record(measured) => {
+                    for Attached { viewer, meter, .. } in self.streams.values() {
+                        let loss = match viewer {
+                            Some(_) => measured.egress_loss,
+                            None => measured.ingress_loss,
+                        };
+                        meter.log().measured(loss, measured.rtt);
+                    }
+                }
+            }
+        }
+    }
+
+    fn viewer(&mut self, stream: StreamId) -> Option<&mut RtcViewer> {
+        self.streams.get_mut(&stream)?.viewer.as_mut()
+    }
 }
 
 impl Worker {
@@ -161,24 +228,38 @@ impl Worker {
                     self.connected(id, now);
                 }
             }
-            Command::NeedKeyFrame(id) => {
-                self.with(id, |session, outbox| session.need_key_frame(now, outbox));
+            Command::Attach(id, stream, attachment) => self.attach(id, stream, *attachment, now),
+            Command::SetView(id, stream, view) => {
+                self.with(id, |session, _| session.set_view(stream, view));
             }
-            Command::Restart {
+            Command::NeedKeyFrame(id, stream) => {
+                self.with(id, |session, outbox| {
+                    session.need_key_frame(stream, now, outbox)
+                });
+            }
+            Command::Detach(id, stream) => {
+                let running = self.sessions.get_mut(&id);
+                if let Some(attached) = running.and_then(|running| running.streams.remove(&stream))
+                {
+                    self.stop_feed(id, stream, &attached);
+                    self.with(id, |session, outbox| session.remove(stream, now, outbox));
+                }
+            }
+            Command::Negotiate {
                 session,
                 offer,
                 answer,
             } => {
-                let restarted = self.with(session, |session, outbox| {
-                    session.restart(&offer, now, outbox)
+                let negotiated = self.with(session, |session, outbox| {
+                    session.negotiate(*offer, now, outbox)
                 });
-                let Some(restarted) = restarted else {
+                let Some(negotiated) = negotiated else {
                     return; // the session has ended; dropping `answer` says so
                 };
-                if let Ok((_, name)) = &restarted {
+                if let Ok((_, name)) = &negotiated {
                     self.routes.add_name(name.clone(), session);
                 }
-                let _ = answer.send(restarted);
+                let _ = answer.send(negotiated);
             }
             Command::Close(id) => {
                 self.with(id, |session, outbox| session.close(now, outbox));
@@ -188,38 +269,78 @@ impl Worker {
     }
 
     fn open(&mut self, id: SessionId, entry: Entry, now: Instant) {
-        if let Side::Viewer(player) = entry.session.side() {
-            let feed = player.viewer().feed();
-            feed.listen(&self.frames);
-            self.feeds.entry(feed.id()).or_default().viewers.push(id);
-        }
         let running = Running {
             session: entry.session,
             timeout: now,
             connecting: entry.connecting,
-            meter: entry.meter,
+            streams: BTreeMap::new(),
             _guard: entry.guard,
         };
         self.timeouts.insert((now, id));
         self.sessions.insert(id, running);
     }
 
-    /// A viewer gets the frames since the newest key frame at once.
+    fn attach(&mut self, id: SessionId, stream: StreamId, attachment: Attachment, now: Instant) {
+        let Some(running) = self.sessions.get_mut(&id) else {
+            return;
+        };
+        let viewer = match attachment.side {
+            Side::Publisher(receiver) => {
+                running.session.add_receiver(stream, receiver);
+                None
+            }
+            Side::Viewer(player, viewer) => {
+                running.session.add_player(stream, *player);
+                viewer.feed().listen(&self.frames);
+                let feed = self.feeds.entry(viewer.feed().id()).or_default();
+                feed.viewers.push((id, stream));
+                Some(viewer)
+            }
+        };
+        let attached = Attached {
+            viewer,
+            meter: attachment.meter,
+            _ended: attachment.ended,
+        };
+        running.streams.insert(stream, attached);
+        if running.session.has_connected() {
+            self.catch_up(id, stream, now);
+        }
+    }
+
+    fn stop_feed(&mut self, id: SessionId, stream: StreamId, attached: &Attached) {
+        let Some(feed) = attached.viewer.as_ref().map(RtcViewer::feed) else {
+            return;
+        };
+        if let Some(known) = self.feeds.get_mut(&feed.id()) {
+            known.viewers.retain(|viewer| *viewer != (id, stream));
+            if known.viewers.is_empty() {
+                feed.ignore(&self.frames);
+                self.feeds.remove(&feed.id());
+            }
+        }
+    }
+
     fn connected(&mut self, id: SessionId, now: Instant) {
-        let Some(Running {
-            session,
-            connecting,
-            ..
-        }) = self.sessions.get_mut(&id)
-        else {
+        let Some(running) = self.sessions.get_mut(&id) else {
             return;
         };
-        *connecting = None;
-        let Side::Viewer(player) = session.side() else {
+        running.connecting = None;
+        for stream in Vec::from_iter(running.streams.keys().copied()) {
+            self.catch_up(id, stream, now);
+        }
+    }
+
+    /// A viewer gets the frames since the newest key frame at once.
+    fn catch_up(&mut self, id: SessionId, stream: StreamId, now: Instant) {
+        let running = self.sessions.get_mut(&id);
+        let Some(viewer) = running.and_then(|running| running.viewer(stream)) else {
             return;
         };
-        for frame in player.catch_up() {
-            self.with(id, |session, outbox| session.write(&frame, now, outbox));
+        for frame in catch_up(&viewer.feed().recent()) {
+            self.with(id, |session, outbox| {
+                session.write(stream, &frame, now, outbox)
+            });
         }
     }
 
@@ -239,8 +360,10 @@ impl Worker {
         let viewers = feed.viewers.clone();
         for viewers in viewers.chunks(VIEWERS_PER_FLUSH) {
             let now = Instant::now();
-            for viewer in viewers {
-                self.with(*viewer, |session, outbox| session.write(frame, now, outbox));
+            for &(id, stream) in viewers {
+                self.with(id, |session, outbox| {
+                    session.write(stream, frame, now, outbox)
+                });
             }
             self.flush().await;
         }
@@ -274,22 +397,7 @@ impl Worker {
             self.remove(id);
             return None;
         };
-        if let Some(meter) = &running.meter {
-            if let sent @ 1.. = running.session.take_sent() {
-                meter.sent(sent);
-            }
-            if let Some((loss, rtt)) = running.session.take_measured() {
-                meter.log().measured(loss, rtt);
-            }
-            if running.session.is_over() && running.session.has_timed_out(Instant::now()) {
-                meter.log().set_end("timeout");
-            }
-        }
-        if running.session.take_key_frame_request()
-            && let Side::Viewer(player) = running.session.side()
-        {
-            player.viewer().feed().need_key_frame();
-        }
+        running.serve();
         if let Some(address) = running.session.take_client_address() {
             self.routes.confirm(address, id, Instant::now());
         }
@@ -310,7 +418,14 @@ impl Worker {
         };
         self.timeouts.remove(&(running.timeout, id));
         self.routes.remove(id);
-        if !running.session.has_connected() {
+        for (stream, attached) in &running.streams {
+            if running.session.has_timed_out(Instant::now()) {
+                attached.meter.log().set_end("timeout");
+            }
+            self.stop_feed(id, *stream, attached);
+        }
+        // A session without streams was refused.
+        if !running.session.has_connected() && !running.streams.is_empty() {
             if running.session.failed_handshake() {
                 rejected("webrtc_handshake");
                 tracing::info!(
@@ -327,17 +442,6 @@ impl Worker {
                         );
                     });
                 }
-            }
-        }
-        if let Side::Viewer(player) = running.session.side() {
-            let feed = player.viewer().feed();
-            let Some(known) = self.feeds.get_mut(&feed.id()) else {
-                return;
-            };
-            known.viewers.retain(|viewer| *viewer != id);
-            if known.viewers.is_empty() {
-                feed.ignore(&self.frames);
-                self.feeds.remove(&feed.id());
             }
         }
     }
@@ -361,7 +465,6 @@ mod tests {
     use str0m::Rtc;
 
     use super::*;
-    use crate::receiver::Receiver;
 
     #[tokio::test]
     async fn a_panic_costs_one_session() {
@@ -371,11 +474,9 @@ mod tests {
         let (now, [failing, other]) = (Instant::now(), [1, 2].map(SessionId));
         let ended = CancellationToken::new();
         for id in [failing, other] {
-            let side = Side::Publisher(Receiver::new(None, mpsc::channel(1).0));
             let entry = Entry {
-                session: Session::new(Rtc::new(now), side, Vec::new(), now),
+                session: Session::new(Rtc::new(now), Vec::new(), now),
                 connecting: None,
-                meter: None,
                 guard: Box::new((id == failing).then(|| ended.clone().drop_guard())),
             };
             worker.open(id, entry, now);

@@ -1,0 +1,149 @@
+//! Sends one Opus track, and repairs its packet loss with redundant copies (RED, RFC 2198). Pure.
+//!
+//! A packet that the client reports as lost (NACK) also travels as a copy in the next packet. Browsers have no RTX for
+//! audio, and resending it under its old sequence number would reuse a nonce of SRTP.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use str0m::{
+    media::Pt,
+    rtp::{RedEncoder, RedundantBlock, SeqNo},
+};
+
+/// How many packets are kept: 320 ms, the largest offset that RED can express.
+const HISTORY: usize = 16;
+
+/// The most bytes of a payload, as for video.
+const MAX_PAYLOAD: usize = 1_120;
+
+/// The bytes of a redundant block's header.
+const BLOCK_HEADER: usize = 4;
+
+/// How many requested copies a packet carries at most, so that requests cannot multiply the bitrate.
+const MAX_RESENT: usize = 2;
+
+/// From these packet losses on, a packet carries one more copy. Each keeps the remaining loss below about 1 %.
+const LOSS_STEPS: [f32; 3] = [0.01, 0.08, 0.19];
+
+/// How many previous packets each packet should repeat.
+pub(crate) fn copies_for(loss: f32) -> usize {
+    LOSS_STEPS.iter().filter(|step| loss >= **step).count()
+}
+
+/// See the [module](self).
+#[derive(Debug, Default)]
+pub(crate) struct AudioSender {
+    /// The newest last.
+    history: VecDeque<Sent>,
+    /// How many previous packets each packet repeats.
+    pub(crate) copies: usize,
+}
+
+#[derive(Debug)]
+struct Sent {
+    number: u16,
+    timestamp: u32,
+    payload: Arc<[u8]>,
+    is_requested: bool,
+}
+
+impl AudioSender {
+    /// Takes the next packet. Returns its payload in RED, if it carries copies.
+    pub(crate) fn wrap(
+        &mut self,
+        opus: Pt,
+        number: SeqNo,
+        timestamp: u32,
+        payload: &Arc<[u8]>,
+    ) -> Option<Vec<u8>> {
+        let (mut blocks, mut size, mut resent) = (Vec::new(), 1 + payload.len(), 0);
+        for (age, sent) in self.history.iter_mut().rev().enumerate() {
+            let is_resent = age >= self.copies && sent.is_requested && resent < MAX_RESENT;
+            if age >= self.copies && !is_resent {
+                continue;
+            }
+            size += BLOCK_HEADER + sent.payload.len();
+            if size > MAX_PAYLOAD {
+                break;
+            }
+            resent += usize::from(is_resent);
+            sent.is_requested = false;
+            blocks.push(RedundantBlock {
+                pt: *opus,
+                timestamp_offset: timestamp.wrapping_sub(sent.timestamp),
+                payload: sent.payload.to_vec(),
+            });
+        }
+        if self.history.len() == HISTORY {
+            self.history.pop_front();
+        }
+        self.history.push_back(Sent {
+            number: *number as u16,
+            timestamp,
+            payload: payload.clone(),
+            is_requested: false,
+        });
+        blocks.retain(RedundantBlock::fits);
+        blocks.reverse();
+        (!blocks.is_empty()).then(|| RedEncoder::encode(*opus, payload, &blocks))
+    }
+
+    /// Takes an entry of a NACK: the packet `first` is lost, and those of the next 16 whose bit is set (RFC 4585 §6.2.1).
+    pub(crate) fn request(&mut self, first: u16, following: u16) {
+        let lost = u32::from(following) << 1 | 1;
+        for sent in &mut self.history {
+            let distance = u32::from(sent.number.wrapping_sub(first));
+            sent.is_requested |= lost.checked_shr(distance).is_some_and(|bits| bits & 1 == 1);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use str0m::rtp::RedDecoder;
+
+    use super::*;
+
+    /// Sends a packet whose bytes are its number. Returns the numbers of the copies in it.
+    fn send(sender: &mut AudioSender, number: u8, size: usize) -> Vec<u8> {
+        let (timestamp, payload) = (u32::from(number) * 960, vec![number; size].into());
+        let red = sender.wrap(111.into(), u64::from(number).into(), timestamp, &payload);
+        let Some(red) = red else {
+            return Vec::new();
+        };
+        assert!(red.len() <= MAX_PAYLOAD);
+        let mut blocks = RedDecoder::decode(&red).unwrap();
+        assert_eq!(blocks.pop().unwrap().payload, &payload[..]);
+        for block in &blocks {
+            assert_eq!(
+                block.timestamp_offset,
+                u32::from(number - block.payload[0]) * 960
+            );
+        }
+        blocks.iter().map(|block| block.payload[0]).collect()
+    }
+
+    #[test]
+    fn redundancy_follows_the_loss() {
+        assert_eq!(
+            [0.0, 0.009, 0.01, 0.15, 0.3, 1.0].map(copies_for),
+            [0, 0, 1, 2, 3, 3]
+        );
+        let mut sender = AudioSender::default();
+        (0..5).for_each(|number| assert!(send(&mut sender, number, 400).is_empty()));
+        sender.copies = 3;
+        assert_eq!(send(&mut sender, 5, 80), [3, 4]);
+        assert_eq!(send(&mut sender, 6, 80), [3, 4, 5]);
+    }
+
+    #[test]
+    fn a_requested_packet_is_repeated_once() {
+        let mut sender = AudioSender::default();
+        (0..30).for_each(|number| drop(send(&mut sender, number, 80)));
+        sender.request(2, 0);
+        sender.request(20, 0b101);
+        assert_eq!(send(&mut sender, 30, 80), [21, 23]);
+        assert_eq!(send(&mut sender, 31, 80), [20]);
+        assert!(send(&mut sender, 32, 80).is_empty());
+    }
+}

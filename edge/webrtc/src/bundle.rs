@@ -1,0 +1,284 @@
+//! A session with many streams in both directions. The client declares all that it wants, and again at each change.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    time::{Duration, Instant},
+};
+
+use futures_util::future::join_all;
+use longspan_media::VideoSource;
+use longspan_proto::ids::{Room, Stream};
+use longspan_streams::{Action, Credential, Permit, auth::Access, publish::Refused};
+use str0m::media::MediaKind;
+
+use crate::{
+    WHEP, WHIP,
+    budget::View,
+    connection::Connection,
+    offer::{Direction, Line, Lines},
+    server::{ChangeError, OpenError, Opened, Server},
+    session::StreamId,
+    whep,
+};
+
+/// The most streams of a session. The classroom page shows 12 and publishes 2.
+const MAX_STREAMS: usize = 32;
+
+/// The most changes of a session within [`CHANGE_WINDOW`]. An offer holds up the other sessions of its worker.
+const MAX_CHANGES: usize = 50;
+const CHANGE_WINDOW: Duration = Duration::from_secs(10);
+
+/// Who makes a request.
+#[derive(Clone, Copy)]
+pub struct Client<'a> {
+    /// The room of all its streams.
+    pub room: &'a Room,
+    /// It must allow each stream that is new in the request.
+    pub token: Option<&'a str>,
+    /// The client's address.
+    pub address: IpAddr,
+}
+
+/// A stream that a client wants in its session.
+#[derive(Debug, Clone)]
+pub struct Wanted {
+    /// Chosen by the client. Of a known ID only the view can change.
+    pub id: u32,
+    /// The stream's name.
+    pub stream: Stream,
+    /// Whether the client watches or publishes it.
+    pub role: Role,
+    /// The `a=mid` of its audio section.
+    pub audio: Option<String>,
+    /// The `a=mid` of its video section.
+    pub video: Option<String>,
+}
+
+/// What a client does with a stream.
+#[derive(Debug, Clone, Copy)]
+pub enum Role {
+    /// It watches the stream, and displays it like this.
+    Watch(View),
+    /// It publishes the stream.
+    Publish(VideoSource),
+}
+
+/// The streams of a request that were not added, by their IDs.
+pub type Refusals = Vec<(u32, OpenError)>;
+
+/// The streams of one session.
+pub(crate) struct Bundle {
+    connection: Connection,
+    lines: Vec<Line>,
+    /// Also those that were refused or have ended, until the client drops them.
+    streams: BTreeMap<StreamId, Lines>,
+    /// When the current window began, and the changes in it.
+    changes: (Instant, usize),
+}
+
+enum Admitted {
+    Viewer(Box<whep::Admitted>, View),
+    Publisher(Box<Permit>, VideoSource),
+}
+
+impl Bundle {
+    pub(crate) fn new(connection: Connection, lines: Vec<Line>) -> Bundle {
+        Bundle {
+            connection,
+            lines,
+            streams: BTreeMap::new(),
+            changes: (Instant::now(), 0),
+        }
+    }
+
+    fn count_change(&mut self, now: Instant) -> Result<(), ChangeError> {
+        if now >= self.changes.0 + CHANGE_WINDOW {
+            self.changes = (now, 0);
+        }
+        self.changes.1 += 1;
+        match self.changes.1 > MAX_CHANGES {
+            true => Err(ChangeError::TooOften(MAX_CHANGES)),
+            false => Ok(()),
+        }
+    }
+
+    /// The sections that a new stream names. They must be free, and have its direction.
+    fn lines_of(&self, wanted: &Wanted) -> Result<Lines, OpenError> {
+        let is_watched = matches!(wanted.role, Role::Watch(_));
+        let find = |mid: &Option<String>, kind| {
+            let Some(mid) = mid else { return Ok(None) };
+            let line = self.lines.iter().find(|line| *line.mid == **mid);
+            let line = line.filter(|line| line.kind == kind && line.ssrcs.is_some() == is_watched);
+            let line = line.filter(|line| !self.streams.values().any(|used| used.has(line.mid)));
+            line.map(|line| Some(*line)).ok_or_else(|| {
+                let direction = if is_watched { "recvonly" } else { "sendonly" };
+                OpenError::Streams(format!(
+                    "the offer has no unused {direction} {kind} section with mid {mid:?} in H.264 or Opus"
+                ))
+            })
+        };
+        let lines = Lines {
+            video: find(&wanted.video, MediaKind::Video)?,
+            audio: find(&wanted.audio, MediaKind::Audio)?,
+        };
+        match lines.iter().next() {
+            Some(_) => Ok(lines),
+            None => Err(OpenError::Streams(
+                "a stream needs the mid of an audio or video section".to_owned(),
+            )),
+        }
+    }
+}
+
+impl Server {
+    /// Opens a session. It fails with the first refusal unless at least one stream is added. Also returns the user.
+    pub async fn open_bundle(
+        &self,
+        client: Client<'_>,
+        offer: String,
+        wanted: &[Wanted],
+    ) -> Result<(Opened, Access, Refusals), OpenError> {
+        check(wanted)?;
+        let mut admitted = join_all(wanted.iter().map(|wanted| self.admit(client, wanted))).await;
+        let user = admitted
+            .iter()
+            .flatten()
+            .next()
+            .map(|(user, _)| user.clone());
+        let Some(user) = user else {
+            let first = admitted.drain(..).find_map(Result::err);
+            return Err(first.unwrap_or(OpenError::Streams(
+                "a new session needs a stream".to_owned(),
+            )));
+        };
+        let (opened, connection, _) = self.open(offer, Direction::Both).await?;
+        let bundle = self.bundle(&opened.name);
+        let bundle = bundle.ok_or(OpenError::Streams("the session has ended".to_owned()))?;
+        let mut refusals = self
+            .add(&mut *bundle.lock().await, wanted.iter().zip(admitted))
+            .await;
+        if refusals.len() == wanted.len() {
+            connection.close().await;
+            return Err(refusals.swap_remove(0).1);
+        }
+        Ok((opened, user, refusals))
+    }
+
+    /// Takes a new offer, if there is one, and makes `wanted` the session's streams. Returns the answer to the offer.
+    pub async fn change_bundle(
+        &self,
+        name: &str,
+        client: Client<'_>,
+        offer: Option<String>,
+        wanted: &[Wanted],
+    ) -> Result<(Option<String>, Refusals), ChangeError> {
+        check(wanted).map_err(|error| ChangeError::Streams(error.to_string()))?;
+        let bundle = self.bundle(name).ok_or(ChangeError::Unknown)?;
+        let mut bundle = bundle.lock().await;
+        bundle.count_change(Instant::now())?;
+        let mut sdp = None;
+        if let Some(offer) = offer {
+            let (answer, _) = self.negotiate(name, |_| offer).await?;
+            (sdp, bundle.lines) = (Some(answer.sdp), answer.lines);
+        }
+        for id in Vec::from_iter(bundle.streams.keys().copied()) {
+            match wanted
+                .iter()
+                .find(|wanted| wanted.id == id)
+                .map(|wanted| wanted.role)
+            {
+                Some(Role::Watch(view)) => bundle.connection.set_view(id, view).await,
+                Some(Role::Publish(_)) => {}
+                None => {
+                    bundle.connection.detach(id).await;
+                    bundle.streams.remove(&id);
+                }
+            }
+        }
+        let new = wanted
+            .iter()
+            .filter(|wanted| !bundle.streams.contains_key(&wanted.id));
+        let new = Vec::from_iter(new);
+        let admitted = join_all(new.iter().map(|wanted| self.admit(client, wanted))).await;
+        Ok((
+            sdp,
+            self.add(&mut bundle, new.into_iter().zip(admitted)).await,
+        ))
+    }
+
+    async fn admit(
+        &self,
+        client: Client<'_>,
+        wanted: &Wanted,
+    ) -> Result<(Access, Admitted), OpenError> {
+        let (room, stream) = (client.room.clone(), wanted.stream.clone());
+        let (protocol, action) = match wanted.role {
+            Role::Watch(_) => (WHEP, Action::Watch(room, stream)),
+            Role::Publish(_) => (WHIP, Action::Publish(Some((room, stream)))),
+        };
+        let credential = Credential {
+            secret: client.token,
+            address: client.address,
+            protocol,
+        };
+        let permit = self.streams.authorize(credential, action).await?;
+        let user = permit.access.clone();
+        let admitted = match wanted.role {
+            Role::Watch(view) => Admitted::Viewer(Box::new(self.admit_viewer(permit).await?), view),
+            Role::Publish(source) => {
+                self.streams.admission.admit(WHIP).map_err(Refused::from)?;
+                Admitted::Publisher(Box::new(permit), source)
+            }
+        };
+        Ok((user, admitted))
+    }
+
+    async fn add<'a>(
+        &self,
+        bundle: &mut Bundle,
+        new: impl Iterator<Item = (&'a Wanted, Result<(Access, Admitted), OpenError>)>,
+    ) -> Refusals {
+        let mut refusals = Vec::new();
+        for (wanted, admitted) in Vec::from_iter(new) {
+            let started = self.start(bundle, wanted, admitted).await;
+            let lines = started.as_ref().copied().unwrap_or_default();
+            bundle.streams.insert(wanted.id, lines);
+            refusals.extend(started.err().map(|error| (wanted.id, error)));
+        }
+        refusals
+    }
+
+    async fn start(
+        &self,
+        bundle: &Bundle,
+        wanted: &Wanted,
+        admitted: Result<(Access, Admitted), OpenError>,
+    ) -> Result<Lines, OpenError> {
+        let (connection, id) = (&bundle.connection, wanted.id);
+        let (admitted, lines) = (admitted?.1, bundle.lines_of(wanted)?);
+        match admitted {
+            Admitted::Viewer(viewer, view) => {
+                self.start_playing(*viewer, connection, id, lines, view)
+                    .await
+            }
+            Admitted::Publisher(permit, source) => {
+                self.start_publishing(*permit, source, connection, id, lines)
+                    .await?
+            }
+        }
+        Ok(lines)
+    }
+}
+
+fn check(wanted: &[Wanted]) -> Result<(), OpenError> {
+    let ids = BTreeSet::from_iter(wanted.iter().map(|wanted| wanted.id));
+    let why = match wanted.len() {
+        count if count > MAX_STREAMS => {
+            format!("{count} streams are requested; a session has at most {MAX_STREAMS}")
+        }
+        count if count > ids.len() => "two streams have the same id".to_owned(),
+        _ => return Ok(()),
+    };
+    Err(OpenError::Streams(why))
+}

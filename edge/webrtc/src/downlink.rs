@@ -1,0 +1,87 @@
+//! Everything that a session sends, within one bandwidth budget: all audio first, then its repair, then video. Pure.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use str0m::{Rtc, bwe::Bitrate};
+
+use crate::{
+    audio::copies_for,
+    budget::{Demand, PAUSED, allocate},
+    congestion::Congestion,
+    player::Player,
+    session::StreamId,
+};
+
+/// How often the budget is divided anew.
+const REVIEW: Duration = Duration::from_millis(200);
+
+/// The headers of 50 audio packets a second, in bit/s: IP, UDP, RTP and the tag of SRTP. Estimates count only payloads.
+const AUDIO_HEADERS: u64 = 27_000;
+
+/// See the [module](self).
+#[derive(Default)]
+pub(crate) struct Downlink {
+    pub(crate) players: BTreeMap<StreamId, Player>,
+    pub(crate) congestion: Congestion,
+    /// The smoothed estimate, in bit/s.
+    pub(crate) estimate: Option<u64>,
+    reviewed: Option<Instant>,
+    /// The bit/s up to which the estimator probes.
+    desired: u64,
+}
+
+impl Downlink {
+    /// The next call of [`review`](Downlink::review) does not wait for its time.
+    pub(crate) fn invalidate(&mut self) {
+        self.reviewed = None;
+    }
+
+    /// Divides the budget, if it is time. Returns whether it was.
+    pub(crate) fn review(&mut self, rtc: &mut Rtc, now: Instant) -> bool {
+        if self.reviewed.is_some_and(|last| now < last + REVIEW) {
+            return false;
+        }
+        self.reviewed = Some(now);
+        let limit = self.congestion.limit();
+        let available = limit.or(self.estimate).unwrap_or(u64::MAX / 2);
+
+        let players = self.players.values();
+        let audio: Vec<(u64, bool)> = players.filter_map(|player| player.audio(now)).collect();
+        let audio_cost = |copies: usize| -> u64 {
+            let cost = |(bitrate, has_red): &(u64, bool)| {
+                AUDIO_HEADERS + bitrate * (1 + if *has_red { copies as u64 } else { 0 })
+            };
+            audio.iter().map(cost).sum()
+        };
+        let wanted_copies = copies_for(self.congestion.random_loss());
+        let fits = |copies: &usize| limit.is_none_or(|limit| audio_cost(*copies) <= limit);
+        let copies = (1..=wanted_copies).rfind(fits).unwrap_or(0);
+
+        let players = self.players.values();
+        let demands: Vec<Demand> = players.map(|player| player.demand(now)).collect();
+        let for_video = available.saturating_sub(audio_cost(copies));
+        let layers = allocate(for_video, limit.is_some(), &demands);
+        for (player, layer) in self.players.values_mut().zip(&layers) {
+            player.allot(now, copies, *layer, limit.is_some());
+        }
+
+        let is_withheld = |(demand, layer): (&Demand, &usize)| *layer > demand.best();
+        let is_withholding = copies < wanted_copies || demands.iter().zip(&layers).any(is_withheld);
+        if self.congestion.review(now, is_withholding) {
+            rtc.bwe().reset(Bitrate::from(available));
+        }
+        let videos = demands.iter().filter(|demand| demand.best() != PAUSED);
+        let video: u64 = videos
+            .map(|demand| demand.ladder.bitrate(demand.best()))
+            .sum();
+        let desired = (audio_cost(wanted_copies) + video) * 3 / 2;
+        if desired.abs_diff(self.desired) > self.desired / 8 {
+            self.desired = desired;
+            rtc.bwe().set_bitrate(Bitrate::ZERO, Bitrate::from(desired));
+        }
+        true
+    }
+}

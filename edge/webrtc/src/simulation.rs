@@ -1,0 +1,393 @@
+//! A session and a str0m client in virtual time, joined by a link with a bottleneck and packet loss.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
+
+use longspan_media::Kind;
+use rand::{RngExt, SeedableRng, rngs::StdRng};
+use str0m::{
+    Candidate, Event, IceCreds, Input, Output, Rtc,
+    change::SdpAnswer,
+    media::{self, MediaKind},
+    net::{Protocol, Receive},
+};
+
+use crate::{
+    budget::View,
+    frame::{Ladder, RtcFrame},
+    offer::{Direction, Lines, accept},
+    outbox::Outbox,
+    player::Player,
+    session::Session,
+    socket::Datagram,
+};
+
+const EDGE: &str = "192.0.2.1:8189";
+const CLIENT: &str = "198.51.100.1:4000";
+const STEP: Duration = Duration::from_millis(1);
+
+/// How much the bottleneck queues.
+const QUEUE: Duration = Duration::from_millis(200);
+
+/// The headers of IP and UDP, in bytes.
+const HEADERS: usize = 28;
+
+/// The bit/s of a stream's audio, and the bit/s and heights of its video.
+type Source = (u64, &'static [(u64, u32)]);
+
+const OBS: Source = (96_000, &[(2_500_000, 720)]);
+const BROWSER: Source = (32_000, &[(1_800_000, 720), (500_000, 360), (130_000, 180)]);
+const SCREEN: Source = (0, &[(400_000, 720)]);
+
+/// The last mile. Only the direction to the client has the bottleneck.
+struct Link {
+    bitrate: u64,
+    loss: f64,
+    delay: Duration,
+    random: StdRng,
+    busy_until: Instant,
+    /// To the client, and from it.
+    in_flight: [VecDeque<(Instant, Vec<u8>)>; 2],
+}
+
+impl Link {
+    fn send(&mut self, now: Instant, is_up: bool, datagram: &[u8]) {
+        let mut leaves = now;
+        if !is_up {
+            if self.busy_until > now + QUEUE {
+                return;
+            }
+            let micros = (datagram.len() + HEADERS) as u64 * 8_000_000 / self.bitrate;
+            self.busy_until = self.busy_until.max(now) + Duration::from_micros(micros);
+            leaves = self.busy_until;
+        }
+        if !self.random.random_bool(self.loss) {
+            self.in_flight[usize::from(is_up)].push_back((leaves + self.delay, datagram.to_vec()));
+        }
+    }
+
+    fn receive(&mut self, now: Instant, is_up: bool) -> Option<Vec<u8>> {
+        let queue = &mut self.in_flight[usize::from(is_up)];
+        queue.front().filter(|(arrives, _)| *arrives <= now)?;
+        queue.pop_front().map(|(_, datagram)| datagram)
+    }
+}
+
+struct Class {
+    started: Instant,
+    millis: u64,
+    session: Session,
+    outbox: Outbox,
+    client: Rtc,
+    client_timeout: Instant,
+    link: Link,
+    streams: Vec<(Source, Lines)>,
+    heard: BTreeSet<(usize, u64)>,
+    /// Frames by stream and layer.
+    seen: BTreeMap<(usize, usize), u64>,
+    notices: Vec<String>,
+}
+
+/// What the client got in some time.
+#[derive(Debug)]
+struct Received {
+    /// The share of all audio packets.
+    audio: f64,
+    /// The share of each stream's video frames, and the layer of most of them.
+    video: Vec<(f64, Option<usize>)>,
+}
+
+impl Class {
+    fn new(sources: &[(Source, View)], rtt_ms: u64) -> Class {
+        str0m::crypto::from_feature_flags().install_process_default();
+        let now = Instant::now();
+        let host = |address: &str| Candidate::host(address.parse().unwrap(), "udp").unwrap();
+        let config = Rtc::builder()
+            .clear_codecs()
+            .enable_h264(true)
+            .enable_opus(true, true);
+        let mut client = config.build(now);
+        client.add_local_candidate(host(CLIENT));
+        let mut change = client.sdp_api();
+        for kind in sources
+            .iter()
+            .flat_map(|_| [MediaKind::Audio, MediaKind::Video])
+        {
+            change.add_media(kind, media::Direction::RecvOnly, None, None, None);
+        }
+        change.add_channel("longspan".to_owned());
+        let (offer, pending) = change.apply().unwrap();
+        let (offer, candidates) = (offer.to_sdp_string(), vec![host(EDGE)]);
+        let (rtc, answer) =
+            accept(&offer, Direction::Both, IceCreds::new(), &candidates, now).unwrap();
+        let parsed = SdpAnswer::from_sdp_string(&answer.sdp).unwrap();
+        client.sdp_api().accept_answer(pending, parsed).unwrap();
+        let mut session = Session::new(rtc, candidates, now);
+        let mut streams = Vec::new();
+        for (id, ((source, view), pair)) in (0..).zip(sources.iter().zip(answer.lines.chunks(2))) {
+            session.add_player(id, Player::new(Lines::first(pair), *view));
+            streams.push((*source, Lines::first(pair)));
+        }
+        let link = Link {
+            bitrate: 100_000_000,
+            loss: 0.0,
+            delay: Duration::from_millis(rtt_ms / 2),
+            random: StdRng::seed_from_u64(1),
+            busy_until: now,
+            in_flight: Default::default(),
+        };
+        let mut class = Class {
+            started: now,
+            millis: 0,
+            session,
+            outbox: Outbox::new(1),
+            client,
+            client_timeout: now,
+            link,
+            streams,
+            heard: BTreeSet::new(),
+            seen: BTreeMap::new(),
+            notices: Vec::new(),
+        };
+        class.run(4);
+        class
+    }
+
+    fn of(source: Source, rtt_ms: u64) -> Class {
+        Class::new(&[(source, View::default())], rtt_ms)
+    }
+
+    /// What arrives in the next so many seconds.
+    fn run(&mut self, seconds: u64) -> Received {
+        self.seen.clear();
+        // The last second's audio may still be on its way.
+        let counted = self.millis.saturating_sub(1_000)..self.millis + (seconds - 1) * 1_000;
+        for _ in 0..seconds * 1_000 {
+            self.step();
+        }
+        let speakers = self
+            .streams
+            .iter()
+            .filter(|((audio, _), _)| *audio > 0)
+            .count();
+        let heard = self
+            .heard
+            .iter()
+            .filter(|(_, at)| counted.contains(at))
+            .count();
+        let video = |stream| {
+            let layers = self.seen.range((stream, 0)..(stream + 1, 0));
+            let frames: u64 = layers.clone().map(|(_, frames)| frames).sum();
+            let most = layers
+                .max_by_key(|(_, frames)| **frames)
+                .map(|((_, layer), _)| *layer);
+            (frames as f64 / (seconds * 25) as f64, most)
+        };
+        let received = Received {
+            audio: heard as f64 / (speakers as u64 * seconds * 50) as f64,
+            video: (0..self.streams.len()).map(video).collect(),
+        };
+        println!(
+            "{} s at {} bit/s: {received:.3?}",
+            self.millis / 1_000,
+            self.link.bitrate
+        );
+        received
+    }
+
+    fn step(&mut self) {
+        self.millis += 1;
+        let now = self.started + STEP * self.millis as u32;
+        let (edge, client): (SocketAddr, SocketAddr) =
+            (EDGE.parse().unwrap(), CLIENT.parse().unwrap());
+        while let Some(bytes) = self.link.receive(now, true) {
+            let datagram = Datagram {
+                from: client,
+                to: None,
+                bytes,
+                tcp: None,
+            };
+            self.session.receive(now, &datagram, &mut self.outbox);
+        }
+        for (id, (source, _)) in self.streams.iter().enumerate() {
+            for frame in frames(*source, id as u64, self.millis, now) {
+                self.session.write(id as u32, &frame, now, &mut self.outbox);
+            }
+        }
+        if self.session.poll_timeout() <= now {
+            self.session.handle_timeout(now, &mut self.outbox);
+        }
+        assert!(!self.session.is_over());
+        self.session.take_sent().for_each(drop);
+        for burst in self.outbox.take() {
+            self.link.send(now, false, &burst.bytes);
+        }
+        while let Some(bytes) = self.link.receive(now, false) {
+            let received = Receive::new(Protocol::Udp, edge, client, &bytes).unwrap();
+            self.feed_client(now, Input::Receive(now, received));
+        }
+        if self.client_timeout <= now {
+            self.feed_client(now, Input::Timeout(now));
+        }
+    }
+
+    fn feed_client(&mut self, now: Instant, input: Input<'_>) {
+        self.client.handle_input(input).unwrap();
+        loop {
+            match self.client.poll_output().unwrap() {
+                Output::Timeout(at) => return self.client_timeout = at,
+                Output::Transmit(transmit) => self.link.send(now, true, &transmit.contents),
+                Output::Event(Event::ChannelData(message)) => {
+                    self.notices.push(String::from_utf8(message.data).unwrap());
+                }
+                Output::Event(Event::MediaData(frame)) => {
+                    let mut streams = self.streams.iter();
+                    let stream = streams.position(|(_, lines)| lines.has(frame.mid)).unwrap();
+                    if frame.params.spec().codec.is_audio() {
+                        let sent = u64::from_be_bytes(frame.data[..8].try_into().unwrap());
+                        self.heard.insert((stream, sent));
+                    } else {
+                        let layer = usize::from(frame.data.last().unwrap() - 1);
+                        *self.seen.entry((stream, layer)).or_default() += 1;
+                    }
+                }
+                Output::Event(_) => {}
+            }
+        }
+    }
+}
+
+/// Audio holds its time, and video its layer. Every 2 s there is a key frame of six times the usual size.
+fn frames((audio, layers): Source, id: u64, millis: u64, now: Instant) -> Vec<RtcFrame> {
+    let phase = millis + id * 167;
+    let frame = |kind, layer, key, payloads| RtcFrame {
+        number: phase / 40,
+        kind,
+        layer,
+        generation: 1,
+        key,
+        time: millis * 1_000,
+        at: now,
+        arrived: now,
+        payloads,
+        ladder: Ladder::of(audio, layers),
+    };
+    let mut frames = Vec::new();
+    if audio > 0 && phase.is_multiple_of(20) {
+        let mut payload = millis.to_be_bytes().to_vec();
+        payload.resize(audio as usize / 400, 0);
+        frames.push(frame(Kind::Audio, 0, true, vec![payload.into()]));
+    }
+    for (layer, (bitrate, _)) in layers
+        .iter()
+        .enumerate()
+        .filter(|_| phase.is_multiple_of(40))
+    {
+        let key = phase.is_multiple_of(2_000);
+        let size = *bitrate as usize / 4 / 55 * if key { 6 } else { 1 };
+        let mut unit = vec![0, 0, 0, 1, if key { 0x65 } else { 0x41 }, 0x80];
+        unit.resize(size, layer as u8 + 1);
+        frames.push(frame(
+            Kind::Video,
+            layer,
+            key,
+            crate::packetizer::payloads(&unit),
+        ));
+    }
+    frames
+}
+
+#[test]
+fn audio_survives_a_link_that_is_too_slow_for_the_video_and_the_video_returns() {
+    for bitrate in [500_000, 150_000] {
+        let mut class = Class::of(OBS, 60);
+        class.link.bitrate = bitrate;
+        class.run(4);
+        let slow = class.run(30);
+        assert!(slow.audio >= 0.98 && slow.video[0].0 == 0.0, "{slow:?}");
+        class.link.bitrate = 5_000_000;
+        class.run(15);
+        let fast = class.run(4);
+        assert!(fast.audio >= 0.99 && fast.video[0].0 >= 0.95, "{fast:?}");
+        let states = ["paused", "playing"].map(|state| format!(r#"{{"id":0,"state":"{state}"}}"#));
+        assert_eq!(class.notices, states);
+    }
+}
+
+#[test]
+fn a_browsers_video_moves_at_300_kbit_per_second() {
+    let mut class = Class::of(BROWSER, 60);
+    for (bitrate, layer) in [(1_000_000, 1), (300_000, 2)] {
+        class.link.bitrate = bitrate;
+        class.run(15);
+        let received = class.run(30);
+        assert!(
+            received.audio >= 0.98 && received.video[0].0 >= 0.9,
+            "{received:?}"
+        );
+        assert_eq!(received.video[0].1, Some(layer));
+    }
+}
+
+#[test]
+fn random_loss_is_repaired_and_pauses_no_video() {
+    for (loss, heard) in [(0.15, 0.99), (0.3, 0.98)] {
+        let mut class = Class::of(OBS, 120);
+        class.link.loss = loss;
+        class.run(4);
+        let received = class.run(10);
+        assert!(
+            received.audio >= heard && class.notices.is_empty(),
+            "{received:?}"
+        );
+    }
+}
+
+#[test]
+fn audio_survives_a_swinging_bitrate() {
+    for source in [BROWSER, OBS] {
+        let mut class = Class::of(source, 60);
+        let swings = [300_000, 3_000_000].repeat(3).into_iter().map(|bitrate| {
+            class.link.bitrate = bitrate;
+            class.run(10).audio
+        });
+        let audio = swings.sum::<f64>() / 6.0;
+        assert!(audio >= 0.97, "{audio}");
+    }
+}
+
+#[test]
+fn twelve_speakers_and_a_screen_share_1500_kbit_per_second() {
+    let view = |is_screen, is_speaker| View {
+        height: Some(180),
+        is_screen,
+        is_speaker,
+    };
+    let mut sources = vec![(BROWSER, view(false, false)); 11];
+    sources.extend([(BROWSER, view(false, true)), (SCREEN, view(true, false))]);
+    let mut class = Class::new(&sources, 60);
+    class.link.bitrate = 1_500_000;
+    class.run(15);
+    let received = class.run(20);
+    assert!(
+        received.audio >= 0.99 && received.video[12].0 >= 0.9,
+        "{received:?}"
+    );
+    let (speaker, others) = (received.video[11].0, &received.video[..11]);
+    assert!(
+        others.iter().all(|(share, _)| *share <= speaker),
+        "{received:?}"
+    );
+
+    // The screen no longer fits, and its key frames keep coming.
+    class.link.bitrate = 1_000_000;
+    class.run(5);
+    let received = class.run(20);
+    assert!(
+        received.audio >= 0.98 && received.video[12].0 >= 0.01,
+        "{received:?}"
+    );
+}
