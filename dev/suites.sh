@@ -31,6 +31,7 @@ locate_tools() {
   locate LONGSPAN_TEST_MINIO dev/minio
   locate LONGSPAN_TEST_NGINX dev/nginx
   locate LONGSPAN_TEST_NGINX_RTMP dev/nginx-rtmp
+  locate LONGSPAN_TEST_COTURN dev/coturn
   locate LONGSPAN_TEST_MEDIAMTX dev/mediamtx
   locate LONGSPAN_TEST_AIORTC dev/aiortc
   locate LONGSPAN_TEST_OPENAPI_CLIENT dev/openapi-client

@@ -1,4 +1,4 @@
-// Builds dist/index.html (the classroom) and dist/dashboard.html: one file each with the style, the code and the map
+// Builds dist/index.html (the classroom), check.html and dashboard.html: one file each with the style, the code and the map
 // inside, so that a node can embed it and serve it under any path. The output depends on nothing but the sources and
 // the locked packages: the same input gives the same bytes. Beside them dist/hls-VERSION.js and dist/p2p.js, which the
 // classroom loads from an edge when it needs them.
@@ -62,6 +62,7 @@ await page("classroom", "index.html", {
   HLS_SCRIPT: JSON.stringify(await hlsScript()),
   P2P_SCRIPT: JSON.stringify({ path: "/scripts/p2p.js", integrity: hashOf(outputs.get("p2p.js")) }),
 });
+await page("check", "check.html");
 await page("dashboard", "dashboard.html");
 
 await mkdir(dist, { recursive: true });

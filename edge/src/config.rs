@@ -18,6 +18,8 @@ pub struct Config {
     pub tls: Option<Tls>,
     /// WebRTC; `None`: not offered.
     pub webrtc: Option<longspan_webrtc::Config>,
+    /// The operator's own STUN and TURN servers.
+    pub external_ice: longspan_webrtc::ExternalServers,
     /// Who may connect.
     pub auth: auth::Config,
     /// The application's webhook, which decides after the token was checked.
@@ -53,6 +55,8 @@ pub struct Limits {
     pub rtmp_connections: usize,
     /// WebRTC sessions whose clients have not connected yet; further offers are rejected.
     pub webrtc_connecting: usize,
+    /// Of the TURN server.
+    pub turn: longspan_webrtc::turn::Limits,
 }
 
 impl Default for Limits {
@@ -63,6 +67,7 @@ impl Default for Limits {
             http_connections: 20_000,
             rtmp_connections: 5_000,
             webrtc_connecting: 1_000,
+            turn: longspan_webrtc::turn::Limits::default(),
         }
     }
 }

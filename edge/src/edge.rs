@@ -12,6 +12,7 @@ use longspan_streams::{
 };
 use longspan_task::essential;
 use longspan_tls::Certificate;
+use longspan_webrtc::turn::Turn;
 use metrics::{Unit, describe_gauge, gauge};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -83,6 +84,7 @@ impl Edge {
             rtmp,
             tls,
             webrtc,
+            external_ice,
             auth,
             webhook,
             steering,
@@ -114,6 +116,10 @@ impl Edge {
         let http = addresses.https.unwrap_or(addresses.http);
         let webrtc = bind_webrtc(&streams, webrtc, http, limits.webrtc_connecting)?;
         addresses.webrtc = webrtc.as_ref().map(|server| server.address());
+        let turn = webrtc
+            .clone()
+            .filter(|_| addresses.https.is_some() && is_known)
+            .and_then(|server| Turn::new(server, &http_url, limits.turn));
         let messages = Arc::new(Messages::new(streams.clone(), limits.messages));
         // Before the recorder, which answers for all jobs that are left.
         longspan_rtmp::serve_restreams(&streams);
@@ -123,6 +129,9 @@ impl Edge {
             messages,
             streams,
             webrtc,
+            turn,
+            external_ice,
+            check_budget: Default::default(),
             swarms: crate::swarms::Swarms::new(),
             region,
             session_url: is_known.then(|| http_url.clone()),

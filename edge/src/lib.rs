@@ -4,6 +4,7 @@
 //! order. See ARCHITECTURE.md.
 
 mod bind_error;
+mod check_budget;
 mod config;
 mod edge;
 mod http;
@@ -20,4 +21,6 @@ pub use http::openapi;
 pub use listeners::Addresses;
 pub use longspan_recording as recording;
 pub use longspan_streams::{auth, controller, steering, webhook};
-pub use longspan_webrtc::{Addresses as WebRtcAddresses, Config as WebRtc};
+pub use longspan_webrtc::{
+    Addresses as WebRtcAddresses, Config as WebRtc, ExternalServers, TurnAuth,
+};

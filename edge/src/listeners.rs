@@ -3,6 +3,7 @@
 use std::{io, net::SocketAddr};
 
 use longspan_tls::{ACME_PROTOCOL, Acceptor};
+use longspan_webrtc::turn;
 
 use crate::{
     bind_error::BindError,
@@ -84,7 +85,8 @@ impl Listeners {
             return Ok((listeners, addresses));
         };
         if let Some(address) = tls.http {
-            let tls = Acceptor::new(tls.certificate.clone(), &["h2", "http/1.1", ACME_PROTOCOL])?;
+            let protocols = ["h2", "http/1.1", ACME_PROTOCOL, turn::ALPN];
+            let tls = Acceptor::new(tls.certificate.clone(), &protocols)?;
             let names = ("https", "http.tls_listen");
             let (listener, bound) = listen(names, address, &http_limit, Some(tls))?;
             listeners.http.push(listener);

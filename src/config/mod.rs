@@ -423,6 +423,11 @@ pub struct WebRtc {
     pub listen: Option<SocketAddr>,
     /// Where clients reach it.
     pub addresses: Vec<IpAddr>,
+    /// URLs of the operator's STUN and TURN servers.
+    pub ice_servers: Vec<String>,
+    pub ice_secret: Option<String>,
+    pub ice_username: Option<String>,
+    pub ice_credential: Option<String>,
 }
 
 /// `[public_tls]`: PEM files.

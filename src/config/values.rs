@@ -58,6 +58,7 @@ pub fn check(role: Role, key: &str, value: &Value) -> Result<(), Fault> {
         "quic.uplink_mbps" | "nets.NAME.capacity_mbps" => within(MIN_MBPS, MAX_MBPS).map_err(Fatal),
         "nets.NAME.device" => device(text).map_err(Fatal),
         "webrtc.addresses" => each(&items, host).map_err(Tolerated),
+        "webrtc.ice_servers" => each(&items, ice_url).map_err(Fatal),
         "controller.urls" | "store.endpoints" => alternatives(&items, |it| url(it, HTTP)),
         "controller.grpc_url" | "controller.http_url" | "http.public_url" => {
             base_url(text, HTTP).map_err(Fatal)
@@ -159,6 +160,23 @@ fn short(text: &str) -> Checked {
     require(
         text.len() <= MAX_TEXT,
         &format!("the limit is {MAX_TEXT} bytes"),
+    )
+}
+
+/// The URL of a STUN or TURN server (RFC 7064, RFC 7065). Browsers reject a whole list for one invalid URL.
+fn ice_url(text: &str) -> Checked {
+    let address = match text.split_once(':') {
+        Some(("stun" | "stuns", address)) => address,
+        Some(("turn" | "turns", rest)) => ["?transport=udp", "?transport=tcp"]
+            .iter()
+            .find_map(|query| rest.strip_suffix(query))
+            .unwrap_or(rest),
+        _ => "",
+    };
+    let parsed = split_address(address).or_else(|| split_address(&format!("{address}:3478")));
+    require(
+        text.is_ascii() && parsed.is_some_and(|(_, port)| port != 0),
+        "expected stun:HOST[:PORT], or turn: or turns:HOST[:PORT][?transport=udp|tcp]",
     )
 }
 

@@ -38,6 +38,7 @@ pub fn check_values(document: &Document) -> Outcome {
             super::edge_limits::limits(&config)?;
             super::edge_steering::parse(&config)?;
             edge::recording(&config)?;
+            super::edge_ice::ice_servers(&config.webrtc)?;
             node(config.relay, wire::Role::Edge)?;
         }
         Role::Controller => {

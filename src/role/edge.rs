@@ -22,7 +22,8 @@ use tokio::net::lookup_host;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    BoundRole, edge_limits::limits, edge_steering, monitor, node, public_tls::PublicTls, user_keys,
+    BoundRole, edge_ice, edge_limits::limits, edge_steering, monitor, node, public_tls::PublicTls,
+    user_keys,
 };
 use crate::config;
 
@@ -43,6 +44,7 @@ pub async fn bind(
     let recording = recording(&config)?;
     let warnings = lacks_url(&config);
     let webrtc = webrtc(&config).await;
+    let external_ice = edge_ice::ice_servers(&config.webrtc)?;
     let records = config.relay.records.clone();
     let full_addresses = records.full_addresses;
     let overload = monitor::overload(&config.relay.overload, wire::Role::Edge)?;
@@ -65,6 +67,7 @@ pub async fn bind(
             rtmp: config.rtmp.tls_listen,
         }),
         webrtc: Some(webrtc),
+        external_ice,
         auth: auth(&config.auth)?,
         webhook: webhook(&config.auth)?,
         steering,

@@ -4,6 +4,7 @@ mod certificate;
 mod check;
 mod controller;
 mod edge;
+mod edge_ice;
 mod edge_limits;
 mod edge_steering;
 pub mod etcd;

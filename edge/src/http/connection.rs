@@ -1,4 +1,4 @@
-//! One connection to the HTTP port: HTTP/1.1, or HTTP/2 where a client with TLS chooses it, or WebRTC.
+//! One connection to the HTTP port: HTTP/1.1, or HTTP/2 where a client with TLS chooses it, or ICE-TCP, or TURN.
 
 use std::{
     convert::Infallible,
@@ -29,8 +29,11 @@ use hyper_util::{
 };
 use longspan_messages::shared_socket::{OwnedSocket, SharedSocket};
 use longspan_streams::rare;
-use longspan_webrtc::is_webrtc;
-use tokio::time::{sleep, timeout};
+use longspan_webrtc::{is_webrtc, turn};
+use tokio::{
+    io::AsyncBufReadExt,
+    time::{sleep, timeout},
+};
 use tokio_util::{either::Either, task::TaskTracker};
 
 use super::write_timeout::WriteTimeout;
@@ -67,8 +70,20 @@ pub(crate) async fn serve(shared: Arc<Shared>, accepted: Accepted, router: Route
             let end = http1::UpgradeableConnection::graceful_shutdown;
             Box::pin(run(&shared, peer, connection, end, pending())).await;
         }
-        Either::Right(tls) => {
-            let is_http2 = tls.get_ref().1.alpn_protocol() == Some(b"h2");
+        Either::Right(mut tls) => {
+            let protocol = tls.get_ref().1.alpn_protocol();
+            let is_http2 = protocol == Some(b"h2");
+            if let Some(turn) = &shared.turn
+                && protocol.is_none_or(|name| name == turn::ALPN.as_bytes())
+            {
+                match timeout(shared.streams.limits.setup, tls.fill_buf()).await {
+                    Ok(Ok(&[first, ..])) if is_webrtc(first) => {
+                        return Box::pin(turn.serve(tls, |tls| tls.get_ref().0, peer)).await;
+                    }
+                    Ok(Ok(_)) => {}
+                    Ok(Err(_)) | Err(_) => return,
+                }
+            }
             let service = service(router, peer, None);
             let io = WriteTimeout::new(tls, stall);
             let activity = io.activity();

@@ -3,11 +3,13 @@
 
 mod caller;
 mod cdn;
+mod check;
 mod connection;
 mod cors;
 mod error;
 mod go;
 mod hls;
+mod ice;
 mod live;
 mod messages;
 mod p2p;

@@ -1,4 +1,4 @@
-//! `/classroom/ROOM`: the classroom page, the same for every room; and the scripts that it loads when it needs them.
+//! `/classroom/ROOM` and `/check/ROOM`: the pages, the same for every room; and the scripts that the classroom loads.
 
 use axum::{
     extract::{Path, rejection::PathRejection},
@@ -35,6 +35,14 @@ static PAGE: File = File {
     caching: "no-cache",
 };
 
+static CHECK: File = File {
+    content: SharedText::new(Bytes::from_static(include_bytes!(
+        "../../../web/dist/check.html"
+    ))),
+    content_type: "text/html; charset=utf-8",
+    caching: "no-cache",
+};
+
 /// Get the classroom page
 #[utoipa::path(get, path = "/classroom/{room}", operation_id = "get_classroom", tag = "pages", security(()),
     params(("room" = String, Path, description = "Room name")),
@@ -46,6 +54,19 @@ pub(super) async fn classroom(
     let Path(room) = path?;
     Room::new(&room)?;
     Ok(PAGE.answer(&request))
+}
+
+/// Get the page for the check before class
+#[utoipa::path(get, path = "/check/{room}", operation_id = "get_check", tag = "pages", security(()),
+    params(("room" = String, Path, description = "Room name")),
+    responses((status = OK, description = "The page", body = String, content_type = "text/html"), Errors))]
+pub(super) async fn check(
+    path: Result<Path<String>, PathRejection>,
+    request: HeaderMap,
+) -> Result<Response, ApiError> {
+    let Path(room) = path?;
+    Room::new(&room)?;
+    Ok(CHECK.answer(&request))
 }
 
 /// Get hls.js, which the classroom page loads

@@ -18,8 +18,8 @@ use utoipa::{
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 use super::{
-    cdn, cors, error::ApiError, go, hls, live, messages, p2p, page, playback, redirect, replay,
-    room, room_admin, webrtc,
+    cdn, check, cors, error::ApiError, go, hls, live, messages, p2p, page, playback, redirect,
+    replay, room, room_admin, webrtc,
 };
 use crate::shared::Shared;
 
@@ -79,6 +79,14 @@ fn routes(shared: Option<Arc<Shared>>) -> OpenApiRouter<Arc<Shared>> {
     let playback = OpenApiRouter::new()
         .routes(routes!(playback::report))
         .layer(DefaultBodyLimit::max(playback::MAX_BODY));
+    let check = OpenApiRouter::new()
+        .routes(routes!(check::ports))
+        .routes(routes!(check::download))
+        .routes(routes!(check::upload))
+        .routes(routes!(check::session))
+        .routes(routes!(check::socket))
+        .route("/check/{room}/socket", connect(check::socket))
+        .layer(DefaultBodyLimit::max(2 * MAX_OFFER));
     let elsewhere = || from_fn_with_state(shared.clone(), redirect::to_other_edge);
     OpenApiRouter::with_openapi(Document::openapi())
         .merge(hls.layer(elsewhere()))
@@ -88,6 +96,7 @@ fn routes(shared: Option<Arc<Shared>>) -> OpenApiRouter<Arc<Shared>> {
         .routes(routes!(replay::list))
         .routes(routes!(replay::file))
         .routes(routes!(page::classroom))
+        .routes(routes!(page::check))
         .routes(routes!(page::hls_js))
         .routes(routes!(page::p2p_js))
         .routes(routes!(document))
@@ -96,6 +105,7 @@ fn routes(shared: Option<Arc<Shared>>) -> OpenApiRouter<Arc<Shared>> {
         .merge(go)
         .merge(admin)
         .merge(playback)
+        .merge(check)
         .routes(routes!(room::events))
         .routes(routes!(messages::open))
         // Over HTTP/2 a WebSocket begins with CONNECT (RFC 8441).

@@ -9,7 +9,7 @@ use axum::{
 };
 use longspan_media::VideoSource;
 use longspan_proto::ids::{Room, Stream};
-use longspan_streams::Action;
+use longspan_streams::{Action, auth::Access};
 use longspan_webrtc::{
     ChangeError, Credentials, MAX_FRAGMENT, OfferError, OpenError, Opened, Server, WHEP, WHIP,
     fragment_of,
@@ -18,10 +18,11 @@ use longspan_webrtc::{
 use super::{
     caller::Caller,
     error::{ApiError, Errors},
+    ice,
 };
 use crate::shared::Shared;
 
-const SDP: &str = "application/sdp";
+pub(super) const SDP: &str = "application/sdp";
 const FRAGMENT: &str = "application/trickle-ice-sdpfrag";
 const ACCEPT_PATCH: HeaderName = HeaderName::from_static("accept-patch");
 
@@ -42,7 +43,8 @@ type SessionPath = Path<(String, String, String)>;
     request_body(description = "The SDP offer", content = String, content_type = "application/sdp"),
     responses(
         (status = CREATED, description = "The SDP answer", body = String, content_type = "application/sdp",
-            headers(("Location" = String, description = "The session's URL"), ("ETag" = String, description = "Its version"))),
+            headers(("Location" = String, description = "The session's URL"), ("ETag" = String, description = "Its version"),
+                ("Link" = String, description = "A STUN or TURN server with its credentials; one header for each"))),
         Errors,
     ))]
 pub(super) async fn publish(
@@ -67,10 +69,16 @@ pub(super) async fn publish(
     let source = source.map_err(|error| {
         ApiError::new(StatusCode::BAD_REQUEST, "invalid_query", error.to_string())
     })?;
+    let user = permit.access.clone();
     let opened = server(&shared)?
         .publish(permit, body, source.unwrap_or_default())
         .await?;
-    Ok(created(&shared, &format!("/whip/{room}/{stream}"), opened))
+    Ok(created(
+        &shared,
+        &format!("/whip/{room}/{stream}"),
+        &user,
+        opened,
+    ))
 }
 
 /// Play a stream by WHEP
@@ -81,7 +89,8 @@ pub(super) async fn publish(
     request_body(description = "The SDP offer", content = String, content_type = "application/sdp"),
     responses(
         (status = CREATED, description = "The SDP answer", body = String, content_type = "application/sdp",
-            headers(("Location" = String, description = "The session's URL"), ("ETag" = String, description = "Its version"))),
+            headers(("Location" = String, description = "The session's URL"), ("ETag" = String, description = "Its version"),
+                ("Link" = String, description = "A STUN or TURN server with its credentials; one header for each"))),
         Errors,
     ))]
 pub(super) async fn play(
@@ -98,8 +107,14 @@ pub(super) async fn play(
         .authorize(caller.credential(WHEP), action)
         .await?;
     check_type(&headers, SDP)?;
+    let user = permit.access.clone();
     let opened = server(&shared)?.play(permit, body).await?;
-    Ok(created(&shared, &format!("/whep/{room}/{stream}"), opened))
+    Ok(created(
+        &shared,
+        &format!("/whep/{room}/{stream}"),
+        &user,
+        opened,
+    ))
 }
 
 /// Declares the operations that are the same for WHIP and WHEP. A session's URL is its credential.
@@ -247,7 +262,7 @@ async fn end(
     }
 }
 
-fn created(shared: &Shared, path: &str, opened: Opened) -> Response {
+pub(super) fn created(shared: &Shared, path: &str, user: &Access, opened: Opened) -> Response {
     // Where several edges have one name, only the absolute URL leads back here.
     let edge = shared.session_url.as_deref().unwrap_or_default();
     let headers = [
@@ -257,14 +272,15 @@ fn created(shared: &Shared, path: &str, opened: Opened) -> Response {
         (ACCEPT_PATCH, FRAGMENT.to_owned()),
         (header::CACHE_CONTROL, "no-store".to_owned()),
     ];
-    (StatusCode::CREATED, headers, opened.answer).into_response()
+    let links = ice::links(shared, user, &opened);
+    (StatusCode::CREATED, headers, links, opened.answer).into_response()
 }
 
 fn etag(version: &str) -> String {
     format!("\"{version}\"")
 }
 
-fn check_type(headers: &HeaderMap, wanted: &str) -> Result<(), ApiError> {
+pub(super) fn check_type(headers: &HeaderMap, wanted: &str) -> Result<(), ApiError> {
     let given = headers.get(header::CONTENT_TYPE);
     let given = given.and_then(|it| it.to_str().ok()).unwrap_or_default();
     let essence = given.split(';').next().unwrap_or_default().trim();
@@ -279,7 +295,7 @@ fn check_type(headers: &HeaderMap, wanted: &str) -> Result<(), ApiError> {
     ))
 }
 
-fn server(shared: &Shared) -> Result<&Server, ApiError> {
+pub(super) fn server(shared: &Shared) -> Result<&Server, ApiError> {
     let unavailable =
         |error, why: &str| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, error, why.to_owned());
     let server = shared.webrtc.as_deref();

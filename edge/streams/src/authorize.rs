@@ -91,7 +91,8 @@ impl Streams {
         Ok(permit)
     }
 
-    /// Checks that `credential` allows to watch a stream, for a report. The application's webhook is not called.
+    /// Checks that `credential` allows to watch a stream, for a report or a connection test. The application's
+    /// webhook is not called, and the user does not become a participant.
     pub async fn authorize_report(
         &self,
         credential: Credential<'_>,

@@ -345,6 +345,7 @@ impl Backbone {
                 required: true,
                 addresses: longspan_edge::WebRtcAddresses::WithInterfaces(Vec::new()),
             }),
+            external_ice: Default::default(),
             auth: auth_config(open),
             webhook,
             steering: Default::default(),

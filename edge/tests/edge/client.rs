@@ -132,7 +132,7 @@ pub struct Answer {
     pub status: u16,
     /// In lower case.
     pub headers: String,
-    head: String,
+    pub head: String,
     pub body: Vec<u8>,
 }
 

@@ -35,12 +35,12 @@ use super::{
 };
 
 /// A certificate for `localhost`, which signs itself.
-struct Identity {
+pub struct Identity {
     certificate: Arc<Certificate>,
     pem: String,
 }
 
-fn identity() -> Identity {
+pub fn identity() -> Identity {
     let key = rcgen::KeyPair::generate().unwrap();
     let params = rcgen::CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
     let pem = params.self_signed(&key).unwrap().pem();
@@ -56,7 +56,7 @@ async fn edge(identity: &Identity) -> (Backbone, TempDir) {
     edge_with(identity, Limits::default()).await
 }
 
-async fn edge_with(identity: &Identity, limits: Limits) -> (Backbone, TempDir) {
+pub async fn edge_with(identity: &Identity, limits: Limits) -> (Backbone, TempDir) {
     let any = Some(([127, 0, 0, 1], 0).into());
     let tls = Tls {
         certificate: identity.certificate.clone(),
@@ -191,7 +191,7 @@ async fn http_1_and_a_new_certificate_are_served() {
 }
 
 /// A TLS connection to the edge that offers one protocol.
-async fn connect(edge: &Backbone, identity: &Identity, protocol: &str) -> TlsStream<TcpStream> {
+pub async fn connect(edge: &Backbone, identity: &Identity, protocol: &str) -> TlsStream<TcpStream> {
     let mut roots = RootCertStore::empty();
     let certificate = CertificateDer::from_pem_slice(identity.pem.as_bytes()).unwrap();
     roots.add(certificate).unwrap();

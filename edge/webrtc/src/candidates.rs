@@ -1,6 +1,9 @@
 //! The addresses at which browsers reach this edge.
 
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+};
 
 use nix::{ifaddrs::getifaddrs, net::if_::InterfaceFlags};
 use str0m::{
@@ -41,10 +44,17 @@ pub(super) fn candidates(
 
 /// Whether no client on the internet can reach any of them.
 pub(super) fn are_private(candidates: &[Candidate]) -> bool {
-    candidates.iter().all(|it| match it.addr().ip() {
-        IpAddr::V4(ip) => ip.is_private() || ip.is_link_local(),
-        IpAddr::V6(ip) => ip.is_unique_local(),
-    })
+    public_addresses(candidates).is_empty()
+}
+
+/// Their IP addresses, except private ones.
+pub(super) fn public_addresses(candidates: &[Candidate]) -> BTreeSet<IpAddr> {
+    let is_public = |ip: &IpAddr| match ip {
+        IpAddr::V4(ip) => !ip.is_private() && !ip.is_link_local(),
+        IpAddr::V6(ip) => !ip.is_unique_local(),
+    };
+    let addresses = candidates.iter().map(|candidate| candidate.addr().ip());
+    addresses.filter(is_public).collect()
 }
 
 fn addresses(bound: SocketAddr, announced: &Addresses) -> Vec<SocketAddr> {

@@ -6,14 +6,15 @@
 //!                 Publisher ◄┘     └ RtcFeed
 //! ```
 //!
-//! All sessions share one UDP port; where UDP is blocked, browsers connect to the HTTP port over TCP. Each session
-//! belongs to one worker, which sends a frame to all its viewers before it does anything else. A `Session` is pure:
-//! time and datagrams are its arguments.
+//! All sessions share one UDP port; where UDP is blocked, browsers connect to the HTTP port over TCP, or
+//! with [`turn`] over TLS. Each session belongs to one worker, which sends a frame to all its viewers before it does
+//! anything else. A `Session` is pure: time and datagrams are its arguments.
 
 mod candidates;
 mod feed;
 mod fragment;
 mod frame;
+mod ice_servers;
 mod key_frames;
 mod layer_choice;
 mod layers;
@@ -24,11 +25,13 @@ mod playable;
 mod player;
 mod receiver;
 mod routes;
+mod send_queue;
 mod server;
 mod session;
 mod socket;
 mod tcp;
 mod track_clock;
+pub mod turn;
 mod video_order;
 mod whep;
 mod whip;
@@ -37,6 +40,7 @@ mod worker;
 pub use self::{
     candidates::Addresses,
     fragment::{Credentials, MAX_FRAGMENT, of_answer as fragment_of},
+    ice_servers::{ExternalServers, IceServer, TurnAuth},
     offer::{MAX_OFFER, OfferError},
     server::{ChangeError, Config, OpenError, Opened, Server},
     tcp::is_webrtc,

@@ -9,6 +9,8 @@ use std::{
 use parking_lot::RwLock;
 use str0m::ice::StunMessage;
 
+use crate::tcp::TcpSender;
+
 /// Identifies a session in this process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct SessionId(pub(crate) u64);
@@ -26,6 +28,8 @@ struct Tables {
     /// By the user name that a session gave its client for STUN (RFC 8445 §7.2.2).
     by_name: HashMap<String, SessionId>,
     by_address: HashMap<SocketAddr, Route>,
+    /// The TURN connections that end with a session.
+    attached: HashMap<SessionId, Vec<TcpSender>>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -48,6 +52,16 @@ impl Routes {
     pub(super) fn find_by_name(&self, name: &str) -> Option<SessionId> {
         let tables = self.0.read();
         tables.by_name.get(name).copied()
+    }
+
+    /// As [`find_by_name`](Routes::find_by_name), and closes `connection` when that session ends.
+    pub(super) fn attach(&self, name: &str, connection: &TcpSender) -> Option<SessionId> {
+        let mut tables = self.write();
+        let session = *tables.by_name.get(name)?;
+        let attached = tables.attached.entry(session).or_default();
+        attached.retain(|connection| !connection.is_closed());
+        attached.push(connection.clone());
+        Some(session)
     }
 
     /// STUN messages for `name` are the session's.
@@ -74,6 +88,8 @@ impl Routes {
     /// A session has ended.
     pub(super) fn remove(&self, session: SessionId) {
         let mut tables = self.write();
+        let attached = tables.attached.remove(&session);
+        attached.iter().flatten().for_each(TcpSender::close);
         tables.by_name.retain(|_, of| *of != session);
         tables
             .by_address

@@ -57,9 +57,9 @@ pub struct Config {
 pub struct Server {
     pub(crate) streams: Arc<Streams>,
     socket: Arc<Socket>,
-    routes: Arc<Routes>,
+    pub(crate) routes: Arc<Routes>,
     workers: Vec<mpsc::Sender<Command>>,
-    candidates: Vec<Candidate>,
+    pub(crate) candidates: Vec<Candidate>,
     sessions: Arc<Sessions>,
     /// For clients that have not connected yet.
     connecting: Arc<Semaphore>,
@@ -186,6 +186,11 @@ impl Server {
     /// The UDP port that all sessions share.
     pub fn address(&self) -> SocketAddr {
         self.socket.address()
+    }
+
+    /// The addresses that clients are offered, except private ones.
+    pub fn public_addresses(&self) -> Vec<std::net::IpAddr> {
+        Vec::from_iter(super::candidates::public_addresses(&self.candidates))
     }
 
     /// Serves all sessions until the edge stops.
@@ -344,7 +349,7 @@ impl Server {
         Ok((answer, version))
     }
 
-    fn worker(&self, id: SessionId) -> &mpsc::Sender<Command> {
+    pub(crate) fn worker(&self, id: SessionId) -> &mpsc::Sender<Command> {
         &self.workers[id.0 as usize % self.workers.len()]
     }
 }

@@ -292,7 +292,7 @@ impl Session {
                     let mut known = self.tcp.iter();
                     if let Some((_, sender)) = known.find(|(it, _)| *it == transmit.destination) {
                         self.sent += transmit.contents.len();
-                        sender.send(&transmit.contents);
+                        sender.send(&self.rtc, &transmit.contents);
                     }
                 }
                 Ok(Output::Transmit(transmit)) => {

@@ -15,6 +15,7 @@ mod rtmp_session;
 mod telemetry;
 mod tracker;
 mod transcode;
+mod turn;
 mod usage;
 mod webrtc;
 mod wire_call;
@@ -44,6 +45,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("telemetry", telemetry::run),
     ("tracker", tracker::run),
     ("transcode", transcode::run),
+    ("turn", turn::run),
     ("usage", usage::run),
     ("webrtc", webrtc::run),
     ("wire_call", wire_call::run),

@@ -49,7 +49,9 @@ pub async fn served(backbone: &Backbone, listed: &Names, real: &Real) -> Names {
             }
             ("edge", _) if path.starts_with("/playback/") => slug == "bad_request",
             ("edge", _) if path.starts_with("/cdn/") => slug == "link_invalid",
-            ("edge", _) if path.starts_with("/p2p/") => slug == "not_a_websocket",
+            ("edge", _) if path.starts_with("/p2p/") || path.ends_with("/socket") => {
+                slug == "not_a_websocket"
+            }
             ("edge", _) if path.starts_with("/replay/") => status == StatusCode::FORBIDDEN,
             ("edge", "POST" | "PATCH") => status == StatusCode::UNSUPPORTED_MEDIA_TYPE,
             ("edge", _) if path.ends_with("{session}") => slug == "unknown_session",

@@ -59,6 +59,8 @@ fn validation_and_startup_refuse_what_cannot_work() {
         ("edge", "rtmp.public_url=https://sg.example.org"),
         ("edge", "auth.webhook=app.example.org/hook"),
         ("edge", "limits.viewers=-1"),
+        ("edge", "webrtc.ice_servers=stun://stun.example.org"),
+        ("edge", "webrtc.ice_servers=turn:turn.example.org"),
         ("controller", "controller.grpc_url=ctl.example.org:7440"),
         ("controller", "controller.http_url=http://2001:db8::1:7480"),
         ("controller", "store.endpoints=127.0.0.1:2379"),

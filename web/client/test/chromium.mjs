@@ -24,6 +24,8 @@ export class Page {
       "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup",
       // A camera with a test picture, a microphone that beeps, and no questions about them.
       "--use-fake-device-for-media-stream=fps=5", "--use-fake-ui-for-media-stream", "--allow-loopback-in-peer-connection",
+      // Edges with TLS have self-signed certificates.
+      "--ignore-certificate-errors",
       "--remote-debugging-port=0", `--window-size=${size}`, `--user-data-dir=${page.profile}`,
     ], { stdio: ["ignore", "ignore", "pipe"] });
     page.ended = new Promise((resolve) => page.process.on("exit", resolve));

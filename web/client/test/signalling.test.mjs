@@ -24,7 +24,7 @@ function edge(...answers) {
 
 test("a session's URL may be relative to the edge that answered", async () => {
   const { fetch, requests } = edge({ body: "v=0", headers: { location: "/whep/math/anna/7", etag: '"x"' } });
-  assert.deepEqual(await offer(fetch, EDGE, "offer", "jwt", never), { url: "https://a.test/whep/math/anna/7", etag: '"x"', sdp: "v=0" });
+  assert.deepEqual(await offer(fetch, EDGE, "offer", "jwt", never), { url: "https://a.test/whep/math/anna/7", etag: '"x"', links: null, sdp: "v=0" });
   assert.deepEqual([requests[0].method, requests[0].headers], ["POST", { "content-type": "application/sdp", authorization: "Bearer jwt" }]);
   assert.equal(endpoint("wss://a.test/", "whip", "math", "a b"), "https://a.test/whip/math/a%20b");
 });

@@ -6,6 +6,7 @@ export const chinese: Record<Key, string> = {
   room: "房间", programme: "直播流", from: "边缘节点", dashboard: "运维面板", language: "语言", iAm: "角色", guest: "访客 {0}",
   student: "学生", teacher: "老师", edgeDown: "离线",
   needsToken: "请先登录运维面板，或使用启动时输出的地址（含管理令牌）打开本页。",
+  check: "课前检测",
   noRoom: "暂无活跃房间。", noEdge: "没有可用的边缘节点。",
 
   stage: "讲台", nothing: "台上暂时没有人。", waiting: "正在等待视频（{0}）。",

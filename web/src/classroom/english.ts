@@ -4,6 +4,7 @@ export const english = {
   room: "Room", programme: "Stream", from: "Edge", dashboard: "Dashboard", language: "Language", iAm: "Role", guest: "Guest {0}",
   student: "Student", teacher: "Teacher", edgeDown: "offline",
   needsToken: "Sign in to the dashboard first, or open the URL printed at startup, which includes the admin token.",
+  check: "Check",
   noRoom: "No active rooms.", noEdge: "No edges are available.",
 
   stage: "Stage", nothing: "Nobody is on stage.", waiting: "Waiting for video ({0}).",

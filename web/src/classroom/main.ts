@@ -42,6 +42,7 @@ const onController = address === null;
 const adminToken = onController ? tokens.token() : null;
 byId("room-name").textContent = address?.room ?? "";
 byId("dashboard").hidden = !onController;
+if (address) Object.assign(byId("check"), { hidden: false, href: api.withToken(`${address.edge}/check/${encodeURIComponent(address.room)}`) });
 byId<HTMLDetailsElement>("connection").open = onController;
 
 const edges = new Edges();

@@ -1,6 +1,7 @@
 // One WebRTC session at an edge: its RTCPeerConnection, and the HTTP requests about it.
 
 import { type Cancel, every } from "../timers.js";
+import { iceServersOf, relayIfBlocked, rtcConfiguration } from "./ice.js";
 import { edgeOf, end, offer, restart, withFragment, withStereo, type Refusal, type Session } from "./signalling.js";
 
 /** How often received bytes are read, and after how long without any the session is silent. Backbones reroute within 300 ms. */
@@ -35,7 +36,7 @@ export class Peer {
    * reports several times a second on what it gets. `prepare` adds what is sent or received.
    */
   constructor(private readonly events: PeerEvents, private readonly counted: "inbound-rtp" | "candidate-pair", prepare: (connection: RTCPeerConnection) => void) {
-    const connection = this.connection = new RTCPeerConnection({ bundlePolicy: "max-bundle" });
+    const connection = this.connection = new RTCPeerConnection(rtcConfiguration());
     prepare(connection);
     connection.ontrack = ({ track }) => this.received.addTrack(track);
     connection.onconnectionstatechange = () => {
@@ -53,12 +54,14 @@ export class Peer {
     const { connection } = this;
     try {
       await this.createOffer({});
+      const offered = performance.now();
       const answer = await offer(fetch, url, connection.localDescription!.sdp, token, AbortSignal.timeout(ANSWER_MS));
       if (!("sdp" in answer)) return this.end(answer);
       // Closed while the edge answered.
       if (this.stop.signal.aborted) return end(fetch, answer, token);
       this.session = answer;
       await connection.setRemoteDescription({ type: "answer", sdp: answer.sdp });
+      relayIfBlocked(connection, iceServersOf(answer.links), performance.now() - offered, () => void this.restart());
     } catch (error) {
       this.end({ status: 0, code: "failed", message: (error as Error).message });
     }

@@ -6,6 +6,8 @@ export interface Session {
   url: string;
   /** Names the present ICE credentials (RFC 9725 §4.3.2); null if the edge told none. */
   etag: string | null;
+  /** Its `Link` headers, which name ICE servers. */
+  links: string | null;
   /** The answer (SDP). */
   sdp: string;
 }
@@ -59,7 +61,7 @@ export async function offer(fetch: Fetch, url: string, sdp: string, token: strin
     if (!location) return { status: response.status, code: "no_location", message: "the edge's response has no Location header" };
     // An edge without a `public_url` does not know the path under which a proxy serves it.
     const prefix = /^\/wh[ie]p\//.test(location) ? new URL(response.url || url).pathname.replace(/\/wh[ie]p(\/[^/]+){2}$/, "") : "";
-    return { url: new URL(prefix + location, response.url || url).href, etag: response.headers.get("etag"), sdp: await response.text() };
+    return { url: new URL(prefix + location, response.url || url).href, etag: response.headers.get("etag"), links: response.headers.get("link"), sdp: await response.text() };
   }
 }
 
