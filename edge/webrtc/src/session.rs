@@ -389,7 +389,7 @@ impl Session {
                 Ok(Output::Transmit(transmit)) if transmit.proto == Protocol::Tcp => {
                     let mut known = self.tcp.iter();
                     if let Some((_, sender)) = known.find(|(it, _)| *it == transmit.destination) {
-                        sender.send(&transmit.contents);
+                        sender.send(&self.rtc, &transmit.contents);
                         self.count(&transmit.contents);
                     }
                 }
