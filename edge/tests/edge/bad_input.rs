@@ -161,6 +161,7 @@ async fn a_port_in_use_is_named() {
         rtmp: ([127, 0, 0, 1], 0).into(),
         tls: None,
         webrtc: None,
+        external_ice: Default::default(),
         auth: auth::Config {
             open,
             ..auth::Config::default()

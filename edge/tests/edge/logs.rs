@@ -237,6 +237,7 @@ impl Logs {
                 rtmp: any,
                 tls: None,
                 webrtc: None,
+                external_ice: Default::default(),
                 auth,
                 webhook: None,
                 steering: Default::default(),
