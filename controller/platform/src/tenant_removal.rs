@@ -3,9 +3,9 @@
 use longspan_api::Applied;
 use longspan_core::state::controls::resource::Control;
 use longspan_proto::ids::Tenant;
-use longspan_store::{Author, Resource};
+use longspan_store::{Author, Resource, Revision};
 
-use crate::{Error, Services, rooms::CLOSED_FOR};
+use crate::{Error, Services, context::Context, rooms::CLOSED_FOR};
 
 /// With `force` it ends the tenant's rooms, revokes its credentials and deletes its recordings; without, it must have
 /// none. The tenant itself is deleted last, so a removal that is interrupted can be repeated.
@@ -55,14 +55,14 @@ pub async fn remove(
     }
     // The ended rooms stay closed until their controls expire, for edges that were not reached.
     let ended: Vec<String> = rooms.iter().map(Control::key).collect();
-    cx.leader.remove_owned(tenant, &ended, author).await?;
+    remove_owned(cx, tenant, &ended, author).await?;
     let deleted = cx.leader.transact(|tx| {
         tx.audit(author, "tenant", tenant, "removed");
         tenants.delete(tx, tenant)
     });
     let ((), deleted) = deleted.await?;
     // What was created for it meanwhile.
-    let last = cx.leader.remove_owned(tenant, &ended, author).await?;
+    let last = remove_owned(cx, tenant, &ended, author).await?;
     cx.backbone.in_effect(deleted.max(last)).await?;
     if !in_use.is_empty() {
         unreached.extend(services.keys.distribute().await?.unreached);
@@ -70,4 +70,30 @@ pub async fn remove(
     unreached.sort_by(|a, b| a.edge.cmp(&b.edge));
     unreached.dedup_by(|a, b| a.edge == b.edge);
     Ok(Applied { unreached })
+}
+
+/// Removes the resources of all collections, then the room policies, which the state keeps. Returns the revision of the
+/// last change in a collection, or 0.
+async fn remove_owned(
+    cx: &Context,
+    tenant: &Tenant,
+    kept: &[String],
+    author: &Author,
+) -> Result<Revision, Error> {
+    let last = cx.leader.remove_owned(tenant, kept, author).await?;
+    let action = format!("removed with the tenant {tenant}");
+    loop {
+        let name = tenant.clone();
+        let planned = (cx.backbone).inspect(move |state| state.plan_policy_removal(&name));
+        let Some((txn, rooms)) = planned.await? else {
+            return Ok(last);
+        };
+        let rooms: Vec<String> = rooms.iter().map(ToString::to_string).collect();
+        let removed = cx.change_state(|tx| {
+            tx.include(txn.clone());
+            tx.audit(author, "room policy", rooms.join(", "), &action);
+            Ok(())
+        });
+        removed.await?;
+    }
 }

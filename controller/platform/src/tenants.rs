@@ -3,7 +3,7 @@
 use longspan_api::{self as api, Quotas};
 use longspan_clock::unix_ms;
 use longspan_core::state::{DefaultPolicyRequest, controls::resource, key::Key};
-use longspan_proto::ids::Tenant;
+use longspan_proto::ids::{RoomName, Tenant};
 use longspan_store::{Author, Collection, Transaction, Txn, Write, encode};
 
 use crate::{Error, context::Context};
@@ -74,6 +74,20 @@ impl Tenants {
         or_default(tenant, self.tenants.delete(tx, tenant)?).map(drop)
     }
 
+    /// A new tenant would get the logs that an earlier one of its name has left, and could take them to any country.
+    async fn check_name_is_free(&self, tenant: &Tenant) -> Result<(), Error> {
+        let name = tenant.clone();
+        let orphaned = (self.cx.backbone).inspect(move |state| state.orphaned_room(&name));
+        match orphaned.await? {
+            None => Ok(()),
+            Some(RoomName { room, .. }) => Err(Error::Refused(format!(
+                "room {room} of the removed tenant {tenant} still has a message log with a residency; retry when the \
+                 room has been idle for an hour, or lift the residency with longspan room policy {room} --tenant \
+                 {tenant} --reset"
+            ))),
+        }
+    }
+
     /// Creates a tenant, or changes an existing one.
     pub async fn set(
         &self,
@@ -83,6 +97,9 @@ impl Tenants {
         policy: Option<DefaultPolicyRequest>,
         author: &Author,
     ) -> Result<api::Tenant, Error> {
+        if is_new {
+            self.check_name_is_free(tenant).await?;
+        }
         let (mut new_policy, mut class) = (None, Txn::default());
         if let Some(request) = policy {
             let planned = self

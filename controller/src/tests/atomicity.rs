@@ -371,11 +371,7 @@ async fn assert_removal_resumes(
         let is_leaving = value["deleted_ms"].as_u64() > Some(0)
             || value["is_retired"] == true
             || value["material"] == "revoked";
-        // The state keeps a room's policy, which confines the room's log for as long as that exists.
-        assert!(
-            is_leaving || entry.key.ends_with("/policy"),
-            "{entry:?} is left"
-        );
+        assert!(is_leaving, "{entry:?} is left");
     }
 }
 

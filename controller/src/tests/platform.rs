@@ -10,7 +10,8 @@ use std::{
 use longspan_api::ApiRole;
 use longspan_platform::Services;
 use longspan_proto::ids::{RoomName, Tenant};
-use longspan_store::{Author, Store, Txn, Write, embedded::Embedded};
+use longspan_store::{Author, BULK, Store, Txn, Write, embedded::Embedded};
+use serde_json::json;
 
 use super::{Running, enrolment::DAY};
 use crate::EnrolmentConfig;
@@ -110,10 +111,10 @@ async fn a_removed_tenants_key_stays_revoked_if_a_key_file_has_its_id() {
     let (store, file) = (store(dir.path()).await, dir.path().join("keys"));
     let running = start("a", &store, Some(file.clone())).await;
     running
-        .post("/api/v1/tenants", serde_json::json!({"tenant": "north"}))
+        .post("/api/v1/tenants", json!({"tenant": "north"}))
         .await;
     let (_, key) = running
-        .post("/api/v1/keys", serde_json::json!({"tenant": "north"}))
+        .post("/api/v1/keys", json!({"tenant": "north"}))
         .await;
     let mut changes = store.watch(
         "/longspan/v1/platform/keys/ids/",
@@ -122,12 +123,63 @@ async fn a_removed_tenants_key_stays_revoked_if_a_key_file_has_its_id() {
     fs::write(&file, format!("{} = {}", key["id"], key["secret"])).unwrap();
     super::soon(changes.next()).await.unwrap();
     running
-        .post(
-            "/api/v1/tenants/north/remove",
-            serde_json::json!({"force": true}),
-        )
+        .post("/api/v1/tenants/north/remove", json!({"force": true}))
         .await;
     assert_eq!(running.get("/api/v1/keys").await[0]["kind"], "revoked");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_tenant_has_none_of_the_room_policies_of_an_earlier_one() {
+    let running = Running::embedded().await;
+    let post = async |path: &str, body| {
+        let (status, reply) = running.post(&format!("/api/v1{path}"), body).await;
+        assert_eq!(status, 200, "{path}: {reply}");
+    };
+    let policy = json!({"messages": 10, "mode": "lecture", "reason": "exams"});
+    post("/tenants", json!({"tenant": "north"})).await;
+    post("/rooms/math/policy", policy.clone()).await;
+    for room in 0..=BULK {
+        let path = format!("/rooms/class-{room}/policy?tenant=north");
+        post(&path, policy.clone()).await;
+    }
+    post("/tenants/north/remove", json!({})).await;
+    post("/tenants", json!({"tenant": "north"})).await;
+    let policies = running.get("/api/v1/policies").await;
+    assert_eq!(policies.as_array().unwrap().len(), 1, "{policies}");
+    assert_eq!(policies[0]["tenant"], "default");
+    let audit = running.get("/api/v1/audit").await.to_string();
+    assert_eq!(audit.matches(r#""room policy""#).count(), 2, "{audit}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenants_name_is_not_free_while_its_residency_confines_a_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = store(dir.path()).await;
+    let key = "/longspan/v1/tenants/north/rooms/math/policy";
+    let orphaned = json!({
+        "v": 1, "word": "0.1", "reason": "", "owner": "ann", "since_ms": 1, "is_orphaned": true,
+        "ways": {"class": 1, "mode": "lecture", "residency": ["CN"], "scope": "all"},
+    });
+    let txn = Txn {
+        compares: Vec::new(),
+        writes: vec![Write::put(key.into(), orphaned.to_string())],
+    };
+    store.commit(txn).await.unwrap();
+    let running = start("a", &store, None).await;
+    let create = async |name: &str| {
+        running
+            .post("/api/v1/tenants", json!({"tenant": name}))
+            .await
+    };
+    let (status, refusal) = create("north").await;
+    assert_eq!(status, 409, "{refusal}");
+    assert!(refusal.to_string().contains("room math"), "{refusal}");
+    assert_eq!(create("south").await.0, 200);
+    let reset = json!({"reset": true, "reason": "the contract has ended"});
+    running
+        .post("/api/v1/rooms/math/policy?tenant=north", reset)
+        .await;
+    assert_eq!(create("north").await.0, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The resources that one transaction of a bulk change takes. Each may have an audit record.
-const BULK: usize = MAX_OPERATIONS / 2 - 1;
+pub const BULK: usize = MAX_OPERATIONS / 2 - 1;
 
 /// The cached resources of a kind. Changes wait while it is held.
 pub type View<'a, R> = RwLockReadGuard<'a, Table<R>>;

@@ -27,7 +27,7 @@ mod tests;
 pub use self::{
     audit::Author,
     backend::*,
-    collection::{Collection, View},
+    collection::{BULK, Collection, View},
     leader::{ELECTION, Leader},
     resource::{Id, Limit, ROOT, Resource, Stored, decode, encode, format_key, parse_key},
     table::Table,

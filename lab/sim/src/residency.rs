@@ -73,6 +73,7 @@ impl World {
             reason: "data residency".into(),
             owner: "sim".into(),
             since_ms: 0,
+            is_orphaned: false,
         };
         let put = |key: Key, value| Write::Put {
             key: key.to_string(),

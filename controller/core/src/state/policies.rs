@@ -10,6 +10,7 @@
 
 mod classes;
 mod defaults;
+mod removal;
 mod residency;
 mod scope;
 mod terms;
@@ -89,7 +90,8 @@ impl State {
         }
         let before = self.policies.by_room.get(&request.room);
         let limit = self.limits.policies;
-        if before.is_none() && self.policies.by_room.len() >= limit {
+        let all = self.policies.by_room.values();
+        if before.is_none() && all.filter(|policy| !policy.is_orphaned).count() >= limit {
             return Err(RequestError::Refused(format!(
                 "the limit of {limit} room policies is reached; reset a policy that is no longer needed"
             )));
@@ -110,15 +112,21 @@ impl State {
                 (defaults::merge(new, old), paths)
             }
         };
-        let next = before.map_or(1, |before| self.wire_version(before).0 + 1);
         Ok(resource::Policy {
-            version: Generation(self.wire_revision().max(next)),
+            version: self.next_policy_version(&request.room),
             retention,
             paths,
             reason: request.reason.clone(),
             owner: request.owner.clone(),
             since_ms: now.unix_ms,
+            is_orphaned: false,
         })
+    }
+
+    fn next_policy_version(&self, room: &RoomName) -> Generation {
+        let before = self.policies.by_room.get(room);
+        let next = before.map_or(1, |before| self.wire_version(before).0 + 1);
+        Generation(self.wire_revision().max(next))
     }
 
     fn check_residency(&self, change: &PathPolicyChange, force: bool) -> Result<(), RequestError> {
@@ -296,8 +304,10 @@ impl State {
             return;
         }
         let mut lists: BTreeMap<NodeId, Vec<control::RoomPolicy>> = BTreeMap::new();
-        // A relay takes only so many, so those that have only their tenant's come last.
+        // A relay takes only so many, so those that have only their tenant's come last, with orphaned ones.
         let own = &self.policies.by_room;
+        let mut names: Vec<&RoomName> = own.keys().collect();
+        names.sort_by_cached_key(|name| own[*name].is_orphaned);
         let tenants = self
             .controls
             .tenants
@@ -307,7 +317,7 @@ impl State {
         let others = others.filter(|(name, room)| {
             !own.contains_key(*name) && (room.is_used() || self.allowed_countries(name).is_some())
         });
-        for name in own.keys().chain(others.map(|(name, _)| name)) {
+        for name in names.into_iter().chain(others.map(|(name, _)| name)) {
             let group = self.rooms.get(name).and_then(|room| room.group);
             let Some((policy, group)) = self.policy_of(name).zip(group) else {
                 continue;
@@ -350,13 +360,16 @@ impl State {
         }
     }
 
-    /// Deletes policies that were reset, once the reset is in effect.
+    /// Deletes policies that were reset, once the reset is in effect, and orphaned ones whose rooms are gone.
     pub(super) fn delete_reset_policies(&mut self) {
         let reset = self.policies.by_room.iter().filter(|(name, policy)| {
             let group = self.rooms.get(*name).and_then(|room| room.group);
             let state = || self.view_policy(name).map(|view| view.state);
             let is_done = || matches!(state(), Ok(PolicyState::InEffect | PolicyState::NotOpen));
-            policy.is_reset() && (group.is_none() || is_done())
+            match group {
+                Some(_) => policy.is_reset() && is_done(),
+                None => policy.is_reset() || policy.is_orphaned,
+            }
         });
         let names: Vec<RoomName> = reset
             .map(|(name, _)| name.clone())

@@ -199,6 +199,9 @@ pub struct Policy {
     pub owner: String,
     /// When it was requested, Unix ms.
     pub since_ms: u64,
+    /// Its tenant was removed. It only confines the room's log, and is deleted with the room.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_orphaned: bool,
 }
 
 /// Which paths tracks may take: a policy class and its number.

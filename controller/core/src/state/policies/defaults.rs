@@ -63,6 +63,7 @@ impl State {
             reason: request.reason.clone(),
             owner: request.owner.clone(),
             since_ms: self.now.unix_ms,
+            is_orphaned: false,
         };
         Ok((policy, condition))
     }

@@ -490,6 +490,15 @@ impl World {
             .collect()
     }
 
+    /// Removes the room policies of the default tenant, as the platform does.
+    pub fn remove_policies(&mut self) {
+        let tenant = Tenant::default_tenant();
+        let (txn, _) = self.state().plan_policy_removal(&tenant).expect("a policy");
+        self.engine.commit(&txn).unwrap();
+        self.settle();
+        assert_eq!(self.state().plan_policy_removal(&tenant), None);
+    }
+
     pub fn state(&self) -> &State {
         &self.controllers[0].state
     }

@@ -352,3 +352,29 @@ fn policy_deleted_while_the_store_was_lost_ends() {
     assert_eq!(state.keep, None);
     assert_eq!(view(&world, 0, "class").state, PolicyState::Default);
 }
+
+#[test]
+fn relays_and_edges_learn_of_a_removed_tenants_policy_before_it_is_deleted() {
+    let (mut world, relays, edge, ids) = led_groups();
+    request(&mut world, "class", Some(messages(10)));
+    request(&mut world, "unopened", Some(messages(10)));
+    let before = policies_sent(&world, 0, relays[0]);
+    world.remove_policies();
+    reconcile(&mut world);
+    let stored = |world: &World| {
+        let keys = world.keys().into_iter();
+        keys.filter(|key| key.ends_with("/policy")).count()
+    };
+    let after = policies_sent(&world, 0, relays[0]);
+    assert_eq!(after[0].keep, Some(Default::default()));
+    assert!(after[0].word > before[0].word);
+    assert_eq!(world.room_sent(edge, "class").unwrap().keep, after[0].keep);
+    assert_eq!(stored(&world), 1);
+
+    let applied = in_effect(&world, "class", Some(LIMITS));
+    report(&mut world, 0, relays[0], &ids, applied);
+    world.controllers[0].state.delete_reset_policies();
+    world.controllers[0].drain();
+    world.settle();
+    assert_eq!(stored(&world), 0);
+}

@@ -210,3 +210,47 @@ fn the_log_moves_before_messages_are_bound() {
         before = moved;
     }
 }
+
+#[test]
+fn a_removed_tenants_residency_confines_a_log_until_its_room_is_gone() {
+    for is_inherited in [false, true] {
+        let mut backbone = Backbone::new();
+        let (edge, tenant) = (backbone.conns["hk-edge-1"], Tenant::default_tenant());
+        backbone.confine(b"HK");
+        let own = key::Key::Policy(room("class")).to_string();
+        let tenant_key = key::Key::Platform(key::PlatformKey::Tenant(tenant.clone())).to_string();
+        let commit = |world: &mut World, writes| {
+            let compares = Vec::new();
+            world.engine.commit(&Txn { compares, writes }).unwrap();
+            world.settle();
+        };
+        if is_inherited {
+            let stored = backbone.world.engine.read(&own, None).unwrap();
+            let default = controls::resource::Tenant {
+                policy: store::decode(&stored.entries[0].value),
+                ..Default::default()
+            };
+            let put = Write::put(tenant_key.clone(), store::encode(&default));
+            commit(&mut backbone.world, vec![put, Write::Delete(own.clone())]);
+        }
+        backbone.world.watch(edge, "class");
+        backbone.world.settle();
+        backbone.lead();
+
+        backbone.world.remove_policies();
+        commit(&mut backbone.world, vec![Write::Delete(tenant_key)]);
+        let conns: Vec<Conn> = backbone.conns.values().copied().collect();
+        backbone.world.advance_with_heartbeats(&conns, 61);
+        let terms = backbone.message_terms("hk-edge-1");
+        assert!(terms.binds_all && terms.residency == [*b"HK"], "{terms:?}");
+        let world = &mut backbone.world;
+        assert_eq!(world.state().orphaned_room(&tenant), Some(room("class")));
+
+        world.receive(edge, NodeMessage::Unwatch(room("class")));
+        // One sweep deletes the idle room, and the next its policy.
+        world.advance(Duration::from_secs(3_600));
+        world.advance(Duration::from_secs(60));
+        assert_eq!(world.state().orphaned_room(&tenant), None);
+        assert!(!world.keys().iter().any(|key| own.ends_with(key)));
+    }
+}
