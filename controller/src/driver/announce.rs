@@ -22,11 +22,8 @@ pub async fn keep(store: &dyn Store, id: &NodeId, url: &str) {
             features: features::announced(),
             version: Some(env!("CARGO_PKG_VERSION").into()),
         };
-        let write = Write::Put {
-            key: Key::Controller(id.clone()).to_string(),
-            value: longspan_store::encode(&resource),
-            lease: None,
-        };
+        let key = Key::Controller(id.clone()).to_string();
+        let write = Write::put(key, longspan_store::encode(&resource));
         let txn = Txn {
             compares: Vec::new(),
             writes: vec![write],

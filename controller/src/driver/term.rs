@@ -20,7 +20,7 @@ use longspan_task::essential;
 use tokio::{
     sync::{Semaphore, oneshot},
     task::JoinSet,
-    time::Instant,
+    time::{Instant, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -184,7 +184,7 @@ impl Term<'_> {
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return,
-                recovered = optional(&mut self.recovery), if has_router => {
+                recovered = optional(self.recovery.as_mut()), if has_router => {
                     self.recovery = None;
                     match recovered {
                         Some(elected) => {
@@ -196,7 +196,7 @@ impl Term<'_> {
                     }
                 }
                 // Before everything that may come without a pause.
-                (at, result) = next_renewal(&mut self.renewals) => self.election_renewed(at, result),
+                (at, result) = optional(self.renewals.as_mut().map(Renewals::next)) => self.election_renewed(at, result),
                 Some(computed) = self.computing.join_next() => match computed {
                     Ok(computation) => self.computed(computation),
                     Err(failed) if failed.is_panic() => std::panic::resume_unwind(failed.into_panic()),
@@ -221,7 +221,7 @@ impl Term<'_> {
                     }
                     Err(why) => tracing::warn!(%why, "cannot write audit record; dropping it"),
                 },
-                batch = next_batch(&mut self.watch), if has_router => match batch {
+                batch = optional(self.watch.as_mut().map(Watch::next)), if has_router => match batch {
                     Ok(batch) => {
                         let revision = batch.revision;
                         self.input(Input::StoreChanged(batch));
@@ -234,7 +234,7 @@ impl Term<'_> {
                     Some(message) => self.message(message),
                     None => return,
                 },
-                () = sleep_until(timeout) => {
+                () = optional(timeout.map(sleep_until)) => {
                     let now = self.now();
                     self.state.handle_timeout(now);
                 }
@@ -474,30 +474,9 @@ async fn compact(store: &dyn Store, history: Duration) -> Infallible {
 }
 
 /// Waits forever if there is no future.
-async fn optional<T>(future: &mut Option<BoxFuture<'static, T>>) -> T {
+async fn optional<F: Future>(future: Option<F>) -> F::Output {
     match future {
         Some(future) => future.await,
-        None => std::future::pending().await,
-    }
-}
-
-async fn next_renewal(renewals: &mut Option<Renewals>) -> (Instant, Result<(), Error>) {
-    match renewals {
-        Some(renewals) => renewals.next().await,
-        None => std::future::pending().await,
-    }
-}
-
-async fn next_batch(watch: &mut Option<Watch>) -> Result<longspan_store::Batch, Error> {
-    match watch {
-        Some(watch) => watch.next().await,
-        None => std::future::pending().await,
-    }
-}
-
-async fn sleep_until(at: Option<Instant>) {
-    match at {
-        Some(at) => tokio::time::sleep_until(at).await,
         None => std::future::pending().await,
     }
 }

@@ -88,14 +88,8 @@ impl Service {
         let room = parse::room("control", &request.tenant, &request.room);
         let room = room.map_err(|why| rejected("bad_message", &why))?;
         let name = room.clone();
-        let serves = self
-            .handle
-            .backbone
-            .inspect(move |state| state.serves(&edge, request.session, &name));
-        if !serves
-            .await
-            .map_err(|why| Status::unavailable(why.to_string()))?
-        {
+        let serves = self.inspect(move |state| state.serves(&edge, request.session, &name));
+        if !serves.await? {
             return Err(Status::permission_denied(format!(
                 "this edge does not serve {room}"
             )));

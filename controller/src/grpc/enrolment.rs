@@ -13,7 +13,7 @@ use longspan_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{certificate, services};
+use super::{certificate, parse::at_most, services};
 use crate::driver::Handle;
 use longspan_clock::unix_ms;
 use longspan_core::state::State;
@@ -178,12 +178,7 @@ fn settings(enrolment: &enrolment::Shared) -> Result<&Arc<Enrolment>, Status> {
 fn parse(request: EnrolRequest, address: &str) -> Result<enrolment::Request, String> {
     let token = request.token.parse().map_err(|error| format!("{error}"))?;
     let name = (!request.node.is_empty()).then(|| NodeId::new(&request.node));
-    if request.hosts.len() > MAX_HOSTS {
-        return Err(format!(
-            "{} hosts; the limit is {MAX_HOSTS}",
-            request.hosts.len()
-        ));
-    }
+    at_most("hosts", request.hosts.len(), "hosts", MAX_HOSTS)?;
     Ok(enrolment::Request {
         token,
         certificate_request: request.certificate_request.to_vec(),

@@ -48,8 +48,11 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The services of the leader.
 fn services(handle: &Handle) -> Result<Arc<Services>, Status> {
     check_leading(handle)?;
-    let services = handle.services();
-    services.ok_or_else(|| Status::unavailable("this controller is no longer the leader"))
+    handle.services().ok_or_else(deposed)
+}
+
+fn deposed() -> Status {
+    Status::unavailable("this controller is no longer the leader")
 }
 
 /// The service.
@@ -84,11 +87,7 @@ impl Service {
         message: impl FnOnce(oneshot::Sender<T>) -> Message,
     ) -> Result<T, Status> {
         check_leading(&self.handle)?;
-        let not_leading = || Status::unavailable("this controller is no longer the leader");
-        let (reply, answer) = oneshot::channel();
-        let sent = self.handle.messages.send(message(reply)).await;
-        sent.map_err(|_| not_leading())?;
-        answer.await.map_err(|_| not_leading())
+        self.handle.request(message).await.ok_or_else(deposed)
     }
 }
 
@@ -370,7 +369,7 @@ impl Stream for Pushes {
                 }
                 Ok(why @ SessionEnd::Slow(_)) => Status::resource_exhausted(why.to_string()),
                 Ok(why @ SessionEnd::Closed(_)) => Status::aborted(why.to_string()),
-                Err(_) => Status::unavailable("this controller is no longer the leader"),
+                Err(_) => deposed(),
             };
             return Poll::Ready(Some(Err(status)));
         }

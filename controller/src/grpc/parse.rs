@@ -71,12 +71,12 @@ pub fn join(join: control::Join) -> Parsed<Join> {
             ));
         }
     };
-    if node.quic_addresses.len() > MAX_ADDRESSES {
-        return Err(format!(
-            "join.node.quic_addresses: {} addresses; the limit is {MAX_ADDRESSES}",
-            node.quic_addresses.len()
-        ));
-    }
+    at_most(
+        "join.node.quic_addresses",
+        node.quic_addresses.len(),
+        "addresses",
+        MAX_ADDRESSES,
+    )?;
     for address in &node.quic_addresses {
         let parsed: Result<SocketAddr, _> = address.parse();
         parsed
@@ -97,18 +97,6 @@ pub fn join(join: control::Join) -> Parsed<Join> {
             held: Version::default(),
         }),
     });
-    if join.streams.len() > MAX_STREAMS {
-        return Err(format!(
-            "join.streams: {} streams; the limit is {MAX_STREAMS}",
-            join.streams.len()
-        ));
-    }
-    if join.groups.len() > MAX_GROUPS {
-        return Err(format!(
-            "join.groups: {} groups; the limit is {MAX_GROUPS}",
-            join.groups.len()
-        ));
-    }
     Ok(Join {
         node: resource::Node {
             id: name("join.node.id", &node.id)?,
@@ -133,18 +121,10 @@ pub fn join(join: control::Join) -> Parsed<Join> {
         held: held
             .transpose()
             .map_err(|why| format!("join.held: {why}"))?,
-        streams: join
-            .streams
-            .into_iter()
-            .map(held_stream)
-            .collect::<Parsed<_>>()?,
+        streams: list("join.streams", join.streams, MAX_STREAMS, held_stream)?,
         carries: join.carries,
         disk: join.disk,
-        groups: join
-            .groups
-            .into_iter()
-            .map(held_group)
-            .collect::<Parsed<_>>()?,
+        groups: list("join.groups", join.groups, MAX_GROUPS, held_group)?,
         caller: Caller::default(),
         session: join.session,
         highest: Generation(join.highest_generation),
@@ -161,13 +141,7 @@ pub fn message(message: FromNode, max_links: usize) -> Parsed<NodeMessage> {
     Ok(match message.message.ok_or("empty message")? {
         M::Join(_) => return Err("duplicate join message".into()),
         M::Heartbeat(_) => NodeMessage::Heartbeat,
-        M::Links(links) => {
-            let count = links.links.len();
-            if count > max_links {
-                return Err(format!("links: {count} reports; the limit is {max_links}"));
-            }
-            NodeMessage::Links(links.links.into_iter().map(link).collect::<Parsed<_>>()?)
-        }
+        M::Links(links) => NodeMessage::Links(list("links", links.links, max_links, link)?),
         M::TableAck(ack) => NodeMessage::Ack(version("table_ack.version", ack.version)?),
         M::TableNack(mut nack) => {
             let end = nack.reason.floor_char_boundary(MAX_REASON);
@@ -188,30 +162,14 @@ pub fn message(message: FromNode, max_links: usize) -> Parsed<NodeMessage> {
             NodeMessage::Unwatch(room("unwatch_room", &watch.tenant, &watch.room)?)
         }
         M::Status(status) => {
-            let count = status.groups.len();
-            if count > MAX_GROUPS {
-                return Err(format!(
-                    "status.groups: {count} groups; the limit is {MAX_GROUPS}"
-                ));
-            }
-            let groups = status.groups.into_iter().map(group_status);
-            let groups = groups.collect::<Parsed<_>>()?;
-            let count = status.moves.len();
-            if count > MAX_MOVES {
-                return Err(format!(
-                    "status.moves: {count} moves; the limit is {MAX_MOVES}"
-                ));
-            }
-            let moves = status.moves.into_iter().map(move_report);
-            let moves = moves.collect::<Parsed<_>>()?;
-            let count = status.policies.len();
-            if count > MAX_POLICIES {
-                return Err(format!(
-                    "status.policies: {count} policies; the limit is {MAX_POLICIES}"
-                ));
-            }
-            let policies = status.policies.iter().map(policy_report);
-            let policies = policies.collect::<Parsed<_>>()?;
+            let groups = list("status.groups", status.groups, MAX_GROUPS, group_status)?;
+            let moves = list("status.moves", status.moves, MAX_MOVES, move_report)?;
+            let policies = list(
+                "status.policies",
+                status.policies,
+                MAX_POLICIES,
+                policy_report,
+            )?;
             let status = NodeStatus {
                 subscriptions: status.subscriptions,
                 tracks: status.tracks,
@@ -230,12 +188,8 @@ pub fn message(message: FromNode, max_links: usize) -> Parsed<NodeMessage> {
         }
         M::Answer(answer) => NodeMessage::Answer(answer),
         M::Traced(traced) => {
-            let count = traced.tracks.len();
-            if count > MAX_TRACED {
-                return Err(format!("traced: {count} tracks; the limit is {MAX_TRACED}"));
-            }
-            let tracks = traced.tracks.into_iter().map(traced_track);
-            NodeMessage::Traced(traced.id, tracks.collect::<Parsed<_>>()?)
+            let tracks = list("traced.tracks", traced.tracks, MAX_TRACED, traced_track)?;
+            NodeMessage::Traced(traced.id, tracks)
         }
     })
 }
@@ -253,12 +207,7 @@ fn edge_load(load: control::EdgeLoad) -> EdgeLoad {
 }
 
 fn nets(nets: Vec<control::NodeNet>) -> Parsed<Vec<NodeNet>> {
-    if nets.len() > MAX_NETS {
-        let count = nets.len();
-        return Err(format!(
-            "join.node.nets: {count} nets; the limit is {MAX_NETS}"
-        ));
-    }
+    at_most("join.node.nets", nets.len(), "nets", MAX_NETS)?;
     let mut parsed: Vec<NodeNet> = Vec::new();
     for control::NodeNet {
         net,
@@ -270,12 +219,8 @@ fn nets(nets: Vec<control::NodeNet>) -> Parsed<Vec<NodeNet>> {
         if parsed.iter().any(|known| known.net == net) {
             return Err(format!("join.node.nets: {net} is listed twice"));
         }
-        if addresses.len() > MAX_ADDRESSES {
-            let count = addresses.len();
-            return Err(format!(
-                "join.node.nets: {count} addresses on {net}; the limit is {MAX_ADDRESSES}"
-            ));
-        }
+        let what = format!("addresses on {net}");
+        at_most("join.node.nets", addresses.len(), &what, MAX_ADDRESSES)?;
         if let Some(address) = addresses.iter().find(|address| !is_address(address)) {
             let address = printable(address, MAX_TEXT);
             return Err(format!(
@@ -335,12 +280,6 @@ fn held_group(held: control::PlacementGroup) -> Parsed<HeldGroup> {
         return Err(format!("join.groups: group {id} has no members"));
     }
     numbers("join.groups.born", &held.born)?;
-    let count = held.members.len().max(held.leaving.len());
-    if count > MAX_MEMBERS {
-        return Err(format!(
-            "join.groups: {count} members of group {id}; the limit is {MAX_MEMBERS}"
-        ));
-    }
     let member = |member: control::GroupMember| {
         Ok(resource::Member {
             number: member.number,
@@ -348,16 +287,8 @@ fn held_group(held: control::PlacementGroup) -> Parsed<HeldGroup> {
             disk: member.disk,
         })
     };
-    let members: Vec<resource::Member> = held
-        .members
-        .into_iter()
-        .map(member)
-        .collect::<Parsed<_>>()?;
-    let leaving: Vec<resource::Member> = held
-        .leaving
-        .into_iter()
-        .map(member)
-        .collect::<Parsed<_>>()?;
+    let members = list("join.groups.members", held.members, MAX_MEMBERS, member)?;
+    let leaving = list("join.groups.leaving", held.leaving, MAX_MEMBERS, member)?;
     let all: Vec<u64> = members.iter().chain(&leaving).map(|m| m.number).collect();
     numbers("join.groups.members.number", &all)?;
     Ok(HeldGroup {
@@ -390,7 +321,7 @@ fn group_status(mut status: control::GroupStatus) -> Parsed<GroupStatus> {
     })
 }
 
-fn policy_report(policy: &control::PolicyStatus) -> Parsed<PolicyReport> {
+fn policy_report(policy: control::PolicyStatus) -> Parsed<PolicyReport> {
     Ok(PolicyReport {
         room: room("status.policies", &policy.tenant, &policy.room)?,
         group: group_id("status.policies.group", policy.group)?,
@@ -436,11 +367,7 @@ fn group_id(field: &str, id: u64) -> Parsed<Generation> {
 
 /// Checks the numbers of members: not too many, none of them 0, none twice.
 fn numbers(field: &str, numbers: &[u64]) -> Parsed<()> {
-    const MOST: usize = 2 * MAX_MEMBERS;
-    if numbers.len() > MOST {
-        let count = numbers.len();
-        return Err(format!("{field}: {count} numbers; the limit is {MOST}"));
-    }
+    at_most(field, numbers.len(), "numbers", 2 * MAX_MEMBERS)?;
     let mut sorted = numbers.to_vec();
     sorted.sort_unstable();
     if let Some(number) = sorted.iter().find(|n| **n == 0 || **n >= MAX_COUNTER) {
@@ -453,12 +380,7 @@ fn numbers(field: &str, numbers: &[u64]) -> Parsed<()> {
 }
 
 fn traced_track(track: control::TracedTrack) -> Parsed<TracedTrack> {
-    if track.chain.len() > MAX_CHAIN {
-        let nodes = track.chain.len();
-        return Err(format!(
-            "traced.chain: {nodes} nodes; the limit is {MAX_CHAIN}"
-        ));
-    }
+    at_most("traced.chain", track.chain.len(), "nodes", MAX_CHAIN)?;
     let chain = track.chain.iter().map(|node| name("traced.chain", node));
     Ok(TracedTrack {
         stream: name("traced.stream", &track.stream)?,
@@ -470,13 +392,7 @@ fn traced_track(track: control::TracedTrack) -> Parsed<TracedTrack> {
 }
 
 fn identity(identity: &str) -> Parsed<()> {
-    let len = identity.len();
-    match len <= MAX_IDENTITY {
-        true => Ok(()),
-        false => Err(format!(
-            "identity is {len} bytes long; the limit is {MAX_IDENTITY}"
-        )),
-    }
+    at_most("identity", identity.len(), "bytes", MAX_IDENTITY)
 }
 
 pub fn claim(claim: control::ClaimRequest) -> Parsed<Claim> {
@@ -496,6 +412,25 @@ pub fn release(release: &control::ReleaseRequest) -> Parsed<(RoomName, Stream)> 
     Ok((room, name("stream", &release.stream)?))
 }
 
+pub fn at_most(field: &str, count: usize, what: &str, limit: usize) -> Parsed<()> {
+    match count <= limit {
+        true => Ok(()),
+        false => Err(format!("{field}: {count} {what}; the limit is {limit}")),
+    }
+}
+
+/// Parses a list of at most `limit` items, which the last part of `field` names.
+fn list<T, U>(
+    field: &str,
+    items: Vec<T>,
+    limit: usize,
+    parse: impl Fn(T) -> Parsed<U>,
+) -> Parsed<Vec<U>> {
+    let what = field.rsplit('.').next().unwrap_or(field);
+    at_most(field, items.len(), what, limit)?;
+    items.into_iter().map(parse).collect()
+}
+
 fn name<T: std::str::FromStr<Err = longspan_proto::ids::NameError>>(
     field: &str,
     value: &str,
@@ -504,21 +439,11 @@ fn name<T: std::str::FromStr<Err = longspan_proto::ids::NameError>>(
 }
 
 fn text(field: &str, value: String) -> Parsed<String> {
-    match value.len() {
-        0..=MAX_TEXT => Ok(value),
-        len => Err(format!(
-            "{field} is {len} bytes long; the limit is {MAX_TEXT}"
-        )),
-    }
+    at_most(field, value.len(), "bytes", MAX_TEXT).map(|()| value)
 }
 
 fn attached(field: &str, relays: &[String]) -> Parsed<Vec<NodeId>> {
-    if relays.len() > MAX_ATTACHED {
-        return Err(format!(
-            "{field}: {} relays; the limit is {MAX_ATTACHED}",
-            relays.len()
-        ));
-    }
+    at_most(field, relays.len(), "relays", MAX_ATTACHED)?;
     relays.iter().map(|relay| name(field, relay)).collect()
 }
 

@@ -102,6 +102,10 @@ pub fn within<T: PartialOrd + Display>(
     )))
 }
 
+pub fn check_identity(identity: &str) -> Result<(), Failure> {
+    within("the length of identity", identity.len(), 1..=MAX_IDENTITY).map(drop)
+}
+
 pub fn seconds(name: &str, value: f64, min: Duration, max: Duration) -> Result<Duration, Failure> {
     within(name, value, min.as_secs_f64()..=max.as_secs_f64()).map(Duration::from_secs_f64)
 }

@@ -7,6 +7,7 @@ mod audit;
 mod auth;
 mod author;
 mod cdns;
+mod csv;
 mod diagnosis;
 mod discovery;
 mod events;

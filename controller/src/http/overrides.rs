@@ -110,15 +110,8 @@ async fn node(app: &Call, node: &ScopePath, action: OverrideAction, body: NodeRe
         Scope::Node(id) => Target::Node(id),
         Scope::Region(region) => Target::Region(region),
     };
-    let mut request = request(
-        app,
-        target,
-        action,
-        body.reason,
-        body.owner,
-        body.ttl_s,
-        body.dry_run,
-    )?;
+    let author = author(app, body.reason, body.owner, body.dry_run)?;
+    let mut request = request(target, action, author, body.ttl_s)?;
     request.force = body.force;
     submit(app, request, body.dry_run).await
 }
@@ -207,15 +200,8 @@ async fn link(
     if !matches!(target, Target::Price(_)) && body.price.is_some() {
         return Err(Failure::bad("price only applies to the price operation"));
     }
-    let mut request = request(
-        app,
-        target,
-        action,
-        body.reason,
-        body.owner,
-        body.ttl_s,
-        body.dry_run,
-    )?;
+    let author = author(app, body.reason, body.owner, body.dry_run)?;
+    let mut request = request(target, action, author, body.ttl_s)?;
     request.both = body.both;
     submit(app, request, body.dry_run).await
 }
@@ -239,32 +225,28 @@ pub async fn unpin_route(app: Call, Body(body): Body<PinRequest>) -> Outcome {
 
 async fn route(app: &Call, action: OverrideAction, body: PinRequest) -> Outcome {
     let target = Target::Pin(parsed(&body.from)?, parsed(&body.to)?);
-    let request = request(
-        app,
-        target,
-        action,
-        body.reason,
-        body.owner,
-        body.ttl_s,
-        body.dry_run,
-    )?;
+    let author = author(app, body.reason, body.owner, body.dry_run)?;
+    let request = request(target, action, author, body.ttl_s)?;
     submit(app, request, body.dry_run).await
 }
 
-fn request(
+/// A dry run is not audited, so it needs no reason.
+fn author(
     app: &Call,
-    target: Target,
-    action: OverrideAction,
     reason: Option<String>,
     owner: Option<String>,
-    ttl_s: Option<f64>,
     dry_run: bool,
+) -> Result<(String, String), Failure> {
+    let default = if dry_run { "preview" } else { "" };
+    app.reason_and_owner(reason.as_deref().unwrap_or(default), owner.as_deref())
+}
+
+fn request(
+    target: Target,
+    action: OverrideAction,
+    (reason, owner): (String, String),
+    ttl_s: Option<f64>,
 ) -> Result<OverrideRequest, Failure> {
-    // A dry run is not audited, so it needs no reason.
-    let reason = reason
-        .as_deref()
-        .unwrap_or(if dry_run { "preview" } else { "" });
-    let (reason, owner) = app.reason_and_owner(reason, owner.as_deref())?;
     if ttl_s.is_some() && !matches!(action, Set(_)) {
         return Err(Failure::bad("ttl_s only applies when setting an override"));
     }

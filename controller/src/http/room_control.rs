@@ -13,7 +13,7 @@ use longspan_proto::ids::{RoomName, Stream};
 use super::{
     Failure, Reply,
     auth::Call,
-    input::{Body, MAX_IDENTITY, NamedRoom, Path, parsed, seconds, within},
+    input::{Body, MAX_IDENTITY, NamedRoom, Path, check_identity, parsed, seconds, within},
     page::Paging,
     rooms::{policy_change, view_room},
 };
@@ -280,11 +280,7 @@ async fn moderate(
     moderation: Moderation,
     author: Author,
 ) -> Reply<Applied> {
-    within(
-        "the length of identity",
-        path.identity.len(),
-        1..=MAX_IDENTITY,
-    )?;
+    check_identity(&path.identity)?;
     // A misspelt room or a forgotten tenant must not look like a success. A ban may outlast its room.
     if !matches!(moderation, Moderation::Unban) {
         view_room(app, room.clone()).await?;

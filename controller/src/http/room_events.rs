@@ -1,10 +1,6 @@
 //! Webhooks, and a room's events and attendance.
 
-use axum::{
-    Json,
-    http::header,
-    response::{IntoResponse, Response},
-};
+use axum::{Json, response::Response};
 use longspan_api::{
     Attendance, AttendanceQuery, PageQuery, RoomEvents, RoomPath, SequenceQuery, TenantFilter,
     TenantQuery, Webhook, WebhookPath, WebhookRequest,
@@ -13,6 +9,7 @@ use longspan_api::{
 use super::{
     Failure, Reply,
     auth::Call,
+    csv::{respond, text_cell},
     input::{Body, NamedRoom, Path, Query},
     page::Paging,
 };
@@ -100,17 +97,13 @@ pub async fn get_attendance(
     NamedRoom(room): NamedRoom,
     Query(query): Query<AttendanceQuery>,
 ) -> Result<Response, Failure> {
-    let is_csv = match query.format.as_deref() {
-        None | Some("json") => false,
-        Some("csv") => true,
-        Some(_) => return Err(Failure::bad("format must be json or csv")),
-    };
-    let attendance = app.services()?.logs.attendance(&room).await?;
-    let csv_type = [(header::CONTENT_TYPE, "text/csv; charset=utf-8")];
-    Ok(match is_csv {
-        true => (csv_type, csv(&attendance)).into_response(),
-        false => Json(attendance).into_response(),
-    })
+    let services = app.services()?;
+    respond(
+        query.format.as_deref(),
+        services.logs.attendance(&room),
+        csv,
+    )
+    .await
 }
 
 /// RFC 4180.
@@ -128,38 +121,4 @@ fn csv(attendance: &Attendance) -> String {
         csv.extend([&cells.join(","), "\r\n"]);
     }
     csv
-}
-
-/// Unless a text begins with a letter, a spreadsheet may take it for a formula or a number. An apostrophe prevents that.
-/// One also follows each character at which a spreadsheet with other settings would begin a new cell.
-pub fn text_cell(text: &str) -> String {
-    let (mut cell, mut may_begin_cell) = (String::from('"'), true);
-    for c in text.chars() {
-        if may_begin_cell && !c.is_alphabetic() {
-            cell.push('\'');
-        }
-        cell.extend([c].into_iter().chain((c == '"').then_some('"')));
-        may_begin_cell = matches!(c, ';' | '\t' | '\r' | '\n');
-    }
-    cell + "\""
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_stay_text_in_a_spreadsheet() {
-        for (name, cell) in [
-            ("", r#""""#),
-            ("安娜", r#""安娜""#),
-            (r#"Lee, "Bo""#, r#""Lee, ""Bo""""#),
-            ("=1+1", r#""'=1+1""#),
-            (" @A1", r#""' @A1""#),
-            ("007", r#""'007""#),
-            ("a;=1+1", r#""a;'=1+1""#),
-        ] {
-            assert_eq!(text_cell(name), cell);
-        }
-    }
 }

@@ -15,7 +15,7 @@ use longspan_proto::{
 use super::{
     Failure, Reply,
     auth::Call,
-    input::{Body, MAX_IDENTITY, Path, parsed, seconds, within},
+    input::{Body, Path, check_identity, parsed, seconds},
     page::Paging,
 };
 use longspan_clock::unix_ms;
@@ -38,11 +38,7 @@ pub async fn create_stream_key(
         let message = format!("invalid stream {stream}: names that start with @ are reserved");
         return Err(Failure::bad(message));
     }
-    within(
-        "the length of identity",
-        body.identity.len(),
-        1..=MAX_IDENTITY,
-    )?;
+    check_identity(&body.identity)?;
     let ttl = body.ttl_s.map(|s| seconds("ttl_s", s, MIN_TTL, MAX_TTL));
     let ttl = ttl.transpose()?;
 

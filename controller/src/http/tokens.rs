@@ -141,11 +141,7 @@ async fn kind(app: &Call, role: Role, body: &JoinTokenRequest) -> Result<Kind, F
         }
         Some(tenant) => parsed(tenant)?,
     };
-    if body.serves.len() > MAX_SERVES {
-        let count = body.serves.len();
-        let message = format!("serves has {count} entries; the limit is {MAX_SERVES}");
-        return Err(Failure::bad(message));
-    }
+    within("the length of serves", body.serves.len(), 0..=MAX_SERVES)?;
     let serves = body.serves.iter().map(|text| {
         let address = text.parse::<IpAddr>().map(IpNet::from);
         match text.parse::<IpNet>().or(address) {

@@ -1,18 +1,14 @@
 //! Usage reports: `/api/v1/usage`.
 
-use axum::{
-    Json,
-    http::header,
-    response::{IntoResponse, Response},
-};
+use axum::response::Response;
 use longspan_api::{UsageGrouping, UsageReport, UsageReportQuery};
 use longspan_proto::time::Utc;
 
 use super::{
     Failure,
     auth::{Call, forbidden},
+    csv::{respond, text_cell},
     input::Query,
-    room_events::text_cell,
 };
 
 /// Get the usage of tenants, rooms, links or networks
@@ -26,11 +22,6 @@ pub async fn get_usage(
     Query(query): Query<UsageReportQuery>,
 ) -> Result<Response, Failure> {
     let tenant = app.tenant_filter(query.tenant.as_deref())?;
-    let is_csv = match query.format.as_deref() {
-        None | Some("json") => false,
-        Some("csv") => true,
-        Some(_) => return Err(Failure::bad("format must be json or csv")),
-    };
     let by = match query.by.as_deref().unwrap_or("tenant").into() {
         UsageGrouping::Other(_) => {
             return Err(Failure::bad("by must be tenant, room, link or net"));
@@ -46,15 +37,8 @@ pub async fn get_usage(
         by => by,
     };
     let (services, period) = (app.services()?, (query.from_ms, query.to_ms));
-    let report = services
-        .metering
-        .usage_report(period, by, tenant.as_ref())
-        .await?;
-    let csv_type = [(header::CONTENT_TYPE, "text/csv; charset=utf-8")];
-    Ok(match is_csv {
-        true => (csv_type, csv(&report)).into_response(),
-        false => Json(report).into_response(),
-    })
+    let report = services.metering.usage_report(period, by, tenant.as_ref());
+    respond(query.format.as_deref(), report, csv).await
 }
 
 /// RFC 4180, with the same columns for all groupings.

@@ -9,9 +9,9 @@ use longspan_proto::{
 };
 use serde::{Deserialize, Serialize};
 
-use longspan_store::{Limit, Resource, decode};
+use longspan_store::{Limit, Resource};
 
-use super::{State, key};
+use super::{State, key, mirror::set_entry};
 
 /// A tenant, or one of its rooms.
 pub type Scope = (Tenant, Option<Room>);
@@ -44,19 +44,13 @@ impl Resource for Cdn {
 
 impl State {
     /// A resource was written, or deleted.
-    pub(super) fn cdn_stored(&mut self, scope: Scope, value: Option<&str>) {
-        let cdn = value.and_then(decode);
-        if self.controls.cdns.get(&scope) == cdn.as_ref() {
+    pub(super) fn cdn_stored(&mut self, scope: Scope, cdn: Option<Cdn>) {
+        if !set_entry(&mut self.controls.cdns, scope.clone(), cdn) {
             return;
         }
         let rooms = self.rooms_of(&scope.0).map(|(name, _)| name.clone());
         let rooms = rooms.filter(|name| scope.1.as_ref().is_none_or(|it| *it == name.room));
-        let rooms: Vec<_> = rooms.collect();
-        match cdn {
-            Some(cdn) => self.controls.cdns.insert(scope, cdn),
-            None => self.controls.cdns.remove(&scope),
-        };
-        for name in rooms {
+        for name in rooms.collect::<Vec<_>>() {
             self.notify_room(&name);
         }
     }

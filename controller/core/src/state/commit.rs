@@ -54,6 +54,27 @@ impl State {
         self.call(Purpose::Change(Box::new(pending)), call);
     }
 
+    /// Commits what no operator has requested and the audit log omits.
+    pub(super) fn commit_unaudited(
+        &mut self,
+        initiator: Initiator,
+        resources: Vec<(Key, Option<String>)>,
+    ) {
+        self.commit(Change {
+            initiator,
+            resources,
+            condition: None,
+            event: None,
+            audit_actor: None,
+        });
+    }
+
+    /// Refuses an operator's change while the store is lost.
+    pub(super) fn check_store(&self) -> Result<(), RequestError> {
+        let why = self.store_refuses("nothing can be changed now");
+        why.map_or(Ok(()), |why| Err(RequestError::Unavailable(why)))
+    }
+
     /// The condition that a resource is as this controller knows it.
     pub(super) fn unchanged(&self, key: &Key) -> Compare {
         let stored = self.mirror.get(key);

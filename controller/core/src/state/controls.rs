@@ -13,12 +13,7 @@ use longspan_proto::{
 use longspan_store::decode;
 use longspan_topology::policy::Mode;
 
-use super::{
-    ClaimError, Now, State,
-    cdns::Cdns,
-    key::{Key, PlatformKey},
-    rooms::Room,
-};
+use super::{ClaimError, Now, State, cdns::Cdns, key::PlatformKey, mirror::set_entry, rooms::Room};
 
 /// The parsed resources.
 #[derive(Debug, Default)]
@@ -45,22 +40,13 @@ pub struct CountedRoom {
     pub has_sessions: bool,
 }
 
-fn set<K: Ord, V: PartialEq>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) -> bool {
-    let is_changed = map.get(&key) != value.as_ref();
-    match value {
-        Some(value) => map.insert(key, value),
-        None => map.remove(&key),
-    };
-    is_changed
-}
-
 impl State {
     /// A resource was written, or deleted.
     pub(super) fn platform_stored(&mut self, now: Now, key: PlatformKey, value: Option<&str>) {
         let controls = &mut self.controls;
         match key {
             PlatformKey::Tenant(tenant) => {
-                if set(
+                if set_entry(
                     &mut controls.tenants,
                     tenant.clone(),
                     value.and_then(decode),
@@ -74,7 +60,7 @@ impl State {
             }
             PlatformKey::Control(name) => {
                 let was_closed = self.is_closed(&name);
-                if set(
+                if set_entry(
                     &mut self.controls.rooms,
                     name.clone(),
                     value.and_then(decode),
@@ -89,7 +75,7 @@ impl State {
             }
             PlatformKey::Restriction((name, hash)) => {
                 let of_room = controls.restrictions.entry(name.clone()).or_default();
-                let is_changed = set(of_room, hash, value.and_then(decode));
+                let is_changed = set_entry(of_room, hash, value.and_then(decode));
                 if of_room.is_empty() {
                     controls.restrictions.remove(&name);
                 }
@@ -98,29 +84,7 @@ impl State {
                 }
             }
             PlatformKey::Tariff(net) => self.tariff_stored(now, net, value.and_then(decode)),
-            PlatformKey::Cdn(scope) => self.cdn_stored(scope, value),
-        }
-    }
-
-    /// Forgets the resources that were deleted while the store was lost.
-    pub(super) fn forget_deleted_controls(&mut self, now: Now) {
-        let Controls {
-            tenants,
-            rooms,
-            cdns,
-            restrictions,
-        } = &self.controls;
-        let restrictions = restrictions.iter().flat_map(|(room, all)| {
-            let hashes = all.keys().cloned();
-            hashes.map(|hash| PlatformKey::Restriction((room.clone(), hash)))
-        });
-        let known = (tenants.keys().cloned().map(PlatformKey::Tenant))
-            .chain(rooms.keys().cloned().map(PlatformKey::Control))
-            .chain(cdns.keys().cloned().map(PlatformKey::Cdn))
-            .chain(restrictions);
-        let deleted = known.filter(|key| !self.mirror.contains_key(&Key::Platform(key.clone())));
-        for key in deleted.collect::<Vec<_>>() {
-            self.platform_stored(now, key, None);
+            PlatformKey::Cdn(scope) => self.cdn_stored(scope, value.and_then(decode)),
         }
     }
 

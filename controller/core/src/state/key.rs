@@ -258,9 +258,8 @@ impl Key {
 /// The key in the store.
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let room = |f: &mut fmt::Formatter<'_>, room: &RoomName| {
-            write!(f, "{ROOT}tenants/{}/rooms/{}", room.tenant, room.room)
-        };
+        let room =
+            |RoomName { tenant, room }: &RoomName| format!("{ROOT}tenants/{tenant}/rooms/{room}");
         let of_link = |f: &mut fmt::Formatter<'_>, link: &Link, kind: &str| {
             let net = link.net.as_ref().map_or(ALL_NETS, Net::as_str);
             let Link { from, to, .. } = link;
@@ -272,19 +271,10 @@ impl fmt::Display for Key {
             Key::Known(id) => write!(f, "{ROOT}known/{id}"),
             Key::Member(id) => write!(f, "{ROOT}members/{id}"),
             Key::Revoked(id) => write!(f, "{ROOT}revoked/{id}"),
-            Key::Room(name) => room(f, name),
-            Key::Policy(name) => {
-                room(f, name)?;
-                f.write_str("/policy")
-            }
-            Key::Stream(name, stream) => {
-                room(f, name)?;
-                write!(f, "/streams/{stream}")
-            }
-            Key::Edge(name, edge) => {
-                room(f, name)?;
-                write!(f, "/edges/{edge}")
-            }
+            Key::Room(name) => f.write_str(&room(name)),
+            Key::Policy(name) => write!(f, "{}/policy", room(name)),
+            Key::Stream(name, stream) => write!(f, "{}/streams/{stream}", room(name)),
+            Key::Edge(name, edge) => write!(f, "{}/edges/{edge}", room(name)),
             Key::Generation(name, stream) => {
                 write!(
                     f,

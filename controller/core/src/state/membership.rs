@@ -11,11 +11,12 @@ use std::{
 use longspan_proto::{control, ids::NodeId};
 
 use super::{
-    CloseReason, Event, Join, MembershipAction, MembershipRequest, Node, Now, Output, RequestError,
+    CloseReason, Event, Join, MembershipAction, MembershipRequest, Now, Output, RequestError,
     RequestId, State, StoreCall,
     calls::{Initiator, Purpose},
     commit::{Change, refusal},
     key::{Key, Target},
+    mirror::set_entry,
     resource,
 };
 use longspan_store::Error;
@@ -82,19 +83,13 @@ impl Membership {
     }
 
     pub fn controller_stored(&mut self, id: NodeId, resource: Option<resource::Controller>) {
-        match resource {
-            Some(resource) => drop(self.controllers.insert(id, resource)),
-            None => drop(self.controllers.remove(&id)),
-        }
+        set_entry(&mut self.controllers, id, resource);
     }
 
     /// A node's resource was written; none: it was deleted.
     pub fn known_stored(&mut self, node: NodeId, resource: Option<resource::KnownNode>) {
         self.gone.remove(&node);
-        match resource {
-            Some(resource) => drop(self.known.insert(node, resource)),
-            None => drop(self.known.remove(&node)),
-        }
+        set_entry(&mut self.known, node, resource);
     }
 }
 
@@ -126,10 +121,7 @@ impl State {
         revocation: Option<resource::Revocation>,
     ) {
         self.membership.reported.remove(&node);
-        match revocation {
-            Some(revocation) => drop(self.membership.revoked.insert(node.clone(), revocation)),
-            None => drop(self.membership.revoked.remove(&node)),
-        }
+        set_entry(&mut self.membership.revoked, node.clone(), revocation);
         self.expel_revoked(now, &node);
         self.directory_changed(now);
     }
@@ -171,15 +163,10 @@ impl State {
         }
     }
 
-    pub(super) fn last_seen_ms(&self, node: &Node) -> u64 {
-        let ago = self.now.time.saturating_since(node.last_seen);
-        self.now.unix_ms.saturating_sub(ago.as_millis() as u64)
-    }
-
     /// The lease of a node without a session has ended.
     pub(super) fn node_expired(&mut self, now: Now, id: &NodeId) {
         if let Some(node) = self.nodes.get(id) {
-            let seen_ms = self.last_seen_ms(node);
+            let seen_ms = self.unix_ms_of(node.last_seen);
             self.membership.gone.insert(id.clone(), seen_ms);
         }
         self.remove_node(now, id);
@@ -205,16 +192,9 @@ impl State {
                 (Key::Known(id.clone()), Some(longspan_store::encode(&down)))
             })
             .collect();
-        if resources.is_empty() {
-            return;
+        if !resources.is_empty() {
+            self.commit_unaudited(Initiator::DownNodes, resources);
         }
-        self.commit(Change {
-            initiator: Initiator::DownNodes,
-            resources,
-            condition: None,
-            event: None,
-            audit_actor: None,
-        });
     }
 
     /// Carries out an operator's request.
@@ -244,9 +224,7 @@ impl State {
         now: Now,
         asked: &MembershipRequest,
     ) -> Result<Option<(Vec<(Key, Option<String>)>, Event)>, RequestError> {
-        if let Some(why) = self.store_refuses("nothing can be changed now") {
-            return Err(RequestError::Unavailable(why));
-        }
+        self.check_store()?;
         let MembershipRequest {
             node,
             action,

@@ -1,6 +1,6 @@
 //! A copy of the store's resources, and what they say about nodes and rooms.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use longspan_proto::ids::{NodeId, RoomName, Stream};
 
@@ -8,7 +8,7 @@ use super::{
     Event, Node, Now, PublishedStream, Room, RoomEdge, State, StoreCall, calls::Purpose, key::Key,
     resource,
 };
-use longspan_store::{self as store, Batch, Entry, LeaseId, Revision, Snapshot, Write};
+use longspan_store::{self as store, Batch, Entry, LeaseId, Revision, Snapshot, Write, decode};
 
 /// How often idle rooms and expired nodes are looked for.
 pub(super) const SWEEP_INTERVAL: std::time::Duration = std::time::Duration::from_secs(60);
@@ -29,6 +29,20 @@ impl From<&Entry> for StoredValue {
             value: entry.value.clone(),
         }
     }
+}
+
+/// Sets or removes an entry of a map of decoded resources. Returns whether that changed it.
+pub(super) fn set_entry<K: Ord, V: PartialEq>(
+    map: &mut BTreeMap<K, V>,
+    key: K,
+    value: Option<V>,
+) -> bool {
+    let is_changed = map.get(&key) != value.as_ref();
+    match value {
+        Some(value) => map.insert(key, value),
+        None => map.remove(&key),
+    };
+    is_changed
 }
 
 impl State {
@@ -55,7 +69,7 @@ impl State {
             room.commit_pending = false;
             room.deleting = false;
         }
-        self.mirror.clear();
+        let before = std::mem::take(&mut self.mirror);
         self.membership.clear();
         for entry in &snapshot.entries {
             if let Some(key) = Key::parse(&entry.key) {
@@ -68,7 +82,14 @@ impl State {
         });
         self.read_overrides(now);
         self.read_policies(now);
-        self.forget_deleted_controls(now);
+        // The platform's resources that were deleted while the store was lost.
+        for key in before.into_keys() {
+            if !self.mirror.contains_key(&key)
+                && let Key::Platform(key) = key
+            {
+                self.platform_stored(now, key, None);
+            }
+        }
         self.revoke_stale_leases();
         self.apply_all(now);
         self.resume_moves(now);
@@ -97,7 +118,7 @@ impl State {
 
     fn mirror_put(&mut self, key: Key, stored: StoredValue) {
         if let Key::Known(id) = &key {
-            let known = longspan_store::decode(&stored.value);
+            let known = decode(&stored.value);
             self.membership.known_stored(id.clone(), known);
         }
         // There is a generation for every stream that ever existed, so they are read when needed.
@@ -136,7 +157,7 @@ impl State {
         let value = &*stored.value;
         match (key, stored.lease) {
             (Key::Node(id), Some(lease)) => {
-                if let Some(info) = longspan_store::decode::<resource::Node>(value)
+                if let Some(info) = decode::<resource::Node>(value)
                     && !self.nodes.contains_key(&id)
                 {
                     let mut node = Node::new(info, lease, now.time);
@@ -146,49 +167,48 @@ impl State {
                 }
             }
             (Key::Override(target), _) => {
-                if let Some(set) = longspan_store::decode(value) {
+                if let Some(set) = decode(value) {
                     self.override_stored(now, target, Some(set));
                 }
             }
             (Key::Controller(id), _) => {
-                self.membership
-                    .controller_stored(id, longspan_store::decode(value));
+                self.membership.controller_stored(id, decode(value));
                 self.directory_changed(now);
             }
             (Key::Revoked(id), _) => {
-                if let Some(revocation) = longspan_store::decode(value) {
+                if let Some(revocation) = decode(value) {
                     self.revocation_stored(now, id, Some(revocation));
                 }
             }
             (Key::Room(name), _) => {
-                if let Some(room) = longspan_store::decode(value) {
+                if let Some(room) = decode(value) {
                     self.room_stored(name, room);
                     self.push_policies_soon(now);
                 }
             }
             (Key::Policy(name), _) => {
-                if let Some(policy) = longspan_store::decode(value) {
+                if let Some(policy) = decode(value) {
                     self.policy_stored(now, name, Some(policy));
                 }
             }
             (Key::Platform(key), _) => self.platform_stored(now, key, Some(value)),
             (Key::Class(number), _) => {
-                if let Some(class) = longspan_store::decode(value) {
+                if let Some(class) = decode(value) {
                     self.class_stored(now, number, &class);
                 }
             }
             (Key::Group(id), _) => {
-                if let Some(group) = longspan_store::decode(value) {
+                if let Some(group) = decode(value) {
                     self.group_stored(now, id, group);
                 }
             }
             (Key::Stream(name, stream), Some(lease)) => {
-                if let Some(resource) = longspan_store::decode(value) {
+                if let Some(resource) = decode(value) {
                     self.stream_stored(&name, &stream, resource, lease);
                 }
             }
             (Key::Edge(name, edge), Some(_)) => {
-                if let Some(resource) = longspan_store::decode(value) {
+                if let Some(resource) = decode(value) {
                     self.edge_stored(name, edge, &resource);
                 }
             }

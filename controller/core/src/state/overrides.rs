@@ -22,6 +22,7 @@ use super::{
     calls::Initiator,
     commit::{Change, refusal},
     key::{Key, Link, Scope, Target},
+    mirror::set_entry,
     resource::{self, OverrideKind},
 };
 use longspan_store::Error;
@@ -114,10 +115,7 @@ impl Overrides {
     ) -> RouterOverrides {
         let mut in_force = self.in_force.clone();
         for target in targets {
-            match set.clone() {
-                Some(set) => in_force.insert(target, set),
-                None => in_force.remove(&target),
-            };
+            set_entry(&mut in_force, target, set.clone());
         }
         let then = Overrides {
             in_force,
@@ -214,7 +212,6 @@ impl State {
         });
         self.overrides.in_force = stored.collect();
         self.overrides.expired.clear();
-        self.read_tariffs();
         self.overrides_changed(now);
     }
 
@@ -226,12 +223,7 @@ impl State {
         stored: Option<resource::Override>,
     ) {
         self.overrides.expired.remove(&target);
-        let in_force = &mut self.overrides.in_force;
-        let before = match stored.clone() {
-            Some(set) => in_force.insert(target, set),
-            None => in_force.remove(&target),
-        };
-        if before != stored {
+        if set_entry(&mut self.overrides.in_force, target, stored) {
             self.overrides_changed(now);
         }
     }
@@ -252,9 +244,7 @@ impl State {
         now: Now,
         request: &OverrideRequest,
     ) -> Result<Option<Option<resource::Override>>, RequestError> {
-        if let Some(why) = self.store_refuses("nothing can be changed now") {
-            return Err(RequestError::Unavailable(why));
-        }
+        self.check_store()?;
         let (targets, in_force) = (request.targets(), &self.overrides.in_force);
         let before = targets.iter().find_map(|target| in_force.get(target));
         let OverrideAction::Set(kind) = &request.action else {

@@ -34,6 +34,7 @@ use super::{
     calls::Initiator,
     commit::{Change, refusal},
     key::Key,
+    mirror::set_entry,
     resource::{self, PathPolicy, Retention, Scope},
 };
 use longspan_store::Error;
@@ -85,9 +86,7 @@ impl State {
         now: Now,
         request: &PolicyRequest,
     ) -> Result<resource::Policy, RequestError> {
-        if let Some(why) = self.store_refuses("nothing can be changed now") {
-            return Err(RequestError::Unavailable(why));
-        }
+        self.check_store()?;
         let before = self.policies.by_room.get(&request.room);
         let limit = self.limits.policies;
         let all = self.policies.by_room.values();
@@ -263,12 +262,7 @@ impl State {
         name: RoomName,
         stored: Option<resource::Policy>,
     ) {
-        let by_room = &mut self.policies.by_room;
-        let before = match stored.clone() {
-            Some(policy) => by_room.insert(name.clone(), policy),
-            None => by_room.remove(&name),
-        };
-        if before != stored {
+        if set_entry(&mut self.policies.by_room, name.clone(), stored) {
             self.policies.schedule(now.time);
             self.notify_room(&name);
         }
@@ -376,13 +370,8 @@ impl State {
             .take(MAX_DELETED)
             .collect();
         for name in names {
-            self.commit(Change {
-                resources: vec![(Key::Policy(name.clone()), None)],
-                initiator: Initiator::Policy(name, None),
-                condition: None,
-                event: None,
-                audit_actor: None,
-            });
+            let key = Key::Policy(name.clone());
+            self.commit_unaudited(Initiator::Policy(name, None), vec![(key, None)]);
         }
     }
 

@@ -513,17 +513,14 @@ mod hex_u64 {
 
 mod hex {
     use longspan_proto::ids::BootId;
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+    use serde::{Deserializer, Serializer};
 
     pub fn serialize<S: Serializer>(boot: &BootId, s: S) -> Result<S::Ok, S::Error> {
-        s.collect_str(&format_args!("{:016x}", boot.0))
+        super::hex_u64::serialize(&boot.0, s)
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<BootId, D::Error> {
-        let text = String::deserialize(d)?;
-        u64::from_str_radix(&text, 16)
-            .map(BootId)
-            .map_err(D::Error::custom)
+        super::hex_u64::deserialize(d).map(BootId)
     }
 }
 

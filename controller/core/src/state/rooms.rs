@@ -15,7 +15,6 @@ use longspan_proto::{
 use super::{
     CloseReason, MoveStage, Now, Output, State,
     calls::Initiator,
-    commit::Change,
     key::{GroupId, Key},
     mirror::SWEEP_INTERVAL,
     resource::{self, LastMove, PendingMove, TransferId},
@@ -256,13 +255,7 @@ impl State {
             if let Some(room) = self.rooms.get_mut(&name) {
                 room.deleting = true;
             }
-            self.commit(Change {
-                initiator: Initiator::IdleRoom(name),
-                resources: vec![(key, None)],
-                condition: None,
-                event: None,
-                audit_actor: None,
-            });
+            self.commit_unaudited(Initiator::IdleRoom(name), vec![(key, None)]);
         }
     }
 

@@ -128,7 +128,7 @@ impl State {
                     .as_ref()
                     .map(|(version, why)| (format_version(*version), why.clone())),
                 certificate: self.certificate_end(node),
-                down_ms: node.conn.is_none().then(|| self.last_seen_ms(node)),
+                down_ms: node.conn.is_none().then(|| self.unix_ms_of(node.last_seen)),
                 revoked: self.membership.revocation(&node.info.id).cloned(),
             }
         });

@@ -33,9 +33,7 @@ impl State {
         now: Now,
         request: &MoveRequest,
     ) -> Result<(GroupId, GroupId), NoTarget> {
-        if let Some(why) = self.store_refuses("nothing can be changed now") {
-            return Err(RequestError::Unavailable(why).into());
-        }
+        self.check_store()?;
         let name = &request.room;
         let Some(room) = self.rooms.get(name) else {
             return Err(self.no_room(name).into());

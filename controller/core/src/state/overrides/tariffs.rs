@@ -9,10 +9,7 @@ use longspan_proto::{
 use longspan_topology::policy::Traffic;
 use serde::{Deserialize, Serialize};
 
-use crate::state::{
-    Now, State,
-    key::{self, Key, PlatformKey},
-};
+use crate::state::{Now, State, key, mirror::set_entry};
 use longspan_store::{Limit, Resource};
 
 /// The terms of a net. Amounts are in the operator's currency.
@@ -76,25 +73,9 @@ impl State {
         old.map(|(id, _)| id.clone())
     }
 
-    /// Takes all tariffs from the store's snapshot.
-    pub(super) fn read_tariffs(&mut self) {
-        let stored = self.mirror.iter().filter_map(|(key, stored)| match key {
-            Key::Platform(PlatformKey::Tariff(net)) => {
-                Some((net.clone(), longspan_store::decode(&stored.value)?))
-            }
-            _ => None,
-        });
-        self.overrides.tariffs = stored.collect();
-    }
-
     /// A tariff was written or deleted.
     pub(in crate::state) fn tariff_stored(&mut self, now: Now, net: Net, stored: Option<Tariff>) {
-        let tariffs = &mut self.overrides.tariffs;
-        let before = match stored.clone() {
-            Some(tariff) => tariffs.insert(net, tariff),
-            None => tariffs.remove(&net),
-        };
-        if before != stored {
+        if set_entry(&mut self.overrides.tariffs, net, stored) {
             self.overrides_changed(now);
         }
     }

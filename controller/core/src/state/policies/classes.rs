@@ -5,9 +5,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use super::super::{
-    Now, RequestError, State, calls::Initiator, commit::Change, key::Key, resource,
-};
+use super::super::{Now, RequestError, State, calls::Initiator, key::Key, resource};
 use longspan_store::Compare;
 
 /// How long a class stays after its last use: far longer than the commit of a policy that uses it again takes.
@@ -68,13 +66,7 @@ impl State {
             .collect();
         for (number, since) in &unused {
             if now.time.saturating_since(*since) >= KEPT_UNUSED {
-                self.commit(Change {
-                    initiator: Initiator::UnusedClass,
-                    resources: vec![(Key::Class(*number), None)],
-                    condition: None,
-                    event: None,
-                    audit_actor: None,
-                });
+                self.commit_unaudited(Initiator::UnusedClass, vec![(Key::Class(*number), None)]);
             }
         }
         self.policies.unused_classes = unused.into_iter().collect();
