@@ -237,33 +237,19 @@ impl Controller {
         } = self.config;
         if let (Some(enrolment), Some(secure)) = (&self.enrolment, &self.secure) {
             let keep = enrolment::keep_own(enrolment.clone(), secure.own.clone());
-            tokio::spawn(
-                shutdown
-                    .clone()
-                    .run_until_cancelled_owned(essential("certificate renewal", keep)),
-            );
+            spawn_until(&shutdown, "certificate renewal", keep);
         }
         let (settings, store) = (self.settings, self.handle.store.clone());
-        let import = essential("key file", async move {
-            keys::follow_key_file(&settings, &*store).await
-        });
-        tokio::spawn(shutdown.clone().run_until_cancelled_owned(import));
+        let import = async move { keys::follow_key_file(&settings, &*store).await };
+        spawn_until(&shutdown, "key file", import);
         if let Some(url) = self.announced {
             let (store, id) = (self.handle.store.clone(), self.config.id.clone());
             let keep = async move { driver::announce::keep(&*store, &id, &url).await };
-            tokio::spawn(
-                shutdown
-                    .clone()
-                    .run_until_cancelled_owned(essential("announcement", keep)),
-            );
+            spawn_until(&shutdown, "announcement", keep);
         }
         if let Some(secure) = &self.secure {
             let show = show_certificate(secure.own.clone());
-            tokio::spawn(
-                shutdown
-                    .clone()
-                    .run_until_cancelled_owned(essential("certificate metrics", show)),
-            );
+            spawn_until(&shutdown, "certificate metrics", show);
         }
         let joining = grpc::enrolment::Service::new(self.handle.clone(), self.enrolment.clone());
         let api = http::router(App::new(
@@ -362,6 +348,15 @@ impl Secure {
             own,
         })
     }
+}
+
+fn spawn_until(
+    shutdown: &CancellationToken,
+    name: &'static str,
+    task: impl Future<Output: Send> + Send + 'static,
+) {
+    let task = essential(name, task);
+    tokio::spawn(shutdown.clone().run_until_cancelled_owned(task));
 }
 
 fn settings(config: &Config) -> Settings {

@@ -39,8 +39,9 @@ impl State {
         if self.rooms.get(name).is_none_or(|room| room.group.is_none()) {
             return own.map(|_| Write::Delete(key));
         }
-        let before = self.policy_of(name)?;
-        let paths = before.paths.filter(|paths| paths.scope == Scope::All);
+        let paths = self
+            .path_policy_of(name)
+            .filter(|paths| paths.scope == Scope::All);
         let is_removed = match paths {
             Some(_) => own.is_some_and(|own| own.is_orphaned),
             None => own.is_none_or(Policy::is_reset),
@@ -50,7 +51,9 @@ impl State {
             retention: Retention::default(),
             is_orphaned: paths.is_some(),
             paths,
-            ..before
+            reason: "its tenant was removed".to_owned(),
+            owner: String::new(),
+            since_ms: self.now.unix_ms,
         };
         (!is_removed).then(|| Write::put(key, encode(&rest)))
     }

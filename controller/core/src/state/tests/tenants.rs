@@ -77,3 +77,24 @@ fn a_room_beyond_the_quota_opens_when_another_falls_out_of_use() {
     world.settle();
     assert_eq!(exceeded(&world, "art"), None);
 }
+
+#[test]
+fn what_was_deleted_while_the_store_was_lost_is_forgotten() {
+    let mut world = World::new();
+    let keys = [
+        PlatformKey::Tariff(Net::internet()),
+        PlatformKey::Control(room("math")),
+    ];
+    let keys = keys.map(|key| key::Key::Platform(key).to_string());
+    let mut change_unnoticed = |write: fn(String) -> Write| {
+        let (compares, writes) = (Vec::new(), keys.clone().map(write).into());
+        world.input(0, Input::StoreLost("cut".into()));
+        world.engine.commit(&Txn { compares, writes }).unwrap();
+        world.lead(0, false);
+        let has_control = world.state().room_resource(&room("math")).is_some();
+        (world.state().router_overrides().tariffs.len(), has_control)
+    };
+    let put = |key| Write::put(key, r#"{"v": 1}"#.into());
+    assert_eq!(change_unnoticed(put), (1, true));
+    assert_eq!(change_unnoticed(Write::Delete), (0, false));
+}
