@@ -10,4 +10,5 @@ mod diagnosis;
 mod nets;
 mod random;
 mod scenarios;
+mod share;
 mod stability;

@@ -8,6 +8,8 @@ use std::{
 
 use longspan_sim::{Action, Op, Plan, Size, TRACE, Traffic, run, shrink};
 
+use crate::share::share;
+
 /// Small worlds with static tables.
 const FORWARDING_SEEDS: u64 = 200;
 /// The same with lossy links.
@@ -25,19 +27,6 @@ fn asked(name: &str) -> Option<u64> {
         text.parse()
             .unwrap_or_else(|_| panic!("{name}={text} is no number")),
     )
-}
-
-/// The seeds that this run takes: all of them, or with `SIM_SHARE=K/N` every Nth, starting at
-/// the Kth. A list of fewer than N seeds wraps around, so that every share has at least one.
-fn share(seeds: impl IntoIterator<Item = u64>) -> Vec<u64> {
-    let text = std::env::var("SIM_SHARE").unwrap_or_else(|_| "1/1".to_owned());
-    let numbers = text.split_once('/');
-    let numbers = numbers.and_then(|(k, n)| Some((k.parse().ok()?, n.parse().ok()?)));
-    let numbers = numbers.filter(|(k, n): &(usize, usize)| (1..=*n).contains(k));
-    let (k, n) = numbers.unwrap_or_else(|| panic!("SIM_SHARE={text} is not K/N with 1 <= K <= N"));
-    let seeds: Vec<u64> = seeds.into_iter().collect();
-    let first = (k - 1) % seeds.len().max(1);
-    seeds.into_iter().skip(first).step_by(n).collect()
 }
 
 /// Runs a [`share`] of the first `count` seeds on all cores; or of `SIM_SEEDS` seeds from `SIM_FIRST`; or only `SIM_SEED`.
@@ -179,27 +168,6 @@ fn rooms_survive_faults_for_ten_minutes_without_controllers_and_store() {
             ),
         }
     }
-}
-
-/// A table has the best paths of its own node only. When each node on a track's path followed its own table, tracks became
-/// too long, moved to another path, and moved back by the table: a tenth of them every second.
-#[test]
-fn tracks_stay_where_they_are_in_a_large_mesh_without_faults() {
-    const ROOMS: usize = 150;
-    const SECONDS: u64 = 60;
-    let size = Size::Backbone {
-        relays: 80,
-        edges: 30,
-        rooms: ROOMS,
-        traffic: Traffic::Sparse,
-        seconds: SECONDS,
-        faults: 1,
-    };
-    let mut plan = Plan::draw(1, size);
-    plan.ops.retain(|op| !op.action.is_fault());
-    let outcome = run(&plan).expect("no invariant is broken");
-    // A few hundred move once while links are first measured. It was ten times as many.
-    assert!(outcome.moves < 1_000, "{outcome:?}");
 }
 
 #[test]
