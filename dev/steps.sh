@@ -7,16 +7,17 @@ if [ -z "${STEP_TABLE:-}" ]; then
   STEP_TABLE=$(mktemp) owns_table=yes
   export STEP_TABLE
 fi
-step_logs=$(mktemp -d) current_step=''
+step_logs=$(mktemp -d) current_step='' failed_steps=()
 declare -A background_steps=()
 
 finish_steps() {
-  local status=$?
+  local status=$? name
   # Not killed: an interrupted package installation needs manual repair.
   [ ${#background_steps[@]} -eq 0 ] || say "Waiting for the steps in the background"
-  wait
+  show_background_steps || true
   rm -rf "$step_logs"
-  [[ $status -eq 0 || -z $current_step ]] || say "Failed: $current_step"
+  [[ $status -eq 0 || -z $current_step ]] || failed_steps+=("$current_step")
+  for name in "${failed_steps[@]}"; do say "Failed: $name"; done
   [ -n "$owns_table" ] || return 0
   if [ $status -eq 0 ]; then
     printf '\n%7s  %s\n' seconds step
@@ -51,15 +52,17 @@ start_step() {
   background_steps[$1]=$!
 }
 
-# await_steps: waits for the steps in the background, and exits if one failed.
-await_steps() {
-  local status=0
-  for current_step in "${!background_steps[@]}"; do
-    say "== $current_step, started in the background ($(date +%T))"
-    wait "${background_steps[$current_step]}" || status=$?
-    unset 'background_steps[$current_step]'
-    cat "$step_logs/$current_step"
-    [ $status -eq 0 ] || exit $status
+# show_background_steps: waits for each step in the background and prints its output. Fails if one of them failed.
+show_background_steps() {
+  local name status=0
+  for name in "${!background_steps[@]}"; do
+    say "== $name, started in the background ($(date +%T))"
+    wait "${background_steps[$name]}" || { status=$? && failed_steps+=("$name"); }
+    unset 'background_steps[$name]'
+    cat "$step_logs/$name"
   done
-  current_step=''
+  return $status
 }
+
+# await_steps: waits for the steps in the background, and exits if one failed.
+await_steps() { show_background_steps || exit; }
