@@ -58,7 +58,7 @@ unchanged() {
 
 # package REVISION: makes the Debian package, hardly compressed, and names it in $package.
 package() {
-  DPKG_DEB_COMPRESSOR_LEVEL=0 LONGSPAN=$(command -v longspan) \
+  DPKG_DEB_COMPRESSOR_LEVEL=0 TARBALL_LEVEL=1 LONGSPAN=$(command -v longspan) \
     "$top/dev/package" --revision "$1" "$MACHINES/package-$1" >"$logs/package.log" 2>&1 ||
     { tail "$logs/package.log" >&2; fail "dev/package"; }
   package=$(echo "$MACHINES/package-$1"/*.deb)
