@@ -44,4 +44,12 @@ test_rust() { step "test: Rust (SIM_SHARE=$SIM_SHARE)" nextest run "$@"; }
 
 test_docs() { step "test: doctests" dev/doctests; }
 
-test_typescript() { step "test: TypeScript" node --test web/client/test/*.test.mjs web/test/*.test.mjs; }
+# Browsers and ffmpeg play media in real time, so one of their files runs per two cores. The others run side by side.
+test_typescript() {
+  local files=(web/client/test/*.test.mjs web/test/*.test.mjs) media others
+  local plays_media='chromium\.mjs|-page\.mjs|child_process'
+  mapfile -t media < <(grep -lE "$plays_media" "${files[@]}")
+  mapfile -t others < <(grep -LE "$plays_media" "${files[@]}")
+  step "test: TypeScript" node --test --test-concurrency=$(($(nproc) * 2)) "${others[@]}"
+  step "test: TypeScript, in browsers" node --test --test-concurrency=$((($(nproc) + 1) / 2)) "${media[@]}"
+}
