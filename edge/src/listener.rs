@@ -19,6 +19,10 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Connections that wait to be accepted; the kernel caps it at `net.core.somaxconn`.
 const BACKLOG: u32 = 1_024;
 
+/// The kernel takes no further packet for a connection that has this many bytes unsent (`TCP_NOTSENT_LOWAT`). By default
+/// it takes megabytes, which hide a slow viewer and delay its audio by a minute.
+const MAX_UNSENT: u32 = 16 * 1024;
+
 /// A listener that accepts a bounded number of connections at once.
 pub(crate) struct Listener {
     tcp: TcpListener,
@@ -140,6 +144,8 @@ impl Listener {
                 rejected(self.limit.rejected_as);
                 continue;
             };
+            // Without it the connection still works.
+            let _ = SockRef::from(&tcp).set_tcp_notsent_lowat(MAX_UNSENT);
             // Nagle's algorithm would delay frames.
             if tcp.set_nodelay(true).is_ok() {
                 return Some(Accepted {

@@ -273,7 +273,7 @@ pub const KEYS: &[Key] = &[
     key("limits.room_rate", Kind::Number, EDGE, "Messages per second that all members of a room at this edge may publish").or("1000"),
     key("limits.room_burst", Kind::Number, EDGE, "Messages that all members of a room at this edge may publish in a burst").or("2000"),
     key("limits.frame_age_s", Kind::Number, EDGE, "Age at which the backbone drops a frame instead of delivering it, in seconds").or("4"),
-    key("limits.viewer_lag_s", Kind::Number, EDGE, "How far an FLV, MP4 or RTMP viewer may fall behind before it skips to the newest key frame, in seconds").or("5"),
+    key("limits.viewer_lag_s", Kind::Number, EDGE, "How far an FLV, MP4 or RTMP viewer may fall behind before its video is paused, in seconds").or("5"),
     key("limits.first_frame_s", Kind::Number, EDGE, "How long a viewer waits for the first frame or HLS segment, in seconds; keep it above the key frame interval").or("15"),
     key("limits.publisher_grace_s", Kind::Number, EDGE, "How long viewers stay connected while their stream has no publisher, in seconds").or("30"),
     key("limits.publisher_idle_s", Kind::Number, EDGE, "How long a publisher may send nothing before it is disconnected, in seconds").or("30"),

@@ -352,6 +352,8 @@ const PURE: &[&str] = &[
     "edge/streams/src/muxed/coalescing.rs",
     "edge/streams/src/muxed/format.rs",
     "edge/streams/src/muxed/ring.rs",
+    "edge/streams/src/muxed/video_gate.rs",
+    "edge/streams/src/muxed/without_video.rs",
     "edge/streams/src/steering/choice.rs",
     "edge/streams/src/steering/credential.rs",
     "edge/streams/src/steering/proxies.rs",

@@ -88,7 +88,7 @@ pub(super) async fn file(
     params(
         ("room" = String, Path, description = "Room name"),
         ("stream" = String, Path, description = "Stream name"),
-        ("track" = String, Path, description = "Rendition name"),
+        ("track" = String, Path, description = "Rendition name, or `audio` for audio only"),
         ("file" = String, Path, description = "`master.m3u8`, `index.m3u8`, or a name from a playlist"),
         LowLatency,
     ),

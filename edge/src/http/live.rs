@@ -15,7 +15,7 @@ use longspan_streams::{
     Action, Protocol,
     auth::Denied,
     metrics::rejected,
-    muxed::{Format, Viewer},
+    muxed::{Format, Video, Viewer},
     rare,
 };
 use tokio::{sync::mpsc, time::timeout};
@@ -35,6 +35,8 @@ use crate::shared::Shared;
         ("track" = Option<String>, Query, description = "A rendition to play instead of the first track of its kind"),
         ("audio" = Option<String>, Query, description = "`opus`: the player also decodes Opus in MP4, and gets the \
             publisher's own audio codec. Default: `aac`"),
+        ("video" = Option<String>, Query, description = "`auto`: video turns black while the connection is too slow for \
+            it, and audio continues. `off`: audio only. Default: `auto`"),
     ),
     responses(
         (status = OK, description = "The stream, until it ends", content((Vec<u8> = "video/x-flv"), (Vec<u8> = "video/mp4"))),
@@ -50,6 +52,7 @@ pub(super) async fn file(
     let Path((room, file)) = path?;
     let (stream, format, content_type) = split(&file)?;
     let format = with_audio(format, caller.parameter("audio"))?;
+    let video = video(caller.parameter("video"))?;
     let action = Action::Watch(Room::new(&room)?, ids::Stream::new(stream)?);
     let rendition = caller.parameter("track").map(Track::new).transpose()?;
     let streams = &shared.streams;
@@ -61,7 +64,7 @@ pub(super) async fn file(
         // An empty body would set `Content-Length: 0`.
         Body::from_stream(stream::empty::<Result<Bytes, Infallible>>())
     } else {
-        let viewer = streams.watch(&permit, rendition, format).await?;
+        let viewer = streams.watch(&permit, rendition, format, video).await?;
         let pieces = pieces(viewer, permit.ended());
         match version {
             Version::HTTP_2 => pumped(&shared, pieces),
@@ -99,6 +102,18 @@ fn with_audio(format: Format, audio: Option<&str>) -> Result<Format, ApiError> {
             StatusCode::BAD_REQUEST,
             "invalid_query",
             format!("audio={other:?} is not supported here; use aac, or opus with .mp4"),
+        )),
+    }
+}
+
+fn video(parameter: Option<&str>) -> Result<Video, ApiError> {
+    match parameter {
+        None | Some("auto") => Ok(Video::Adaptive),
+        Some("off") => Ok(Video::Off),
+        Some(other) => Err(ApiError::new(
+            StatusCode::BAD_REQUEST,
+            "invalid_query",
+            format!("video={other:?} is not supported; use auto or off"),
         )),
     }
 }

@@ -1,6 +1,6 @@
-//! `/playback/ROOM/STREAM`: what a player reports about itself.
+//! `/playback/ROOM/STREAM`: what a player reports about itself, and how it measures its bandwidth.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::{
     body::Bytes,
@@ -8,7 +8,8 @@ use axum::{
         Path, State,
         rejection::{BytesRejection, PathRejection},
     },
-    http::StatusCode,
+    http::{StatusCode, header},
+    response::{IntoResponse, Response},
 };
 use longspan_proto::ids::{Room, Stream};
 use longspan_streams::Protocol;
@@ -21,6 +22,45 @@ use crate::shared::Shared;
 
 /// A report has some 200 bytes.
 pub(super) const MAX_BODY: usize = 2 << 10;
+
+/// The largest probe, in bytes: a quarter of a second at 32 Mbit/s.
+const MAX_PROBE: usize = 1 << 20;
+
+/// Random, so that no proxy compresses it.
+static PADDING: LazyLock<Bytes> =
+    LazyLock::new(|| (0..MAX_PROBE).map(|_| rand::random::<u8>()).collect());
+
+/// Measure bandwidth
+///
+/// Returns padding, whose download a player times before it switches to a higher rendition. It counts as traffic of the room.
+#[utoipa::path(get, path = "/playback/{room}/{stream}", operation_id = "probe_bandwidth", tag = "media",
+    params(
+        ("room" = String, Path, description = "Room name"),
+        ("stream" = String, Path, description = "Stream name"),
+        ("bytes" = Option<u32>, Query, description = "The size of the response, at most 1048576. Default: 0"),
+    ),
+    responses((status = OK, description = "Padding", content((Vec<u8> = "application/octet-stream"))), Errors))]
+pub(super) async fn probe(
+    State(shared): State<Arc<Shared>>,
+    path: Result<Path<(String, String)>, PathRejection>,
+    caller: Caller,
+) -> Result<Response, ApiError> {
+    let Path((room, stream)) = path?;
+    let (room, stream) = (Room::new(&room)?, Stream::new(&stream)?);
+    let bytes = caller.parameter("bytes").unwrap_or("0");
+    let size = bytes.parse().ok().filter(|size| *size <= MAX_PROBE);
+    let size: usize = size.ok_or_else(|| {
+        let message = format!("bytes={bytes:?} is not a number from 0 to {MAX_PROBE}");
+        ApiError::new(StatusCode::BAD_REQUEST, "invalid_query", message)
+    })?;
+    let credential = caller.credential(Protocol::http("probe"));
+    let streams = &shared.streams;
+    let permit = streams.authorize_report(credential, room, stream).await?;
+    if size > 0 {
+        streams.meter(&permit)?.sent(size);
+    }
+    Ok(([(header::CACHE_CONTROL, "no-store")], PADDING.slice(..size)).into_response())
+}
 
 /// Report playback quality
 ///

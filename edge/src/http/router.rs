@@ -77,7 +77,7 @@ fn routes(shared: Option<Arc<Shared>>) -> OpenApiRouter<Arc<Shared>> {
         .routes(routes!(go::ping))
         .layer(DefaultBodyLimit::max(2 * MAX_OFFER));
     let playback = OpenApiRouter::new()
-        .routes(routes!(playback::report))
+        .routes(routes!(playback::report, playback::probe))
         .layer(DefaultBodyLimit::max(playback::MAX_BODY));
     let elsewhere = || from_fn_with_state(shared.clone(), redirect::to_other_edge);
     OpenApiRouter::with_openapi(Document::openapi())

@@ -8,7 +8,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -83,12 +83,23 @@ impl<S: AsyncRead + Unpin> AsyncRead for WriteTimeout<S> {
     }
 }
 
+impl<S: AsyncWrite + Unpin> WriteTimeout<S> {
+    /// Keeps TLS from buffering further bytes for a full socket: audio would have to wait behind them.
+    fn poll_drained(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.is_stalled {
+            true => Pin::new(self).poll_flush(context),
+            false => Poll::Ready(Ok(())),
+        }
+    }
+}
+
 impl<S: AsyncWrite + Unpin> AsyncWrite for WriteTimeout<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_drained(context))?;
         let written = Pin::new(&mut self.inner).poll_write(context, bytes);
         self.check(context, written)
     }
@@ -98,6 +109,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for WriteTimeout<S> {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_drained(context))?;
         let written = Pin::new(&mut self.inner).poll_write_vectored(context, slices);
         self.check(context, written)
     }

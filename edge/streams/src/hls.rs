@@ -9,8 +9,8 @@ use bytes::Bytes;
 use longspan_media::{
     Catalog, Kind,
     hls::{
-        Availability, BitRate, Directives, Name, PlaylistOptions, Segmenter, SegmenterOutput,
-        Window, multivariant, other_playlists,
+        AUDIO_ONLY, Availability, BitRate, Directives, Name, PlaylistOptions, Segmenter,
+        SegmenterOutput, Window, audio_variant, multivariant, other_playlists,
     },
 };
 use longspan_proto::{ids::Track, time::Time};
@@ -97,6 +97,8 @@ struct Content {
     window: Window,
     /// Of the newest segment.
     catalog: Option<Catalog>,
+    /// The publisher sends audio. Segments have silence otherwise.
+    has_audio: bool,
     /// The rendition that it is made of.
     rendition: Option<Track>,
     /// The current playlist and its delta update, without a query.
@@ -202,6 +204,7 @@ impl Feed for HlsFeed {
                     _,
                 ) => {
                     self.finish(current.take());
+                    self.content.lock().has_audio = catalog.has(Kind::Audio);
                     let target = Some(self.content.lock().window.target()).filter(|it| *it > 0);
                     let new = Segmenter::new(generation, &catalog).continuing(target);
                     let audio_only = is_rendition && !catalog.has(Kind::Video);
@@ -212,6 +215,7 @@ impl Feed for HlsFeed {
                     self.add(segmenter);
                 }
                 (Event::Catalog(catalog), Some(segmenter)) => {
+                    self.content.lock().has_audio = catalog.has(Kind::Audio);
                     segmenter.set_catalog(&catalog);
                     self.add(segmenter);
                 }
@@ -277,11 +281,19 @@ impl HlsFeed {
         bit_rate: impl Fn(&Track) -> Option<BitRate>,
     ) -> Option<String> {
         self.wait_until_startable(first_segment).await;
-        let (catalog, own) = {
+        let (catalog, own, has_audio) = {
             let content = self.content.lock();
-            (content.catalog.clone()?, content.window.bit_rate()?)
+            (
+                content.catalog.clone()?,
+                content.window.bit_rate()?,
+                content.has_audio,
+            )
         };
-        Some(multivariant(&catalog, own, bit_rate, query))
+        let mut playlist = multivariant(&catalog, own, &bit_rate, query);
+        if has_audio && catalog.has(Kind::Video) {
+            playlist += &audio_variant(&catalog, bit_rate(&Track::new(AUDIO_ONLY).ok()?), query);
+        }
+        Some(playlist)
     }
 
     /// Of its segments.

@@ -41,6 +41,10 @@ pub(crate) fn describe() {
         "longspan_frames_dropped_total",
         "Frames not delivered, by reason (late: no longer waited for; undecodable: other frames of the group are missing; viewer_lag: a viewer fell behind; webrtc_overload: a queue was full; payload: unreadable)"
     );
+    describe_counter!(
+        "longspan_video_pauses_total",
+        "Times that a slow viewer's video was paused to keep its audio, by protocol"
+    );
     describe_gauge!(
         "longspan_transcodes",
         "Streams whose audio is being transcoded at this edge, by codec (from, to: aac, opus)"
@@ -127,6 +131,11 @@ impl Session {
         if frames > 0 {
             self.log.dropped(frames);
         }
+    }
+
+    /// Counts that the viewer's video is paused for lack of bandwidth.
+    pub fn video_paused(&self) {
+        counter!("longspan_video_pauses_total", "protocol" => self.protocol).increment(1);
     }
 
     pub(crate) fn first_frame(&self, after: Duration) {

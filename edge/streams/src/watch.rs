@@ -159,6 +159,9 @@ impl Streams {
         let Some(catalog) = self.catalog(&room, stream).await else {
             return Ok(());
         };
+        if selection.audio_alone && catalog.audio().is_some_and(|audio| audio.name == *chosen) {
+            return Ok(());
+        }
         let renditions = catalog.renditions.iter();
         let names: Vec<&str> = renditions.map(|it| it.track.name().as_str()).collect();
         if names.contains(&chosen.as_str()) {

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     backbone::Backbone,
-    client::{Answer, LESSON, ask, get, get_once_there, get_until, packets, publish, request},
+    client::{Answer, LESSON, ask, get, get_once_there, get_until, packets, publish, request, run},
 };
 
 /// Whether `played` is a part of `published`, which is repeated endlessly.
@@ -108,6 +108,36 @@ async fn all_segments_of_a_playlist_exist() {
     }
     let room = get(&backbone, "/rooms/math").await.json();
     assert_eq!(room["streams"][0]["path"][0]["node"], "here-edge-1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_http_format_has_an_audio_only_variant() {
+    let backbone = with_lesson(Limits::default()).await;
+    let master = get(&backbone, "/hls/math/teacher/master.m3u8").await;
+    let variant = "CODECS=\"mp4a.40.2\"\naudio/index.m3u8\n";
+    assert!(master.text().ends_with(variant), "{}", master.text());
+    for path in [
+        "/live/math/teacher.flv?video=off",
+        "/live/math/teacher.mp4?video=off",
+        "/hls/math/teacher/audio/index.m3u8",
+    ] {
+        let url = backbone.http(path);
+        let (played, frames, log) = run(&["-i", &url, "-t", "0.5", "-f", "framecrc", "-"]).await;
+        assert!(played, "{path}: {log}");
+        assert!(frames.contains("#media_type 0: audio"), "{path}: {frames}");
+        assert!(!frames.contains("video"), "{path}: {frames}");
+    }
+    let invalid = get(&backbone, "/live/math/teacher.mp4?video=no").await;
+    assert_eq!(invalid.status, 400);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bandwidth_probe_has_the_requested_size_up_to_a_limit() {
+    let backbone = Backbone::open().await;
+    let probe = get(&backbone, "/playback/math/teacher?bytes=5000").await;
+    assert_eq!((probe.status, probe.body.len()), (200, 5_000));
+    let too_large = get(&backbone, "/playback/math/teacher?bytes=1048577").await;
+    assert_eq!(too_large.status, 400);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -43,6 +43,8 @@ export interface Status {
   generation?: string;
   /** The code of the error that keeps it from watching over WebRTC. */
   fallback?: string;
+  /** `poor` or `lost`, while it sends audio or video over such a connection. */
+  connection?: string;
 }
 /** The open breakout rooms; `inside`: they are groups within this room. `breakout/open` */
 export interface Breakout { rooms: { room: string; title?: string }[]; until?: number; inside?: boolean }

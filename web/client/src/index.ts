@@ -18,7 +18,7 @@ export { listRecordings, type Recording, type RecordingsOptions } from "./replay
 export { RoomAdmin, type Applied, type Permissions, type RoomAdminOptions } from "./room-admin.js";
 export { CAMERA, openAvailableMedia, openMedia, type AvailableMedia } from "./media/devices.js";
 export { publish, Publisher, type PublishEvent, type PublishOptions, type PublishPhase } from "./media/publish.js";
-export { watch, Viewer, type Problem, type Transport, type WatchEvent, type WatchOptions } from "./media/watch.js";
+export { watch, Viewer, type Problem, type Quality, type Transport, type VideoPause, type WatchEvent, type WatchOptions } from "./media/watch.js";
 export { MAX_DEPTH, MAX_MESSAGE, type Class, type Entry, type Ev, type HistoryEntry, type Message } from "./wire.js";
 
 /** The subset of the WebSocket API that the client uses. Browsers, Node 22 and later, and the `ws` package implement it. */

@@ -18,6 +18,7 @@ import { streamIn } from "./breakout";
 import { Connection } from "./connection";
 import { fallbackReason } from "./context";
 import { Edges } from "./edges";
+import { OwnConnection } from "./indicator";
 import { Lesson } from "./lesson";
 import { LocalEdge } from "./local-edge";
 import { Recordings } from "./recordings";
@@ -73,6 +74,7 @@ const studio = new Studio(lesson, {
   changed: () => show(),
   live: () => { stage.muted = false; },
 });
+const own = new OwnConnection({ watched: () => stage.qualities, sent: () => studio.stats(), isActive: () => !isOver() });
 const source = () => ({ urls: edges.size > 0 || !address ? urls() : [address.edge], room: address?.room ?? ui.room.value, ...(api.userToken && { token: api.userToken }) });
 const recordings = new Recordings(lesson, source);
 const replays = new Replays(lesson, source, {
@@ -85,6 +87,7 @@ chooseLanguage(byId<HTMLSelectElement>("language"), (language) => {
   lesson.update();
   stage.draw();
   connection.draw();
+  own.draw();
 });
 
 /** The edge in use: that of the first picture. */
@@ -229,6 +232,8 @@ function show(): void {
   else if (!replay) return;
   stage.emptyText = replay?.phase === "loading" ? "loading" : group === 0 ? "nothing" : "quietGroup";
   stage.show(ui.room.value, known || replay ? tiles.map(withMedia) : [], order, studio.streams, replay);
+  // Only speakers report, and only on a change: every member receives every report.
+  lesson.report({ connection: studio.isLive && own.quality !== "good" ? own.quality : undefined });
   showFallback(replay ? [] : speakers.map(({ member }) => member));
   if (stage.url !== null) ui.from.textContent = edgeName(stage.url);
   ui.transport.textContent = stage.transport === null ? "–" : { webrtc: "WebRTC", mp4: "MP4", hls: "HLS" }[stage.transport];
@@ -245,7 +250,9 @@ function withMedia(tile: Tile): StageTile {
   // Only the teacher is shown why another member's device is off.
   const seen = (state?: schema.DeviceState) => (state && state !== "on" && (isMine || !lesson.isTeacher) ? "off" : state);
   const isMuted = !lesson.group && schema.isMuted(lesson.state, member);
-  return { ...tile, media: { ...media, camera: seen(media.camera), microphone: isMuted ? "off" : seen(media.microphone) } };
+  const { connection: reported } = schema.statusOf(lesson.state, member);
+  const quality = reported === "poor" || reported === "lost" ? reported : "good";
+  return { ...tile, ...(lesson.isTeacher && !isMine && tile.isLive && own.quality !== "lost" && { connection: quality }), media: { ...media, camera: seen(media.camera), microphone: isMuted ? "off" : seen(media.microphone) } };
 }
 
 /** A speaker who cannot watch over WebRTC answers late. The teacher is told too: the cause may be her encoder. */
@@ -261,10 +268,12 @@ async function loop(): Promise<void> {
   void checkEdge();
   let problem = "";
   try {
+    const began = performance.now();
     await refresh();
+    own.responded(performance.now() - began);
   } catch (error) {
     // The page goes on with what it knows: streams do not need the controller.
-    problem = showsNetwork() ? (error as Error).message : t("reconnecting");
+    problem = showsNetwork() ? (error as Error).message : stage.qualities.some((quality) => quality !== "lost") ? "" : t("reconnecting");
   }
   if (!problem && !ui.room.value) problem = t("noRoom");
   if (!problem && edges.size === 0) problem = t("noEdge");

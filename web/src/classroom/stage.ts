@@ -1,12 +1,13 @@
 // The stage: a tile for each stream, watched with `longspan-client`.
 
-import { watch, type Problem, type Replay, type ReplayViewer, type Transport, type Viewer, type WatchEvent } from "../../client/src/index";
+import { watch, type Problem, type Quality, type Replay, type ReplayViewer, type Transport, type Viewer, type WatchEvent } from "../../client/src/index";
 import type { Status } from "../../client/src/classroom";
 import { byId, element, h, update } from "../shared/dom";
 import { userToken } from "./api";
 import { deviceProblems, refusalText } from "./context";
 import { loadHlsJs, loadP2pScript } from "./hls-script";
 import { icon } from "./icons";
+import { indicator } from "./indicator";
 import { tileWidth, type Tile } from "./stage-plan";
 import { t } from "./text";
 
@@ -20,8 +21,8 @@ export interface StageEvents {
   changed(): void;
 }
 
-/** A tile, and what its member reports about the camera and the microphone. */
-export type StageTile = Tile & { media: Status };
+/** A tile, what its member reports about the camera and the microphone, and the member's connection if that is shown. */
+export type StageTile = Tile & { media: Status; connection?: Quality };
 
 interface Shown {
   tile: StageTile;
@@ -44,6 +45,8 @@ export class Stage {
   private readonly tiles = byId("tiles");
   private readonly notice = byId("notice");
   private readonly audioButton = byId("unmute");
+  private readonly audioOnlyButton = byId("audio-only");
+  private isAudioOnly = false;
   private readonly shown = new Map<string, Shown>();
   private room = "";
   private urls: string[] = [];
@@ -63,6 +66,11 @@ export class Stage {
       this.wasTouched = true;
       this.muted = !this.muted;
     });
+    this.audioOnlyButton.addEventListener("click", () => {
+      this.isAudioOnly = !this.isAudioOnly;
+      for (const shown of this.shown.values()) if (shown.viewer) this.configure(shown.viewer, shown.tile);
+      this.draw();
+    });
     new ResizeObserver(() => this.resize()).observe(this.tiles);
   }
 
@@ -79,6 +87,9 @@ export class Stage {
     const fallsBack = ({ tile, viewer, error }: Shown) => error && tile.transports[0] === "webrtc" && viewer?.transport && viewer.transport !== "webrtc";
     return [...this.shown.values()].find(fallsBack)?.error ?? undefined;
   }
+
+  /** How well each stream arrives that has begun to play. */
+  get qualities(): Quality[] { return [...this.shown.values()].flatMap(({ viewer }) => (viewer?.transport ? [viewer.quality] : [])); }
 
   get muted(): boolean { return this.isMuted; }
   set muted(muted: boolean) {
@@ -110,14 +121,16 @@ export class Stage {
     this.tiles.classList.toggle("focused", big !== undefined);
     this.resize();
     // What concerns the whole stage is written across it, and everything else in its tile.
-    const general = all.map(({ problem }) => problem).find((it) => it?.code === "tap" || (all.length === 1 && it?.code !== "refused"));
+    const general = all.map(problemOf).find((it) => it?.code === "tap" || (all.length === 1 && it?.code !== "refused"));
     for (const shown of all) {
-      const { tile, figure, placeholder, caption, enlarge, note, problem } = shown;
+      const { tile, figure, placeholder, caption, enlarge, note, viewer } = shown;
+      const problem = problemOf(shown);
       const name = tile.isScreen ? t("screenOf", tile.name) : tile.isMine ? t("you", tile.name) : tile.name;
       const { camera = "on", microphone = "on", speaking = false } = tile.media;
       const isSpeaking = speaking && microphone === "on";
       const audio = microphone !== "on" ? { class: "audio is-off", "aria-label": t("isMuted") } : isSpeaking && { class: "audio speaking", "aria-label": t("isSpeaking") };
-      update(caption, [audio && h("span", { role: "img", ...audio }, icon("mic")), name]);
+      const connection = tile.connection && (viewer?.quality === "lost" ? "lost" : tile.connection);
+      update(caption, [audio && h("span", { role: "img", ...audio }, icon("mic")), name, connection ? indicator(connection) : null]);
       figure.classList.toggle("speaking", isSpeaking);
       figure.classList.toggle("big", shown === big);
       enlarge.hidden = all.length < 2;
@@ -126,7 +139,9 @@ export class Stage {
       const isComing = !tile.isLive && !tile.isMine;
       const problems = deviceProblems(tile.media).join(" ");
       const lack = shown.recorded?.problem;
-      const text = isComing ? `${t("coming", tile.name)} ${problems}`.trim() : lack ? t(lack.code, lack.detail) : problem && problem !== general ? describe(problem) : "";
+      const paused = !problem && camera === "on" && viewer?.videoPaused;
+      const text = isComing ? `${t("coming", tile.name)} ${problems}`.trim() : lack ? t(lack.code, lack.detail) : problem && problem !== general ? describe(problem) : paused ? t(`paused.${paused}`) : "";
+      figure.classList.toggle("paused", Boolean(paused));
       if (note.textContent !== text) note.textContent = text;
       placeholder.hidden = isComing || (!lack && camera === "on" && (shown.viewer !== null || shown.picture.childElementCount > 0));
       update(placeholder, text || placeholder.hidden ? [] : [h("b", {}, tile.name)]);
@@ -192,11 +207,11 @@ export class Stage {
     }
     if (shown.viewer) {
       shown.viewer.use(this.urls);
-      return shown.viewer.prefer(tile.transports);
+      return this.configure(shown.viewer, tile);
     }
     picture.replaceChildren();
     const viewer = shown.viewer = watch({
-      urls: this.urls, room: this.room, stream: tile.stream, into: picture, transports: tile.transports,
+      urls: this.urls, room: this.room, stream: tile.stream, into: picture, transports: this.transportsOf(tile), audioOnly: this.isAudioOnly,
       hlsJs: () => loadHlsJs(this.urls),
       p2p: () => (this.hasP2p ? loadP2pScript(this.urls) : null),
       ...(userToken && { token: userToken }),
@@ -205,11 +220,20 @@ export class Stage {
     viewer.muted = this.isMuted;
   }
 
+  private configure(viewer: Viewer, tile: StageTile): void {
+    viewer.audioOnly = this.isAudioOnly;
+    viewer.prefer(this.transportsOf(tile));
+  }
+
+  /** A screen may have no audio, which only MP4 replaces with silence. */
+  private transportsOf(tile: StageTile): Transport[] { return this.isAudioOnly && tile.isScreen ? ["mp4", "webrtc"] : tile.transports; }
+
   private receive(shown: Shown, event: WatchEvent): void {
     if (event.type === "problem") {
       shown.problem = event.problem;
       this.draw();
     }
+    if (event.type === "video" || event.type === "quality") this.draw();
     if (event.type === "status") shown.error = event.error?.code ?? null;
     if (event.type === "silenced" && !this.isMuted) this.muted = true;
     if (event.type === "moved" || event.type === "status") this.events.changed();
@@ -232,9 +256,24 @@ export class Stage {
     this.audioButton.hidden = ![...this.shown.values()].some(playerOf);
     this.audioButton.className = `${isAsking ? "asking" : ""} ${this.isMuted ? "is-off" : ""}`;
     if (this.audioButton.textContent !== text) this.audioButton.replaceChildren(icon("sound"), element("span", text));
+    const button = this.audioOnlyButton;
+    button.hidden = ![...this.shown.values()].some(({ viewer }) => viewer);
+    button.ariaPressed = String(this.isAudioOnly);
+    if (button.textContent !== t("audioOnly")) button.replaceChildren(icon("headphones"), element("span", t("audioOnly")));
   }
 }
 
 const playerOf = ({ viewer, recorded }: Shown) => viewer ?? recorded;
 
-const describe = ({ code, detail, reason }: Problem) => (reason === "too_many_transcodes" ? t("transcodeLimit") : refusalText(reason) ?? t(code, detail));
+const LOST: Problem = { code: "stalled", detail: "" };
+const VIDEO_STALLED = { code: "videoStalled", detail: "" } as const;
+type TileProblem = Omit<Problem, "code"> & { code: Problem["code"] | "videoStalled" };
+
+/** The connection counts as lost only if nothing arrives. Until then paused video explains the viewer's retries. */
+function problemOf({ viewer, problem }: Shown): TileProblem | null {
+  if (!viewer || (problem && !["waiting", "restarting", "stalled"].includes(problem.code))) return problem;
+  if (viewer.quality === "lost") return problem ?? (viewer.videoPaused ? LOST : null);
+  return viewer.videoPaused ? null : problem?.code === "stalled" ? VIDEO_STALLED : problem;
+}
+
+const describe = ({ code, detail, reason }: TileProblem) => (reason === "too_many_transcodes" ? t("transcodeLimit") : refusalText(reason) ?? t(code, detail));

@@ -54,6 +54,7 @@ export class Studio {
   }
 
   get isLive(): boolean { return this.publisher !== null; }
+  stats(): Promise<RTCStatsReport | null> | null { return this.publisher?.stats() ?? null; }
 
   /** What is sent, by stream. */
   get streams(): Map<string, MediaStream> {

@@ -5,7 +5,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::{
     TrackFormat,
     boxes::put_full_box,
-    fragment::{TrackRun, put_fragment},
+    fragment::{TrackRun, fragment, put_fragment},
     track_id,
 };
 use crate::{Catalog, GroupStart, Kind, STOPPED_AFTER, Sample, aac, opus};
@@ -71,16 +71,7 @@ impl LiveMuxer {
                 }
                 sample.timestamp + self.video_duration
             }
-            Kind::Audio => {
-                // After a timeline offset, timestamps may lie between two audio samples.
-                let begin = self.format.to_audio_samples(sample.timestamp);
-                let follows = begin.abs_diff(self.audio_end) <= 1;
-                let begin = if follows { self.audio_end } else { begin };
-                let length = self.audio_frame.or_else(|| opus::samples(&sample.data));
-                self.audio_end = begin + u64::from(length.unwrap_or(opus::FRAME_SAMPLES));
-                sample.timestamp = self.format.audio_samples_to_micros(begin);
-                self.format.audio_samples_to_micros(self.audio_end)
-            }
+            Kind::Audio => self.align_audio(&mut sample),
         };
         self.sequence = self.sequence.wrapping_add(1);
         let run = TrackRun {
@@ -90,6 +81,32 @@ impl LiveMuxer {
         };
         put_fragment(&mut out, &self.format, self.sequence, &[run]);
         out.freeze()
+    }
+
+    /// One fragment of consecutive audio samples, which saves some 100 bytes for each.
+    pub fn audio_fragment(&mut self, samples: &[Sample]) -> Bytes {
+        let (mut samples, mut end) = (samples.to_vec(), 0);
+        for sample in &mut samples {
+            end = self.align_audio(sample);
+        }
+        self.sequence = self.sequence.wrapping_add(1);
+        let run = TrackRun {
+            kind: Kind::Audio,
+            samples: &samples,
+            end,
+        };
+        fragment(&self.format, self.sequence, &[run])
+    }
+
+    /// Moves an audio frame to a whole audio sample, as a timeline offset may leave it between two. Returns its end in µs.
+    fn align_audio(&mut self, sample: &mut Sample) -> u64 {
+        let begin = self.format.to_audio_samples(sample.timestamp);
+        let follows = begin.abs_diff(self.audio_end) <= 1;
+        let begin = if follows { self.audio_end } else { begin };
+        let length = self.audio_frame.or_else(|| opus::samples(&sample.data));
+        self.audio_end = begin + u64::from(length.unwrap_or(opus::FRAME_SAMPLES));
+        sample.timestamp = self.format.audio_samples_to_micros(begin);
+        self.format.audio_samples_to_micros(self.audio_end)
     }
 }
 

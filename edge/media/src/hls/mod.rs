@@ -24,7 +24,7 @@ mod target;
 mod window;
 
 pub use directives::{DirectiveError, Directives};
-pub use multivariant::{multivariant, other_playlists};
+pub use multivariant::{AUDIO_ONLY, audio_variant, multivariant, other_playlists};
 pub use name::Name;
 pub use part::{MAX_PARTS, PART_TARGET};
 pub use playlist::PlaylistOptions;

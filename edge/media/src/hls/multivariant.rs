@@ -7,6 +7,15 @@ use longspan_proto::ids::Track;
 use super::{BitRate, Name};
 use crate::{Catalog, Kind, Rendition, TrackInfo};
 
+/// The name of the rendition without video: that of the first audio track.
+pub const AUDIO_ONLY: &str = "audio";
+
+/// The bitrate of audio that nobody plays and whose publisher reports none: the default of OBS.
+const USUAL_AUDIO_BIT_RATE: u64 = 160_000;
+
+/// What MP4 boxes add to audio, in bit/s.
+const AUDIO_OVERHEAD: u64 = 8_000;
+
 /// Lists the first tracks, the smaller resolution, and the audio tracks to choose. Other frames are not listed:
 /// players would change to them as the network changes.
 ///
@@ -44,6 +53,25 @@ pub fn multivariant(
             put_variant(&mut out, &chosen, rate, group, &uri(name));
         }
     }
+    out
+}
+
+/// The lines that add the audio-only variant to a [`multivariant`] playlist. `bit_rate` is its measured one.
+pub fn audio_variant(catalog: &Catalog, bit_rate: Option<BitRate>, query: &str) -> String {
+    let mut audio = catalog.clone();
+    audio.tracks.retain(|track| track.kind() == Kind::Audio);
+    let reported = audio.audio().and_then(|track| track.bitrate);
+    let estimate = reported
+        .unwrap_or(USUAL_AUDIO_BIT_RATE)
+        .saturating_add(AUDIO_OVERHEAD);
+    let rate = bit_rate.unwrap_or(BitRate {
+        peak: estimate,
+        average: estimate,
+    });
+    let mark = if query.is_empty() { "" } else { "?" };
+    let uri = format!("{AUDIO_ONLY}/{}{mark}{query}", Name::Playlist);
+    let mut out = String::new();
+    put_variant(&mut out, &audio, rate, "", &uri);
     out
 }
 

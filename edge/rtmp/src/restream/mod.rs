@@ -27,7 +27,7 @@ use longspan_streams::{
     Permit, Protocol, Streams,
     auth::Verb,
     jobs::Job,
-    muxed::{Format, Viewer},
+    muxed::{Format, Video, Viewer},
     subscribe::WatchError,
 };
 use metrics::{counter, describe_counter};
@@ -134,7 +134,11 @@ impl Push {
         if let Err(why) = self.streams.node.ready() {
             return End::Edge(why);
         }
-        let viewer = match self.streams.watch(&permit, None, Format::Rtmp).await {
+        let viewer = match self
+            .streams
+            .watch(&permit, None, Format::Rtmp, Video::Always)
+            .await
+        {
             Ok(viewer) => viewer,
             Err(WatchError::UnknownStream { .. }) => return End::NoStream,
             Err(why) => return End::Edge(why.to_string()),

@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use longspan_media::{VideoCodec, flv};
 use longspan_streams::{
     Action,
-    muxed::{Batch, Format, Frame, Header, Viewer},
+    muxed::{Batch, Format, Frame, Header, Video, Viewer},
     rare,
     subscribe::WatchError,
 };
@@ -41,7 +41,11 @@ impl Connection {
         let permit =
             Box::pin(self.authorize(target.token(), RTMP, Action::Watch(room, stream))).await;
         let permit = permit.map_err(|denied| self.reject(PLAY_FAILED, denied.slug(), denied))?;
-        let viewer = Box::pin(self.streams.watch(&permit, None, Format::Rtmp)).await;
+        let viewer = Box::pin(
+            self.streams
+                .watch(&permit, None, Format::Rtmp, Video::Adaptive),
+        )
+        .await;
         let mut viewer = viewer.map_err(|error| {
             let code = match error {
                 WatchError::UnknownStream { .. } => NOT_FOUND,

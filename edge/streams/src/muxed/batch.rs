@@ -12,6 +12,7 @@ pub struct Batch {
     frames: Vec<Frame>,
     /// Of the frames' bytes.
     size: usize,
+    key_frame: Option<usize>,
     encoded: OnceLock<Bytes>,
 }
 
@@ -24,6 +25,7 @@ impl Batch {
     pub(super) fn new(frames: Vec<Frame>) -> Option<Batch> {
         (!frames.is_empty()).then(|| Batch {
             size: frames.iter().map(|frame| frame.bytes.len()).sum(),
+            key_frame: frames.iter().position(|frame| frame.key),
             frames,
             encoded: OnceLock::new(),
         })
@@ -32,6 +34,11 @@ impl Batch {
     /// Its frames.
     pub fn frames(&self) -> &[Frame] {
         &self.frames
+    }
+
+    /// The index of its first key frame.
+    pub(super) fn key_frame(&self) -> Option<usize> {
+        self.key_frame
     }
 
     /// What a viewer needs before them.

@@ -1,6 +1,6 @@
 //! Muxes a stream's samples into one format, once for all viewers of that format.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use longspan_media::{Catalog, Kind, Sample, flv, fmp4};
@@ -46,6 +46,9 @@ pub struct Header {
 /// them.
 const FLV_FILE_HEADER: usize = 13;
 
+/// The size of the back pointer that ends an FLV tag, in bytes.
+const FLV_BACK_POINTER: usize = 4;
+
 impl Header {
     fn new(format: Format, catalog: &Arc<Catalog>) -> Header {
         let (file_start, update) = match format {
@@ -81,6 +84,8 @@ pub struct Frame {
     pub key: bool,
     /// An FLV tag, MP4 boxes, or a tag body.
     pub bytes: Bytes,
+    /// Where an audio sample's data is in `bytes`.
+    pub(super) data: Range<u32>,
     /// When it was muxed.
     pub(super) muxed_at: Time,
     /// The size of all frames before it. Set by its [`Ring`](super::ring::Ring).
@@ -94,6 +99,22 @@ impl Frame {
     /// What it takes in memory, in bytes.
     pub(super) fn size(&self) -> usize {
         self.bytes.len() + Frame::OVERHEAD
+    }
+
+    /// The sample of an audio frame.
+    pub(super) fn audio_sample(&self) -> Sample {
+        Sample {
+            kind: Kind::Audio,
+            timestamp: self.timestamp,
+            composition: 0,
+            key: true,
+            discardable: false,
+            config: None,
+            group_start: None,
+            data: self
+                .bytes
+                .slice(self.data.start as usize..self.data.end as usize),
+        }
     }
 }
 
@@ -136,16 +157,39 @@ impl Muxer {
 
     /// Copies the sample's data once, for all viewers.
     pub(super) fn mux(&mut self, now: Time, sample: &Sample) -> Frame {
+        let bytes = match self.format {
+            Format::Flv => flv::sample_tag(self.catalog.video_codec(), sample),
+            Format::Mp4 | Format::Mp4WithOpus => self.mp4.fragment(sample),
+            Format::Rtmp => flv::sample_body(self.catalog.video_codec(), sample),
+        };
+        self.frame(now, sample, bytes)
+    }
+
+    /// The same for consecutive audio samples, at least one. In MP4 they share a fragment.
+    pub(super) fn mux_audio(&mut self, now: Time, samples: &[Sample]) -> Vec<Frame> {
+        match self.format {
+            Format::Mp4 | Format::Mp4WithOpus => {
+                let bytes = self.mp4.audio_fragment(samples);
+                vec![self.frame(now, &samples[0], bytes)]
+            }
+            Format::Flv | Format::Rtmp => {
+                samples.iter().map(|sample| self.mux(now, sample)).collect()
+            }
+        }
+    }
+
+    fn frame(&self, now: Time, sample: &Sample, bytes: Bytes) -> Frame {
+        let end = match self.format {
+            Format::Flv => bytes.len() - FLV_BACK_POINTER,
+            _ => bytes.len(),
+        };
         Frame {
             header: self.header.clone(),
             kind: sample.kind,
             timestamp: sample.timestamp,
             key: sample.is_video_key(),
-            bytes: match self.format {
-                Format::Flv => flv::sample_tag(self.catalog.video_codec(), sample),
-                Format::Mp4 | Format::Mp4WithOpus => self.mp4.fragment(sample),
-                Format::Rtmp => flv::sample_body(self.catalog.video_codec(), sample),
-            },
+            data: end.saturating_sub(sample.data.len()) as u32..end as u32,
+            bytes,
             muxed_at: now,
             offset: 0,
         }

@@ -22,7 +22,8 @@ pub struct Limits {
     pub max_bytes: usize,
     /// A viewer further behind than this, in bytes…
     pub lag_bytes: u64,
-    /// …or in time, skips to the newest key frame, if that is ahead of it.
+    /// …or in time, skips to the newest key frame, if that is ahead of it. An
+    /// [adaptive](super::Video::Adaptive) viewer has its video paused instead.
     pub lag: Duration,
 }
 
@@ -47,9 +48,19 @@ pub struct Cursor {
     next: u64,
     /// The next frame must be a key frame.
     needs_key: bool,
+    /// It skips to the newest key frame when it lags.
+    skips: bool,
 }
 
 impl Cursor {
+    /// The same for a viewer that gets all frames for as long as the ring holds them.
+    pub(super) fn without_skipping(self) -> Cursor {
+        Cursor {
+            skips: false,
+            ..self
+        }
+    }
+
     /// Puts back the last frames that were read.
     pub(super) fn unread(&mut self, frames: usize) {
         self.next -= frames as u64;
@@ -103,6 +114,7 @@ impl Ring {
         Cursor {
             next: self.first,
             needs_key: true,
+            skips: true,
         }
     }
 
@@ -124,7 +136,7 @@ impl Ring {
         let newest = self.keys.back().copied();
         if let Some(newest) = newest
             && newest >= cursor.next
-            && (cursor.needs_key || self.lags(cursor, now))
+            && (cursor.needs_key || (cursor.skips && self.lags(cursor, now)))
         {
             if !cursor.needs_key {
                 skipped += newest - cursor.next;
@@ -145,6 +157,13 @@ impl Ring {
             cursor.next += 1;
         }
         skipped
+    }
+
+    /// Whether the viewer's next frame has waited longer than `limit`. A new viewer's has not.
+    pub(super) fn is_behind(&self, cursor: &Cursor, now: Time, limit: Duration) -> bool {
+        let index = cursor.next.saturating_sub(self.first) as usize;
+        let frame = self.frames.get(index).filter(|_| !cursor.needs_key);
+        frame.is_some_and(|frame| now.saturating_since(frame.muxed_at) > limit)
     }
 
     /// The number of the next frame to be pushed.
@@ -226,6 +245,7 @@ mod tests {
             timestamp: number,
             key,
             bytes: Bytes::new(),
+            data: 0..0,
             muxed_at,
             offset: 0,
         }

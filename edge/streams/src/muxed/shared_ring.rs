@@ -1,6 +1,6 @@
 //! The frames of one format, shared by the task that muxes them and the viewers.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use longspan_proto::time::Time;
 use parking_lot::Mutex;
@@ -14,6 +14,11 @@ use super::{
 
 /// How many bytes a viewer takes from the ring at a time. They stay in memory while the viewer stalls.
 const BATCH: usize = 128 * 1024;
+
+/// The same for a viewer that is [`BEHIND`]. Its video is paused only between two batches, and this one takes a second
+/// at 130 kbit/s.
+const SMALL_BATCH: usize = 16 * 1024;
+const BEHIND: Duration = Duration::from_millis(500);
 
 /// How many reads are kept for further viewers. Beyond it the oldest one is forgotten.
 const MAX_READS: usize = 8;
@@ -109,7 +114,11 @@ impl SharedRing {
             return (Some(read.batch.clone()), 0);
         }
         let mut frames = VecDeque::new();
-        let skipped = state.ring.read(cursor, now, BATCH, &mut frames);
+        let budget = match state.ring.is_behind(cursor, now, BEHIND) {
+            true => SMALL_BATCH,
+            false => BATCH,
+        };
+        let skipped = state.ring.read(cursor, now, budget, &mut frames);
         let has_first_header = |frame: &&Frame| Arc::ptr_eq(&frame.header, &frames[0].header);
         let len = frames.iter().take_while(has_first_header).count();
         cursor.unread(frames.len() - len);
@@ -148,6 +157,7 @@ mod tests {
             timestamp: number,
             key: number == 0,
             bytes: vec![0; size].into(),
+            data: 0..0,
             muxed_at: Time::ZERO,
             offset: 0,
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use longspan_media::hls::AUDIO_ONLY;
 use longspan_proto::ids::Track;
 use tokio::{
     sync::watch,
@@ -11,9 +12,9 @@ use tokio::{
 
 use super::{
     batch::Batch,
+    delivery::{Delivery, Video},
     feed::MuxedFeed,
     format::{Format, Frame, Header},
-    ring::Cursor,
     shared_ring::{SharedRing, Tail},
 };
 use crate::{
@@ -27,7 +28,9 @@ pub struct Viewer {
     /// From `clock` to that of the records, which saves reading both.
     log_offset_ms: u64,
     ring: Arc<SharedRing>,
-    cursor: Cursor,
+    delivery: Delivery,
+    /// The rendition in its telemetry while it gets video.
+    rendition: Option<Track>,
     tail: watch::Receiver<Tail>,
     /// Read from the ring, and not sent completely.
     batch: Option<Arc<Batch>>,
@@ -50,14 +53,13 @@ impl Streams {
         permit: &Permit,
         rendition: Option<Track>,
         format: Format,
+        video: Video,
     ) -> Result<Viewer, WatchError> {
         let mut selection = permit.select(rendition)?;
         if format == Format::Mp4WithOpus {
             selection.audio = None;
         }
         let seat = self.admit_viewer(permit)?;
-        let rendition = selection.rendition.as_ref().map_or("", |it| it.as_str());
-        seat.session.log().set_rendition(rendition);
         let published = self.check_published(&selection).await;
         published.inspect_err(|error| permit.set_end(error.slug()))?;
         let (feed, ring) = loop {
@@ -70,7 +72,8 @@ impl Streams {
         let mut viewer = Viewer {
             clock: self.clock,
             log_offset_ms: quality::now_ms().wrapping_sub(self.clock.now().as_micros() / 1_000),
-            cursor: ring.newcomer(),
+            delivery: Delivery::new(self.clock.now(), &ring, format, video, self.limits.ring.lag),
+            rendition: selection.rendition.clone(),
             tail: ring.tail(),
             ring,
             batch: None,
@@ -81,6 +84,7 @@ impl Streams {
             joined: Some(Instant::now()),
             feed,
         };
+        viewer.log_rendition();
         match timeout(self.limits.first_frame, viewer.wait()).await {
             Ok(true) => Ok(viewer),
             Ok(false) => Err(viewer
@@ -187,11 +191,26 @@ impl Viewer {
         }
     }
 
+    fn log_rendition(&self) {
+        let rendition = match self.delivery.has_video() {
+            true => self.rendition.as_ref().map_or("", Track::as_str),
+            false => AUDIO_ONLY,
+        };
+        self.seat.session.log().set_rendition(rendition);
+    }
+
     fn read(&mut self) {
         if self.batch.is_none() {
             let now = self.clock.now();
             let skipped;
-            (self.batch, skipped) = self.ring.read(&mut self.cursor, now);
+            let had_video = self.delivery.has_video();
+            (self.batch, skipped) = self.delivery.read(now, &self.ring);
+            if had_video != self.delivery.has_video() {
+                self.log_rendition();
+                if had_video {
+                    self.seat.session.video_paused();
+                }
+            }
             self.seat.session.skipped(skipped);
             self.skipped += skipped;
             let now_ms = (now.as_micros() / 1_000).wrapping_add(self.log_offset_ms);

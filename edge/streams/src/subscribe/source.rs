@@ -194,13 +194,13 @@ impl Source {
         let catalog = match Catalog::decode(payload) {
             Ok(catalog) => {
                 let chosen = self.selection.rendition.as_ref();
-                let chosen = chosen.and_then(|name| {
-                    let mut chosen = catalog.choose(name)?;
+                let chosen = chosen.map(|name| {
+                    let mut chosen = catalog.choose(name).unwrap_or_else(|| catalog.clone());
                     let is_audio = chosen.audio().is_some_and(|audio| audio.name == *name);
                     if self.selection.audio_alone && is_audio {
                         chosen.tracks.retain(|track| track.kind() == Kind::Audio);
                     }
-                    Some(chosen)
+                    chosen
                 });
                 Arc::new(chosen.unwrap_or(catalog))
             }

@@ -18,8 +18,10 @@ export interface Stamp { wallMs: number; mediaS: number }
 export interface MediaInfo { init: Uint8Array[]; codecs: string[]; scales: Map<number, number> }
 
 export interface FeedEvents {
-  /** Media arrived; `originMs`: the origin's wall clock of it, or null if unknown. */
-  media(originMs: number | null): void;
+  /** Bytes arrived. The media in them is reported next. */
+  progress(bytes: number): void;
+  /** Media arrived; `originMs`: the origin's wall clock of it, and `mediaS` its decode time; null if unknown. */
+  media(originMs: number | null, mediaS: number | null): void;
   ended(why: LongspanError): void;
 }
 
@@ -77,6 +79,7 @@ export class Feed {
     for (;;) {
       const { done, value } = await reader.read();
       if (done || this.closed) return;
+      this.events.progress(value.length);
       for (const { type, data } of boxes.push(value)) {
         if (type === "ftyp") ftyp = data;
         else if (type === "moov") {
@@ -88,7 +91,7 @@ export class Feed {
           const scale = this.scales.get(track);
           if (scale) this.put({ stamp: { wallMs, mediaS: media / scale } });
         } else this.put({ append: data });
-        if (type === "moof") this.events.media(this.origin(data));
+        if (type === "moof") this.reportMedia(data);
       }
     }
   }
@@ -107,9 +110,10 @@ export class Feed {
     else sink.append(item.append);
   }
 
-  private origin(moof: Uint8Array): number | null {
+  private reportMedia(moof: Uint8Array): void {
     const time = decodeTime(moof);
     const scale = time && this.scales.get(time.track);
-    return this.last && scale ? this.last.wallMs + (time.media / scale - this.last.mediaS) * 1_000 : null;
+    const mediaS = scale ? time.media / scale : null;
+    this.events.media(this.last && mediaS !== null ? this.last.wallMs + (mediaS - this.last.mediaS) * 1_000 : null, mediaS);
   }
 }

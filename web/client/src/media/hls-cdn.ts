@@ -77,7 +77,7 @@ export class HlsCdn extends HlsEdges {
     if (signal.aborted) abort();
     signal.addEventListener("abort", abort);
     const patience = waitsForSegments(file) && file.includes("_HLS_msn=") ? SEGMENTS_SILENCE_MS : CDN_SILENCE_MS;
-    const { answer, late } = download(directory + file, patience, atCdn.signal);
+    const { answer, late } = download(directory + file, patience, atCdn.signal, this.timer(file));
     const hedge = async () => {
       const other = this.fromEdge(file, atEdge.signal);
       const first = await Promise.race([answer, other]);
@@ -128,7 +128,7 @@ function leaseIn(body: ArrayBuffer): Lease | null {
 }
 
 /** `answer` has no edge, and is null unless the CDN delivers. `late` resolves when that is silent for `patience`. */
-function download(url: string, patience: number, signal: AbortSignal): { answer: Promise<Answer | null>; late: Promise<null> } {
+function download(url: string, patience: number, signal: AbortSignal, timer: (bytes: number) => void): { answer: Promise<Answer | null>; late: Promise<null> } {
   let cancel: Cancel | undefined;
   let wait = () => {};
   const late = new Promise<null>((resolve) => {
@@ -139,7 +139,7 @@ function download(url: string, patience: number, signal: AbortSignal): { answer:
   });
   wait();
   const answer = fetch(url, { signal })
-    .then(async (response) => ({ edge: "", ...await read(response, wait) }))
+    .then(async (response) => ({ edge: "", ...await read(response, wait, timer) }))
     .then((it) => (it.status === 200 ? it : null), () => null)
     .finally(() => cancel?.());
   return { answer, late };

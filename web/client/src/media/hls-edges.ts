@@ -26,6 +26,10 @@ export interface Answer {
 }
 
 export class HlsEdges {
+  /** Called for each chunk of a segment or part, with the time that it took beyond a round trip. */
+  onChunk: (ms: number, bytes: number) => void = () => {};
+  /** The least time until a response began, in ms. */
+  private roundTrip = Infinity;
   /** In the order in which they are asked. */
   private edges: string[] = [];
   private preferred: string | undefined;
@@ -57,6 +61,17 @@ export class HlsEdges {
     // It has expired. Asking the application for each request would be six times a second.
     this.currentToken = null;
     return this.race(await this.withToken(file), signal);
+  }
+
+  /** For a request that begins now: reports its chunks to `onChunk`. */
+  protected timer(file: string): (bytes: number) => void {
+    let [last, isFirst] = [performance.now(), true];
+    return (bytes) => {
+      const now = performance.now();
+      if (isFirst) this.roundTrip = Math.min(this.roundTrip, now - last);
+      if (file.includes(".m4s")) this.onChunk(now - last - (isFirst ? this.roundTrip : 0), bytes);
+      [last, isFirst] = [now, false];
+    };
   }
 
   private async withToken(file: string): Promise<string> {
@@ -119,9 +134,10 @@ export class HlsEdges {
   }
 
   private async download(edge: string, file: string, signal: AbortSignal, progress: () => void): Promise<Answer> {
+    const timer = this.timer(file);
     try {
       const response = await fetch(`${httpOf(edge)}/${this.folder}/${file}`, { signal });
-      return { ...await read(response, progress), edge: this.redirectedTo(response) ?? edge };
+      return { ...await read(response, progress, timer), edge: this.redirectedTo(response) ?? edge };
     } catch {
       return noAnswer(edge);
     }
@@ -138,13 +154,14 @@ export class HlsEdges {
 
 export const waitsForSegments = (file: string) => file.includes(".m3u8") && !file.includes("_HLS_part=");
 
-/** Calls `progress` for each chunk of the body. */
-export async function read(response: Response, progress: () => void): Promise<Omit<Answer, "edge">> {
+/** Calls `progress` and `timer` for each chunk of the body. */
+export async function read(response: Response, progress: () => void, timer: (bytes: number) => void): Promise<Omit<Answer, "edge">> {
   const chunks = [];
   const reader = response.body!.getReader();
   for (let next = await reader.read(); !next.done; next = await reader.read()) {
     chunks.push(next.value);
     progress();
+    timer(next.value.length);
   }
   return { status: response.status, body: join(chunks).slice().buffer, age: Number(response.headers.get("Age")) };
 }

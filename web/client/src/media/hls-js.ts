@@ -6,6 +6,7 @@ import { FOLDER, loaderOf } from "./hls-loader.js";
 import { type CreateP2pPlayer, loadP2p, type P2pOptions } from "./p2p.js";
 import type { Playback } from "./playback.js";
 import { StallDetector } from "./recovery.js";
+import { AUDIO_ONLY, type Rendition } from "./rendition-choice.js";
 
 /** The speed at which it catches up: speech is still easy to follow. */
 const MAX_RATE = 1.2;
@@ -17,21 +18,26 @@ const STALL_MARGIN = 0.2;
 const KEEP_BEHIND = 10;
 
 export class HlsJsPlayback implements Playback {
-  readonly hasPictures = true;
   private readonly listening = new AbortController();
   private readonly stall = new StallDetector();
   private hls: Hls | null = null;
   private hasNewMedia = false;
 
-  /** `load` gives the class `Hls`. `failed` is called at most once. */
-  constructor(private readonly video: HTMLVideoElement, load: () => Promise<unknown>, edges: HlsEdges, private readonly failed: (why: string) => void, private readonly p2p: P2pOptions) {
+  /** `load` gives the class `Hls`. `failed` is called at most once, and `requested` with the duration of each segment or part, in ms. */
+  constructor(
+    private readonly video: HTMLVideoElement, load: () => Promise<unknown>, edges: HlsEdges, private readonly failed: (why: string) => void,
+    private readonly p2p: P2pOptions, private readonly rendition: Rendition, private readonly requested: (ms: number) => void,
+  ) {
     const { signal } = this.listening;
     video.addEventListener("error", () => this.fail(video.error?.message || "media decoding failed"), { signal });
     video.addEventListener("ended", () => this.fail("the stream ended"), { signal });
-    Promise.all([Promise.resolve().then(load), loadP2p(p2p)])
+    // Peers share only the main rendition.
+    Promise.all([Promise.resolve().then(load), rendition.track === null ? loadP2p(p2p) : null])
       .then(([library, withPeers]) => { if (!signal.aborted) this.start(library as typeof Hls, edges, withPeers); })
       .catch((error: Error) => this.fail(error.message));
   }
+
+  get hasPictures(): boolean { return this.rendition !== AUDIO_ONLY; }
 
   originTime(mediaS: number): number | null {
     const playing = this.hls?.playingDate;
@@ -45,6 +51,12 @@ export class HlsJsPlayback implements Playback {
     if (this.stall.check(video.currentTime, hasNewMedia)) return this.fail("playback stalled");
     const live = hls.liveSyncPosition;
     if (live !== null && video.played.length > 0 && live - video.currentTime > MAX_LAG) video.currentTime = live;
+  }
+
+  /** Frees the link. What is buffered plays on until `close`. */
+  stopLoading(): void {
+    this.listening.abort();
+    this.hls?.stopLoad();
   }
 
   close(): void {
@@ -64,19 +76,19 @@ export class HlsJsPlayback implements Playback {
     };
     const hls = this.hls = withPeers?.(Library, config, { get: (file, signal) => edges.get(file, signal), tracker: this.p2p.tracker }) ?? new Library(config);
     hls.on(Library.Events.BUFFER_APPENDED, () => { this.hasNewMedia = true; });
+    hls.on(Library.Events.FRAG_LOADING, (_, { frag, part }) => this.requested(1_000 * (part ?? frag).duration));
     hls.on(Library.Events.ERROR, (_, { fatal, response, details }) => {
       // Its own messages hold URLs, and so tokens.
       if (fatal) this.fail(response?.code ? `HTTP ${response.code}` : details);
     });
-    hls.loadSource(`${FOLDER}index.m3u8`);
+    hls.loadSource(`${FOLDER}${this.rendition.track === null ? "" : `${this.rendition.track}/`}index.m3u8`);
     hls.attachMedia(this.video);
   }
 
   /** The element keeps its last picture until `close`. */
   private fail(why: string): void {
     if (this.listening.signal.aborted) return;
-    this.listening.abort();
-    this.hls?.stopLoad();
+    this.stopLoading();
     this.failed(why);
   }
 }

@@ -14,6 +14,14 @@ export interface Playback {
   close(): void;
 }
 
+/** Receives how fast the media of MP4 or HLS arrives. */
+export interface Throughput {
+  /** These bytes took `ms` to arrive. */
+  waited(ms: number, bytes: number): void;
+  /** Media of this duration begins to arrive. */
+  delivered(ms: number): void;
+}
+
 /** How long a stream may have no picture before its sound is played alone: elements wait for a picture otherwise. */
 const VIDEO_CHECK_MS = 1_500;
 /** A track that receives packets gets this many times as long. They may be only padding. */
@@ -64,15 +72,17 @@ export const playsHls = () => document.createElement("video").canPlayType("appli
 const MAX_LAG = 15;
 
 export class HlsPlayback implements Playback {
-  readonly hasPictures = true;
   private readonly listening = new AbortController();
 
-  constructor(private readonly video: HTMLVideoElement, private readonly url: string, failed: (why: string) => void) {
+  constructor(private readonly video: HTMLVideoElement, private readonly url: string, failed: (why: string) => void, private readonly isAudioOnly = false) {
     const { signal } = this.listening;
     video.addEventListener("error", () => failed(video.error?.message || "failed to play the HLS playlist"), { signal });
     video.addEventListener("ended", () => failed("the stream ended"), { signal });
     video.src = url;
   }
+
+  /** The browser itself may have chosen the audio-only variant. */
+  get hasPictures(): boolean { return !this.isAudioOnly && (this.video.readyState === 0 || this.video.videoWidth > 0); }
 
   /** `getStartDate` is in Safari only (WHATWG HTML removed it): the wall clock of the playlist's dates. */
   originTime(mediaS: number): number | null {

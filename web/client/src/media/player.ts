@@ -5,13 +5,14 @@ import type { LongspanError } from "../error.js";
 import { Alarm } from "../timers.js";
 import { Failover } from "./failover.js";
 import { Feed, type MediaInfo, type Sink, type Stamp } from "./feed.js";
+import type { Throughput } from "./playback.js";
 import type { Screen } from "./screen.js";
 import { playsInMp4, Timeline } from "./timeline.js";
 
 /** The URLs of a stream and of its health at an edge, with a token. */
 export interface Addresses { stream(edge: string): Promise<string>; health(edge: string): Promise<string> }
 
-export interface PlayerEvents {
+export interface PlayerEvents extends Throughput {
   /** The stream comes from another edge now. */
   moved(edge: string, from: string | null, why: string): void;
   /** Nothing has come yet. */
@@ -25,7 +26,10 @@ const LIVE_MS = 500;
 /** Time limit for a probe. */
 const PROBE_MS = 1_000;
 
-interface Connection { feed: Feed; first: number | null }
+/** A larger step between two decode times is a discontinuity, in seconds. */
+const MAX_STEP_S = 3;
+
+interface Connection { feed: Feed; first: number | null; lastBytes: number; newestS: number | null }
 
 export class Player {
   private readonly core = new Failover();
@@ -37,8 +41,9 @@ export class Player {
   /** The connection whose media is shown. */
   private shown: Connection | null = null;
 
-  constructor(screen: Screen, private readonly addresses: Addresses, private readonly events: PlayerEvents) {
-    this.sink = new ScreenSink(screen);
+  /** `isNarrow`: the link has no room for the main video, so more is buffered. */
+  constructor(screen: Screen, private readonly addresses: Addresses, private readonly events: PlayerEvents, isNarrow = false) {
+    this.sink = new ScreenSink(screen, isNarrow);
   }
 
   /** Plays from the first of these edges that works. */
@@ -69,8 +74,14 @@ export class Player {
     this.drop(edge);
     const connection: Connection = {
       first: null,
+      lastBytes: 0,
+      newestS: null,
       feed: new Feed(this.addresses.stream(edge), {
-        media: (originMs) => this.media(edge, connection, originMs),
+        progress: (bytes) => this.progress(edge, connection, bytes),
+        media: (originMs, mediaS) => {
+          this.media(edge, connection, originMs);
+          if (mediaS !== null) this.advance(connection, mediaS);
+        },
         ended: (why) => {
           if (this.connections.get(edge) !== connection) return;
           this.connections.delete(edge);
@@ -82,6 +93,23 @@ export class Player {
       }),
     };
     this.connections.set(edge, connection);
+  }
+
+  /** On a slow link a single key frame takes longer than failover waits. */
+  private progress(edge: string, connection: Connection, bytes: number): void {
+    const now = performance.now();
+    if (connection === this.shown) {
+      this.core.received(now, edge, false);
+      this.events.waited(now - connection.lastBytes, bytes);
+    }
+    connection.lastBytes = now;
+  }
+
+  private advance(connection: Connection, mediaS: number): void {
+    const step = mediaS - (connection.newestS ?? mediaS);
+    const isJump = Math.abs(step) > MAX_STEP_S;
+    if (step >= 0 || isJump) connection.newestS = mediaS;
+    if (step > 0 && !isJump && connection === this.shown) this.events.delivered(1_000 * step);
   }
 
   private media(edge: string, connection: Connection, originMs: number | null): void {
@@ -119,13 +147,13 @@ export class Player {
 class ScreenSink implements Sink {
   private timeline: Timeline | null = null;
 
-  constructor(private readonly screen: Screen) {}
+  constructor(private readonly screen: Screen, private readonly isNarrow: boolean) {}
 
   begin(media: MediaInfo): void {
     const unknown = media.codecs.filter((codec) => !playsInMp4(codec));
     this.timeline = null;
     if (unknown.length > 0) this.screen.refuse(unknown.join(", "));
-    else this.screen.show((video, failed) => this.timeline = new Timeline(video, media, failed));
+    else this.screen.show((video, failed) => this.timeline = new Timeline(video, media, failed, this.isNarrow));
   }
 
   stamp(stamp: Stamp): void { this.timeline?.stamp(stamp); }

@@ -171,6 +171,9 @@ export class Publisher extends Emitter<PublishEvent> {
   }
 
   /** Both kinds are offered, though one may be sent only later: WHIP has no second offer. */
+  /** The statistics of the newest connection; null if there is none. */
+  async stats(): Promise<RTCStatsReport | null> { return await this.connections().at(-1)?.getStats().catch(() => null) ?? null; }
+
   private prepare(connection: RTCPeerConnection): void {
     const streams = [new MediaStream()];
     connection.addTransceiver("audio", { direction: "sendonly", streams });

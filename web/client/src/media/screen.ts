@@ -102,6 +102,9 @@ export class Screen {
     this.layer.replaceChildren();
   }
 
+  /** The playback time, in seconds; null while playback is paused. */
+  get time(): number | null { return this.front.paused ? null : this.front.currentTime; }
+
   /** Applies to the element in front. */
   get muted(): boolean { return this.isMuted; }
   set muted(muted: boolean) { this.isMuted = this.front.muted = muted; }

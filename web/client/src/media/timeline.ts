@@ -10,6 +10,8 @@ const TARGET = 0.2;
 /** Above this lag playback speeds up slightly; above MAX_LAG it skips ahead. In seconds. */
 const SPEED_UP_LAG = 0.4;
 const MAX_LAG = 1.5;
+/** Added to all three on a narrow link, where bandwidth probes and packet loss delay media. */
+const NARROW_MARGIN = 0.8;
 /** How much played media is kept, in seconds: the decoder may still need it. */
 const KEEP_BEHIND = 10;
 /** Most media that waits for the browser, in bytes. More makes the timeline fail. */
@@ -34,7 +36,7 @@ export class Timeline implements Playback {
   private hasEnded = false;
 
   /** `failed` is called at most once. The timeline ignores media after it. */
-  constructor(private readonly video: HTMLVideoElement, readonly media: MediaInfo, private readonly failed: (why: string) => void) {
+  constructor(private readonly video: HTMLVideoElement, readonly media: MediaInfo, private readonly failed: (why: string) => void, private readonly isNarrow = false) {
     this.queue = [...media.init];
     const { signal } = this.listening;
     this.source.addEventListener("sourceopen", () => this.attempt(() => {
@@ -131,7 +133,7 @@ export class Timeline implements Playback {
     const { buffered } = this.video;
     if (buffered.length === 0) return;
     const last = buffered.length - 1;
-    const end = buffered.end(last);
+    const end = buffered.end(last) - (this.isNarrow ? NARROW_MARGIN : 0);
     const lag = end - this.video.currentTime;
     if (this.video.currentTime < buffered.start(last) || lag > MAX_LAG) {
       this.video.currentTime = Math.max(buffered.start(last), end - TARGET);

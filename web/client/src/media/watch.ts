@@ -1,5 +1,6 @@
 // `watch`: a stream in an element of a page, over WebRTC, live MP4 or HLS.
 
+import { Adaptation } from "./adaptation.js";
 import type { Token } from "./edge-sessions.js";
 import { EdgeSessions } from "./edge-sessions.js";
 import { Emitter } from "./emitter.js";
@@ -9,16 +10,22 @@ import { Alarm, every } from "../timers.js";
 import { HlsCdn } from "./hls-cdn.js";
 import { httpOf } from "./hls-edges.js";
 import { HlsJsPlayback } from "./hls-js.js";
-import { HlsPlayback, playsHls, StreamPlayback } from "./playback.js";
+import { HlsPlayback, playsHls, StreamPlayback, type Throughput } from "./playback.js";
 import { PlaybackCounts } from "./playback-report.js";
 import { Player } from "./player.js";
+import { type Quality, QualityMeter, RtcSampler, SAMPLE_MS } from "./quality.js";
+import { AUDIO_ONLY, MAIN } from "./rendition-choice.js";
 import { Screen, type Problem } from "./screen.js";
 import { refusal } from "./signalling.js";
 import { LiveSource, playsInMp4 } from "./timeline.js";
 import { TransportChoice, type Transport } from "./transport-choice.js";
 
+export type { Quality } from "./quality.js";
 export type { Problem } from "./screen.js";
 export type { Transport } from "./transport-choice.js";
+
+/** Why only audio is played: video does not fit the connection, or `audioOnly` is set. */
+export type VideoPause = "bandwidth" | "user";
 
 export interface WatchOptions {
   /** Edge URLs (`https://edge-1.example`) in order of preference. The client fails over to the next one. */
@@ -31,6 +38,8 @@ export interface WatchOptions {
   into: HTMLElement;
   /** The allowed transports, in order of preference. Default: all. */
   transports?: Transport[];
+  /** Receives no video, to save data. Default: false. */
+  audioOnly?: boolean;
   /** Loads the `Hls` class of hls.js on demand. Without it, HLS plays only in browsers with native support. */
   hlsJs?: () => Promise<unknown>;
   /**
@@ -53,6 +62,10 @@ export type WatchEvent =
   | { type: "delay"; endToEndMs: number | null; bufferMs: number }
   /** Why playback is interrupted; null when it resumes. */
   | { type: "problem"; problem: Problem | null }
+  /** Video is paused while audio continues; null when it resumes. */
+  | { type: "video"; paused: VideoPause | null }
+  /** How well the stream arrives has changed. */
+  | { type: "quality"; quality: Quality }
   /** The browser's autoplay policy muted playback. Unmuting requires a user gesture. */
   | { type: "silenced" };
 
@@ -65,8 +78,11 @@ const TRANSCODE_LIMIT = "too_many_transcodes";
 /** How often playback is reported while something is wrong. */
 const REPORT_MS = 10_000;
 
+/** After a switch of renditions, how long the old one may still fill a slow link. */
+const SWITCH_MS = 10_000;
+
 /** What brings the stream here. */
-interface Source { use(urls: readonly string[]): void; close(): void }
+interface Source { use(urls: readonly string[]): void; close(): void; stats?(): Promise<RTCStatsReport> | undefined }
 interface Run { source: Source; screen: Screen; layer: HTMLElement }
 
 export class Viewer extends Emitter<WatchEvent> {
@@ -74,7 +90,21 @@ export class Viewer extends Emitter<WatchEvent> {
   /** The transport being displayed, and the URL of its edge. */
   transport: Transport | null = null;
   url: string | null = null;
+  /** Why only audio is played; null if video is, or the stream has none. */
+  videoPaused: VideoPause | null = null;
+  quality: Quality = "good";
   private urls: string[];
+  private isAudioOnly = false;
+  /** The transports whose video is paused for lack of bandwidth. */
+  private readonly starved = new Set<Transport>();
+  private readonly adaptation: Adaptation;
+  private switchedAt = -Infinity;
+  private readonly meter = new QualityMeter();
+  private readonly rtcSampler = new RtcSampler();
+  private readonly stopSamples = every(SAMPLE_MS, () => void this.sample());
+  /** Whether MP4 or HLS has delivered bytes since the last sample, and the playback time then. */
+  private hasBytes = false;
+  private sampledTime: number | null = null;
   private readonly choice = new TransportChoice();
   private readonly runs = new Map<Transport, Run>();
   private readonly edges = new Map<Transport, string>();
@@ -100,8 +130,29 @@ export class Viewer extends Emitter<WatchEvent> {
     if (getComputedStyle(options.into).position === "static") options.into.style.position = "relative";
     addEventListener("online", () => this.decide(() => this.choice.forgive(performance.now())), { signal: this.listening.signal });
     document.addEventListener("visibilitychange", () => this.counts.pause(performance.now()), { signal: this.listening.signal });
+    const [room, stream] = [options.room, options.stream].map(encodeURIComponent);
+    const edge = () => this.url ?? this.urls[0] ?? "";
+    this.adaptation = new Adaptation({
+      stream: options.stream,
+      probeUrl: (bytes) => this.address(edge(), `playback/${room}/${stream}`, { bytes: String(bytes) }),
+      roomUrl: () => this.address(edge(), `rooms/${room}`),
+      isActive: () => this.runs.has("mp4") || this.runs.has("hls"),
+      changed: () => this.restart(["mp4", "hls"]),
+    });
+    this.isAudioOnly = options.audioOnly ?? false;
     // The caller gets the viewer before the first event.
-    queueMicrotask(() => this.prefer(options.transports ?? ["webrtc", "mp4", "hls"]));
+    queueMicrotask(() => {
+      this.adaptation.audioOnly = this.isAudioOnly;
+      this.prefer(options.transports ?? ["webrtc", "mp4", "hls"]);
+    });
+  }
+
+  /** Receives no video, to save data. */
+  get audioOnly(): boolean { return this.isAudioOnly; }
+  set audioOnly(isAudioOnly: boolean) {
+    if (isAudioOnly === this.isAudioOnly) return;
+    this.adaptation.audioOnly = this.isAudioOnly = isAudioOnly;
+    this.restart(["webrtc"]);
   }
 
   /** Playback starts muted, as browser autoplay policies require. Unmute it in response to a user gesture. */
@@ -127,6 +178,8 @@ export class Viewer extends Emitter<WatchEvent> {
   close(): void {
     if (!this.listening.signal.aborted) void this.sendReport();
     this.stopReports();
+    this.stopSamples();
+    this.adaptation.close();
     this.listening.abort();
     this.alarm.set(Infinity);
     for (const transport of [...this.runs.keys()]) this.end(transport);
@@ -173,12 +226,68 @@ export class Viewer extends Emitter<WatchEvent> {
       },
     });
     screen.muted = true;
-    const source = { webrtc: () => this.webrtc(screen), mp4: () => this.mp4(screen), hls: () => this.hls(screen) }[transport]();
+    const source = this[transport](screen);
     this.runs.set(transport, { source, screen, layer });
     source.use(this.urls);
   }
 
+  /** Requests the stream again, in another rendition. What is buffered plays on meanwhile. */
+  private restart(transports: Transport[]): void {
+    this.switchedAt = performance.now();
+    for (const [transport, run] of this.runs) {
+      if (!transports.includes(transport)) continue;
+      run.source.close();
+      run.source = this[transport](run.screen);
+      run.source.use(this.urls);
+    }
+    this.reportVideo();
+  }
+
+  /** Sets whether a transport's video is paused for lack of bandwidth. */
+  private starve(transport: Transport, isStarved: boolean): void {
+    if (isStarved) this.starved.add(transport);
+    else this.starved.delete(transport);
+    this.reportVideo();
+  }
+
+  private reportVideo(): void {
+    const transport = this.transport ?? this.choice.running[0];
+    const paused = this.isAudioOnly ? "user" : transport && this.starved.has(transport) ? "bandwidth" : null;
+    if (paused !== this.videoPaused) this.emit({ type: "video", paused: this.videoPaused = paused });
+  }
+
+  /** Passes the measurements of the transport that matters to the adaptation. */
+  private throughput(transport: Transport): Throughput {
+    const matters = () => transport === (this.transport ?? this.choice.running[0]);
+    return {
+      waited: (ms, bytes) => {
+        this.hasBytes = true;
+        if (matters()) this.adaptation.waited(ms, bytes);
+      },
+      delivered: (ms) => { if (matters()) this.adaptation.delivered(ms); },
+    };
+  }
+
+  private async sample(): Promise<void> {
+    // Nothing has played yet.
+    if (this.layers === 0) return;
+    const run = this.transport === null ? undefined : this.runs.get(this.transport);
+    const [time, before] = [run?.screen.time ?? null, this.sampledTime];
+    const advances = time !== null && time !== before;
+    const isStalled = time !== null && before !== null && Math.abs(time - before) < SAMPLE_MS / 2_000;
+    const isSwitching = performance.now() - this.switchedAt < SWITCH_MS;
+    const { isAlive, isImpaired } = run?.source.stats
+      ? this.rtcSampler.sample(await run.source.stats()?.catch(() => null))
+      : { isAlive: this.hasBytes || advances || (run !== undefined && time === null), isImpaired: isStalled };
+    [this.hasBytes, this.sampledTime] = [false, time];
+    this.meter.add({ isAlive: isAlive || isSwitching, isImpaired });
+    const isReduced = !this.isAudioOnly && (this.videoPaused !== null || (this.transport !== "webrtc" && this.adaptation.rendition !== MAIN));
+    const quality = this.meter.quality === "good" && isReduced ? "poor" : this.meter.quality;
+    if (quality !== this.quality && !this.listening.signal.aborted) this.emit({ type: "quality", quality: this.quality = quality });
+  }
+
   private end(transport: Transport): void {
+    this.starved.delete(transport);
     const run = this.runs.get(transport);
     this.runs.delete(transport);
     run?.source.close();
@@ -197,6 +306,7 @@ export class Viewer extends Emitter<WatchEvent> {
     // Ends the one that was seen before.
     this.decide(() => this.choice.show(performance.now(), transport));
     this.muted = this.isMuted;
+    this.reportVideo();
     if (isNew) this.moved(transport, this.edges.get(transport) ?? this.urls[0]!, "");
     if (isNew) this.status();
     // Another transport may have reported a problem.
@@ -286,10 +396,12 @@ export class Viewer extends Emitter<WatchEvent> {
 
   private webrtc(screen: Screen): Source {
     const { room, stream, token } = this.options;
+    let connection: RTCPeerConnection | undefined;
     const sessions = new EdgeSessions({
       protocol: "whep", room, stream, token,
-      prepare: (connection) => { for (const kind of playsH264() ? ["audio", "video"] : ["audio"]) connection.addTransceiver(kind, { direction: "recvonly" }); },
+      prepare: (connection) => { for (const kind of playsH264() && !this.isAudioOnly ? ["audio", "video"] : ["audio"]) connection.addTransceiver(kind, { direction: "recvonly" }); },
       use: (peer, why) => {
+        connection = peer.connection;
         screen.show((video) => new StreamPlayback(video, peer.received, () => peer.close()));
         if (peer.edge) this.moved("webrtc", peer.edge, why);
       },
@@ -301,13 +413,17 @@ export class Viewer extends Emitter<WatchEvent> {
         this.lose("webrtc", new LongspanError(error.code, error.message), phase === "closed" ? "never" : this.isReplaced("webrtc") ? "later" : "hide");
       },
     });
-    return { use: (urls) => sessions.use(urls), close: () => sessions.close() };
+    return { use: (urls) => sessions.use(urls), close: () => sessions.close(), stats: () => connection?.getStats() };
   }
 
   private mp4(screen: Screen): Source {
     const { room, stream } = this.options;
     // The edge then need not convert a browser's audio to AAC.
     const query: Record<string, string> = playsInMp4("opus") ? { audio: "opus" } : {};
+    const { rendition } = this.adaptation;
+    if (rendition === AUDIO_ONLY) query.video = "off";
+    else if (rendition.track !== null) query.track = rendition.track;
+    this.starve("mp4", rendition === AUDIO_ONLY);
     return new Player(screen, {
       stream: (edge) => this.address(edge, `live/${encodeURIComponent(room)}/${encodeURIComponent(stream)}.mp4`, query),
       health: (edge) => this.address(edge, `rooms/${encodeURIComponent(room)}`),
@@ -315,28 +431,36 @@ export class Viewer extends Emitter<WatchEvent> {
       moved: (edge, _, why) => this.moved("mp4", edge, why),
       waiting: (detail) => { if (!this.isReplaced("mp4")) this.report({ code: "waiting", detail }); },
       failed: (why) => this.failed("mp4", why),
-    });
+      ...this.throughput("mp4"),
+    }, rendition !== MAIN);
   }
 
   private hls(screen: Screen): Source {
     const { room, stream, token, hlsJs } = this.options;
     const folder = `hls/${encodeURIComponent(room)}/${encodeURIComponent(stream)}`;
+    const { rendition } = this.adaptation;
+    this.starve("hls", rendition === AUDIO_ONLY);
     if (!hlsJs || !LiveSource) return this.nativeHls(screen, folder);
     const edges = new HlsCdn(folder, token, (edge, why) => this.moved("hls", edge, why), (why) => this.failed("hls", why));
     edges.onChange = (inUse) => this.emit({ type: "cdn", inUse });
     const tracker = (failures: number) => this.address(this.urls[failures % this.urls.length] ?? "", `p2p/${encodeURIComponent(room)}/${encodeURIComponent(stream)}`);
-    screen.show((video, failed) => new HlsJsPlayback(video, hlsJs, edges, failed, { load: this.options.p2p, tracker }));
-    // Requests end with the screen's playback.
-    return { use: (urls) => edges.use(urls), close: () => {} };
+    const { waited, delivered } = this.throughput("hls");
+    edges.onChunk = waited;
+    let playback: HlsJsPlayback | undefined;
+    screen.show((video, failed) => playback = new HlsJsPlayback(video, hlsJs, edges, failed, { load: this.options.p2p, tracker }, rendition, delivered));
+    return { use: (urls) => edges.use(urls), close: () => playback?.stopLoading() };
   }
 
   private nativeHls(screen: Screen, folder: string): Source {
     let first: string | undefined;
+    // The browser chooses among the variants itself.
+    const isAudioOnly = this.adaptation.rendition === AUDIO_ONLY;
+    const playlist = isAudioOnly ? "audio/index.m3u8" : "master.m3u8";
     const use = async (urls: readonly string[]) => {
       // Players follow an edge that stops to another one; which one comes next matters when this one fails.
       if (urls[0] === first) return;
       first = urls[0];
-      const playlists = await Promise.all(urls.map((edge) => this.address(edge, `${folder}/index.m3u8`)));
+      const playlists = await Promise.all(urls.map((edge) => this.address(edge, `${folder}/${playlist}`)));
       if (this.runs.get("hls")?.screen !== screen || urls[0] !== first) return;
       let tried = 0;
       screen.show((video, failed) => {
@@ -348,10 +472,10 @@ export class Viewer extends Emitter<WatchEvent> {
           failed(why);
           // The element does not report the edge's response.
           void fetch(playlists[at]!).then(refusal).then((it) => this.failed("hls", it), () => {});
-        });
+        }, isAudioOnly);
       });
     };
-    return { use: (urls) => void use(urls), close: () => {} };
+    return { use: (urls) => void use(urls), close: () => { first = undefined; } };
   }
 
   private async address(edge: string, path: string, query: Record<string, string> = {}): Promise<string> {

@@ -1,0 +1,98 @@
+// Drives `RenditionChoice` for one viewer: runs its probes, and reports its switches.
+
+import { Alarm } from "../timers.js";
+import { measureBandwidth } from "./bandwidth.js";
+import { AUDIO_ONLY, layersOf, MAIN, type Rendition, RenditionChoice } from "./rendition-choice.js";
+
+const REQUEST_MS = 10_000;
+
+export interface AdaptationHost {
+  stream: string;
+  /** The URLs of a probe and of the room at the edge in use. */
+  probeUrl(bytes: number): Promise<string>;
+  roomUrl(): Promise<string>;
+  /** Whether MP4 or HLS is being played. */
+  isActive(): boolean;
+  changed(): void;
+}
+
+export class Adaptation {
+  private readonly choice = new RenditionChoice();
+  private readonly alarm = new Alarm(() => void this.probe());
+  private readonly stop = new AbortController();
+  private reported = MAIN;
+  private isAudioChosen = false;
+  /** False at an edge of an older release, which has neither probes nor audio only. */
+  private isSupported = true;
+
+  constructor(private readonly host: AdaptationHost) {}
+
+  get rendition(): Rendition { return this.reported; }
+
+  /** The user's choice, which overrides the measurements. */
+  set audioOnly(isChosen: boolean) {
+    this.isAudioChosen = isChosen;
+    this.choice.choose(isChosen && this.isSupported ? AUDIO_ONLY : MAIN);
+    this.apply();
+  }
+
+  waited(ms: number, bytes: number): void {
+    if (!this.isSupported) return;
+    this.choice.waited(ms, bytes);
+    // After the media in these bytes was counted.
+    queueMicrotask(() => {
+      this.choice.review(performance.now());
+      if (this.choice.current !== this.reported) this.apply();
+    });
+  }
+
+  delivered(ms: number): void { this.choice.delivered(ms); }
+
+  close(): void {
+    this.stop.abort();
+    this.alarm.set(Infinity);
+  }
+
+  private apply(): void {
+    if (this.stop.signal.aborted) return;
+    this.alarm.set(this.choice.probeAt);
+    if (this.choice.current === this.reported) return;
+    this.reported = this.choice.current;
+    // Finds out whether the edge has audio only.
+    if (this.reported === AUDIO_ONLY) this.download(0).catch(() => {});
+    this.host.changed();
+  }
+
+  private async probe(): Promise<void> {
+    if (!this.host.isActive()) {
+      this.choice.choose(MAIN);
+      return this.apply();
+    }
+    const layers = await this.layers().catch(() => []);
+    const bitrate = await measureBandwidth(this.choice.needed, (bytes) => this.download(bytes)).catch(() => 0);
+    if (this.isAudioChosen || this.choice.probeAt > performance.now()) return;
+    this.choice.probed(performance.now(), bitrate, layers);
+    this.apply();
+  }
+
+  private async layers(): Promise<Rendition[]> {
+    const response = await fetch(await this.host.roomUrl(), { signal: AbortSignal.timeout(REQUEST_MS) });
+    const { streams } = await response.json() as { streams: ({ stream: string } & Parameters<typeof layersOf>[0])[] };
+    return layersOf(streams.find(({ stream }) => stream === this.host.stream));
+  }
+
+  private async download(bytes: number): Promise<number> {
+    if (this.stop.signal.aborted) throw new Error("the viewer is closed");
+    const url = await this.host.probeUrl(bytes);
+    const began = performance.now();
+    const response = await fetch(url, { signal: AbortSignal.timeout(REQUEST_MS) });
+    await response.arrayBuffer();
+    if (response.status === 404 || response.status === 405) {
+      this.isSupported = false;
+      this.choice.choose(MAIN);
+      this.apply();
+    }
+    if (!response.ok) throw new Error(`HTTP ${response.status}`);
+    return performance.now() - began;
+  }
+}
