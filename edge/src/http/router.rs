@@ -86,7 +86,7 @@ fn routes(shared: Option<Arc<Shared>>) -> OpenApiRouter<Arc<Shared>> {
         .routes(routes!(go::ping))
         .layer(DefaultBodyLimit::max(2 * MAX_OFFER));
     let playback = OpenApiRouter::new()
-        .routes(routes!(playback::report))
+        .routes(routes!(playback::report, playback::probe))
         .layer(DefaultBodyLimit::max(playback::MAX_BODY));
     let check = OpenApiRouter::new()
         .routes(routes!(check::ports))
