@@ -37,7 +37,7 @@ use crate::{
 /// How often unused rooms are removed.
 const SWEEP: Duration = Duration::from_secs(1);
 
-/// How long another edge may take to name the stream in a key frame request.
+/// How long another edge may take to send a key frame request.
 const KEY_FRAME_CALL: Duration = Duration::from_secs(2);
 
 /// How long viewers have to request again after a handover has ended their stream. They are redirected then.
@@ -140,9 +140,12 @@ impl Streams {
         let key_frames = async {
             let mut calls = self.node.serve(Verb::KeyFrame);
             while let Some(call) = calls.recv().await {
-                if let Ok(Some(stream)) = timeout(KEY_FRAME_CALL, key_frame::accept(call)).await {
-                    self.publications.request_key_frame(&stream);
-                }
+                let served = key_frame::serve(
+                    call,
+                    |stream| self.publications.request_key_frame(stream),
+                    |stream, identity| self.publications.is_published_by(stream, identity),
+                );
+                let _ = timeout(KEY_FRAME_CALL, served).await;
             }
         };
         let queries = async {

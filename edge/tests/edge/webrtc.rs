@@ -167,6 +167,36 @@ async fn whip_accepts_a_stream_key_until_it_is_revoked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn whip_takes_a_stream_over_only_with_media() {
+    let edge = Backbone::with(false, Limits::default()).await;
+    let (teacher, student) = (token("ms-li", json!({})), token("anna", json!({})));
+    let room = format!("/rooms/math?token={student}");
+    let generation = async |expected: &str| {
+        let is_listed = |room: &Answer| room.json()["streams"][0]["generation"] == expected;
+        get_until(&edge, &room, is_listed).await;
+    };
+    let offer = async |token: &str| {
+        let path = format!("/whip/math/teacher?token={token}");
+        let sdp = OFFER.replace("recvonly", "sendonly");
+        post(&edge, &path, "application/sdp", &sdp).await
+    };
+    assert_eq!(offer(&teacher).await.status, 201);
+    generation("0.1").await;
+
+    assert_eq!(offer(&student).await.json()["error"], "held");
+    for _ in 0..2 {
+        assert_eq!(offer(&teacher).await.status, 201);
+    }
+    let _publisher = publish(&edge, &teacher);
+    get_once_there(
+        &edge,
+        &format!("/hls/math/teacher/index.m3u8?token={student}"),
+    )
+    .await;
+    generation("0.2").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn whip_keeps_its_publisher_while_no_controller_accepts_its_claim() {
     let edge = Backbone::open().await;
     let _publisher = publish(&edge, &token("ms-li", json!({})));

@@ -9,7 +9,7 @@ use longspan_media::{
 use longspan_streams::{
     Permit, Protocol,
     metrics::rejected,
-    publish::{End, Options, Publisher},
+    publish::{Admitted, End, Options, Publisher},
 };
 use str0m::media::MediaTime;
 use tokio::sync::mpsc;
@@ -28,11 +28,11 @@ pub const WHIP: Protocol = Protocol {
     ..Protocol::http("whip")
 };
 
-/// A WebRTC client claims its stream before it has connected. A page that moves ends its old session itself.
+/// Covers the time until the next session's first key frame reaches viewers. A page that moves ends its old session itself.
 const OVERLAP: Duration = Duration::from_secs(5);
 
 impl Server {
-    /// Accepts a publisher's offer.
+    /// Accepts a publisher's offer. If the stream is live, the session takes it over with its first frame.
     pub async fn publish(
         &self,
         permit: Permit,
@@ -44,44 +44,70 @@ impl Server {
             source,
             overlap: OVERLAP,
         };
-        // An invalid offer must not take the stream over, so it is checked before the claim.
+        // An invalid offer must not claim the stream, so it is checked before the claim.
         let (frames, media) = mpsc::channel(MAX_WAITING);
         let side = |video, _| Side::Publisher(Receiver::new(video, frames));
         let (opened, session) = self.open(&permit, offer, Direction::In, side).await?;
         // Dropping `media` ends the session.
-        let publisher = self.streams.publish(permit, options).await?;
-        self.streams.tasks.spawn(run(publisher, media, session));
+        let admitted = self.streams.admit_publisher(permit, options).await?;
+        self.streams.tasks.spawn(run(admitted, media, session));
         Ok(opened)
     }
 }
 
-/// Publishes until the client leaves or must leave.
-async fn run(mut publisher: Publisher, mut media: mpsc::Receiver<Received>, session: Remote) {
-    let key_frame_requests = publisher.key_frame_requests();
-    let (started, mut clocks) = (Instant::now(), TrackClocks::default());
-    let end = loop {
-        tokio::select! {
-            received = media.recv() => {
-                let Some(received) = received else {
-                    break None;
-                };
-                publisher.received(received.data.data.len());
-                let timestamp = timestamp(&mut clocks, started, &received);
-                let mut packets = packets(&received, timestamp).into_iter();
-                if let Err(error) = packets.try_for_each(|packet| publisher.write(packet)) {
-                    break Some(End::Media(error));
-                }
-            }
-            () = key_frame_requests.notified() => session.request_key_frame(),
-            end = publisher.ended() => break Some(end),
+/// Serves a session until the client leaves or must leave.
+async fn run(admitted: Admitted, mut media: mpsc::Receiver<Received>, session: Remote) {
+    let started = Instant::now();
+    let claimed = match admitted {
+        Admitted::Claimed(publisher) => Ok(Some((*publisher, None))),
+        Admitted::Takeover(takeover) => (takeover.complete(media.recv()).await)
+            .map(|claimed| claimed.map(|(publisher, first)| (publisher, Some(first)))),
+    };
+    let end = match claimed {
+        Ok(Some((mut publisher, first))) => {
+            let end = forward(&mut publisher, first, &mut media, &session, started).await;
+            publisher.close().await;
+            end.err()
         }
+        Ok(None) => None,
+        Err(end) => Some(end),
     };
     if let Some(end) = end {
         rejected(end.slug());
         tracing::info!(reason = %end, "WHIP publisher disconnected");
     }
-    publisher.close().await;
     session.close().await;
+}
+
+/// Publishes `first` and the frames that follow it. `Ok` if the client has left.
+async fn forward(
+    publisher: &mut Publisher,
+    first: Option<Received>,
+    media: &mut mpsc::Receiver<Received>,
+    session: &Remote,
+    started: Instant,
+) -> Result<(), End> {
+    let key_frame_requests = publisher.key_frame_requests();
+    let mut clocks = TrackClocks::default();
+    let mut write = |publisher: &mut Publisher, received: Received| {
+        publisher.received(received.data.data.len());
+        let timestamp = timestamp(&mut clocks, started, &received);
+        let mut packets = packets(&received, timestamp).into_iter();
+        packets.try_for_each(|packet| publisher.write(packet))
+    };
+    if let Some(first) = first {
+        write(publisher, first)?;
+    }
+    loop {
+        tokio::select! {
+            received = media.recv() => match received {
+                Some(received) => write(publisher, received)?,
+                None => return Ok(()),
+            },
+            () = key_frame_requests.notified() => session.request_key_frame(),
+            end = publisher.ended() => return Err(end),
+        }
+    }
 }
 
 /// A frame's time in µs since the session `started`.

@@ -85,7 +85,7 @@ pub enum End {
         /// The one that replaces it.
         newer: Generation,
     },
-    /// The controllers lost the claim, and rejected a new one.
+    /// A later claim was rejected: that of a takeover, or one that replaces a claim which the controllers lost.
     #[error(transparent)]
     Refused(Refused),
     /// Its token or stream key has expired, or the room's control ends it.

@@ -77,7 +77,7 @@ impl PublishedGeneration {
             }
         };
         let generation = claim.generation;
-        let registration = slot.register(room.clone(), stream.clone(), generation);
+        let registration = slot.register(room.clone(), stream.clone(), generation, identity);
         let publish = |track| {
             node.publish(TrackId {
                 room: room.clone(),

@@ -8,9 +8,11 @@ mod publications;
 mod publisher;
 mod renditions;
 mod slots;
+mod takeover;
 
 pub(crate) use self::publications::Publications;
 pub use self::{
     error::{End, MediaError, Refused},
     publisher::{Options, Publisher},
+    takeover::{Admitted, Takeover},
 };

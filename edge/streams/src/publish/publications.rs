@@ -39,6 +39,8 @@ pub(crate) struct Publications {
 #[derive(Debug)]
 struct Published {
     newest: watch::Sender<Generation>,
+    /// The publisher of the newest generation.
+    identity: String,
     key_frame_requests: Arc<Notify>,
 }
 
@@ -105,6 +107,14 @@ impl Publications {
         })
     }
 
+    /// Whether `identity` publishes the stream at this edge.
+    pub(crate) fn is_published_by(&self, stream: &Key, identity: &str) -> bool {
+        let table = self.published.lock();
+        table
+            .get(stream)
+            .is_some_and(|published| published.identity == identity)
+    }
+
     /// Passes a viewer's request on to the stream's publisher, if that is at this edge.
     pub(crate) fn request_key_frame(&self, stream: &Key) {
         if let Some(published) = self.published.lock().get(stream) {
@@ -120,21 +130,27 @@ impl Slot {
         room: RoomName,
         stream: Stream,
         generation: Generation,
+        publisher: &str,
     ) -> Registration {
         let key = (room, stream);
         let mut table = self.publications.published.lock();
         let Published {
             newest,
+            identity,
             key_frame_requests,
         } = table.entry(key.clone()).or_insert_with(|| Published {
             newest: watch::Sender::new(generation),
+            identity: publisher.to_owned(),
             key_frame_requests: Arc::default(),
         });
-        newest.send_if_modified(|newest| {
+        let is_newer = newest.send_if_modified(|newest| {
             let newer = *newest < generation;
             *newest = generation.max(*newest);
             newer
         });
+        if is_newer {
+            publisher.clone_into(identity);
+        }
         let (newest, key_frame_requests) = (newest.subscribe(), key_frame_requests.clone());
         drop(table);
         Registration {
@@ -228,6 +244,7 @@ mod tests {
             room,
             Stream::new("teacher").unwrap(),
             Generation(generation),
+            "ms-li",
         )
     }
 
