@@ -11,11 +11,12 @@ import { PRESENCE, presenceOf, type Presence } from "./presence.js";
 import { ProtocolError, Reader, type ReaderEvent } from "./reader.js";
 import { fullPause, isFinal, isFull } from "./refusals.js";
 import { EdgeSelector } from "./edge-selector.js";
+import { REQUEST_ROUND_TRIPS, Rtt } from "./rtt.js";
 import { parse, type FromEdge, type HistoryEntry, type Message, type ToEdge } from "./wire.js";
 
 /**
  * Timeouts for opening a connection and for the `welcome` that follows. An edge that cannot admit a
- * member reports the reason after 3 s.
+ * member reports the reason after 3 s. `Rtt` extends these and the timeouts for a pong.
  */
 export const OPEN_MS = 3_000;
 export const WELCOME_MS = 5_000;
@@ -71,8 +72,9 @@ interface Link {
   id: number;
   /** The edge's URL. */
   url: string;
+  isOpened: boolean;
   isGreeted: boolean;
-  /** When it was welcomed. */
+  /** When it was requested; after the welcome, when it was welcomed. */
   since: number;
   /** When to ping it, or to give it up if it stays silent. */
   deadline: number;
@@ -116,7 +118,7 @@ export class Core {
   private refusals = 0;
   private now = 0;
 
-  constructor(private readonly config: Config, private readonly chance: Chance) {
+  constructor(private readonly config: Config, private readonly chance: Chance, private readonly rtt = new Rtt()) {
     this.session = config.session ?? chance.session();
     const urls = config.urls.map(normalize);
     this.lastOffer = urls.join("\n");
@@ -190,7 +192,7 @@ export class Core {
       return;
     }
     this.candidate = {
-      id: ++this.lastLink, url, isGreeted: false, since: 0, deadline: this.now + OPEN_MS,
+      id: ++this.lastLink, url, isOpened: false, isGreeted: false, since: this.now, deadline: this.now + this.rtt.limit(OPEN_MS, REQUEST_ROUND_TRIPS),
       lastReceived: this.now, pingedAt: null, isLeaving: false, error: null,
     };
     this.outputs.push({ do: "open", link: this.candidate.id, url });
@@ -223,7 +225,9 @@ export class Core {
 
   private opened(link: Link | null): void {
     if (!link) return;
-    link.deadline = this.now + WELCOME_MS;
+    this.rtt.sample(this.now - link.since, REQUEST_ROUND_TRIPS);
+    link.isOpened = true;
+    link.deadline = this.now + this.rtt.limit(WELCOME_MS, 2);
     const resume = this.reader.resume();
     this.send(link, { t: "hello", session: this.session, ...(resume && { resume }) });
   }
@@ -231,6 +235,7 @@ export class Core {
   private receive(link: Link | null, text: string): void {
     if (!link) return;
     const message = parse(text);
+    if (message?.t === "pong" && link.pingedAt !== null) this.rtt.sample(this.now - link.pingedAt);
     if (link.isGreeted) {
       Object.assign(link, { lastReceived: this.now, pingedAt: null, deadline: this.now + PING_MS });
       this.confirm(link);
@@ -359,15 +364,18 @@ export class Core {
   private expire(): void {
     for (const link of [this.active, this.candidate]) {
       if (!link || this.now < link.deadline) continue;
+      // TCP needs a second round trip to repair a lost ping or pong, and more to repair both.
+      const answerBy = (link.pingedAt ?? this.now) + this.rtt.limit(ANSWER_MS, 4);
       if (link === this.active && link.pingedAt === null) {
         link.pingedAt = this.now;
-        link.deadline = this.now + SUSPECT_MS;
+        link.deadline = this.now + this.rtt.limit(SUSPECT_MS, 2);
         this.send(link, { t: "ping" });
         this.outbox.countSent();
-      } else if (link === this.active && this.now < link.pingedAt! + ANSWER_MS) {
-        link.deadline = link.pingedAt! + ANSWER_MS;
+      } else if (link === this.active && this.now < answerBy) {
+        link.deadline = answerBy;
         this.suspect(link);
       } else {
+        if (!link.isOpened && !this.active) this.rtt.backOff();
         const silent = Math.round(this.now - link.lastReceived);
         this.lost(link, link.error ?? new LongspanError("silent", `no response from the edge for ${silent} ms`));
       }

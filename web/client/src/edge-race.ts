@@ -3,13 +3,14 @@
 
 import { LongspanError } from "./error.js";
 import { refusal, type Fetch } from "./media/signalling.js";
+import { REQUEST_ROUND_TRIPS, rtt } from "./rtt.js";
 
 export interface FindEdgesOptions {
   /** The URL of any edge, or one that leads to several. */
   url: string;
   room: string;
   token?: string | (() => string | Promise<string>);
-  /** The limit for the list, and again for the race, in ms. Default: 5,000. */
+  /** The limit for the list, and again for the race, in ms. Default: 5,000 plus four round trips. */
   timeoutMs?: number;
   /** Default: the global `fetch`. */
   fetch?: Fetch;
@@ -23,21 +24,24 @@ interface Listed { http: string; local?: boolean }
 
 /** Returns edge URLs for `connect`, `publish` and `watch`, the fastest first. Rejects with a `LongspanError`. */
 export async function findEdges(options: FindEdgesOptions): Promise<string[]> {
-  const { fetch = globalThis.fetch, timeoutMs = TIMEOUT_MS } = options;
+  const { fetch = globalThis.fetch } = options;
+  const timeoutMs = () => options.timeoutMs ?? rtt.limit(TIMEOUT_MS, REQUEST_ROUND_TRIPS);
   const url = options.url.replace(/^ws/, "http").replace(/\/$/, "");
   const token = typeof options.token === "function" ? await options.token() : options.token;
-  const listed = await list(fetch, url, options.room, token, AbortSignal.timeout(timeoutMs)).catch((error: Error) => {
+  const listed = await list(fetch, url, options.room, token, AbortSignal.timeout(timeoutMs())).catch((error: Error) => {
     throw error instanceof LongspanError ? error : new LongspanError("no_answer", `no list of edges from ${url} (${error.message})`);
   });
   const local = listed.filter(({ local }) => local).map(({ http }) => http);
   const edges = [...new Set([...listed.map(({ http }) => http), ...(local.length === listed.length ? [url] : [])])];
-  return edges.length === 1 ? edges : race(fetch, edges, local, timeoutMs);
+  return edges.length === 1 ? edges : race(fetch, edges, local, timeoutMs());
 }
 
 async function list(fetch: Fetch, url: string, room: string, token: string | undefined, signal: AbortSignal): Promise<Listed[]> {
   // In the query, because a header would cost a preflight request.
   const query = token ? `?token=${encodeURIComponent(token)}` : "";
+  const began = performance.now();
   const response = await fetch(`${url}/go/edges/${encodeURIComponent(room)}${query}`, { signal });
+  rtt.sample(performance.now() - began, REQUEST_ROUND_TRIPS);
   if (response.ok) return await response.json() as Listed[];
   const { code, message } = await refusal(response);
   // An older edge, which does not steer.
@@ -60,7 +64,7 @@ async function race(fetch: Fetch, edges: string[], local: string[], timeoutMs: n
   const first = (wanted: string[]) => Promise.any(pings.filter(({ edge }) => wanted.includes(edge)).map(({ done }) => done)).catch(() => null);
   const fastest = first(edges);
   let patience: ReturnType<typeof setTimeout> | undefined;
-  const late = new Promise<null>((resolve) => { patience = setTimeout(resolve, LOCAL_MS, null); });
+  const late = new Promise<null>((resolve) => { patience = setTimeout(resolve, rtt.limit(LOCAL_MS, 2), null); });
   const winner = await Promise.race([first(local), late]) ?? await fastest;
   clearTimeout(patience);
   const isLost = (edge: string) => failed.has(edge) || (local.includes(edge) && !local.includes(winner ?? ""));

@@ -4,6 +4,7 @@ import { Core, type Phase, type RoomEvent } from "./core.js";
 import { LongspanError } from "./error.js";
 import { presenceOf, type Presence } from "./presence.js";
 import { isFinal, isFull } from "./refusals.js";
+import { requestTimeout, rtt } from "./rtt.js";
 import { Alarm } from "./timers.js";
 import { PROTOCOL, type Entry, type Message } from "./wire.js";
 
@@ -77,7 +78,7 @@ export class Client {
     for (const url of urls) address(url, options.room);
     if (session !== undefined && !/^[0-9a-f]{32}$/i.test(session)) throw new TypeError(`session must be 32 hexadecimal digits, got ${JSON.stringify(session)}`);
     this.Socket = Socket;
-    this.core = new Core({ urls: [...urls], session, canRenewToken: typeof token === "function" }, { unit: Math.random, session: randomSession });
+    this.core = new Core({ urls: [...urls], session, canRenewToken: typeof token === "function" }, { unit: Math.random, session: randomSession }, rtt);
     const page = globalThis as { addEventListener?: typeof addEventListener };
     page.addEventListener?.("online", this.wake);
     // The caller gets the client before the first event.
@@ -229,7 +230,7 @@ interface Denied { error: string; message: string }
 /** Why a WebSocket was refused, if it was because of the token or the room's control: the WebSocket API does not say, a plain HTTP request does. */
 async function denial(endpoint: string): Promise<Denied | undefined> {
   try {
-    const response = await fetch(endpoint.replace(/^ws/, "http"), { signal: AbortSignal.timeout(ASK_MS) });
+    const response = await fetch(endpoint.replace(/^ws/, "http"), { signal: requestTimeout(ASK_MS) });
     const body = [401, 403, 429].includes(response.status) ? await response.json() as Partial<Denied> : {};
     return typeof body.error === "string" && (response.status !== 429 || isFull(body.error)) ? { error: body.error, message: body.message ?? body.error } : undefined;
   } catch {

@@ -4,6 +4,7 @@ import { LongspanError } from "./error.js";
 import type { Token } from "./media/edge-sessions.js";
 import { httpOf } from "./media/hls-edges.js";
 import { refusal } from "./media/signalling.js";
+import { requestTimeout } from "./rtt.js";
 
 export interface RoomAdminOptions {
   /** Edge URLs (`https://edge-1.example`) in order of preference. A request fails over to the next one. */
@@ -71,7 +72,7 @@ export class RoomAdmin {
     let failure: LongspanError | undefined;
     for (const edge of this.urls.slice(0, MAX_ATTEMPTS)) {
       try {
-        const response = await fetch(`${httpOf(edge)}/api/v1/rooms/${route}`, { method: "POST", headers, body: JSON.stringify(body), signal: AbortSignal.timeout(ANSWER_MS) });
+        const response = await fetch(`${httpOf(edge)}/api/v1/rooms/${route}`, { method: "POST", headers, body: JSON.stringify(body), signal: requestTimeout(ANSWER_MS) });
         if (response.ok) return response.status === 204 ? { unreached: [] } : await response.json() as Applied;
         const { status, code, message } = await refusal(response);
         if (code === "unknown_path") continue;

@@ -88,9 +88,12 @@ test("before a silent edge is given up, the next one is connected in parallel", 
   assert.equal(play.core.url, A);
 
   const again = play.now + PING_MS;
-  play.until(again + SUSPECT_MS);
+  // The late pong has raised the estimate of the round trip.
+  const { rtt } = play.core;
+  assert.equal(rtt.ms, SUSPECT_MS / 2);
+  play.until(again + rtt.limit(SUSPECT_MS, 2));
   assert.deepEqual([play.take("open"), play.take("close")], [[{ do: "open", link: 3, url: B }], []]);
-  play.until(again + ANSWER_MS);
+  play.until(again + rtt.limit(ANSWER_MS, 4));
   assert.deepEqual(play.take("close"), [{ do: "close", link: 1 }]);
   assert.equal(play.core.phase, "reconnecting");
   play.open(3).welcome(3, 0, { state: undefined });

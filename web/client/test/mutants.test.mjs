@@ -23,7 +23,7 @@ const MUTANTS = [
   ["unused numbers are not filled", "outbox.js", "if (unused < n)", "if (false)"],
   ["temporary errors are final", "outbox.js", "if (TEMPORARY.has(error.error)) {\n            item.temporaryError", "if (false) {\n            item.temporaryError"],
   ["messages that may be committed are sent again in a new session", "outbox.js", "const sent = this.items.filter(({ n }) => n > 0);", "const sent = []; for (const item of this.items) item.n = 0;"],
-  ["a silent edge is not suspected", "core.js", "link.deadline = this.now + SUSPECT_MS", "link.deadline = Infinity"],
+  ["a silent edge is not suspected", "core.js", "link.deadline = this.now + this.rtt.limit(SUSPECT_MS, 2)", "link.deadline = Infinity"],
 ];
 
 for (const [what, file, from, to] of MUTANTS) {

@@ -123,10 +123,14 @@ test("with the documented tokens a student speaks, is muted and removed in a hid
   await is(teacher, "after a reload there are the placeholder and the chat, once", "!window.isOld && seen('.tile .placeholder') === 'anna' && $('#messages').textContent === 'annahello'");
 
   await run(anna, "unplug('audio')");
-  await is(anna, "she is warned", "seen('#warning') === 'Microphone is not connected.'");
+  await is(anna, "another microphone takes over", "capturing() === 'audio' && seen('#sending').startsWith('Switched to another microphone')");
+  await run(anna, "broken.audio = 'NotFoundError'; unplug('audio')");
+  await is(anna, "she is warned if none is left", "seen('#warning') === 'Microphone is not connected.'");
+  await run(anna, "broken.audio = null; navigator.mediaDevices.dispatchEvent(new Event('devicechange'))");
+  await is(anna, "one that is plugged in is used", "capturing() === 'audio' && $('#warning').textContent === ''");
   await click(anna, "#devices");
   await click(anna, "#go");
-  await is(anna, "the warning goes with a new microphone", "capturing() === 'audio' && $('#warning').textContent === ''");
+  await is(anna, "the settings keep it", "capturing() === 'audio' && $('#warning').textContent === ''");
 
   const encoder = spawn("ffmpeg", ["-re", "-f", "lavfi", "-i", "testsrc2=size=160x90:rate=10", "-c:v", "libx264", "-preset", "veryfast", "-bf", "2", "-g", "10",
     "-pix_fmt", "yuv420p", "-f", "flv", `${rtmp}/live/math/lesson`], { stdio: "ignore" });

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CONNECT_MS, NETWORK_MS, RECOVER_MS, RESTART_MS, SETTLE_MS, STAGGER_MS, Sessions } from "../dist/media/sessions.js";
 import { FULL_PAUSE_MS } from "../dist/refusals.js";
+import { Rtt } from "../dist/rtt.js";
 
 const [A, B, C] = ["https://a", "https://b", "https://c"];
 const DENIED = { status: 403, code: "forbidden", message: "no" };
@@ -11,11 +12,14 @@ const DENIED = { status: 403, code: "forbidden", message: "no" };
 /** Edges in various states, and the sessions at them. */
 class Fixture {
   now = 0;
-  /** up; silent: connects, sends nothing; deaf: answers, never connects; gone: refuses. `denies`: what it answers instead. */
+  /** up; silent: connects, sends nothing; deaf: answers, never connects; gone: refuses; frozen: never answers. `denies`: what it answers instead. */
   edges = { [A]: "up", [B]: "up", [C]: "up" };
   denies = {};
   /** Whether ICE restarts succeed. */
   restarts = true;
+  /** The round trip to each edge, beyond that of a near one. */
+  distance = { [A]: 0, [B]: 0, [C]: 0 };
+  rtt = new Rtt();
   sessions = new Map();
   used = null;
   phases = [];
@@ -23,7 +27,7 @@ class Fixture {
   #events = [];
 
   constructor(options = {}) {
-    this.core = new Sessions({ worksWhen: "flowing", canRenewToken: false, ...options }, () => 0);
+    this.core = new Sessions({ worksWhen: "flowing", canRenewToken: false, ...options }, () => 0, this.rtt);
   }
 
   tell(input) {
@@ -43,9 +47,13 @@ class Fixture {
       const denies = this.denies[output.edge];
       if (denies) this.#later(20, { on: "ended", session, failure: denies });
       else if (state === "gone") this.#later(20, { on: "ended", session, failure: { status: 0, code: "no_answer", message: "" } });
-      else if (state !== "deaf") {
-        this.#later(100, { on: "connected", session });
-        if (state === "up") this.#later(150, { on: "flowing", session });
+      else if (state !== "frozen") {
+        const distance = this.distance[output.edge];
+        this.#later(20 + 2 * distance, { on: "answered", session });
+        if (state === "deaf") return;
+        this.#later(50 + 3 * distance, { on: "reached", session });
+        this.#later(100 + 5 * distance, { on: "connected", session });
+        if (state === "up") this.#later(150 + 5 * distance, { on: "flowing", session });
       }
     }
     if (output.do === "restart") {
@@ -233,4 +241,45 @@ test("a full room is reported at once, and tried again slowly", () => {
   const it = start({}, ({ denies }) => { denies[A] = { status: 429, code: "room_full", message: "full" }; }).run(FULL_PAUSE_MS - 1_000);
   assert.deepEqual([it.log, it.phases], [[A], ["connecting room_full"]]);
   assert.equal(it.run(1_000).phases.at(-1), "open");
+});
+
+test("a distant publisher whose round trip is known opens one session", () => {
+  for (const ms of [200, 600, 1_500]) {
+    const fixture = start({ worksWhen: "connected" }, ({ distance, rtt }) => {
+      for (const edge of [A, B, C]) distance[edge] = ms;
+      rtt.sample(ms);
+    }).run(60_000);
+    assert.deepEqual([fixture.log, fixture.phases], [[A], ["open"]]);
+  }
+});
+
+test("a publisher ends up in the session that was answered last, to which an older edge has given the stream", () => {
+  const race = (worksWhen, distances) => start({ worksWhen }, ({ distance }) => Object.assign(distance, distances)).run(60_000);
+  const far = { [A]: 600, [B]: 600, [C]: 600 };
+  const publisher = race("connected", far);
+  assert.deepEqual([publisher.log, publisher.edge, publisher.sessions.size], [[A, B], B, 1]);
+  assert.equal(race("flowing", far).edge, A, "a viewer keeps the first one that works");
+  const overtaken = race("connected", { [A]: 1_000 });
+  assert.deepEqual([overtaken.log, overtaken.edge, overtaken.sessions.size], [[A, B], A, 1]);
+});
+
+test("a publisher stays where it is if a later attempt fails", () => {
+  const fixture = start({ worksWhen: "connected" }, ({ distance, edges }) => { [distance[A], edges[B]] = [600, "deaf"]; }).run(60_000);
+  assert.deepEqual([fixture.log, fixture.edge, fixture.sessions.size, fixture.phases], [[A, B], A, 1, ["open"]]);
+});
+
+test("the network is not called blocked without evidence", () => {
+  const all = (state) => ({ edges }) => { for (const edge of [A, B, C]) edges[edge] = state; };
+  const errors = ({ phases }) => [...new Set(phases.map((phase) => phase.split(" ")[1]).filter(Boolean))];
+  assert.deepEqual(errors(start({}, all("frozen")).run(60_000)), ["no_answer"]);
+
+  const lost = start();
+  all("deaf")(lost);
+  lost.tell({ on: "ended", session: lost.used, failure: { status: 0, code: "connection_lost", message: "" } }).run(60_000);
+  assert.deepEqual(errors(lost), ["connection_lost"], "WebRTC has worked on this network");
+  assert.ok(errors(lost.tell({ on: "network" }).run(60_000)).includes("blocked"), "but not on the next one");
+
+  const suspended = start({}, all("deaf")).run(3 * STAGGER_MS);
+  suspended.now += 3_600_000;
+  assert.deepEqual(errors(suspended.tell({ on: "timer" })), ["connection_lost"]);
 });

@@ -74,6 +74,10 @@ test("a microphone without a camera is heard, and a camera that comes later is s
   await page.eval("publisher.replace({ audio: true, video: true })");
   await plays(page);
 
+  await page.eval("window.unplugged = publisher.media.getAudioTracks()[0]; unplugged.enabled = false; unplugged.stop(); unplugged.dispatchEvent(new Event('ended'))");
+  await within("the default microphone takes over", () => page.eval("publisher.media.getAudioTracks()[0] !== unplugged"));
+  assert.deepEqual(await page.eval("publisher.media.getTracks().map(({ kind, readyState, enabled }) => [kind, readyState, enabled]).sort()"), [["audio", "live", false], ["video", "live", true]]);
+
   /** Publishes camera and microphone after `fault`, and returns what is left out and why. */
   const degraded = async (fault) => {
     await page.eval(`publisher.close(); log.length = 0; { ${fault} } publish(); 1`);

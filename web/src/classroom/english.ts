@@ -32,6 +32,7 @@ export const english = {
   asking: "Allow access to your camera and microphone when your browser asks.",
   "device.busy": "{0} is in use by another application.", "device.missing": "{0} is not connected.", "device.denied": "{0} access is blocked in the browser.",
   "device.failed": "{0} could not be started.", "device.unsupported": "The browser cannot send video, because it has no H.264 encoder.",
+  "switched.microphone": "Switched to another microphone: {0}", "switched.camera": "Switched to another camera: {0}",
   allowDevices: "Allow it in your browser's site settings, then try again.", joinWithMic: "You can join with your microphone.", joinWithCamera: "You can join with your camera, but no one will hear you.",
   "error.insecure_page": "Camera and microphone access requires HTTPS.",
   "error.denied": "You do not have permission to speak in this room. Ask for a new link.",

@@ -2,6 +2,8 @@
 
 import * as schema from "../../client/src/classroom";
 import { type LongspanError, publish, type Publisher, type PublishEvent } from "../../client/src/index";
+import { REOPEN_MS } from "../../client/src/media/devices";
+import { after } from "../../client/src/timers";
 import { byId } from "../shared/dom";
 import { userToken } from "./api";
 import { screenIn, streamIn } from "./breakout";
@@ -14,6 +16,9 @@ import { type Key, t } from "./text";
 /** The level of `Meter` that counts as speech (-42 dB), and the pause that ends it. Each change is a message to the room. */
 const SPEECH_LEVEL = 0.36;
 const SPEECH_PAUSE_MS = 2_000;
+
+/** Failures whose cause is unknown. They usually pass, as after a device wakes. */
+const NETWORK_ERRORS = ["connection_lost", "no_answer"];
 
 export interface StudioEvents {
   /** The edges, best first. */
@@ -51,6 +56,7 @@ export class Studio {
     on("share", () => (this.screen ? this.stopScreen() : this.shareScreen()));
     on("devices", () => this.changeDevices());
     on("leave", () => this.leave(t("left")));
+    navigator.mediaDevices?.addEventListener("devicechange", () => this.replaceDevice("microphone"));
   }
 
   get isLive(): boolean { return this.publisher !== null; }
@@ -146,14 +152,32 @@ export class Studio {
   }
 
   private receive(event: PublishEvent): void {
-    if (event.type === "ended") this.setDevice(event.kind === "audio" ? "microphone" : "camera", [], "missing");
+    if (event.type === "ended") {
+      const device = event.kind === "audio" ? "microphone" : "camera";
+      this.setDevice(device, [], "missing");
+      this.replaceDevice(device);
+    }
     if (event.type === "degraded") this.withoutEncoder();
     if (event.type !== "status") return;
     const { phase, error } = event;
     if (phase === "closed" && error) this.leave(describe(error));
     else if (phase === "open") note(t("live"));
+    else if (phase === "reconnecting" && (!error || NETWORK_ERRORS.includes(error.code))) note(t("reconnecting"));
     else if (error) note(describe(error));
-    else if (phase === "reconnecting") note(t("reconnecting"));
+  }
+
+  /** Continues with another device in place of a missing one, if there is one. */
+  private replaceDevice(device: Device): void {
+    after(REOPEN_MS, async () => {
+      const { publisher } = this;
+      const isWanted = () => publisher !== null && publisher === this.publisher && this.problems[device] === "missing";
+      if (!isWanted()) return;
+      const { media } = await this.dialog.openDevices(device);
+      const [track] = tracksOf(media, device);
+      if (!track || !isWanted()) return stop(media);
+      this.setDevice(device, [track]);
+      note(t(`switched.${device}`, track.label));
+    });
   }
 
   private withoutEncoder(): void {

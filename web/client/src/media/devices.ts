@@ -5,6 +5,9 @@ import { LongspanError } from "../error.js";
 /** The default camera constraints: 720p at 30 fps. */
 export const CAMERA: MediaTrackConstraints = { width: { ideal: 1280 }, height: { ideal: 720 }, frameRate: { ideal: 30, max: 30 } };
 
+/** The pause before the default device replaces one that has ended. The system takes a moment to choose it. */
+export const REOPEN_MS = 500;
+
 export const KINDS = ["audio", "video"] as const;
 export type Kind = typeof KINDS[number];
 

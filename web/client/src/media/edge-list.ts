@@ -1,5 +1,7 @@
 // Whether edges take users: one that is drained does not, and is not in its own list (`/edges`) any more.
 
+import { requestTimeout } from "../rtt.js";
+
 /** How old an answer may be, in ms: a page with twelve streams asks once. */
 const FRESH_MS = 4_000;
 const ASK_MS = 5_000;
@@ -20,7 +22,7 @@ export async function takesUsers(edge: string): Promise<boolean> {
 
 async function ask(edge: string): Promise<boolean | null> {
   try {
-    const response = await fetch(`${edge}/edges`, { signal: AbortSignal.timeout(ASK_MS) });
+    const response = await fetch(`${edge}/edges`, { signal: requestTimeout(ASK_MS) });
     const edges = await response.json() as { http?: string }[];
     return edges.some(({ http }) => http === edge || http?.startsWith(`${edge}/`));
   } catch {

@@ -1,5 +1,6 @@
 // The driver of `Sessions`: WebRTC sessions at edges, and timers. It decides nothing.
 
+import { rtt } from "../rtt.js";
 import { Alarm, type Cancel, every } from "../timers.js";
 import { takesUsers } from "./edge-list.js";
 import { Sessions, type Failure, type Input, type SessionsPhase } from "./sessions.js";
@@ -40,7 +41,7 @@ export class EdgeSessions {
 
   /** Nothing happens before `use`. */
   constructor(private readonly options: EdgeSessionsOptions) {
-    this.core = new Sessions({ worksWhen: options.protocol === "whip" ? "connected" : "flowing", canRenewToken: typeof options.token === "function" }, Math.random);
+    this.core = new Sessions({ worksWhen: options.protocol === "whip" ? "connected" : "flowing", canRenewToken: typeof options.token === "function" }, Math.random, rtt);
     const { signal } = this.listening;
     const changed = () => this.handle({ on: "network" });
     addEventListener("online", changed, { signal });
@@ -88,6 +89,8 @@ export class EdgeSessions {
     let peer: Peer;
     try {
       peer = new Peer({
+        answered: () => report({ on: "answered", session }),
+        reached: () => report({ on: "reached", session }),
         connected: () => report({ on: "connected", session }),
         flowing: () => report({ on: "flowing", session }),
         silent: () => report({ on: "silent", session }),

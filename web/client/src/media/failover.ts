@@ -7,6 +7,8 @@
 // when the other has delivered newer media. The first to deliver wins, even the old one if it
 // recovers.
 
+import { REQUEST_ROUND_TRIPS, Rtt } from "../rtt.js";
+
 /**
  * After this long without media another edge is tried. Fragments arrive about every 20 ms.
  * Rerouting inside the backbone takes 100 to 300 ms and should not make viewers switch edges.
@@ -65,6 +67,14 @@ export class Failover {
   private probeAt = 0;
   private healthySince: number | null = null;
   private actions: Action[] = [];
+
+  constructor(private readonly rtt = new Rtt()) {}
+
+  /** TCP delivers nothing while it repairs a loss. */
+  private get silenceMs(): number { return this.rtt.limit(SILENCE_MS, 2); }
+  private get staggerMs(): number { return this.rtt.limit(STAGGER_MS, REQUEST_ROUND_TRIPS); }
+  /** After the request, a key frame must pass through TCP's slow start. */
+  private get attemptMs(): number { return this.rtt.limit(ATTEMPT_MS, 2 * REQUEST_ROUND_TRIPS); }
 
   /** The edge in use. */
   get edge(): string | null { return this.active; }
@@ -137,8 +147,8 @@ export class Failover {
 
   /** When to poll again at the latest. */
   due(): number {
-    const times = [...this.attempts.values()].flatMap(({ since }) => [since + STAGGER_MS, since + ATTEMPT_MS]);
-    if (this.active !== null && this.lostReason === null) times.push(this.lastReceived + SILENCE_MS, this.lastReceived + STALE_MS);
+    const times = [...this.attempts.values()].flatMap(({ since }) => [since + this.staggerMs, since + this.attemptMs]);
+    if (this.active !== null && this.lostReason === null) times.push(this.lastReceived + this.silenceMs, this.lastReceived + this.rtt.limit(STALE_MS, 2));
     else times.push(...this.edges.map((edge) => (this.tried.get(edge) ?? 0) + RETRY_MS));
     if (this.active !== this.preferred) times.push(this.probeAt);
     return Math.min(...times.filter((time) => time > this.polled), Infinity);
@@ -151,13 +161,13 @@ export class Failover {
     for (const [edge, { since, why }] of [...this.attempts]) {
       const voluntary = why === RECOVERED || why === CHOSEN;
       if (!isSilent && !voluntary) this.drop(edge);
-      else if (now - since >= ATTEMPT_MS) {
+      else if (now - since >= this.attemptMs) {
         this.drop(edge);
         // If no edge delivers, it is not this edge's failure.
         if (this.active === null || !isSilent) this.fail(now, edge);
       }
     }
-    if (this.active !== null && this.lostReason === null && now - this.lastReceived >= STALE_MS) {
+    if (this.active !== null && this.lostReason === null && now - this.lastReceived >= this.rtt.limit(STALE_MS, 2)) {
       this.lostReason = `no data for ${Math.round(now - this.lastReceived)} ms`;
       this.actions.push({ do: "drop", edge: this.active });
     }
@@ -166,7 +176,7 @@ export class Failover {
   /** No media arrives: tries the best edge that is not being tried, recently failed ones last. */
   private tryNext(now: number): void {
     const newest = Math.max(-Infinity, ...[...this.attempts.values()].map(({ since }) => since));
-    if (this.attempts.size >= MAX_ATTEMPTS || now - newest < STAGGER_MS) return;
+    if (this.attempts.size >= MAX_ATTEMPTS || now - newest < this.staggerMs) return;
     const tried = (edge: string) => this.tried.get(edge) ?? -Infinity;
     const until = (edge: string) => {
       const failure = this.failures.get(edge);
@@ -199,7 +209,7 @@ export class Failover {
   }
 
   private isSilent(now: number): boolean {
-    return this.preferred !== null && (this.active === null || this.lostReason !== null || now - this.lastReceived >= SILENCE_MS);
+    return this.preferred !== null && (this.active === null || this.lostReason !== null || now - this.lastReceived >= this.silenceMs);
   }
 
   private attempt(now: number, edge: string, why: string): void {

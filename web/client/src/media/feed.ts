@@ -2,6 +2,7 @@
 // of each fragment. Media is buffered until a sink takes it.
 
 import { LongspanError } from "../error.js";
+import { REQUEST_ROUND_TRIPS, rtt } from "../rtt.js";
 import { after } from "../timers.js";
 import { BoxReader, codecs, decodeTime, producerTime, timescales } from "./mp4.js";
 import { refusal } from "./signalling.js";
@@ -42,7 +43,8 @@ export class Feed {
   private closed = false;
 
   constructor(url: Promise<string>, private readonly events: FeedEvents) {
-    const cancelTimeout = after(ANSWER_MS, () => this.stop.abort(new Error(`no response within ${ANSWER_MS} ms`)));
+    const limit = rtt.limit(ANSWER_MS, REQUEST_ROUND_TRIPS);
+    const cancelTimeout = after(limit, () => this.stop.abort(new Error(`no response within ${limit} ms`)));
     const lost = (message: string) => new LongspanError("connection_lost", message);
     this.read(url, cancelTimeout)
       .then(() => lost("the edge closed the stream"), (error: Error) => (error instanceof LongspanError ? error : lost(error.message)))

@@ -1,6 +1,7 @@
 // Fetches a stream's HLS files from the room's CDN if the edge offers one, and from the edges while that fails. Both have
 // the same files under the same names, so the player notices neither a new signed path nor a fallback.
 
+import { rtt } from "../rtt.js";
 import { after, type Cancel } from "../timers.js";
 import { type Answer, HlsEdges, read, SEGMENTS_SILENCE_MS, waitsForSegments } from "./hls-edges.js";
 
@@ -77,7 +78,7 @@ export class HlsCdn extends HlsEdges {
     if (signal.aborted) abort();
     signal.addEventListener("abort", abort);
     const patience = waitsForSegments(file) && file.includes("_HLS_msn=") ? SEGMENTS_SILENCE_MS : CDN_SILENCE_MS;
-    const { answer, late } = download(directory + file, patience, atCdn.signal);
+    const { answer, late } = download(directory + file, rtt.limit(patience, 2), atCdn.signal);
     const hedge = async () => {
       const other = this.fromEdge(file, atEdge.signal);
       const first = await Promise.race([answer, other]);

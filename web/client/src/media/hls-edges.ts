@@ -1,6 +1,7 @@
 // Fetches a stream's HLS files from whichever edge answers. All edges have the same files under the same names, so a
 // request that one does not answer is repeated at the next, and the player plays on from its buffer.
 
+import { rtt } from "../rtt.js";
 import { after, type Cancel } from "../timers.js";
 import type { Token } from "./edge-sessions.js";
 import { join } from "./mp4.js";
@@ -75,7 +76,7 @@ export class HlsEdges {
   /** Asks the edge in use, and another one whenever one fails or all are silent. */
   private race(file: string, signal: AbortSignal): Promise<Answer> {
     const [inUse = "", ...others] = this.edges;
-    const patience = waitsForSegments(file) ? SEGMENTS_SILENCE_MS : SILENCE_MS;
+    const patience = rtt.limit(waitsForSegments(file) ? SEGMENTS_SILENCE_MS : SILENCE_MS, 2);
     const asked = new Set<string>();
     const done = new AbortController();
     let cancelWait: Cancel | undefined;
@@ -100,7 +101,7 @@ export class HlsEdges {
         // What it refuses, others would refuse, too.
         if (edge === inUse && answer.status > 0 && answer.status < 500) return finish(answer, "drained");
         if (answer.status === 200 && !asked.has(inUse)) return finish(answer, "connection lost");
-        if (answer.status === 200) return void after(GRACE_MS, () => finish(answer, "no data"));
+        if (answer.status === 200) return void after(rtt.limit(GRACE_MS, 1), () => finish(answer, "no data"));
         asked.delete(edge);
         askNext();
         if (asked.size === 0) finish(answer);

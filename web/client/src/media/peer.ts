@@ -1,5 +1,6 @@
 // One WebRTC session at an edge: its RTCPeerConnection, and the HTTP requests about it.
 
+import { REQUEST_ROUND_TRIPS, requestTimeout, rtt } from "../rtt.js";
 import { type Cancel, every } from "../timers.js";
 import { edgeOf, end, offer, restart, withFragment, withStereo, type Refusal, type Session } from "./signalling.js";
 
@@ -10,6 +11,8 @@ const SILENCE_MS = 600;
 const ANSWER_MS = 10_000;
 
 export interface PeerEvents {
+  answered(): void;
+  reached(): void;
   connected(): void;
   flowing(): void;
   silent(): void;
@@ -28,6 +31,8 @@ export class Peer {
   /** How often in a row nothing came. Counted, because a suspended device makes no checks. */
   private silentChecks = 0;
   private isFlowing = false;
+  /** The sum of the round trips that ICE has measured, in s. It changes with each new one. */
+  private roundTrips = 0;
   private readonly stopChecks: Cancel;
 
   /**
@@ -38,10 +43,11 @@ export class Peer {
     const connection = this.connection = new RTCPeerConnection({ bundlePolicy: "max-bundle" });
     prepare(connection);
     connection.ontrack = ({ track }) => this.received.addTrack(track);
+    connection.oniceconnectionstatechange = () => { if (connection.iceConnectionState === "connected") events.reached(); };
     connection.onconnectionstatechange = () => {
       if (connection.connectionState === "connected") events.connected();
       if (connection.connectionState === "disconnected") this.wasSilent();
-      if (connection.connectionState === "failed") this.end({ status: 0, code: "blocked", message: "lost the connection to the edge" });
+      if (connection.connectionState === "failed") this.end({ status: 0, code: "connection_lost", message: "lost the connection to the edge" });
       if (connection.connectionState === "closed") this.end({ status: 0, code: "ended", message: "the edge closed the session" });
     };
     this.stopChecks = every(CHECK_MS, () => void this.check());
@@ -53,11 +59,14 @@ export class Peer {
     const { connection } = this;
     try {
       await this.createOffer({});
-      const answer = await offer(fetch, url, connection.localDescription!.sdp, token, AbortSignal.timeout(ANSWER_MS));
+      const began = performance.now();
+      const answer = await offer(fetch, url, connection.localDescription!.sdp, token, requestTimeout(ANSWER_MS));
       if (!("sdp" in answer)) return this.end(answer);
       // Closed while the edge answered.
       if (this.stop.signal.aborted) return end(fetch, answer, token);
       this.session = answer;
+      rtt.sample(performance.now() - began, REQUEST_ROUND_TRIPS);
+      this.events.answered();
       await connection.setRemoteDescription({ type: "answer", sdp: answer.sdp });
     } catch (error) {
       this.end({ status: 0, code: "failed", message: (error as Error).message });
@@ -115,10 +124,14 @@ export class Peer {
   private async check(): Promise<void> {
     if (this.connection.connectionState === "new" || this.connection.connectionState === "connecting") return;
     let bytes = 0;
+    let pair: RTCIceCandidatePairStats | undefined;
     for (const report of (await this.connection.getStats()).values()) {
       if (report.type === this.counted) bytes += report.bytesReceived ?? 0;
+      if (report.type === "candidate-pair" && report.nominated && report.state === "succeeded") pair = report;
     }
     if (this.stop.signal.aborted) return;
+    if (pair?.currentRoundTripTime && pair.totalRoundTripTime !== this.roundTrips) rtt.sample(pair.currentRoundTripTime * 1_000);
+    this.roundTrips = pair?.totalRoundTripTime ?? 0;
     // Less after an ICE restart, which begins with new pairs.
     const hasMore = bytes !== this.bytes;
     this.bytes = bytes;
@@ -126,6 +139,6 @@ export class Peer {
     if (hasMore && !this.isFlowing) {
       this.isFlowing = true;
       this.events.flowing();
-    } else if (this.silentChecks * CHECK_MS >= SILENCE_MS) this.wasSilent();
+    } else if (this.silentChecks * CHECK_MS >= rtt.limit(SILENCE_MS, 1)) this.wasSilent();
   }
 }

@@ -2,6 +2,7 @@
 // shows.
 
 import type { LongspanError } from "../error.js";
+import { requestTimeout, rtt } from "../rtt.js";
 import { Alarm } from "../timers.js";
 import { Failover } from "./failover.js";
 import { Feed, type MediaInfo, type Sink, type Stamp } from "./feed.js";
@@ -28,7 +29,7 @@ const PROBE_MS = 1_000;
 interface Connection { feed: Feed; first: number | null }
 
 export class Player {
-  private readonly core = new Failover();
+  private readonly core = new Failover(rtt);
   private readonly sink: Sink;
   private readonly connections = new Map<string, Connection>();
   /** The origin's wall clock of the newest media of the edge in use, in ms. */
@@ -109,7 +110,7 @@ export class Player {
   }
 
   private async probe(edge: string): Promise<void> {
-    const response = await this.addresses.health(edge).then((url) => fetch(url, { signal: AbortSignal.timeout(PROBE_MS) })).catch(() => null);
+    const response = await this.addresses.health(edge).then((url) => fetch(url, { signal: requestTimeout(PROBE_MS) })).catch(() => null);
     this.core.probed(performance.now(), edge, response?.ok ?? false);
     this.step();
   }

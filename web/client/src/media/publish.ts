@@ -1,10 +1,12 @@
 // `publish`: a camera, microphone or screen as a stream of a room, over WebRTC.
 
 import { LongspanError } from "../error.js";
-import { type Cancel, every } from "../timers.js";
-import { CAMERA, KINDS, type Kind, openAvailableMedia, openMedia } from "./devices.js";
+import { rtt } from "../rtt.js";
+import { after, type Cancel, every } from "../timers.js";
+import { CAMERA, KINDS, type Kind, openAvailableMedia, openMedia, REOPEN_MS } from "./devices.js";
 import { EdgeSessions, type Token } from "./edge-sessions.js";
 import { Emitter } from "./emitter.js";
+import type { Peer } from "./peer.js";
 import type { SessionsPhase } from "./sessions.js";
 import { type Content, layersOf, RIDS, type Size } from "./simulcast.js";
 
@@ -28,13 +30,16 @@ export type PublishEvent =
   | { type: "status"; phase: PublishPhase; url: string | null; error: LongspanError | null }
   /** The published media changed. Use it for a local preview. */
   | { type: "media"; media: MediaStream }
-  /** A device was unplugged, or the user stopped sharing the screen. */
+  /** A device was unplugged, or the user stopped sharing the screen. If the publisher opened the device, it continues with the default one, and emits `media`. */
   | { type: "ended"; kind: "audio" | "video" }
   /** One kind cannot be published, and the other continues: its device did not open, or the browser has no H.264 encoder. */
   | { type: "degraded"; kind: "audio" | "video"; error: LongspanError };
 
 /** How often the source's resolution is checked. Tracks have no event for a window that is resized or a phone that is rotated. */
 const RESIZE_CHECK_MS = 1_000;
+
+/** How long a replaced session keeps sending. The next one takes the stream over only when its media has reached the edge. */
+const HANDOVER_MS = 1_000;
 
 /** Frames a second. */
 const MIN_SCREEN_RATE = 5;
@@ -54,6 +59,8 @@ export class Publisher extends Emitter<PublishEvent> {
   private readonly fitted = new WeakMap<RTCRtpSender, string>();
   /** Tracks that were asked for here, and end here. */
   private readonly own = new Set<MediaStreamTrack>();
+  /** Replaced sessions that are still sending. */
+  private readonly retired = new Set<Peer>();
   private sessions: EdgeSessions | null = null;
   private urls: string[];
   private content: Content = "camera";
@@ -108,7 +115,7 @@ export class Publisher extends Emitter<PublishEvent> {
       this.tracks[kind] = track;
       if (!track) continue;
       if (isOwn) this.own.add(track);
-      track.addEventListener("ended", () => { if (this.tracks[kind] === track) this.emit({ type: "ended", kind }); });
+      track.addEventListener("ended", this.trackEnded);
     }
     const content = this.options.content ?? contentOf(this.tracks.video);
     // An edge learns the content from the offer, and WHIP has one offer per session.
@@ -120,6 +127,28 @@ export class Publisher extends Emitter<PublishEvent> {
     for (const track of before) if (!media.getTracks().includes(track)) track.stop();
     this.emit({ type: "media", media });
     if (!this.canSendVideo) this.dropVideo();
+  }
+
+  private readonly trackEnded = ({ target }: Event): void => {
+    const kind = KINDS.find((kind) => this.tracks[kind] === target);
+    if (!kind) return;
+    const track = this.tracks[kind]!;
+    this.emit({ type: "ended", kind });
+    if (this.own.has(track)) after(REOPEN_MS, () => void this.reopen(kind, track));
+  };
+
+  /** Continues with the default device in place of one that has ended, unless the application has replaced it. */
+  private async reopen(kind: Kind, ended: MediaStreamTrack): Promise<void> {
+    const isWanted = () => this.phase !== "closed" && this.tracks[kind] === ended;
+    if (!isWanted()) return;
+    const { deviceId: _device, groupId: _group, ...constraints } = ended.getConstraints();
+    const { media, errors } = await openAvailableMedia({ [kind]: constraints });
+    const [track] = media?.getTracks() ?? [];
+    if (!isWanted()) return track?.stop();
+    if (!track) return this.emit({ type: "degraded", kind, error: errors[kind]! });
+    // A muted microphone stays muted.
+    track.enabled = ended.enabled;
+    await this.take(new MediaStream([track, ...this.media!.getTracks().filter((other) => other.kind !== kind)]), true);
   }
 
   /** Continues with audio alone, if there is any. */
@@ -141,7 +170,7 @@ export class Publisher extends Emitter<PublishEvent> {
       query: () => (this.content === "screen" ? "?content=screen" : ""),
       prepare: (connection) => this.prepare(connection),
       use: () => {},
-      retire: (peer) => peer.close(),
+      retire: (peer) => this.retire(peer),
       tell: (phase, url, error) => {
         const failure = error && new LongspanError(error.code, error.message);
         if (phase === "closed") return failure?.code === "unsupported_codec" && this.canSendVideo ? this.connectWithoutVideo() : this.end(failure);
@@ -150,6 +179,12 @@ export class Publisher extends Emitter<PublishEvent> {
       },
     });
     this.sessions.use(this.urls);
+  }
+
+  private retire(peer: Peer): void {
+    if (this.phase === "closed") return peer.close();
+    this.retired.add(peer);
+    after(rtt.limit(HANDOVER_MS, 1), () => { if (this.retired.delete(peer)) peer.close(); });
   }
 
   /** Firefox lists H.264 among its capabilities even if it has no encoder to offer. */
@@ -165,6 +200,7 @@ export class Publisher extends Emitter<PublishEvent> {
     if (this.phase === "closed") return;
     [this.phase, this.url] = ["closed", null];
     this.sessions?.close();
+    for (const peer of this.retired) peer.close();
     this.stopChecks();
     for (const track of this.own) track.stop();
     this.emit({ type: "status", phase: "closed", url: null, error });

@@ -6,9 +6,15 @@
 // Make before break: while the session in use is silent, or its edge is about to stop, another one is opened beside it,
 // and the old one is closed when the new one works. A silent session gets new ICE credentials first: a phone that went
 // from Wi-Fi to mobile data goes on in the same session.
+//
+// An older edge gives a stream to the last offer that it has answered, whether or not that session connects. So a publisher
+// never closes a session in favour of one that was answered before it.
+//
+// `Rtt` extends each time limit below by the round trips that it covers.
 
 import { EdgeSelector, MAX_PAUSE_MS } from "../edge-selector.js";
 import { fullPause, isFinal, isFull } from "../refusals.js";
+import { REQUEST_ROUND_TRIPS, Rtt } from "../rtt.js";
 import type { Refusal } from "./signalling.js";
 
 /** An attempt that is not connected by then is given up. ICE tries UDP first, then TCP. */
@@ -27,6 +33,11 @@ export const RECOVER_MS = 1_000;
 export const SETTLE_MS = 1_500;
 /** A session in use that ends earlier is a failed attempt: the next one waits as after any other. */
 export const GOOD_MS = 5_000;
+/** From an edge's answer to a connection: ICE, its nomination, and two for DTLS. */
+const HANDSHAKE_ROUND_TRIPS = 4;
+const SETUP_ROUND_TRIPS = REQUEST_ROUND_TRIPS + HANDSHAKE_ROUND_TRIPS;
+/** A timer that is this late shows that the device was suspended. */
+const SUSPENDED_MS = 2_000;
 /** Most sessions at once, that in use included. */
 const MAX_SESSIONS = 3;
 
@@ -36,6 +47,10 @@ export type Failure = Refusal;
 
 export type Input =
   | { on: "edges"; urls: readonly string[] }
+  /** The edge has accepted the offer. */
+  | { on: "answered"; session: number }
+  /** ICE has found a path to the edge. */
+  | { on: "reached"; session: number }
   /** ICE and DTLS are done; at this edge, which may be another one than was asked. */
   | { on: "connected"; session: number }
   /** Packets arrive: the first ones, or again. */
@@ -70,6 +85,10 @@ interface Session {
   restart: "none" | "asked" | "done" | "failed";
   /** How long its edge may take to answer the restart. */
   patience: number;
+  /** The position of its answer among all answers; Infinity until it has one. */
+  answer: number;
+  /** Whether the network has changed, or the device was suspended, since it was opened. */
+  isDisturbed: boolean;
 }
 
 export class Sessions {
@@ -80,6 +99,9 @@ export class Sessions {
   /** Since when it is in use. */
   private currentSince = 0;
   private last = 0;
+  private answers = 0;
+  /** Whether WebRTC packets have reached an edge from the present network. */
+  private hasReached = false;
   /** The session in use is to be replaced, though it may work. */
   private isMoving = false;
   /** The session in use has to be replaced, at its own edge if no other one is better. */
@@ -90,22 +112,27 @@ export class Sessions {
   private error: Failure | null = null;
   private outputs: Output[] = [];
   private decided = -Infinity;
+  /** `due()` as of the last decision. */
+  private wakeAt = Infinity;
 
   /**
    * `worksWhen`: what a publisher sends arrives once the session is connected; a viewer needs packets.
    * `canRenewToken`: a refused token may be followed by a better one.
    */
-  constructor(private readonly options: { worksWhen: "connected" | "flowing"; canRenewToken: boolean }, private readonly random: () => number) {}
+  constructor(private readonly options: { worksWhen: "connected" | "flowing"; canRenewToken: boolean }, private readonly random: () => number, private readonly rtt = new Rtt()) {}
 
   handle(now: number, input: Input): void {
     if (this.phase === "closed") return;
     const session = "session" in input ? this.sessions.get(input.session) : undefined;
     if ("session" in input && !session) return;
+    if (now - this.wakeAt >= SUSPENDED_MS) this.disturb();
     switch (input.on) {
       case "edges": this.setEdges(input.urls); break;
+      case "answered": this.answered(now, session!); break;
+      case "reached": this.reached(now, session!); break;
       case "connected": if (session!.state === "opening") this.enter(session!, "connected", now); break;
       case "flowing": if (session!.state !== "flowing") this.enter(session!, "flowing", now); break;
-      case "silent": if (session!.state === "flowing") this.interrupt(now, input.session, session!, RESTART_MS[this.options.worksWhen]); break;
+      case "silent": if (session!.state === "flowing") this.interrupt(now, input.session, session!, this.rtt.limit(RESTART_MS[this.options.worksWhen], REQUEST_ROUND_TRIPS)); break;
       case "restarted": Object.assign(session!, { restart: input.done ? "done" : "failed", since: now }); break;
       case "leaving": if (input.session === this.current) this.leave(session!.edge); break;
       case "ended": this.ended(now, input.session, session!, input.failure); break;
@@ -115,6 +142,7 @@ export class Sessions {
       case "timer":
     }
     this.decide(now);
+    this.wakeAt = this.due();
   }
 
   poll(): Output | null { return this.outputs.shift() ?? null; }
@@ -124,12 +152,49 @@ export class Sessions {
     if (this.phase === "closed") return Infinity;
     const good = this.current === null ? Infinity : this.currentSince + GOOD_MS;
     const times = [...this.sessions.values()].map(({ state, since, restart, patience }) => {
-      if (state === "opening") return since + CONNECT_MS;
-      if (state === "connected") return since + SETTLE_MS;
-      if (state === "silent") return since + (restart === "asked" ? patience : RECOVER_MS);
+      if (state === "opening") return since + this.connectMs;
+      if (state === "connected") return since + this.settleMs;
+      if (state === "silent") return since + (restart === "asked" ? patience : this.recoverMs);
       return Infinity;
     });
     return Math.min(...[...times, good].filter((time) => time > this.decided), this.nextAttempt > this.decided ? this.nextAttempt : Infinity);
+  }
+
+  private get connectMs(): number { return this.rtt.limit(CONNECT_MS, SETUP_ROUND_TRIPS); }
+  private get settleMs(): number { return this.rtt.limit(SETTLE_MS, 1); }
+  private get recoverMs(): number { return this.rtt.limit(RECOVER_MS, 2); }
+
+  /** The edge is alive, so the next one waits until this one has had time to connect. */
+  private answered(now: number, session: Session): void {
+    session.answer = ++this.answers;
+    this.nextAttempt = Math.max(this.nextAttempt, now + this.rtt.limit(STAGGER_MS, HANDSHAKE_ROUND_TRIPS));
+  }
+
+  /** DTLS gets a time limit of its own: with packet loss it takes seconds. */
+  private reached(now: number, session: Session): void {
+    this.hasReached = true;
+    if (session.state === "opening") session.since = now;
+  }
+
+  private disturb(): void { for (const session of this.sessions.values()) session.isDisturbed = true; }
+
+  /** Why an attempt has not connected. The network blocks WebRTC only if HTTP passed while no WebRTC packet ever did. */
+  private diagnose({ edge, answer, isDisturbed }: Session): Failure {
+    if (answer === Infinity) return { status: 0, code: "no_answer", message: `no response from ${edge}` };
+    const message = `could not establish a media connection to ${edge}`;
+    if (this.hasReached || isDisturbed) return { status: 0, code: "connection_lost", message };
+    return { status: 0, code: "blocked", message: `${message}: UDP and TCP are blocked` };
+  }
+
+  /** Whether a publisher's session may have taken the stream from the one in use. */
+  private supersedes(session: Session): boolean {
+    const current = this.current === null ? undefined : this.sessions.get(this.current);
+    return this.options.worksWhen === "connected" && current !== undefined && session.answer > current.answer;
+  }
+
+  /** Closes the sessions that the one in use makes unnecessary. */
+  private dropOthers(): void {
+    for (const [id, session] of [...this.sessions]) if (id !== this.current && !this.supersedes(session)) this.drop(id);
   }
 
   private setEdges(urls: readonly string[]): void {
@@ -164,9 +229,11 @@ export class Sessions {
   }
 
   private network(now: number): void {
+    this.hasReached = false;
+    this.disturb();
     this.nextAttempt = -Infinity;
     for (const [id, session] of this.sessions) {
-      if (session.state !== "opening" && session.restart !== "asked") this.interrupt(now, id, session, NETWORK_MS);
+      if (session.state !== "opening" && session.restart !== "asked") this.interrupt(now, id, session, this.rtt.limit(NETWORK_MS, REQUEST_ROUND_TRIPS));
     }
   }
 
@@ -185,7 +252,7 @@ export class Sessions {
       if (now - this.currentSince < GOOD_MS) return this.failed(now, session.edge, failure);
       this.selector.selectAfter(session.edge);
       this.nextAttempt = -Infinity;
-    } else this.failed(now, session.edge, failure);
+    } else this.failed(now, session.edge, session.state === "opening" && failure.code === "connection_lost" ? this.diagnose(session) : failure);
   }
 
   /** An attempt at an edge failed: when the next one is tried depends on how many did. */
@@ -204,9 +271,7 @@ export class Sessions {
     if (this.phase === "closed") return;
     this.decided = now;
     for (const [id, session] of [...this.sessions]) {
-      if (session.state === "opening" && now - session.since >= CONNECT_MS) {
-        this.ended(now, id, session, { status: 0, code: "blocked", message: `could not establish a media connection to ${session.edge}: UDP and TCP are blocked` });
-      }
+      if (session.state === "opening" && now - session.since >= this.connectMs) this.ended(now, id, session, this.diagnose(session));
     }
     const isNew = this.choose(now);
     if (this.current !== null && now - this.currentSince >= GOOD_MS) {
@@ -216,7 +281,9 @@ export class Sessions {
     const current = this.current === null ? undefined : this.sessions.get(this.current);
     const needed = current === undefined || this.isMoving || this.isLost(now, current);
     if (!needed) {
-      for (const id of [...this.sessions.keys()]) if (id !== this.current) this.drop(id);
+      this.dropOthers();
+      // An attempt that was kept may have failed since.
+      this.selector.select(current.edge);
     } else if (now >= this.nextAttempt && this.sessions.size < MAX_SESSIONS) this.open(now, current);
     const phase = current?.state === "flowing" || current?.state === "connected" ? "open" : this.phase === "connecting" ? "connecting" : "reconnecting";
     if (isNew || phase !== this.phase) this.tell(phase);
@@ -226,14 +293,14 @@ export class Sessions {
   private choose(now: number): boolean {
     const current = this.current === null ? undefined : this.sessions.get(this.current);
     const works = (session: Session) => session.state === "flowing" || (session.state === "connected" && (
-      this.options.worksWhen === "connected" || current === undefined || (current.state !== "flowing" && now - session.since >= SETTLE_MS)));
-    if (current?.state === "silent" && current.restart === "done" && [...this.sessions.values()].some((it) => it !== current && it.state === "connected" && now - it.since >= SETTLE_MS)) {
+      this.options.worksWhen === "connected" || current === undefined || (current.state !== "flowing" && now - session.since >= this.settleMs)));
+    if (current?.state === "silent" && current.restart === "done" && [...this.sessions.values()].some((it) => it !== current && it.state === "connected" && now - it.since >= this.settleMs)) {
       // The edge answers, and no other one has more: nothing is wrong with this session.
       this.enter(current, "connected", now);
       return false;
     }
     const better = [...this.sessions].reverse().find(([id, session]) => id !== this.current && works(session));
-    if (!better || (current?.state === "flowing" && !this.isMoving)) return false;
+    if (!better || (current?.state === "flowing" && !this.isMoving && !this.supersedes(better[1]))) return false;
     const [id, { edge }] = better;
     this.current = id;
     this.currentSince = now;
@@ -242,14 +309,14 @@ export class Sessions {
     this.nextAttempt = -Infinity;
     this.selector.select(edge);
     this.outputs.push({ do: "use", session: id, why: this.why });
-    for (const other of [...this.sessions.keys()]) if (other !== id) this.drop(other);
+    this.dropOthers();
     return true;
   }
 
   /** Whether a session needs another one beside it. */
   private isLost(now: number, { state, since, restart, patience }: Session): boolean {
     if (state !== "silent") return false;
-    return restart === "failed" || now - since >= (restart === "asked" ? patience : RECOVER_MS);
+    return restart === "failed" || now - since >= (restart === "asked" ? patience : this.recoverMs);
   }
 
   private open(now: number, current: Session | undefined): void {
@@ -264,8 +331,8 @@ export class Sessions {
       return;
     }
     const id = ++this.last;
-    this.sessions.set(id, { edge, state: "opening", since: now, restart: "none", patience: 0 });
-    this.nextAttempt = now + STAGGER_MS;
+    this.sessions.set(id, { edge, state: "opening", since: now, restart: "none", patience: 0, answer: Infinity, isDisturbed: false });
+    this.nextAttempt = now + this.rtt.limit(STAGGER_MS, REQUEST_ROUND_TRIPS);
     this.outputs.push({ do: "open", session: id, edge });
   }
 

@@ -5,6 +5,8 @@
 // The first transport of the list is wanted. If it shows nothing for a while, or gives up, the next one runs beside it,
 // until a better one shows something.
 
+import { Rtt } from "../rtt.js";
+
 /** `webrtc`: lowest latency. `mp4`: live MP4 through Media Source Extensions. `hls`: low-latency HLS, through hls.js or natively. */
 export type Transport = "webrtc" | "mp4" | "hls";
 
@@ -20,6 +22,11 @@ export class TransportChoice {
   private readonly failed = new Map<Transport, number>();
   private shown: Transport | null = null;
   private decided = -Infinity;
+
+  constructor(private readonly rtt = new Rtt()) {}
+
+  /** A WebRTC session needs seven round trips, and its first key frame one more. */
+  private patience(transport: Transport): number { return this.rtt.limit(PATIENCE_MS[transport], 8); }
 
   /** The transports that run now, the wanted one first. */
   get running(): Transport[] { return this.wanted.filter((it) => this.since.has(it)); }
@@ -52,7 +59,7 @@ export class TransportChoice {
   /** It shows nothing now, but goes on trying. */
   hide(now: number, transport: Transport): void {
     if (this.shown === transport) this.shown = null;
-    if (this.since.has(transport)) this.since.set(transport, now - PATIENCE_MS[transport]);
+    if (this.since.has(transport)) this.since.set(transport, -Infinity);
     this.decide(now);
   }
 
@@ -69,7 +76,7 @@ export class TransportChoice {
       if ((this.failed.get(transport) ?? 0) > now) continue;
       this.failed.delete(transport);
       if (!this.since.has(transport)) this.since.set(transport, now);
-      if (now - this.since.get(transport)! < PATIENCE_MS[transport]) break;
+      if (now - this.since.get(transport)! < this.patience(transport)) break;
     }
     // What comes after the one that is seen is not needed.
     const last = this.shown === null ? Infinity : this.wanted.indexOf(this.shown);
@@ -77,7 +84,7 @@ export class TransportChoice {
   }
 
   due(): number {
-    const times = [...[...this.since].filter(([it]) => it !== this.shown).map(([it, since]) => since + PATIENCE_MS[it]), ...this.failed.values()];
+    const times = [...[...this.since].filter(([it]) => it !== this.shown).map(([it, since]) => since + this.patience(it)), ...this.failed.values()];
     return Math.min(...times.filter((time) => time > this.decided), Infinity);
   }
 }

@@ -1,5 +1,6 @@
 // `watch`: a stream in an element of a page, over WebRTC, live MP4 or HLS.
 
+import { rtt } from "../rtt.js";
 import type { Token } from "./edge-sessions.js";
 import { EdgeSessions } from "./edge-sessions.js";
 import { Emitter } from "./emitter.js";
@@ -75,7 +76,7 @@ export class Viewer extends Emitter<WatchEvent> {
   transport: Transport | null = null;
   url: string | null = null;
   private urls: string[];
-  private readonly choice = new TransportChoice();
+  private readonly choice = new TransportChoice(rtt);
   private readonly runs = new Map<Transport, Run>();
   private readonly edges = new Map<Transport, string>();
   private readonly listening = new AbortController();

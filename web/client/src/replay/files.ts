@@ -4,6 +4,7 @@ import { LongspanError } from "../error.js";
 import type { Token } from "../media/edge-sessions.js";
 import { httpOf } from "../media/hls-edges.js";
 import { refusal } from "../media/signalling.js";
+import { requestTimeout } from "../rtt.js";
 
 export interface RecordingsOptions {
   /** Edge URLs (`https://edge-1.example`) in order of preference. A request fails over to the next one. */
@@ -42,7 +43,7 @@ export async function listRecordings({ urls, room, token, id }: RecordingsOption
   let failure: LongspanError | undefined;
   for (const edge of urls.map(httpOf)) {
     try {
-      const response = await fetch(`${edge}/recordings/${encodeURIComponent(room)}?${query}`, { cache: "no-store", signal: AbortSignal.timeout(ANSWER_MS) });
+      const response = await fetch(`${edge}/recordings/${encodeURIComponent(room)}?${query}`, { cache: "no-store", signal: requestTimeout(ANSWER_MS) });
       if (response.ok) return (await response.json() as { recordings: Recording[] }).recordings.map((it) => ({ ...it, url: new URL(it.url, `${edge}/`).href }));
       const { status, code, message } = await refusal(response);
       if (code === "unknown_path") continue;
