@@ -29,11 +29,11 @@ export async function within(what, awaited) {
 }
 
 export class Backbone {
-  /** Free ports, a data directory of its own, no media. */
-  static async start(regions) {
+  /** Free ports, a data directory of its own, no media. `options`: further ones for `up`. */
+  static async start(regions, ...options) {
     const it = new Backbone();
     it.data = await mkdtemp(join(tmpdir(), "longspan-client-"));
-    const args = ["up", "-o", "json", "--port-base", "auto", "--no-sample", "--regions", regions.join(","), "--data-dir", it.data];
+    const args = ["up", "-o", "json", "--port-base", "auto", "--no-sample", "--regions", regions.join(","), "--data-dir", it.data, ...options];
     it.process = spawn(BINARY, args, { stdio: ["ignore", "pipe", "ignore"] });
     it.ended = new Promise((resolve) => it.process.on("exit", resolve));
     const ready = new Promise((resolve, reject) => {

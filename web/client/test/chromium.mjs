@@ -1,44 +1,47 @@
 // A headless Chromium, told what to do over its DevTools protocol.
 
 import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { createInterface } from "node:readline";
 import { within } from "./backbone.mjs";
-import { WebSocket } from "./socket.mjs";
 
 export class Page {
   /** The requests in flight, shared by the browser's pages. */
   #calls = { last: 0, waiting: new Map() };
   #session;
+  #pipe;
 
-  /** Starts the browser and opens `url`. `script` runs before the page's own. */
-  static async open(url, size = "1280,800", script = "") {
+  /** Starts the browser and opens `url`. `script` runs before the page's own. `wrapper`: a command that runs the browser. */
+  static async open(url, size = "1280,800", script = "", { wrapper = [], flags = [] } = {}) {
     const page = new Page();
     page.profile = await mkdtemp(join(tmpdir(), "longspan-chromium-"));
-    page.process = spawn("chromium", [
+    const [program, ...args] = [...wrapper, "chromium", ...flags];
+    page.process = spawn(program, [
+      ...args,
       "--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--mute-audio",
       "--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-dev-shm-usage",
       // The address bar's own pages take seconds of processor time for each window.
       "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup",
       // A camera with a test picture, a microphone that beeps, and no questions about them.
       "--use-fake-device-for-media-stream=fps=5", "--use-fake-ui-for-media-stream", "--allow-loopback-in-peer-connection",
-      "--remote-debugging-port=0", `--window-size=${size}`, `--user-data-dir=${page.profile}`,
-    ], { stdio: ["ignore", "ignore", "pipe"] });
+      "--remote-debugging-pipe", `--window-size=${size}`, `--user-data-dir=${page.profile}`,
+    ], { stdio: ["ignore", "ignore", "ignore", "pipe", "pipe"] });
     page.ended = new Promise((resolve) => page.process.on("exit", resolve));
     try {
-      const devtools = new Promise((resolve, reject) => {
-        page.process.on("error", reject);
-        page.process.on("exit", () => reject(new Error("chromium ended without naming its DevTools address")));
-        createInterface({ input: page.process.stderr }).on("line", (line) => {
-          const found = /DevTools listening on (\S+)/.exec(line);
-          if (found) resolve(found[1]);
-        });
+      await once(page.process, "spawn");
+      const [, , , requests, responses] = page.process.stdio;
+      page.#pipe = requests;
+      let rest = "";
+      responses.setEncoding("utf8").on("data", (text) => {
+        const messages = (rest + text).split("\0");
+        rest = messages.pop();
+        for (const message of messages) page.#answered(JSON.parse(message));
       });
-      page.socket = new WebSocket(await within("chromium is there", devtools));
-      await within("DevTools answers", new Promise((resolve) => { page.socket.onopen = resolve; }));
-      page.socket.onmessage = ({ data }) => page.#answered(JSON.parse(data));
+      const fail = ({ message }) => { for (const id of [...page.#calls.waiting.keys()]) page.#answered({ id, error: { message } }); };
+      for (const pipe of [requests, responses]) pipe.on("error", fail);
+      page.process.on("exit", () => fail(new Error("chromium has exited")));
       await page.#attach(url, script, false);
     } catch (error) {
       await page.close();
@@ -50,7 +53,7 @@ export class Page {
   /** Opens another window of the same browser, which ends with this page. `isSeparate`: with its own cache and connections. */
   async window(url, script = "", isSeparate = false) {
     const page = new Page();
-    page.socket = this.socket;
+    page.#pipe = this.#pipe;
     page.#calls = this.#calls;
     await page.#attach(url, script, true, isSeparate ? await page.call("Target.createBrowserContext") : {});
     return page;
@@ -85,7 +88,7 @@ export class Page {
   call(method, params) {
     const id = ++this.#calls.last;
     const answer = new Promise((resolve, reject) => this.#calls.waiting.set(id, { resolve, reject }));
-    this.socket.send(JSON.stringify({ id, method, params, ...(this.#session && { sessionId: this.#session }) }));
+    this.#pipe.write(`${JSON.stringify({ id, method, params, ...(this.#session && { sessionId: this.#session }) })}\0`);
     return within(`${method} is answered`, answer);
   }
 
@@ -97,8 +100,8 @@ export class Page {
   }
 
   async close() {
-    this.socket?.close();
-    if (this.process.exitCode === null && this.process.pid) {
+    this.#pipe?.destroy();
+    if (this.process.exitCode === null && this.process.signalCode === null && this.process.pid) {
       this.process.kill("SIGKILL");
       await this.ended;
     }

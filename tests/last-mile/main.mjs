@@ -1,0 +1,77 @@
+// Runs the trials of `dev/last-mile`, on the lab's host `server`.
+
+import { execFileSync } from "node:child_process";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { parseArgs } from "node:util";
+import * as janus from "./janus.mjs";
+import * as longspan from "./longspan.mjs";
+import { PROFILES, SERVER } from "./network.mjs";
+import { synthesize } from "./speech.mjs";
+import { trial } from "./trial.mjs";
+
+const SERVERS = { longspan, janus };
+
+function parseOptions() {
+  const defaults = { server: "longspan", side: "student", via: "webrtc", seconds: "12", "min-heard": "0" };
+  const options = Object.fromEntries(Object.keys(defaults).map((name) => [name, { type: "string" }]));
+  const parsed = parseArgs({ options: { ...options, json: { type: "boolean" } }, allowPositionals: true });
+  const values = { ...defaults, ...parsed.values };
+  const choose = (what, chosen, known) => {
+    const unknown = chosen.find((name) => !known.includes(name));
+    if (unknown !== undefined) throw new Error(`unknown ${what} "${unknown}"; expected ${known.join(", ")}`);
+    return chosen;
+  };
+  const number = (name, min, max) => {
+    if (!(values[name] >= min && values[name] <= max)) throw new Error(`--${name} must be a number from ${min} to ${max}`);
+    return Number(values[name]);
+  };
+  const [profiles, servers, vias] = [Object.keys(PROFILES), values.server.split(","), values.via.split(",")];
+  if (servers.includes("janus") && !vias.includes("webrtc")) throw new Error("Janus needs --via webrtc");
+  return {
+    profiles: choose("profile", parsed.positionals.length ? parsed.positionals : profiles, profiles),
+    servers: choose("server", servers, Object.keys(SERVERS)),
+    sides: choose("side", values.side.split(","), ["student", "teacher", "both"]),
+    vias: choose("transport", vias, ["webrtc", "mp4", "hls"]),
+    seconds: number("seconds", 2, 600), minHeard: number("min-heard", 0, 100), json: values.json,
+  };
+}
+
+async function createCertificate(undo) {
+  const directory = await mkdtemp(join(tmpdir(), "longspan-last-mile-"));
+  undo.push(() => rm(directory, { recursive: true, force: true }));
+  const [cert, key] = [join(directory, "cert.pem"), join(directory, "key.pem")];
+  execFileSync("openssl", ["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "30",
+    "-subj", "/CN=server", "-addext", `subjectAltName=IP:${SERVER}`, "-keyout", key, "-out", cert], { stdio: "pipe" });
+  return { directory, cert, key };
+}
+
+const percent = (share) => `${(share * 100).toFixed(1)} %`;
+const time = (ms) => (ms === null ? "–" : `${(ms / 1_000).toFixed(2)} s`);
+
+async function main(undo) {
+  const { profiles, servers, sides, vias, seconds, minHeard, json } = parseOptions();
+  const [speech, files, running] = [synthesize(), await createCertificate(undo), {}];
+  for (const name of servers) running[name] = await SERVERS[name].start(files, undo);
+  const trials = profiles.flatMap((profile) => sides.flatMap((side) => vias.flatMap((via) => servers.map((server) => ({ profile, side, via, server })))));
+  if (!json) console.log(`| profile | side | transport | server | speech heard | longest gap | frozen | delay | first audio |\n${"|---".repeat(9)}|`);
+  for (const [i, names] of trials.filter(({ server, via }) => server !== "janus" || via === "webrtc").entries()) {
+    const result = await trial({ ...names, server: running[names.server], profile: PROFILES[names.profile], speech, room: `class-${i}`, seconds });
+    const cells = [...Object.values(names), percent(result.heard), time(result.longestGap), percent(result.frozen), time(result.delay), time(result.firstAudio)];
+    console.log(json ? JSON.stringify({ ...names, ...result }) : `| ${cells.join(" | ")} |`);
+    if (names.server !== "longspan" || result.heard * 100 >= minHeard) continue;
+    console.error(`error: ${names.profile}: ${percent(result.heard)} of the speech was heard, less than ${minHeard} %`);
+    process.exitCode = 1;
+  }
+}
+
+const undo = [];
+try {
+  await main(undo);
+} catch (error) {
+  console.error(`error: ${error.message}`);
+  process.exitCode = 2;
+} finally {
+  for (const step of undo.reverse()) await step();
+}

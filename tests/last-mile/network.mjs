@@ -1,0 +1,68 @@
+// The last miles: links between the lab's host `server`, on which this runs, and the hosts `teacher` and `student`.
+
+import { execFileSync } from "node:child_process";
+
+export const SERVER = "10.77.0.1";
+const ADDRESSES = { teacher: "10.77.0.2", student: "10.77.0.3" };
+
+/** `rtt` in ms, `loss` in percent and `kbps` apply to each direction. Rates in a list take turns. */
+export const PROFILES = {
+  clean: {},
+  "rtt-300": { rtt: 300 },
+  "loss-15": { rtt: 120, loss: 15 },
+  "loss-30": { rtt: 120, loss: 30 },
+  "rate-150": { kbps: [150] },
+  "rate-500": { kbps: [500] },
+  swing: { kbps: [3_000, 300] },
+  "address-change": { changesAddress: true },
+  "tls-only": { isTlsOnly: true },
+};
+const DEFAULT_RTT_MS = 40;
+/** How long each rate of a swinging link lasts. */
+const SWING_MS = 4_000;
+
+// Without the variable, other `lab` commands address the nodes of `longspan up`.
+const { LONGSPAN_BIN, LONGSPAN_LAB_SOCKET } = process.env;
+delete process.env.LONGSPAN_LAB_SOCKET;
+const LAB = ["env", `LONGSPAN_LAB_SOCKET=${LONGSPAN_LAB_SOCKET}`, LONGSPAN_BIN, "lab"];
+
+/** The command that runs another one on a host. */
+export const on = (host) => [...LAB, "exec", host, "--"];
+const run = ([program, ...args], input) => execFileSync(program, args, { input, stdio: "pipe" });
+const ip = (host, commands) => run([...on(host), "ip", "-batch", "-"], `${commands.join("\n")}\n`);
+const nft = (host, rules) => run([...on(host), "nft", "-f", "-"], `${rules}\n`);
+const chain = (hook, priority, rules) => `table ip last_mile { chain ${hook} { type filter hook ${hook} priority ${priority}; ${rules}; }; }`;
+
+function degrade(host, { rtt = DEFAULT_RTT_MS, loss }, kbps) {
+  run([...LAB, "link", "degrade", "server", host, "--delay", `${rtt / 2}ms`, ...(loss ? ["--loss", `${loss}%`, "--burst", "1"] : []), ...(kbps ? ["--rate", String(kbps / 1_000)] : [])]);
+}
+
+/** Browsers gather ICE candidates only on the interface of the default route. */
+const setAddress = (host, address) => ip(host, ["address flush dev wan0", `address add ${address}/24 dev wan0`, "route replace default dev wan0"]);
+
+/** Puts `hosts` behind a profile, and the other one behind a clean link. Returns a function that stops its timer. */
+export function applyProfile(profile, hosts, tlsPort) {
+  nft("server", "flush ruleset");
+  for (const [host, address] of Object.entries(ADDRESSES)) {
+    const own = hosts.includes(host) ? profile : PROFILES.clean;
+    setAddress(host, address);
+    nft(host, `flush ruleset\n${own.isTlsOnly ? chain("output", 0, `oifname "lo" accept; tcp dport ${tlsPort} accept; drop`) : ""}`);
+    degrade(host, own, own.kbps?.[0]);
+  }
+  const rates = profile.kbps ?? [];
+  let turn = 0;
+  const timer = rates.length > 1 && setInterval(() => {
+    turn += 1;
+    for (const host of hosts) degrade(host, profile, rates[turn % rates.length]);
+  }, SWING_MS);
+  return () => clearInterval(timer);
+}
+
+/** Replaces a host's address. The lab delivers only to the original one, so both ends translate the new one. */
+export function changeAddress(host) {
+  const before = ADDRESSES[host];
+  const after = before.replace(/\d$/, "10$&");
+  nft("server", chain("postrouting", 300, `ip daddr ${before} drop; ip daddr ${after} ip daddr set ${before}`));
+  nft(host, chain("prerouting", -300, `ip daddr ${before} ip daddr set ${after}`));
+  setAddress(host, after);
+}
