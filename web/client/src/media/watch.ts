@@ -1,5 +1,6 @@
 // `watch`: a stream in an element of a page, over WebRTC, live MP4 or HLS.
 
+import { rtt } from "../rtt.js";
 import { Adaptation } from "./adaptation.js";
 import type { Token } from "./edge-sessions.js";
 import { EdgeSessions } from "./edge-sessions.js";
@@ -105,7 +106,7 @@ export class Viewer extends Emitter<WatchEvent> {
   /** Whether MP4 or HLS has delivered bytes since the last sample, and the playback time then. */
   private hasBytes = false;
   private sampledTime: number | null = null;
-  private readonly choice = new TransportChoice();
+  private readonly choice = new TransportChoice(rtt);
   private readonly runs = new Map<Transport, Run>();
   private readonly edges = new Map<Transport, string>();
   private readonly listening = new AbortController();
