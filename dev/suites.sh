@@ -52,5 +52,8 @@ test_typescript() {
   mapfile -t media < <(grep -lE "$plays_media" "${files[@]}")
   mapfile -t others < <(grep -LE "$plays_media" "${files[@]}")
   step "test: TypeScript" node --test --test-concurrency=$(($(nproc) * 2)) "${others[@]}"
-  step "test: TypeScript, in browsers" node --test --test-concurrency=$((($(nproc) + 1) / 2)) "${media[@]}"
+  step "test: TypeScript, in browsers" dev/browser-tests --test-concurrency=$((($(nproc) + 1) / 2)) "${media[@]}"
 }
+
+# The limit is below the aim of 98 %, because this is a debug build on a machine that may be busy.
+test_last_mile() { step "test: last mile" dev/last-mile --binary "$LONGSPAN_BIN" --seconds 8 --min-heard 85 rtt-300 rate-500; }

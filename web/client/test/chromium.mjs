@@ -6,15 +6,18 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { within } from "./backbone.mjs";
+import { BROWSER_HOST } from "./browser-host.mjs";
 
 export class Page {
   /** The requests in flight, shared by the browser's pages. */
   #calls = { last: 0, waiting: new Map() };
   #session;
   #pipe;
+  /** Is called with the events of all of the browser's pages, if this is its first. */
+  onEvent = () => {};
 
   /** Starts the browser and opens `url`. `script` runs before the page's own. `wrapper`: a command that runs the browser. */
-  static async open(url, size = "1280,800", script = "", { wrapper = [], flags = [] } = {}) {
+  static async open(url, size = "1280,800", script = "", { wrapper = BROWSER_HOST.wrapper, flags = [] } = {}) {
     const page = new Page();
     page.profile = await mkdtemp(join(tmpdir(), "longspan-chromium-"));
     const [program, ...args] = [...wrapper, "chromium", ...flags];
@@ -94,7 +97,8 @@ export class Page {
     return within(`${method} is answered`, answer);
   }
 
-  #answered({ id, result, error }) {
+  #answered({ id, result, error, method, params }) {
+    if (method) this.onEvent(method, params);
     const waiting = this.#calls.waiting.get(id);
     this.#calls.waiting.delete(id);
     if (error) waiting?.reject(new Error(error.message));

@@ -30,11 +30,8 @@ test("pages in a swarm share segments, and play on when peers lie or cannot be r
   const browser = await Page.open("about:blank", "480,360");
   undo.push(() => browser.close());
   const requests = [];
-  const { onmessage } = browser.socket;
-  browser.socket.onmessage = (event) => {
-    const { method, params } = JSON.parse(event.data);
+  browser.onEvent = (method, params) => {
     if (method === "Network.requestWillBeSent" || method === "Network.webSocketCreated") requests.push(params.url ?? params.request.url);
-    onmessage(event);
   };
   const open = async (name, query = "", script = "") => {
     const page = await browser.window("about:blank", `{${PROBE}}${script}`, true);
