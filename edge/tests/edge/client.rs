@@ -168,9 +168,19 @@ pub async fn request(edge: &Backbone, method: &str, path: &str, header: &str) ->
 }
 
 pub async fn post(edge: &Backbone, path: &str, content_type: &str, body: &str) -> Answer {
+    send(edge, "POST", path, content_type, body).await
+}
+
+pub async fn send(
+    edge: &Backbone,
+    method: &str,
+    path: &str,
+    content_type: &str,
+    body: &str,
+) -> Answer {
     let length = body.len();
     let header = format!("Content-Type: {content_type}\r\nContent-Length: {length}\r\n");
-    let mut tcp = ask(edge, "POST", path, &header).await;
+    let mut tcp = ask(edge, method, path, &header).await;
     tcp.write_all(body.as_bytes()).await.unwrap();
     answer(tcp).await
 }

@@ -222,10 +222,7 @@ fn line(rtc: &mut Rtc, mid: Mid, is_new: bool) -> Option<Line> {
 
 /// Whether an offer has RED, and NACK for audio.
 fn has_audio_repair(offer: &str) -> bool {
-    let mut sections = offer.split(
-        "
-m=",
-    );
+    let mut sections = offer.split("\nm=");
     sections.any(|section| {
         let has_nack = section
             .lines()

@@ -19,6 +19,7 @@ export { listRecordings, type Recording, type RecordingsOptions } from "./replay
 export { RoomAdmin, type Applied, type Permissions, type RoomAdminOptions } from "./room-admin.js";
 export { CAMERA, openAvailableMedia, openMedia, type AvailableMedia } from "./media/devices.js";
 export { publish, Publisher, type PublishEvent, type PublishOptions, type PublishPhase } from "./media/publish.js";
+export { SharedSession, type SharedSessionOptions } from "./media/shared-session.js";
 export { watch, Viewer, type Problem, type Quality, type Transport, type VideoPause, type WatchEvent, type WatchOptions } from "./media/watch.js";
 export { MAX_DEPTH, MAX_MESSAGE, type Class, type Entry, type Ev, type HistoryEntry, type Message } from "./wire.js";
 

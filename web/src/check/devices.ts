@@ -17,13 +17,17 @@ const failure = (error: LongspanError): Result => FAILURES[error.code] ?? "faile
 export async function checkDevices(preview: HTMLVideoElement, level: HTMLMeterElement, report: (results: Partial<Results>) => void): Promise<void> {
   const { media, errors } = await openAvailableMedia({ audio: true, video: true });
   // The final results, unless a frame or audio arrives.
-  const last: Partial<Results> = { camera: errors.video ? failure(errors.video) : "failed", microphone: errors.audio ? failure(errors.audio) : "silent" };
-  report({ camera: errors.video ? last.camera! : "testing", microphone: errors.audio ? last.microphone! : "speakNow" });
+  const last = { camera: errors.video ? failure(errors.video) : "failed", microphone: errors.audio ? failure(errors.audio) : "silent" };
+  report({ camera: errors.video ? last.camera : "testing", microphone: errors.audio ? last.microphone : "speakNow" });
   if (!media) return;
+  const conclude = (results: Partial<Results>) => {
+    Object.assign(last, results);
+    report(results);
+  };
   const meter = new Meter((value) => {
     level.value = value;
-    if (value >= AUDIBLE) report({ microphone: last.microphone = "works" });
-    if (preview.videoWidth > 0) report({ camera: last.camera = canSendVideo() ? "works" : "unsupported" });
+    if (value >= AUDIBLE) conclude({ microphone: "works" });
+    if (preview.videoWidth > 0) conclude({ camera: canSendVideo() ? "works" : "unsupported" });
   });
   meter.listen(media);
   preview.srcObject = media;

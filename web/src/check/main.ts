@@ -8,7 +8,7 @@ import { Network } from "./network";
 import { type Key, t, texts } from "./text";
 import { type Check, DEVICES, NETWORK, type Result, type Results, verdict } from "./verdict";
 
-const [, path, room] = /^(.*)\/check\/([^/]+)$/.exec(location.pathname)!;
+const [, path = "", room = ""] = /^(.*)\/check\/([^/]+)$/.exec(location.pathname) ?? [];
 const edge = location.origin + path;
 const parameters = new URLSearchParams(location.search);
 const token = parameters.get("token") ?? undefined;
@@ -77,7 +77,7 @@ byId("unheard").onclick = () => report({ speaker: "silent" });
 byId("copy").onclick = () => {
   // Without HTTPS there is no clipboard, and the user copies the selection.
   getSelection()?.selectAllChildren(byId("report"));
-  void navigator.clipboard?.writeText(byId("report").textContent!);
+  void navigator.clipboard?.writeText(byId("report").textContent ?? "");
 };
 byId<HTMLAnchorElement>("classroom").href = `${edge}/classroom/${room}${location.search}`;
 

@@ -45,7 +45,7 @@ export class Network {
     const connection = new RTCPeerConnection(rtcConfiguration());
     connection.addTransceiver("audio", { direction: "recvonly" });
     const local = await connection.createOffer();
-    const session = await offer(fetch, this.url("webrtc"), local.sdp!, undefined, AbortSignal.timeout(CONNECT_MS));
+    const session = await offer(fetch, this.url("webrtc"), local.sdp ?? "", undefined, AbortSignal.timeout(CONNECT_MS));
     try {
       if (!("sdp" in session)) return session.code === "webrtc_off" ? "notOffered" : this.refused(session);
       const relays = iceServersOf(session.links).filter(({ credential }) => credential);
@@ -68,11 +68,11 @@ export class Network {
   /** Whether a response arrives as it is sent, and the download rate. */
   async download(): Promise<{ streaming: Result; down: Result }> {
     const response = await fetch(this.url("download"), { signal: AbortSignal.timeout(CONNECT_MS + MEASURE_MS) }).catch(() => null);
-    if (!response?.ok) {
+    if (!response?.ok || !response.body) {
       const failure = response ? this.refused(await refusal(response)) : "blocked";
       return { streaming: failure, down: failure };
     }
-    const reader = response.body!.getReader();
+    const reader = response.body.getReader();
     let [bytes, first, bulk, now] = [0, 0, 0, 0];
     while (!bulk || now - bulk < MEASURE_MS) {
       const read = await reader.read().catch(() => null);

@@ -44,7 +44,8 @@ export class OwnConnection {
     this.requests.add({ isAlive, isImpaired: (this.rttMs ?? 0) > POOR_RTT_MS });
     this.rttMs = null;
     const stats = this.sources.sent();
-    const sending = this.sending = stats && (this.sending ?? { meter: new QualityMeter(LOST_AFTER), sampler: new RtcSampler() });
+    this.sending = stats && (this.sending ?? { meter: new QualityMeter(LOST_AFTER), sampler: new RtcSampler() });
+    const { sending } = this;
     sending?.meter.add(sending.sampler.sample(await stats));
     const own = [this.requests.quality, sending?.meter.quality];
     this.quality = own.includes("lost") ? "lost" : [...own, ...watched].includes("poor") ? "poor" : "good";

@@ -83,6 +83,9 @@ const replays = new Replays(lesson, source, {
   silenced: () => { stage.muted = true; },
 });
 
+/** The room has ended, or this user was removed from it, or the page only replays it. */
+const isOver = () => replays.isOnly || (lesson.room === ui.room.value && isFinal(lesson.refusal ?? undefined));
+
 chooseLanguage(byId<HTMLSelectElement>("language"), (language) => {
   translate(language);
   lesson.update();
@@ -97,9 +100,6 @@ const edgeName = (url: string) => edges.at(url)?.id ?? url;
 
 /** Edges and paths are no concern of students. */
 const showsNetwork = () => onController || lesson.isTeacher;
-
-/** The room has ended, or this user was removed from it, or the page only replays it. */
-const isOver = () => replays.isOnly || (lesson.room === ui.room.value && isFinal(lesson.refusal ?? undefined));
 
 const liveRoom = () => (room?.room === ui.room.value && lesson.refusal === null ? room : null);
 

@@ -10,6 +10,7 @@ import { icon } from "./icons";
 import { indicator } from "./indicator";
 import { tileWidth, type Tile } from "./stage-plan";
 import { t } from "./text";
+import { sessionOf } from "./webrtc";
 
 /** Between tiles, in pixels; and where the class is below the stage. Both as in the style. */
 const GAP = 6;
@@ -212,6 +213,7 @@ export class Stage {
     picture.replaceChildren();
     const viewer = shown.viewer = watch({
       urls: this.urls, room: this.room, stream: tile.stream, into: picture, transports: this.transportsOf(tile), audioOnly: this.isAudioOnly,
+      session: sessionOf(this.room), content: tile.isScreen ? "screen" : "camera",
       hlsJs: () => loadHlsJs(this.urls),
       p2p: () => (this.hasP2p ? loadP2pScript(this.urls) : null),
       ...(userToken && { token: userToken }),
@@ -222,6 +224,7 @@ export class Stage {
 
   private configure(viewer: Viewer, tile: StageTile): void {
     viewer.audioOnly = this.isAudioOnly;
+    viewer.speaking = !tile.isScreen && Boolean(tile.media.speaking);
     viewer.prefer(this.transportsOf(tile));
   }
 

@@ -12,6 +12,7 @@ import { type Device, DeviceDialog, type Opened, type Problems, stop, tracksOf }
 import { Meter } from "./meter";
 import { drawControls } from "./studio-controls";
 import { type Key, t } from "./text";
+import { sessionOf } from "./webrtc";
 
 /** The level of `Meter` that counts as speech (-42 dB), and the pause that ends it. Each change is a message to the room. */
 const SPEECH_LEVEL = 0.36;
@@ -149,7 +150,8 @@ export class Studio {
   }
 
   private publish(stream: string, media: MediaStream, content: "camera" | "screen", onEvent: (event: PublishEvent) => void): Publisher {
-    return publish({ urls: this.events.urls(), room: this.lesson.room, stream, media, content, onEvent, ...(userToken && { token: userToken }) });
+    const { room } = this.lesson;
+    return publish({ urls: this.events.urls(), room, session: sessionOf(room), stream, media, content, onEvent, ...(userToken && { token: userToken }) });
   }
 
   private receive(event: PublishEvent): void {

@@ -4,32 +4,64 @@ import { rtt } from "../rtt.js";
 import { Alarm, type Cancel, every } from "../timers.js";
 import { takesUsers } from "./edge-list.js";
 import { Sessions, type Failure, type Input, type SessionsPhase } from "./sessions.js";
-import { Peer } from "./peer.js";
+import { type Declaration, Peer } from "./peer.js";
 import { endpoint } from "./signalling.js";
 
 /** A token, or what asks for one. */
 export type Token = string | (() => string | Promise<string>);
 
-export interface EdgeSessionsOptions {
+/** The part of a connection that belongs to one stream. */
+export type Sections = Pick<RTCPeerConnection, "getTransceivers" | "signalingState" | "remoteDescription"> & {
+  addTransceiver(kind: string, init?: RTCRtpTransceiverInit): RTCRtpTransceiver;
+};
+
+/** A stream at an edge. */
+export type Link = Pick<Peer, "received" | "edge" | "stats" | "close">;
+
+interface Events<T> {
+  /** This is used from now on; `why` as in `Output`. */
+  use(link: T, why: string): void;
+  /** It is no longer in use, and must be closed. A viewer keeps it until the next frame is there. */
+  retire(link: T): void;
+  tell(phase: SessionsPhase, edge: string | null, error: Failure | null): void;
+}
+
+/** A stream that is watched or published. */
+export interface StreamOptions extends Events<Link> {
   protocol: "whip" | "whep";
   room: string;
   stream: string;
   token?: Token | undefined;
-  /** The query of the next offer's URL, with its question mark. */
-  query?(): string;
+  /** Whether it is a shared screen, and the height at which it is displayed. */
+  view(): { screen: boolean; height?: number | undefined };
   /** Adds what is sent or received. */
-  prepare(connection: RTCPeerConnection): void;
-  /** This session is used from now on; `why` as in `Output`. */
-  use(peer: Peer, why: string): void;
-  /** Ends a session that was in use. A viewer keeps it until the next picture is there. */
-  retire(peer: Peer): void;
-  tell(phase: SessionsPhase, edge: string | null, error: Failure | null): void;
+  prepare(sections: Sections): void;
+  /** The edge has paused the video for lack of bandwidth, or resumed it. */
+  paused?(isPaused: boolean): void;
+}
+
+/** Brings a stream to or from an edge: a session of its own, or a shared one. */
+export interface Carrier {
+  use(urls: readonly string[]): void;
+  renew(): void;
+  /** The stream's view has changed, or its user has begun to speak. */
+  changed?(isSpeaking: boolean): void;
+  close(): void;
+}
+
+export interface EdgeSessionsOptions extends Events<Peer> {
+  token?: Token | undefined;
+  /** The URL for the next offer. */
+  url(edge: string): string;
+  isPublishing(): boolean;
+  /** Adds what a new session sends or receives. */
+  declare(peer: Peer): Declaration;
 }
 
 /** How often the edge in use is asked whether it still takes users. */
 const LEAVING_MS = 5_000;
 
-export class EdgeSessions {
+export class EdgeSessions implements Carrier {
   private readonly core: Sessions;
   private readonly peers = new Map<number, Peer>();
   private current: Peer | null = null;
@@ -39,9 +71,39 @@ export class EdgeSessions {
   private readonly listening = new AbortController();
   private isRunning = false;
 
+  /** WHIP or WHEP sessions for one stream. */
+  static of(options: StreamOptions): EdgeSessions {
+    const { protocol, room, stream, view } = options;
+    const paused = new WeakSet<Peer>();
+    const sessions: EdgeSessions = new EdgeSessions({
+      ...options,
+      url: (edge) => endpoint(edge, protocol, room, stream) + (protocol === "whip" && view().screen ? "?content=screen" : ""),
+      isPublishing: () => protocol === "whip",
+      use: (peer, why) => {
+        options.use(peer, why);
+        options.paused?.(paused.has(peer));
+      },
+      declare: (peer) => {
+        options.prepare(peer.connection);
+        if (protocol === "whip") return {};
+        return {
+          notice: ({ state }) => {
+            if (state === "paused") paused.add(peer);
+            else paused.delete(peer);
+            if (peer === sessions.current) options.paused?.(paused.has(peer));
+          },
+        };
+      },
+    });
+    return sessions;
+  }
+
   /** Nothing happens before `use`. */
   constructor(private readonly options: EdgeSessionsOptions) {
-    this.core = new Sessions({ worksWhen: options.protocol === "whip" ? "connected" : "flowing", canRenewToken: typeof options.token === "function" }, Math.random, rtt);
+    this.core = new Sessions({
+      get worksWhen() { return options.isPublishing() ? "connected" : "flowing"; },
+      canRenewToken: typeof options.token === "function",
+    }, Math.random, rtt);
     const { signal } = this.listening;
     const changed = () => this.handle({ on: "network" });
     addEventListener("online", changed, { signal });
@@ -83,7 +145,7 @@ export class EdgeSessions {
   }
 
   private async open(session: number, edge: string): Promise<void> {
-    const { protocol, room, stream, token, query, prepare } = this.options;
+    const { token, url, isPublishing, declare } = this.options;
     const report = (input: Input) => queueMicrotask(() => this.handle(input));
     const failed = (code: string, message: string) => report({ on: "ended", session, failure: { status: 0, code, message } });
     let peer: Peer;
@@ -96,14 +158,14 @@ export class EdgeSessions {
         silent: () => report({ on: "silent", session }),
         restarted: (done) => report({ on: "restarted", session, done }),
         ended: (failure) => report({ on: "ended", session, failure }),
-      }, protocol === "whip" ? "candidate-pair" : "inbound-rtp", prepare);
+      }, isPublishing, declare);
     } catch (error) {
       return failed("unsupported", `WebRTC setup failed in this browser: ${(error as Error).message}`);
     }
     this.peers.set(session, peer);
     try {
       const current = typeof token === "function" ? await token() : token;
-      await peer.open(endpoint(edge, protocol, room, stream) + (query?.() ?? ""), current);
+      await peer.open(url(edge), current);
     } catch (error) {
       failed("token_missing", `failed to get a token: ${(error as Error).message}`);
     }

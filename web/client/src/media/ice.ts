@@ -15,10 +15,10 @@ let wasRelayed = false;
 /** The servers in `Link` headers (RFC 9725 §4.6), as `Headers.get` joins them. */
 export function iceServersOf(links: string | null): RTCIceServer[] {
   const servers: RTCIceServer[] = [];
-  for (const [, urls, rest] of (links ?? "").matchAll(/<([^>]*)>((?:"(?:[^"\\]|\\.)*"|[^,"])*)/g)) {
-    const parameters = [...rest!.matchAll(/([\w-]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^;\s]*))/g)];
-    const { rel, username, credential } = Object.fromEntries(parameters.map(([, name, quoted, token]) => [name!.toLowerCase(), token ?? quoted!.replace(/\\(.)/g, "$1")]));
-    if (rel === "ice-server") servers.push({ urls: urls!, ...(username && credential && { username, credential }) });
+  for (const [, urls = "", rest = ""] of (links ?? "").matchAll(/<([^>]*)>((?:"(?:[^"\\]|\\.)*"|[^,"])*)/g)) {
+    const parameters = [...rest.matchAll(/([\w-]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^;\s]*))/g)];
+    const { rel, username, credential } = Object.fromEntries(parameters.map(([, name = "", quoted = "", token]) => [name.toLowerCase(), token ?? quoted.replace(/\\(.)/g, "$1")]));
+    if (rel === "ice-server") servers.push({ urls, ...(username && credential && { username, credential }) });
   }
   return servers;
 }

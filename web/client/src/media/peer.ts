@@ -3,7 +3,7 @@
 import { REQUEST_ROUND_TRIPS, requestTimeout, rtt } from "../rtt.js";
 import { type Cancel, every } from "../timers.js";
 import { iceServersOf, relayIfBlocked, rtcConfiguration } from "./ice.js";
-import { edgeOf, end, offer, restart, withFragment, withStereo, type Refusal, type Session } from "./signalling.js";
+import { edgeOf, end, offer, restart, update, withAudioNack, withFragment, withStereo, type Refusal, type Session, type StreamsResponse } from "./signalling.js";
 
 /** How often received bytes are read, and after how long without any the session is silent. Backbones reroute within 300 ms. */
 const CHECK_MS = 200;
@@ -21,10 +21,27 @@ export interface PeerEvents {
   ended(failure: Refusal): void;
 }
 
+/** What the edge says about a stream, on the data channel. */
+export interface Notice { id: number; state: "playing" | "paused" | "ended" }
+
+/** What a session carries. Only a session for many streams lists them. */
+export interface Declaration {
+  /** The list for the request that is being sent. */
+  streams?(): object[];
+  /** The edge has accepted that list, except for these IDs. */
+  answered?(refused: readonly number[]): void;
+  notice?(notice: Notice): void;
+}
+
 export class Peer {
   /** What the edge sends. */
   readonly received = new MediaStream();
   readonly connection: RTCPeerConnection;
+  /** The connection's latest statistics; null until it is connected. */
+  stats: RTCStatsReport | null = null;
+  private readonly declaration: Declaration;
+  /** The last exchange with the edge. A connection can negotiate only one thing at a time. */
+  private exchange: Promise<unknown> = Promise.resolve();
   private readonly stop = new AbortController();
   private session: Session | null = null;
   private token: string | undefined;
@@ -37,12 +54,13 @@ export class Peer {
   private readonly stopChecks: Cancel;
 
   /**
-   * `counted`: whose received bytes say that it works. A viewer counts media; a publisher everything, for the edge
-   * reports several times a second on what it gets. `prepare` adds what is sent or received.
+   * A viewer's session works while media arrives; a publisher's while anything does, because the edge reports several
+   * times a second on what it receives. `declare` adds what is sent or received.
    */
-  constructor(private readonly events: PeerEvents, private readonly counted: "inbound-rtp" | "candidate-pair", prepare: (connection: RTCPeerConnection) => void) {
+  constructor(private readonly events: PeerEvents, private readonly isPublishing: () => boolean, declare: (peer: Peer) => Declaration) {
     const connection = this.connection = new RTCPeerConnection(rtcConfiguration());
-    prepare(connection);
+    this.declaration = declare(this);
+    if (this.declaration.notice) connection.createDataChannel("longspan").onmessage = ({ data }) => this.declaration.notice?.(JSON.parse(data));
     connection.ontrack = ({ track }) => this.received.addTrack(track);
     connection.oniceconnectionstatechange = () => { if (connection.iceConnectionState === "connected") events.reached(); };
     connection.onconnectionstatechange = () => {
@@ -59,31 +77,63 @@ export class Peer {
     this.token = token;
     const { connection } = this;
     try {
-      await this.createOffer({});
+      const sdp = await this.createOffer({});
+      const streams = this.declaration.streams?.();
       const began = performance.now();
-      const answer = await offer(fetch, url, connection.localDescription!.sdp, token, requestTimeout(ANSWER_MS));
+      const answer = await offer(fetch, url, streams ? { sdp, streams } : sdp, token, requestTimeout(ANSWER_MS));
       if (!("sdp" in answer)) return this.end(answer);
       // Closed while the edge answered.
       if (this.stop.signal.aborted) return end(fetch, answer, token);
       this.session = answer;
       rtt.sample(performance.now() - began, REQUEST_ROUND_TRIPS);
       this.events.answered();
-      await connection.setRemoteDescription({ type: "answer", sdp: answer.sdp });
+      await this.accept(streams ? JSON.parse(answer.sdp) : { sdp: answer.sdp, refused: [] });
       relayIfBlocked(connection, iceServersOf(answer.links), performance.now() - began, () => void this.restart());
     } catch (error) {
       this.end({ status: 0, code: "failed", message: (error as Error).message });
     }
   }
 
+  /** Sends the list of streams if `decide` finds it changed, with a new offer if that is needed. */
+  update(decide: () => "offer" | "streams" | false, token: () => Promise<string | undefined>): Promise<"unchanged" | "updated" | "failed"> {
+    return this.inTurn(async () => {
+      try {
+        const change = decide();
+        if (!change) return "unchanged";
+        this.token = await token();
+        const sdp = change === "offer" ? await this.createOffer({}) : undefined;
+        const body = { sdp, streams: this.declaration.streams?.() ?? [] };
+        const response = this.session && await update(fetch, this.session, body, this.token, requestTimeout(ANSWER_MS));
+        if (!response) return "failed";
+        await this.accept(response);
+        return "updated";
+      } catch {
+        return "failed";
+      }
+    });
+  }
+
   /** Goes on in the same session over another network path. */
-  async restart(): Promise<void> {
+  restart(): Promise<void> { return this.inTurn(() => this.restartIce()); }
+
+  private inTurn<T>(exchange: () => Promise<T>): Promise<T> {
+    const result = this.exchange.then(exchange);
+    this.exchange = result;
+    return result;
+  }
+
+  private async accept({ sdp, refused }: StreamsResponse): Promise<void> {
+    if (sdp) await this.connection.setRemoteDescription({ type: "answer", sdp });
+    this.declaration.answered?.(refused.map(({ id }) => id));
+  }
+
+  private async restartIce(): Promise<void> {
     const { connection, session } = this;
     let isDone = false;
     try {
       const before = connection.remoteDescription?.sdp;
       if (session && before && connection.signalingState === "stable") {
-        await this.createOffer({ iceRestart: true });
-        const answer = await restart(fetch, session, connection.localDescription!.sdp, this.token, this.stop.signal);
+        const answer = await restart(fetch, session, await this.createOffer({ iceRestart: true }), this.token, this.stop.signal);
         if ("fragment" in answer) {
           session.etag = answer.etag;
           await connection.setRemoteDescription({ type: "answer", sdp: withFragment(before, answer.fragment) });
@@ -108,9 +158,10 @@ export class Peer {
     this.connection.close();
   }
 
-  private async createOffer(options: RTCOfferOptions): Promise<void> {
+  private async createOffer(options: RTCOfferOptions): Promise<string> {
     const { sdp = "" } = await this.connection.createOffer(options);
-    await this.connection.setLocalDescription({ type: "offer", sdp: this.counted === "inbound-rtp" ? withStereo(sdp) : sdp });
+    await this.connection.setLocalDescription({ type: "offer", sdp: withAudioNack(this.declaration.notice ? withStereo(sdp) : sdp) });
+    return this.connection.localDescription!.sdp;
   }
 
   private end(failure: Refusal): void {
@@ -127,8 +178,10 @@ export class Peer {
     if (this.connection.connectionState === "new" || this.connection.connectionState === "connecting") return;
     let bytes = 0;
     let pair: RTCIceCandidatePairStats | undefined;
-    for (const report of (await this.connection.getStats()).values()) {
-      if (report.type === this.counted) bytes += report.bytesReceived ?? 0;
+    const counted = this.isPublishing() ? "candidate-pair" : "inbound-rtp";
+    this.stats = await this.connection.getStats();
+    for (const report of this.stats.values()) {
+      if (report.type === counted) bytes += report.bytesReceived ?? 0;
       if (report.type === "candidate-pair" && report.nominated && report.state === "succeeded") pair = report;
     }
     if (this.stop.signal.aborted) return;

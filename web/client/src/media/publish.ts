@@ -4,10 +4,10 @@ import { LongspanError } from "../error.js";
 import { rtt } from "../rtt.js";
 import { after, type Cancel, every } from "../timers.js";
 import { CAMERA, KINDS, type Kind, openAvailableMedia, openMedia, REOPEN_MS } from "./devices.js";
-import { EdgeSessions, type Token } from "./edge-sessions.js";
+import { type Carrier, EdgeSessions, type Link, type Sections, type StreamOptions, type Token } from "./edge-sessions.js";
 import { Emitter } from "./emitter.js";
-import type { Peer } from "./peer.js";
 import type { SessionsPhase } from "./sessions.js";
+import type { SharedSession } from "./shared-session.js";
 import { type Content, layersOf, RIDS, type Size } from "./simulcast.js";
 
 export interface PublishOptions {
@@ -21,6 +21,8 @@ export interface PublishOptions {
   media?: MediaStream | MediaStreamConstraints;
   /** What the video shows. When frames stop, viewers keep the last one of a `screen`, and get black for a `camera`. Default: inferred from the track. */
   content?: "camera" | "screen";
+  /** The WebRTC session to publish in. Default: one of its own. */
+  session?: SharedSession;
   /** Receives all events, in order. */
   onEvent?: (event: PublishEvent) => void;
 }
@@ -54,18 +56,19 @@ export class Publisher extends Emitter<PublishEvent> {
   /** The published media; null until the browser grants access. */
   media: MediaStream | null = null;
   private readonly tracks: Record<Kind, MediaStreamTrack | null> = { audio: null, video: null };
-  private readonly senders = new Set<RTCPeerConnection>();
+  private readonly senders = new Set<Sections>();
   /** The layers that were last applied to each sender. */
   private readonly fitted = new WeakMap<RTCRtpSender, string>();
   /** Tracks that were asked for here, and end here. */
   private readonly own = new Set<MediaStreamTrack>();
   /** Replaced sessions that are still sending. */
-  private readonly retired = new Set<Peer>();
-  private sessions: EdgeSessions | null = null;
+  private readonly retired = new Set<Link>();
+  private sessions: Carrier | null = null;
+  private link: Link | null = null;
   private urls: string[];
   private content: Content = "camera";
   private canSendVideo = h264Codecs().length > 0;
-  private readonly stopChecks: Cancel = every(RESIZE_CHECK_MS, () => { for (const it of this.connections()) void this.fitLayers(it); });
+  private readonly stopChecks: Cancel = every(RESIZE_CHECK_MS, () => { for (const it of this.connections()) void this.fit(it); });
 
   /** Use `publish`. */
   constructor(private readonly options: PublishOptions) {
@@ -164,12 +167,12 @@ export class Publisher extends Emitter<PublishEvent> {
 
   private connect(): void {
     if (this.phase === "closed") return;
-    const { room, stream, token } = this.options;
-    this.sessions = new EdgeSessions({
+    const { room, stream, token, session } = this.options;
+    const options: StreamOptions = {
       protocol: "whip", room, stream, token,
-      query: () => (this.content === "screen" ? "?content=screen" : ""),
+      view: () => ({ screen: this.content === "screen" }),
       prepare: (connection) => this.prepare(connection),
-      use: () => {},
+      use: (link) => { this.link = link; },
       retire: (peer) => this.retire(peer),
       tell: (phase, url, error) => {
         const failure = error && new LongspanError(error.code, error.message);
@@ -177,11 +180,12 @@ export class Publisher extends Emitter<PublishEvent> {
         [this.phase, this.url] = [phase, url];
         this.emit({ type: "status", phase, url, error: failure });
       },
-    });
+    };
+    this.sessions = session?.join(options) ?? EdgeSessions.of(options);
     this.sessions.use(this.urls);
   }
 
-  private retire(peer: Peer): void {
+  private retire(peer: Link): void {
     if (this.phase === "closed") return peer.close();
     this.retired.add(peer);
     after(rtt.limit(HANDOVER_MS, 1), () => { if (this.retired.delete(peer)) peer.close(); });
@@ -206,11 +210,11 @@ export class Publisher extends Emitter<PublishEvent> {
     this.emit({ type: "status", phase: "closed", url: null, error });
   }
 
-  /** Both kinds are offered, though one may be sent only later: WHIP has no second offer. */
-  /** The statistics of the newest connection; null if there is none. */
-  async stats(): Promise<RTCStatsReport | null> { return await this.connections().at(-1)?.getStats().catch(() => null) ?? null; }
+  /** The statistics of the connection in use; null if there is none. */
+  async stats(): Promise<RTCStatsReport | null> { return this.link?.stats ?? null; }
 
-  private prepare(connection: RTCPeerConnection): void {
+  /** Both kinds are offered, though one may be sent only later: WHIP has no second offer. */
+  private prepare(connection: Sections): void {
     const streams = [new MediaStream()];
     connection.addTransceiver("audio", { direction: "sendonly", streams });
     if (this.canSendVideo) {
@@ -222,29 +226,40 @@ export class Publisher extends Emitter<PublishEvent> {
     void this.send(connection);
   }
 
-  private connections(): RTCPeerConnection[] {
+  private connections(): Sections[] {
     for (const connection of this.senders) if (connection.signalingState === "closed") this.senders.delete(connection);
     return [...this.senders];
   }
 
-  private async send(connection: RTCPeerConnection): Promise<void> {
+  private async send(connection: Sections): Promise<void> {
     const [audio, video] = connection.getTransceivers();
     await Promise.all([audio?.sender.replaceTrack(this.tracks.audio), video?.sender.replaceTrack(this.tracks.video)]);
-    await this.fitLayers(connection);
+    await this.fit(connection);
   }
 
-  private async fitLayers(connection: RTCPeerConnection): Promise<void> {
-    const sender = connection.getTransceivers()[1]?.sender;
-    if (!sender?.track || !connection.remoteDescription) return;
+  private async fit(connection: Sections): Promise<void> {
+    if (connection.remoteDescription) await Promise.all(connection.getTransceivers().map(({ sender }) => this.fitEncodings(sender)));
+  }
+
+  private async fitEncodings(sender: RTCRtpSender): Promise<void> {
+    const { track } = sender;
+    if (!track) return;
     const parameters = sender.getParameters();
-    const layers = layersOf(sizeOf(sender.track), this.content, parameters.encodings.length);
+    const layers = track.kind === "video" ? layersOf(sizeOf(track), this.content, parameters.encodings.length) : [audioOf(track, this.content)];
     if (this.fitted.get(sender) === JSON.stringify(layers)) return;
     parameters.encodings = parameters.encodings.map((encoding, i) => ({ ...encoding, ...layers[i] }));
     // Otherwise a busy processor scales the source down, below the size that the layers were chosen for.
-    parameters.degradationPreference = "maintain-resolution";
+    if (track.kind === "video") parameters.degradationPreference = "maintain-resolution";
     // After a failure the next check tries again.
     await sender.setParameters(parameters).then(() => this.fitted.set(sender, JSON.stringify(layers)), () => {});
   }
+}
+
+/** Speech needs half the bitrate of music, which matters because RED sends each frame twice. */
+function audioOf(track: MediaStreamTrack, content: Content): RTCRtpEncodingParameters {
+  const { channelCount, echoCancellation } = track.getSettings();
+  const isMusic = content === "screen" || track.contentHint === "music" || (channelCount === 2 && !echoCancellation && track.contentHint !== "speech");
+  return { maxBitrate: isMusic ? 64_000 : 32_000, priority: "high" };
 }
 
 const videoCodecs = (name: RegExp) => globalThis.RTCRtpSender?.getCapabilities("video")?.codecs.filter(({ mimeType }) => name.test(mimeType)) ?? [];

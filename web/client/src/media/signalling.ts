@@ -1,4 +1,4 @@
-// One offer and its answer over HTTP: WHIP (RFC 9725) to publish, WHEP to watch. Pure but for `fetch`, an argument.
+// One offer and its answer over HTTP: WHIP (RFC 9725) to publish, WHEP to watch, or JSON for many streams. Pure but for `fetch`, an argument.
 
 /** A session at an edge, as its answer describes it. */
 export interface Session {
@@ -8,7 +8,7 @@ export interface Session {
   etag: string | null;
   /** Its `Link` headers, which name ICE servers. */
   links: string | null;
-  /** The answer (SDP). */
+  /** The answer: SDP, or JSON if the offer was. */
   sdp: string;
 }
 
@@ -30,24 +30,35 @@ const MAX_REDIRECTS = 3;
 const SDP = "application/sdp";
 const FRAGMENT = "application/trickle-ice-sdpfrag";
 
-/** The URL of a stream's sessions at an edge. */
-export const endpoint = (edge: string, protocol: "whip" | "whep", room: string, stream: string) =>
-  `${edge.replace(/^ws/, "http").replace(/\/$/, "")}/${protocol}/${encodeURIComponent(room)}/${encodeURIComponent(stream)}`;
+/** The URL at an edge of a stream's sessions, or of a room's sessions for many streams. */
+export const endpoint = (edge: string, protocol: "whip" | "whep" | "webrtc", ...names: string[]) =>
+  `${edge.replace(/^ws/, "http").replace(/\/$/, "")}/${protocol}/${names.map(encodeURIComponent).join("/")}`;
 
 /** The URL of the edge that has a session, which may have a path: the inverse of `endpoint`. */
-export const edgeOf = (sessionUrl: string) => /^(.*)\/wh[ie]p(?:\/[^/]+){3}$/.exec(sessionUrl)?.[1] ?? new URL(sessionUrl).origin;
+export const edgeOf = (sessionUrl: string) => /^(.*)\/(?:wh[ie]p\/[^/]+|webrtc)(?:\/[^/]+){2}$/.exec(sessionUrl)?.[1] ?? new URL(sessionUrl).origin;
+
+const opusType = (sdp: string) => /^a=rtpmap:(\d+) opus\//im.exec(sdp)?.[1];
 
 /** An offer that requests stereo Opus (RFC 7587 §7.1). Without it, Chromium decodes to mono. */
 export function withStereo(sdp: string): string {
-  const type = /^a=rtpmap:(\d+) opus\//im.exec(sdp)?.[1];
-  return sdp.replace(new RegExp(`^a=fmtp:${type} .*`, "m"), (line) => (/[ ;]stereo=/.test(line) ? line : `${line};stereo=1`));
+  return sdp.replace(new RegExp(`^a=fmtp:${opusType(sdp)} .*`, "gm"), (line) => (/[ ;]stereo=/.test(line) ? line : `${line};stereo=1`));
 }
 
-export async function offer(fetch: Fetch, url: string, sdp: string, token: string | undefined, signal: AbortSignal): Promise<Session | Refusal> {
+/** An offer with NACK for Opus (RFC 4585 §4.2), which browsers support but do not offer. */
+export function withAudioNack(sdp: string): string {
+  const nack = `a=rtcp-fb:${opusType(sdp)} nack\r\n`;
+  return sdp.split(/(?=^m=)/m).map((section) => (opusType(section) && !section.includes(nack) ? section + nack : section)).join("");
+}
+
+/** The body of a request about a session for many streams, and of its response. */
+export interface StreamsRequest { sdp?: string | undefined; streams: object[] }
+export interface StreamsResponse { sdp?: string; refused: { id: number }[] }
+
+export async function offer(fetch: Fetch, url: string, body: string | StreamsRequest, token: string | undefined, signal: AbortSignal): Promise<Session | Refusal> {
   for (let redirects = 0; ; redirects++) {
     let response: Response;
     try {
-      response = await fetch(url, { method: "POST", headers: headers(SDP, token), body: sdp, signal });
+      response = await fetch(url, { method: "POST", ...content(body, token), signal });
     } catch (error) {
       return { status: 0, code: "no_answer", message: `no response (${(error as Error).message})` };
     }
@@ -60,9 +71,15 @@ export async function offer(fetch: Fetch, url: string, sdp: string, token: strin
     const location = response.headers.get("location");
     if (!location) return { status: response.status, code: "no_location", message: "the edge's response has no Location header" };
     // An edge without a `public_url` does not know the path under which a proxy serves it.
-    const prefix = /^\/wh[ie]p\//.test(location) ? new URL(response.url || url).pathname.replace(/\/wh[ie]p(\/[^/]+){2}$/, "") : "";
+    const prefix = /^\/(wh[ie]p|webrtc)\//.test(location) ? new URL(response.url || url).pathname.replace(/\/(wh[ie]p\/[^/]+|webrtc)\/[^/]+$/, "") : "";
     return { url: new URL(prefix + location, response.url || url).href, etag: response.headers.get("etag"), links: response.headers.get("link"), sdp: await response.text() };
   }
+}
+
+/** Sets the streams of a session for many. Null if that failed. */
+export async function update(fetch: Fetch, session: Session, body: StreamsRequest, token: string | undefined, signal: AbortSignal): Promise<StreamsResponse | null> {
+  const response = await fetch(session.url, { method: "PUT", ...content(body, token), signal }).catch(() => null);
+  return response?.ok ? await response.json() as StreamsResponse : null;
 }
 
 /** Replaces the ICE credentials of a session (RFC 9725 §4.3.3). Returns the answer's fragment, and the new tag. */
@@ -107,6 +124,9 @@ export function withFragment(sdp: string, fragment: string): string {
 
 const headers = (type: string | null, token: string | undefined): Record<string, string> => (
   { ...(type && { "content-type": type }), ...(token && { authorization: `Bearer ${token}` }) });
+
+const content = (body: string | StreamsRequest, token: string | undefined): RequestInit => (
+  typeof body === "string" ? { headers: headers(SDP, token), body } : { headers: headers("application/json", token), body: JSON.stringify(body) });
 
 /** The error in a response of an edge. */
 export async function refusal(response: Response): Promise<Refusal> {

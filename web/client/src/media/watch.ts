@@ -2,8 +2,7 @@
 
 import { rtt } from "../rtt.js";
 import { Adaptation } from "./adaptation.js";
-import type { Token } from "./edge-sessions.js";
-import { EdgeSessions } from "./edge-sessions.js";
+import { type Carrier, EdgeSessions, type Link, type StreamOptions, type Token } from "./edge-sessions.js";
 import { Emitter } from "./emitter.js";
 import { LongspanError } from "../error.js";
 import { fullPause, isFinal, isFull } from "../refusals.js";
@@ -17,6 +16,7 @@ import { Player } from "./player.js";
 import { type Quality, QualityMeter, RtcSampler, SAMPLE_MS } from "./quality.js";
 import { AUDIO_ONLY, MAIN } from "./rendition-choice.js";
 import { Screen, type Problem } from "./screen.js";
+import type { SharedSession } from "./shared-session.js";
 import { refusal } from "./signalling.js";
 import { LiveSource, playsInMp4 } from "./timeline.js";
 import { TransportChoice, type Transport } from "./transport-choice.js";
@@ -39,6 +39,10 @@ export interface WatchOptions {
   into: HTMLElement;
   /** The allowed transports, in order of preference. Default: all. */
   transports?: Transport[];
+  /** The WebRTC session to watch in. Default: one of its own. */
+  session?: SharedSession;
+  /** What the video shows. A shared session gives bandwidth to a `screen` first. Default: `camera`. */
+  content?: "camera" | "screen";
   /** Receives no video, to save data. Default: false. */
   audioOnly?: boolean;
   /** Loads the `Hls` class of hls.js on demand. Without it, HLS plays only in browsers with native support. */
@@ -82,8 +86,12 @@ const REPORT_MS = 10_000;
 /** After a switch of renditions, how long the old one may still fill a slow link. */
 const SWITCH_MS = 10_000;
 
+/** Displayed heights are rounded to this step, and video may be enlarged a little: most changes need no request. */
+const HEIGHT_STEP = 90;
+const MIN_SCALE = 0.85;
+
 /** What brings the stream here. */
-interface Source { use(urls: readonly string[]): void; close(): void; stats?(): Promise<RTCStatsReport> | undefined }
+interface Source { use(urls: readonly string[]): void; close(): void; changed?(isSpeaking: boolean): void; stats?(): RTCStatsReport | null | undefined }
 interface Run { source: Source; screen: Screen; layer: HTMLElement }
 
 export class Viewer extends Emitter<WatchEvent> {
@@ -102,7 +110,7 @@ export class Viewer extends Emitter<WatchEvent> {
   private switchedAt = -Infinity;
   private readonly meter = new QualityMeter();
   private readonly rtcSampler = new RtcSampler();
-  private readonly stopSamples = every(SAMPLE_MS, () => void this.sample());
+  private readonly stopSamples = every(SAMPLE_MS, () => this.sample());
   /** Whether MP4 or HLS has delivered bytes since the last sample, and the playback time then. */
   private hasBytes = false;
   private sampledTime: number | null = null;
@@ -123,12 +131,15 @@ export class Viewer extends Emitter<WatchEvent> {
   /** Edges of an older release, which accept no reports. */
   private readonly withoutReports = new Set<string>();
   private reportRtt: number | undefined;
+  private isSpeaking = false;
+  private readonly resizes = new ResizeObserver(() => this.runs.get("webrtc")?.source.changed?.(false));
 
   /** Use `watch`. */
   constructor(private readonly options: WatchOptions) {
     super(options.onEvent);
     this.urls = [...options.urls];
     if (getComputedStyle(options.into).position === "static") options.into.style.position = "relative";
+    this.resizes.observe(options.into);
     addEventListener("online", () => this.decide(() => this.choice.forgive(performance.now())), { signal: this.listening.signal });
     document.addEventListener("visibilitychange", () => this.counts.pause(performance.now()), { signal: this.listening.signal });
     const [room, stream] = [options.room, options.stream].map(encodeURIComponent);
@@ -156,6 +167,13 @@ export class Viewer extends Emitter<WatchEvent> {
     this.restart(["webrtc"]);
   }
 
+  /** Whether the stream's user is speaking. A shared session prefers the video of the one who began last. */
+  get speaking(): boolean { return this.isSpeaking; }
+  set speaking(isSpeaking: boolean) {
+    if (isSpeaking && !this.isSpeaking) this.runs.get("webrtc")?.source.changed?.(true);
+    this.isSpeaking = isSpeaking;
+  }
+
   /** Playback starts muted, as browser autoplay policies require. Unmute it in response to a user gesture. */
   get muted(): boolean { return this.isMuted; }
   set muted(muted: boolean) {
@@ -180,6 +198,7 @@ export class Viewer extends Emitter<WatchEvent> {
     if (!this.listening.signal.aborted) void this.sendReport();
     this.stopReports();
     this.stopSamples();
+    this.resizes.disconnect();
     this.adaptation.close();
     this.listening.abort();
     this.alarm.set(Infinity);
@@ -269,7 +288,7 @@ export class Viewer extends Emitter<WatchEvent> {
     };
   }
 
-  private async sample(): Promise<void> {
+  private sample(): void {
     // Nothing has played yet.
     if (this.layers === 0) return;
     const run = this.transport === null ? undefined : this.runs.get(this.transport);
@@ -278,7 +297,7 @@ export class Viewer extends Emitter<WatchEvent> {
     const isStalled = time !== null && before !== null && Math.abs(time - before) < SAMPLE_MS / 2_000;
     const isSwitching = performance.now() - this.switchedAt < SWITCH_MS;
     const { isAlive, isImpaired } = run?.source.stats
-      ? this.rtcSampler.sample(await run.source.stats()?.catch(() => null))
+      ? this.rtcSampler.sample(run.source.stats())
       : { isAlive: this.hasBytes || advances || (run !== undefined && time === null), isImpaired: isStalled };
     [this.hasBytes, this.sampledTime] = [false, time];
     this.meter.add({ isAlive: isAlive || isSwitching, isImpaired });
@@ -396,16 +415,18 @@ export class Viewer extends Emitter<WatchEvent> {
   }
 
   private webrtc(screen: Screen): Source {
-    const { room, stream, token } = this.options;
-    let connection: RTCPeerConnection | undefined;
-    const sessions = new EdgeSessions({
+    const { room, stream, token, session, content } = this.options;
+    let current: Link | undefined;
+    const options: StreamOptions = {
       protocol: "whep", room, stream, token,
-      prepare: (connection) => { for (const kind of playsH264() && !this.isAudioOnly ? ["audio", "video"] : ["audio"]) connection.addTransceiver(kind, { direction: "recvonly" }); },
-      use: (peer, why) => {
-        connection = peer.connection;
-        screen.show((video) => new StreamPlayback(video, peer.received, () => peer.close()));
-        if (peer.edge) this.moved("webrtc", peer.edge, why);
+      view: () => ({ screen: content === "screen", height: this.height() }),
+      prepare: (sections) => { for (const kind of playsH264() && !this.isAudioOnly ? ["audio", "video"] : ["audio"]) sections.addTransceiver(kind, { direction: "recvonly" }); },
+      use: (link, why) => {
+        current = link;
+        screen.show((video) => new StreamPlayback(video, link.received, () => link.close()));
+        if (link.edge) this.moved("webrtc", link.edge, why);
       },
+      paused: (isPaused) => this.starve("webrtc", isPaused),
       // The screen closes it when the next picture is there.
       retire: () => {},
       tell: (phase, _, error) => {
@@ -413,8 +434,16 @@ export class Viewer extends Emitter<WatchEvent> {
         if (isFinal(error.code) || (isFull(error.code) && !this.isReplaced("webrtc"))) return this.refuse(new LongspanError(error.code, error.message));
         this.lose("webrtc", new LongspanError(error.code, error.message), phase === "closed" ? "never" : this.isReplaced("webrtc") ? "later" : "hide");
       },
-    });
-    return { use: (urls) => sessions.use(urls), close: () => sessions.close(), stats: () => connection?.getStats() };
+    };
+    const carrier: Carrier = session?.join(options) ?? EdgeSessions.of(options);
+    if (this.isSpeaking) carrier.changed?.(true);
+    return { use: (urls) => carrier.use(urls), close: () => carrier.close(), changed: (isSpeaking) => carrier.changed?.(isSpeaking), stats: () => current?.stats };
+  }
+
+  /** The height that the video needs, in device pixels; undefined for an element without a size. */
+  private height(): number | undefined {
+    const { clientWidth, clientHeight } = this.options.into;
+    return Math.ceil(Math.min(clientHeight, clientWidth) * devicePixelRatio * MIN_SCALE / HEIGHT_STEP) * HEIGHT_STEP || undefined;
   }
 
   private mp4(screen: Screen): Source {
