@@ -60,13 +60,20 @@ pub(crate) fn allocate(available: u64, may_pause: bool, demands: &[Demand]) -> V
         Reverse((view.is_screen, view.is_speaker, size, current != PAUSED))
     });
     let (mut layers, mut left) = (vec![PAUSED; demands.len()], available);
+    // A video that resumes must not cause congestion that would pause a screen.
+    let mut reserve = 0;
     for &at in order.iter().filter(|at| demands[**at].best() != PAUSED) {
         let demand = &demands[at];
         let smallest = demand.ladder.layers().len().checked_sub(1);
-        let fits = smallest.is_some_and(|smallest| demand.cost(smallest) <= left);
+        let resumes = demand.current == PAUSED && !demand.view.is_screen;
+        let reserved = if resumes { reserve } else { 0 };
+        let fits = smallest.is_some_and(|smallest| demand.cost(smallest) + reserved <= left);
         if fits || !may_pause {
             layers[at] = smallest.unwrap_or(0);
             left = left.saturating_sub(demand.cost(layers[at]));
+            if demand.view.is_screen {
+                reserve += demand.cost(layers[at]);
+            }
         } else if demand.view.is_screen {
             // Its key frames take the rest.
             left = 0;

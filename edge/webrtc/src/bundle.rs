@@ -1,33 +1,23 @@
 //! A session with many streams in both directions. The client declares all that it wants, and again at each change.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, net::IpAddr, time::Instant};
 
 use futures_util::future::join_all;
 use longspan_media::VideoSource;
 use longspan_proto::ids::{Room, Stream};
 use longspan_streams::{Action, Credential, Permit, auth::Access, publish::Refused};
-use str0m::media::MediaKind;
 
 use crate::{
     WHEP, WHIP,
     budget::View,
-    connection::Connection,
-    offer::{Direction, Line, Lines},
+    bundle_state::{Bundle, MAX_CHANGES},
+    offer::{Direction, Lines},
     server::{ChangeError, OpenError, Opened, Server},
-    session::StreamId,
     whep,
 };
 
 /// The most streams of a session. The classroom page shows 12 and publishes 2.
 const MAX_STREAMS: usize = 32;
-
-/// The most changes of a session within [`CHANGE_WINDOW`]. An offer holds up the other sessions of its worker.
-const MAX_CHANGES: usize = 50;
-const CHANGE_WINDOW: Duration = Duration::from_secs(10);
 
 /// Who makes a request.
 #[derive(Clone, Copy)]
@@ -67,68 +57,9 @@ pub enum Role {
 /// The streams of a request that were not added, by their IDs.
 pub type Refusals = Vec<(u32, OpenError)>;
 
-/// The streams of one session.
-pub(crate) struct Bundle {
-    connection: Connection,
-    lines: Vec<Line>,
-    /// Also those that were refused or have ended, until the client drops them.
-    streams: BTreeMap<StreamId, Lines>,
-    /// When the current window began, and the changes in it.
-    changes: (Instant, usize),
-}
-
 enum Admitted {
     Viewer(Box<whep::Admitted>, View),
     Publisher(Box<Permit>, VideoSource),
-}
-
-impl Bundle {
-    pub(crate) fn new(connection: Connection, lines: Vec<Line>) -> Bundle {
-        Bundle {
-            connection,
-            lines,
-            streams: BTreeMap::new(),
-            changes: (Instant::now(), 0),
-        }
-    }
-
-    fn count_change(&mut self, now: Instant) -> Result<(), ChangeError> {
-        if now >= self.changes.0 + CHANGE_WINDOW {
-            self.changes = (now, 0);
-        }
-        self.changes.1 += 1;
-        match self.changes.1 > MAX_CHANGES {
-            true => Err(ChangeError::TooOften(MAX_CHANGES)),
-            false => Ok(()),
-        }
-    }
-
-    /// The sections that a new stream names. They must be free, and have its direction.
-    fn lines_of(&self, wanted: &Wanted) -> Result<Lines, OpenError> {
-        let is_watched = matches!(wanted.role, Role::Watch(_));
-        let find = |mid: &Option<String>, kind| {
-            let Some(mid) = mid else { return Ok(None) };
-            let line = self.lines.iter().find(|line| *line.mid == **mid);
-            let line = line.filter(|line| line.kind == kind && line.ssrcs.is_some() == is_watched);
-            let line = line.filter(|line| !self.streams.values().any(|used| used.has(line.mid)));
-            line.map(|line| Some(*line)).ok_or_else(|| {
-                let direction = if is_watched { "recvonly" } else { "sendonly" };
-                OpenError::Streams(format!(
-                    "the offer has no unused {direction} {kind} section with mid {mid:?} in H.264 or Opus"
-                ))
-            })
-        };
-        let lines = Lines {
-            video: find(&wanted.video, MediaKind::Video)?,
-            audio: find(&wanted.audio, MediaKind::Audio)?,
-        };
-        match lines.iter().next() {
-            Some(_) => Ok(lines),
-            None => Err(OpenError::Streams(
-                "a stream needs the mid of an audio or video section".to_owned(),
-            )),
-        }
-    }
 }
 
 impl Server {
@@ -176,7 +107,9 @@ impl Server {
         check(wanted).map_err(|error| ChangeError::Streams(error.to_string()))?;
         let bundle = self.bundle(name).ok_or(ChangeError::Unknown)?;
         let mut bundle = bundle.lock().await;
-        bundle.count_change(Instant::now())?;
+        if !bundle.admits_change(Instant::now()) {
+            return Err(ChangeError::TooOften(MAX_CHANGES));
+        }
         let mut sdp = None;
         if let Some(offer) = offer {
             let (answer, _) = self.negotiate(name, |_| offer).await?;
@@ -256,7 +189,10 @@ impl Server {
         admitted: Result<(Access, Admitted), OpenError>,
     ) -> Result<Lines, OpenError> {
         let (connection, id) = (&bundle.connection, wanted.id);
-        let (admitted, lines) = (admitted?.1, bundle.lines_of(wanted)?);
+        let admitted = admitted?.1;
+        let is_watched = matches!(wanted.role, Role::Watch(_));
+        let lines = bundle.free_lines(wanted.audio.as_deref(), wanted.video.as_deref(), is_watched);
+        let lines = lines.map_err(OpenError::Streams)?;
         match admitted {
             Admitted::Viewer(viewer, view) => {
                 self.start_playing(*viewer, connection, id, lines, view)

@@ -54,6 +54,8 @@ pub(crate) struct Congestion {
 #[derive(Debug, Clone, Copy)]
 struct Limit {
     estimate: u64,
+    /// The estimator is far below `estimate` without congestion. After a burst it falls to the rate that was sent before.
+    has_collapsed: bool,
     congested: Instant,
     probed: Instant,
     /// When the estimate was last too low for something.
@@ -74,12 +76,14 @@ impl Congestion {
         if is_congested {
             self.limit = Some(Limit {
                 estimate,
+                has_collapsed: false,
                 congested: now,
                 probed: now,
                 withheld: now,
             });
         } else if let Some(limit) = &mut self.limit {
-            limit.estimate = estimate;
+            limit.estimate = limit.estimate.max(estimate);
+            limit.has_collapsed = estimate < limit.estimate / 2;
         }
         // The loss of an overload stays in the measurement for a second, and redundancy would add to the overload.
         let is_recent = |limit: Limit| now < limit.congested + Duration::from_millis(1_500);
@@ -112,7 +116,8 @@ impl Congestion {
             self.limit = None;
             return false;
         }
-        let probes = is_withholding && now >= limit.probed + PROBE_INTERVAL;
+        let is_due = is_withholding && now >= limit.probed + PROBE_INTERVAL;
+        let probes = std::mem::take(&mut limit.has_collapsed) && !is_withholding || is_due;
         if probes {
             limit.probed = now;
         }

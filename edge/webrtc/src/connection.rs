@@ -6,9 +6,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     budget::View,
+    notices::StreamId,
     offer::Direction,
     routes::SessionId,
-    session::StreamId,
     worker::{Attachment, Command, Side},
 };
 

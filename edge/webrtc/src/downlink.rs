@@ -11,8 +11,8 @@ use crate::{
     audio::copies_for,
     budget::{Demand, PAUSED, allocate},
     congestion::Congestion,
+    notices::StreamId,
     player::Player,
-    session::StreamId,
 };
 
 /// How often the budget is divided anew.

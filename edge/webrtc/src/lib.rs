@@ -13,6 +13,7 @@
 mod audio;
 mod budget;
 mod bundle;
+mod bundle_state;
 mod candidates;
 mod congestion;
 mod connection;

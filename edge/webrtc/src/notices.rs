@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use str0m::{Rtc, channel::ChannelId};
 
-use crate::session::StreamId;
+/// Identifies a stream within its session. The client chooses it.
+pub(super) type StreamId = u32;
 
 /// The channel's label.
 const LABEL: &str = "longspan";

@@ -23,7 +23,7 @@ use tokio::{
 };
 
 use super::{
-    bundle::Bundle,
+    bundle_state::Bundle,
     candidates::{Addresses, candidates},
     connection::Connection,
     offer::{Answer, Direction, Line, OfferError, accept, parse},

@@ -24,7 +24,7 @@ use super::{
     congestion::Feedback,
     downlink::Downlink,
     measurement::{Measured, Measurement},
-    notices::{Notice, Notices},
+    notices::{Notice, Notices, StreamId},
     offer::{self, Answer, CONNECT_TIMEOUT, OfferError},
     outbox::Outbox,
     player::{Layers, Player},
@@ -48,9 +48,6 @@ pub(super) const SOON: Duration = Duration::from_micros(100);
 
 /// How many timeouts are handled at once: as many as a small frame has packets.
 const MAX_TIMEOUTS: usize = 16;
-
-/// Identifies a stream within its session. The client chooses it.
-pub(super) type StreamId = u32;
 
 /// What a session needs from its driver.
 #[derive(Debug, Clone, Copy, PartialEq)]

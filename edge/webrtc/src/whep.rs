@@ -11,11 +11,11 @@ use crate::{
     budget::View,
     connection::Connection,
     feed::{RtcFeed, RtcViewer},
+    notices::StreamId,
     offer::{Direction, Lines},
     playable::check_playable,
     player::Player,
     server::{OpenError, Opened, Server},
-    session::StreamId,
     worker::Side,
 };
 

@@ -16,10 +16,10 @@ use tokio::sync::mpsc;
 
 use crate::{
     connection::{Connection, Remote},
+    notices::StreamId,
     offer::{Direction, Lines},
     receiver::{MAX_WAITING, Received, Receiver},
     server::{OpenError, Opened, Server},
-    session::StreamId,
     track_clock::{ClockId, TrackClocks},
     worker::Side,
 };

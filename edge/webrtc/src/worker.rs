@@ -18,12 +18,13 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::{
     budget::View,
     candidates::are_private,
+    notices::StreamId,
     offer::{Answer, OfferError},
     outbox::Outbox,
     player::{Player, catch_up},
     receiver::Receiver,
     routes::{Routes, SessionId},
-    session::{Request, SOON, Session, StreamId},
+    session::{Request, SOON, Session},
     socket::{Datagram, Socket},
 };
 use crate::{
