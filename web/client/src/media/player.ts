@@ -30,6 +30,9 @@ const PROBE_MS = 1_000;
 /** A larger step between two decode times is a discontinuity, in seconds. */
 const MAX_STEP_S = 3;
 
+/** A new init segment counts as this much media: the pause before it is the publisher's, not the link's. */
+const RESTART_MS = 1_000;
+
 interface Connection { feed: Feed; first: number | null; lastBytes: number; newestS: number | null }
 
 export class Player {
@@ -44,7 +47,7 @@ export class Player {
 
   /** `isNarrow`: the link has no room for the main video, so more is buffered. */
   constructor(screen: Screen, private readonly addresses: Addresses, private readonly events: PlayerEvents, isNarrow = false) {
-    this.sink = new ScreenSink(screen, isNarrow);
+    this.sink = new ScreenSink(screen, isNarrow, () => events.delivered(RESTART_MS));
   }
 
   /** Plays from the first of these edges that works. */
@@ -148,9 +151,10 @@ export class Player {
 class ScreenSink implements Sink {
   private timeline: Timeline | null = null;
 
-  constructor(private readonly screen: Screen, private readonly isNarrow: boolean) {}
+  constructor(private readonly screen: Screen, private readonly isNarrow: boolean, private readonly began: () => void) {}
 
   begin(media: MediaInfo): void {
+    this.began();
     const unknown = media.codecs.filter((codec) => !playsInMp4(codec));
     this.timeline = null;
     if (unknown.length > 0) this.screen.refuse(unknown.join(", "));
