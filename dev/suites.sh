@@ -48,11 +48,13 @@ test_docs() { step "test: doctests" dev/doctests; }
 # Browsers and ffmpeg play media in real time, so one of their files runs per two cores. The others run side by side.
 test_typescript() {
   local files=(web/client/test/*.test.mjs web/test/*.test.mjs) media others
+  local p2p=web/client/test/real-p2p.test.mjs # its peers find each other only on loopback
   local plays_media='chromium\.mjs|-page\.mjs|child_process'
-  mapfile -t media < <(grep -lE "$plays_media" "${files[@]}")
+  mapfile -t media < <(grep -lE "$plays_media" "${files[@]}" | grep -vxF "$p2p")
   mapfile -t others < <(grep -LE "$plays_media" "${files[@]}")
   step "test: TypeScript" node --test --test-concurrency=$(($(nproc) * 2)) "${others[@]}"
   step "test: TypeScript, in browsers" dev/browser-tests --test-concurrency=$((($(nproc) + 1) / 2)) "${media[@]}"
+  step "test: TypeScript, P2P" node --test "$p2p"
 }
 
 # The limit is below the aim of 98 %, because this is a debug build on a machine that may be busy.

@@ -103,7 +103,7 @@ test("unsupported codecs are named, and later supported media is played", async 
   edge.refusal = "too_many_transcodes";
   edge.server.closeAllConnections();
   await within("the reason is shown", async () => (await note()).includes("limit for audio conversion"));
-  await within("WebRTC is tried", () => edge.requests.includes("/school/webrtc/room"));
+  await within("WebRTC is tried", () => edge.requests.includes("/school/whep/room/teacher"));
   edge.refusal = null;
   await plays("pictures and sound");
   assert.equal(await note(), "");
