@@ -205,7 +205,7 @@ impl Converter {
                     rate: Rate::default(),
                 }
             });
-            (layer.pixels, layer.height) = (pixels(video), video.height.into());
+            (layer.pixels, layer.height) = (pixels(video), video.height);
             layer.set_config(&video.config);
             self.layers.push(layer);
         }

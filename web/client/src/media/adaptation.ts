@@ -24,6 +24,7 @@ export class Adaptation {
   private isAudioChosen = false;
   /** False at an edge of an older release, which has neither probes nor audio only. */
   private isSupported = true;
+  private hasAsked = false;
 
   constructor(private readonly host: AdaptationHost) {}
 
@@ -37,6 +38,7 @@ export class Adaptation {
   }
 
   waited(ms: number, bytes: number): void {
+    this.askSupport();
     if (!this.isSupported) return;
     this.choice.waited(ms, bytes);
     // After the media in these bytes was counted.
@@ -58,9 +60,15 @@ export class Adaptation {
     this.alarm.set(this.choice.probeAt);
     if (this.choice.current === this.reported) return;
     this.reported = this.choice.current;
-    // Finds out whether the edge has audio only.
-    if (this.reported === AUDIO_ONLY) this.download(0).catch(() => {});
+    if (this.reported === AUDIO_ONLY) this.askSupport();
     this.host.changed();
+  }
+
+  /** Finds out once whether the edge has audio only. If not, a switch would interrupt playback for nothing. */
+  private askSupport(): void {
+    if (this.hasAsked) return;
+    this.hasAsked = true;
+    this.download(0).catch(() => {});
   }
 
   private async probe(): Promise<void> {
