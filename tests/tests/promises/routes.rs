@@ -53,7 +53,7 @@ pub async fn served(backbone: &Backbone, listed: &Names, real: &Real) -> Names {
                 slug == "not_a_websocket"
             }
             ("edge", _) if path.starts_with("/replay/") => status == StatusCode::FORBIDDEN,
-            ("edge", "POST" | "PATCH") => status == StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            ("edge", "POST" | "PUT" | "PATCH") => status == StatusCode::UNSUPPORTED_MEDIA_TYPE,
             ("edge", _) if path.ends_with("{session}") => slug == "unknown_session",
             // An unknown id and an unknown path have the same error, but only a known path rejects a method.
             (_, "POST") if status == StatusCode::NOT_FOUND => {
