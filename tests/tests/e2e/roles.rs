@@ -76,6 +76,8 @@ const PUBLIC: &str = "public";
 const LINK: &str = "link";
 /// It needs a user's token for the room.
 const USER: &str = "user";
+/// It needs a session's URL, and a user's token to add a stream.
+const SESSION: &str = "session";
 
 /// What the edge's operations require.
 #[rustfmt::skip]
@@ -83,6 +85,9 @@ const EDGE: &[(&str, &str)] = &[
     (PUBLIC, "get_classroom list_edges get_openapi get_hls_js get_p2p_js check_whip check_whep"),
     // A session's URL is its credential.
     (PUBLIC, "show_whip change_whip end_whip show_whep change_whep end_whep"),
+    (PUBLIC, "show_webrtc change_webrtc end_webrtc"),
+    (SESSION, "update_webrtc"),
+    (PUBLIC, "get_check list_ports"),
     (PUBLIC, "go_ping go_classroom check_go_whip check_go_whep"),
     // So is a recording's link.
     (LINK, "get_replay"),
@@ -91,6 +96,7 @@ const EDGE: &[(&str, &str)] = &[
     (USER, "list_recordings"),
     (USER, "go_live go_hls go_whip go_whep go_edges"),
     (USER, "publish_whip play_whep play_live get_hls get_hls_rendition report_playback"),
+    (USER, "open_webrtc probe_bandwidth check_download check_upload check_socket check_webrtc"),
     (USER, "get_room follow_room join_messages moderate_room"),
 ];
 
@@ -120,6 +126,7 @@ fn value(name: &str) -> Value {
         "closed_for_s" | "keep_s" => 0.into(),
         "ttl_s" | "age_s" => 60.into(),
         "audio" => true.into(),
+        "streams" => json!([{"id": 0, "stream": "absent", "audio": "0"}]),
         // Nothing listens there.
         "url" => "http://127.0.0.1:0/".into(),
         "topic" | "key" | "body" | "link" | "signature" | "*file" => "text".into(),
@@ -268,6 +275,10 @@ async fn check_edge(world: &World) {
                     reply.status == 403 && reply.body.contains("link_invalid"),
                     "{reply:?}"
                 );
+                continue;
+            }
+            if expected[id.as_str()] == SESSION {
+                assert!(reply.body.contains("unknown_session"), "{reply:?}");
                 continue;
             }
             assert_eq!(reply.status, 401, "{call:?} without a token: {reply:?}");
@@ -553,7 +564,10 @@ impl Call {
         if let Some(token) = token {
             request = request.header("authorization", format!("Bearer {token}"));
         }
-        let body = (self.method == "POST").then(|| self.body.to_string());
+        if self.path.starts_with("/webrtc/") {
+            request = request.header("content-type", "application/json");
+        }
+        let body = matches!(&*self.method, "POST" | "PUT").then(|| self.body.to_string());
         let request = request.body(Full::from(body.unwrap_or_default()));
         let client = Client::builder(TokioExecutor::new()).build_http::<Full<Bytes>>();
         let exchange = async {
