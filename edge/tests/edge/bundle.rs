@@ -32,7 +32,7 @@ async fn declare(edge: &Backbone, method: &str, path: &str, body: Value) -> Answ
 /// The IDs and errors of the refused streams.
 fn refused(answer: &Answer) -> Value {
     let json = answer.json();
-    let streams = json["refused"].as_array().expect(answer.text()).iter();
+    let streams = json["refused"].as_array().expect("a list").iter();
     Value::from_iter(streams.map(|stream| json!([stream["id"], stream["reason"]["error"]])))
 }
 
