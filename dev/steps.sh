@@ -14,7 +14,8 @@ finish_steps() {
   local status=$? name
   # Not killed: an interrupted package installation needs manual repair.
   [ ${#background_steps[@]} -eq 0 ] || say "Waiting for the steps in the background"
-  show_background_steps || true
+  # After a failure, only failed steps are shown, so that the failure stays near the end of the log.
+  show_background_steps "$([ $status -eq 0 ] || echo failed)" || true
   rm -rf "$step_logs"
   [[ $status -eq 0 || -z $current_step ]] || failed_steps+=("$current_step")
   for name in "${failed_steps[@]}"; do say "Failed: $name"; done
@@ -52,14 +53,18 @@ start_step() {
   background_steps[$1]=$!
 }
 
-# show_background_steps: waits for each step in the background and prints its output. Fails if one of them failed.
+# show_background_steps [failed]: waits for each step in the background and prints its output. Fails if one of them failed.
 show_background_steps() {
   local name status=0
   for name in "${!background_steps[@]}"; do
     say "== $name, started in the background ($(date +%T))"
-    wait "${background_steps[$name]}" || { status=$? && failed_steps+=("$name"); }
+    if wait "${background_steps[$name]}"; then
+      [ -n "${1:-}" ] || cat "$step_logs/$name"
+    else
+      status=$? && failed_steps+=("$name")
+      cat "$step_logs/$name"
+    fi
     unset 'background_steps[$name]'
-    cat "$step_logs/$name"
   done
   return $status
 }

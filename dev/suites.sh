@@ -3,6 +3,8 @@
 
 shares=20
 export SIM_SHARE=${SIM_SHARE:-$(($(rotation) % shares + 1))/$shares}
+# Property tests try the same cases in every run. Plain `cargo test` draws new ones.
+export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
 # Most tests wait for real clocks and processes.
 export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$(($(nproc) * 3))}
 

@@ -117,12 +117,13 @@ async fn records_follow_leases_and_a_lost_store_disturbs_nothing() {
     let to = backbone.region("sg");
     let url = format!("{}/live/class/teacher.flv", to.http);
     let _publisher = media::publish(&format!("{}/live/class/teacher", from.rtmp), None);
-    let mut viewer = eventually(
+    let viewer = eventually(
         "a viewer in Singapore",
         Duration::from_secs(30),
         async || Viewer::open(&url).await.ok(),
     )
-    .await;
+    .await
+    .record();
     let watched = format!("{}/live/class/teacher.flv", backbone.region("hk").http);
     let mut in_hk = Viewer::open(&watched).await.expect("a viewer in Hong Kong");
     assert!(in_hk.next_video(Duration::from_secs(10)).await.is_some());
@@ -164,23 +165,15 @@ async fn records_follow_leases_and_a_lost_store_disturbs_nothing() {
     // The store is lost under a running lesson: every picture of the next 20 s is there.
     let before = version(&backbone).await;
     etcd.kill();
-    let mut last = viewer
-        .next_video(Duration::from_secs(10))
-        .await
-        .expect("the lesson runs")
-        .timestamp;
-    let until = last + 20_000;
-    while last < until {
-        let tag = viewer
-            .next_video(Duration::from_secs(10))
-            .await
-            .expect("the lesson runs on without the store");
-        assert!(
-            tag.timestamp > last && tag.timestamp - last <= 70,
-            "a hole from {last} to {} ms",
-            tag.timestamp
-        );
-        last = tag.timestamp;
+    let from_frame = viewer.timestamps(9).len();
+    let frames = eventually("the lesson runs on", Duration::from_secs(60), async || {
+        let frames = viewer.timestamps(9).split_off(from_frame);
+        (frames.last()? - frames.first()? >= 20_000).then_some(frames)
+    })
+    .await;
+    for pair in frames.windows(2) {
+        let is_next = pair[1] > pair[0] && pair[1] - pair[0] <= 70;
+        assert!(is_next, "a gap between {pair:?} ms");
     }
 
     // It comes back: a new room opens and tables move on.

@@ -34,6 +34,15 @@ impl Found<'_> {
     fn nets(&self) -> Vec<&str> {
         self.links.iter().map(|link| link.net.as_str()).collect()
     }
+
+    /// Paths over the same relays and different nets can tie in this, although their latencies differ.
+    fn graded_cost_us(&self) -> i64 {
+        self.cost_us + lateness_us(self.quote)
+    }
+}
+
+fn lateness_us(quote: Quote) -> i64 {
+    (50_000.0 * (f64::from(quote.late_ppm) / 1_000.0).max(1.0).log2()) as i64
 }
 
 /// All simple paths over all nets.
@@ -142,14 +151,13 @@ fn best_with_backup<'a>(
             )
         });
         let is_slow = is_priced && f.cost_us - fastest.cost_us + fastest.table_cost_us > budget;
-        let lateness = (f64::from(f.quote.late_ppm) / 1_000.0).max(1.0);
-        let is_unqualified = is_slow || lateness > 1.0;
+        let is_unqualified = is_slow || lateness_us(f.quote) > 0;
         (
             f.penalties,
             shared,
             (f.quote.tier, is_unqualified),
             if is_unqualified { 0 } else { f.quote.price },
-            f.cost_us + (50_000.0 * lateness.log2()) as i64,
+            f.graded_cost_us(),
             f.relays.len(),
             f.relays.clone(),
         )
@@ -186,7 +194,7 @@ fn check(world: &World) -> Result<(), TestCaseError> {
             let wanted = wanted.flat_map(|(primary, backup)| [Some(primary), backup]);
             let wanted: Vec<_> = wanted
                 .flatten()
-                .map(|f| (f.relays, f.cost_us, f.penalties))
+                .map(|f| (f.relays.clone(), f.graded_cost_us(), f.penalties))
                 .collect();
             prop_assert_eq!(
                 found,
@@ -200,7 +208,7 @@ fn check(world: &World) -> Result<(), TestCaseError> {
     Ok(())
 }
 
-/// The cost of the path's links without clock offsets.
+/// The cost of the path's links without clock offsets, with its lateness.
 fn path_cost(world: &World, graph: &Graph, path: &IndexedPath, from: usize, to: usize) -> i64 {
     let links = path.links(from, to).map(|(a, b, net)| {
         let net = graph.weights(a, b)[net].net.as_str();
@@ -208,7 +216,9 @@ fn path_cost(world: &World, graph: &Graph, path: &IndexedPath, from: usize, to: 
         let link = links.find(|l| (l.to, l.from, l.net.as_str()) == (a, b, net));
         link.unwrap()
     });
-    world.cost_us(links)
+    let links: Vec<&Link> = links.collect();
+    let quote = (links.iter()).fold(Quote::default(), |quote, link| quote.then(link.quote));
+    world.cost_us(links.into_iter()) + lateness_us(quote)
 }
 
 /// A random link: delay and jitter in ms and µs, price, full, cordoned, and sometimes a second net
@@ -374,7 +384,7 @@ proptest! {
                     (relays, path_cost(&world, &graph, &path, from, to), path.penalties() as u32)
                 });
                 let (_, wanted) = best_with_backup(&world, from, to, Some(relays)).unwrap();
-                let wanted = wanted.map(|f| (f.relays, f.cost_us, f.penalties));
+                let wanted = wanted.map(|f| (f.relays.clone(), f.graded_cost_us(), f.penalties));
                 prop_assert_eq!(found, wanted, "{} > {} beside {:?}", from, to, relays);
             }
         }
