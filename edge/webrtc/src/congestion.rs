@@ -1,15 +1,41 @@
-//! Decides when a connection's bandwidth estimate limits what is sent. Pure.
+//! Finds a connection's bottleneck, and limits what is sent to it. Pure.
 //!
-//! The estimate also falls with random packet loss, which retransmissions repair, and stands still for a client that
-//! sends no feedback. So video is paced and paused only after a queue or heavy loss has shown a bottleneck.
+//! The bandwidth estimate also falls with random packet loss, which retransmissions repair, and stands still for a client
+//! that sends no feedback. So video is paced and paused only after a queue or heavy loss has shown a bottleneck. The limit
+//! then falls to the bitrate that arrives, since the estimate errs tenfold during an overload. Only the estimate raises it.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::VecDeque,
+    time::{Duration, Instant},
+};
 
 /// A round trip this much above the shortest one is a queue. Wi-Fi jitter stays below it.
 const QUEUE: Duration = Duration::from_millis(80);
 
 /// Packet loss from which a link counts as overloaded without a queue, as behind a policer.
 const OVERLOAD: f32 = 0.45;
+
+/// Packet loss beyond the random loss that shows an overflowing queue.
+const OVERFLOW: f32 = 0.05;
+
+/// How long a queue lasts before it counts, if it overflows and if it does not. A key frame causes a shorter one.
+const OVERFLOWING_QUEUE: Duration = Duration::from_millis(200);
+const STANDING_QUEUE: Duration = Duration::from_millis(700);
+
+/// A round trip that does not shrink for this long, although less is sent, is a longer path and not a queue.
+const DRAIN: Duration = Duration::from_millis(2_500);
+
+/// The time that a measurement of packet loss covers.
+const WINDOW: Duration = Duration::from_secs(1);
+
+/// The share of the arriving bitrate that is used after congestion. The rest drains the queue.
+const BACKOFF: f64 = 0.9;
+
+/// The most by which an overload underrates the arriving bitrate: its loss is still measured when less is sent.
+const UNDERRATED: f64 = 1.5;
+
+/// The loss of an overload stays in the measurement for this long, and in the estimate.
+const AFTERMATH: Duration = Duration::from_millis(1_500);
 
 /// The shortest round trip is forgotten after one to two of these, since paths change.
 const BASE_RTT_WINDOW: Duration = Duration::from_secs(10);
@@ -38,6 +64,8 @@ pub(crate) struct Feedback {
     pub(crate) loss: f32,
     /// In bit/s.
     pub(crate) estimate: u64,
+    /// All bytes so far.
+    pub(crate) sent: u64,
 }
 
 /// See the [module](self).
@@ -45,20 +73,29 @@ pub(crate) struct Feedback {
 pub(crate) struct Congestion {
     /// The shortest round trip in the previous and the current window, and when that began.
     base_rtt: Option<([Duration; 2], Instant)>,
-    /// The previous feedback showed a queue or heavy loss.
-    was_overloaded: bool,
+    /// The feedback of the last [`WINDOW`].
+    recent: VecDeque<(Instant, Feedback)>,
+    queue: Option<Queue>,
     limit: Option<Limit>,
     random_loss: f32,
 }
 
+/// Successive round trips that were too long.
+#[derive(Debug, Clone, Copy)]
+struct Queue {
+    since: Instant,
+    /// The round trip when it last changed markedly, and that time.
+    level: (Duration, Instant),
+}
+
 #[derive(Debug, Clone, Copy)]
 struct Limit {
-    estimate: u64,
-    /// The estimator is far below `estimate` without congestion. After a burst it falls to the rate that was sent before.
-    has_collapsed: bool,
+    bitrate: u64,
+    /// The estimate, which sets the pace of packets, is far from `bitrate`.
+    is_astray: bool,
     congested: Instant,
     probed: Instant,
-    /// When the estimate was last too low for something.
+    /// When the limit was last too low for something.
     withheld: Instant,
 }
 
@@ -68,33 +105,54 @@ impl Congestion {
             rtt,
             loss,
             estimate,
+            ..
         } = feedback;
-        let is_overloaded = rtt > self.base_rtt(now, rtt) + QUEUE || loss >= OVERLOAD;
-        // One sample may be a key frame, or a stalled client.
-        let is_congested = is_overloaded && (self.was_overloaded || loss >= OVERLOAD);
-        self.was_overloaded = is_overloaded;
-        if is_congested {
+        // Without new reports the previous round trip is repeated.
+        let is_stale = self.recent.back().is_some_and(|(_, last)| last.rtt == rtt);
+        self.recent
+            .retain(|(at, _)| now <= *at + WINDOW + WINDOW / 8);
+        self.recent.push_back((now, feedback));
+        if is_stale && loss < OVERLOAD {
+            return;
+        }
+        let queued = self.queued(now, rtt, loss);
+        let patience = match loss >= self.random_loss + OVERFLOW {
+            true => OVERFLOWING_QUEUE,
+            false => STANDING_QUEUE,
+        };
+        let is_congested = loss >= OVERLOAD || queued.is_some_and(|queued| queued >= patience);
+        // A link is full only while it has a queue.
+        let full_for = queued.filter(|_| loss < OVERLOAD).unwrap_or(WINDOW * 2);
+        if is_congested && let Some(arriving) = self.arriving(full_for) {
+            let most = if loss >= OVERLOAD {
+                UNDERRATED
+            } else {
+                BACKOFF
+            };
+            let bitrate = (estimate as f64).clamp(arriving * BACKOFF, arriving * most) as u64;
             self.limit = Some(Limit {
-                estimate,
-                has_collapsed: false,
+                bitrate,
+                is_astray: estimate > bitrate * 2,
                 congested: now,
-                probed: now,
+                probed: self.limit.map_or(now - WINDOW, |limit| limit.probed),
                 withheld: now,
             });
         } else if let Some(limit) = &mut self.limit {
-            limit.estimate = limit.estimate.max(estimate);
-            limit.has_collapsed = estimate < limit.estimate / 2;
+            if now >= limit.congested + AFTERMATH {
+                limit.bitrate = limit.bitrate.max(estimate);
+            }
+            limit.is_astray = estimate < limit.bitrate / 2 || estimate > limit.bitrate * 2;
         }
-        // The loss of an overload stays in the measurement for a second, and redundancy would add to the overload.
-        let is_recent = |limit: Limit| now < limit.congested + Duration::from_millis(1_500);
-        if !is_overloaded && !self.limit.is_some_and(is_recent) {
+        // Redundancy would add to an overload.
+        let is_recent = |limit: Limit| now < limit.congested + AFTERMATH;
+        if queued.is_none() && loss < OVERLOAD && !self.limit.is_some_and(is_recent) {
             self.random_loss += LOSS_GAIN * (loss - self.random_loss);
         }
     }
 
     /// The bit/s that may be sent. `None`: no bottleneck is known.
     pub(crate) fn limit(&self) -> Option<u64> {
-        self.limit.map(|limit| limit.estimate)
+        self.limit.map(|limit| limit.bitrate)
     }
 
     /// The packet loss that is not caused by what is sent, from 0 to 1.
@@ -116,17 +174,44 @@ impl Congestion {
             self.limit = None;
             return false;
         }
-        let is_due = is_withholding && now >= limit.probed + PROBE_INTERVAL;
-        let probes = std::mem::take(&mut limit.has_collapsed) && !is_withholding || is_due;
+        let probes = (limit.is_astray && now >= limit.probed + WINDOW)
+            || (is_withholding && now >= limit.probed.max(limit.congested) + PROBE_INTERVAL);
         if probes {
-            limit.probed = now;
+            (limit.probed, limit.is_astray) = (now, false);
         }
         probes
     }
 
     /// The client is on another network.
     pub(crate) fn forget_path(&mut self) {
-        self.base_rtt = None;
+        (self.base_rtt, self.queue) = (None, None);
+    }
+
+    /// The bit/s that reached the client in at most the last `span`: what was sent and not lost, over the time that it
+    /// took to arrive.
+    fn arriving(&self, span: Duration) -> Option<f64> {
+        let (now, last) = self.recent.back()?;
+        let (since, first) = (self.recent.iter()).find(|(at, _)| at < now && *now - *at <= span)?;
+        let bits = 8.0 * (last.sent - first.sent) as f64 * f64::from(1.0 - last.loss);
+        let time = (*now - *since + last.rtt).saturating_sub(first.rtt);
+        Some(bits / time.max((*now - *since) / 2).as_secs_f64())
+    }
+
+    /// For how long there has been a queue.
+    fn queued(&mut self, now: Instant, rtt: Duration, loss: f32) -> Option<Duration> {
+        if rtt <= self.base_rtt(now, rtt) + QUEUE {
+            self.queue = None;
+        } else {
+            let (since, level) = (now, (rtt, now));
+            let Queue { level, .. } = self.queue.get_or_insert(Queue { since, level });
+            if rtt.abs_diff(level.0) > QUEUE || loss >= OVERLOAD {
+                *level = (rtt, now);
+            } else if now >= level.1 + DRAIN {
+                self.forget_path();
+                self.limit = None;
+            }
+        }
+        self.queue.map(|queue| now - queue.since)
     }
 
     fn base_rtt(&mut self, now: Instant, rtt: Duration) -> Duration {

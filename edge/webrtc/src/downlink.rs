@@ -66,6 +66,9 @@ impl Downlink {
         let layers = allocate(for_video, limit.is_some(), &demands);
         for (player, layer) in self.players.values_mut().zip(&layers) {
             player.allot(now, copies, *layer, limit.is_some());
+            if limit.is_some() {
+                player.pace(rtc);
+            }
         }
 
         let is_withheld = |(demand, layer): (&Demand, &usize)| *layer > demand.best();

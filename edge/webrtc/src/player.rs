@@ -179,6 +179,14 @@ impl Player {
         self.choice.follow(now, layer);
     }
 
+    /// Paces its video, also the retransmissions that continue after it is paused.
+    pub(super) fn pace(&self, rtc: &mut Rtc) {
+        let mut api = rtc.direct_api();
+        if let Some(stream) = (self.lines.video).and_then(|it| api.stream_tx_by_mid(it.mid, None)) {
+            stream.set_unpaced(false);
+        }
+    }
+
     pub(super) fn layers(&self) -> Layers {
         let wanted = match self.choice.layer() {
             PAUSED if self.sends_stills() => self.ladder.layers().len().saturating_sub(1),

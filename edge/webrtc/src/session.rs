@@ -487,6 +487,7 @@ impl Session {
                     rtt,
                     loss,
                     estimate,
+                    sent: stats.peer_bytes_tx,
                 },
             );
             self.downlink.invalidate();

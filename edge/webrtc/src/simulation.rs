@@ -347,6 +347,16 @@ fn random_loss_is_repaired_and_pauses_no_video() {
 }
 
 #[test]
+fn a_longer_path_is_not_taken_for_a_queue() {
+    let mut class = Class::of(OBS, 20);
+    (class.link.delay, class.link.loss) = (Duration::from_millis(70), 0.15);
+    class.run(8);
+    let received = class.run(10);
+    assert!(received.audio >= 0.99, "{received:?}");
+    assert!(!class.notices.last().is_some_and(|it| it.contains("paused")));
+}
+
+#[test]
 fn audio_survives_a_swinging_bitrate() {
     for source in [BROWSER, OBS] {
         let mut class = Class::of(source, 60);
