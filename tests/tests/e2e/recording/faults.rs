@@ -1,6 +1,7 @@
 //! Recorders, links, stores and disks that fail during a class.
 
 use std::{
+    collections::HashSet,
     fs,
     time::{Duration, UNIX_EPOCH},
 };
@@ -200,8 +201,13 @@ async fn every_frame_and_message_is_recorded_once_although_recorders_and_the_sto
         );
     }
     for (name, _, listing) in &witnesses {
-        let seen = parse_hashes(&fs::read_to_string(listing).unwrap());
+        let mut seen = parse_hashes(&fs::read_to_string(listing).unwrap());
         let mut recorded = hashes(format!("{link}streams/{name}/download.mp4"));
+        // While a busy browser sends no video, the edge and the recording each repeat its last key frame.
+        for video in [&mut seen[0], &mut recorded[0]] {
+            let mut known = HashSet::new();
+            video.retain(|hash| known.insert(hash.clone()));
+        }
         // The viewer came later and left sooner. A fake microphone repeats itself.
         for (recorded, seen) in recorded.iter_mut().zip(&seen) {
             let mut rest = recorded.iter();
@@ -214,6 +220,8 @@ async fn every_frame_and_message_is_recorded_once_although_recorders_and_the_sto
                 seen.len(),
                 recorded.len()
             );
+            let missing = (0..seen.len()).filter(|at| !recorded.contains(&seen[*at]));
+            eprintln!("{name}: not recorded: {:?}", Vec::from_iter(missing));
             let start = recorded
                 .windows(seen.len())
                 .position(|it| it == seen)
