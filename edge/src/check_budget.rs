@@ -1,4 +1,4 @@
-//! Bounds the traffic of checks before class. Pure: time is an argument.
+//! Bounds the traffic of checks before class, or of players' bandwidth probes. Pure: time is an argument.
 
 use std::{
     collections::HashMap,
@@ -10,7 +10,7 @@ use longspan_proto::ids::RoomName;
 /// The budgets are renewed this often.
 const PERIOD: Duration = Duration::from_secs(60);
 
-/// Bytes in a period. A check takes up to 7.5 MB, so a user can make 4, a room 66 and the edge 133, which are 133 Mbit/s.
+/// Bytes in a period. A check takes about 7 MB, so a user can make 4. The edge's budget is 133 Mbit/s.
 const PER_USER: u64 = 32_000_000;
 const PER_ROOM: u64 = 500_000_000;
 const PER_EDGE: u64 = 1_000_000_000;

@@ -132,6 +132,7 @@ impl Edge {
             turn,
             external_ice,
             check_budget: Default::default(),
+            probe_budget: Default::default(),
             swarms: crate::swarms::Swarms::new(),
             region,
             session_url: is_known.then(|| http_url.clone()),

@@ -15,6 +15,7 @@ pub(crate) struct Shared {
     pub(crate) turn: Option<longspan_webrtc::turn::Turn>,
     pub(crate) external_ice: longspan_webrtc::ExternalServers,
     pub(crate) check_budget: parking_lot::Mutex<crate::check_budget::CheckBudget>,
+    pub(crate) probe_budget: parking_lot::Mutex<crate::check_budget::CheckBudget>,
     pub(crate) swarms: crate::swarms::Swarms,
     pub(crate) region: Region,
     pub(crate) http_url: String,

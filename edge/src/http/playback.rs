@@ -1,6 +1,9 @@
 //! `/playback/ROOM/STREAM`: what a player reports about itself, and how it measures its bandwidth.
 
-use std::sync::{Arc, LazyLock};
+use std::{
+    sync::{Arc, LazyLock},
+    time::Instant,
+};
 
 use axum::{
     body::Bytes,
@@ -57,6 +60,16 @@ pub(super) async fn probe(
     let streams = &shared.streams;
     let permit = streams.authorize_report(credential, room, stream).await?;
     if size > 0 {
+        let (user, mut budget) = (&permit.access, shared.probe_budget.lock());
+        if !budget.take(Instant::now(), &user.room, &user.identity, size as u64) {
+            let why = "too many bandwidth probes; try again in a minute".to_owned();
+            return Err(ApiError::new(
+                StatusCode::TOO_MANY_REQUESTS,
+                "too_many_checks",
+                why,
+            ));
+        }
+        drop(budget);
         streams.meter(&permit)?.sent(size);
     }
     Ok(([(header::CACHE_CONTROL, "no-store")], PADDING.slice(..size)).into_response())

@@ -76,6 +76,7 @@ pub fn dropped_by_feed(frames: DroppedFrames) {
 /// Counts one user's bytes: by protocol in the metrics, by tenant and room in [`Usage`](crate::rooms::Usage), and in
 /// its session's records.
 pub struct Meter {
+    protocol: &'static str,
     bytes: Counter,
     room: Arc<Room>,
     log: Open,
@@ -85,7 +86,12 @@ impl Meter {
     pub(crate) fn new(quality: &Quality, permit: &Permit, room: Arc<Room>) -> Meter {
         let bytes = counter!("longspan_edge_bytes_total", "protocol" => permit.protocol.bytes);
         let log = quality.open(permit);
-        Meter { bytes, room, log }
+        Meter {
+            protocol: permit.protocol.sessions,
+            bytes,
+            room,
+            log,
+        }
     }
 
     /// Counts for the records of its session.
@@ -100,6 +106,11 @@ impl Meter {
         self.room.sent.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
+    /// Counts that the viewer's video is paused for lack of bandwidth.
+    pub fn video_paused(&self) {
+        counter!("longspan_video_pauses_total", "protocol" => self.protocol).increment(1);
+    }
+
     /// Counts bytes from the user.
     pub fn received(&self, bytes: usize) {
         self.log.add_bytes(0, bytes);
@@ -111,7 +122,6 @@ impl Meter {
 
 /// The [`Meter`] of a user session, which is counted in `longspan_sessions` until dropped.
 pub struct Session {
-    protocol: &'static str,
     meter: Meter,
 }
 
@@ -121,7 +131,6 @@ impl Session {
         let protocol = permit.protocol;
         gauge!("longspan_sessions", "protocol" => protocol.sessions).increment(1);
         Session {
-            protocol: protocol.sessions,
             meter: Meter::new(quality, permit, room),
         }
     }
@@ -131,11 +140,6 @@ impl Session {
         if frames > 0 {
             self.log.dropped(frames);
         }
-    }
-
-    /// Counts that the viewer's video is paused for lack of bandwidth.
-    pub fn video_paused(&self) {
-        counter!("longspan_video_pauses_total", "protocol" => self.protocol).increment(1);
     }
 
     pub(crate) fn first_frame(&self, after: Duration) {

@@ -99,5 +99,8 @@ async fn invalid_requests_leave_the_session_as_it_is() {
             assert_eq!(answer.status, status, "{method} {body}: {}", answer.text());
         }
     }
+    let other_room = session.replace("/math/", "/art/");
+    let answer = declare(&edge, "PUT", &other_room, json!({"streams": []})).await;
+    assert_eq!(answer.status, 404);
     get_until(&edge, "/rooms/math", |room| room.json()["viewers"] == 1).await;
 }

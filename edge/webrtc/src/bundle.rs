@@ -86,9 +86,9 @@ impl Server {
         let (opened, connection, _) = self.open(offer, Direction::Both).await?;
         let bundle = self.bundle(&opened.name);
         let bundle = bundle.ok_or(OpenError::Streams("the session has ended".to_owned()))?;
-        let mut refusals = self
-            .add(&mut *bundle.lock().await, wanted.iter().zip(admitted))
-            .await;
+        let mut bundle = bundle.lock().await;
+        bundle.room = Some(client.room.clone());
+        let mut refusals = self.add(&mut bundle, wanted.iter().zip(admitted)).await;
         if refusals.len() == wanted.len() {
             connection.close().await;
             return Err(refusals.swap_remove(0).1);
@@ -107,6 +107,9 @@ impl Server {
         check(wanted).map_err(|error| ChangeError::Streams(error.to_string()))?;
         let bundle = self.bundle(name).ok_or(ChangeError::Unknown)?;
         let mut bundle = bundle.lock().await;
+        if bundle.room.as_ref() != Some(client.room) {
+            return Err(ChangeError::Unknown);
+        }
         if !bundle.admits_change(Instant::now()) {
             return Err(ChangeError::TooOften(MAX_CHANGES));
         }

@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use longspan_proto::ids::Room;
 use str0m::media::MediaKind;
 
 use crate::{
@@ -20,6 +21,8 @@ const CHANGE_WINDOW: Duration = Duration::from_secs(10);
 /// The streams of one session.
 pub(crate) struct Bundle {
     pub(crate) connection: Connection,
+    /// `None` until its first streams are added.
+    pub(crate) room: Option<Room>,
     pub(crate) lines: Vec<Line>,
     /// Also those that were refused or have ended, until the client drops them.
     pub(crate) streams: BTreeMap<StreamId, Lines>,
@@ -31,6 +34,7 @@ impl Bundle {
     pub(crate) fn new(connection: Connection, lines: Vec<Line>) -> Bundle {
         Bundle {
             connection,
+            room: None,
             lines,
             streams: BTreeMap::new(),
             changes: (Instant::now(), 0),

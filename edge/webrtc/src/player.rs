@@ -145,6 +145,10 @@ impl Player {
         self.view = view;
     }
 
+    pub(super) fn wants_video(&self) -> bool {
+        self.view.height != Some(0)
+    }
+
     pub(super) fn audio_sender(&mut self) -> &mut AudioSender {
         &mut self.audio
     }
@@ -258,7 +262,7 @@ impl Player {
 
     /// A screen that does not fit stays readable by its key frames.
     fn sends_stills(&self) -> bool {
-        self.choice.layer() == PAUSED && self.view.is_screen && self.view.height != Some(0)
+        self.choice.layer() == PAUSED && self.view.is_screen && self.wants_video()
     }
 
     /// The time with which to send a video frame, if it is to be sent. `queued`: how long the oldest unsent packet

@@ -23,7 +23,7 @@ use tokio::{
 };
 
 use super::{
-    bundle_state::Bundle,
+    bundle_state::{Bundle, MAX_CHANGES},
     candidates::{Addresses, candidates},
     connection::Connection,
     offer::{Answer, Direction, Line, OfferError, accept, parse},
@@ -325,6 +325,11 @@ impl Server {
         name: &str,
         change: impl FnOnce(&str) -> String,
     ) -> Result<(String, String), ChangeError> {
+        if let Some(bundle) = self.bundle(name)
+            && !bundle.lock().await.admits_change(Instant::now())
+        {
+            return Err(ChangeError::TooOften(MAX_CHANGES));
+        }
         let (answer, version) = self.negotiate(name, change).await?;
         Ok((answer.sdp, version))
     }

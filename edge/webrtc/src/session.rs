@@ -56,6 +56,8 @@ pub(super) enum Request {
     Layers(StreamId, Layers),
     /// Request a key frame from the publisher of a watched stream.
     KeyFrame(StreamId),
+    /// Count that a watched stream's video no longer fits.
+    CountPause(StreamId),
     /// Record the connection's quality.
     Record(Measured),
 }
@@ -301,6 +303,9 @@ impl Session {
             let (is_paused, was_paused) = (layers.wanted == PAUSED, before.wanted == PAUSED);
             if !is_paused && (was_paused || layers.wanted > before.wanted) {
                 self.requests.push_back(Request::KeyFrame(*id));
+            }
+            if is_paused && !was_paused && player.wants_video() {
+                self.requests.push_back(Request::CountPause(*id));
             }
             if is_paused != was_paused {
                 let notice = if is_paused {

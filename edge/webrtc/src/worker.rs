@@ -147,6 +147,11 @@ impl Running {
                         viewer.feed().need_key_frame();
                     }
                 }
+                Request::CountPause(stream) => {
+                    if let Some(stream) = self.streams.get(&stream) {
+                        stream.meter.video_paused();
+                    }
+                }
                 Request::Record(measured) => {
                     for Attached { viewer, meter, .. } in self.streams.values() {
                         let loss = match viewer {
