@@ -267,8 +267,11 @@ async fn the_example_runs_a_class() {
 
     let sent = school.json(r#"message send math chat {"text":"hello"}"#);
     school.app("message set math room room/chat false");
-    let direct = school.app("message send math chat 1 --to anna");
-    assert_eq!(direct, "sent to 1 connection\n");
+    // An edge that takes over a second to reply is not counted.
+    eventually("a direct message arrives", PATIENCE, async || {
+        school.app("message send math chat 1 --to anna") == "sent to 1 connection\n"
+    })
+    .await;
     assert_has(&school.app("message ls math"), r#"chat - {"text":"hello"}"#);
     let later = school.json(&format!("message ls math --after {}", sent["seq"]));
     assert_eq!(later["messages"][0]["body"], false, "{later}");
