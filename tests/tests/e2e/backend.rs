@@ -107,8 +107,13 @@ impl School {
             connect_async(request).await.ok().map(|(socket, _)| socket)
         })
         .await;
-        let hello = json!({"t": "hello", "session": "1"}).to_string();
+        let hello = json!({"t": "hello", "session": "1".repeat(32)}).to_string();
         socket.send(Message::text(hello)).await.expect("sent");
+        let welcome = socket.next().await.expect("a reply").expect("a message");
+        assert!(
+            welcome.to_string().contains(r#""t":"welcome""#),
+            "{welcome}"
+        );
         // Reading answers the edge's pings; it disconnects a member that does not.
         let reader = tokio::spawn(async move { while let Some(Ok(_)) = socket.next().await {} });
         eventually("the participant is listed", PATIENCE, async || {
@@ -267,11 +272,8 @@ async fn the_example_runs_a_class() {
 
     let sent = school.json(r#"message send math chat {"text":"hello"}"#);
     school.app("message set math room room/chat false");
-    // An edge that takes over a second to reply is not counted.
-    eventually("a direct message arrives", PATIENCE, async || {
-        school.app("message send math chat 1 --to anna") == "sent to 1 connection\n"
-    })
-    .await;
+    let direct = school.app("message send math chat 1 --to anna");
+    assert_eq!(direct, "sent to 1 connection\n");
     assert_has(&school.app("message ls math"), r#"chat - {"text":"hello"}"#);
     let later = school.json(&format!("message ls math --after {}", sent["seq"]));
     assert_eq!(later["messages"][0]["body"], false, "{later}");

@@ -136,11 +136,11 @@ async fn every_frame_and_message_is_recorded_once_although_recorders_and_the_sto
         s3.start().await;
         links("restore");
         let member = text(&welcome["member"]);
-        let hint = format!(r#"message send math hint "confidential" --to {member}"#);
-        eventually("a direct message arrives", BOUND, async || {
-            run(&backbone, &hint)["connections"] == 1
-        })
-        .await;
+        let sent = run(
+            &backbone,
+            &format!(r#"message send math hint "confidential" --to {member}"#),
+        );
+        assert_eq!(sent["connections"], 1);
         at(10).await;
         eventually("the lesson is over", BOUND, async || !teacher.is_running()).await;
         is_over.set(true);
