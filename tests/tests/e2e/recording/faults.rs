@@ -49,6 +49,22 @@ async fn write(mut member: Member, is_over: impl Fn() -> bool) -> Vec<Value> {
     acknowledged
 }
 
+/// While a busy browser sends no video, the edge and the recording each repeat its last key frame. Different frames
+/// that are repeated in a row are a part that was stored twice.
+fn drop_repeated_key_frames(video: &mut Vec<String>) {
+    let (mut known, mut repeated) = (HashSet::new(), None);
+    video.retain(|hash| {
+        let is_new = known.insert(hash.clone());
+        if is_new {
+            repeated = None;
+        } else {
+            let first = repeated.get_or_insert_with(|| hash.clone());
+            assert_eq!(first.as_str(), hash, "a part of the video is repeated");
+        }
+        is_new
+    });
+}
+
 /// `LONGSPAN_TEST_CLASS_S` sets the length of the class. The store is down for three tenths of it.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_frame_and_message_is_recorded_once_although_recorders_and_the_store_fail() {
@@ -203,11 +219,8 @@ async fn every_frame_and_message_is_recorded_once_although_recorders_and_the_sto
     for (name, _, listing) in &witnesses {
         let mut seen = parse_hashes(&fs::read_to_string(listing).unwrap());
         let mut recorded = hashes(format!("{link}streams/{name}/download.mp4"));
-        // While a busy browser sends no video, the edge and the recording each repeat its last key frame.
-        for video in [&mut seen[0], &mut recorded[0]] {
-            let mut known = HashSet::new();
-            video.retain(|hash| known.insert(hash.clone()));
-        }
+        drop_repeated_key_frames(&mut seen[0]);
+        drop_repeated_key_frames(&mut recorded[0]);
         // The viewer came later and left sooner. A fake microphone repeats itself.
         for (recorded, seen) in recorded.iter_mut().zip(&seen) {
             let mut rest = recorded.iter();
