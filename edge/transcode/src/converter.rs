@@ -19,6 +19,9 @@ const MAX_GAP: i64 = 500_000;
 /// How far timestamps may be behind the audio that came before, in µs. Beyond it the audio begins anew.
 const MAX_OVERLAP: i64 = 100_000;
 
+/// Over about so many packets the source's bitrate is averaged.
+const RATE_PACKETS: u64 = 16;
+
 /// Converts one track. The result has the timestamps of the source: it never drifts from it, and its packets are
 /// exactly as far apart as they are long.
 pub struct Converter {
@@ -27,6 +30,9 @@ pub struct Converter {
     /// The decoder's config, if it has one.
     config: Option<Bytes>,
     section: Option<Section>,
+    /// The source's average bit/s, and the highest so far: silence must not lower the quality of the next word.
+    bitrate: u64,
+    peak_bitrate: u64,
     converted: VecDeque<Sample>,
 }
 
@@ -38,6 +44,8 @@ impl Converter {
             decoder: (to == AudioCodec::Aac).then(Decoder::opus),
             config: None,
             section: None,
+            bitrate: 0,
+            peak_bitrate: 0,
             converted: VecDeque::new(),
         }
     }
@@ -77,11 +85,15 @@ impl Converter {
         if pcm.frames() == 0 {
             return;
         }
+        let bitrate = sample.data.len() as u64 * 8 * u64::from(pcm.rate) / pcm.frames() as u64;
+        self.bitrate = (self.bitrate * (RATE_PACKETS - 1) + bitrate) / RATE_PACKETS;
+        self.peak_bitrate = self.peak_bitrate.max(self.bitrate);
         if self.section.is_none() {
             self.section = Section::new(sample.timestamp, pcm.rate, self.to);
         }
         if let Some(section) = &mut self.section {
             let late = section.late(sample.timestamp);
+            section.encoder.follow(self.peak_bitrate);
             section.push(&pcm, late);
             self.converted.append(&mut section.converted);
         }

@@ -5,7 +5,10 @@ use longspan_media::AudioCodec;
 use opus::{Application, Bitrate, Channels, Encoder as OpusEncoder};
 use rusty_aac::{AacEncoder, AacEncoderConfig};
 
-use super::{AAC_BITRATE, CHANNELS, OPUS_BITRATE, RATE};
+use super::{AAC_BITRATE, CHANNELS, RATE};
+
+/// The bounds of the bitrate of Opus, in bit/s.
+const OPUS_BITRATES: (u64, u64) = (24_000, 96_000);
 
 /// Samples of an Opus packet: 20 ms, as browsers send it.
 const OPUS_FRAME: usize = 960;
@@ -29,13 +32,21 @@ impl Encoder {
             AudioCodec::Opus => {
                 let opus = || {
                     let mut encoder = OpusEncoder::new(RATE, Channels::Stereo, Application::Audio)?;
-                    encoder.set_bitrate(Bitrate::Bits(OPUS_BITRATE))?;
                     let delay = encoder.get_lookahead()?;
                     opus::Result::Ok(Encoder::Opus(encoder, delay as usize))
                 };
                 opus().expect("valid settings of Opus")
             }
             AudioCodec::Aac => Encoder::Aac(AacWindow::default()),
+        }
+    }
+
+    /// Follows a source of this many bit/s. Opus needs three quarters of the bitrate of AAC for the same quality.
+    pub(super) fn follow(&mut self, source_bitrate: u64) {
+        if let Encoder::Opus(encoder, _) = self {
+            let bitrate = (source_bitrate * 3 / 4).clamp(OPUS_BITRATES.0, OPUS_BITRATES.1);
+            // It fails only beyond the bounds of Opus.
+            let _ = encoder.set_bitrate(Bitrate::Bits(bitrate as i32));
         }
     }
 

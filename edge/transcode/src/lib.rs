@@ -18,9 +18,6 @@ use longspan_media::{
     converted::{AAC_BITRATE, CHANNELS, RATE},
 };
 
-/// The bitrate of Opus that is made of AAC, in bit/s.
-const OPUS_BITRATE: i32 = 96_000;
-
 /// The Opus track of a stream whose publisher sends AAC with this config. `None` if it cannot be converted.
 pub fn opus_track(config: &Bytes) -> Option<OpusTrack> {
     decoder::aac_decoder(config)?;

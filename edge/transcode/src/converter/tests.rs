@@ -28,7 +28,11 @@ fn sample(timestamp: u64, data: impl Into<Bytes>) -> Sample {
 
 /// As an encoder publishes it. What the first packet decodes to is from before the audio.
 fn aac(audio: &[f32], rate: u32, channels: u16) -> Vec<Sample> {
-    let mut encoder = AacEncoder::new(AacEncoderConfig::default());
+    aac_with(AacEncoderConfig::default(), audio, rate, channels)
+}
+
+fn aac_with(config: AacEncoderConfig, audio: &[f32], rate: u32, channels: u16) -> Vec<Sample> {
+    let mut encoder = AacEncoder::new(config);
     encoder.push_pcm(audio, channels, rate).unwrap();
     encoder.finish();
     let packets = std::iter::from_fn(|| encoder.next_packet().ok());
@@ -93,6 +97,21 @@ fn assert_regular(to: AudioCodec, samples: &[Sample]) {
             "{apart} µs at {}",
             pair[1].timestamp
         );
+    }
+}
+
+#[test]
+fn opus_follows_the_bitrate_of_the_source() {
+    let noise = (0..48_000 * 2 * 4).map(|n: u64| (n * n % 7_919) as f32 / 20_000.0 - 0.2);
+    let noise: Vec<f32> = noise.collect();
+    for (bitrate_bps, expected) in [(32_000, 16_000..32_000), (192_000, 80_000..110_000)] {
+        let config = AacEncoderConfig {
+            bitrate_bps,
+            ..AacEncoderConfig::default()
+        };
+        let converted = convert(AudioCodec::Opus, &aac_with(config, &noise, 48_000, 2));
+        let bits: usize = converted.iter().map(|sample| sample.data.len() * 8).sum();
+        assert!(expected.contains(&(bits / 4)), "{}", bits / 4);
     }
 }
 
