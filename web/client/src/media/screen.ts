@@ -7,8 +7,8 @@ import type { Playback } from "./playback.js";
 import { Backoff } from "./recovery.js";
 
 const CHECK_MS = 1_000;
-/** After so many checks without a new picture the user is told. */
-const MAX_STILL = 3;
+/** After so many checks without a new picture the user is told. A screen on a slow link gets only its key frames, up to 10 s apart. */
+const MAX_STILL = { camera: 3, screen: 11 };
 
 /**
  * Why playback is interrupted. `waiting`: no media has arrived yet. `tap`: autoplay is blocked until a user gesture.
@@ -52,7 +52,7 @@ export class Screen {
   private dropped = 0;
 
   /** Fills `layer` with its elements. */
-  constructor(private readonly layer: HTMLElement, private readonly events: ScreenEvents) {
+  constructor(private readonly layer: HTMLElement, private readonly events: ScreenEvents, private readonly content: keyof typeof MAX_STILL = "camera") {
     [this.front, this.back] = [videoIn(layer), videoIn(layer)];
     this.raise();
     const { signal } = this.listening;
@@ -141,7 +141,7 @@ export class Screen {
     if (document.hidden || !this.current?.hasPictures || !("requestVideoFrameCallback" in this.front)) {
       this.still = 0;
       this.events.frame(null);
-    } else if (++this.still === MAX_STILL) this.events.problem({ code: "stalled", detail: "" });
+    } else if (++this.still === MAX_STILL[this.content]) this.events.problem({ code: "stalled", detail: "" });
   }
 
   private check(): void {
@@ -166,7 +166,7 @@ export class Screen {
     const onFrame = (_: number, frame: VideoFrameCallbackMetadata) => {
       if (video === this.back && this.next) this.swap();
       if (video === this.front) {
-        if (this.still >= MAX_STILL) this.events.problem(null);
+        if (this.still >= MAX_STILL[this.content]) this.events.problem(null);
         this.still = 0;
         this.report(video, frame);
         const before = this.dropped;

@@ -244,7 +244,7 @@ export class Viewer extends Emitter<WatchEvent> {
         this.isMuted = true;
         this.emit({ type: "silenced" });
       },
-    });
+    }, this.options.content);
     screen.muted = true;
     const source = this[transport](screen);
     this.runs.set(transport, { source, screen, layer });
