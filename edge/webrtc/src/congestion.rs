@@ -155,6 +155,12 @@ impl Congestion {
         self.limit.map(|limit| limit.bitrate)
     }
 
+    /// The estimate, at which packets are paced while there is a limit.
+    pub(crate) fn pace(&self) -> Option<u64> {
+        let (_, feedback) = self.limit.and(self.recent.back())?;
+        Some(feedback.estimate)
+    }
+
     /// The packet loss that is not caused by what is sent, from 0 to 1.
     pub(crate) fn random_loss(&self) -> f32 {
         self.random_loss

@@ -65,7 +65,7 @@ impl Downlink {
         let for_video = available.saturating_sub(audio_cost(copies));
         let layers = allocate(for_video, limit.is_some(), &demands);
         for (player, layer) in self.players.values_mut().zip(&layers) {
-            player.allot(now, copies, *layer, limit.is_some());
+            player.allot(now, copies, *layer, self.congestion.pace());
             if limit.is_some() {
                 player.pace(rtc);
             }

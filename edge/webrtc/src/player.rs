@@ -28,7 +28,7 @@ const SMALL: usize = 16_000;
 /// A track without a frame for this long takes nothing of the budget. A static screen has a frame every 2 s.
 const IDLE: Duration = Duration::from_secs(3);
 
-/// Video that has waited this long for its turn is dropped up to the next key frame.
+/// Video that has waited or would wait this long for its turn is dropped up to the next key frame.
 const MAX_QUEUED: Duration = Duration::from_millis(700);
 
 /// A layer without a frame for this long has been stopped, in µs.
@@ -51,8 +51,8 @@ pub(super) struct Player {
     audio: AudioSender,
     position: Option<Position>,
     choice: LayerChoice,
-    /// The connection is congested.
-    is_limited: bool,
+    /// The bit/s at which queued packets leave, while the connection is congested.
+    pace: Option<u64>,
 }
 
 /// What a viewer gets of a video.
@@ -132,7 +132,7 @@ impl Player {
             audio: AudioSender::default(),
             position: None,
             choice: LayerChoice::of_viewer(),
-            is_limited: false,
+            pace: None,
         }
     }
 
@@ -175,8 +175,8 @@ impl Player {
     }
 
     /// Takes its share of the budget: so many copies of audio packets, and the video layer that fits.
-    pub(super) fn allot(&mut self, now: Instant, copies: usize, layer: usize, is_limited: bool) {
-        (self.audio.copies, self.is_limited) = (copies, is_limited);
+    pub(super) fn allot(&mut self, now: Instant, copies: usize, layer: usize, pace: Option<u64>) {
+        (self.audio.copies, self.pace) = (copies, pace);
         if std::mem::take(&mut self.is_view_new) {
             self.choice.restart(layer);
         }
@@ -230,13 +230,18 @@ impl Player {
         let is_video = frame.kind == Kind::Video;
         let mut time = frame.time;
         if is_video {
-            let oldest = stream.queue_info().and_then(|queue| queue.first_unsent());
-            let queued = oldest.map(|oldest| now.saturating_duration_since(oldest));
+            let queued = stream.queue_info().and_then(|queue| {
+                let waited = now.saturating_duration_since(queue.first_unsent()?);
+                let millis = self
+                    .pace
+                    .map(|pace| queue.byte_size() as u64 * 8_000 / pace.max(1));
+                Some(waited.max(Duration::from_millis(millis.unwrap_or(0))))
+            });
             let Some(next) = self.advance(frame, queued) else {
                 return;
             };
             time = next;
-            stream.set_unpaced(!self.is_limited && frame.size() <= SMALL);
+            stream.set_unpaced(self.pace.is_none() && frame.size() <= SMALL);
         }
         let offset = *(self.offset).get_or_insert(sequences.time(frame.at) - time as i64);
         let units = i128::from(time as i64 + offset) * i128::from(rate.get()) / 1_000_000;
@@ -265,15 +270,15 @@ impl Player {
         self.choice.layer() == PAUSED && self.view.is_screen && self.wants_video()
     }
 
-    /// The time with which to send a video frame, if it is to be sent. `queued`: how long the oldest unsent packet
-    /// has waited.
+    /// The time with which to send a video frame, if it is to be sent. `queued`: how long unsent packets
+    /// wait.
     fn advance(&mut self, frame: &RtcFrame, queued: Option<Duration>) -> Option<u64> {
         let wanted = self.layers().wanted.max(self.ladder.largest);
         let is_withheld = wanted == PAUSED
             || (self.sends_stills() && (!frame.key || queued.is_some()))
-            || (self.is_limited && queued.is_some_and(|queued| queued > MAX_QUEUED))
+            || (self.pace.is_some() && queued.is_some_and(|queued| queued > MAX_QUEUED))
             // On a congested connection a larger layer does not bridge the time until the wanted one's key frame.
-            || (self.is_limited && self.ladder.bitrate(frame.layer) > self.ladder.bitrate(wanted) * 3 / 2);
+            || (self.pace.is_some() && self.ladder.bitrate(frame.layer) > self.ladder.bitrate(wanted) * 3 / 2);
         if is_withheld {
             let position = self.position.as_mut();
             if let Some(position) = position.filter(|position| position.layer == frame.layer) {
