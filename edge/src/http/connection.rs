@@ -29,7 +29,7 @@ use hyper_util::{
 };
 use longspan_messages::shared_socket::{OwnedSocket, SharedSocket};
 use longspan_streams::rare;
-use longspan_webrtc::{is_webrtc, turn};
+use longspan_webrtc::is_webrtc;
 use tokio::{
     io::AsyncBufReadExt,
     time::{sleep, timeout},
@@ -71,10 +71,10 @@ pub(crate) async fn serve(shared: Arc<Shared>, accepted: Accepted, router: Route
             Box::pin(run(&shared, peer, connection, end, pending())).await;
         }
         Either::Right(mut tls) => {
-            let protocol = tls.get_ref().1.alpn_protocol();
-            let is_http2 = protocol == Some(b"h2");
+            let is_http2 = tls.get_ref().1.alpn_protocol() == Some(b"h2");
+            // coturn's client offers HTTP/1.1 beside TURN.
             if let Some(turn) = &shared.turn
-                && protocol.is_none_or(|name| name == turn::ALPN.as_bytes())
+                && !is_http2
             {
                 match timeout(shared.streams.limits.setup, tls.fill_buf()).await {
                     Ok(Ok(&[first, ..])) if is_webrtc(first) => {
