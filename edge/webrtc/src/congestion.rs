@@ -64,6 +64,8 @@ pub(crate) struct Feedback {
     pub(crate) loss: f32,
     /// In bit/s.
     pub(crate) estimate: u64,
+    /// It is from receiver reports, every 1 to 5 s: the client sends no transport-wide feedback. The estimate stands still.
+    pub(crate) is_coarse: bool,
     /// All bytes so far.
     pub(crate) sent: u64,
 }
@@ -138,7 +140,7 @@ impl Congestion {
                 withheld: now,
             });
         } else if let Some(limit) = &mut self.limit {
-            if now >= limit.congested + AFTERMATH {
+            if now >= limit.congested + AFTERMATH && !feedback.is_coarse {
                 limit.bitrate = limit.bitrate.max(estimate);
             }
             limit.is_astray = estimate < limit.bitrate / 2 || estimate > limit.bitrate * 2;
@@ -174,14 +176,17 @@ impl Congestion {
         if is_withholding {
             limit.withheld = now;
         }
-        let is_trial =
-            self.random_loss >= UNRELIABLE_LOSS && now >= limit.congested + TRIAL_INTERVAL;
+        let is_coarse = self.recent.back().is_some_and(|(_, last)| last.is_coarse);
+        let is_unreliable = is_coarse || self.random_loss >= UNRELIABLE_LOSS;
+        let is_trial = is_unreliable && now >= limit.congested + TRIAL_INTERVAL;
         if is_trial || now >= limit.withheld + CALM {
             self.limit = None;
             return false;
         }
         let probes = (limit.is_astray && now >= limit.probed + WINDOW)
-            || (is_withholding && now >= limit.probed.max(limit.congested) + PROBE_INTERVAL);
+            || (is_withholding
+                && !is_coarse
+                && now >= limit.probed.max(limit.congested) + PROBE_INTERVAL);
         if probes {
             (limit.probed, limit.is_astray) = (now, false);
         }
@@ -212,7 +217,7 @@ impl Congestion {
             let Queue { level, .. } = self.queue.get_or_insert(Queue { since, level });
             if rtt.abs_diff(level.0) > QUEUE || loss >= OVERLOAD {
                 *level = (rtt, now);
-            } else if now >= level.1 + DRAIN {
+            } else if now >= level.1 + DRAIN && self.limit.is_some() {
                 self.forget_path();
                 self.limit = None;
             }

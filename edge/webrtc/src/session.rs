@@ -73,6 +73,8 @@ pub(super) struct Session {
     notices: Notices,
     requests: VecDeque<Request>,
     measurement: Measurement,
+    /// The round trip and the packet loss in the newest receiver report.
+    report: Option<(Duration, f32)>,
     /// The addresses that the client was told, the first one best.
     candidates: Vec<Candidate>,
     /// The client's TCP connections, by its addresses.
@@ -105,6 +107,7 @@ impl Session {
             notices: Notices::default(),
             requests: VecDeque::new(),
             measurement: Measurement::default(),
+            report: None,
             candidates,
             tcp: Vec::new(),
             arrivals: Vec::new(),
@@ -445,6 +448,9 @@ impl Session {
                 self.downlink.estimate = Some(estimate.as_u64());
             }
             Event::PeerStats(stats) => self.stats(&stats, now),
+            Event::MediaEgressStats(stats) => {
+                self.report = stats.rtt.zip(stats.loss).or(self.report)
+            }
             Event::RawPacket(packet) => {
                 if let RawPacket::RtcpRx(Rtcp::Nack(nack)) = *packet {
                     for player in self.downlink.players.values_mut() {
@@ -482,9 +488,10 @@ impl Session {
             self.used = now;
         }
         self.is_over |= now > self.used + EMPTY;
-        if let (Some(rtt), Some(loss), Some(estimate)) =
-            (stats.rtt, stats.egress_loss_fraction, stats.bwe_tx)
-        {
+        let measured = stats
+            .rtt
+            .map_or(self.report, |rtt| Some(rtt).zip(stats.egress_loss_fraction));
+        if let Some(((rtt, loss), estimate)) = measured.zip(stats.bwe_tx) {
             let estimate = estimate.as_u64();
             (self.downlink.congestion).handle(
                 now,
@@ -492,6 +499,7 @@ impl Session {
                     rtt,
                     loss,
                     estimate,
+                    is_coarse: stats.rtt.is_none(),
                     sent: stats.peer_bytes_tx,
                 },
             );

@@ -9,7 +9,7 @@ use std::{
 use longspan_media::Kind;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use str0m::{
-    Candidate, Event, IceCreds, Input, Output, Rtc,
+    Candidate, Event, IceCreds, Input, Output, Rtc, RtcConfig,
     change::SdpAnswer,
     media::{self, MediaKind},
     net::{Protocol, Receive},
@@ -102,10 +102,14 @@ struct Received {
 
 impl Class {
     fn new(sources: &[(Source, View)], rtt_ms: u64) -> Class {
+        Class::with_client(Rtc::builder(), sources, rtt_ms)
+    }
+
+    fn with_client(config: RtcConfig, sources: &[(Source, View)], rtt_ms: u64) -> Class {
         str0m::crypto::from_feature_flags().install_process_default();
         let now = Instant::now();
         let host = |address: &str| Candidate::host(address.parse().unwrap(), "udp").unwrap();
-        let config = Rtc::builder()
+        let config = config
             .clear_codecs()
             .enable_h264(true)
             .enable_opus(true, true);
@@ -315,6 +319,23 @@ fn audio_survives_a_link_that_is_too_slow_for_the_video_and_the_video_returns() 
         let states = ["paused", "playing"].map(|state| format!(r#"{{"id":0,"state":"{state}"}}"#));
         assert_eq!(class.notices, states);
     }
+}
+
+#[test]
+fn audio_survives_at_a_client_that_sends_only_receiver_reports() {
+    let config = Rtc::builder().clear_extension_map();
+    let mut class = Class::with_client(
+        config,
+        &[((48_000, &[(600_000, 360)]), View::default())],
+        60,
+    );
+    class.link.bitrate = 400_000;
+    class.run(6);
+    let slow = class.run(40);
+    assert!(slow.audio >= 0.98 && slow.video[0].0 == 0.0, "{slow:?}");
+    class.link.bitrate = 5_000_000;
+    class.run(25);
+    assert!(class.run(4).video[0].0 >= 0.95);
 }
 
 #[test]
