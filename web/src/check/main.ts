@@ -34,9 +34,9 @@ async function checkNetwork(): Promise<void> {
     network.websocket().then((websocket) => report({ websocket })),
     ...(["udp", "tcp", "turn"] as const).map(async (transport) => report({ [transport]: await network.webrtc(transport).catch(() => "unsupported") })),
   ]);
-  // One after the other, so that each has the link to itself.
-  report(await network.download());
+  // One after the other, so that each has the link to itself. The download is last: its rest stays in the buffers.
   report({ up: await network.upload(typeof roundTrip === "number" ? roundTrip : 0) });
+  report(await network.download());
 }
 
 function describe(result: Result): string {
