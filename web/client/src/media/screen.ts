@@ -7,7 +7,7 @@ import type { Playback } from "./playback.js";
 import { Backoff } from "./recovery.js";
 
 const CHECK_MS = 1_000;
-/** After so many checks without a new picture the user is told. A screen on a slow link gets only its key frames, up to 10 s apart. */
+/** After so many checks without a new frame the user is told. A screen on a slow link gets only its key frames, up to 10 s apart. */
 const MAX_STILL = { camera: 3, screen: 11 };
 
 /**
