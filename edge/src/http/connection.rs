@@ -43,7 +43,7 @@ use crate::{listener::Accepted, shared::Shared};
 /// not received beyond that stays in the stream's shared buffer.
 const WRITE_BUFFER: usize = 64 * 1024;
 
-/// How long connections may take to end when the edge stops, or they are idle.
+/// How long connections may take to end when the edge stops or is drained, or they are idle.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves it until it ends or the edge stops. Each protocol's future is boxed, so that a connection takes only the
@@ -159,6 +159,7 @@ async fn run<C: Future<Output = hyper::Result<()>>>(
     let ended = tokio::select! {
         result = connection.as_mut() => Some(result),
         () = rare(shared.streams.stop.cancelled()) => None,
+        () = rare(shared.streams.admission.wait_for_eviction()) => None,
         () = idle => None,
     };
     let result = match ended {

@@ -175,6 +175,25 @@ async fn a_viewer_that_does_not_read_is_closed_and_others_continue() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_viewer_that_does_not_read_is_closed_at_the_deadline_of_a_drain() {
+    let mut limits = Limits::default();
+    limits.streams.stall = Duration::from_secs(3_600);
+    let backbone = Backbone::with(true, limits).await;
+    let _flood = tokio::spawn(flood(backbone.edge.clone(), teacher()));
+    get_once_there(&backbone, "/hls/math/teacher/index.m3u8").await;
+    let path = "/live/math/teacher.flv";
+    let _stalled = ask(&backbone, "GET", path, "").await;
+    let watching = |count: u64| move |room: &Answer| room.json()["viewers"] == count;
+    get_until(&backbone, "/rooms/math", watching(1)).await;
+    // Its buffers are full once another viewer has read this much.
+    let mut other = ask(&backbone, "GET", path, "").await;
+    other.read_exact(&mut vec![0; 10 << 20]).await.unwrap();
+
+    backbone.controller.drain(Some(Duration::ZERO));
+    get_until(&backbone, "/rooms/math", watching(0)).await;
+}
+
 /// Publishes more than a socket's buffers hold: 10 MB a second, all key frames.
 async fn flood(edge: Handle, (room, stream): (RoomName, Stream)) {
     let config = Bytes::from_static(&[

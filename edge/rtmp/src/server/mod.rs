@@ -9,7 +9,7 @@ mod status_code;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use longspan_streams::{Streams, metrics::rejected};
+use longspan_streams::{Streams, drain::EVICTION_DELAY, metrics::rejected, rare};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     time::timeout,
@@ -53,7 +53,10 @@ async fn run(mut connection: Connection) -> Result<(), Closed> {
         Ok(Ok(None)) => Ok(()),
         // Boxed, so that players do not take the memory of its future.
         Ok(Ok(Some(Request::Publish(target)))) => Box::pin(connection.publish(target)).await,
-        Ok(Ok(Some(Request::Play(target)))) => connection.play(target).await,
+        Ok(Ok(Some(Request::Play(target)))) => tokio::select! {
+            result = connection.play(target) => result,
+            () = rare(streams.admission.wait_for_eviction()) => Err(Closed::Stalled(EVICTION_DELAY)),
+        },
     };
     if !matches!(result, Err(Closed::Io(_) | Closed::Stalled(_))) {
         // Sends the reason. The client may have left already.

@@ -13,12 +13,15 @@ use std::time::Duration;
 use longspan_proto::time::Time;
 use longspan_relay::node::{Handle, NodeInfo};
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::{sync::watch, time::sleep};
 
 use crate::protocol::Protocol;
 
 pub use self::admission::{AdmissionPolicy, AdmissionState};
 use crate::clock::{Clock, sleep_until_some};
+
+/// How long after a drain's deadline a viewer may take to read the end of its stream.
+pub const EVICTION_DELAY: Duration = Duration::from_secs(2);
 
 /// The edge admits nobody: an operator drains it, or it stops.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -183,6 +186,15 @@ impl Admission {
     pub async fn wait_until_drain_expired(&self) {
         self.wait_for(|state| *state == AdmissionState::DrainExpired)
             .await;
+    }
+
+    /// Waits until a connection that exists now must be closed for a drain. Streams end at the deadline, but a viewer
+    /// with a full socket never gets to that end.
+    pub async fn wait_for_eviction(&self) {
+        self.wait_for(|state| *state != AdmissionState::DrainExpired)
+            .await;
+        self.wait_until_drain_expired().await;
+        sleep(EVICTION_DELAY).await;
     }
 
     async fn wait_for(&self, is: impl FnMut(&AdmissionState) -> bool) {
