@@ -202,8 +202,8 @@ pub async fn list_restrictions(
 
 /// Remove a participant
 ///
-/// Closes the identity's sessions, and for 30 days refuses its tokens that were issued before (`iat`) or have no
-/// `iat`. A new token is accepted.
+/// Closes the identity's sessions, and for 30 days refuses its tokens that were issued before (`iat`, or else
+/// `nbf`) or have neither claim. A new token is accepted.
 #[utoipa::path(post, path = "/rooms/{room}/participants/{identity}/remove", params(ParticipantPath, TenantQuery),
     request_body = Option<ParticipantRequest>, responses((status = OK, body = Applied)))]
 pub async fn remove_participant(

@@ -445,8 +445,11 @@ impl Auth {
             .and_then(|it| it.as_str())
             .unwrap_or_default();
         // A time in the future, such as one in ms, would be later than any removal.
-        let issued = claims.iat.and_then(|it| it.as_f64());
-        let issued = issued.filter(|it| *it <= (now + LEEWAY) as f64);
+        let issued = match claims.iat {
+            Some(iat) => iat.as_f64().filter(|iat| *iat <= (now + LEEWAY) as f64),
+            // LiveKit's SDKs set only this.
+            None => claims.nbf.filter(|nbf| *nbf as u64 <= now),
+        };
         Ok(Access {
             room: RoomName {
                 tenant,

@@ -203,3 +203,13 @@ fn an_issue_time_in_the_future_counts_as_none() {
         assert_eq!(issued_ms(iat), 0);
     }
 }
+
+#[test]
+fn a_past_nbf_stands_in_for_a_missing_iat() {
+    let issued_ms = |claims| admit(claims, Verb::Watch).unwrap().issued_ms;
+    assert_eq!(issued_ms(with("nbf", json!(NOW))), NOW * 1_000);
+    assert_eq!(issued_ms(with("nbf", json!(NOW + 1))), 0);
+    let mut both = with("nbf", json!(NOW));
+    both["iat"] = json!(NOW - 9);
+    assert_eq!(issued_ms(both), (NOW - 9) * 1_000);
+}
