@@ -17,6 +17,7 @@ use std::{
 use longspan_proto::{
     control::{BatchId, UsageBacklog, UsageBatch},
     ids::NodeId,
+    time::Utc,
 };
 use longspan_routing::Overrides;
 use longspan_store::{Collection, Leader, MAX_OPERATIONS, Resource, Stored, Transaction};
@@ -130,6 +131,25 @@ pub fn stored_period(wanted: Range<u64>, now_ms: u64) -> Range<u64> {
     match wanted.start > now_ms {
         true => to_ms..to_ms,
         false => from_ms - from_ms % unit(from_ms)..to_ms,
+    }
+}
+
+/// Refuses a period from a calendar, such as a month in another time zone, that would be extended to whole days. It would
+/// overlap the next one, and be billed twice.
+pub fn check_boundaries(wanted: &Range<u64>, now_ms: u64) -> Result<(), Error> {
+    // The offsets of all time zones are multiples of this.
+    const QUARTER_MS: u64 = HOUR_MS / 4;
+    let days = month_start(now_ms, MONTHS)..first_hour(now_ms);
+    let splits_day = |at_ms: &u64| {
+        days.contains(at_ms) && at_ms.is_multiple_of(QUARTER_MS) && !at_ms.is_multiple_of(DAY_MS)
+    };
+    match [wanted.start, wanted.end].into_iter().find(splits_day) {
+        None => Ok(()),
+        Some(at_ms) => Err(Error::Invalid(format!(
+            "usage before {} is kept by day (UTC), so a period cannot start or end at {}; use midnight UTC",
+            day_name(days.end),
+            Utc(at_ms)
+        ))),
     }
 }
 

@@ -30,7 +30,7 @@ impl Metering {
         tenant: Option<&Tenant>,
     ) -> Result<UsageReport, Error> {
         let _turn = REPORTS.acquire().await;
-        let now_ms = unix_ms();
+        let (now_ms, has_end) = (unix_ms(), to_ms.is_some());
         let to_ms = to_ms.unwrap_or(now_ms + 1);
         let month_ms = month_start(to_ms.saturating_sub(1).min(now_ms), 0);
         let wanted = from_ms.unwrap_or(month_ms)..to_ms;
@@ -41,6 +41,9 @@ impl Metering {
         }
         if by == UsageGrouping::Room {
             return self.room_report(wanted, tenant).await;
+        }
+        if has_end {
+            ledger::check_boundaries(&wanted, now_ms)?;
         }
         let period = ledger::stored_period(wanted, now_ms);
         let totals = self.ledger.totals(period.clone()).await?;

@@ -485,3 +485,16 @@ fn a_budget_warns_before_it_restricts_and_only_if_it_would_not_last() {
         "ok 0"
     );
 }
+
+#[test]
+fn a_local_midnight_is_refused_once_its_hours_are_gone() {
+    let (midnight, beijing) = (NOW_MS / DAY_MS * DAY_MS, 8 * HOUR_MS);
+    let is_accepted = |from_ms| ledger::check_boundaries(&(from_ms..midnight), NOW_MS).is_ok();
+    assert!(is_accepted(midnight - 2 * DAY_MS - beijing));
+    assert!(!is_accepted(midnight - 3 * DAY_MS - beijing));
+    assert!(is_accepted(midnight - 30 * DAY_MS));
+    assert!(
+        is_accepted(midnight - 30 * DAY_MS - 1_234),
+        "a duration before now"
+    );
+}
