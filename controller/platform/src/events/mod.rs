@@ -16,7 +16,10 @@ use longspan_proto::{
     },
     ids::RoomName,
 };
-use tokio::{sync::Semaphore, time::sleep};
+use tokio::{
+    sync::Semaphore,
+    time::{Instant, sleep},
+};
 
 use crate::{
     Error,
@@ -31,6 +34,13 @@ const GROUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// A request waits this many times this long for a group's leader: relays report a new one within seconds.
 const LEADER_CHECKS: usize = 30;
 const LEADER_CHECK: Duration = Duration::from_millis(100);
+
+/// The time that edges need to report what happened before a room's end, in ms: at least, and if one is lost.
+const REPORTED_MS: u64 = 300;
+const LOST_MS: u64 = 15_000;
+/// How long a request waits for those reports, and how often it looks.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
+const SETTLE_CHECK: Duration = Duration::from_millis(150);
 
 /// Bounds the concurrent queries to groups, so that they cannot fill a relay's session.
 static QUERIES: Semaphore = Semaphore::const_new(128);
@@ -158,25 +168,58 @@ impl RoomLogs {
         Ok(api::RoomEvents { events, next })
     }
 
-    /// Everybody's time in a room, from its newest journal.
+    /// Everybody's time in a room. Just after its end, this waits until the result is final.
     pub async fn attendance(&self, room: &RoomName) -> Result<api::Attendance, Error> {
+        let ended_ms = self
+            .rooms
+            .control(room)
+            .await?
+            .map_or(0, |control| control.ended_ms);
+        let deadline = Instant::now() + SETTLE_TIMEOUT;
+        loop {
+            let now_ms = unix_ms();
+            let attendees = self.attendees(room).await?;
+            let is_leaving = |attendee: &Attendee| {
+                !attendee.sessions.is_empty() && attendee.joined_ms <= ended_ms
+            };
+            let is_final = match now_ms.abs_diff(ended_ms) {
+                ..REPORTED_MS => false,
+                REPORTED_MS..LOST_MS => !attendees.iter().any(is_leaving),
+                _ => true,
+            };
+            if is_final {
+                let participants = attendees
+                    .into_iter()
+                    .map(|stored| attendee(stored, unix_ms()))
+                    .collect();
+                return Ok(api::Attendance { participants });
+            } else if Instant::now() >= deadline {
+                return Err(Error::Unavailable(format!(
+                    "room {room} has ended, but an edge has not reported its participants' leaves; retry in 10 s"
+                )));
+            }
+            sleep(SETTLE_CHECK).await;
+        }
+    }
+
+    /// The participants in a room's newest journal.
+    async fn attendees(&self, room: &RoomName) -> Result<Vec<Attendee>, Error> {
         let page = |after: &str| JournalPage {
             after: 0,
             after_identity: Some(after.to_owned()),
             limit: u32::MAX,
         };
-        let mut participants: Vec<api::Attendee> = Vec::new();
+        let mut participants: Vec<Attendee> = Vec::new();
         let mut next = self.journals(room, page("")).await?.pop();
         while let Some((group, reply)) = next.take() {
             let moved = || Error::Unavailable(format!("room {room} has just been moved"));
-            let attendees = reply.journal.ok_or_else(moved)?.attendees.into_iter();
-            participants.extend(attendees.map(|it| attendee(it, unix_ms())));
+            participants.extend(reply.journal.ok_or_else(moved)?.attendees);
             if let Some(last) = participants.last().filter(|_| reply.has_more) {
                 let request = Request::Journal(page(&last.identity));
                 next = Some((group, self.query_group(group, Some(room), request).await?));
             }
         }
-        Ok(api::Attendance { participants })
+        Ok(participants)
     }
 }
 

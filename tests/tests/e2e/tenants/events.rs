@@ -173,6 +173,7 @@ async fn a_class_is_reported_from_its_start_to_its_end_and_across_a_move() {
     )
     .await;
     api.post("/rooms/math/end", json!({})).await;
+    let attendance = api.get("/rooms/math/attendance").await;
     let events = received(&receiver, "math", "room.ended ended", BOUND).await;
     assert_eq!(
         Vec::from_iter(events.iter().map(line)),
@@ -191,7 +192,7 @@ async fn a_class_is_reported_from_its_start_to_its_end_and_across_a_move() {
 
     let at = |index: usize| events[index]["data"]["at_ms"].as_u64().unwrap();
     let seconds = (at(6) - at(1)) as f64 / 1e3;
-    let attendance = api.get("/rooms/math/attendance").await;
+    assert_eq!(attendance, api.get("/rooms/math/attendance").await);
     assert_eq!(attendance["participants"][0]["duration_s"], seconds);
     let url = format!("{}/api/v1/rooms/math/attendance?format=csv", api.base);
     let csv = http::get_as(&url, Some(&api.token)).await.unwrap().body;
