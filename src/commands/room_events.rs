@@ -23,9 +23,20 @@ pub struct EventOptions {
 pub struct AttendanceOptions {
     #[command(flatten)]
     room: Name,
-    /// Print CSV, for a spreadsheet
+    /// Print CSV, for programs
     #[arg(long)]
     csv: bool,
+    /// Print CSV for Excel, with a byte order mark and readable times
+    #[arg(long, conflicts_with = "csv")]
+    excel: bool,
+    /// The time zone for --excel, such as 8 or -3.5 [default: 0]
+    #[arg(
+        long,
+        value_name = "HOURS",
+        requires = "excel",
+        allow_negative_numbers = true
+    )]
+    utc_offset: Option<f64>,
 }
 
 pub async fn events(options: EventOptions, context: &Context) -> Outcome {
@@ -46,8 +57,14 @@ pub async fn events(options: EventOptions, context: &Context) -> Outcome {
 
 pub async fn attendance(options: AttendanceOptions, context: &Context) -> Outcome {
     let (api, format) = (context.api()?, options.csv.then_some("csv"));
-    let path = options.room.path_with("/attendance", &[("format", format)]);
-    if !options.csv {
+    let offset = options.utc_offset.map(|hours| hours.to_string());
+    let path = match options.excel {
+        true => options
+            .room
+            .path_with("/attendance.csv", &[("utc_offset", offset.as_deref())]),
+        false => options.room.path_with("/attendance", &[("format", format)]),
+    };
+    if !options.csv && !options.excel {
         return printable::show(context.format, api.get(&path).await?, list);
     }
     let csv = api.text(&path).await?;

@@ -26,9 +26,12 @@ pub struct Options {
     /// Report only this tenant [default: that of the app token, or all]
     #[arg(long)]
     tenant: Option<String>,
-    /// Print CSV, for a spreadsheet
+    /// Print CSV, for programs
     #[arg(long)]
     csv: bool,
+    /// Print CSV for Excel, with a byte order mark and readable times
+    #[arg(long, conflicts_with = "csv")]
+    excel: bool,
 }
 
 pub async fn run(options: Options, context: &Context) -> Outcome {
@@ -40,8 +43,13 @@ pub async fn run(options: Options, context: &Context) -> Outcome {
         ("tenant", options.tenant.as_deref()),
         ("format", options.csv.then_some("csv")),
     ];
-    let (api, path) = (context.api()?, with_query("/usage", &query));
-    match options.csv {
+    let route = if options.excel {
+        "/usage.csv"
+    } else {
+        "/usage"
+    };
+    let (api, path) = (context.api()?, with_query(route, &query));
+    match options.csv || options.excel {
         true => output::print(&api.text(&path).await?),
         false => printable::show(context.format, api.get(&path).await?, render),
     }

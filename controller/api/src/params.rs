@@ -98,3 +98,11 @@ pub struct EventsQuery {
     /// Keep the stream open for new events. Default: true.
     pub follow: Option<bool>,
 }
+
+/// Selects the format of a report.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct FormatQuery {
+    /// `json` or `csv`. Default: `json`.
+    pub format: Option<String>,
+}

@@ -160,12 +160,12 @@ pub struct Attendee {
     pub duration_s: f64,
 }
 
-/// Selects the format of the attendance.
+/// Selects the time zone of a file.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct AttendanceQuery {
-    /// `json` or `csv`. Default: `json`.
-    pub format: Option<String>,
+pub struct TimeZoneQuery {
+    /// Hours ahead of UTC, such as 8 or -3.5. Default: 0.
+    pub utc_offset: Option<f64>,
 }
 
 /// Sends a message to a room, or to one member.

@@ -15,8 +15,6 @@ pub struct UsageReportQuery {
     pub by: Option<String>,
     /// Report only this tenant. Default: that of the `app` token, or all.
     pub tenant: Option<String>,
-    /// `json` or `csv`. Default: `json`.
-    pub format: Option<String>,
 }
 
 string_enum! {

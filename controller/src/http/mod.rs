@@ -236,6 +236,7 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             tenants::set_tenant => ADMINISTER,
             tenants::remove_tenant => ADMINISTER,
             usage::get_usage => READ_TENANT,
+            usage::get_usage_csv => READ_TENANT,
         ]),
         ("rooms", all![
             rooms::list_rooms => READ_TENANT,
@@ -272,6 +273,7 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             room_events::remove_webhook => ADMINISTER_TENANT,
             room_events::list_room_events => READ_ROOM,
             room_events::get_attendance => READ_ROOM,
+            room_events::get_attendance_csv => READ_ROOM,
         ]),
         ("recordings", all![
             recordings::start_recording => MODERATE,

@@ -2,15 +2,15 @@
 
 use axum::{Json, response::Response};
 use longspan_api::{
-    Attendance, AttendanceQuery, PageQuery, RoomEvents, RoomPath, SequenceQuery, TenantFilter,
-    TenantQuery, Webhook, WebhookPath, WebhookRequest,
+    Attendance, FormatQuery, PageQuery, RoomEvents, RoomPath, SequenceQuery, TenantFilter,
+    TenantQuery, TimeZoneQuery, Webhook, WebhookPath, WebhookRequest,
 };
 
 use super::{
     Failure, Reply,
     auth::Call,
-    csv::{respond, text_cell},
-    input::{Body, NamedRoom, Path, Query},
+    csv::{respond, spreadsheet, spreadsheet_text, spreadsheet_time, text_cell},
+    input::{Body, NamedRoom, Path, Query, within},
     page::Paging,
 };
 
@@ -90,20 +90,50 @@ pub async fn list_room_events(
 /// Get each participant's time in a room
 ///
 /// It is kept for 48 hours after the room's last event.
-#[utoipa::path(get, path = "/rooms/{room}/attendance", params(RoomPath, TenantQuery, AttendanceQuery),
+#[utoipa::path(get, path = "/rooms/{room}/attendance", params(RoomPath, TenantQuery, FormatQuery),
     responses((status = OK, content((Attendance = "application/json"), (String = "text/csv")))))]
 pub async fn get_attendance(
     app: Call,
     NamedRoom(room): NamedRoom,
-    Query(query): Query<AttendanceQuery>,
+    Query(query): Query<FormatQuery>,
 ) -> Result<Response, Failure> {
-    let services = app.services()?;
-    respond(
-        query.format.as_deref(),
-        services.logs.attendance(&room),
-        csv,
-    )
-    .await
+    let attendance = async { Ok(app.services()?.logs.attendance(&room).await?) };
+    respond(query.format.as_deref(), attendance, csv).await
+}
+
+/// Get the attendance as a file for Excel
+///
+/// CSV with a byte order mark, student numbers as text, and times that spreadsheets recognize.
+#[utoipa::path(get, path = "/rooms/{room}/attendance.csv", params(RoomPath, TenantQuery, TimeZoneQuery),
+    responses((status = OK, content((String = "text/csv")))))]
+pub async fn get_attendance_csv(
+    app: Call,
+    NamedRoom(room): NamedRoom,
+    Query(zone): Query<TimeZoneQuery>,
+) -> Result<Response, Failure> {
+    let hours = within("utc_offset", zone.utc_offset.unwrap_or(0.0), -12.0..=14.0)?;
+    let time = |at_ms: u64| spreadsheet_time(at_ms.saturating_add_signed((hours * 3.6e6) as i64));
+    let mut csv = format!(
+        "Identity,Name,First joined (UTC{hours:+}),Last left (UTC{hours:+}),Joins,Duration\r\n"
+    );
+    for attendee in app.services()?.logs.attendance(&room).await?.participants {
+        let seconds = attendee.duration_s.round() as u64;
+        let cells = [
+            spreadsheet_text(&attendee.identity),
+            spreadsheet_text(&attendee.name),
+            time(attendee.first_joined_ms),
+            attendee.last_left_ms.map(time).unwrap_or_default(),
+            attendee.joins.to_string(),
+            format!(
+                "{}:{:02}:{:02}",
+                seconds / 3_600,
+                seconds / 60 % 60,
+                seconds % 60
+            ),
+        ];
+        csv.extend([&cells.join(","), "\r\n"]);
+    }
+    Ok(spreadsheet(&csv))
 }
 
 /// RFC 4180.

@@ -1,13 +1,13 @@
 //! Usage reports: `/api/v1/usage`.
 
 use axum::response::Response;
-use longspan_api::{UsageGrouping, UsageReport, UsageReportQuery};
+use longspan_api::{FormatQuery, UsageGrouping, UsageReport, UsageReportQuery};
 use longspan_proto::time::Utc;
 
 use super::{
     Failure,
     auth::{Call, forbidden},
-    csv::{respond, text_cell},
+    csv::{respond, spreadsheet, spreadsheet_text, spreadsheet_time, text_cell},
     input::Query,
 };
 
@@ -15,12 +15,35 @@ use super::{
 ///
 /// Totals are kept for 13 months, and the usage of rooms for as long as the nodes' records. CSV cannot name nodes whose
 /// usage is missing; its column `complete` is false if there are any.
-#[utoipa::path(get, path = "/usage", params(UsageReportQuery),
+#[utoipa::path(get, path = "/usage", params(UsageReportQuery, FormatQuery),
     responses((status = OK, content((UsageReport = "application/json"), (String = "text/csv")))))]
 pub async fn get_usage(
     app: Call,
     Query(query): Query<UsageReportQuery>,
+    Query(format): Query<FormatQuery>,
 ) -> Result<Response, Failure> {
+    let to_csv = |report: &_| csv(report, text_cell, |at_ms| Utc(at_ms).to_string());
+    respond(format.format.as_deref(), report(&app, query), to_csv).await
+}
+
+/// Get the usage as a file for Excel
+///
+/// CSV with a byte order mark, and with times (UTC) that spreadsheets recognize.
+#[utoipa::path(get, path = "/usage.csv", params(UsageReportQuery),
+    responses((status = OK, content((String = "text/csv")))))]
+pub async fn get_usage_csv(
+    app: Call,
+    Query(query): Query<UsageReportQuery>,
+) -> Result<Response, Failure> {
+    let report = report(&app, query).await?;
+    Ok(spreadsheet(&csv(
+        &report,
+        spreadsheet_text,
+        spreadsheet_time,
+    )))
+}
+
+async fn report(app: &Call, query: UsageReportQuery) -> Result<UsageReport, Failure> {
     let tenant = app.tenant_filter(query.tenant.as_deref())?;
     let by = match query.by.as_deref().unwrap_or("tenant").into() {
         UsageGrouping::Other(_) => {
@@ -38,11 +61,11 @@ pub async fn get_usage(
     };
     let (services, period) = (app.services()?, (query.from_ms, query.to_ms));
     let report = services.metering.usage_report(period, by, tenant.as_ref());
-    respond(query.format.as_deref(), report, csv).await
+    Ok(report.await?)
 }
 
 /// RFC 4180, with the same columns for all groupings.
-fn csv(report: &UsageReport) -> String {
+fn csv(report: &UsageReport, text: fn(&str) -> String, time: fn(u64) -> String) -> String {
     fn number(value: Option<impl ToString>) -> String {
         value.map(|it| it.to_string()).unwrap_or_default()
     }
@@ -50,9 +73,9 @@ fn csv(report: &UsageReport) -> String {
         fec_bytes,cost,recording_gb_hours,recording_bytes,p95_mbps,complete\r\n"
         .to_owned();
     for it in &report.rows {
-        let period = [report.from_ms, report.to_ms].map(|ms| Utc(ms).to_string());
+        let period = [report.from_ms, report.to_ms].map(time);
         let names = [&it.tenant, &it.room, &it.from, &it.to, &it.net];
-        let names = names.map(|name| name.as_deref().map(text_cell).unwrap_or_default());
+        let names = names.map(|name| name.as_deref().map(text).unwrap_or_default());
         let numbers = [
             number(it.participant_minutes),
             number(it.user_bytes),

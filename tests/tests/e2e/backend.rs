@@ -286,6 +286,16 @@ async fn the_example_runs_a_class() {
     assert_has(&school.app("room events math"), "participant.left ben");
     assert_has(&school.app("room attendance math"), "anna Anna");
     assert_has(&school.app("room attendance math --csv"), r#""ben","Ben","#);
+    let joined_ms =
+        school.json("room attendance math")["participants"][1]["first_joined_ms"].as_u64();
+    let local = longspan_proto::time::Utc(joined_ms.expect("a time") - 12_600_000).to_string();
+    let excel = school.app("room attendance math --excel --utc-offset -3.5");
+    assert_has(&excel, "\u{feff}Identity,Name,First joined (UTC-3.5),");
+    assert_has(
+        &excel,
+        &format!(r#""Ben",{} {},"#, &local[..10], &local[11..19]),
+    );
+    assert_has(&school.app("usage --excel"), "\u{feff}period_start,");
 
     let webhook = &school.json("webhook ls")[0];
     let [id, url] = ["id", "url"].map(|field| webhook[field].as_str().expect("text"));
