@@ -1,8 +1,8 @@
 //! `longspan webhook …`: URLs that receive a tenant's events.
 
 use clap::Subcommand;
-use longspan_api::{Webhook, WebhookRequest};
-use longspan_command::{Context, Outcome, http::escape, output, table};
+use longspan_api::{RedeliveryRequest, Webhook, WebhookDelivery, WebhookRequest};
+use longspan_command::{Context, Outcome, failure::Failure, http::escape, output, table};
 use serde_json::{Value, json};
 
 use super::{changes::with_query, printable};
@@ -23,6 +23,31 @@ pub enum Verb {
         #[arg(long)]
         tenant: Option<String>,
     },
+    /// Send a test event; exits with 1 unless the receiver accepts it
+    Test {
+        /// The webhook's ID
+        id: String,
+    },
+    /// List the current leader's last 100 requests to a webhook
+    Deliveries {
+        /// The webhook's ID
+        id: String,
+    },
+    /// Send an event again; exits with 1 unless the receiver accepts it
+    Redeliver {
+        /// The webhook's ID
+        id: String,
+        /// The event's ID
+        event: String,
+        /// The event's room, if it is not among the recent deliveries
+        #[arg(long)]
+        room: Option<String>,
+    },
+    /// Enable a webhook that was disabled because it responded with 410 Gone
+    Enable {
+        /// The webhook's ID
+        id: String,
+    },
     /// Remove a webhook
     Rm {
         /// The ID, as listed by `longspan webhook ls`
@@ -32,6 +57,7 @@ pub enum Verb {
 
 pub async fn run(verb: Verb, context: &Context) -> Outcome {
     let api = context.api()?;
+    let path = |id: &str, action: &str| format!("/webhooks/{}/{action}", escape(id));
     match verb {
         Verb::Create { url, tenant } => {
             let json = api
@@ -46,9 +72,21 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             let path = with_query("/webhooks", &[("tenant", tenant.as_deref())]);
             printable::show(context.format, api.get(&path).await?, list)
         }
+        Verb::Test { id } => show_attempt(context, api.post(&path(&id, "test"), &json!({})).await?),
+        Verb::Deliveries { id } => {
+            let json = api.get(&path(&id, "deliveries")).await?;
+            printable::show(context.format, json, deliveries)
+        }
+        Verb::Redeliver { id, event, room } => {
+            let body = RedeliveryRequest { event, room };
+            show_attempt(context, api.send(&path(&id, "redeliver"), &body).await?)
+        }
+        Verb::Enable { id } => {
+            let json = api.post(&path(&id, "enable"), &json!({})).await?;
+            output::show(context.format, &json, |_: Value| format!("{id}: enabled\n"))
+        }
         Verb::Rm { id } => {
-            let path = format!("/webhooks/{}/remove", escape(&id));
-            let json = api.post(&path, &json!({})).await?;
+            let json = api.post(&path(&id, "remove"), &json!({})).await?;
             output::show(context.format, &json, |_: Value| format!("{id}: removed\n"))
         }
     }
@@ -61,5 +99,25 @@ fn list(webhooks: Vec<Webhook>) -> String {
         "CREATED" => output::utc_time(webhook.created_ms),
         "URL" => webhook.url,
         "ERROR" => webhook.error.as_deref().unwrap_or("-"),
+    }
+}
+
+fn show_attempt(context: &Context, json: Value) -> Outcome {
+    let WebhookDelivery { error, .. } = output::decode(&json)?;
+    printable::show(context.format, json, |delivery| deliveries(vec![delivery]))?;
+    match error.as_deref().map(printable::escaped) {
+        Some(why) => Err(Failure::failed(format!("the delivery failed: {why}"))),
+        None => Ok(()),
+    }
+}
+
+fn deliveries(all: Vec<WebhookDelivery>) -> String {
+    table! { delivery in &all;
+        "TIME" => output::utc_time(delivery.at_ms),
+        "EVENT" => delivery.event.id,
+        "TYPE" => delivery.event.kind,
+        "ROOM" => delivery.event.data.room,
+        "MS" => delivery.duration_ms,
+        "RESULT" => delivery.error.as_deref().unwrap_or("delivered"),
     }
 }

@@ -34,10 +34,11 @@ mod routes;
 mod tariffs;
 mod tenants;
 mod usage;
+mod webhooks;
 
 pub use self::{
     cdn::*, credentials::*, diagnosis::*, discovery::*, error::*, events::*, groups::*, links::*,
     nodes::*, overrides::*, page::*, params::*, policies::*, recordings::*, residency::*,
     restreams::*, room_control::*, room_events::*, rooms::*, routes::*, tariffs::*, tenants::*,
-    usage::*,
+    usage::*, webhooks::*,
 };

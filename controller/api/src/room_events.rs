@@ -1,46 +1,10 @@
-//! Webhooks, and a room's events, attendance and messages.
+//! A room's events, attendance and messages.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::UnreachedEdge;
-
-/// Registers a URL that receives a tenant's events.
-#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct WebhookRequest {
-    /// An `https://` or `http://` URL that `controller.outbound_allow` allows.
-    pub url: String,
-    /// The tenant. Default: that of the `app` token, or `default`.
-    pub tenant: Option<String>,
-}
-
-/// A URL that receives a tenant's events.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct Webhook {
-    /// Its ID.
-    pub id: String,
-    /// Its tenant.
-    pub tenant: String,
-    /// Its URL.
-    pub url: String,
-    /// When it was created, Unix ms.
-    pub created_ms: u64,
-    /// Why the leader's last request to it failed. Null after a success.
-    pub error: Option<String>,
-    /// The signing secret, `whsec_…`. Only in the response that creates it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub secret: Option<String>,
-}
-
-/// The path of a webhook.
-#[derive(Debug, Deserialize, IntoParams)]
-#[into_params(parameter_in = Path)]
-pub struct WebhookPath {
-    /// The webhook's ID.
-    pub id: String,
-}
 
 string_enum! {
     /// What happened in a room.
@@ -69,6 +33,8 @@ string_enum! {
         RestreamFailed = "restream.failed",
         /// The stream has ended, or the destination was removed.
         RestreamEnded = "restream.ended",
+        /// Somebody has tested the webhook. Its room is `test`.
+        WebhookTest = "webhook.test",
     }
 }
 

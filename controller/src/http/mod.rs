@@ -33,6 +33,7 @@ mod tariffs;
 mod tenants;
 mod tokens;
 mod usage;
+mod webhooks;
 
 use std::sync::Arc;
 
@@ -268,9 +269,13 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             messages::set_state => MODERATE,
         ]),
         ("events", all![
-            room_events::list_webhooks => ADMINISTER_TENANT,
-            room_events::create_webhook => ADMINISTER_TENANT,
-            room_events::remove_webhook => ADMINISTER_TENANT,
+            webhooks::list_webhooks => ADMINISTER_TENANT,
+            webhooks::create_webhook => ADMINISTER_TENANT,
+            webhooks::remove_webhook => ADMINISTER_TENANT,
+            webhooks::enable_webhook => ADMINISTER_TENANT,
+            webhooks::test_webhook => ADMINISTER_TENANT,
+            webhooks::list_webhook_deliveries => ADMINISTER_TENANT,
+            webhooks::redeliver_event => ADMINISTER_TENANT,
             room_events::list_room_events => READ_ROOM,
             room_events::get_attendance => READ_ROOM,
             room_events::get_attendance_csv => READ_ROOM,

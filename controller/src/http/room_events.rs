@@ -1,72 +1,17 @@
-//! Webhooks, and a room's events and attendance.
+//! A room's events and attendance.
 
 use axum::{Json, response::Response};
 use longspan_api::{
-    Attendance, FormatQuery, PageQuery, RoomEvents, RoomPath, SequenceQuery, TenantFilter,
-    TenantQuery, TimeZoneQuery, Webhook, WebhookPath, WebhookRequest,
+    Attendance, FormatQuery, RoomEvents, RoomPath, SequenceQuery, TenantQuery, TimeZoneQuery,
 };
 
 use super::{
     Failure, Reply,
     auth::Call,
     csv::{respond, spreadsheet, spreadsheet_text, spreadsheet_time, text_cell},
-    input::{Body, NamedRoom, Path, Query, within},
+    input::{NamedRoom, Query, within},
     page::Paging,
 };
-
-/// List webhooks
-///
-/// The key for `after` is `id`.
-#[utoipa::path(get, path = "/webhooks", params(TenantFilter, PageQuery), responses((status = OK, body = Vec<Webhook>)))]
-pub async fn list_webhooks(
-    app: Call,
-    paging: Paging,
-    Query(filter): Query<TenantFilter>,
-) -> Reply<Vec<Webhook>> {
-    let tenant = app.tenant_filter(filter.tenant.as_deref())?;
-    let webhooks = app.services()?.webhooks.list(tenant.as_ref()).await?;
-    Ok(Json(paging.cut(webhooks, |webhook| webhook.id.clone())))
-}
-
-/// Create a webhook
-///
-/// Each event of the tenant's rooms is posted to the URL as a `RoomEvent`, signed as Standard Webhooks specifies: at
-/// least once, in order per room, and with retries for a day. Only this response has the secret.
-#[utoipa::path(post, path = "/webhooks", params(TenantFilter), request_body = WebhookRequest,
-    responses((status = OK, body = Webhook)))]
-pub async fn create_webhook(
-    app: Call,
-    Query(filter): Query<TenantFilter>,
-    Body(body): Body<WebhookRequest>,
-) -> Reply<Webhook> {
-    app.tenant_filter(filter.tenant.as_deref())?;
-    let tenant = app.tenant(body.tenant.or(filter.tenant).as_deref())?;
-    let (services, author) = (app.services()?, app.author(None, None)?);
-    Ok(Json(
-        services
-            .webhooks
-            .create(&tenant, &body.url, &author)
-            .await?,
-    ))
-}
-
-/// Remove a webhook
-#[utoipa::path(post, path = "/webhooks/{id}/remove", params(WebhookPath, TenantFilter),
-    responses((status = OK, body = Webhook)))]
-pub async fn remove_webhook(
-    app: Call,
-    path: Path<WebhookPath>,
-    Query(filter): Query<TenantFilter>,
-) -> Reply<Webhook> {
-    let tenant = app.tenant_filter(filter.tenant.as_deref())?;
-    let (services, author) = (app.services()?, app.author(None, None)?);
-    Ok(Json(
-        services
-            .webhooks
-            .remove(tenant.as_ref(), &path.id, &author)
-            .await?,
-    ))
-}
 
 /// List a room's events
 ///

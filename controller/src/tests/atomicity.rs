@@ -26,7 +26,13 @@ use super::{
 const UNAUDITED_KINDS: [&str; 4] = ["vault", "key file", "usage", "event history"];
 
 /// Routes that the script leaves out, and why.
-const OTHER_ROUTES: [(&str, &str); 5] = [
+const OTHER_ROUTES: [(&str, &str); 8] = [
+    ("/webhooks/{id}/test", "it stores nothing"),
+    ("/webhooks/{id}/redeliver", "it stores nothing"),
+    (
+        "/webhooks/{id}/enable",
+        "it changes only a webhook that its receiver has disabled",
+    ),
     ("/rooms/{room}/messages", "it writes to the room log"),
     ("/rooms/{room}/state", "it writes to the room log"),
     (

@@ -53,6 +53,7 @@ const CONTROLLER: &[(&str, &str)] = &[
     (OPERATE_TENANT, "create_room set_policy"),
     (ADMINISTER_TENANT, "create_key revoke_key create_stream_key revoke_stream_key"),
     (ADMINISTER_TENANT, "list_webhooks create_webhook remove_webhook"),
+    (ADMINISTER_TENANT, "enable_webhook test_webhook list_webhook_deliveries redeliver_event"),
     (MODERATE, "start_recording stop_recording"),
     (READ_TENANT, "list_recordings get_recording list_recording_policies"),
     (OPERATE_TENANT, "link_recording remove_recording set_recording_policy"),
@@ -132,7 +133,7 @@ fn value(name: &str) -> Value {
         "topic" | "key" | "body" | "link" | "signature" | "*file" => "text".into(),
         "endpoint" | "bucket" | "country" | "access_key" | "secret_key" => "text".into(),
         "id" | "node" | "from" | "to" | "region" | "name" | "reason" | "identity" | "stream"
-        | "track" | "session" | "net" => "absent".into(),
+        | "track" | "session" | "net" | "event" => "absent".into(),
         _ => panic!("{name} is required, and has no value yet"),
     }
 }
@@ -206,10 +207,14 @@ async fn check_tenants(world: &World, operation: &Operation, is_for_apps: bool) 
         ..unnamed
     };
     let reply = call.send(&world.controller, foreign).await;
-    assert!(matches!(reply.status, 403 | 404), "{id}: {reply:?}");
+    let is_found = |reply: &Reply| reply.status == 200 || reply.body.contains("event not found");
+    assert!(
+        matches!(reply.status, 403 | 404) && !is_found(&reply),
+        "{id}: {reply:?}"
+    );
     let own = Some(world.tokens["app"].as_str());
     let reply = call.send(&world.controller, own).await;
-    assert_eq!(reply.status, 200, "{id} as its owner: {reply:?}");
+    assert!(is_found(&reply), "{id} as its owner: {reply:?}");
 }
 
 async fn check_room_admins(world: &World, operation: &Operation, is_allowed: bool) {

@@ -168,6 +168,15 @@ impl RoomLogs {
         Ok(api::RoomEvents { events, next })
     }
 
+    /// The event with this ID, if the room still has it.
+    pub async fn event(&self, room: &RoomName, id: &str) -> Result<Option<api::RoomEvent>, Error> {
+        let seq: Option<u64> = id.rsplit('_').next().and_then(|seq| seq.parse().ok());
+        let page = self
+            .room_events(room, seq.unwrap_or(0).saturating_sub(1), 1)
+            .await?;
+        Ok(page.events.into_iter().find(|event| event.id == id))
+    }
+
     /// Everybody's time in a room. Just after its end, this waits until the result is final.
     pub async fn attendance(&self, room: &RoomName) -> Result<api::Attendance, Error> {
         let ended_ms = self

@@ -1,8 +1,12 @@
 //! Tenants' webhooks, and their requests as Standard Webhooks 1.0.0 specifies them.
 
+mod delivery;
 mod dispatch;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 use aws_lc_rs::hmac;
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -11,7 +15,6 @@ use http::{Request, header};
 use longspan_api as api;
 use longspan_clock::unix_ms;
 use longspan_proto::{
-    backoff::Backoff,
     control::RoomEvent,
     ids::{RoomName, Tenant},
     text::hex,
@@ -21,7 +24,6 @@ use longspan_store::{Author, Collection, Resource};
 use metrics::counter;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
 
 pub(crate) use self::dispatch::{Delivery, Source, dispatch};
 use crate::{
@@ -35,14 +37,6 @@ use crate::{
 /// Webhooks per tenant. Each has a cursor in every room's journal.
 const MAX_WEBHOOKS: usize = 8;
 const SECRET_PREFIX: &str = "whsec_";
-
-/// How long a receiver has to respond.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-/// The pauses between attempts.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(300);
-/// An event that is older than this is not tried again, in ms.
-const RETRY_MS: u64 = 24 * 3_600_000;
 
 /// All webhooks of a tenant.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -66,6 +60,8 @@ struct Webhook {
     url: String,
     secret: Sealed,
     created_ms: u64,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_disabled: bool,
 }
 
 impl Webhook {
@@ -75,7 +71,10 @@ impl Webhook {
             tenant: tenant.to_string(),
             url: self.url,
             created_ms: self.created_ms,
-            error: None,
+            error: self
+                .is_disabled
+                .then(|| "disabled after status 410 Gone; run longspan webhook enable".to_owned()),
+            disabled: self.is_disabled,
             secret,
         }
     }
@@ -103,14 +102,17 @@ fn sign(secret: &str, id: &str, timestamp: u64, body: &str) -> Result<String, St
     Ok(format!("v1,{}", STANDARD.encode(tag)))
 }
 
+/// The oldest first.
+type Recent = VecDeque<api::WebhookDelivery>;
+
 /// See the [module](self).
 #[derive(Clone)]
 pub struct Webhooks {
     cx: Context,
     tenants: Tenants,
     endpoints: Collection<Endpoints>,
-    /// Why the last request to a webhook failed, by its ID.
-    errors: Arc<Mutex<BTreeMap<String, String>>>,
+    /// The latest requests to each webhook, by its tenant and ID.
+    recent: Arc<Mutex<BTreeMap<(Tenant, String), Recent>>>,
 }
 
 impl Webhooks {
@@ -119,7 +121,7 @@ impl Webhooks {
             cx: cx.clone(),
             tenants: tenants.clone(),
             endpoints: cx.leader.collection(),
-            errors: Arc::default(),
+            recent: Arc::default(),
         }
     }
 
@@ -127,21 +129,26 @@ impl Webhooks {
     pub async fn list(&self, tenant: Option<&Tenant>) -> Result<Vec<api::Webhook>, Error> {
         let (endpoints, mut all) = (self.endpoints.read().await?, Vec::new());
         for (tenant, own) in endpoints.of_tenant(tenant) {
-            all.extend(own.webhooks.iter().map(|webhook| api::Webhook {
-                error: self.errors.lock().get(&webhook.id).cloned(),
-                ..webhook.clone().view(tenant, None)
-            }));
+            for webhook in &own.webhooks {
+                let (mut view, recent) = (webhook.clone().view(tenant, None), self.recent.lock());
+                let last = recent
+                    .get(&(tenant.clone(), view.id.clone()))
+                    .and_then(Recent::back);
+                view.error = view.error.or_else(|| last?.error.clone());
+                all.push(view);
+            }
         }
         Ok(all)
     }
 
-    /// The IDs of a tenant's webhooks.
+    /// The IDs of a tenant's enabled webhooks.
     pub(crate) fn ids(&self, tenant: &Tenant) -> Result<Vec<String>, Error> {
         let endpoints = self.endpoints.view()?;
         let own = endpoints
             .get(tenant)
             .into_iter()
-            .flat_map(|own| &own.webhooks);
+            .flat_map(|own| &own.webhooks)
+            .filter(|webhook| !webhook.is_disabled);
         Ok(own.map(|webhook| webhook.id.clone()).collect())
     }
 
@@ -160,6 +167,7 @@ impl Webhooks {
             url,
             secret: self.cx.cipher().await?.seal(&secret)?,
             created_ms: unix_ms(),
+            is_disabled: false,
         };
         let created = self.cx.change(|tx| {
             self.tenants.require(tx, tenant)?;
@@ -183,11 +191,7 @@ impl Webhooks {
         id: &str,
         author: &Author,
     ) -> Result<api::Webhook, Error> {
-        let mut all = self.list(tenant).await?.into_iter();
-        let webhook = all
-            .find(|webhook| webhook.id == id)
-            .ok_or_else(|| not_found(id))?;
-        let tenant: Tenant = webhook.tenant.parse().map_err(|_| not_found(id))?;
+        let (tenant, webhook) = self.find(tenant, id).await?;
         let removed = self.cx.change(|tx| {
             let mut own = self.endpoints.get(tx, &tenant)?.unwrap_or_default();
             let at = own.webhooks.iter().position(|webhook| webhook.id == id);
@@ -199,55 +203,43 @@ impl Webhooks {
             }
             Ok(())
         });
-        removed.await.map(|()| webhook)
+        removed.await?;
+        self.recent.lock().remove(&(tenant.clone(), id.to_owned()));
+        Ok(webhook.view(&tenant, None))
     }
 
-    /// Returns when the event is delivered or too old. [`Error::NotFound`] if the webhook is removed.
-    pub(crate) async fn send(
+    /// Disables or enables a webhook of this tenant, or of any.
+    pub async fn set_disabled(
         &self,
-        room: &RoomName,
+        tenant: Option<&Tenant>,
         id: &str,
-        event: &api::RoomEvent,
-    ) -> Result<(), Error> {
-        let mut backoff = Backoff::default();
-        loop {
-            let own = self
-                .endpoints
-                .read()
-                .await?
-                .get(&room.tenant)
-                .cloned()
-                .unwrap_or_default();
-            let Some(webhook) = own.webhooks.iter().find(|webhook| webhook.id == id) else {
-                self.errors.lock().remove(id);
-                return Err(not_found(id));
-            };
-            let secret = self.cx.cipher().await?.reveal(&webhook.secret)?;
-            let request = webhook.request(&secret, event).map_err(Error::Invalid)?;
-            let why = match self
-                .cx
-                .settings
-                .outbound
-                .send(request, REQUEST_TIMEOUT)
-                .await
-            {
-                Ok(response) if response.status().is_success() => {
-                    count("delivered", 1);
-                    self.errors.lock().remove(id);
-                    return Ok(());
-                }
-                Ok(response) => format!("status {}", response.status()),
-                Err(why) => why,
-            };
-            let retries = unix_ms().saturating_sub(event.data.at_ms) < RETRY_MS;
-            tracing::warn!(%room, webhook.id, event.id, why, retries, "webhook request failed");
-            self.errors.lock().insert(id.to_owned(), why);
-            count(if retries { "retried" } else { "dropped" }, 1);
-            if !retries {
-                return Ok(());
+        is_disabled: bool,
+        author: &Author,
+    ) -> Result<api::Webhook, Error> {
+        let (tenant, _) = self.find(tenant, id).await?;
+        let changed = self.cx.change(|tx| {
+            let mut own = self.endpoints.get(tx, &tenant)?.unwrap_or_default();
+            let webhook = own.webhooks.iter_mut().find(|webhook| webhook.id == id);
+            let webhook = webhook.ok_or_else(|| not_found(id))?;
+            if std::mem::replace(&mut webhook.is_disabled, is_disabled) != is_disabled {
+                let action = if is_disabled { "disabled" } else { "enabled" };
+                tx.audit(author, Endpoints::KIND, id, action);
             }
-            sleep(backoff.next(FIRST_PAUSE..=LONGEST_PAUSE, rand::random())).await;
-        }
+            let view = webhook.clone().view(&tenant, None);
+            self.endpoints.put(tx, &tenant, &own)?;
+            Ok(view)
+        });
+        changed.await
+    }
+
+    /// A webhook of this tenant or of any, with its owner.
+    async fn find(&self, tenant: Option<&Tenant>, id: &str) -> Result<(Tenant, Webhook), Error> {
+        let endpoints = self.endpoints.read().await?;
+        let found = endpoints.of_tenant(tenant).find_map(|(tenant, own)| {
+            let webhook = own.webhooks.iter().find(|webhook| webhook.id == id)?;
+            Some((tenant.clone(), webhook.clone()))
+        });
+        found.ok_or_else(|| not_found(id))
     }
 }
 

@@ -34,6 +34,7 @@ use super::{
 struct Receiver {
     key: Vec<u8>,
     is_down: bool,
+    is_gone: bool,
     refused: usize,
     /// By room, without repeats.
     events: BTreeMap<String, Vec<Value>>,
@@ -58,7 +59,9 @@ impl Receiver {
     }
 
     fn take(&mut self, headers: &HeaderMap, body: &str) -> StatusCode {
-        if self.is_down {
+        if self.is_gone {
+            return StatusCode::GONE;
+        } else if self.is_down {
             self.refused += 1;
             return StatusCode::SERVICE_UNAVAILABLE;
         }
@@ -209,6 +212,40 @@ async fn a_class_is_reported_from_its_start_to_its_end_and_across_a_move() {
         (text(&webhooks[0]["id"]), webhooks[0].get("secret")),
         (&*id, None)
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_webhook_that_is_gone_is_disabled_and_can_catch_up() {
+    let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
+    let school = School::create(&Api::admin(&backbone), "north").await;
+    let (api, edge) = (&school.api, backbone.region("hk").http);
+    let (receiver, id) = Receiver::register(api).await;
+    let run = |verb, rest: &[&str]| backbone.run(&[&["webhook", verb, &id], rest].concat());
+    assert_eq!(run("test", &[]).0, 0);
+    received(&receiver, "test", "webhook.test", BOUND).await;
+    receiver.lock().is_gone = true;
+    assert_eq!(run("test", &[]).0, 1);
+
+    let join = async |room| Socket::join(&edge, room, &school.student(room, "anna")).await;
+    let _math = join("math").await.unwrap();
+    eventually("it is disabled", BOUND, async || {
+        api.get("/webhooks").await[0]["disabled"] == true
+    })
+    .await;
+    assert!(backbone.run(&["status"]).1.contains("webhook enable"));
+    let recent = run("deliveries", &[]).1;
+    assert_eq!(recent.matches("410 Gone").count(), 2, "{recent}");
+
+    receiver.lock().is_gone = false;
+    let missed = listed(api, "math", 10).await;
+    let [attempted, skipped] = [0, 1].map(|at| text(&missed[at]["id"]));
+    assert_eq!(run("redeliver", &[attempted]).0, 0);
+    assert_eq!(run("redeliver", &[skipped]).0, 3);
+    assert_eq!(run("redeliver", &[skipped, "--room", "math"]).0, 0);
+    assert_eq!(receiver.lock().events["math"], missed[..2]);
+    assert_eq!(run("enable", &[]).0, 0);
+    let _art = join("art").await.unwrap();
+    received(&receiver, "art", "participant.joined anna", BOUND).await;
 }
 
 /// A second controller, which shares the store and the secrets of `up`'s.

@@ -1,0 +1,72 @@
+//! Webhooks and their deliveries.
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::RoomEvent;
+
+/// Registers a URL that receives a tenant's events.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct WebhookRequest {
+    /// An `https://` or `http://` URL that `controller.outbound_allow` allows.
+    pub url: String,
+    /// The tenant. Default: that of the `app` token, or `default`.
+    pub tenant: Option<String>,
+}
+
+/// A URL that receives a tenant's events.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Webhook {
+    /// Its ID.
+    pub id: String,
+    /// Its tenant.
+    pub tenant: String,
+    /// Its URL.
+    pub url: String,
+    /// When it was created, Unix ms.
+    pub created_ms: u64,
+    /// Why the leader's last request to it failed. Null after a success.
+    pub error: Option<String>,
+    /// It has responded with 410 Gone, and gets no events until it is enabled.
+    #[serde(default)]
+    pub disabled: bool,
+    /// The signing secret, `whsec_…`. Only in the response that creates it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret: Option<String>,
+}
+
+/// The path of a webhook.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub struct WebhookPath {
+    /// The webhook's ID.
+    pub id: String,
+}
+
+/// One request to a webhook.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct WebhookDelivery {
+    /// Its ID. Later deliveries sort after it.
+    pub id: String,
+    /// When it was sent, Unix ms.
+    pub at_ms: u64,
+    /// How long it took, in ms.
+    pub duration_ms: u64,
+    /// The HTTP status. Null without a response.
+    pub status: Option<u16>,
+    /// Why it failed. Null after a success.
+    pub error: Option<String>,
+    /// Its body.
+    pub event: RoomEvent,
+}
+
+/// Sends an event again.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RedeliveryRequest {
+    /// The event's ID.
+    pub event: String,
+    /// Its room. Required unless the event is among the webhook's recent deliveries.
+    pub room: Option<String>,
+}
