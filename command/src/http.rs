@@ -184,7 +184,7 @@ impl Api {
             match response.await?.status() {
                 StatusCode::FORBIDDEN => {}
                 // No other controller would accept the token either.
-                StatusCode::UNAUTHORIZED => return Ok(true),
+                StatusCode::UNAUTHORIZED | StatusCode::TOO_MANY_REQUESTS => return Ok(true),
                 status => return Ok(status.is_success()),
             }
         }

@@ -24,6 +24,9 @@ pub enum Verb {
         /// The tenant of an app token
         #[arg(long, required_if_eq("role", "app"))]
         tenant: Option<String>,
+        /// Requests per second, averaged over 10 s; further ones get HTTP 429 [default: no limit]
+        #[arg(long, value_name = "N")]
+        rate_limit: Option<u32>,
         #[command(flatten)]
         ttl: Ttl,
         #[command(flatten)]
@@ -47,6 +50,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             name,
             role,
             tenant,
+            rate_limit,
             ttl,
             owner,
         } => {
@@ -54,6 +58,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 name,
                 role: role.as_str().into(),
                 tenant,
+                rate_limit,
                 ttl_s: ttl.seconds(),
                 owner: owner.name(),
             };
@@ -75,5 +80,6 @@ fn list(tokens: Vec<ApiToken>) -> String {
         "TENANT" => token.tenant,
         "CREATED" => output::utc_time(token.created_ms),
         "EXPIRES" => token.expires_ms.map_or("never".into(), output::utc_time),
+        "REQUESTS/S" => token.rate_limit,
     }
 }

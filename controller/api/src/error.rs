@@ -36,6 +36,8 @@ string_enum! {
         OneController = "one_controller",
         /// 409: the limit of stream keys is reached.
         TooManyStreamKeys = "too_many_stream_keys",
+        /// 429: the API token has exceeded its rate limit. Retry after the seconds in `Retry-After`.
+        RateLimited = "rate_limited",
         /// 503: the leader or the store is unreachable.
         Unavailable = "unavailable",
     }

@@ -248,6 +248,8 @@ pub struct ApiToken {
     pub created_ms: u64,
     /// When it expires, Unix ms.
     pub expires_ms: Option<u64>,
+    /// Its limit of requests per second. Null: none.
+    pub rate_limit: Option<u32>,
     /// The token. Only in the response to its creation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
@@ -265,6 +267,8 @@ pub struct ApiTokenRequest {
     pub tenant: Option<String>,
     /// It expires after this many seconds. Default: never.
     pub ttl_s: Option<f64>,
+    /// Requests per second, 1 to 100000, averaged over 10 s. Further ones get 429. Default: no limit.
+    pub rate_limit: Option<u32>,
     /// The operator, for the audit log.
     pub owner: Option<String>,
 }

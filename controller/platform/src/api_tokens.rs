@@ -1,6 +1,10 @@
 //! Named tokens for the operator API: `lsa_NAME_SECRET`. The store has only their hashes.
 
-use std::sync::Arc;
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use longspan_api::{self as api, ApiRole};
 use longspan_clock::unix_ms;
@@ -9,6 +13,7 @@ use longspan_proto::{
     text::hex,
 };
 use longspan_store::{Author, Collection, Limit, Resource};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -19,6 +24,9 @@ use crate::{
 };
 
 const PREFIX: &str = "lsa_";
+
+/// A token with a rate limit may send the requests of this time at once.
+const BURST: Duration = Duration::from_secs(10);
 
 /// A token as it is stored. Times are Unix ms.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -31,6 +39,9 @@ pub struct ApiToken {
     created_ms: u64,
     /// When it expires.
     pub expires_ms: Option<u64>,
+    /// Requests per second.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rate_limit: Option<u32>,
 }
 
 impl Resource for ApiToken {
@@ -56,6 +67,7 @@ impl ApiToken {
             tenant: self.tenant.clone().map(Into::into),
             created_ms: self.created_ms,
             expires_ms: self.expires_ms,
+            rate_limit: self.rate_limit,
             token: None,
         }
     }
@@ -71,6 +83,8 @@ pub struct ApiTokens {
     cx: Context,
     tenants: Tenants,
     tokens: Collection<ApiToken>,
+    /// The time up to which each token has used its rate limit.
+    used_until: Mutex<BTreeMap<NodeId, Instant>>,
 }
 
 impl ApiTokens {
@@ -79,6 +93,7 @@ impl ApiTokens {
             cx: cx.clone(),
             tenants: tenants.clone(),
             tokens: cx.leader.collection(),
+            used_until: Mutex::default(),
         }
     }
 
@@ -88,12 +103,28 @@ impl ApiTokens {
         Ok(found.filter(|token| has_hash(text.as_bytes(), &token.hash)))
     }
 
+    /// Counts a request against a token's rate limit. Returns whether it is within it.
+    pub fn admit(&self, name: &NodeId, per_second: u32, now: Instant) -> bool {
+        let mut all = self.used_until.lock();
+        if !all.contains_key(name) {
+            all.retain(|_, until| *until > now);
+        }
+        let until = all.entry(name.clone()).or_insert(now);
+        let next = now.max(*until) + Duration::from_secs(1) / per_second.max(1);
+        let is_within = next <= now + BURST;
+        if is_within {
+            *until = next;
+        }
+        is_within
+    }
+
     /// Creates a token. Only the result has its text.
     pub async fn create(
         &self,
         name: NodeId,
         (role, tenant): (ApiRole, Option<Tenant>),
         expires_ms: Option<u64>,
+        rate_limit: Option<u32>,
         author: &Author,
     ) -> Result<api::ApiToken, Error> {
         let text = format!("{PREFIX}{name}_{}", hex(&random::<24>()?));
@@ -103,6 +134,7 @@ impl ApiTokens {
             tenant,
             created_ms: unix_ms(),
             expires_ms,
+            rate_limit,
         };
         let created = self.cx.change(|tx| {
             if let Some(tenant) = &token.tenant {

@@ -1,6 +1,6 @@
 //! Who sends a request, and what they may do.
 
-use std::ops::Deref;
+use std::{ops::Deref, time::Instant};
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use axum::{
@@ -114,10 +114,22 @@ async fn principal(app: &App, token: &str) -> Result<Principal, Failure> {
         return Ok(Principal::Admin);
     }
     let name = api_tokens::name(token).ok_or_else(|| unauthorized("invalid admin token"))?;
-    let found = app.services()?.api_tokens.verify(&name, token).await?;
+    let tokens = &app.services()?.api_tokens;
+    let found = tokens.verify(&name, token).await?;
     let token = found.ok_or_else(|| unauthorized("invalid API token; it may have been revoked"))?;
     if token.expires_ms.is_some_and(|at| at <= unix_ms()) {
         return Err(unauthorized("the API token has expired"));
+    }
+    if let Some(limit) = token.rate_limit
+        && !tokens.admit(&name, limit, Instant::now())
+    {
+        metrics::counter!("longspan_rejected_total", "reason" => "rate_limited").increment(1);
+        let why = format!("API token {name} has exceeded its rate limit of {limit} per second");
+        return Err(Failure::new(
+            StatusCode::TOO_MANY_REQUESTS,
+            ErrorCode::RateLimited,
+            why,
+        ));
     }
     Ok(Principal::Token {
         name: name.into(),

@@ -84,6 +84,9 @@ impl IntoResponse for Failure {
             response
                 .headers_mut()
                 .insert(header::WWW_AUTHENTICATE, scheme);
+        } else if self.status == StatusCode::TOO_MANY_REQUESTS {
+            // Every rate limit admits a request each second.
+            response.headers_mut().insert(header::RETRY_AFTER, 1.into());
         }
         response
     }

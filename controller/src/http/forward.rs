@@ -29,7 +29,7 @@ use super::{App, Failure, auth::Principal};
 use crate::driver::Leadership;
 
 /// The headers that are passed on, in either direction.
-const HEADERS: [HeaderName; 7] = [
+const HEADERS: [HeaderName; 8] = [
     header::AUTHORIZATION,
     header::ACCEPT,
     header::CONTENT_TYPE,
@@ -37,6 +37,7 @@ const HEADERS: [HeaderName; 7] = [
     header::CACHE_CONTROL,
     header::WWW_AUTHENTICATE,
     header::ALLOW,
+    header::RETRY_AFTER,
 ];
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Less than the CLI's 10 s, so that it gets the reason.

@@ -155,12 +155,21 @@ pub async fn create_api_token(app: Call, Body(body): Body<ApiTokenRequest>) -> R
         .ttl_s
         .map(|s| seconds("ttl_s", s, MIN_TTL, MAX_TTL))
         .transpose()?;
+    let rate_limit = body
+        .rate_limit
+        .map(|limit| within("rate_limit", limit, 1..=100_000));
     let expires_ms = ttl.map(|ttl| unix_ms() + ttl.as_millis() as u64);
     let services = app.services()?;
     Ok(Json(
         services
             .api_tokens
-            .create(name, (body.role, tenant), expires_ms, &author)
+            .create(
+                name,
+                (body.role, tenant),
+                expires_ms,
+                rate_limit.transpose()?,
+                &author,
+            )
             .await?,
     ))
 }

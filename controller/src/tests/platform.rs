@@ -5,6 +5,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
     sync::Arc,
+    time::{Duration, Instant},
 };
 
 use longspan_api::ApiRole;
@@ -262,4 +263,23 @@ async fn resources_of_version_1_open() {
         ),
         ("anna", "screen")
     );
+}
+
+#[tokio::test]
+async fn a_token_beyond_its_rate_limit_is_refused_and_others_are_not() {
+    let controller = Running::embedded().await;
+    let create = async |name: &str| {
+        let body = json!({"name": name, "role": "viewer", "rate_limit": 2});
+        controller.post("/api/v1/api-tokens", body).await.1["token"].clone()
+    };
+    let (greedy, other) = (create("greedy").await, create("other").await);
+    let tokens = &controller.handle.services().unwrap().api_tokens;
+    let (name, later) = ("greedy".parse().unwrap(), Instant::now() + DAY);
+    let admitted = |now| (0..99).filter(|_| tokens.admit(&name, 2, now)).count();
+    assert_eq!(admitted(later), 20);
+    assert_eq!(admitted(later + Duration::from_secs(1)), 2);
+    for (token, expected) in [(greedy, 429), (other, 200)] {
+        let (status, body) = controller.get_as("/api/v1/tenants", token.as_str()).await;
+        assert_eq!(status, expected, "{body}");
+    }
 }
