@@ -134,8 +134,8 @@ pub fn explain(
         // It accepts no writes until an operator has freed space.
         (text, _) if text.contains(FULL) => {
             return Fault::Away(format!(
-                "etcd {endpoint} is full: run `etcdctl defrag` and `etcdctl alarm disarm` on it, or raise its \
-                 --quota-backend-bytes"
+                "etcd {endpoint} is full: run `etcdctl compact REVISION` with the revision from `etcdctl endpoint status -w \
+                 json`, then `etcdctl defrag` and `etcdctl alarm disarm`; or raise its --quota-backend-bytes"
             ));
         }
         _ => match tls {
