@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use longspan_api::{
-    Controller, Controllers, Group, GroupState, Link, LinkState, Node, NodeState, OverrideKind,
-    RecordingState, Recordings, Role, Room, SigningKey, Spending, Transport, Webhook,
+    Controller, Controllers, Group, GroupState, LimitUsage, Link, LinkState, Node, NodeState,
+    OverrideKind, RecordingState, Recordings, Role, Room, SigningKey, Spending, Transport, Webhook,
 };
 use longspan_command::{
     Context, Format, Outcome, Watch,
@@ -27,6 +27,8 @@ use super::{
 
 /// The packet loss at which streams leave a link. As in the dashboard.
 const LOSS_CRITICAL: f64 = 0.1;
+/// The share of a limit from which it is reported. As in the alert rules.
+const NEAR_LIMIT: f64 = 0.8;
 /// With the summary, this many fit in a terminal of 24 lines.
 const MAX_PROBLEMS: usize = 15;
 
@@ -109,6 +111,7 @@ pub async fn run(options: Options, context: &Context) -> Outcome {
                 status.check_keys(api.read("/keys").await);
                 // Older controllers have none, and only administrators may list them.
                 status.check_webhooks(api.read("/webhooks").await.unwrap_or_default());
+                status.check_limits(api.read("/limits").await.unwrap_or_default());
                 if let Ok(month) = api.read("/tariffs").await {
                     status.check_budgets(month);
                 }
@@ -285,6 +288,24 @@ impl Status {
             if let Some(why) = error {
                 self.report(Severity::Warning, &format!("webhook {id} of {tenant}"), why);
             }
+        }
+    }
+
+    fn check_limits(&mut self, limits: Vec<LimitUsage>) {
+        for usage in limits.iter().filter(|usage| usage.ratio() >= NEAR_LIMIT) {
+            let (severity, state) = match usage.used < usage.limit {
+                true => (Severity::Warning, "near"),
+                false => (Severity::Critical, "at"),
+            };
+            let object = usage
+                .tenant
+                .as_ref()
+                .map_or("backbone".into(), |name| format!("tenant {name}"));
+            let message = format!(
+                "{state} its limit: {} of {} {}",
+                usage.used, usage.limit, usage.name
+            );
+            self.report(severity, &object, message);
         }
     }
 

@@ -18,6 +18,7 @@ mod discovery;
 mod error;
 mod events;
 mod groups;
+mod limits;
 mod links;
 mod nodes;
 mod overrides;
@@ -37,8 +38,8 @@ mod usage;
 mod webhooks;
 
 pub use self::{
-    cdn::*, credentials::*, diagnosis::*, discovery::*, error::*, events::*, groups::*, links::*,
-    nodes::*, overrides::*, page::*, params::*, policies::*, recordings::*, residency::*,
+    cdn::*, credentials::*, diagnosis::*, discovery::*, error::*, events::*, groups::*, limits::*,
+    links::*, nodes::*, overrides::*, page::*, params::*, policies::*, recordings::*, residency::*,
     restreams::*, room_control::*, room_events::*, rooms::*, routes::*, tariffs::*, tenants::*,
     usage::*, webhooks::*,
 };

@@ -43,7 +43,7 @@ pub struct Limits {
     pub member_grace: Duration,
     /// Overrides in force (cordons, drains, costs, prices, pins). Another is refused.
     pub overrides: usize,
-    /// Rooms with a policy. Another is refused.
+    /// Rooms with a policy, per tenant. Another is refused.
     pub policies: usize,
     /// Traces of rooms under way. Another is answered with the route tables' paths only.
     pub traces: usize,
@@ -78,7 +78,7 @@ impl Default for Limits {
             groups: 4_096,
             member_grace: Duration::from_secs(10),
             overrides: 4_096,
-            policies: 4_096,
+            policies: 50_000,
             traces: 64,
             recompute_every: Duration::from_millis(250),
             inline_pairs: 10_000,

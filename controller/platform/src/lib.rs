@@ -21,6 +21,7 @@ pub mod feed;
 pub mod history;
 pub mod jobs;
 pub mod keys;
+mod limits;
 mod loads;
 pub mod messages;
 pub mod metering;

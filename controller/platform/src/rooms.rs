@@ -4,12 +4,16 @@ use std::{sync::Arc, time::Duration};
 
 use longspan_api::{Applied, Permissions};
 use longspan_clock::unix_ms;
-use longspan_core::state::controls::resource::{Control, Restriction, Stop};
+use longspan_core::state::{
+    State,
+    controls::resource::{Control, Restriction, Stop},
+};
 use longspan_proto::{
     control::query::Request,
     ids::{RoomName, Stream},
 };
-use longspan_store::{Author, Collection, Resource, Transaction};
+use longspan_store::{Author, BULK, Collection, Resource, Transaction};
+use tokio::time::sleep;
 
 use crate::{Error, context::Context, secrets::hashed};
 
@@ -20,6 +24,9 @@ pub const STOPPED_FOR: Duration = Duration::from_secs(60);
 
 /// Restricted identities. Those of a room are part of each update that its edges get.
 const MAX_RESTRICTIONS_PER_ROOM: usize = 5_000;
+
+/// How often the use of created rooms is recorded.
+const USE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Stopped streams per room.
 const MAX_STOPPED: usize = 256;
@@ -123,6 +130,7 @@ impl Rooms {
                 control.stopped.clear();
             }
             control.metadata.clone_from(&settings.metadata);
+            control.used_ms = Some(unix_ms());
             control.p2p = settings.p2p;
             control.max_participants = settings.max_participants;
             control.end_when_empty_ms = settings.end_when_empty.map(|time| time.as_millis() as u64);
@@ -220,6 +228,25 @@ impl Rooms {
             Ok(self.restrictions.put(tx, &id, &restriction)?)
         });
         moderated.await
+    }
+
+    /// Keeps the created rooms that are in use from expiring, until it is dropped.
+    pub(crate) async fn record_use(&self) {
+        loop {
+            sleep(USE_INTERVAL).await;
+            let due = self.cx.backbone.inspect(State::rooms_with_use_due).await;
+            for rooms in due.unwrap_or_default().chunks(BULK) {
+                let set =
+                    |control: &mut Control| control.used_ms = control.is_created().then(unix_ms);
+                let recorded = self
+                    .cx
+                    .change(|tx| rooms.iter().try_for_each(|room| self.update(tx, room, set)));
+                if let Err(why) = recorded.await {
+                    tracing::debug!(%why, "cannot record the use of rooms");
+                    break;
+                }
+            }
+        }
     }
 
     /// Changes the control of a room, which need not have been created.

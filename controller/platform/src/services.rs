@@ -103,6 +103,8 @@ impl Services {
             self.members.remove_ephemeral_edges(),
             loads::share(&self.cx),
             self.history.run(),
+            self.report_limits(),
+            self.rooms.record_use(),
             self.participants.count(),
             self.metering.run(),
             self.recordings.apply_retention(),

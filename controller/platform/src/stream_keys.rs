@@ -41,7 +41,7 @@ pub struct Grant {
 impl Resource for Grant {
     const KIND: &str = "stream key";
     const KEYS: &[&str] = &["stream-keys/{}"];
-    const LIMIT: Limit = Limit::total(10_000, "stream keys", "revoke unused ones");
+    const LIMIT: Limit = Limit::shared(10_000, "stream keys", "revoke unused ones");
     type Id = String;
 
     fn tenant(&self, _: &String) -> Option<Tenant> {

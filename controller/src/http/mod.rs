@@ -15,6 +15,7 @@ mod failure;
 mod forward;
 mod input;
 mod keys;
+mod limits;
 mod messages;
 mod nodes;
 mod overrides;
@@ -320,6 +321,7 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
         ]),
         ("activity", all![
             overrides::list_overrides => READ,
+            limits::list_limits => READ,
             audit::list_audit_records => READ,
             events::stream_events => READ,
         ]),

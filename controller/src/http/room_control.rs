@@ -67,6 +67,7 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
             force,
             reason: author.reason.clone(),
             owner: author.owner.clone(),
+            is_with_room: true,
         };
         app.request(|reply| Message::SetPolicy(request, reply))
             .await??;

@@ -174,6 +174,7 @@ pub async fn set_policy(
         force: body.force,
         reason,
         owner,
+        is_with_room: false,
     };
     let policy = app.request(|reply| Message::SetPolicy(request, reply));
     Ok(Json(policy.await??))

@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use longspan_api::LimitUsage;
 use longspan_proto::ids::Tenant;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::sync::watch;
@@ -156,9 +157,11 @@ impl<R: Resource> Collection<R> {
             ))
         };
         let own = reserved.values().filter(|other| other.tenant == tenant);
-        if tenant.is_some() && table.count(tenant.as_ref()) + own.count() >= R::LIMIT.per_tenant {
+        let own = table.count(tenant.as_ref()) + own.count();
+        if tenant.is_some() && own >= R::LIMIT.per_tenant {
             return Err(reached(R::LIMIT.per_tenant, " per tenant"));
-        } else if table.count(None) + reserved.len() >= R::LIMIT.total {
+        } else if table.count(None) + reserved.len() >= R::LIMIT.total && own >= R::LIMIT.guaranteed
+        {
             return Err(reached(R::LIMIT.total, ""));
         }
         let held = Arc::new(());
@@ -182,6 +185,7 @@ pub(crate) trait Kind: Sink {
     fn has_key(&self, key: &str) -> bool;
     /// The number of a tenant's resources that are [in use](Resource::in_use).
     fn in_use(&self, tenant: &Tenant) -> Result<usize, Error>;
+    fn limits(&self) -> Result<Vec<LimitUsage>, Error>;
     fn delete_expired(&self, tx: &mut Transaction, now_ms: u64) -> Result<(), Error>;
     /// Continues after the key `after`. Returns the last key that it has looked at, if there may be more.
     fn remove_owned(
@@ -218,6 +222,18 @@ impl<R: Resource> Kind for Collection<R> {
         let table = self.view()?;
         let owned = table.of_tenant(Some(tenant));
         Ok(owned.filter_map(|(id, value)| value.in_use(id)).count())
+    }
+
+    fn limits(&self) -> Result<Vec<LimitUsage>, Error> {
+        let (table, what) = (self.view()?, R::LIMIT.what);
+        let total = LimitUsage::new(what, None, table.count(None), R::LIMIT.total);
+        let own = table
+            .counts()
+            .map(|(tenant, used)| LimitUsage::new(what, Some(tenant), used, R::LIMIT.per_tenant));
+        Ok(own
+            .chain([total])
+            .filter(|usage| usage.limit < usize::MAX)
+            .collect())
     }
 
     fn delete_expired(&self, tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {

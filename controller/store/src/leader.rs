@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures_util::future::{join_all, join3};
-use longspan_api::Event;
+use longspan_api::{Event, LimitUsage};
 use longspan_proto::ids::Tenant;
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::sleep};
@@ -235,6 +235,19 @@ impl Leader {
         }
         counts.retain(|(_, count)| *count > 0);
         Ok(counts)
+    }
+
+    /// The use of every collection's limits.
+    pub async fn limits(&self) -> Result<Vec<LimitUsage>, Error> {
+        for feed in self.feeds() {
+            feed.reaches(0).await;
+        }
+        let all: Result<Vec<_>, _> = self
+            .cached_kinds()
+            .iter()
+            .map(|kind| kind.limits())
+            .collect();
+        Ok(all?.concat())
     }
 
     /// Removes what a tenant owns in all collections, except the keys in `kept`. It takes several transactions, each

@@ -83,6 +83,8 @@ pub struct Limit {
     pub total: usize,
     /// Of one tenant.
     pub per_tenant: usize,
+    /// What each tenant may have even when others have used up the total.
+    pub guaranteed: usize,
     /// What is counted, in the plural, for the refusal.
     pub what: &'static str,
     /// What the user can do about it.
@@ -99,8 +101,17 @@ impl Limit {
         Limit {
             total,
             per_tenant,
+            guaranteed: 0,
             what,
             advice,
+        }
+    }
+
+    /// The same for what tenants create by themselves: each is guaranteed 1 % of it.
+    pub const fn shared(total: usize, what: &'static str, advice: &'static str) -> Limit {
+        Limit {
+            guaranteed: total / 100,
+            ..Limit::total(total, what, advice)
         }
     }
 

@@ -67,6 +67,14 @@ impl<R: Resource> Table<R> {
         })
     }
 
+    /// The tenants that have resources, each with their number.
+    pub(crate) fn counts(&self) -> impl Iterator<Item = (&Tenant, usize)> {
+        self.indexes.iter().map_while(|(index, ids)| match index {
+            Index::Tenant(tenant) => Some((tenant, ids.len())),
+            Index::Label(_) => None,
+        })
+    }
+
     fn indexed(&self, index: &Index) -> Rows<'_, R> {
         let ids = self.indexes.get(index).into_iter().flatten();
         Box::new(ids.filter_map(|id| Some((id, self.get(id)?))))

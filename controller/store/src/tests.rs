@@ -20,7 +20,7 @@ impl Resource for Note {
     const KEYS: &[&str] = &["notes/{}/{}/note"];
     const LIMIT: Limit = Limit {
         per_tenant: 120,
-        ..Limit::total(130, "notes", "delete some")
+        ..Limit::shared(130, "notes", "delete some")
     };
     type Id = RoomName;
 
@@ -230,4 +230,23 @@ fn a_key_has_one_id() {
     ] {
         assert_eq!(parse(key), None, "{key}");
     }
+}
+
+#[tokio::test]
+async fn a_tenant_gets_its_guaranteed_share_when_others_have_used_up_the_total() {
+    let (world, _data) = World::embedded().await;
+    for n in 0..130 {
+        world
+            .change(room(["a", "b"][n % 2], n), |_| {})
+            .await
+            .unwrap();
+    }
+    assert_eq!(world.change(room("c", 0), |_| {}).await, Ok(()));
+    for tenant in ["a", "c"] {
+        let refused = world.change(room(tenant, 999), |_| {}).await;
+        assert!(matches!(refused, Err(Error::Limit(_))), "{refused:?}");
+    }
+    let limits = world.leader.limits().await.unwrap();
+    let used = Vec::from_iter(limits.iter().map(|usage| (usage.used, usage.limit)));
+    assert_eq!(used, [(65, 120), (65, 120), (1, 120), (131, 130)]);
 }

@@ -74,6 +74,7 @@ impl World {
             owner: "sim".into(),
             since_ms: 0,
             is_orphaned: false,
+            is_with_room: false,
         };
         let put = |key: Key, value| Write::Put {
             key: key.to_string(),

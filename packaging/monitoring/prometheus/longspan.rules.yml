@@ -171,6 +171,15 @@ groups:
           description: For `cache_full`, raise the node's `cache.size_mb`. Otherwise check the links on the path.
           runbook: docs/operator/troubleshooting.md#a-viewer-sees-nothing
 
+      - alert: LongspanLimitNear
+        expr: longspan_limit_usage_ratio >= 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The limit of {{ $labels.limit }} is {{ $value | humanizePercentage }} used
+          description: Run `longspan status`, which names the tenant. At the limit, new ones are refused.
+          runbook: docs/operator/troubleshooting.md#a-limit-is-nearly-reached
+
       - alert: LongspanBudgetAtRisk
         expr: longspan_net_budget_state == 1
         for: 5m

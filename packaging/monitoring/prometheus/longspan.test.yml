@@ -144,6 +144,18 @@ tests:
           - { labels: '{alertname="LongspanRecordingImpaired",instance="c"}', value: 1 }
           - { labels: '{alertname="LongspanSpoolFillingUp",instance="filling"}', value: 1 }
 
+  - name: a limit is reported from 80 %
+    interval: 15s
+    input_series:
+      - { series: 'longspan_leader{instance="c"}', values: '1x40' }
+      - { series: 'longspan_limit_usage_ratio{instance="c",limit="keys"}', values: '0.79x40' }
+      - { series: 'longspan_limit_usage_ratio{instance="c",limit="recordings"}', values: '0.8x40' }
+    promql_expr_test:
+      - expr: 'count by (alertname, limit) (ALERTS{alertstate="firing"})'
+        eval_time: 9m
+        exp_samples:
+          - { labels: '{alertname="LongspanLimitNear",limit="recordings"}', value: 1 }
+
   - name: a budget is reported before tracks leave its net
     interval: 15s
     input_series:

@@ -40,6 +40,20 @@ pub struct CountedRoom {
     pub has_sessions: bool,
 }
 
+/// The entries of a tenant's rooms.
+pub(super) fn of_tenant<'a, T>(
+    all: &'a BTreeMap<RoomName, T>,
+    tenant: &'a Tenant,
+) -> impl Iterator<Item = (&'a RoomName, &'a T)> {
+    // No name sorts before this one.
+    let first = "-".parse().ok().map(|room| RoomName {
+        tenant: tenant.clone(),
+        room,
+    });
+    let rooms = first.into_iter().flat_map(|first| all.range(first..));
+    rooms.take_while(move |(name, _)| name.tenant == *tenant)
+}
+
 impl State {
     /// A resource was written, or deleted.
     pub(super) fn platform_stored(&mut self, now: Now, key: PlatformKey, value: Option<&str>) {
@@ -92,15 +106,7 @@ impl State {
         &'a self,
         tenant: &'a Tenant,
     ) -> impl Iterator<Item = (&'a RoomName, &'a Room)> {
-        // No name sorts before this one.
-        let first = "-".parse().ok().map(|room| RoomName {
-            tenant: tenant.clone(),
-            room,
-        });
-        let rooms = first
-            .into_iter()
-            .flat_map(|first| self.rooms.range(first..));
-        rooms.take_while(move |(name, _)| name.tenant == *tenant)
+        of_tenant(&self.rooms, tenant)
     }
 
     fn quotas(&self, tenant: &Tenant) -> Quotas {
@@ -238,6 +244,14 @@ impl State {
     /// How a room was created or ended; none if it was neither.
     pub fn room_resource(&self, name: &RoomName) -> Option<&resource::Control> {
         self.controls.rooms.get(name)
+    }
+
+    /// The created rooms whose use has to be recorded, so that they do not expire.
+    pub fn rooms_with_use_due(&self) -> Vec<RoomName> {
+        let due = self.controls.rooms.iter().filter(|(name, control)| {
+            control.is_use_due(self.rooms.contains_key(name), self.now.unix_ms)
+        });
+        due.map(|(name, _)| name.clone()).collect()
     }
 
     pub(super) fn room_settings(&self, name: &RoomName) -> RoomSettings {

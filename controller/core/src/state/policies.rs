@@ -10,6 +10,7 @@
 
 mod classes;
 mod defaults;
+mod limits;
 mod removal;
 mod residency;
 mod scope;
@@ -23,7 +24,7 @@ use std::{
 
 use longspan_proto::{
     control::{self, ToNode, to_node},
-    ids::{Generation, NodeId, RoomName},
+    ids::{Generation, NodeId, RoomName, Tenant},
     time::Time,
 };
 use longspan_topology::graph::{self, Country};
@@ -44,12 +45,16 @@ use longspan_store::Error;
 const PUSH_DELAY: Duration = Duration::from_millis(100);
 /// Policies that were reset and are deleted in one sweep. The rest waits for the next.
 const MAX_DELETED: usize = 256;
+/// The policies that a relay accepts.
+const MAX_PER_RELAY: usize = 4_096;
 
 #[derive(Debug, Default)]
 pub(super) struct Policies {
     by_room: BTreeMap<RoomName, resource::Policy>,
     /// Since when policy classes have been unused.
     unused_classes: BTreeMap<u8, Time>,
+    /// The tenant that last added each class, which counts against its share even while it is unused.
+    class_authors: BTreeMap<u8, Tenant>,
     due: Option<Time>,
 }
 
@@ -88,12 +93,8 @@ impl State {
     ) -> Result<resource::Policy, RequestError> {
         self.check_store()?;
         let before = self.policies.by_room.get(&request.room);
-        let limit = self.limits.policies;
-        let all = self.policies.by_room.values();
-        if before.is_none() && all.filter(|policy| !policy.is_orphaned).count() >= limit {
-            return Err(RequestError::Refused(format!(
-                "the limit of {limit} room policies is reached; reset a policy that is no longer needed"
-            )));
+        if before.is_none() {
+            self.check_policy_count(&request.room.tenant)?;
         }
         let (retention, paths) = match request.retention {
             None => Default::default(),
@@ -111,6 +112,9 @@ impl State {
                 (defaults::merge(new, old), paths)
             }
         };
+        if let Some(paths) = &paths {
+            self.check_class_share(&request.room.tenant, paths)?;
+        }
         Ok(resource::Policy {
             version: self.next_policy_version(&request.room),
             retention,
@@ -119,6 +123,7 @@ impl State {
             owner: request.owner.clone(),
             since_ms: now.unix_ms,
             is_orphaned: false,
+            is_with_room: request.is_with_room && before.is_none_or(|before| before.is_with_room),
         })
     }
 
@@ -181,6 +186,9 @@ impl State {
         let paths = policy.paths.as_ref();
         let condition = paths.and_then(|paths| self.class_write_condition(paths.number));
         if let Some(paths) = paths.filter(|_| condition.is_some()) {
+            self.policies
+                .class_authors
+                .insert(paths.number, room.tenant.clone());
             resources.push((
                 Key::Class(paths.number),
                 Some(longspan_store::encode(&paths.class)),
@@ -290,6 +298,15 @@ impl State {
         policy.version.max(Generation::new(self.era, 0))
     }
 
+    /// The rooms in memory that have a policy of their own. Either set can be far larger than the other.
+    fn open_rooms_with_policy(&self) -> Vec<&RoomName> {
+        let (policies, rooms) = (&self.policies.by_room, &self.rooms);
+        match policies.len() < rooms.len() {
+            true => Vec::from_iter(policies.keys().filter(|name| rooms.contains_key(name))),
+            false => Vec::from_iter(rooms.keys().filter(|name| policies.contains_key(name))),
+        }
+    }
+
     /// Sends each relay the policies of rooms in its groups, if they changed since it was last sent them.
     fn push_policies(&mut self) {
         if self.grace.until().is_some() {
@@ -298,10 +315,7 @@ impl State {
             return;
         }
         let mut lists: BTreeMap<NodeId, Vec<control::RoomPolicy>> = BTreeMap::new();
-        // A relay takes only so many, so those that have only their tenant's come last, with orphaned ones.
         let own = &self.policies.by_room;
-        let mut names: Vec<&RoomName> = own.keys().collect();
-        names.sort_by_cached_key(|name| own[*name].is_orphaned);
         let tenants = self
             .controls
             .tenants
@@ -311,7 +325,17 @@ impl State {
         let others = others.filter(|(name, room)| {
             !own.contains_key(*name) && (room.is_used() || self.allowed_countries(name).is_some())
         });
-        for name in names.into_iter().chain(others.map(|(name, _)| name)) {
+        let mut names = self.open_rooms_with_policy();
+        names.extend(others.map(|(name, _)| name));
+        if names.len() > MAX_PER_RELAY {
+            names.sort_by_cached_key(|name| {
+                (
+                    self.allowed_countries(name).is_none(),
+                    !self.rooms[*name].is_used(),
+                )
+            });
+        }
+        for name in names {
             let group = self.rooms.get(name).and_then(|room| room.group);
             let Some((policy, group)) = self.policy_of(name).zip(group) else {
                 continue;
@@ -333,7 +357,7 @@ impl State {
         }
         for node in self.nodes.values_mut().filter(|node| node.is_relay()) {
             let mut policies = lists.remove(&node.info.id).unwrap_or_default();
-            policies.truncate(self.limits.policies);
+            policies.truncate(MAX_PER_RELAY);
             let policies = control::Policies { policies };
             if let Some(conn) = node.conn.filter(|_| node.policies_sent != policies) {
                 node.policies_sent = policies.clone();
@@ -354,7 +378,7 @@ impl State {
         }
     }
 
-    /// Deletes policies that were reset, once the reset is in effect, and orphaned ones whose rooms are gone.
+    /// Deletes policies that were reset, once the reset is in effect, and orphaned or obsolete ones whose rooms are gone.
     pub(super) fn delete_reset_policies(&mut self) {
         let reset = self.policies.by_room.iter().filter(|(name, policy)| {
             let group = self.rooms.get(*name).and_then(|room| room.group);
@@ -362,7 +386,7 @@ impl State {
             let is_done = || matches!(state(), Ok(PolicyState::InEffect | PolicyState::NotOpen));
             match group {
                 Some(_) => policy.is_reset() && is_done(),
-                None => policy.is_reset() || policy.is_orphaned,
+                None => policy.is_reset() || policy.is_orphaned || self.is_obsolete(name, policy),
             }
         });
         let names: Vec<RoomName> = reset

@@ -202,6 +202,9 @@ pub struct Policy {
     /// Its tenant was removed. It only confines the room's log, and is deleted with the room.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_orphaned: bool,
+    /// It came with the creation of its room, and may be deleted after the room's end.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_with_room: bool,
 }
 
 /// Which paths tracks may take: a policy class and its number.

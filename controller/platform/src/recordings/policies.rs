@@ -24,7 +24,7 @@ pub type Scope = (Tenant, Option<Room>);
 impl Resource for Policy {
     const KIND: &str = "recording policy";
     const KEYS: &[&str] = &["recordings/policies/{}//", "recordings/policies/{}/{}/"];
-    const LIMIT: Limit = Limit::total(100_000, "recording policies", "reset unused ones");
+    const LIMIT: Limit = Limit::shared(100_000, "recording policies", "reset unused ones");
     type Id = Scope;
 
     fn tenant(&self, (tenant, _): &Scope) -> Option<Tenant> {

@@ -54,7 +54,7 @@ impl Resource for Recording {
     const KIND: &str = "recording";
     const KEYS: &[&str] = &["recordings/all/{}"];
     /// The leader keeps them in memory, about 1 kB each.
-    const LIMIT: Limit = Limit::total(500_000, "recordings", "delete old ones");
+    const LIMIT: Limit = Limit::shared(500_000, "recordings", "delete old ones");
     type Id = String;
 
     fn tenant(&self, _: &String) -> Option<Tenant> {

@@ -47,7 +47,7 @@ impl Resource for Restream {
     /// The leader looks at each one several times a second.
     const LIMIT: Limit = Limit {
         per_tenant: 1_000,
-        ..Limit::total(10_000, "restream destinations", "remove unused ones")
+        ..Limit::shared(10_000, "restream destinations", "remove unused ones")
     };
     /// In the order of creation.
     type Id = String;

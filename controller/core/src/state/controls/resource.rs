@@ -15,6 +15,9 @@ const REMOVAL_MS: u64 = 30 * DAY_MS;
 /// How long permissions last if their room is not ended before: longer than any class.
 const PERMISSIONS_MS: u64 = DAY_MS;
 
+/// How long a created room lasts without use: longer than a summer holiday.
+const UNUSED_MS: u64 = 180 * DAY_MS;
+
 /// A tenant. The tenant `default` exists without one of these.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Tenant {
@@ -41,6 +44,9 @@ pub struct Control {
     pub created_ms: u64,
     /// When somebody first joined after that. Only recorded with `end_when_empty_ms`.
     pub started_ms: u64,
+    /// When it was last created or used, to within a day. None: not recorded yet, and it does not expire.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub used_ms: Option<u64>,
     /// When it was ended last.
     pub ended_ms: u64,
     /// It refuses participants until then.
@@ -76,6 +82,14 @@ impl Control {
         self.created_ms > self.ended_ms
     }
 
+    /// Whether `used_ms` has to be set now. `is_open`: the room has been in use within the last hour.
+    pub fn is_use_due(&self, is_open: bool, now_ms: u64) -> bool {
+        self.is_created()
+            && self
+                .used_ms
+                .is_none_or(|used_ms| is_open && used_ms + DAY_MS < now_ms)
+    }
+
     /// Whether it refuses participants.
     pub fn is_closed(&self, now_ms: u64) -> bool {
         now_ms < self.closed_until_ms
@@ -97,7 +111,12 @@ impl Resource for Control {
     fn has_expired(&self, now_ms: u64) -> bool {
         let stops = self.stopped.values().map(|stop| stop.until_ms);
         let last = stops.fold(self.ended_ms.max(self.closed_until_ms), u64::max);
-        !self.is_created() && self.recording.is_none() && last + PERMISSIONS_MS < now_ms
+        let is_abandoned = self
+            .used_ms
+            .is_some_and(|used_ms| used_ms + UNUSED_MS < now_ms);
+        (!self.is_created() || is_abandoned)
+            && self.recording.is_none()
+            && last + PERMISSIONS_MS < now_ms
     }
 }
 
@@ -184,6 +203,22 @@ mod tests {
         assert_eq!(after(30), Some(banned.clone()));
         assert_eq!(after(31).map(|it| it.removed_ms), Some(0));
         assert_eq!(after(40), None);
+    }
+
+    #[test]
+    fn a_created_room_expires_180_days_after_its_last_use() {
+        let mut room = Control {
+            created_ms: 1,
+            ..Control::default()
+        };
+        assert!(
+            room.is_use_due(false, DAY_MS),
+            "a room of an earlier release"
+        );
+        room.used_ms = Some(10 * DAY_MS);
+        assert!(!room.is_use_due(true, 11 * DAY_MS) && !room.is_use_due(false, 12 * DAY_MS));
+        assert!(room.is_use_due(true, 12 * DAY_MS));
+        assert!(!room.has_expired(190 * DAY_MS) && room.has_expired(191 * DAY_MS));
     }
 
     #[test]

@@ -131,6 +131,8 @@ pub struct PolicyRequest {
     pub paths: PathPolicyChange,
     /// Also a residency that no relay satisfies now.
     pub force: bool,
+    /// It is part of the room's creation.
+    pub is_with_room: bool,
     /// The operator's reason.
     pub reason: String,
     /// Who requests it.

@@ -51,6 +51,7 @@ impl State {
     pub(in crate::state) fn class_deleted(&mut self, now: Now, number: u8) {
         if !self.classes_in_use().contains(&number) {
             self.policies.unused_classes.remove(&number);
+            self.policies.class_authors.remove(&number);
             self.router.remove_class(now.time, number);
         }
     }

@@ -18,7 +18,7 @@ pub(super) fn merge(new: Retention, old: Retention) -> Retention {
 }
 
 impl State {
-    fn default_policy(&self, tenant: &Tenant) -> Option<&Policy> {
+    pub(super) fn default_policy(&self, tenant: &Tenant) -> Option<&Policy> {
         self.controls.tenants.get(tenant)?.policy.as_ref()
     }
 
@@ -64,6 +64,7 @@ impl State {
             owner: request.owner.clone(),
             since_ms: self.now.unix_ms,
             is_orphaned: false,
+            is_with_room: false,
         };
         Ok((policy, condition))
     }

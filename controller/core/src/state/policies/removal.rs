@@ -50,6 +50,7 @@ impl State {
             version: self.next_policy_version(name),
             retention: Retention::default(),
             is_orphaned: paths.is_some(),
+            is_with_room: false,
             paths,
             reason: "its tenant was removed".to_owned(),
             owner: String::new(),

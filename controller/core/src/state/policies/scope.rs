@@ -133,7 +133,10 @@ impl State {
         let tenants = self.controls.tenants.iter();
         let tenants = tenants.filter(|(_, it)| it.policy.is_some());
         let inherited = tenants.flat_map(|(tenant, _)| self.rooms_of(tenant));
-        let names = (self.policies.by_room.keys()).chain(inherited.map(|(name, _)| name));
+        let names = self
+            .open_rooms_with_policy()
+            .into_iter()
+            .chain(inherited.map(|(name, _)| name));
         let is_outside = |name: &&RoomName| {
             let countries = self.allowed_countries(name);
             countries.is_some_and(|countries| !self.is_log_within(name, &countries))

@@ -14,9 +14,8 @@ pub fn within(countries: &[&[u8; 2]]) -> PathPolicyChange {
     }
 }
 
-fn start_request(world: &mut World, at: usize, name: &str, paths: PathPolicyChange) -> RequestId {
-    let id = world.next_id();
-    let request = PolicyRequest {
+fn policy_request(name: &str, paths: PathPolicyChange) -> PolicyRequest {
+    PolicyRequest {
         room: room(name),
         retention: Some(Retention::default()),
         paths,
@@ -24,7 +23,13 @@ fn start_request(world: &mut World, at: usize, name: &str, paths: PathPolicyChan
         force: true,
         reason: "the law".into(),
         owner: "ann".into(),
-    };
+        is_with_room: false,
+    }
+}
+
+fn start_request(world: &mut World, at: usize, name: &str, paths: PathPolicyChange) -> RequestId {
+    let id = world.next_id();
+    let request = policy_request(name, paths);
     world.input(at, Input::SetPolicy(id, request));
     id
 }
@@ -167,4 +172,44 @@ fn unused_classes_are_reclaimed_and_used_ones_keep_their_numbers() {
     assert_eq!(class(request(&mut world, 0, "other", nth(63)).unwrap()), 2);
     let next = world.elect();
     assert_eq!(numbers(&world.controllers[next].state), [0, 1, 2, 10, 63]);
+}
+
+#[test]
+fn on_a_large_backbone_only_the_modes_of_finished_classes_are_deleted() {
+    let (mut world, relays, edge, _) = led_groups();
+    let lecture = PathPolicyChange {
+        mode: Some(Mode::Lecture),
+        ..PathPolicyChange::default()
+    };
+    request(&mut world, 0, "by-operator", lecture.clone()).unwrap();
+    let create = |world: &mut World, name: &str, paths: &PathPolicyChange, messages| {
+        let request = PolicyRequest {
+            retention: Some(Retention {
+                messages,
+                ..Retention::default()
+            }),
+            is_with_room: true,
+            ..policy_request(name, paths.clone())
+        };
+        let id = world.next_id();
+        world.input(0, Input::SetPolicy(id, request));
+        world.settle();
+    };
+    create(&mut world, "brief", &lecture, Some(1));
+    create(&mut world, "confined", &within(&[b"CN"]), None);
+    // The room `class` is in use.
+    for name in ["by-operator", "class", "finished"] {
+        create(&mut world, name, &lecture, None);
+    }
+    let kept = |world: &mut World| {
+        world.advance_with_heartbeats(&[relays[0], relays[1], relays[2], edge], 130);
+        let names = ["brief", "by-operator", "class", "confined", "finished"];
+        names.map(|name| world.state().requested_policy(&room(name)).is_some())
+    };
+    assert_eq!(kept(&mut world), [true; 5]);
+    for n in 0..4_200 {
+        create(&mut world, &format!("later-{n}"), &lecture, None);
+    }
+    assert_eq!(world.state().view_policies(None).len(), 4_205);
+    assert_eq!(kept(&mut world), [true, true, true, true, false]);
 }

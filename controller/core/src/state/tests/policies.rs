@@ -34,6 +34,7 @@ fn request_at(
         force: false,
         reason: "exams".into(),
         owner: "ann".into(),
+        is_with_room: false,
     };
     world.input(index, Input::SetPolicy(id, request));
     world.settle();

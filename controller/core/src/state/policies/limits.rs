@@ -1,0 +1,110 @@
+//! What keeps one tenant, or a year of classes, from using up policies and policy classes (docs/operator/limits.md).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use longspan_api::LimitUsage;
+use longspan_proto::ids::{RoomName, Tenant};
+use longspan_topology::policy::MAX_CLASSES;
+
+use super::super::{
+    RequestError, State,
+    controls::of_tenant,
+    resource::{PathPolicy, Policy, Retention},
+};
+
+/// Once half of the classes are taken, a tenant with this many gets no new one.
+const CLASS_SHARE: usize = 4;
+
+/// No policy is deleted up to this number, so that a weekly class keeps its mode on all but large backbones.
+const ALWAYS_KEPT: usize = 4_096;
+/// A policy is stored before its room, so a new one is never obsolete. In ms.
+const MIN_AGE_MS: u64 = 60_000;
+
+impl State {
+    /// Refuses a further policy of a tenant that is at its limit.
+    pub(super) fn check_policy_count(&self, tenant: &Tenant) -> Result<(), RequestError> {
+        let (all, limit) = (&self.policies.by_room, self.limits.policies);
+        if all.len() < limit || of_tenant(all, tenant).count() < limit {
+            return Ok(());
+        }
+        Err(RequestError::Refused(format!(
+            "the limit of {limit} room policies per tenant is reached; reset a policy that is no longer needed"
+        )))
+    }
+
+    /// Refuses a new class that other tenants may need. Those without countries are few, and of use to all.
+    pub(super) fn check_class_share(
+        &self,
+        tenant: &Tenant,
+        paths: &PathPolicy,
+    ) -> Result<(), RequestError> {
+        let classes = self.router.classes();
+        if classes.get(paths.number).is_some()
+            || paths.class.residency.is_empty()
+            || classes.iter().count() < MAX_CLASSES / 2
+            || self.controls.tenants.keys().all(|other| other == tenant)
+        {
+            return Ok(());
+        }
+        let used = of_tenant(&self.policies.by_room, tenant)
+            .filter_map(|(_, policy)| Some(policy.paths.as_ref()?.number));
+        let added = self
+            .policies
+            .class_authors
+            .iter()
+            .filter(|(_, author)| *author == tenant);
+        let own = BTreeSet::from_iter(used.chain(added.map(|(number, _)| *number))).len();
+        if own < CLASS_SHARE {
+            return Ok(());
+        }
+        Err(RequestError::Refused(format!(
+            "tenant {tenant} has {own} combinations of mode and countries, and the remaining ones are reserved for \
+             tenants with fewer than {CLASS_SHARE}; use the mode and countries of another policy"
+        )))
+    }
+
+    /// Whether its room is over, and deleting it would widen no residency and extend no retention.
+    pub(super) fn is_obsolete(&self, name: &RoomName, policy: &Policy) -> bool {
+        let residency = |policy: &Policy| {
+            let paths = policy
+                .paths
+                .as_ref()
+                .filter(|paths| !paths.class.residency.is_empty());
+            paths.map(|paths| (paths.class.residency.clone(), paths.scope))
+        };
+        policy.is_with_room
+            && self.policies.by_room.len() > ALWAYS_KEPT
+            && policy.since_ms + MIN_AGE_MS < self.now.unix_ms
+            && self.room_resource(name).is_none()
+            && !self.rooms.contains_key(name)
+            && policy.retention == Retention::default()
+            && residency(policy) == self.default_policy(&name.tenant).and_then(residency)
+    }
+
+    /// The use of the limits on policies and classes.
+    pub(in crate::state) fn policy_limits(&self) -> Vec<LimitUsage> {
+        let mut counts = BTreeMap::<&str, usize>::new();
+        for name in self.policies.by_room.keys() {
+            *counts.entry(&name.tenant).or_default() += 1;
+        }
+        let own = |(tenant, used)| {
+            LimitUsage::new("room policies", Some(tenant), used, self.limits.policies)
+        };
+        let classes = self.router.classes().iter().count();
+        let sent = self
+            .nodes
+            .values()
+            .map(|node| node.policies_sent.policies.len())
+            .max();
+        let shared = [
+            LimitUsage::new("policy classes", None, classes, MAX_CLASSES),
+            LimitUsage::new(
+                "policies per relay",
+                None,
+                sent.unwrap_or(0),
+                super::MAX_PER_RELAY,
+            ),
+        ];
+        counts.into_iter().map(own).chain(shared).collect()
+    }
+}
