@@ -19,8 +19,8 @@ const MAX_GAP: i64 = 500_000;
 /// How far timestamps may be behind the audio that came before, in µs. Beyond it the audio begins anew.
 const MAX_OVERLAP: i64 = 100_000;
 
-/// Over about so many packets the source's bitrate is averaged.
-const RATE_PACKETS: u64 = 16;
+/// Over about so many packets the source's bitrate is averaged: 10 s. That of speech doubles within a sentence.
+const RATE_PACKETS: u64 = 512;
 
 /// Converts one track. The result has the timestamps of the source: it never drifts from it, and its packets are
 /// exactly as far apart as they are long.
@@ -33,6 +33,8 @@ pub struct Converter {
     /// The source's average bit/s, and the highest so far: silence must not lower the quality of the next word.
     bitrate: u64,
     peak_bitrate: u64,
+    /// The packets in the average.
+    averaged: u64,
     converted: VecDeque<Sample>,
 }
 
@@ -46,6 +48,7 @@ impl Converter {
             section: None,
             bitrate: 0,
             peak_bitrate: 0,
+            averaged: 0,
             converted: VecDeque::new(),
         }
     }
@@ -86,8 +89,11 @@ impl Converter {
             return;
         }
         let bitrate = sample.data.len() as u64 * 8 * u64::from(pcm.rate) / pcm.frames() as u64;
-        self.bitrate = (self.bitrate * (RATE_PACKETS - 1) + bitrate) / RATE_PACKETS;
-        self.peak_bitrate = self.peak_bitrate.max(self.bitrate);
+        self.averaged = RATE_PACKETS.min(self.averaged + 1);
+        self.bitrate = (self.bitrate * (self.averaged - 1) + bitrate) / self.averaged;
+        if self.averaged < RATE_PACKETS || self.bitrate > self.peak_bitrate {
+            self.peak_bitrate = self.bitrate;
+        }
         if self.section.is_none() {
             self.section = Section::new(sample.timestamp, pcm.rate, self.to);
         }

@@ -116,6 +116,28 @@ fn opus_follows_the_bitrate_of_the_source() {
 }
 
 #[test]
+fn a_burst_does_not_raise_the_bitrate_of_opus() {
+    let noise =
+        Vec::from_iter((0..48_000 * 2 * 6).map(|n: u64| (n * n % 7_919) as f32 / 20_000.0 - 0.2));
+    let [mut source, burst] = [32_000, 128_000].map(|bitrate_bps| {
+        let config = AacEncoderConfig {
+            bitrate_bps,
+            ..AacEncoderConfig::default()
+        };
+        aac_with(config, &noise, 48_000, 2)
+    });
+    source[100..120].clone_from_slice(&burst[100..120]);
+    let converted = convert(AudioCodec::Opus, &source);
+    let last_second: usize = converted
+        .iter()
+        .rev()
+        .take(50)
+        .map(|sample| sample.data.len() * 8)
+        .sum();
+    assert!(last_second < 40_000, "{last_second}");
+}
+
+#[test]
 fn a_tone_keeps_its_pitch_its_loudness_and_its_time() {
     let sources = [
         (
