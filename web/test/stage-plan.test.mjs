@@ -70,3 +70,9 @@ test("tiles are as large as they fit", () => {
   assert.equal(tileWidth(12, 1600, 675, 0), 400);
   assert.equal(tileWidth(2, 1606, 450, 6), 800);
 });
+
+test("a screen and a programme displace none of twelve speakers", () => {
+  const members = Array.from({ length: MAX_TILES }, (_, i) => `m${i}`);
+  const all = ["m0-screen", "lesson", ...members];
+  assert.deepEqual(streams(plan({ streams: all, stage: on(...members) })), all);
+});

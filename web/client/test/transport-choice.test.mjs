@@ -68,3 +68,13 @@ test("one that shows nothing any more goes on, with the next one beside it", () 
   choice.show(12_000, "mp4");
   assert.deepEqual(choice.running, ["mp4"]);
 });
+
+test("no second transport starts at once beside one that lacks bandwidth", () => {
+  const choice = new TransportChoice();
+  choice.want(0, ["webrtc", "mp4"]);
+  choice.restart(2_000, "webrtc", true);
+  choice.decide(2_000 + 2 * PATIENCE.webrtc - 1);
+  assert.deepEqual(choice.running, ["webrtc"]);
+  choice.decide(choice.due());
+  assert.deepEqual(choice.running, ["webrtc", "mp4"]);
+});

@@ -4,7 +4,7 @@ import type { Transport } from "../../client/src/index";
 import { screenOf, streamOf, type Stage } from "../../client/src/classroom";
 import { isOfGroup, screenIn, streamIn } from "./breakout";
 
-/** Most pictures at once. */
+/** The most speakers at once. Screens and the programme come on top, up to the same number. */
 export const MAX_TILES = 12;
 /** Most pictures over HTTP/1.1 at once: browsers hold six connections to a host, and the page needs two. */
 const MAX_OVER_HTTP = 4;
@@ -59,6 +59,7 @@ export function tilesOf({ streams, notForWebrtc, group, stage, programme, isHere
     if (streams.includes(screenIn(member, group))) tiles.push({ stream: screenIn(member, group), member, name: name ?? nameOf(member), isScreen: true, isLive: true, isMine: me.includes(member) });
   }
   if (shown !== undefined) tiles.push({ stream: shown, member: null, name: nameOf(shown), isScreen: false, isLive: true, isMine: false });
+  const limit = MAX_TILES + Math.min(tiles.length, MAX_TILES);
   for (const { member, stage: { name } } of stage) {
     const isLive = streams.includes(streamIn(member, group));
     // Who was called and has left takes no place.
@@ -66,7 +67,7 @@ export function tilesOf({ streams, notForWebrtc, group, stage, programme, isHere
   }
   // Who is called hears the question in time, before the camera is on.
   const best = isPublishing || group > 0 || stage.some(({ member }) => me.includes(member)) ? "webrtc" : audience;
-  return tiles.slice(0, MAX_TILES).map((tile, i) => {
+  return tiles.slice(0, limit).map((tile, i) => {
     const transports = transportsOf(i, best, isMultiplexed);
     const isDelayed = transports[0] === "webrtc" && notForWebrtc.includes(tile.stream);
     return { ...tile, isDelayed, transports: isDelayed ? ["mp4", "hls"] : transports };

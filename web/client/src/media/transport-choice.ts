@@ -48,6 +48,12 @@ export class TransportChoice {
     this.decide(now);
   }
 
+  /** It has connected, so its patience starts again. That doubles if it lacks bandwidth, which a second transport would take. */
+  restart(now: number, transport: Transport, isStarved: boolean): void {
+    const patience = this.patience(transport);
+    if (now < (this.since.get(transport) ?? -Infinity) + patience) this.since.set(transport, isStarved ? now + patience : now);
+  }
+
   /** It cannot play the stream, or nothing gets through. `forGood`: asking again is useless. */
   fail(now: number, transport: Transport, forGood: boolean): void {
     this.since.delete(transport);

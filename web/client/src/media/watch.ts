@@ -426,7 +426,10 @@ export class Viewer extends Emitter<WatchEvent> {
         screen.show((video) => new StreamPlayback(video, link.received, () => link.close()));
         if (link.edge) this.moved("webrtc", link.edge, why);
       },
-      paused: (isPaused) => this.starve("webrtc", isPaused),
+      paused: (isPaused) => {
+        this.choice.restart(performance.now(), "webrtc", isPaused);
+        this.starve("webrtc", isPaused);
+      },
       // The screen closes it when the next picture is there.
       retire: () => {},
       tell: (phase, _, error) => {
