@@ -9,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use longspan_media::Kind;
 use str0m::{
     Candidate, Event, IceConnectionState, Input, Output, Rtc,
     bwe::BweKind,
@@ -38,6 +39,10 @@ use crate::frame::RtcFrame;
 
 /// How long a client may be gone: a phone changes from Wi-Fi to mobile data, or drives through a tunnel.
 const ABSENCE: Duration = Duration::from_secs(20);
+
+/// A client that has sent nothing for this long gets no video, which would fill the link of its next session. Consent
+/// checks and receiver reports are at most 7.5 s apart.
+const SILENCE: Duration = Duration::from_secs(8);
 
 /// How long a session may have no stream. It counts against no limit meanwhile.
 const EMPTY: Duration = Duration::from_secs(15);
@@ -75,6 +80,8 @@ pub(super) struct Session {
     measurement: Measurement,
     /// The round trip and the packet loss in the newest receiver report.
     report: Option<(Duration, f32)>,
+    /// When the client last sent anything.
+    heard: Instant,
     /// The addresses that the client was told, the first one best.
     candidates: Vec<Candidate>,
     /// The client's TCP connections, by its addresses.
@@ -108,6 +115,7 @@ impl Session {
             requests: VecDeque::new(),
             measurement: Measurement::default(),
             report: None,
+            heard: now,
             candidates,
             tcp: Vec::new(),
             arrivals: Vec::new(),
@@ -208,6 +216,7 @@ impl Session {
         };
         let input = Input::Receive(now, received);
         if self.rtc.accepts(&input) {
+            self.heard = now;
             // ICE gives up on a client without consent checks, such as GStreamer. Its media shows that it is there.
             if self.has_connected && self.absent_until.is_some() && !routes::is_stun(bytes) {
                 self.absent_until = Some(now + ABSENCE);
@@ -246,7 +255,8 @@ impl Session {
         outbox: &mut Outbox,
     ) {
         let player = self.downlink.players.get_mut(&id);
-        let Some(player) = player.filter(|_| self.has_connected) else {
+        let is_wanted = frame.kind == Kind::Audio || now < self.heard + SILENCE;
+        let Some(player) = player.filter(|_| self.has_connected && is_wanted) else {
             return;
         };
         if player.observe(frame, now) {

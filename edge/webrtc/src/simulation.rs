@@ -49,6 +49,7 @@ struct Link {
     delay: Duration,
     random: StdRng,
     busy_until: Instant,
+    is_uplink_cut: bool,
     /// To the client, and from it.
     in_flight: [VecDeque<(Instant, Vec<u8>)>; 2],
 }
@@ -63,6 +64,8 @@ impl Link {
             let micros = (datagram.len() + HEADERS) as u64 * 8_000_000 / self.bitrate;
             self.busy_until = self.busy_until.max(now) + Duration::from_micros(micros);
             leaves = self.busy_until;
+        } else if self.is_uplink_cut {
+            return;
         }
         if !self.random.random_bool(self.loss) {
             self.in_flight[usize::from(is_up)].push_back((leaves + self.delay, datagram.to_vec()));
@@ -141,6 +144,7 @@ impl Class {
             delay: Duration::from_millis(rtt_ms / 2),
             random: StdRng::seed_from_u64(1),
             busy_until: now,
+            is_uplink_cut: false,
             in_flight: Default::default(),
         };
         let mut class = Class {
@@ -421,4 +425,16 @@ fn twelve_speakers_and_a_screen_share_1500_kbit_per_second() {
         received.audio >= 0.98 && received.video[12].0 >= 0.01,
         "{received:?}"
     );
+}
+
+#[test]
+fn a_silent_client_gets_no_video_until_it_is_back() {
+    let mut class = Class::of(BROWSER, 60);
+    class.run(3);
+    class.link.is_uplink_cut = true;
+    class.run(9);
+    assert_eq!(class.run(1).video[0].0, 0.0);
+    class.link.is_uplink_cut = false;
+    class.run(12);
+    assert!(class.run(4).video[0].0 >= 0.9);
 }
