@@ -46,6 +46,8 @@ const CALM: Duration = Duration::from_secs(10);
 /// While video is withheld, the estimator is restarted this often. It then probes at once, which it does not do by
 /// itself after packet loss.
 const PROBE_INTERVAL: Duration = Duration::from_secs(4);
+/// The same while the link is nearly full, when each probe costs some audio.
+const CROWDED_PROBE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// With this much random loss the estimate stays below 2 Mbit/s on any link, so only a trial shows what fits.
 const UNRELIABLE_LOSS: f32 = 0.08;
@@ -168,8 +170,9 @@ impl Congestion {
         self.random_loss
     }
 
-    /// Takes whether anything is withheld because of the limit. Returns whether to restart the estimator.
-    pub(crate) fn review(&mut self, now: Instant, is_withholding: bool) -> bool {
+    /// Takes whether anything is withheld because of the limit, and whether many speakers and some video fill the link.
+    /// Returns whether to restart the estimator.
+    pub(crate) fn review(&mut self, now: Instant, is_withholding: bool, is_crowded: bool) -> bool {
         let Some(limit) = &mut self.limit else {
             return false;
         };
@@ -183,10 +186,15 @@ impl Congestion {
             self.limit = None;
             return false;
         }
+        let interval = if is_crowded {
+            CROWDED_PROBE_INTERVAL
+        } else {
+            PROBE_INTERVAL
+        };
         let probes = (limit.is_astray && now >= limit.probed + WINDOW)
             || (is_withholding
                 && !is_coarse
-                && now >= limit.probed.max(limit.congested) + PROBE_INTERVAL);
+                && now >= limit.probed.max(limit.congested) + interval);
         if probes {
             (limit.probed, limit.is_astray) = (now, false);
         }

@@ -12,6 +12,7 @@ use crate::{
     budget::{Demand, PAUSED, allocate},
     congestion::Congestion,
     notices::StreamId,
+    pacer::Pacer,
     player::Player,
 };
 
@@ -21,11 +22,21 @@ const REVIEW: Duration = Duration::from_millis(200);
 /// The headers of 50 audio packets a second, in bit/s: IP, UDP, RTP and the tag of SRTP. Estimates count only payloads.
 const AUDIO_HEADERS: u64 = 27_000;
 
+/// From this many audio tracks on, their headers call for the [`Pacer`].
+const MANY_SPEAKERS: usize = 4;
+
+/// The packet loss that probes cause beside many speakers. Copies of all their audio would displace the screen.
+const PROBE_LOSS: f32 = 0.02;
+
+/// The pacer's lowest bit/s, at which a screen's key frames still arrive.
+const MIN_PACE: u64 = 50_000;
+
 /// See the [module](self).
 #[derive(Default)]
 pub(crate) struct Downlink {
     pub(crate) players: BTreeMap<StreamId, Player>,
     pub(crate) congestion: Congestion,
+    pub(crate) pacer: Pacer,
     /// The smoothed estimate, in bit/s.
     pub(crate) estimate: Option<u64>,
     reviewed: Option<Instant>,
@@ -56,13 +67,18 @@ impl Downlink {
             };
             audio.iter().map(cost).sum()
         };
-        let wanted_copies = copies_for(self.congestion.random_loss());
+        let has_many = limit.is_some() && audio.len() >= MANY_SPEAKERS;
+        let own_loss = if has_many { PROBE_LOSS } else { 0.0 };
+        let wanted_copies = copies_for(self.congestion.random_loss() - own_loss);
         let fits = |copies: &usize| limit.is_none_or(|limit| audio_cost(*copies) <= limit);
         let copies = (1..=wanted_copies).rfind(fits).unwrap_or(0);
 
         let players = self.players.values();
         let demands: Vec<Demand> = players.map(|player| player.demand(now)).collect();
         let for_video = available.saturating_sub(audio_cost(copies));
+        // The limit errs by about a tenth.
+        let pace = limit.map(|limit| for_video.saturating_sub(limit / 10).max(MIN_PACE));
+        self.pacer.bitrate = pace.filter(|_| has_many);
         let layers = allocate(for_video, limit.is_some(), &demands);
         for (player, layer) in self.players.values_mut().zip(&layers) {
             player.allot(now, copies, *layer, self.congestion.pace());
@@ -73,7 +89,11 @@ impl Downlink {
 
         let is_withheld = |(demand, layer): (&Demand, &usize)| *layer > demand.best();
         let is_withholding = copies < wanted_copies || demands.iter().zip(&layers).any(is_withheld);
-        if self.congestion.review(now, is_withholding) {
+        let is_playing = |(demand, layer): (&Demand, &usize)| {
+            *layer != PAUSED && demand.ladder.bitrate(*layer) > 0
+        };
+        let is_crowded = has_many && demands.iter().zip(&layers).any(is_playing);
+        if self.congestion.review(now, is_withholding, is_crowded) {
             rtc.bwe().reset(Bitrate::from(available));
         }
         let videos = demands.iter().filter(|demand| demand.best() != PAUSED);

@@ -29,6 +29,7 @@ mod measurement;
 mod notices;
 mod offer;
 mod outbox;
+mod pacer;
 mod packetizer;
 mod playable;
 mod player;

@@ -15,6 +15,7 @@ use crate::{
     frame::{Ladder, RtcFrame},
     layer_choice::LayerChoice,
     offer::Lines,
+    pacer::Pacer,
     sequences::Sequences,
 };
 
@@ -30,6 +31,8 @@ const IDLE: Duration = Duration::from_secs(3);
 
 /// Video that has waited or would wait this long for its turn is dropped up to the next key frame.
 const MAX_QUEUED: Duration = Duration::from_millis(700);
+/// The same for a screen, whose key frames can take longer than that.
+const MAX_QUEUED_SCREEN: Duration = Duration::from_secs(2);
 
 /// A layer without a frame for this long has been stopped, in µs.
 const SILENT: u64 = 700_000;
@@ -215,6 +218,7 @@ impl Player {
         &mut self,
         rtc: &mut Rtc,
         sequences: &mut Sequences,
+        pacer: &mut Pacer,
         frame: &RtcFrame,
         now: Instant,
     ) {
@@ -237,7 +241,7 @@ impl Player {
                     .map(|pace| queue.byte_size() as u64 * 8_000 / pace.max(1));
                 Some(waited.max(Duration::from_millis(millis.unwrap_or(0))))
             });
-            let Some(next) = self.advance(frame, queued) else {
+            let Some(next) = self.advance(frame, queued.max(pacer.delay())) else {
                 return;
             };
             time = next;
@@ -255,9 +259,14 @@ impl Player {
                 ))
             });
             let (pt, payload) = red.unwrap_or_else(|| (line.pt, payload.clone()));
+            let size = payload.len();
             let packet = RtpWrite::new(pt, number, units, frame.at, payload);
             let is_last = count == frame.payloads.len();
-            stream.write_rtp(packet.marker(is_video && is_last).nackable(is_video));
+            let packet = packet.marker(is_video && is_last).nackable(is_video);
+            match is_video && pacer.is_active() {
+                true => pacer.push(line.mid, packet, size),
+                false => stream.write_rtp(packet),
+            }
         }
     }
 
@@ -274,9 +283,14 @@ impl Player {
     /// wait.
     fn advance(&mut self, frame: &RtcFrame, queued: Option<Duration>) -> Option<u64> {
         let wanted = self.layers().wanted.max(self.ladder.largest);
+        let max_queued = if self.view.is_screen {
+            MAX_QUEUED_SCREEN
+        } else {
+            MAX_QUEUED
+        };
         let is_withheld = wanted == PAUSED
             || (self.sends_stills() && (!frame.key || queued.is_some()))
-            || (self.pace.is_some() && queued.is_some_and(|queued| queued > MAX_QUEUED))
+            || (self.pace.is_some() && queued.is_some_and(|queued| queued > max_queued))
             // On a congested connection a larger layer does not bridge the time until the wanted one's key frame.
             || (self.pace.is_some() && self.ladder.bitrate(frame.layer) > self.ladder.bitrate(wanted) * 3 / 2);
         if is_withheld {

@@ -266,8 +266,15 @@ impl Session {
             self.request_layers();
         }
         if let Some(player) = self.downlink.players.get_mut(&id) {
-            player.write(&mut self.rtc, &mut self.sequences, frame, now);
+            player.write(
+                &mut self.rtc,
+                &mut self.sequences,
+                &mut self.downlink.pacer,
+                frame,
+                now,
+            );
         }
+        self.downlink.pacer.release(&mut self.rtc, now);
         // str0m takes new packets at a timeout.
         self.handle_timeout(now, outbox);
     }
