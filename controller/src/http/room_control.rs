@@ -69,14 +69,27 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
             owner: author.owner.clone(),
             is_with_room: true,
         };
-        app.request(|reply| Message::SetPolicy(request, reply))
-            .await??;
+        set_policy(&app, request).await?;
     }
     let applied = services.rooms.create(&room, settings, &author).await?;
     Ok(Json(Room {
         unreached: applied.unreached,
         ..view_room(&app, room).await?
     }))
+}
+
+/// Rooms that are created together race to store a new policy class, so the losers try again.
+async fn set_policy(app: &Call, request: PolicyRequest) -> Result<(), Failure> {
+    let mut pauses = [20, 50, 100, 200, 400]
+        .map(Duration::from_millis)
+        .into_iter();
+    loop {
+        let result = app.request(|reply| Message::SetPolicy(request.clone(), reply));
+        match (result.await?, pauses.next()) {
+            (Err(why), Some(pause)) if why.is_conflict() => tokio::time::sleep(pause).await,
+            (result, _) => return Ok(result.map(drop)?),
+        }
+    }
 }
 
 /// `requested`: the mode that the room is about to get.

@@ -283,3 +283,13 @@ async fn a_token_beyond_its_rate_limit_is_refused_and_others_are_not() {
         assert_eq!(status, expected, "{body}");
     }
 }
+
+#[tokio::test]
+async fn the_first_lectures_can_be_created_together() {
+    let controller = Running::embedded().await;
+    let lecture = |n| json!({"room": format!("r{n}"), "policy": {"mode": "lecture"}});
+    let requests = (0..16).map(|n| controller.post("/api/v1/rooms", lecture(n)));
+    for (status, body) in futures_util::future::join_all(requests).await {
+        assert_eq!(status, 200, "{body}");
+    }
+}

@@ -130,12 +130,19 @@ impl State {
     }
 }
 
+const CONFLICT: &str = "was modified concurrently; check its state and retry";
+
+impl RequestError {
+    /// Whether another change came first, so that the request may succeed if it is repeated.
+    pub fn is_conflict(&self) -> bool {
+        matches!(self, RequestError::Refused(why) if why.ends_with(CONFLICT))
+    }
+}
+
 /// Why an operator's change was not committed: `subject` "was changed" or "is moved".
 pub(super) fn refusal(why: Error, subject: impl Display, change: &str) -> RequestError {
     match why {
-        Error::Conflict => RequestError::Refused(format!(
-            "{subject} was modified concurrently; check its state and retry"
-        )),
+        Error::Conflict => RequestError::Refused(format!("{subject} {CONFLICT}")),
         why => {
             RequestError::Unavailable(format!("{why}; it is unknown whether {subject} {change}"))
         }
