@@ -306,7 +306,7 @@ impl Server {
 
     /// Ends a session. `false` if there is none of this name.
     pub async fn close(&self, name: &str) -> bool {
-        let id = self.sessions.lock().get(name).map(|known| known.id);
+        let id = self.sessions.lock().remove(name).map(|known| known.id);
         if let Some(id) = id {
             let _ = self.worker(id).send(Command::Close(id)).await;
         }
