@@ -65,6 +65,15 @@ fn drop_repeated_key_frames(video: &mut Vec<String>) {
     });
 }
 
+/// If a browser's audio comes before its video, the edge starts a viewer with a black frame that nobody has published.
+/// It is far smaller than a camera's key frame.
+fn begins_with_black(listing: &str) -> bool {
+    let first = listing.lines().find(|line| line.starts_with("0,")).unwrap();
+    eprintln!("the viewer's first frame: {first}");
+    let bytes: u32 = first.split(',').nth(4).unwrap().trim().parse().unwrap();
+    bytes < 200
+}
+
 /// `LONGSPAN_TEST_CLASS_S` sets the length of the class. The store is down for three tenths of it.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_frame_and_message_is_recorded_once_although_recorders_and_the_store_fail() {
@@ -217,10 +226,15 @@ async fn every_frame_and_message_is_recorded_once_although_recorders_and_the_sto
         );
     }
     for (name, _, listing) in &witnesses {
-        let mut seen = parse_hashes(&fs::read_to_string(listing).unwrap());
+        let listing = fs::read_to_string(listing).unwrap();
+        let mut seen = parse_hashes(&listing);
         let mut recorded = hashes(format!("{link}streams/{name}/download.mp4"));
         drop_repeated_key_frames(&mut seen[0]);
         drop_repeated_key_frames(&mut recorded[0]);
+        if begins_with_black(&listing) {
+            let black = seen[0].remove(0);
+            recorded[0].retain(|hash| *hash != black);
+        }
         // The viewer came later and left sooner. A fake microphone repeats itself.
         for (recorded, seen) in recorded.iter_mut().zip(&seen) {
             let mut rest = recorded.iter();
