@@ -102,6 +102,27 @@ pub const DIRECTORY_CHANGES: Feature = Feature {
     concerns_relays: true,
 };
 
+/// Classes in events, and history in a database.
+pub const HISTORY: Feature = Feature {
+    bit: 1 << 13,
+    name: "history",
+    concerns_relays: true,
+};
+
+/// Erasure of tenants, rooms and participants, and classes that start empty.
+pub const ERASURE: Feature = Feature {
+    bit: 1 << 14,
+    name: "erasure",
+    concerns_relays: true,
+};
+
+/// A room's start time, messages before its first join, and members with long identities.
+pub const SCHEDULING: Feature = Feature {
+    bit: 1 << 15,
+    name: "scheduling",
+    concerns_relays: true,
+};
+
 /// The features of this release.
 pub const SUPPORTED: &[Feature] = &[
     ROOM_CONTROL,
@@ -117,6 +138,9 @@ pub const SUPPORTED: &[Feature] = &[
     P2P,
     TENANT_EDGES,
     DIRECTORY_CHANGES,
+    HISTORY,
+    ERASURE,
+    SCHEDULING,
 ];
 
 /// The bits that this release announces.
