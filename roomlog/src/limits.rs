@@ -3,7 +3,7 @@ use std::time::Duration;
 /// Limits of a placement group. They are part of its replicated state, so they are fixed when the group is created.
 /// A refusal names the limit that was reached.
 ///
-/// The codec bounds a single message (body 16 KB, key 128 bytes, topic 64, member 128). The largest room takes
+/// The codec bounds a single message (body 16 KB, key 128 bytes, topic 64, member 256). The largest room takes
 /// `state_bytes` + `history_bytes` + `sessions` × 6 KB.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {

@@ -21,6 +21,7 @@ use tokio::{
 };
 
 use crate::{
+    Room,
     host::handle::{HostHandle, HostRequest},
     state_machine::{Command, RoomLocation, StateMachine},
 };
@@ -93,6 +94,19 @@ impl Queries {
             Request::Publish(envelope) => {
                 let message = Envelope::decode(envelope).map_err(|why| why.to_string())?;
                 self.publish(group, message).await
+            }
+            Request::HoldUntilMs(until) => {
+                let (room, mut reply) = (room?, GroupReply::default());
+                let answer = self.propose(group, Command::Hold { room, until }).await?;
+                if let Some(Answer::Refused { message, .. }) = answer {
+                    reply.refusal = message;
+                }
+                Ok(reply)
+            }
+            Request::State(page) => {
+                let room = room?;
+                let read = move |state: &StateMachine| keys(state, &room, &page);
+                self.inspect(group, read).await?
             }
             Request::History(page) => {
                 let room = room?;
@@ -213,19 +227,37 @@ fn history(
     room: &RoomName,
     page: &control::HistoryPage,
 ) -> Result<GroupReply, String> {
-    if let RoomLocation::Incoming | RoomLocation::Transferred(_) = state.location(room) {
-        return Err(MOVED.into());
+    let room = served(state, room)?;
+    let retained = room.and_then(|room| room.messages_after(room.first_retained() - 1));
+    let wanted = (retained.into_iter().flatten()).filter(|message| message.seq > page.after);
+    Ok(without_presence(wanted, page.limit))
+}
+
+fn keys(
+    state: &StateMachine,
+    room: &RoomName,
+    page: &control::StatePage,
+) -> Result<GroupReply, String> {
+    let keys = served(state, room)?.map(|room| room.keys_after(&page.after));
+    Ok(without_presence(keys.into_iter().flatten(), page.limit))
+}
+
+/// A room, if it has a log. Fails if that is in another group.
+fn served<'a>(state: &'a StateMachine, room: &RoomName) -> Result<Option<&'a Room>, String> {
+    match state.location(room) {
+        RoomLocation::Incoming | RoomLocation::Transferred(_) => Err(MOVED.into()),
+        _ => Ok(state.room(room)),
     }
-    let room = state.room(room);
-    let retained = room.and_then(|it| it.messages_after(it.first_retained() - 1));
-    let wanted = (retained.into_iter().flatten())
-        .filter(|message| message.seq > page.after && message.topic != roster::TOPIC);
-    let (messages, has_more) = paged(wanted.map(encode), page.limit);
-    Ok(GroupReply {
+}
+
+fn without_presence<'a>(messages: impl Iterator<Item = &'a Envelope>, limit: u32) -> GroupReply {
+    let messages = messages.filter(|message| message.topic != roster::TOPIC);
+    let (messages, has_more) = paged(messages.map(encode), limit);
+    GroupReply {
         messages,
         has_more,
         ..GroupReply::default()
-    })
+    }
 }
 
 fn encode(message: &Envelope) -> Bytes {

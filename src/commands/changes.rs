@@ -43,6 +43,12 @@ pub struct PolicyOptions {
     /// [default: media]
     #[arg(long, value_name = "SCOPE", value_parser = ["media", "all"])]
     residency_scope: Option<String>,
+    /// Keep app tokens from widening the residency
+    #[arg(long)]
+    lock_residency: bool,
+    /// Let app tokens widen the residency again
+    #[arg(long, conflicts_with = "lock_residency")]
+    unlock_residency: bool,
     /// Set the residency even if no relay is in any of its countries; with the scope `all`, fewer than three or no edge
     #[arg(long, requires = "confinement")]
     force: bool,
@@ -59,6 +65,8 @@ impl PolicyOptions {
             mode: self.mode.as_deref().map(Into::into),
             residency: self.residency.map(countries),
             residency_scope: self.residency_scope.as_deref().map(Into::into),
+            lock_residency: (self.lock_residency || self.unlock_residency)
+                .then_some(self.lock_residency),
             force: self.force,
         })
     }

@@ -1,6 +1,6 @@
 //! `longspan room create` and `longspan room end`.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use longspan_api::{CreateRoomRequest, EndRequest, Room};
@@ -9,12 +9,13 @@ use longspan_command::{Context, Outcome, output};
 use super::{
     changes::{self, Audit, PolicyOptions, seconds},
     room_name::Name,
+    usage::date,
 };
 
 /// Create a room with settings, or reopen one that has ended
 ///
 /// Rooms also open when somebody joins. For an open room, this replaces the metadata, the participant limit,
-/// --end-when-empty and --p2p.
+/// the start time, --end-when-empty and --p2p.
 #[derive(Debug, Args)]
 pub struct Create {
     #[command(flatten)]
@@ -28,6 +29,9 @@ pub struct Create {
     /// End the room when it has been empty for this time, such as 5m
     #[arg(long, value_name = "TIME", value_parser = output::duration)]
     end_when_empty: Option<Duration>,
+    /// Admit only room administrators before this time, such as 2027-03-01T08:00+08:00 (default zone: UTC) or 15m from now
+    #[arg(long, value_name = "TIME", value_parser = start_time)]
+    starts: Option<u64>,
     /// Let viewers behind one public address share HLS segments; requires the mode broadcast
     #[arg(long)]
     p2p: bool,
@@ -56,6 +60,7 @@ pub async fn create(options: Create, context: &Context) -> Outcome {
         metadata: options.metadata,
         max_participants: options.max_participants,
         end_when_empty_s: seconds(options.end_when_empty),
+        starts_ms: options.starts,
         p2p: options.p2p,
         policy: options.policy.settings(),
         reason: options.audit.reason,
@@ -77,4 +82,17 @@ pub async fn end(options: End, context: &Context) -> Outcome {
     };
     let done = format!("{}: ended", options.name);
     changes::apply(context, &options.name.path("/end"), &body, &done).await
+}
+
+/// Parses a start time as Unix ms.
+fn start_time(text: &str) -> Result<u64, String> {
+    let at = match output::duration(text) {
+        Ok(ahead) => SystemTime::now().checked_add(ahead),
+        Err(_) => date(text),
+    };
+    let since_1970 = at.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+    let ms = since_1970.and_then(|time| u64::try_from(time.as_millis()).ok());
+    ms.ok_or_else(|| {
+        "expected a time such as 2027-03-01T08:00, 2027-03-01T08:00+08:00 or 15m".into()
+    })
 }

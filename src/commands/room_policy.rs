@@ -52,12 +52,23 @@ pub struct Policy {
     /// [default: media]
     #[arg(long, value_name = "SCOPE", group = "setting", requires = "reason", value_parser = ["media", "all"])]
     residency_scope: Option<String>,
+    /// Keep app tokens from widening the residency or resetting the policy
+    #[arg(long, group = "setting", requires = "reason")]
+    lock_residency: bool,
+    /// Let app tokens widen the residency again
+    #[arg(
+        long,
+        group = "setting",
+        requires = "reason",
+        conflicts_with = "lock_residency"
+    )]
+    unlock_residency: bool,
     /// Set the residency even if no relay is in any of its countries; with the scope `all`, fewer than three or no edge
     #[arg(long, requires = "confinement")]
     force: bool,
     /// Remove the policy: default retention, and any path
     #[arg(long, group = "setting", requires = "reason",
-        conflicts_with_all = ["messages", "bytes", "age", "mode", "residency", "residency_scope"])]
+        conflicts_with_all = ["messages", "bytes", "age", "mode", "residency", "residency_scope", "lock_residency", "unlock_residency"])]
     reset: bool,
     /// Reason for the audit log
     #[arg(long, value_name = "TEXT", requires = "setting")]
@@ -126,6 +137,8 @@ fn request(policy: &Policy) -> Option<PolicyRequest> {
         mode: policy.mode.as_deref().map(Into::into),
         residency: policy.residency.as_ref().map(countries),
         residency_scope: policy.residency_scope.as_deref().map(Into::into),
+        lock_residency: (policy.lock_residency || policy.unlock_residency)
+            .then_some(policy.lock_residency),
         reset: policy.reset,
         force: policy.force,
     })
@@ -188,8 +201,10 @@ pub fn paths_text(policy: Option<&RequestedPolicy>) -> String {
         Some(paths) => {
             let scope = paths.residency_scope.as_ref();
             let scope = scope.map_or_else(String::new, |scope| format!(" (scope {scope})"));
+            let is_locked = policy.is_some_and(|policy| policy.residency_locked);
+            let lock = if is_locked { ", locked" } else { "" };
             format!(
-                "{}, within {}{scope}",
+                "{}, within {}{scope}{lock}",
                 paths.mode,
                 paths.residency.join(", ")
             )

@@ -117,7 +117,7 @@ fn time(text: &str) -> Result<u64, String> {
 }
 
 /// RFC 3339, whose end may be left out from the day on.
-fn date(text: &str) -> Option<SystemTime> {
+pub(super) fn date(text: &str) -> Option<SystemTime> {
     const EPOCH: &str = "1970-01-01T00:00:00";
     let sign = text.rfind(['+', '-']).filter(|at| *at > "1970-01-01".len());
     let (local, offset) = text.split_at(sign.unwrap_or(text.trim_end_matches('Z').len()));

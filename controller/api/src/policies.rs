@@ -53,6 +53,9 @@ pub struct RequestedPolicy {
     /// The routing policy. Omitted if any path is allowed.
     #[serde(rename = "ways", skip_serializing_if = "Option::is_none")]
     pub paths: Option<RoutingPolicy>,
+    /// Whether the residency is locked, so that an `app` token cannot widen it. Omitted if it is not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub residency_locked: bool,
     /// The operator's reason.
     pub reason: String,
     /// The operator.
@@ -146,6 +149,9 @@ pub struct PolicyRequest {
     /// What the residency applies to. Default: `media`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub residency_scope: Option<ResidencyScope>,
+    /// Lock or unlock the residency. An `app` token can do neither, and cannot widen a locked one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lock_residency: Option<bool>,
     /// Remove the whole policy.
     #[serde(default)]
     pub reset: bool,

@@ -19,6 +19,9 @@ pub struct CreateRoomRequest {
     pub max_participants: Option<u32>,
     /// End it when it has been empty for this many seconds after somebody was in it.
     pub end_when_empty_s: Option<f64>,
+    /// Admit only room administrators before this time, Unix ms. At most 366 days ahead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub starts_ms: Option<u64>,
     /// Let viewers behind one public address share HLS segments. Requires the mode `broadcast`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub p2p: bool,
@@ -46,6 +49,8 @@ pub struct RoomSettings {
     pub max_participants: Option<u32>,
     /// It ends when it has been empty for this many seconds.
     pub end_when_empty_s: Option<f64>,
+    /// Its start time, before which it admits only room administrators, Unix ms.
+    pub starts_ms: Option<u64>,
     /// Whether P2P delivery is in effect: the room has opted in, and its mode is `broadcast`.
     #[serde(default)]
     pub p2p: bool,

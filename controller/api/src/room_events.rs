@@ -180,6 +180,25 @@ pub struct RoomMessages {
     pub next: Option<u64>,
 }
 
+/// One page of a room's state, ordered by key.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct RoomState {
+    /// The message that set each key, without those of presence. Its `seq` is the key's revision.
+    pub state: Vec<RoomMessage>,
+    /// The value of `after` for the next page. Null on the last one.
+    pub next: Option<String>,
+}
+
+/// Selects a page of a room's state.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct StateQuery {
+    /// List only the keys after this one.
+    pub after: Option<String>,
+    /// The maximum number, 1 to 1000. Default: 100.
+    pub limit: Option<usize>,
+}
+
 /// A message in a room's log.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RoomMessage {

@@ -108,6 +108,9 @@ pub struct PolicySettings {
     /// What the residency applies to. Default: `media`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub residency_scope: Option<crate::ResidencyScope>,
+    /// Lock or unlock the residency. An `app` token can do neither, and cannot widen a locked one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lock_residency: Option<bool>,
     /// Accept a residency that no current relay satisfies; with the scope `all`, fewer than three relays or no edge.
     #[serde(default)]
     pub force: bool,

@@ -4,6 +4,7 @@
 //! * [`tenants`], [`api_tokens`], [`keys`], [`stream_keys`], [`enrolment`]: who may do what.
 //! * [`rooms`]: creates and ends rooms, and restricts participants; [`participants`]: counts them; [`cdns`].
 //! * [`events`]: rooms' events and attendance; [`messages`]: the application's messages; [`webhooks`].
+//! * `preparation`: keeps the logs of classes that are still to come. `generations`: deletes those of past streams.
 //! * [`jobs`]: assigns work to edges; [`recordings`], [`restreams`]: such work.
 //! * [`metering`]: totals of usage and their reports; tariffs and budgets.
 //! * [`telemetry`]: reads it from the nodes; [`residency`]: where a room's data has been.
@@ -18,6 +19,7 @@ pub mod enrolment;
 mod error;
 pub mod events;
 pub mod feed;
+mod generations;
 pub mod history;
 pub mod jobs;
 pub mod keys;
@@ -27,6 +29,7 @@ pub mod messages;
 pub mod metering;
 pub mod outbound;
 pub mod participants;
+mod preparation;
 pub mod recordings;
 pub mod residency;
 pub mod restreams;

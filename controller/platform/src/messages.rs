@@ -3,9 +3,9 @@
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::{Bytes, BytesMut};
 use ciborium::Value as Cbor;
-use longspan_api::{MessageSent, Page, RoomMessage, RoomMessages};
+use longspan_api::{MessageSent, Page, RoomMessage, RoomMessages, RoomState};
 use longspan_proto::{
-    control::{GroupReply, HistoryPage, answer::Reply, group_query::Request, query},
+    control::{GroupReply, HistoryPage, StatePage, answer::Reply, group_query::Request, query},
     ids::{RoomName, SessionId},
     wire::envelope::{Class, Envelope, MAX_BODY},
 };
@@ -62,6 +62,7 @@ impl RoomLogs {
         if class == Class::Ephemeral {
             return self.send_direct(room, encoded.freeze()).await;
         }
+        self.prepare(room).await?;
         let reply = self
             .query_log(room, Request::Publish(encoded.freeze()))
             .await?;
@@ -108,22 +109,30 @@ impl RoomLogs {
             }),
         );
         let reply = reply.await?.unwrap_or_default();
-        let envelopes = reply.messages.into_iter().flat_map(Envelope::decode);
-        let messages: Vec<_> = envelopes
-            .map(|it| RoomMessage {
-                seq: it.seq,
-                at_ms: it.at,
-                from: it.from,
-                topic: it.topic,
-                key: it.key,
-                body: ciborium::from_reader(&it.body[..]).map_or(Value::Null, to_json),
-            })
-            .collect();
+        let messages = decode(reply.messages);
         let Page {
             items: messages,
             next,
         } = Page::new(messages, limit, reply.has_more, |last| last.seq);
         Ok(RoomMessages { messages, next })
+    }
+
+    /// One page of a room's state.
+    pub async fn state(
+        &self,
+        room: &RoomName,
+        after: String,
+        limit: usize,
+    ) -> Result<RoomState, Error> {
+        let request = Request::State(StatePage {
+            after,
+            limit: limit as u32,
+        });
+        let reply = self.query_log(room, request).await?.unwrap_or_default();
+        let key = |last: &RoomMessage| last.key.clone().unwrap_or_default();
+        let Page { items: state, next } =
+            Page::new(decode(reply.messages), limit, reply.has_more, key);
+        Ok(RoomState { state, next })
     }
 
     /// Sends a request to the room's group. None if it is in none.
@@ -141,8 +150,21 @@ impl RoomLogs {
 
 fn no_log(room: &RoomName) -> Error {
     Error::Refused(format!(
-        "room {room} has no message log yet; it gets one when the first user connects"
+        "room {room} has no message log; create the room first, or wait until a user connects"
     ))
+}
+
+fn decode(envelopes: Vec<Bytes>) -> Vec<RoomMessage> {
+    let envelopes = envelopes.into_iter().flat_map(Envelope::decode);
+    let messages = envelopes.map(|envelope| RoomMessage {
+        seq: envelope.seq,
+        at_ms: envelope.at,
+        from: envelope.from,
+        topic: envelope.topic,
+        key: envelope.key,
+        body: ciborium::from_reader(&envelope.body[..]).map_or(Value::Null, to_json),
+    });
+    messages.collect()
 }
 
 fn to_cbor(body: &Value) -> Result<Bytes, Error> {

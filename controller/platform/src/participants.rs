@@ -230,7 +230,8 @@ impl Participants {
         let mut empty_since = BTreeMap::new();
         for room in rooms {
             let control = room.control.unwrap_or_default();
-            let Some(limit) = control.end_when_empty_ms.map(Duration::from_millis) else {
+            let limit = control.end_when_empty_ms.map(Duration::from_millis);
+            let Some(limit) = limit.filter(|_| !control.is_before_start(unix_ms())) else {
                 continue;
             };
             let name = room.name;

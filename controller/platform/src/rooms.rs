@@ -40,6 +40,8 @@ pub struct Settings {
     pub max_participants: Option<u32>,
     /// It ends when it has been empty for this long.
     pub end_when_empty: Option<Duration>,
+    /// It admits only room administrators before this time, Unix ms.
+    pub starts_ms: Option<u64>,
     /// It opts in to P2P delivery.
     pub p2p: bool,
 }
@@ -132,6 +134,10 @@ impl Rooms {
             control.metadata.clone_from(&settings.metadata);
             control.used_ms = Some(unix_ms());
             control.p2p = settings.p2p;
+            control.starts_ms = settings.starts_ms;
+            if control.is_before_start(unix_ms()) {
+                control.started_ms = 0;
+            }
             control.max_participants = settings.max_participants;
             control.end_when_empty_ms = settings.end_when_empty.map(|time| time.as_millis() as u64);
             tx.audit(author, Control::KIND, room, "created");

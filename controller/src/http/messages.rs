@@ -2,7 +2,8 @@
 
 use axum::Json;
 use longspan_api::{
-    MessageRequest, MessageSent, RoomMessages, RoomPath, SequenceQuery, StateRequest, TenantQuery,
+    MessageRequest, MessageSent, RoomMessages, RoomPath, RoomState, SequenceQuery, StateQuery,
+    StateRequest, TenantQuery,
 };
 use longspan_proto::{
     ids::RoomName,
@@ -24,7 +25,8 @@ use longspan_platform::messages::Destination;
 
 /// Send a message to a room or to one member
 ///
-/// Members receive it with an empty `from`. A request that is repeated sends it again.
+/// Members receive it with an empty `from`. A request that is repeated sends it again. In a created room, what is
+/// sent before the first join is kept until the class.
 #[utoipa::path(post, path = "/rooms/{room}/messages", params(RoomPath, TenantQuery),
     request_body = MessageRequest, responses((status = OK, body = MessageSent)))]
 pub async fn send_message(
@@ -39,7 +41,19 @@ pub async fn send_message(
     send(&app, room, destination, message.topic, &message.body).await
 }
 
+/// List a room's state
+#[utoipa::path(get, path = "/rooms/{room}/state", params(RoomPath, TenantQuery, StateQuery),
+    responses((status = OK, body = RoomState)))]
+pub async fn list_state(app: Call, NamedRoom(room): NamedRoom, paging: Paging) -> Reply<RoomState> {
+    let (limit, after) = (paging.limit()?, paging.after.unwrap_or_default());
+    within("the length of after", after.len(), 0..=MAX_KEY)?;
+    view_room(&app, room.clone()).await?;
+    Ok(Json(app.services()?.logs.state(&room, after, limit).await?))
+}
+
 /// Set or delete a key of a room's state
+///
+/// In a created room, what is set before the first join is kept until the class.
 #[utoipa::path(post, path = "/rooms/{room}/state", params(RoomPath, TenantQuery),
     request_body = StateRequest, responses((status = OK, body = MessageSent)))]
 pub async fn set_state(

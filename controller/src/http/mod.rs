@@ -267,6 +267,7 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
         ("messages", all![
             messages::list_messages => MODERATE,
             messages::send_message => MODERATE,
+            messages::list_state => MODERATE,
             messages::set_state => MODERATE,
         ]),
         ("events", all![

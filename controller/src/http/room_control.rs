@@ -8,14 +8,18 @@ use longspan_api::{
     ParticipantRequest, Participants, ParticipantsQuery, Permissions, PermissionsRequest,
     Restriction, Room, RoomPath, RoomStream, RoomStreamPath, TenantQuery,
 };
-use longspan_proto::ids::{RoomName, Stream};
+use longspan_clock::unix_ms;
+use longspan_proto::{
+    ids::{RoomName, Stream},
+    time::Utc,
+};
 
 use super::{
     Failure, Reply,
     auth::Call,
     input::{Body, MAX_IDENTITY, NamedRoom, Path, check_identity, parsed, seconds, within},
     page::Paging,
-    rooms::{policy_change, view_room},
+    rooms::{is_from_app, policy_change, view_room},
 };
 use crate::driver::Message;
 use longspan_core::state::PolicyRequest;
@@ -27,13 +31,15 @@ const MAX_METADATA: usize = 4_096;
 const SECOND: Duration = Duration::from_secs(1);
 /// The longest ban, and the longest that a room stays closed.
 const YEAR: Duration = Duration::from_secs(366 * 24 * 3_600);
+/// In 2001. A lower start time was given in seconds.
+const EARLIEST_START_MS: u64 = 1_000_000_000_000;
 /// A room without users is forgotten after an hour.
 const MAX_EMPTY: Duration = Duration::from_secs(3_000);
 
 /// Create a room
 ///
 /// Rooms also open by themselves when somebody joins. Creating one gives it settings, or reopens it after its end.
-/// For an open room it replaces `metadata`, `max_participants`, `end_when_empty_s` and `p2p`.
+/// For an open room it replaces `metadata`, `max_participants`, `end_when_empty_s`, `starts_ms` and `p2p`.
 #[utoipa::path(post, path = "/rooms", request_body = CreateRoomRequest, responses((status = OK, body = Room)))]
 pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Reply<Room> {
     let room = app.room(&body.room, body.tenant.as_deref())?;
@@ -50,8 +56,12 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
         metadata: body.metadata,
         max_participants: limit.transpose()?,
         end_when_empty: empty.transpose()?,
+        starts_ms: body.starts_ms,
         p2p: body.p2p,
     };
+    if let Some(starts_ms) = body.starts_ms {
+        check_start(&app, starts_ms).await?;
+    }
     if body.p2p {
         let mode = body.policy.as_ref().and_then(|it| it.mode.as_ref());
         require_broadcast(&app, room.clone(), mode).await?;
@@ -61,6 +71,7 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
         let force = policy.force;
         let (retention, paths) = policy_change(policy)?;
         let request = PolicyRequest {
+            is_from_app: is_from_app(&app, &paths)?,
             room: room.clone(),
             retention: Some(retention),
             paths,
@@ -76,6 +87,18 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
         unreached: applied.unreached,
         ..view_room(&app, room).await?
     }))
+}
+
+/// A start time in the past is accepted, so that a request can be repeated.
+async fn check_start(app: &Call, starts_ms: u64) -> Result<(), Failure> {
+    if !(EARLIEST_START_MS..=unix_ms() + YEAR.as_millis() as u64).contains(&starts_ms) {
+        return Err(Failure::bad(format!(
+            "starts_ms is {starts_ms} ({}); expected Unix milliseconds, at most 366 days ahead",
+            Utc(starts_ms)
+        )));
+    }
+    let supported = app.inspect(|state| state.check_scheduling("start times"));
+    Ok(supported.await??)
 }
 
 /// Rooms that are created together race to store a new policy class, so the losers try again.

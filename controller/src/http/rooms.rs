@@ -15,7 +15,7 @@ use longspan_topology::{
 
 use super::{
     Failure, Reply,
-    auth::Call,
+    auth::{Call, forbidden},
     input::{Body, NamedRoom, Query, parsed, seconds, within},
     page::Paging,
 };
@@ -155,6 +155,7 @@ pub async fn set_policy(
         mode: body.mode,
         residency: body.residency,
         residency_scope: body.residency_scope,
+        lock_residency: body.lock_residency,
         force: body.force,
     })?;
     let is_empty = retention == Retention::default() && paths == PathPolicyChange::default();
@@ -162,12 +163,13 @@ pub async fn set_policy(
         return Err(Failure::bad(match body.reset {
             true => "reset cannot be combined with other settings",
             false => {
-                "nothing to change: set messages, bytes, age_s, mode, residency, residency_scope or reset"
+                "nothing to change: set messages, bytes, age_s, mode, residency, residency_scope, lock_residency or reset"
             }
         }));
     }
     let (reason, owner) = app.reason_and_owner(&body.reason, body.owner.as_deref())?;
     let request = PolicyRequest {
+        is_from_app: is_from_app(&app, &paths)?,
         room,
         retention: (!body.reset).then_some(retention),
         paths,
@@ -178,6 +180,14 @@ pub async fn set_policy(
     };
     let policy = app.request(|reply| Message::SetPolicy(request, reply));
     Ok(Json(policy.await??))
+}
+
+/// Whether a request has an `app` token. Refuses one that locks or unlocks a residency.
+pub(super) fn is_from_app(app: &Call, paths: &PathPolicyChange) -> Result<bool, Failure> {
+    match (app.own_tenant(), paths.lock) {
+        (Some(_), Some(_)) => Err(forbidden("only an operator can lock or unlock a residency")),
+        (tenant, _) => Ok(tenant.is_some()),
+    }
 }
 
 pub(super) fn policy_change(
@@ -196,6 +206,7 @@ pub(super) fn policy_change(
         mode: body.mode.map(mode).transpose()?,
         residency: body.residency.as_deref().map(residency).transpose()?,
         scope: body.residency_scope.map(scope).transpose()?,
+        lock: body.lock_residency,
     };
     Ok((retention, paths))
 }

@@ -23,7 +23,14 @@ use super::{
 };
 
 /// Kinds that only the controller itself changes, without an audit record.
-const UNAUDITED_KINDS: [&str; 4] = ["vault", "key file", "usage", "event history"];
+const UNAUDITED_KINDS: [&str; 6] = [
+    "vault",
+    "key file",
+    "usage",
+    "event history",
+    "prepared room",
+    "generation floor",
+];
 
 /// Routes that the script leaves out, and why.
 const OTHER_ROUTES: [(&str, &str); 8] = [

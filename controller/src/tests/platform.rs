@@ -293,3 +293,43 @@ async fn the_first_lectures_can_be_created_together() {
         assert_eq!(status, 200, "{body}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_generations_of_past_streams_are_deleted_below_a_floor() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = store(dir.path()).await;
+    let prefix = "/longspan/v1/generations/";
+    let issued = |room: &str, counter: usize, hls_base: u64| {
+        let value = json!({"v": 1, "generation": format!("0.{counter}"), "hls_base": hls_base});
+        Write::put(format!("{prefix}default/{room}/teacher"), value.to_string())
+    };
+    let mut writes = Vec::from_iter((1..=BULK + 1).map(|n| issued(&format!("past-{n}"), n, 1)));
+    writes.push(issued("recent", 99, longspan_clock::unix_seconds()));
+    writes.push(issued("open", 98, 1));
+    let open = "/longspan/v1/tenants/default/rooms/open";
+    writes.push(Write::put(
+        open.into(),
+        r#"{"v": 1, "created_ms": 1}"#.into(),
+    ));
+    let compares = Vec::new();
+    store.commit(Txn { compares, writes }).await.unwrap();
+    let _running = start("a", &store, None).await;
+    let left = async || store.read(prefix, None).await.unwrap().entries;
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while left().await.len() > 2 {
+        assert!(Instant::now() < deadline, "they are not deleted");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    let left = Vec::from_iter(
+        left()
+            .await
+            .iter()
+            .map(|entry| entry.key[prefix.len()..].to_owned()),
+    );
+    assert_eq!(left, ["default/open/teacher", "default/recent/teacher"]);
+    let floor = store.get("/longspan/v1/platform/generation-floor").await;
+    assert_eq!(
+        &*floor.unwrap().unwrap().value,
+        r#"{"v":1,"generation":"0.50"}"#
+    );
+}

@@ -14,7 +14,7 @@ use crate::{
     Author, Entry, Error, Event, Id, Limit, MAX_OPERATIONS, Resource, Revision, Table, Transaction,
     Write,
     cache::{Feed, Sink},
-    resource::encode_as,
+    resource::{MAX_OVER, encode_as},
 };
 
 /// The resources that one transaction of a bulk change takes. Each may have an audit record.
@@ -90,7 +90,7 @@ impl<R: Resource> Collection<R> {
 
     /// Creates or replaces a resource. Fails if it is new and the [limit](Resource::LIMIT) is reached.
     pub fn put(&self, tx: &mut Transaction, id: &R::Id, value: &R) -> Result<(), Error> {
-        if R::IS_CACHED && self.get(tx, id)?.is_none() {
+        if R::IS_CACHED && self.get(tx, id)?.is_none_or(|before| before.is_over()) {
             self.reserve(tx, id, value.tenant(id))?;
         }
         self.put_beyond_limit(tx, id, value)
@@ -148,7 +148,8 @@ impl<R: Resource> Collection<R> {
     ) -> Result<(), Error> {
         let (table, mut reserved) = (self.scan(tx)?, self.0.reserved.lock());
         reserved.retain(|other, reservation| {
-            other != id && reservation.transaction.strong_count() > 0 && table.get(other).is_none()
+            let is_uncounted = table.get(other).is_none_or(|stored| stored.is_over());
+            other != id && reservation.transaction.strong_count() > 0 && is_uncounted
         });
         let reached = |limit: usize, scope: &str| {
             let Limit { what, advice, .. } = R::LIMIT;
@@ -157,8 +158,14 @@ impl<R: Resource> Collection<R> {
             ))
         };
         let own = reserved.values().filter(|other| other.tenant == tenant);
-        let own = table.count(tenant.as_ref()) + own.count();
-        if tenant.is_some() && own >= R::LIMIT.per_tenant {
+        let over = tenant.as_ref().map_or(0, |tenant| table.count_over(tenant));
+        let own = table.count(tenant.as_ref()) - over + own.count();
+        if over >= MAX_OVER && table.get(id).is_none() {
+            return Err(Error::Limit(format!(
+                "the limit of {MAX_OVER} {} of ended classes per tenant is reached; retry when some have expired",
+                R::LIMIT.what
+            )));
+        } else if tenant.is_some() && own >= R::LIMIT.per_tenant {
             return Err(reached(R::LIMIT.per_tenant, " per tenant"));
         } else if table.count(None) + reserved.len() >= R::LIMIT.total && own >= R::LIMIT.guaranteed
         {

@@ -29,7 +29,9 @@ pub use self::{
     backend::*,
     collection::{BULK, Collection, View},
     leader::{ELECTION, Leader},
-    resource::{Id, Limit, ROOT, Resource, Stored, decode, encode, format_key, parse_key},
+    resource::{
+        Id, Limit, MAX_OVER, ROOT, Resource, Stored, decode, encode, format_key, parse_key,
+    },
     table::Table,
     transaction::Transaction,
 };

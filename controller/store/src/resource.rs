@@ -13,6 +13,10 @@ use crate::{Compare, Entry, Error, Order, Revision, Store, Txn, Write};
 /// The prefix of all keys.
 pub const ROOT: &str = "/longspan/v1/";
 
+/// The most resources of one kind that a tenant may have of classes that are [over](Resource::is_over): those of
+/// 40 days at 5,000 classes a day. At this number, new ones are refused until some have expired.
+pub const MAX_OVER: usize = 200_000;
+
 /// How often an unfenced update is tried while others change the same key.
 const ATTEMPTS: usize = 16;
 
@@ -41,6 +45,11 @@ pub trait Resource: Serialize + DeserializeOwned + Clone + Send + Sync + 'static
     /// The labels by which [`Table::find`](crate::Table::find) finds it.
     fn indexes(&self, _id: &Self::Id) -> Vec<String> {
         Vec::new()
+    }
+
+    /// Whether it belongs to a class that is over. It then uses up no part of its tenant's [limit](Resource::LIMIT).
+    fn is_over(&self) -> bool {
+        false
     }
 
     /// Whether it has no effect any more. The leader then deletes it within a minute.

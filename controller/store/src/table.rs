@@ -19,6 +19,8 @@ pub struct Table<R: Resource> {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Index {
     Tenant(Tenant),
+    /// The part of a tenant's resources that is [over](Resource::is_over).
+    Over(Tenant),
     Label(String),
 }
 
@@ -67,11 +69,17 @@ impl<R: Resource> Table<R> {
         })
     }
 
-    /// The tenants that have resources, each with their number.
+    /// The number of a tenant's resources that are [over](Resource::is_over).
+    pub(crate) fn count_over(&self, tenant: &Tenant) -> usize {
+        let over = self.indexes.get(&Index::Over(tenant.clone()));
+        over.map_or(0, BTreeSet::len)
+    }
+
+    /// The tenants that have resources, each with the number that counts against its limit.
     pub(crate) fn counts(&self) -> impl Iterator<Item = (&Tenant, usize)> {
         self.indexes.iter().map_while(|(index, ids)| match index {
-            Index::Tenant(tenant) => Some((tenant, ids.len())),
-            Index::Label(_) => None,
+            Index::Tenant(tenant) => Some((tenant, ids.len() - self.count_over(tenant))),
+            Index::Over(_) | Index::Label(_) => None,
         })
     }
 
@@ -109,5 +117,10 @@ impl<R: Resource> Table<R> {
 
 fn indexes<R: Resource>(id: &R::Id, value: &R) -> Vec<Index> {
     let labels = value.indexes(id).into_iter().map(Index::Label);
-    labels.chain(value.tenant(id).map(Index::Tenant)).collect()
+    let tenant = value.tenant(id);
+    let over = tenant.clone().filter(|_| value.is_over()).map(Index::Over);
+    labels
+        .chain(over)
+        .chain(tenant.map(Index::Tenant))
+        .collect()
 }

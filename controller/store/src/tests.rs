@@ -13,6 +13,8 @@ use crate::{embedded::Embedded, *};
 struct Note {
     count: u32,
     expires_ms: Option<u64>,
+    #[serde(default)]
+    is_over: bool,
 }
 
 impl Resource for Note {
@@ -30,6 +32,10 @@ impl Resource for Note {
 
     fn indexes(&self, _: &RoomName) -> Vec<String> {
         vec![self.count.to_string()]
+    }
+
+    fn is_over(&self) -> bool {
+        self.is_over
     }
 
     fn has_expired(&self, now_ms: u64) -> bool {
@@ -133,6 +139,30 @@ async fn concurrent_transactions_cannot_exceed_a_limit() {
     let first = world.notes.view().unwrap().all().next().unwrap().0.clone();
     assert_eq!(world.change(first, |note| note.count = 1).await, Ok(()));
     assert_eq!(world.audited().await, 131);
+}
+
+#[tokio::test]
+async fn what_is_over_uses_up_no_part_of_its_tenants_limit() {
+    let (world, _data) = World::embedded().await;
+    let set = async |n, change| world.change(room("a", n), change).await.is_ok();
+    let (end, reopen): (fn(&mut Note), fn(&mut Note)) =
+        (|note| note.is_over = true, |note| note.is_over = false);
+    assert!(
+        !join_all((0..120).map(|n| set(n, reopen)))
+            .await
+            .contains(&false)
+    );
+    assert!(!set(120, reopen).await);
+    assert!(set(0, end).await);
+    let limits = world.leader.limits().await.unwrap();
+    assert!(
+        limits
+            .iter()
+            .any(|usage| (usage.used, usage.limit) == (119, 120)),
+        "{limits:?}"
+    );
+    assert!(set(120, reopen).await);
+    assert!(!set(0, reopen).await, "it would count again");
 }
 
 #[tokio::test]

@@ -11,8 +11,9 @@ use std::{
 
 use axum::{extract::ws::WebSocketUpgrade, response::Response};
 use longspan_proto::{
+    features::SCHEDULING,
     ids::RoomName,
-    wire::envelope::{Envelope, MAX_MEMBER},
+    wire::envelope::{Envelope, MAX_MEMBER, MAX_MEMBER_OF_OLDER_NODES},
 };
 use longspan_streams::{
     Permit, Protocol, Streams,
@@ -69,7 +70,9 @@ pub enum JoinRefused {
         limit: usize,
     },
     /// The identity is too long for a member's name.
-    #[error("the token's subject has {len} bytes; the limit for members is {limit}")]
+    #[error(
+        "the token's subject has {len} bytes; the limit for members is {limit} until all nodes are upgraded"
+    )]
     NameTooLong {
         /// Its length in bytes.
         len: usize,
@@ -132,7 +135,7 @@ impl Messages {
         let (context, access) = (self.context.clone(), &permit.access);
         let (upgrade, encoding) =
             socket::negotiate(upgrade).map_err(JoinRefused::UnknownSubprotocol)?;
-        let name = name(access)?;
+        let name = name(access, &context.streams)?;
         context.streams.admission.admit(WEBSOCKET)?;
         let limit = context.limits.members;
         let slot = context
@@ -268,13 +271,19 @@ impl Messages {
 }
 
 /// The member's name: the token's subject, or a random one.
-fn name(access: &Access) -> Result<Arc<str>, JoinRefused> {
+fn name(access: &Access, streams: &Streams) -> Result<Arc<str>, JoinRefused> {
+    let are_all_upgraded = || {
+        let directory = streams.node.directory().borrow().clone();
+        (directory.nodes.values()).all(|node| SCHEDULING.is_in(node.features))
+    };
     match access.identity.len() {
         0 => Ok(format!("m-{:016x}", rand::random::<u64>()).into()),
-        1..=MAX_MEMBER => Ok(access.identity.as_str().into()),
+        len if len <= MAX_MEMBER_OF_OLDER_NODES || (len <= MAX_MEMBER && are_all_upgraded()) => {
+            Ok(access.identity.as_str().into())
+        }
         len => Err(JoinRefused::NameTooLong {
             len,
-            limit: MAX_MEMBER,
+            limit: MAX_MEMBER_OF_OLDER_NODES,
         }),
     }
 }

@@ -51,6 +51,9 @@ pub(crate) struct ApiError {
     /// The limit that was exceeded.
     #[serde(skip_serializing_if = "Option::is_none")]
     limit: Option<usize>,
+    /// With `not_started`: the room's start time, Unix ms.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    starts_ms: Option<u64>,
     /// URLs of other edges to use instead, the nearest first.
     #[serde(skip_serializing_if = "Option::is_none")]
     alternatives: Option<Vec<String>>,
@@ -75,6 +78,7 @@ impl ApiError {
             error,
             message,
             limit: None,
+            starts_ms: None,
             alternatives: None,
         }
     }
@@ -142,6 +146,7 @@ impl From<Denied> for ApiError {
             | Denied::Invalid(_)
             | Denied::KeyInvalid(_) => StatusCode::UNAUTHORIZED,
             Denied::RoomEnded
+            | Denied::NotStarted { .. }
             | Denied::Removed
             | Denied::Banned { .. }
             | Denied::Muted
@@ -156,7 +161,11 @@ impl From<Denied> for ApiError {
             | Denied::KeysUnavailable
             | Denied::KeyUnchecked(_) => StatusCode::SERVICE_UNAVAILABLE,
         };
-        ApiError::new(status, denied.slug(), denied.to_string())
+        let mut error = ApiError::new(status, denied.slug(), denied.to_string());
+        if let Denied::NotStarted { starts_ms, .. } = denied {
+            error.starts_ms = Some(starts_ms);
+        }
+        error
     }
 }
 

@@ -171,6 +171,14 @@ pub enum Denied {
     /// The room was ended.
     #[error("the room has ended")]
     RoomEnded,
+    /// The room's start time is still to come. `longspan-client` reads both values from the message.
+    #[error("the room starts at {}, in {seconds} s", longspan_proto::time::Utc(*starts_ms))]
+    NotStarted {
+        /// The start time, Unix ms.
+        starts_ms: u64,
+        /// The time until then.
+        seconds: u64,
+    },
     /// The identity was removed after its token was issued.
     #[error("this user was removed from the room, and needs a token that was issued later (iat)")]
     Removed,
@@ -243,6 +251,7 @@ impl Denied {
             Denied::Invalid(_) | Denied::UnknownKey => "token_invalid",
             Denied::Expired => "token_expired",
             Denied::RoomEnded => "room_ended",
+            Denied::NotStarted { .. } => "not_started",
             Denied::Removed => "removed",
             Denied::Banned { .. } => "banned",
             Denied::Muted => "muted",

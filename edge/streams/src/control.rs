@@ -104,6 +104,12 @@ pub(crate) fn check(
         return Err(Denied::RoomEnded);
     }
     check_identity(control, access, now_ms)?;
+    if now_ms < control.starts_ms && !access.is_admin {
+        return Err(Denied::NotStarted {
+            starts_ms: control.starts_ms,
+            seconds: (control.starts_ms - now_ms).div_ceil(1_000),
+        });
+    }
     let Some(stream) = published else {
         return Ok(());
     };
@@ -199,6 +205,23 @@ mod tests {
         assert_eq!(check("anna", 4_999, 9_000), Err(Denied::Removed));
         assert_eq!(check("anna", 0, 9_000), Err(Denied::Removed));
         assert_eq!(check("ben", 0, 6_000), Ok(()));
+    }
+
+    #[test]
+    fn only_administrators_enter_before_the_start() {
+        let control = RoomControl {
+            starts_ms: 60_000,
+            ..RoomControl::default()
+        };
+        let mut anna = student("anna", 0);
+        let refusal = check(&control, &anna, None, 58_999).unwrap_err();
+        assert_eq!(
+            refusal.to_string(),
+            "the room starts at 1970-01-01T00:01:00Z, in 2 s"
+        );
+        assert_eq!(check(&control, &anna, None, 60_000), Ok(()));
+        anna.is_admin = true;
+        assert_eq!(check(&control, &anna, None, 0), Ok(()));
     }
 
     #[test]

@@ -75,6 +75,8 @@ impl World {
             since_ms: 0,
             is_orphaned: false,
             is_with_room: false,
+            expiry: None,
+            is_locked: false,
         };
         let put = |key: Key, value| Write::Put {
             key: key.to_string(),

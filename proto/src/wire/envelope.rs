@@ -15,7 +15,9 @@ pub const MAX_TOPIC: usize = 64;
 /// Longest state key, in bytes.
 pub const MAX_KEY: usize = 128;
 /// Longest member name, in bytes.
-pub const MAX_MEMBER: usize = 128;
+pub const MAX_MEMBER: usize = 256;
+/// The same at a node without the feature `scheduling`, which cannot decode a longer one.
+pub const MAX_MEMBER_OF_OLDER_NODES: usize = 128;
 
 /// How a message is ordered and kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -130,10 +130,10 @@ mod tests {
             of(MAX_NAMES + 1, 1).unwrap_err().to_string(),
             "names is 501; the limit is 500"
         );
-        assert!(of(128, MAX_MEMBER).is_ok());
+        assert!(of(64, MAX_MEMBER).is_ok());
         assert_eq!(
-            of(129, MAX_MEMBER).unwrap_err().to_string(),
-            "total name length is 16512; the limit is 16384"
+            of(65, MAX_MEMBER).unwrap_err().to_string(),
+            "total name length is 16640; the limit is 16384"
         );
     }
 

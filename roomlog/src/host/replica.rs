@@ -572,6 +572,16 @@ impl Replica {
         let expired = journals.filter(|(_, journal)| journal.has_expired(unix_ms()));
         let expire = |room| Command::journal(room, Change::Expire(Default::default()));
         let expired: Vec<Command> = expired.map(|(room, _)| expire(room.clone())).collect();
+        // A room that has had calls but no message has no log, whose removal would end its tracks.
+        let (state, tracks) = (member.state_machine(), &mut self.tracks);
+        self.rooms.retain(|room, status| {
+            let is_stored = state.room(room).is_some() || state.journal(room).is_some();
+            let is_kept = is_stored || status.receiver_count() > 0;
+            if !is_kept {
+                tracks.remove(room);
+            }
+            is_kept
+        });
         for command in idle_rooms.into_iter().chain(expired) {
             self.propose_internal(now, command);
         }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use longspan_proto::wire::envelope::Envelope;
+use longspan_proto::wire::{envelope::Envelope, roster};
 
 use super::{Retention, cost};
 
@@ -33,6 +33,18 @@ impl History {
             }
             self.bytes -= cost(oldest);
             self.messages.pop_front();
+        }
+    }
+
+    /// Sets the time of the application's messages, and of the presence after the first of them, which would otherwise
+    /// end the retained range.
+    pub fn renew_prepared(&mut self, at: u64) {
+        let unsigned = self
+            .messages
+            .iter_mut()
+            .filter(|message| message.from.is_empty());
+        for message in unsigned.skip_while(|message| message.topic == roster::TOPIC) {
+            message.at = at;
         }
     }
 

@@ -260,6 +260,18 @@ impl Room {
         self.retention
     }
 
+    /// Gives the application's retained messages this time, so that they do not age while the room waits for its class.
+    pub fn renew_prepared(&mut self, wall: u64) {
+        self.time = self.time.max(wall);
+        self.history.renew_prepared(self.time);
+    }
+
+    /// The newest message of each key after this one, ordered by key.
+    pub fn keys_after<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a Envelope> {
+        let keys = self.keyed_state.iter();
+        keys.skip_while(move |message| message.key.as_deref() <= Some(key))
+    }
+
     /// Removes the older half of the retained messages, by bytes.
     pub fn halve_history(&mut self) {
         let half = Retention {

@@ -62,6 +62,13 @@ pub enum Command {
         /// Keep it if it was used after this time of the log (ms).
         unused_since: u64,
     },
+    /// Keep the room although it is unused, and create it if it does not exist.
+    Hold {
+        /// The room.
+        room: RoomName,
+        /// It counts as used until this time of the log (ms). 0 releases it, and creates no room.
+        until: u64,
+    },
     /// Replace an edge's list of its members in the room.
     SetRoster {
         /// The room.
@@ -197,6 +204,11 @@ impl Entry {
                 put_room(&mut out, room);
                 out.varint(*unused_since);
             }
+            Command::Hold { room, until } => {
+                out.put_u8(17);
+                put_room(&mut out, room);
+                out.varint(*until);
+            }
             Command::SetRoster { room, roster } => {
                 out.put_u8(6);
                 put_room(&mut out, room);
@@ -314,6 +326,10 @@ impl Entry {
                     _ => Command::Drop { room, transfer_id },
                 }
             }
+            17 => Command::Hold {
+                room: get_room(&mut r)?,
+                until: r.varint("until")?,
+            },
             value => {
                 return Err(Error::Unknown {
                     what: "command",

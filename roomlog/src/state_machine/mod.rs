@@ -53,7 +53,7 @@ pub struct StateMachine {
 #[derive(Debug)]
 struct RoomEntry {
     room: Room,
-    /// The log's time at the last use.
+    /// The log's time at the last use; in the future while the room is held.
     last_used: u64,
     /// The newest transfer of the room that this group knows of; 0 for none.
     transfer_id: u64,
@@ -199,6 +199,10 @@ impl StateMachine {
             Command::RemoveIdle { room, unused_since } => {
                 applied.removed = self.remove_idle(&room, unused_since).then_some(room);
             }
+            Command::Hold { room, until } => {
+                let refusal = self.hold(&room, until).err();
+                applied.answer = refusal.map(|refusal| refusal.answer(SessionId([0; 16]), 0));
+            }
             Command::SetRoster { room, roster } => {
                 let (session, version) = (roster.session, roster.version);
                 applied.answer = Some(match self.set_roster(&room, roster) {
@@ -266,6 +270,16 @@ impl StateMachine {
         self.change(&name, added, |room, now, at| room.publish(now, at, message))?
     }
 
+    fn hold(&mut self, name: &RoomName, until: u64) -> Result<(), Refusal> {
+        if until > 0 {
+            self.change(name, 0, |_, _, _| ())?;
+        }
+        if let Some(entry) = self.rooms.get_mut(name) {
+            entry.last_used = until.max(self.time);
+        }
+        Ok(())
+    }
+
     /// Returns the version of the roster that is held afterwards, and the messages to publish.
     fn set_roster(
         &mut self,
@@ -329,7 +343,10 @@ impl StateMachine {
             closed: None,
         });
         let before = if is_new { 0 } else { cost(name, &entry.room) };
-        entry.last_used = self.time;
+        if entry.last_used > self.time && entry.room.edges().next().is_none() {
+            entry.room.renew_prepared(self.time);
+        }
+        entry.last_used = entry.last_used.max(self.time);
         let now = Time::ZERO + Duration::from_millis(self.time);
         let changed = change(&mut entry.room, now, self.time);
         self.cost = self.cost - before + cost(name, &entry.room);

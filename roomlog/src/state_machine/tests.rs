@@ -401,6 +401,46 @@ fn presence_is_keyed_state_and_keeps_the_room() {
 }
 
 #[test]
+fn a_held_room_keeps_the_applications_messages_for_weeks() {
+    const WEEK: u64 = 7 * 24 * 3_600_000;
+    let mut machine = StateMachine::new(limits());
+    let entry = |at, command| Entry { at, command };
+    let hold = |until| Command::Hold {
+        room: room(1),
+        until,
+    };
+    let remove = |unused_since| Command::RemoveIdle {
+        room: room(1),
+        unused_since,
+    };
+    let join = |version, names| Command::SetRoster {
+        room: room(1),
+        roster: roster(2, version, names),
+    };
+    let welcome = Envelope {
+        from: String::new(),
+        ..message(1, 1)
+    };
+    machine.apply(entry(1_000, hold(0)));
+    assert!(machine.is_empty());
+    machine.apply(entry(1_000, hold(4 * WEEK)));
+    machine.apply(entry(1_000, Command::Publish(welcome)));
+    let mut machine = StateMachine::restore(machine.snapshot()).unwrap();
+    assert_eq!(machine.apply(entry(WEEK, remove(WEEK))).removed, None);
+
+    // The class begins, and from then on its messages age as usual.
+    machine.apply(entry(3 * WEEK, join(1, 0..2)));
+    machine.apply(entry(3 * WEEK + 1, hold(0)));
+    machine.apply(entry(3 * WEEK + 2, join(2, 0..0)));
+    let first = state(&machine, 1).history.remove(0);
+    assert_eq!((first.seq, first.at), (1, 3 * WEEK));
+    let removed = machine
+        .apply(entry(3 * WEEK + 3, remove(3 * WEEK + 2)))
+        .removed;
+    assert_eq!(removed, Some(room(1)));
+}
+
+#[test]
 fn golden_bytes() {
     let entry = Entry {
         at: 5,
@@ -430,6 +470,13 @@ fn golden_bytes() {
                 version: 3,
             },
             [&b"\x05\x07\x07default\x06room-1"[..], &[0xab; 16], b"\x03"].concat(),
+        ),
+        (
+            Command::Hold {
+                room: room.clone(),
+                until: 9,
+            },
+            b"\x05\x11\x07default\x06room-1\x09".to_vec(),
         ),
         (
             Command::CountMembers { room },

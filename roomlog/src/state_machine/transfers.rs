@@ -402,7 +402,7 @@ impl StateMachine {
             return None;
         };
         let replaced = self.remove(&name).then(|| name.clone());
-        entry.last_used = self.time;
+        entry.last_used = entry.last_used.max(self.time);
         if let Ok(journal) = Journal::decode(&mut Reader::new(entry.room.take_trailer())) {
             self.journals.insert(name.clone(), journal);
         }
@@ -522,6 +522,7 @@ impl Command {
             | Command::QueryHeld { room, .. }
             | Command::SetRetention { room, .. }
             | Command::RemoveIdle { room, .. }
+            | Command::Hold { room, .. }
             | Command::SetRoster { room, .. }
             | Command::ExpireRoster { room, .. }
             | Command::Journal { room, .. }

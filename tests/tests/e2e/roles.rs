@@ -66,7 +66,7 @@ const CONTROLLER: &[(&str, &str)] = &[
     (READ_TENANT, "list_cdns"),
     (OPERATE_TENANT, "set_cdn remove_cdn"),
     (READ, "get_link_history"),
-    (MODERATE, "list_messages send_message set_state"),
+    (MODERATE, "list_messages send_message list_state set_state"),
     (READ_ROOM, "get_room list_streams list_participants list_restrictions"),
     (MODERATE, "end_room stop_stream remove_participant ban_participant unban_participant set_permissions"),
 ];

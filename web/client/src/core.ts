@@ -9,7 +9,7 @@ import { LongspanError } from "./error.js";
 import { Outbox, type Settled } from "./outbox.js";
 import { PRESENCE, presenceOf, type Presence } from "./presence.js";
 import { ProtocolError, Reader, type ReaderEvent } from "./reader.js";
-import { fullPause, isFinal, isFull } from "./refusals.js";
+import { isFinal, isTemporary, refusalPause } from "./refusals.js";
 import { EdgeSelector } from "./edge-selector.js";
 import { REQUEST_ROUND_TRIPS, Rtt } from "./rtt.js";
 import { parse, type FromEdge, type HistoryEntry, type Message, type ToEdge } from "./wire.js";
@@ -386,9 +386,9 @@ export class Core {
   private denied(link: Link, { error, message }: { error: string; message: string }): void {
     const why = new LongspanError(error, message);
     if (isFinal(error)) return this.end(why);
-    if (isFull(error)) {
+    if (isTemporary(error)) {
       this.lost(link, why);
-      this.retryAt = this.now + fullPause(this.chance.unit());
+      this.retryAt = this.now + refusalPause(why, this.chance.unit());
       return;
     }
     this.refusals += 1;

@@ -13,7 +13,7 @@ export { findEdges, type FindEdgesOptions } from "./edge-race.js";
 export { LongspanError } from "./error.js";
 export { MAX_QUEUED, MAX_QUEUED_BYTES } from "./outbox.js";
 export type { Presence } from "./presence.js";
-export { isFinal, isFull } from "./refusals.js";
+export { isEarly, isFinal, isFull, startTime } from "./refusals.js";
 export { replay, Replay, type Download, type ReplayEvent, type ReplayOptions, type ReplayPhase, type ReplayViewer } from "./replay.js";
 export { listRecordings, type Recording, type RecordingsOptions } from "./replay/files.js";
 export { RoomAdmin, type Applied, type Permissions, type RoomAdminOptions } from "./room-admin.js";

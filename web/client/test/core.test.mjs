@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { ANSWER_MS, Core, OPEN_MS, PING_MS, SUSPECT_MS, WAIT_MS } from "../dist/core.js";
 import { MAX_QUEUED } from "../dist/outbox.js";
 import { Reader } from "../dist/reader.js";
-import { FULL_PAUSE_MS } from "../dist/refusals.js";
+import { EARLY_PAUSE_MS, FULL_PAUSE_MS, startTime } from "../dist/refusals.js";
 import { MAX_PAUSE_MS, PAUSE_MS } from "../dist/edge-selector.js";
 
 const A = "http://a", B = "http://b";
@@ -283,6 +283,19 @@ test("a full room is tried slowly, and for as long as it takes", () => {
     const { event } = play.handle({ on: "closed", link: i + 1, reason: "", denied: { error, message: "full" } }).take("tell").at(-1);
     assert.deepEqual([event.phase, event.error.code], ["connecting", error]);
     assert.deepEqual(play.until(play.now + FULL_PAUSE_MS - 1).take("open"), []);
+    play.until(play.now + 1);
+  }
+  assert.equal(play.open(4).welcome(4).core.phase, "open");
+});
+
+test("a member who is early waits, and enters at the start", () => {
+  const play = new Play();
+  for (const [i, [seconds, pause]] of [[86_400, EARLY_PAUSE_MS], [600, EARLY_PAUSE_MS], [4, 4_000]].entries()) {
+    assert.equal(play.take("open").length, 1);
+    const denied = { error: "not_started", message: `the room starts at 2027-03-01T00:00:00Z, in ${seconds} s` };
+    const { event } = play.handle({ on: "closed", link: i + 1, reason: "", denied }).take("tell").at(-1);
+    assert.deepEqual([event.phase, startTime(event.error)], ["connecting", Date.UTC(2027, 2, 1)]);
+    assert.deepEqual(play.until(play.now + pause - 1).take("open"), []);
     play.until(play.now + 1);
   }
   assert.equal(play.open(4).welcome(4).core.phase, "open");

@@ -243,6 +243,13 @@ test("a full room is reported at once, and tried again slowly", () => {
   assert.equal(it.run(1_000).phases.at(-1), "open");
 });
 
+test("a session that is early opens at the start, also with a token that cannot be renewed", () => {
+  const denial = { status: 403, code: "not_started", message: "the room starts at 2027-03-01T00:00:00Z, in 5 s" };
+  const it = start({}, ({ denies }) => { denies[A] = denial; }).run(4_000);
+  assert.deepEqual([it.log, it.phases], [[A], ["connecting not_started"]]);
+  assert.equal(it.run(4_000).phases.at(-1), "open");
+});
+
 test("a distant publisher whose round trip is known opens one session", () => {
   for (const ms of [200, 600, 1_500]) {
     const fixture = start({ worksWhen: "connected" }, ({ distance, rtt }) => {

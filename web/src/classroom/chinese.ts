@@ -69,6 +69,7 @@ export const chinese: Record<Key, string> = {
   "refusal.room_ended": "课堂已结束。", "refusal.removed": "你已被移出课堂。如需返回，请索取新的链接。",
   "refusal.banned": "你已被暂时禁止进入此课堂。", "refusal.muted": "老师已关闭你的音频和视频。",
   "refusal.stream_stopped": "管理员已停止你的直播流。", "refusal.room_full": "课堂人数已满，正在重试…",
+  "refusal.not_started": "课堂尚未开始，届时将自动进入。", startsAt: "课堂将于 {0} 开始，届时将自动进入。",
   "refusal.quota_exceeded": "学校的用量已达上限，正在重试…",
   recorded: "录制中", recordedNews: "本课堂正在录制。", record: "录制", stopRecording: "停止",
   stopRecordingTitle: "停止录制？", stopRecordingHint: "已录制的内容会保留。再次录制前，所有人都无法回看。", stopRecordingNow: "停止录制",

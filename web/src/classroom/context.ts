@@ -1,7 +1,7 @@
 // What the tabs of a lesson share.
 
 import type { DeviceState, Status, Vote } from "../../client/src/classroom";
-import { type Client, isFinal, isFull, type Message, type Presence, type Replay } from "../../client/src/index";
+import { type Client, isEarly, isFinal, isFull, type Message, type Presence, type Replay } from "../../client/src/index";
 import { byId } from "../shared/dom";
 import type { Group } from "./breakout";
 import type { Moderation } from "./moderation";
@@ -70,7 +70,7 @@ export function deviceProblems({ camera, microphone }: Status): string[] {
 }
 
 /** Why the room's control refuses this user, by the error's code; null for other errors. */
-export const refusalText = (code: string | undefined) => (isFinal(code) || isFull(code) ? t(`refusal.${code}`) : null);
+export const refusalText = (code: string | undefined) => (isFinal(code) || isFull(code) || isEarly(code) ? t(`refusal.${code}`) : null);
 
 /** Why WebRTC cannot be used, by the error's code. */
 export function fallbackReason(code: string): string {

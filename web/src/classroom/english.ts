@@ -67,6 +67,7 @@ export const english = {
   "refusal.room_ended": "The class has ended.", "refusal.removed": "You were removed from the class. Ask for a new link to return.",
   "refusal.banned": "You are temporarily banned from this class.", "refusal.muted": "The teacher has turned off your audio and video.",
   "refusal.stream_stopped": "A moderator has stopped your stream.", "refusal.room_full": "The class is full. Retrying…",
+  "refusal.not_started": "The class has not started yet. You will enter automatically.", startsAt: "The class starts at {0}. You will enter automatically.",
   "refusal.quota_exceeded": "Your school has reached its usage limit. Retrying…",
   recorded: "Recording", recordedNews: "This class is being recorded.", record: "Record", stopRecording: "Stop",
   stopRecordingTitle: "Stop recording?", stopRecordingHint: "The recording so far is kept. Nobody can rewind until you record again.", stopRecordingNow: "Stop recording",

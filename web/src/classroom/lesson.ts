@@ -4,7 +4,7 @@
 // A hidden page gets no animation frames, so only `draw` waits for one. Every other effect of a message is in `update`.
 
 import * as schema from "../../client/src/classroom";
-import { type Client, connect, type Ev, isFinal, isFull, type LongspanError, type Message, type Presence, type Replay, type ReplayEvent, RoomAdmin } from "../../client/src/index";
+import { type Client, connect, type Ev, isEarly, isFinal, isFull, type LongspanError, type Message, type Presence, type Replay, type ReplayEvent, RoomAdmin, startTime } from "../../client/src/index";
 import { byId } from "../shared/dom";
 import { Tabs } from "../shared/tabs";
 import { userToken } from "./api";
@@ -35,6 +35,8 @@ export class Lesson implements LessonContext {
   roster = new Map<string, schema.Status>();
   streams: ReadonlyMap<string, string> = new Map();
   refusal: string | null = null;
+  /** With the refusal `not_started`: the start time, Unix ms. */
+  private startsMs: number | null = null;
   /** Why the recording that the page was opened for cannot be played. */
   failure: string | null = null;
   readonly moderation = new Moderation(this, (text) => this.alert(text));
@@ -97,7 +99,7 @@ export class Lesson implements LessonContext {
         case "history": return this.chat.live.restore(event.messages);
         case "gap": return this.chat.live.note(t("gap", event.from, event.to));
         // A room that is new takes a moment; the client waits for it.
-        case "error": return event.error.code === "unavailable" || isFinal(event.error.code) ? undefined : this.chat.live.note(event.error.message);
+        case "error": return event.error.code === "unavailable" || isFinal(event.error.code) || isEarly(event.error.code) ? undefined : this.chat.live.note(event.error.message);
         case "presence": this.livePresent = event.presence; break;
         case "state":
           this.log = event.log;
@@ -105,7 +107,8 @@ export class Lesson implements LessonContext {
           break;
         case "status": {
           const code = event.error?.code;
-          if (isFinal(code) || isFull(code)) this.refusal = code;
+          if (event.error && isEarly(code)) this.startsMs = startTime(event.error) ?? this.startsMs;
+          if (isFinal(code) || isFull(code) || isEarly(code)) this.refusal = code;
           else if (event.member !== null) this.refusal = null;
           this.connected(event.member, event.phase === "closed" ? event.error : null);
         }
@@ -191,6 +194,11 @@ export class Lesson implements LessonContext {
     if (!isFinal(fatal.code)) this.chat.live.note(t("roomLeft", fatal.message));
   }
 
+  private refusalText(): string | null {
+    if (!isEarly(this.refusal ?? undefined) || this.startsMs === null) return refusalText(this.refusal ?? undefined);
+    return t("startsAt", new Date(this.startsMs).toLocaleString(document.documentElement.lang, { dateStyle: "medium", timeStyle: "short" }));
+  }
+
   private receive(event: Ev, from: Replay | null): void {
     if (event.topic === "chat" && event.class === "log") (from ? this.chat.recorded : this.chat.live).receive(event);
     if (event.topic === "board" && from === this.replay) this.board.receive(event);
@@ -227,7 +235,7 @@ export class Lesson implements LessonContext {
       byId("class").classList.toggle("student", !isTeacher);
       byId("class").classList.toggle("teacher-here", isTeacher);
       for (const panel of this.panels) panel.draw();
-      const refusal = this.replay ? this.failure : refusalText(this.refusal ?? undefined);
+      const refusal = this.replay ? this.failure : this.refusalText();
       byId("refusal").textContent = refusal;
       byId("refusal").hidden = refusal === null;
       byId("main").hidden = refusal !== null;

@@ -4,7 +4,7 @@
 
 import * as schema from "../../client/src/classroom";
 import { EdgeSelector } from "../../client/src/edge-selector";
-import { isFinal, type Transport, type WatchEvent } from "../../client/src/index";
+import { isEarly, isFinal, type Transport, type WatchEvent } from "../../client/src/index";
 import { after, type Cancel } from "../../client/src/timers";
 import { byId, update } from "../shared/dom";
 import { chooseLanguage } from "../shared/texts";
@@ -86,6 +86,9 @@ const replays = new Replays(lesson, source, {
 /** The room has ended, or this user was removed from it, or the page only replays it. */
 const isOver = () => replays.isOnly || (lesson.room === ui.room.value && isFinal(lesson.refusal ?? undefined));
 
+/** Before the room's start only the lesson's client tries to enter. */
+const isWaiting = () => lesson.room === ui.room.value && isEarly(lesson.refusal ?? undefined);
+
 chooseLanguage(byId<HTMLSelectElement>("language"), (language) => {
   translate(language);
   lesson.update();
@@ -164,7 +167,7 @@ function follow(): void {
   const order = edges.byPreference(ui.edge.value);
   selector.setEdges(order.map(({ id }) => id));
   const edge = edgeInUse() ?? edges.get(selector.current() ?? "");
-  const key = edge && ui.room.value && !isOver() ? `${edge.id} ${ui.room.value}` : "";
+  const key = edge && ui.room.value && !isOver() && !isWaiting() ? `${edge.id} ${ui.room.value}` : "";
   if (key === eventsOf) return;
   events?.close();
   events = null;

@@ -53,6 +53,8 @@ pub(super) enum Initiator {
     Policy(RoomName, Option<RequestId>),
     /// A policy class that nothing uses is deleted.
     UnusedClass,
+    /// Settings of rooms that are over are marked or deleted.
+    Expiry,
     /// An operator who starts a move; none: a move has ended, or a residency starts one.
     Move(RoomName, Option<(RequestId, MoveStarted)>),
     /// A room is placed in a group, for the `attempt`th time.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use longspan_store::{Limit, Resource};
 
-use super::{State, key, mirror::set_entry};
+use super::{State, expiry::Expiry, key, mirror::set_entry};
 
 /// A tenant, or one of its rooms.
 pub type Scope = (Tenant, Option<Room>);
@@ -29,6 +29,9 @@ pub struct Cdn {
     pub ttl_s: u32,
     /// Where its caches are; empty: anywhere.
     pub countries: BTreeSet<String>,
+    /// Set if it was set for a created room, and so may be deleted after the class.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expiry: Option<Expiry>,
 }
 
 impl Resource for Cdn {
@@ -39,6 +42,10 @@ impl Resource for Cdn {
 
     fn tenant(&self, (tenant, _): &Scope) -> Option<Tenant> {
         Some(tenant.clone())
+    }
+
+    fn is_over(&self) -> bool {
+        self.expiry.is_some_and(|expiry| expiry.gone_ms.is_some())
     }
 }
 
@@ -53,6 +60,18 @@ impl State {
         for name in rooms.collect::<Vec<_>>() {
             self.notify_room(&name);
         }
+    }
+
+    /// The expiry of a setting that is stored now. One that replaces a permanent setting is permanent.
+    pub fn cdn_expiry(&self, scope: &Scope) -> Option<Expiry> {
+        let (tenant, room) = (scope.0.clone(), scope.1.clone()?);
+        let control = self.room_resource(&RoomName { tenant, room });
+        let before = self.controls.cdns.get(scope);
+        let before = before.map_or(Some(Expiry::default()), |before| before.expiry)?;
+        control?.is_created().then_some(Expiry {
+            gone_ms: None,
+            ..before
+        })
     }
 
     /// The CDN that a room uses. A residency that is set later takes it away.

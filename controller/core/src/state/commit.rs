@@ -118,7 +118,7 @@ impl State {
             }
             // There may be more. After a failure the next sweep tries again.
             Initiator::DownNodes if result.is_ok() => self.record_down(now),
-            Initiator::DownNodes | Initiator::UnusedClass => {}
+            Initiator::DownNodes | Initiator::UnusedClass | Initiator::Expiry => {}
             Initiator::Policy(room, request) => self.policy_committed(&room, request, result),
             Initiator::Move(room, started) => self.move_committed(now, &room, started, result),
             Initiator::Placement { room, attempt } => {

@@ -8,12 +8,16 @@ use std::collections::BTreeMap;
 use longspan_api::{Quotas, RoomSettings, TenantUsage};
 use longspan_proto::{
     control,
+    features::SCHEDULING,
     ids::{NodeId, RoomName, Stream, Tenant},
 };
 use longspan_store::decode;
 use longspan_topology::policy::Mode;
 
-use super::{ClaimError, Now, State, cdns::Cdns, key::PlatformKey, mirror::set_entry, rooms::Room};
+use super::{
+    ClaimError, Now, RequestError, State, cdns::Cdns, key::PlatformKey, mirror::set_entry,
+    rooms::Room,
+};
 
 /// The parsed resources.
 #[derive(Debug, Default)]
@@ -84,7 +88,7 @@ impl State {
                         room.used_since_ms = now.unix_ms;
                     }
                     self.notify_room(&name);
-                    self.admit_next_room(&name.tenant);
+                    self.apply_room_quota(&name.tenant);
                 }
             }
             PlatformKey::Restriction((name, hash)) => {
@@ -97,6 +101,9 @@ impl State {
                     self.notify_room(&name);
                 }
             }
+            PlatformKey::Prepared(name) => self.prepared_stored(now, name, value.is_some()),
+            // Read from the mirror when a stream is claimed.
+            PlatformKey::GenerationFloor => {}
             PlatformKey::Tariff(net) => self.tariff_stored(now, net, value.and_then(decode)),
             PlatformKey::Cdn(scope) => self.cdn_stored(scope, value.and_then(decode)),
         }
@@ -109,34 +116,38 @@ impl State {
         of_tenant(&self.rooms, tenant)
     }
 
-    fn quotas(&self, tenant: &Tenant) -> Quotas {
+    pub(super) fn quotas(&self, tenant: &Tenant) -> Quotas {
         let tenant = self.controls.tenants.get(tenant);
         tenant.map(|it| it.quotas).unwrap_or_default()
     }
 
-    fn is_closed(&self, name: &RoomName) -> bool {
+    pub(super) fn is_closed(&self, name: &RoomName) -> bool {
         let control = self.controls.rooms.get(name);
         control.is_some_and(|it| it.is_closed(self.now.unix_ms))
     }
 
-    /// A tenant's rooms that edges serve and that have not ended, in the order in which they came into use.
+    /// A tenant's rooms that edges serve and that have not ended.
     pub fn rooms_in_use(&self, tenant: &Tenant) -> Vec<RoomName> {
         let rooms = self.rooms_of(tenant);
         let used = rooms.filter(|(name, room)| !room.edges.is_empty() && !self.is_closed(name));
-        let mut used: Vec<_> = used
-            .map(|(name, room)| (room.used_since_ms, name))
-            .collect();
-        used.sort_unstable();
-        used.into_iter().map(|(_, name)| name.clone()).collect()
+        used.map(|(name, _)| name.clone()).collect()
     }
 
-    /// A room may have fallen out of use: the first one beyond the tenant's quota takes its place.
-    pub(super) fn admit_next_room(&mut self, tenant: &Tenant) {
-        let last = self.quotas(tenant).rooms.and_then(|it| it.checked_sub(1));
-        let next = last.and_then(|last| self.rooms_in_use(tenant).into_iter().nth(last as usize));
-        if let Some(name) = next {
-            self.notify_room(&name);
-        }
+    /// Names a node or controller that lacks start times, prepared rooms and locked or expiring policies.
+    pub fn lacks_scheduling(&self) -> Option<&NodeId> {
+        let controllers = self.membership.recent_controllers(self.now.unix_ms);
+        let controllers = controllers.map(|(id, controller)| (id, controller.features));
+        let nodes = self.nodes.iter().map(|(id, node)| (id, node.info.features));
+        let mut all = controllers.chain(nodes);
+        all.find_map(|(id, features)| (!SCHEDULING.is_in(features)).then_some(id))
+    }
+
+    /// Refuses `what` while a node or controller would ignore it.
+    pub fn check_scheduling(&self, what: &str) -> Result<(), RequestError> {
+        self.lacks_scheduling().map_or(Ok(()), |older| {
+            let why = format!("{older} does not support {what}; upgrade or remove it");
+            Err(RequestError::Refused(why))
+        })
     }
 
     /// Refuses a new stream beyond the tenant's quota.
@@ -169,13 +180,6 @@ impl State {
     pub fn room_control(&self, name: &RoomName) -> control::RoomControl {
         let resource = self.controls.rooms.get(name).cloned().unwrap_or_default();
         let quotas = self.quotas(&name.tenant);
-        let is_beyond = |quota: &u32| {
-            let position = self
-                .rooms_in_use(&name.tenant)
-                .iter()
-                .position(|it| it == name);
-            position.is_some_and(|position| position >= *quota as usize)
-        };
         let restrictions = self.restrictions(name).into_iter();
         let restrictions = restrictions.map(|it| control::Restriction {
             identity: it.identity,
@@ -208,7 +212,8 @@ impl State {
             recording: resource.recording.clone().unwrap_or_default(),
             cdn: self.cdn_of(name),
             p2p: self.has_p2p(name),
-            exceeded_quota_rooms: quotas.rooms.filter(is_beyond),
+            exceeded_quota_rooms: self.exceeded_room_quota(name),
+            starts_ms: created.and_then(|control| control.starts_ms).unwrap_or(0),
         }
     }
 
@@ -249,7 +254,9 @@ impl State {
     /// The created rooms whose use has to be recorded, so that they do not expire.
     pub fn rooms_with_use_due(&self) -> Vec<RoomName> {
         let due = self.controls.rooms.iter().filter(|(name, control)| {
-            control.is_use_due(self.rooms.contains_key(name), self.now.unix_ms)
+            let room = self.rooms.get(name);
+            let is_open = room.is_some_and(|room| room.is_used() || !room.is_prepared);
+            control.is_use_due(is_open, self.now.unix_ms)
         });
         due.map(|(name, _)| name.clone()).collect()
     }
@@ -265,6 +272,7 @@ impl State {
             metadata: shown.and_then(|it| it.metadata.clone()),
             max_participants: shown.and_then(|it| it.max_participants),
             end_when_empty_s: shown.and_then(|it| Some(it.end_when_empty_ms? as f64 / 1e3)),
+            starts_ms: shown.and_then(|control| control.starts_ms),
             p2p: self.has_p2p(name),
         }
     }
@@ -285,7 +293,7 @@ impl State {
     pub fn tenant_usage(&self, tenant: &Tenant) -> (TenantUsage, Vec<NodeId>) {
         let rooms = || self.rooms_of(tenant).map(|(_, room)| room);
         let usage = TenantUsage {
-            rooms: self.rooms_in_use(tenant).len() as u32,
+            rooms: self.occupied_rooms(tenant).len() as u32,
             publishers: rooms().map(|room| room.streams.len() as u32).sum(),
             ..TenantUsage::default()
         };
@@ -322,11 +330,7 @@ impl State {
                 edges: room.edges.keys().cloned().collect(),
                 control: control.cloned(),
                 has_quota,
-                has_sessions: !room.streams.is_empty()
-                    || room
-                        .edges
-                        .values()
-                        .any(|it| it.viewers > 0 || it.members > 0),
+                has_sessions: room.has_sessions(),
             })
         });
         counted.collect()

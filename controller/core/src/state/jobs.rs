@@ -47,6 +47,8 @@ pub struct RoomActivity {
     pub has_sessions: bool,
     /// The countries that its data may be in; empty: all.
     pub countries: BTreeSet<String>,
+    /// Whether these come from a policy that is deleted after the class; none: the room has no policy of its own.
+    pub policy_expires: Option<bool>,
     /// The streams that have a publisher.
     pub streams: BTreeSet<Stream>,
     /// The edges of its publishers.
@@ -115,9 +117,9 @@ impl State {
             is_closed: control.is_some_and(|it| it.is_closed(self.now.unix_ms)),
             is_uncertain: self.grace.until().is_some(),
             published_ms: streams().map(|it| it.resource.claimed_ms).min(),
-            has_sessions: streams().next().is_some()
-                || edges().any(|(_, it)| it.viewers > 0 || it.members > 0),
+            has_sessions: room.is_some_and(|room| room.has_sessions()),
             countries: paths.flat_map(|it| it.class.residency).collect(),
+            policy_expires: (self.policies.by_room.get(name)).map(|own| own.expiry.is_some()),
             streams: room
                 .into_iter()
                 .flat_map(|room| room.streams.keys().cloned())

@@ -15,10 +15,12 @@ pub(super) const CDN: &[&str] = &[
     "platform/tenants/{}/cdn",
     "platform/tenants/{}/rooms/{}/cdn",
 ];
+pub(super) const PREPARED: &[&str] = &["platform/tenants/{}/rooms/{}/prepared"];
+pub(super) const GENERATION_FLOOR: &[&str] = &["platform/generation-floor"];
 pub(super) const TARIFF: &[&str] = &["platform/tariffs/{}"];
 
 /// The prefixes below [`ROOT`] that a controller reads when it is elected. Generations are not among
-/// them: there is one for every stream that ever existed, so they are read one by one when needed.
+/// them: there is one for every stream of the last hours, so they are read one by one when needed.
 pub const READ_TO_LEAD: [&str; 10] = [
     "platform/",
     "nodes/",
@@ -56,7 +58,7 @@ pub enum Key {
     Stream(RoomName, Stream),
     /// `tenants/{tenant}/rooms/{room}/edges/{edge}`; leased by the edge.
     Edge(RoomName, NodeId),
-    /// `generations/{tenant}/{room}/{stream}`; never leased, never deleted.
+    /// `generations/{tenant}/{room}/{stream}`; never leased. Deleted after its room, below the floor.
     Generation(RoomName, Stream),
     /// `groups/{id}`: a placement group; never leased, never deleted.
     Group(GroupId),
@@ -83,6 +85,10 @@ pub enum PlatformKey {
     Restriction((RoomName, String)),
     /// The CDN of a tenant or room.
     Cdn((Tenant, Option<Room>)),
+    /// A room whose log is kept for its class.
+    Prepared(RoomName),
+    /// The highest generation that was deleted.
+    GenerationFloor,
     /// A net's tariff.
     Tariff(Net),
 }
@@ -244,6 +250,10 @@ impl Key {
                     .or_else(|| parse_key(CONTROL, key).map(PlatformKey::Control))
                     .or_else(|| parse_key(RESTRICTION, key).map(PlatformKey::Restriction))
                     .or_else(|| parse_key(CDN, key).map(PlatformKey::Cdn))
+                    .or_else(|| parse_key(PREPARED, key).map(PlatformKey::Prepared))
+                    .or_else(|| {
+                        parse_key(GENERATION_FLOOR, key).map(|()| PlatformKey::GenerationFloor)
+                    })
                     .or_else(|| parse_key(TARIFF, key).map(PlatformKey::Tariff))?,
             ),
             ["groups", "last"] => Key::LastGroup,
@@ -297,6 +307,8 @@ impl fmt::Display for Key {
                 PlatformKey::Control(id) => format_key(CONTROL, id),
                 PlatformKey::Restriction(id) => format_key(RESTRICTION, id),
                 PlatformKey::Cdn(id) => format_key(CDN, id),
+                PlatformKey::Prepared(id) => format_key(PREPARED, id),
+                PlatformKey::GenerationFloor => format_key(GENERATION_FLOOR, &()),
                 PlatformKey::Tariff(id) => format_key(TARIFF, id),
             }),
         }

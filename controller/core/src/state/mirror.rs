@@ -121,7 +121,7 @@ impl State {
             let known = decode(&stored.value);
             self.membership.known_stored(id.clone(), known);
         }
-        // There is a generation for every stream that ever existed, so they are read when needed.
+        // There is a generation for every stream of the last hours, so they are read when needed.
         if !matches!(key, Key::Generation(..)) {
             self.mirror.insert(key, stored);
         }
@@ -243,6 +243,8 @@ impl State {
         if room.edges.is_empty() || resource.since_ms < room.used_since_ms {
             room.used_since_ms = resource.since_ms;
         }
+        // A new leader learns the room's counts only when the edge has reconnected.
+        room.is_occupied |= !room.edges.contains_key(&edge);
         room.edges.entry(edge.clone()).or_insert(serving);
         if let Some(node) = self.nodes.get_mut(&edge) {
             node.rooms.insert(name);

@@ -11,6 +11,7 @@
 mod classes;
 mod defaults;
 mod limits;
+mod lock;
 mod removal;
 mod residency;
 mod scope;
@@ -34,6 +35,7 @@ use super::{
     RequestId, State,
     calls::Initiator,
     commit::{Change, refusal},
+    expiry::Expiry,
     key::Key,
     mirror::set_entry,
     resource::{self, PathPolicy, Retention, Scope},
@@ -50,7 +52,7 @@ const MAX_PER_RELAY: usize = 4_096;
 
 #[derive(Debug, Default)]
 pub(super) struct Policies {
-    by_room: BTreeMap<RoomName, resource::Policy>,
+    pub by_room: BTreeMap<RoomName, resource::Policy>,
     /// Since when policy classes have been unused.
     unused_classes: BTreeMap<u8, Time>,
     /// The tenant that last added each class, which counts against its share even while it is unused.
@@ -115,8 +117,11 @@ impl State {
         if let Some(paths) = &paths {
             self.check_class_share(&request.room.tenant, paths)?;
         }
+        let is_locked = self.check_room_lock(request, before, paths.as_ref())?;
         Ok(resource::Policy {
             version: self.next_policy_version(&request.room),
+            expiry: self.policy_expiry(request, before).filter(|_| !is_locked),
+            is_locked,
             retention,
             paths,
             reason: request.reason.clone(),
@@ -124,6 +129,28 @@ impl State {
             since_ms: now.unix_ms,
             is_orphaned: false,
             is_with_room: request.is_with_room && before.is_none_or(|before| before.is_with_room),
+        })
+    }
+
+    /// Only a policy that has always come with its room's creation expires.
+    fn policy_expiry(
+        &self,
+        request: &PolicyRequest,
+        before: Option<&resource::Policy>,
+    ) -> Option<Expiry> {
+        let retention = request.retention.filter(|_| request.is_with_room)?;
+        let Some(before) = before else {
+            // An older controller would not keep the residency in the room's recordings.
+            return self.lacks_scheduling().is_none().then(Expiry::default);
+        };
+        let expiry = before.expiry?;
+        let (countries, scope) = lock::bounds(before.paths.as_ref());
+        let relies_on_it = defaults::merge(retention, before.retention) != retention
+            || (request.paths.residency.is_none() && !countries.is_empty())
+            || (request.paths.scope.is_none() && scope == Scope::All);
+        Some(Expiry {
+            gone_ms: None,
+            is_reused: expiry.is_reused || (relies_on_it && expiry.gone_ms.is_some()),
         })
     }
 
@@ -329,9 +356,11 @@ impl State {
         names.extend(others.map(|(name, _)| name));
         if names.len() > MAX_PER_RELAY {
             names.sort_by_cached_key(|name| {
+                let room = &self.rooms[*name];
                 (
+                    room.is_prepared && !room.is_used(),
                     self.allowed_countries(name).is_none(),
-                    !self.rooms[*name].is_used(),
+                    !room.is_used(),
                 )
             });
         }

@@ -2,7 +2,11 @@
 
 use longspan_proto::ids::{Generation, RoomName, Stream};
 
-use super::{Claim, ClaimError, Event, Now, PublishedStream, State, resource};
+use super::{
+    Claim, ClaimError, Event, Now, PublishedStream, State,
+    key::{Key, PlatformKey},
+    resource,
+};
 use longspan_store::{Compare, Entry, LeaseId};
 
 impl Claim {
@@ -28,7 +32,7 @@ impl State {
         published: Option<resource::Issued>,
     ) -> Result<(Compare, Option<resource::Issued>), ClaimError> {
         let Some(entry) = entry else {
-            return Ok((Compare::Absent(key), published));
+            return Ok((Compare::Absent(key), published.or(self.generation_floor())));
         };
         let stored: resource::Issued = longspan_store::decode(&entry.value).ok_or_else(|| {
             // Not overwritten: it may be higher than any generation granted here.
@@ -39,6 +43,23 @@ impl State {
             _ => stored,
         };
         Ok((Compare::Revision(key, entry.revision), Some(last)))
+    }
+
+    /// What a stream whose resource was deleted may have had.
+    fn generation_floor(&self) -> Option<resource::Issued> {
+        let stored = self
+            .mirror
+            .get(&Key::Platform(PlatformKey::GenerationFloor))?;
+        let resource::GenerationFloor { generation } = longspan_store::decode(&stored.value)?;
+        Some(resource::Issued {
+            generation,
+            hls_base: 0,
+        })
+    }
+
+    /// Whether the last generations of a room's streams may be deleted: it has not been used for an hour.
+    pub fn is_forgotten(&self, name: &RoomName) -> bool {
+        self.grace.until().is_none() && !self.rooms.contains_key(name)
     }
 
     /// A generation and HLS base above all earlier ones.
@@ -137,6 +158,7 @@ impl State {
                 .remove_held(&before.resource.origin, name, stream);
         }
         self.claims.add_held(origin, name, stream);
+        self.set_occupied(name, true);
         before
     }
 }

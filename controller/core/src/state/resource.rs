@@ -205,6 +205,12 @@ pub struct Policy {
     /// It came with the creation of its room, and may be deleted after the room's end.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_with_room: bool,
+    /// Set if it may be deleted although it has a residency or a retention.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expiry: Option<super::expiry::Expiry>,
+    /// An operator has locked its residency.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_locked: bool,
 }
 
 /// Which paths tracks may take: a policy class and its number.
@@ -382,6 +388,20 @@ pub struct Issued {
     pub generation: Generation,
     /// Its HLS base; that of the next generation is higher.
     pub hls_base: u64,
+}
+
+/// No generation of a deleted [`Issued`] is higher. A stream without one continues above it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct GenerationFloor {
+    /// The generation.
+    #[serde(with = "generation")]
+    pub generation: Generation,
+}
+
+impl longspan_store::Resource for GenerationFloor {
+    const KIND: &str = "generation floor";
+    const KEYS: &[&str] = super::key::GENERATION_FLOOR;
+    type Id = ();
 }
 
 /// `overrides/…`: an operator's override.

@@ -91,6 +91,7 @@ impl From<&resource::Policy> for api::RequestedPolicy {
             version: policy.version.to_string(),
             retention: policy.retention,
             paths: policy.paths.clone().map(Into::into),
+            residency_locked: policy.is_locked,
             reason: policy.reason.clone(),
             owner: policy.owner.clone(),
             since_ms: policy.since_ms,

@@ -46,8 +46,12 @@ pub(super) struct Room {
     /// Relays that serve it.
     pub relays: BTreeSet<NodeId>,
     pub idle_since: Option<Time>,
-    /// Since when edges serve it without interruption, Unix ms.
+    /// It counts against its tenant's quota: it has sessions, or has just had some.
+    pub is_occupied: bool,
+    /// Since when it is occupied, Unix ms.
     pub used_since_ms: u64,
+    /// Its log is kept for a class that has not begun.
+    pub is_prepared: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -71,6 +75,17 @@ impl Room {
         !self.edges.is_empty() || !self.streams.is_empty() || !self.relays.is_empty()
     }
 
+    /// Whether it has streams, viewers or members.
+    pub(super) fn has_sessions(&self) -> bool {
+        let mut edges = self.edges.values();
+        !self.streams.is_empty() || edges.any(|edge| edge.viewers > 0 || edge.members > 0)
+    }
+
+    /// Whether it needs its resource and a placement group.
+    pub(super) fn needs_log(&self) -> bool {
+        self.is_used() || self.is_prepared
+    }
+
     pub(super) fn update_idle(&mut self, now: Time) {
         if !self.is_used() {
             self.idle_since.get_or_insert(now);
@@ -81,7 +96,7 @@ impl Room {
         let is_idle = self
             .idle_since
             .is_some_and(|since| now.saturating_since(since) >= IDLE_TIMEOUT);
-        is_idle && !self.is_used() && !self.deleting && self.moving.is_none()
+        is_idle && !self.needs_log() && !self.deleting && self.moving.is_none()
     }
 }
 
@@ -120,9 +135,6 @@ impl State {
         room.idle_since = None;
         let mut is_new_edge = false;
         if node.info.role == Role::Edge {
-            if room.edges.is_empty() {
-                room.used_since_ms = now.unix_ms;
-            }
             let entry = room.edges.entry(id.clone());
             is_new_edge = matches!(entry, btree_map::Entry::Vacant(_));
             let edge = entry.or_insert(RoomEdge {
@@ -134,12 +146,19 @@ impl State {
         } else {
             room.relays.insert(id.clone());
         }
+        let (has_sessions, is_prepared) = (room.has_sessions(), room.is_prepared);
         if is_new || is_new_edge {
             node.dirty.insert(Key::Edge(name.clone(), id.clone()));
             self.sync(id);
             self.place_room(now, &name);
         }
+        if has_sessions || (is_first_on_conn && !is_new_edge) {
+            self.set_occupied(&name, has_sessions);
+        }
         if is_new_edge {
+            if is_prepared {
+                self.push_policies_soon(now);
+            }
             self.default_policy_applies(now, &name.tenant);
             self.notify_room(&name);
         } else if is_first_on_conn {
@@ -171,7 +190,7 @@ impl State {
         room.update_idle(now.time);
         if was_edge {
             if room.edges.is_empty() {
-                self.admit_next_room(&name.tenant);
+                self.set_occupied(name, false);
             }
             self.notify_room(name);
         }
@@ -234,7 +253,9 @@ impl State {
         self.unplaced.clear();
         self.place_rooms(now);
         self.renew_tickets(now);
+        self.vacate_empty_rooms();
         self.delete_reset_policies();
+        self.expire_settings();
         self.reclaim_classes(now);
         // Rooms that were read from the store and never used here become idle now.
         for room in self.rooms.values_mut() {
@@ -272,7 +293,7 @@ impl State {
         if result.is_err() {
             return;
         }
-        if room.is_used() {
+        if room.needs_log() {
             // It came into use in the meantime and needs its resource again.
             self.place_room(now, name);
         } else {

@@ -9,13 +9,14 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use longspan_api::{self as api, Page};
 use longspan_clock::unix_ms;
-use longspan_core::state::{State, key::GroupId};
+use longspan_core::state::{State, key::GroupId, prepared::Prepared};
 use longspan_proto::{
     control::{
         Attendee, GroupQuery, GroupReply, JournalPage, answer::Reply, group_query::Request, query,
     },
     ids::RoomName,
 };
+use longspan_store::Collection;
 use tokio::{
     sync::Semaphore,
     time::{Instant, sleep},
@@ -48,6 +49,8 @@ static QUERIES: Semaphore = Semaphore::const_new(128);
 /// The rooms' journals and message logs, which their placement groups keep.
 pub struct RoomLogs {
     pub(crate) backbone: Backbone,
+    pub(crate) cx: Context,
+    pub(crate) prepared: Collection<Prepared>,
     rooms: Rooms,
     webhooks: Webhooks,
 }
@@ -56,6 +59,8 @@ impl RoomLogs {
     pub(crate) fn new(cx: &Context, rooms: &Rooms, webhooks: &Webhooks) -> RoomLogs {
         RoomLogs {
             backbone: cx.backbone.clone(),
+            cx: cx.clone(),
+            prepared: cx.leader.collection(),
             rooms: rooms.clone(),
             webhooks: webhooks.clone(),
         }

@@ -68,7 +68,8 @@ fn base_url(
     edges: &Edges,
     preferred: Option<&NodeId>,
 ) -> Result<String, Error> {
-    let need = recording.need(room, false);
+    let room = recording.confined(room);
+    let need = recording.need(&room, false);
     let preferred = preferred.and_then(|it| edges.get(it));
     if preferred.is_some_and(|it| it.obstacle(need).is_none()) {
         return Ok(String::new());
@@ -181,7 +182,7 @@ impl Recordings {
             &recording,
             Some(&cipher),
         );
-        let room = self.activity(&recording.name()).await?;
+        let room = recording.confined(&self.activity(&recording.name()).await?);
         self.board.edges(|edges| {
             let known = edges
                 .get(edge)

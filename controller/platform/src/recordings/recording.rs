@@ -1,5 +1,7 @@
 //! A recording, the jobs that follow from it, and its next step. Pure. Times are Unix ms; 0: not yet.
 
+use std::collections::BTreeSet;
+
 use crate::jobs::WORKING;
 use longspan_api::{RecordingState, RoomEventType};
 use longspan_proto::{
@@ -88,6 +90,9 @@ pub struct Progress {
     pub ended_ms: u64,
     /// The country of its store or directory.
     pub country: String,
+    /// The residency of its room's policy, if that is deleted after the class.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub residency: BTreeSet<String>,
     /// What identifies its directory: that of its first recorder.
     pub directory: String,
     /// One entry for each edge.
@@ -208,6 +213,17 @@ impl Recording {
     /// Whether it has objects or work, and so has to stay in the store.
     pub fn is_left(&self) -> bool {
         !self.progress.is_purged || self.has_work()
+    }
+
+    /// Its room, with the residency that it was recorded under if the room's policy is gone.
+    pub fn confined(&self, room: &RoomActivity) -> RoomActivity {
+        let mut room = room.clone();
+        if room.policy_expires.is_none() && !self.progress.residency.is_empty() {
+            let own = &self.progress.residency;
+            let both = BTreeSet::from_iter(own.intersection(&room.countries).cloned());
+            room.countries = if both.is_empty() { own.clone() } else { both };
+        }
+        room
     }
 
     /// What its jobs require.
@@ -358,6 +374,11 @@ impl Recording {
 
     /// Takes all steps that are due.
     pub fn advance(&mut self, facts: &Facts) {
+        if self.progress.ended_ms == 0 {
+            let expires = facts.room.policy_expires == Some(true);
+            let countries = facts.room.countries.iter().filter(|_| expires);
+            self.progress.residency = countries.cloned().collect();
+        }
         self.follow_room(facts);
         if self.progress.ended_ms == 0 {
             self.keep_recorders(facts);
@@ -484,7 +505,7 @@ impl Recording {
         }
         if self.progress.worker.is_none() && is_wanted {
             // Data that is stored stays where it is after a change of residency, and must still be finished or deleted.
-            let mut room = facts.room.clone();
+            let mut room = self.confined(facts.room);
             if !room.allows(&self.progress.country) {
                 room.countries = self
                     .progress

@@ -253,3 +253,38 @@ fn the_first_format_of_the_records_is_read() {
         Some(7_776_000_000)
     );
 }
+
+#[test]
+fn a_recording_stays_confined_when_its_rooms_policy_has_expired() {
+    let mut world = World::new();
+    let both = BTreeSet::from(["CN".to_owned(), "SG".to_owned()]);
+    (world.room.countries, world.room.policy_expires) = (both.clone(), Some(true));
+    world.run(4_000);
+    world.room.ended_ms = world.now_ms;
+    world.run(3_000);
+    assert_eq!(world.recording.state(), RecordingState::Ready);
+
+    world.room = RoomActivity::default();
+    assert_eq!(world.recording.confined(&world.room).countries, both);
+    for edge in world.edges.values_mut() {
+        edge.is_lost = edge.info.country != "DE";
+    }
+    world.recording.delete(world.now_ms);
+    world.run(3_000);
+    assert!(
+        !world.recording.progress.is_purged,
+        "an edge in DE has touched it"
+    );
+    world
+        .edges
+        .values_mut()
+        .for_each(|edge| edge.is_lost = false);
+    world.run(3_000);
+    assert!(world.recording.progress.is_purged);
+
+    world.room.policy_expires = Some(false);
+    assert!(
+        world.recording.confined(&world.room).allows("DE"),
+        "a new policy applies"
+    );
+}

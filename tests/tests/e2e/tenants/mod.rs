@@ -6,6 +6,7 @@ mod keys;
 mod limits;
 mod moderation;
 mod p2p;
+mod scheduling;
 mod why;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

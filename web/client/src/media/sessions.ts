@@ -13,7 +13,7 @@
 // `Rtt` extends each time limit below by the round trips that it covers.
 
 import { EdgeSelector, MAX_PAUSE_MS } from "../edge-selector.js";
-import { fullPause, isFinal, isFull } from "../refusals.js";
+import { isEarly, isFinal, isTemporary, refusalPause } from "../refusals.js";
 import { REQUEST_ROUND_TRIPS, Rtt } from "../rtt.js";
 import type { Refusal } from "./signalling.js";
 
@@ -241,7 +241,7 @@ export class Sessions {
     this.sessions.delete(id);
     this.outputs.push({ do: "close", session: id });
     const { status } = failure;
-    const isDenied = status === 401 || status === 403;
+    const isDenied = (status === 401 || status === 403) && !isEarly(failure.code);
     // What one edge cannot take no other can. Somebody else's stream is taken over only by who had it.
     const isHopeless = (isDenied && !this.options.canRenewToken) || status === 406 || status === 415 || (status === 409 && this.phase === "connecting");
     if (isHopeless || isFinal(failure.code)) return this.close(failure);
@@ -262,9 +262,9 @@ export class Sessions {
     this.failures += 1;
     const isRoundOver = this.failures >= this.selector.all.length;
     this.nextAttempt = now + Math.max(pause, isRoundOver ? Math.min(failure.retryMs ?? 0, MAX_PAUSE_MS) : 0);
-    if (isFull(failure.code)) this.nextAttempt = now + fullPause(this.random());
+    if (isTemporary(failure.code)) this.nextAttempt = now + refusalPause(failure, this.random());
     this.error = failure;
-    if ((isRoundOver || isFull(failure.code)) && this.current === null) this.tell(this.phase);
+    if ((isRoundOver || isTemporary(failure.code)) && this.current === null) this.tell(this.phase);
   }
 
   private decide(now: number): void {

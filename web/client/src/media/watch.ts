@@ -5,7 +5,7 @@ import { Adaptation } from "./adaptation.js";
 import { type Carrier, EdgeSessions, type Link, type StreamOptions, type Token } from "./edge-sessions.js";
 import { Emitter } from "./emitter.js";
 import { LongspanError } from "../error.js";
-import { fullPause, isFinal, isFull } from "../refusals.js";
+import { isFinal, isTemporary, refusalPause } from "../refusals.js";
 import { Alarm, every } from "../timers.js";
 import { HlsCdn } from "./hls-cdn.js";
 import { httpOf } from "./hls-edges.js";
@@ -356,7 +356,7 @@ export class Viewer extends Emitter<WatchEvent> {
     queueMicrotask(() => {
       if (this.listening.signal.aborted || this.refusal?.until === Infinity) return;
       const [now, shown] = [performance.now(), this.transport];
-      this.refusal = { error, until: isFinal(error.code) ? Infinity : now + fullPause(Math.random()) };
+      this.refusal = { error, until: isFinal(error.code) ? Infinity : now + refusalPause(error, Math.random()) };
       [this.transport, this.phase] = [null, "connecting"];
       this.decide(() => { if (shown) this.choice.hide(now, shown); });
       this.status();
@@ -366,7 +366,7 @@ export class Viewer extends Emitter<WatchEvent> {
 
   /** Starts the next transport at once if this one needs a conversion that the edge refuses. Other errors are retried. */
   private failed(transport: Transport, { code, message }: { code: string; message: string }): void {
-    if (isFinal(code) || (isFull(code) && !this.isReplaced(transport))) return this.refuse(new LongspanError(code, message));
+    if (isFinal(code) || (isTemporary(code) && !this.isReplaced(transport))) return this.refuse(new LongspanError(code, message));
     if (code !== TRANSCODE_LIMIT || !this.runs.has(transport)) return;
     this.lose(transport, new LongspanError(code, message), this.isReplaced(transport) ? "later" : "hide");
   }
@@ -434,7 +434,7 @@ export class Viewer extends Emitter<WatchEvent> {
       retire: () => {},
       tell: (phase, _, error) => {
         if (!error) return;
-        if (isFinal(error.code) || (isFull(error.code) && !this.isReplaced("webrtc"))) return this.refuse(new LongspanError(error.code, error.message));
+        if (isFinal(error.code) || (isTemporary(error.code) && !this.isReplaced("webrtc"))) return this.refuse(new LongspanError(error.code, error.message));
         this.lose("webrtc", new LongspanError(error.code, error.message), phase === "closed" ? "never" : this.isReplaced("webrtc") ? "later" : "hide");
       },
     };

@@ -9,14 +9,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::state::{key, resource::Policy};
 
-const DAY_MS: u64 = 24 * 3_600_000;
+pub(in crate::state) const DAY_MS: u64 = 24 * 3_600_000;
 /// How long a removal refuses earlier tokens.
 const REMOVAL_MS: u64 = 30 * DAY_MS;
 /// How long permissions last if their room is not ended before: longer than any class.
 const PERMISSIONS_MS: u64 = DAY_MS;
 
 /// How long a created room lasts without use: longer than a summer holiday.
-const UNUSED_MS: u64 = 180 * DAY_MS;
+pub(in crate::state) const UNUSED_MS: u64 = 180 * DAY_MS;
 
 /// A tenant. The tenant `default` exists without one of these.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -42,6 +42,9 @@ impl Resource for Tenant {
 pub struct Control {
     /// When it was created last.
     pub created_ms: u64,
+    /// Before this time it admits only room administrators.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub starts_ms: Option<u64>,
     /// When somebody first joined after that. Only recorded with `end_when_empty_ms`.
     pub started_ms: u64,
     /// When it was last created or used, to within a day. None: not recorded yet, and it does not expire.
@@ -90,6 +93,11 @@ impl Control {
                 .is_none_or(|used_ms| is_open && used_ms + DAY_MS < now_ms)
     }
 
+    /// Whether its start time is still to come.
+    pub fn is_before_start(&self, now_ms: u64) -> bool {
+        self.is_created() && self.starts_ms.is_some_and(|starts_ms| now_ms < starts_ms)
+    }
+
     /// Whether it refuses participants.
     pub fn is_closed(&self, now_ms: u64) -> bool {
         now_ms < self.closed_until_ms
@@ -99,7 +107,6 @@ impl Control {
 impl Resource for Control {
     const KIND: &str = "room";
     const KEYS: &[&str] = key::CONTROL;
-    /// Recently ended rooms count too.
     const LIMIT: Limit = Limit::per_tenant(50_000, "created rooms", "end those that are over");
     type Id = RoomName;
 
@@ -107,13 +114,18 @@ impl Resource for Control {
         Some(room.tenant.clone())
     }
 
+    fn is_over(&self) -> bool {
+        !self.is_created()
+    }
+
     /// It outlasts the permissions that its end has cancelled.
     fn has_expired(&self, now_ms: u64) -> bool {
         let stops = self.stopped.values().map(|stop| stop.until_ms);
         let last = stops.fold(self.ended_ms.max(self.closed_until_ms), u64::max);
+        let starts_ms = self.starts_ms.unwrap_or(0);
         let is_abandoned = self
             .used_ms
-            .is_some_and(|used_ms| used_ms + UNUSED_MS < now_ms);
+            .is_some_and(|used_ms| used_ms.max(starts_ms) + UNUSED_MS < now_ms);
         (!self.is_created() || is_abandoned)
             && self.recording.is_none()
             && last + PERMISSIONS_MS < now_ms
@@ -219,6 +231,8 @@ mod tests {
         assert!(!room.is_use_due(true, 11 * DAY_MS) && !room.is_use_due(false, 12 * DAY_MS));
         assert!(room.is_use_due(true, 12 * DAY_MS));
         assert!(!room.has_expired(190 * DAY_MS) && room.has_expired(191 * DAY_MS));
+        room.starts_ms = Some(300 * DAY_MS);
+        assert!(!room.has_expired(480 * DAY_MS) && room.has_expired(481 * DAY_MS));
     }
 
     #[test]

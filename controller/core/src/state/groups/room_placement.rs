@@ -58,7 +58,7 @@ impl State {
     }
 
     fn try_to_place(&mut self, now: Now, name: &RoomName, attempt: u32) {
-        let Some(room) = self.rooms.get(name).filter(|room| room.is_used()) else {
+        let Some(room) = self.rooms.get(name).filter(|room| room.needs_log()) else {
             return;
         };
         let key = Key::Room(name.clone());
@@ -137,8 +137,8 @@ impl State {
         known.is_some_and(|known| known.is_stored).then_some(group)
     }
 
-    /// Its region is that of the room's first edge (else of its first publisher, else of its present group),
-    /// or the nearest one with a relay that can be a group member.
+    /// Its region is that of the room's first edge (else of its first publisher, else of its present group, else
+    /// the likely one of a prepared room), or the nearest one with a relay that can be a group member.
     fn pool_for(&self, name: &RoomName) -> Option<Pool> {
         let room = self.rooms.get(name)?;
         let residency = self.allowed_countries(name).unwrap_or_default();
@@ -149,10 +149,9 @@ impl State {
         let first_edge = first_edge.map(|(edge, _)| edge);
         let publisher = room.streams.values().next().map(|s| &s.resource.origin);
         let leader = || Some(self.group_leader(room.group?)?.0);
-        let at = &self
-            .nodes
-            .get(first_edge.or(publisher).or_else(leader)?)?
-            .info;
+        let likely = || self.likely_node(name, relays.clone());
+        let at = first_edge.or(publisher).or_else(leader).or_else(likely)?;
+        let at = &self.nodes.get(at)?.info;
         if relays.clone().any(|relay| relay.region == at.region) {
             let region = at.region.clone();
             return Some(Pool { region, residency });

@@ -133,6 +133,8 @@ pub struct PolicyRequest {
     pub force: bool,
     /// It is part of the room's creation.
     pub is_with_room: bool,
+    /// It comes from an `app` token, which cannot widen a locked residency.
+    pub is_from_app: bool,
     /// The operator's reason.
     pub reason: String,
     /// Who requests it.
@@ -167,4 +169,6 @@ pub struct PathPolicyChange {
     pub residency: Option<BTreeSet<Country>>,
     /// What they apply to.
     pub scope: Option<Scope>,
+    /// Whether the residency is locked.
+    pub lock: Option<bool>,
 }

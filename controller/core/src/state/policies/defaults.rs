@@ -6,6 +6,7 @@ use super::super::{
     DefaultPolicyRequest, Now, RequestError, State,
     resource::{Policy, Retention},
 };
+use super::lock::is_within;
 use longspan_store::Compare;
 
 /// The limits of `new`, and those of `old` where it has none.
@@ -22,7 +23,7 @@ impl State {
         self.controls.tenants.get(tenant)?.policy.as_ref()
     }
 
-    /// A room's own policy, completed by its tenant's.
+    /// A room's own policy, completed by its tenant's. Paths from before the tenant's lock apply only if they are within it.
     pub(super) fn policy_of(&self, room: &RoomName) -> Option<Policy> {
         match (
             self.policies.by_room.get(room),
@@ -31,7 +32,11 @@ impl State {
             (Some(own), Some(default)) => Some(Policy {
                 version: own.version.max(default.version),
                 retention: merge(own.retention, default.retention),
-                paths: own.paths.clone().or_else(|| default.paths.clone()),
+                paths: match default.locked().filter(|_| !own.is_locked) {
+                    Some(locked) if !is_within(own.paths.as_ref(), locked) => Some(locked.clone()),
+                    _ => own.paths.clone().or_else(|| default.paths.clone()),
+                },
+                is_locked: own.is_locked || default.is_locked,
                 ..own.clone()
             }),
             (own, default) => own.or(default).cloned(),
@@ -53,6 +58,8 @@ impl State {
             .as_ref()
             .and_then(|it| self.class_write_condition(it.number));
         let policy = Policy {
+            is_locked: self.new_lock(request.paths.lock, before, paths.as_ref())?,
+            expiry: None,
             // Above the versions of all rooms' own policies, which were committed since theirs were chosen.
             version: Generation(self.wire_revision()),
             retention: merge(

@@ -4,21 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_api::LimitUsage;
 use longspan_proto::ids::{RoomName, Tenant};
+use longspan_store::MAX_OVER;
 use longspan_topology::policy::MAX_CLASSES;
 
 use super::super::{
     RequestError, State,
     controls::of_tenant,
+    expiry::{ALWAYS_KEPT, MIN_AGE_MS},
     resource::{PathPolicy, Policy, Retention},
 };
 
 /// Once half of the classes are taken, a tenant with this many gets no new one.
 const CLASS_SHARE: usize = 4;
-
-/// No policy is deleted up to this number, so that a weekly class keeps its mode on all but large backbones.
-const ALWAYS_KEPT: usize = 4_096;
-/// A policy is stored before its room, so a new one is never obsolete. In ms.
-const MIN_AGE_MS: u64 = 60_000;
 
 impl State {
     /// Refuses a further policy of a tenant that is at its limit.
@@ -27,9 +24,30 @@ impl State {
         if all.len() < limit || of_tenant(all, tenant).count() < limit {
             return Ok(());
         }
-        Err(RequestError::Refused(format!(
-            "the limit of {limit} room policies per tenant is reached; reset a policy that is no longer needed"
-        )))
+        let (over, live): (Vec<_>, Vec<_>) =
+            of_tenant(all, tenant).partition(|(name, policy)| self.is_over(name, policy));
+        let why = if live.len() >= limit {
+            format!(
+                "the limit of {limit} room policies per tenant is reached; reset a policy that is no longer needed"
+            )
+        } else if over.len() >= MAX_OVER {
+            format!(
+                "the limit of {MAX_OVER} room policies of ended classes per tenant is reached; reset some"
+            )
+        } else {
+            return Ok(());
+        };
+        Err(RequestError::Refused(why))
+    }
+
+    /// Whether it came with a class that is over, and so uses up no part of its tenant's limit.
+    fn is_over(&self, name: &RoomName, policy: &Policy) -> bool {
+        policy.is_with_room
+            && (policy.expiry.is_some_and(|expiry| expiry.gone_ms.is_some())
+                || match self.room_resource(name) {
+                    Some(control) => !control.is_created(),
+                    None => policy.since_ms + MIN_AGE_MS < self.now.unix_ms,
+                })
     }
 
     /// Refuses a new class that other tenants may need. Those without countries are few, and of use to all.
@@ -73,6 +91,7 @@ impl State {
             paths.map(|paths| (paths.class.residency.clone(), paths.scope))
         };
         policy.is_with_room
+            && !policy.is_locked
             && self.policies.by_room.len() > ALWAYS_KEPT
             && policy.since_ms + MIN_AGE_MS < self.now.unix_ms
             && self.room_resource(name).is_none()
@@ -84,7 +103,8 @@ impl State {
     /// The use of the limits on policies and classes.
     pub(in crate::state) fn policy_limits(&self) -> Vec<LimitUsage> {
         let mut counts = BTreeMap::<&str, usize>::new();
-        for name in self.policies.by_room.keys() {
+        let policies = self.policies.by_room.iter();
+        for (name, _) in policies.filter(|(name, policy)| !self.is_over(name, policy)) {
             *counts.entry(&name.tenant).or_default() += 1;
         }
         let own = |(tenant, used)| {

@@ -51,6 +51,8 @@ impl State {
             retention: Retention::default(),
             is_orphaned: paths.is_some(),
             is_with_room: false,
+            expiry: None,
+            is_locked: false,
             paths,
             reason: "its tenant was removed".to_owned(),
             owner: String::new(),

@@ -506,6 +506,7 @@ fn operators_learn_that_an_outcome_was_lost_with_the_store() {
         reason: reason.clone(),
         owner: owner.clone(),
         is_with_room: false,
+        is_from_app: false,
     };
     world.input(0, Input::SetPolicy(policy_id, request));
     let request = MoveRequest {

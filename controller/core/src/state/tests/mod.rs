@@ -4,6 +4,7 @@ mod cases;
 mod edge_drain;
 mod generations;
 mod groups;
+mod lifecycle;
 mod membership;
 mod moves;
 mod overrides;

@@ -10,11 +10,12 @@ pub fn within(countries: &[&[u8; 2]]) -> PathPolicyChange {
     PathPolicyChange {
         mode: None,
         scope: None,
+        lock: None,
         residency: Some(countries.iter().map(|country| **country).collect()),
     }
 }
 
-fn policy_request(name: &str, paths: PathPolicyChange) -> PolicyRequest {
+pub fn policy_request(name: &str, paths: PathPolicyChange) -> PolicyRequest {
     PolicyRequest {
         room: room(name),
         retention: Some(Retention::default()),
@@ -24,6 +25,7 @@ fn policy_request(name: &str, paths: PathPolicyChange) -> PolicyRequest {
         reason: "the law".into(),
         owner: "ann".into(),
         is_with_room: false,
+        is_from_app: false,
     }
 }
 
@@ -90,7 +92,7 @@ fn beside_older_nodes_a_path_policy_applies_from_the_next_claim_on() {
     let any = PathPolicyChange {
         mode: Some(Mode::Interactive),
         residency: Some(Default::default()),
-        scope: None,
+        ..PathPolicyChange::default()
     };
     let view = request(&mut world, 0, "class", any).unwrap();
     assert_eq!(view.policy.unwrap().paths, None);

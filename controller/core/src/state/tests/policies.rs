@@ -35,6 +35,7 @@ fn request_at(
         reason: "exams".into(),
         owner: "ann".into(),
         is_with_room: false,
+        is_from_app: false,
     };
     world.input(index, Input::SetPolicy(id, request));
     world.settle();

@@ -58,9 +58,21 @@ fn a_room_beyond_the_quota_opens_when_another_falls_out_of_use() {
     world.controllers[0]
         .state
         .platform_stored(now, tenant, Some(resource));
-    for name in ["math", "art"] {
-        world.watch(edge, name);
-        world.advance(Duration::from_millis(10));
+    let join = |world: &mut World, name, members| {
+        let (room, viewers) = (room(name), 0);
+        world.receive(
+            edge,
+            NodeMessage::Watch {
+                room,
+                viewers,
+                members,
+            },
+        );
+        world.advance(Duration::from_secs(1));
+    };
+    // The edge has refused the only user of `music`.
+    for (name, members) in [("music", 0), ("math", 1), ("art", 0)] {
+        join(&mut world, name, members);
     }
     let exceeded = |world: &World, name| {
         world
@@ -73,9 +85,20 @@ fn a_room_beyond_the_quota_opens_when_another_falls_out_of_use() {
         (exceeded(&world, "math"), exceeded(&world, "art")),
         (None, Some(1))
     );
+    assert_eq!(exceeded(&world, "music"), Some(1));
     world.receive(edge, NodeMessage::Unwatch(room("math")));
-    world.settle();
+    world.advance(Duration::from_secs(1));
     assert_eq!(exceeded(&world, "art"), None);
+    // Two rooms that open at the same moment are both admitted, but the later one takes no further users.
+    join(&mut world, "art", 1);
+    join(&mut world, "music", 1);
+    assert_eq!(
+        (exceeded(&world, "art"), exceeded(&world, "music")),
+        (None, Some(1))
+    );
+    join(&mut world, "art", 0);
+    world.advance_with_heartbeats(&[edge], 61);
+    assert_eq!(exceeded(&world, "music"), None);
 }
 
 #[test]

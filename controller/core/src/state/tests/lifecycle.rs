@@ -1,0 +1,202 @@
+//! What a room leaves behind after its class, and what it has before.
+
+use longspan_proto::features;
+use longspan_store::encode;
+
+use super::{
+    groups::{reconcile, relay_with_disk},
+    path_policies::{policy_request, within},
+    *,
+};
+use crate::state::{
+    cdns::Cdn,
+    controls::resource::{Control, DAY_MS},
+    expiry::{ALWAYS_KEPT, Expiry},
+    key::{Key, PlatformKey},
+    prepared::Prepared,
+};
+
+/// Writes or deletes a resource as the platform's services do.
+fn store(world: &mut World, key: PlatformKey, value: Option<String>) {
+    let key = Key::Platform(key).to_string();
+    let write = value.map_or(Write::Delete(key.clone()), |value| Write::put(key, value));
+    let (compares, writes) = (Vec::new(), vec![write]);
+    world.engine.commit(&Txn { compares, writes }).unwrap();
+    world.settle();
+}
+
+fn set_created(world: &mut World, name: &str, is_created: bool) {
+    let control = Control {
+        created_ms: 1,
+        ..Control::default()
+    };
+    store(
+        world,
+        PlatformKey::Control(room(name)),
+        is_created.then(|| encode(&control)),
+    );
+}
+
+fn set_policy(world: &mut World, name: &str, is_with_room: bool) {
+    let request = PolicyRequest {
+        is_with_room,
+        ..policy_request(name, within(&[b"CN"]))
+    };
+    let id = world.next_id();
+    world.input(0, Input::SetPolicy(id, request));
+    world.settle();
+    world.controllers[0].policy_answers[&id]
+        .as_ref()
+        .expect("it is set");
+}
+
+/// Lets days pass, and then enough sweeps for any backlog.
+fn wait(world: &mut World, days: u64) {
+    world.at += Duration::from_millis(days * DAY_MS);
+    for _ in 0..8 {
+        let now = world.now();
+        world.controllers[0].state.sweep(now);
+        world.settle();
+        world.at += Duration::from_secs(61);
+        world.input(0, Input::Time);
+    }
+}
+
+#[test]
+fn the_policies_of_past_classes_go_once_a_tenant_has_shown_that_it_does_not_return() {
+    let mut world = World::new();
+    let has_policy = |world: &World, name| world.state().requested_policy(&room(name)).is_some();
+    set_policy(&mut world, "permanent", false);
+    set_policy(&mut world, "next-month", true);
+    set_created(&mut world, "next-month", true);
+    for n in 0..ALWAYS_KEPT + 100 {
+        set_policy(&mut world, &format!("class-{n}"), true);
+    }
+    wait(&mut world, 0);
+    let usage = world.state().policy_limits();
+    assert_eq!(usage[0].used, 2, "{usage:?}");
+    wait(&mut world, 14);
+    assert_eq!(world.state().view_policies(None).len(), ALWAYS_KEPT + 102);
+    wait(&mut world, 1);
+    let left = world
+        .keys()
+        .iter()
+        .filter(|key| key.ends_with("/policy"))
+        .count();
+    assert!(left <= ALWAYS_KEPT, "{left}");
+    assert!(has_policy(&world, "permanent") && has_policy(&world, "next-month"));
+}
+
+#[test]
+fn a_room_that_comes_back_without_its_settings_marks_them_as_reused() {
+    let mut world = World::new();
+    set_created(&mut world, "weekly", true);
+    set_policy(&mut world, "weekly", true);
+    let scope = (room("weekly").tenant, Some(room("weekly").room));
+    let cdn = Cdn {
+        url: None,
+        above: 0,
+        ttl_s: 60,
+        countries: Default::default(),
+        expiry: world.state().cdn_expiry(&scope),
+    };
+    store(
+        &mut world,
+        PlatformKey::Cdn(scope.clone()),
+        Some(encode(&cdn)),
+    );
+    let expiries = |world: &World| {
+        let state = world.state();
+        let both = [
+            state.policies.by_room[&room("weekly")].expiry,
+            state.controls.cdns[&scope].expiry,
+        ];
+        both.map(|expiry| {
+            expiry.map(|Expiry { gone_ms, is_reused }| (gone_ms.is_some(), is_reused))
+        })
+    };
+    for (is_created, expected) in [
+        (true, (false, false)),
+        (false, (true, false)),
+        (true, (false, true)),
+    ] {
+        set_created(&mut world, "weekly", is_created);
+        wait(&mut world, 7);
+        assert_eq!(expiries(&world), [Some(expected); 2]);
+    }
+    set_policy(&mut world, "weekly", false);
+    set_policy(&mut world, "weekly", true);
+    assert_eq!(
+        expiries(&world)[0],
+        None,
+        "`room policy` makes it permanent"
+    );
+}
+
+#[test]
+fn a_stream_whose_generation_was_deleted_continues_above_the_floor() {
+    let mut world = World::new();
+    world.join("hk-edge-1", 1, 0);
+    world.settle();
+    let generation = Generation::new(world.state().era, 7);
+    let floor = encode(&resource::GenerationFloor { generation });
+    store(&mut world, PlatformKey::GenerationFloor, Some(floor));
+    let granted = world
+        .claim("hk-edge-1", ("class", "teacher"), "ann")
+        .unwrap();
+    assert_eq!(granted.generation.0, generation.0 + 1);
+}
+
+#[test]
+fn a_prepared_room_has_a_group_without_users_and_no_use_that_would_keep_it_from_expiring() {
+    let mut world = World::new();
+    let conns = [1, 2, 3].map(|disk| {
+        let mut join = relay_with_disk(&format!("hk-relay-{disk}"), 1, disk);
+        join.node.features = features::announced();
+        world.join_with(0, join)
+    });
+    let (name, prepared) = (room("class"), Prepared { created_ms: 1 });
+    let control = Control {
+        created_ms: 1,
+        used_ms: Some(1),
+        ..Control::default()
+    };
+    store(
+        &mut world,
+        PlatformKey::Control(name.clone()),
+        Some(encode(&control)),
+    );
+    store(
+        &mut world,
+        PlatformKey::Prepared(name.clone()),
+        Some(encode(&prepared)),
+    );
+    reconcile(&mut world);
+    let group = world.state().group_of_room(&name);
+    assert!(group.is_some());
+    world.advance_with_heartbeats(&conns, 3_800);
+    assert_eq!(world.state().group_of_room(&name), group);
+    assert!(world.state().awaits_class(&name, &prepared));
+    assert_eq!(world.state().rooms_with_use_due(), []);
+
+    set_created(&mut world, "class", false);
+    assert!(!world.state().awaits_class(&name, &prepared));
+    store(&mut world, PlatformKey::Prepared(name.clone()), None);
+    world.advance_with_heartbeats(&conns, 3_800);
+    assert!(world.state().is_forgotten(&name));
+}
+
+#[test]
+fn an_older_node_holds_start_times_and_locks_back() {
+    let mut world = World::new();
+    world.join("hk-edge-1", 1, 0);
+    world.settle();
+    let lock = PathPolicyChange {
+        lock: Some(true),
+        ..within(&[b"CN"])
+    };
+    let refusal = path_policies::request(&mut world, 0, "class", lock).unwrap_err();
+    let why = "hk-edge-1 does not support locked residencies; upgrade or remove it";
+    assert_eq!(refusal, RequestError::Refused(why.into()));
+    assert!(world.state().check_scheduling("start times").is_err());
+}
