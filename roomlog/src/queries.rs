@@ -182,7 +182,11 @@ fn pending(state: &StateMachine, after: Option<RoomName>) -> GroupReply {
     let pending = state
         .journals()
         .filter(|(room, journal)| Some(*room) > after.as_ref() && journal.is_pending());
-    let (pending, has_more) = paged(pending.map(|(room, it)| it.status(room)), u32::MAX);
+    let pending = pending.map(|(room, journal)| control::JournalStatus {
+        class_seq: journal.class_seq(),
+        ..journal.status(room)
+    });
+    let (pending, has_more) = paged(pending, u32::MAX);
     GroupReply {
         pending,
         has_more,

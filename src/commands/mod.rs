@@ -5,8 +5,10 @@ mod api_tokens;
 mod audit;
 mod cdn;
 mod changes;
+mod classes;
 mod configs;
 mod cost;
+mod database;
 mod drain;
 mod dry_run;
 mod event_text;
@@ -98,6 +100,9 @@ enum Verb {
     /// Create, inspect and end rooms
     #[command(subcommand)]
     Room(rooms::Verb),
+    /// List past and running classes with their attendance, and set how long they are kept
+    #[command(subcommand)]
+    Class(classes::Verb),
     /// List, remove, ban and mute a room's participants
     #[command(subcommand)]
     Participant(participants::Verb),
@@ -128,6 +133,9 @@ enum Verb {
     /// Read the audit log, or find out where a room's data has been
     #[command(subcommand)]
     Audit(audit::Verb),
+    /// Keep history in a PostgreSQL database
+    #[command(subcommand)]
+    Database(database::Verb),
     Netcheck(netcheck::Netcheck),
     Top(top::Top),
     /// Manage signing keys, access tokens and stream keys
@@ -243,6 +251,8 @@ pub fn run(cli: Cli) -> Outcome {
         Verb::Route(verb) => block_on(routes::run(verb, context)),
         Verb::Override(verb) => block_on(overrides::run(verb, context)),
         Verb::Audit(verb) => block_on(audit::run(verb, context)),
+        Verb::Class(verb) => block_on(classes::run(verb, context)),
+        Verb::Database(verb) => block_on(database::run(verb, context)),
         Verb::Netcheck(netcheck) => block_on(netcheck::run(&netcheck, context)),
         Verb::Top(top) => block_on(top::run(&top, context)),
         Verb::Key(verb) => keys::run(verb, context),

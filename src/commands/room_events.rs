@@ -67,14 +67,18 @@ pub async fn attendance(options: AttendanceOptions, context: &Context) -> Outcom
     if !options.csv && !options.excel {
         return printable::show(context.format, api.get(&path).await?, list);
     }
-    let csv = api.text(&path).await?;
+    print_csv(&api.text(&path).await?)
+}
+
+/// A terminal gets users' text escaped.
+pub fn print_csv(csv: &str) -> Outcome {
     match stdout().is_terminal() {
         true => output::print(&(output::join(csv.lines().map(printable::escaped), "\n") + "\n")),
-        false => output::print(&csv),
+        false => output::print(csv),
     }
 }
 
-fn list(Attendance { participants }: Attendance) -> String {
+pub fn list(Attendance { participants }: Attendance) -> String {
     table! { attendee in &participants;
         "IDENTITY" => attendee.identity,
         "NAME" => attendee.name,

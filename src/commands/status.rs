@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use longspan_api::{
-    Controller, Controllers, Group, GroupState, LimitUsage, Link, LinkState, Node, NodeState,
-    OverrideKind, RecordingState, Recordings, Role, Room, SigningKey, Spending, Transport, Webhook,
+    Controller, Controllers, Database, DatabaseState, Group, GroupState, LimitUsage, Link,
+    LinkState, Node, NodeState, OverrideKind, RecordingState, Recordings, Role, Room, SigningKey,
+    Spending, Transport, Webhook,
 };
 use longspan_command::{
     Context, Format, Outcome, Watch,
@@ -112,10 +113,13 @@ pub async fn run(options: Options, context: &Context) -> Outcome {
                 // Older controllers have none, and only administrators may list them.
                 status.check_webhooks(api.read("/webhooks").await.unwrap_or_default());
                 status.check_limits(api.read("/limits").await.unwrap_or_default());
+                if let Ok(database) = api.read("/database").await {
+                    status.check_database(database);
+                }
                 if let Ok(month) = api.read("/tariffs").await {
                     status.check_budgets(month);
                 }
-                if let Ok(newest) = api.read("/recordings?limit=1000").await {
+                if let Ok(newest) = api.read("/recordings?limit=1000&in_progress=true").await {
                     status.check_recordings(newest);
                 }
             }
@@ -306,6 +310,16 @@ impl Status {
                 usage.used, usage.limit, usage.name
             );
             self.report(severity, &object, message);
+        }
+    }
+
+    fn check_database(&mut self, database: Database) {
+        let severity = match database.state {
+            DatabaseState::Unreachable => Severity::Critical,
+            _ => Severity::Warning,
+        };
+        if let Some(problem) = database.problem {
+            self.report(severity, "history database", problem);
         }
     }
 

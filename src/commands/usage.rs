@@ -34,6 +34,24 @@ pub struct Options {
     excel: bool,
 }
 
+/// The options that limit a list of history to a period.
+#[derive(Debug, Args)]
+pub struct Period {
+    /// List only from this time on: 2026-11, 2026-11-24, 2026-11-24T08:00 (UTC), 2026-11-24T08:00+08:00 or 24h (ago)
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    from: Option<u64>,
+    /// List only before this time
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    to: Option<u64>,
+}
+
+impl Period {
+    /// The values of `from_ms` and `to_ms`.
+    pub fn parameters(&self) -> [Option<String>; 2] {
+        [self.from, self.to].map(|at_ms| at_ms.map(|at_ms| at_ms.to_string()))
+    }
+}
+
 pub async fn run(options: Options, context: &Context) -> Outcome {
     let [from, to] = [options.from, options.to].map(|ms| ms.map(|it| it.to_string()));
     let query = [

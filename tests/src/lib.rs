@@ -1,6 +1,7 @@
 //! Helpers for the tests of every crate. The tests of the whole system are in `tests/main.rs`.
 
 pub mod hls;
+pub mod postgres;
 
 use std::{
     mem,

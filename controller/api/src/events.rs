@@ -17,6 +17,10 @@ pub struct AuditRecord {
     pub at_ms: u64,
     /// `operator NAME` or `controller NAME`.
     pub actor: String,
+    /// The tenant that it concerns, if there is one.
+    pub tenant: Option<String>,
+    /// The kind of object and what was done to it, such as `key.revoked`. Controllers before 0.3.0 send none.
+    pub action: Option<String>,
     /// What happened.
     // As stored, since another version may have written it.
     #[schema(value_type = Event)]

@@ -12,7 +12,9 @@
 mod string_enum;
 
 mod cdn;
+mod classes;
 mod credentials;
+mod database;
 mod diagnosis;
 mod discovery;
 mod error;
@@ -38,8 +40,8 @@ mod usage;
 mod webhooks;
 
 pub use self::{
-    cdn::*, credentials::*, diagnosis::*, discovery::*, error::*, events::*, groups::*, limits::*,
-    links::*, nodes::*, overrides::*, page::*, params::*, policies::*, recordings::*, residency::*,
-    restreams::*, room_control::*, room_events::*, rooms::*, routes::*, tariffs::*, tenants::*,
-    usage::*, webhooks::*,
+    cdn::*, classes::*, credentials::*, database::*, diagnosis::*, discovery::*, error::*,
+    events::*, groups::*, limits::*, links::*, nodes::*, overrides::*, page::*, params::*,
+    policies::*, recordings::*, residency::*, restreams::*, room_control::*, room_events::*,
+    rooms::*, routes::*, tariffs::*, tenants::*, usage::*, webhooks::*,
 };

@@ -83,6 +83,16 @@ pub struct ExplainQuery {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct AuditQuery {
+    /// List only the records that concern this tenant.
+    pub tenant: Option<String>,
+    /// List only this actor's records. `operator ` may be left out: `anna`, `token:backend`.
+    pub actor: Option<String>,
+    /// List only the records with this `action`, such as `key.revoked`, or of this kind of object, such as `key`.
+    pub action: Option<String>,
+    /// List only the records from this time on, Unix ms.
+    pub from_ms: Option<u64>,
+    /// List only the records before this time, Unix ms.
+    pub to_ms: Option<u64>,
     /// List only records older than the one with this `seq`.
     pub after: Option<u64>,
     /// The maximum number of records, 1 to 1000. Default: 100.

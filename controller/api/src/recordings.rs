@@ -88,6 +88,8 @@ pub struct RecordingsQuery {
     pub tenant: Option<String>,
     /// List only this room's.
     pub room: Option<String>,
+    /// List only those that are being recorded, finished or deleted. This needs no database.
+    pub in_progress: Option<bool>,
     /// List only those that are older than the recording with this ID.
     pub after: Option<String>,
     /// The maximum number, 1 to 1000. Default: 100.

@@ -61,6 +61,10 @@ pub struct RoomEventData {
     pub tenant: String,
     /// The room.
     pub room: String,
+    /// The ID of the class. Absent in the events of restreams, in a `recording.started` that precedes the class, and
+    /// if a relay before 0.3.0 began the class.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub class: Option<String>,
     /// When it happened, Unix ms.
     pub at_ms: u64,
     /// The participant, or the stream's publisher.

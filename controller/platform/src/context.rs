@@ -3,11 +3,12 @@
 use std::{path::PathBuf, sync::Arc};
 
 use longspan_proto::ids::NodeId;
-use longspan_store::{Author, Collection, Leader, Transaction};
+use longspan_store::{Author, Collection, Leader, Transaction, archive::Archive};
 
 use crate::{
     Error,
     backbone::Backbone,
+    database,
     outbound::Outbound,
     vault::{Cipher, DataKey, Vault},
 };
@@ -30,17 +31,45 @@ pub(crate) struct Context {
     pub settings: Arc<Settings>,
     pub leader: Leader,
     pub backbone: Backbone,
+    pub archive: Archive,
+    pub secrets: Secrets,
+}
+
+/// The leader's access to the secrets in the store.
+#[derive(Clone)]
+pub(crate) struct Secrets {
+    settings: Arc<Settings>,
+    leader: Leader,
     data_key: Collection<DataKey>,
+}
+
+impl Secrets {
+    /// Their key. Once this controller has wrapped it, it needs no call to the store.
+    pub async fn cipher(&self) -> Result<Cipher, Error> {
+        let (vault, stored) = (
+            &self.settings.vault,
+            self.data_key.read().await?.get(&()).cloned(),
+        );
+        match stored.filter(|stored| vault.has_wrapped(stored)) {
+            Some(stored) => vault.cipher(&stored),
+            None => vault.open(self.leader.store()).await,
+        }
+    }
 }
 
 impl Context {
     pub fn new(settings: Arc<Settings>, leader: Leader, backbone: Backbone) -> Context {
-        let data_key = leader.collection();
+        let secrets = Secrets {
+            settings: settings.clone(),
+            leader: leader.clone(),
+            data_key: leader.collection(),
+        };
         Context {
+            archive: database::archive(&leader, secrets.clone()),
             settings,
             leader,
             backbone,
-            data_key,
+            secrets,
         }
     }
 
@@ -61,16 +90,9 @@ impl Context {
         self.backbone.in_effect(revision).await.map(|()| value)
     }
 
-    /// The key of the store's secrets. Once this controller has wrapped it, it needs no call to the store.
+    /// The key of the store's secrets.
     pub async fn cipher(&self) -> Result<Cipher, Error> {
-        let (vault, stored) = (
-            &self.settings.vault,
-            self.data_key.read().await?.get(&()).cloned(),
-        );
-        match stored.filter(|stored| vault.has_wrapped(stored)) {
-            Some(stored) => vault.cipher(&stored),
-            None => vault.open(self.leader.store()).await,
-        }
+        self.secrets.cipher().await
     }
 
     /// This controller as the author of a change.

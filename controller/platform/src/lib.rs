@@ -5,6 +5,7 @@
 //! * [`rooms`]: creates and ends rooms, and restricts participants; [`participants`]: counts them; [`cdns`].
 //! * [`events`]: rooms' events and attendance; [`messages`]: the application's messages; [`webhooks`].
 //! * `preparation`: keeps the logs of classes that are still to come. `generations`: deletes those of past streams.
+//! * [`classes`]: each use of a room, with its attendance; [`database`]: where history goes.
 //! * [`jobs`]: assigns work to edges; [`recordings`], [`restreams`]: such work.
 //! * [`metering`]: totals of usage and their reports; tariffs and budgets.
 //! * [`telemetry`]: reads it from the nodes; [`residency`]: where a room's data has been.
@@ -14,7 +15,9 @@
 pub mod api_tokens;
 pub mod backbone;
 pub mod cdns;
+pub mod classes;
 mod context;
+pub mod database;
 pub mod enrolment;
 mod error;
 pub mod events;

@@ -39,6 +39,7 @@ impl Services {
     /// The use of all limits, the fullest first.
     pub async fn limits(&self) -> Result<Vec<LimitUsage>, Error> {
         let mut all = self.cx.leader.limits().await?;
+        all.extend(self.database.limits().await?);
         all.extend(self.cx.backbone.inspect(State::view_limits).await?);
         all.sort_by(|a, b| b.ratio().total_cmp(&a.ratio()));
         Ok(all)

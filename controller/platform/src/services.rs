@@ -8,7 +8,9 @@ use crate::{
     api_tokens::ApiTokens,
     backbone::Backbone,
     cdns::Cdns,
+    classes::Classes,
     context::{Context, Settings},
+    database::Database,
     enrolment::{self, Members},
     events::RoomLogs,
     generations,
@@ -39,11 +41,13 @@ pub struct Services {
     pub participants: Participants,
     pub cdns: Cdns,
     pub webhooks: Webhooks,
+    pub classes: Classes,
     pub logs: RoomLogs,
     pub recordings: Recordings,
     pub restreams: Restreams,
     pub metering: Metering,
     pub history: History,
+    pub database: Database,
     board: Board,
 }
 
@@ -63,14 +67,16 @@ impl Services {
         let members = Members::new(&cx, &tenants, enrolment);
         let rooms = Rooms::new(&cx);
         let webhooks = Webhooks::new(&cx, &tenants);
-        let recordings = Recordings::new(&cx, &tenants, &rooms, &webhooks, &board);
+        let classes = Classes::new(&cx, &tenants);
+        let recordings = Recordings::new(&cx, &tenants, &rooms, &webhooks, &classes, &board);
         Services {
             participants: Participants::new(&cx, &rooms),
             cdns: Cdns::new(&cx, &tenants),
-            logs: RoomLogs::new(&cx, &rooms, &webhooks),
+            logs: RoomLogs::new(&cx, &rooms, &webhooks, &classes),
             restreams: Restreams::new(&cx, &tenants, &webhooks, &board),
-            metering: Metering::new(&cx, &recordings),
+            metering: Metering::new(&cx, &tenants, &recordings),
             history: History::new(&cx),
+            database: Database::new(&cx),
             cx,
             tenants,
             api_tokens,
@@ -79,6 +85,7 @@ impl Services {
             members,
             rooms,
             webhooks,
+            classes,
             recordings,
             board,
         }
@@ -104,6 +111,8 @@ impl Services {
             self.members.remove_ephemeral_edges(),
             loads::share(&self.cx),
             self.history.run(),
+            self.database.run(),
+            self.classes.run(&self.logs),
             self.report_limits(),
             self.rooms.record_use(),
             self.logs.hold_prepared(),

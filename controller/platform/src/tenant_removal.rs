@@ -34,6 +34,9 @@ pub async fn remove(
     }
     let mut in_use = cx.leader.in_use(tenant).await?;
     in_use.extend((!rooms.is_empty()).then_some((Control::KIND, rooms.len())));
+    if !force && let archived @ 1.. = services.recordings.archived_of(tenant).await? {
+        in_use.push(("archived recording", archived));
+    }
     if !force && !in_use.is_empty() {
         let counts = in_use
             .iter()

@@ -21,6 +21,18 @@ use crate::{Error, secrets::random};
 #[serde(transparent)]
 pub struct Sealed(String);
 
+impl From<String> for Sealed {
+    fn from(stored: String) -> Sealed {
+        Sealed(stored)
+    }
+}
+
+impl From<Sealed> for String {
+    fn from(sealed: Sealed) -> String {
+        sealed.0
+    }
+}
+
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct DataKey {
     /// As each controller has wrapped it.

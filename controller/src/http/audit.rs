@@ -1,21 +1,52 @@
 //! The audit log.
 
-use axum::{Json, extract::State};
+use axum::Json;
 use longspan_api::{
     AuditQuery, AuditRecord, Event, OverrideEffect, OverrideKind, Retention, RoutingPolicy,
 };
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{App, Failure, Reply, page::Paging};
-use longspan_store::audit;
+use super::{Reply, auth::Call, input::Query, page::Paging};
+use longspan_store::archive;
 
 /// List audit records, the newest first
 #[utoipa::path(get, path = "/audit", params(AuditQuery),
     responses((status = OK, body = Vec<AuditRecord>)))]
-pub async fn list_audit_records(app: State<App>, paging: Paging) -> Reply<Vec<AuditRecord>> {
-    let records = audit::read(&*app.handle.store, paging.after_number()?, paging.limit()?).await;
-    let mut records = records.map_err(Failure::unavailable)?;
+pub async fn list_audit_records(
+    app: Call,
+    paging: Paging,
+    Query(filter): Query<AuditQuery>,
+) -> Reply<Vec<AuditRecord>> {
+    let (actor, action) = (
+        filter.actor.unwrap_or_default(),
+        filter.action.unwrap_or_default(),
+    );
+    let is_complete =
+        actor.is_empty() || actor.starts_with("operator ") || actor.starts_with("controller ");
+    let (action, label) = match action.contains('.') {
+        true => (action, String::new()),
+        false => (String::new(), action),
+    };
+    let query = archive::Query {
+        actor: if is_complete {
+            actor
+        } else {
+            format!("operator {actor}")
+        },
+        action,
+        label,
+        from_ms: filter.from_ms,
+        to_ms: filter.to_ms,
+        ..archive::Query::of(app.tenant_filter(filter.tenant.as_deref())?.as_ref(), None)
+    };
+    let (services, after, limit) = (app.services()?, paging.after_number()?, paging.limit()?);
+    let records = services
+        .database
+        .archive()
+        .audit_records(query, after, limit)
+        .await;
+    let mut records = records.map_err(longspan_platform::Error::from)?;
     for record in &mut records {
         record.change = change(record.at_ms, &record.what);
     }

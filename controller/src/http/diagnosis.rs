@@ -34,6 +34,8 @@ const LINK_WINDOW_MS: RangeInclusive<u64> = MINUTE_MS..=7 * 1_440 * MINUTE_MS;
 const MAX_RECORDS: usize = 200_000;
 /// The newest marks of a link.
 const MAX_MARKS: usize = 500;
+/// The newest changes of overrides, of all links, that are searched for marks.
+const MAX_OVERRIDES: usize = 10_000;
 
 /// Explain why playback was interrupted
 ///
@@ -201,9 +203,17 @@ pub async fn get_link_history(
         .backbone
         .gather_records_of(vec![to.clone()], &filter, take)
         .await;
-    let changes = longspan_store::audit::read(&*app.handle.store, None, usize::MAX)
-        .await
-        .map_err(Failure::unavailable)?;
+    let overrides = longspan_store::archive::Query {
+        label: "override".into(),
+        from_ms: Some(filter.from_ms),
+        ..Default::default()
+    };
+    let changes = services
+        .database
+        .archive()
+        .audit_records(overrides, None, MAX_OVERRIDES);
+    // A link must be diagnosed also while the database is down.
+    let changes = changes.await.unwrap_or_default();
     let history = services.history.events("").await?;
     let events = history
         .iter()

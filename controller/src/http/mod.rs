@@ -7,7 +7,9 @@ mod audit;
 mod auth;
 mod author;
 mod cdns;
+mod classes;
 mod csv;
+mod database;
 mod diagnosis;
 mod discovery;
 mod events;
@@ -281,6 +283,17 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             room_events::list_room_events => READ_ROOM,
             room_events::get_attendance => READ_ROOM,
             room_events::get_attendance_csv => READ_ROOM,
+        ]),
+        ("history", all![
+            classes::list_classes => READ_TENANT,
+            classes::get_class => READ_TENANT,
+            classes::get_class_attendance => READ_TENANT,
+            classes::get_class_attendance_csv => READ_TENANT,
+            classes::get_class_retention => READ_TENANT,
+            classes::set_class_retention => ADMINISTER_TENANT,
+            database::get_database => READ,
+            database::set_database => ADMINISTER,
+            database::remove_database => ADMINISTER,
         ]),
         ("recordings", all![
             recordings::start_recording => MODERATE,

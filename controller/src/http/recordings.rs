@@ -16,10 +16,10 @@ use super::{
     page::{Paging, scope_key},
 };
 use longspan_platform::recordings::Policy;
-use longspan_store::Author;
+use longspan_store::{Author, archive};
 
 /// The longest retention.
-const CENTURY: Duration = Duration::from_secs(36_600 * 24 * 3_600);
+pub const CENTURY: Duration = Duration::from_secs(36_600 * 24 * 3_600);
 
 fn author(app: &Call, body: &RecordingRequest) -> Result<Author, Failure> {
     app.author(body.reason.as_deref(), body.owner.as_deref())
@@ -64,13 +64,13 @@ pub async fn list_recordings(
 ) -> Reply<Recordings> {
     let tenant = query.tenant.as_deref();
     let room = query.room.map(|it| app.room(&it, tenant)).transpose()?;
-    let (scope, after) = ((app.tenant_filter(tenant)?, room), paging.after.as_deref());
-    Ok(Json(
-        app.services()?
-            .recordings
-            .list(scope, after, paging.limit()?)
-            .await?,
-    ))
+    let scope = archive::Query::of(app.tenant_filter(tenant)?.as_ref(), room.as_ref());
+    let (scope, limit) = (scope.below(paging.after.as_deref()), paging.limit()?);
+    let recordings = &app.services()?.recordings;
+    Ok(Json(match query.in_progress {
+        Some(true) => recordings.list_in_progress(scope, limit).await?,
+        _ => recordings.list(scope, limit).await?,
+    }))
 }
 
 /// Get a recording
@@ -154,6 +154,7 @@ pub async fn set_recording_policy(
     let change = Policy {
         auto: body.auto,
         keep_ms: keep.transpose()?.map(|it| it.as_millis() as u64),
+        used_ms: 0,
     };
     if change == Policy::default() && !body.reset {
         return Err(Failure::bad("nothing to change: set auto, keep_s or reset"));

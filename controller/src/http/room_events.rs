@@ -34,7 +34,7 @@ pub async fn list_room_events(
 
 /// Get each participant's time in a room
 ///
-/// It is kept for 48 hours after the room's last event.
+/// It adds up the room's classes, and is kept for 48 hours after the room's last event. That of a class is kept longer.
 #[utoipa::path(get, path = "/rooms/{room}/attendance", params(RoomPath, TenantQuery, FormatQuery),
     responses((status = OK, content((Attendance = "application/json"), (String = "text/csv")))))]
 pub async fn get_attendance(
@@ -56,12 +56,23 @@ pub async fn get_attendance_csv(
     NamedRoom(room): NamedRoom,
     Query(zone): Query<TimeZoneQuery>,
 ) -> Result<Response, Failure> {
+    attendance_for_excel(&zone, async {
+        Ok(app.services()?.logs.attendance(&room).await?)
+    })
+    .await
+}
+
+/// The attendance of a room or class as a file for Excel.
+pub async fn attendance_for_excel(
+    zone: &TimeZoneQuery,
+    attendance: impl Future<Output = Result<Attendance, Failure>>,
+) -> Result<Response, Failure> {
     let hours = within("utc_offset", zone.utc_offset.unwrap_or(0.0), -12.0..=14.0)?;
     let time = |at_ms: u64| spreadsheet_time(at_ms.saturating_add_signed((hours * 3.6e6) as i64));
     let mut csv = format!(
         "Identity,Name,First joined (UTC{hours:+}),Last left (UTC{hours:+}),Joins,Duration\r\n"
     );
-    for attendee in app.services()?.logs.attendance(&room).await?.participants {
+    for attendee in attendance.await?.participants {
         let seconds = attendee.duration_s.round() as u64;
         let cells = [
             spreadsheet_text(&attendee.identity),

@@ -60,7 +60,8 @@ async fn report(app: &Call, query: UsageReportQuery) -> Result<UsageReport, Fail
         by => by,
     };
     let (services, period) = (app.services()?, (query.from_ms, query.to_ms));
-    let report = services.metering.usage_report(period, by, tenant.as_ref());
+    let scope = (tenant.as_ref(), app.own_tenant().is_some());
+    let report = services.metering.usage_report(period, by, scope);
     Ok(report.await?)
 }
 

@@ -23,13 +23,17 @@ use super::{
 };
 
 /// Kinds that only the controller itself changes, without an audit record.
-const UNAUDITED_KINDS: [&str; 6] = [
+const UNAUDITED_KINDS: &[&str] = &[
     "vault",
     "key file",
     "usage",
     "event history",
     "prepared room",
     "generation floor",
+    "class",
+    "attendance",
+    "usage of a day",
+    "history erasure",
 ];
 
 /// Routes that the script leaves out, and why.
@@ -58,7 +62,7 @@ const ENROL: &str = "enrol";
 
 /// Paths with their bodies. `$` is the ID of what was created last.
 #[rustfmt::skip]
-fn script() -> Vec<(&'static str, Value)> {
+fn script(database: &str) -> Vec<(&'static str, Value)> {
     let north = |mut body: Value| {
         body["tenant"] = "north".into();
         body
@@ -87,6 +91,7 @@ fn script() -> Vec<(&'static str, Value)> {
         ("/tenants/north", json!({"quotas": {"viewers": 9}, "policy": {"mode": "lecture", "force": true}})),
         ("/rooms", north(json!({"room": "math"}))),
         ("/keys/from-file/bind", north(json!({}))),
+        ("/class-retention", north(json!({"keep_s": 3600}))),
     ];
     // Each is created again, for the removal of the tenant.
     for (create, body, remove, removal) in created {
@@ -118,6 +123,8 @@ fn script() -> Vec<(&'static str, Value)> {
         ("/nodes/ap-east-1-relay-1/revoke", why(json!({}))),
         ("/nodes/ap-east-1-relay-1/unrevoke", why(json!({}))),
         ("/nodes/ap-east-1-relay-1/remove", why(json!({}))),
+        ("/database", json!({"url": database, "force": true})),
+        ("/database/remove", json!({"force": true})),
     ]);
     script
 }
@@ -296,6 +303,8 @@ async fn a_change_and_its_audit_record_both_exist_or_neither_does() {
     let key_file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&key_file, format!("from-file = \"{}\"", "s".repeat(32))).unwrap();
     let (mut entries, mut last, mut audited, mut faults) = (Vec::new(), json!({}), Vec::new(), 0);
+    let postgres = longspan_tests::postgres::Postgres::start(None).await;
+    let script = || script(&postgres.url());
     for (path, body) in script() {
         let mut outcomes = Vec::new();
         let plans = (0..).flat_map(|step| {

@@ -185,6 +185,9 @@ pub enum Error {
     /// The store cannot be reached, or did not answer in time. A commit may have happened.
     #[error("the store is unavailable: {0}")]
     Unavailable(String),
+    /// The database of the [archive](crate::archive) cannot be used.
+    #[error("the history database is unavailable: {0}")]
+    Database(String),
     /// Another controller has been elected; nothing was written.
     #[error("this controller is no longer the leader")]
     Deposed,
@@ -203,7 +206,7 @@ impl Error {
     /// The reason alone, for messages that name the store themselves.
     pub fn reason(&self) -> String {
         match self {
-            Error::Unavailable(why) => why.clone(),
+            Error::Unavailable(why) | Error::Database(why) => why.clone(),
             error => error.to_string(),
         }
     }

@@ -104,6 +104,7 @@ impl<R: Resource> Collection<R> {
         value: &R,
     ) -> Result<(), Error> {
         let (key, text) = (R::key(id), encode_as(R::VERSION, value));
+        tx.tenants.extend(value.tenant(id));
         let is_same = |before: R| encode_as(R::VERSION, &before) == text;
         match R::IS_CACHED && self.get(tx, id)?.is_some_and(is_same) {
             true => tx.writes.remove(&key),
@@ -120,6 +121,8 @@ impl<R: Resource> Collection<R> {
             None
         };
         let key = R::key(id);
+        tx.tenants
+            .extend(before.as_ref().and_then(|before| before.tenant(id)));
         match R::IS_CACHED && before.is_none() {
             true => tx.writes.remove(&key),
             false => tx.writes.insert(key.clone(), Write::Delete(key)),

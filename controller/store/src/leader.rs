@@ -15,8 +15,7 @@ use parking_lot::Mutex;
 use tokio::{sync::Notify, time::sleep};
 
 use crate::{
-    Author, Collection, Compare, Error, MAX_OPERATIONS, Order, ROOT, Resource, Revision, Store,
-    Transaction, Write,
+    Author, Collection, Compare, Error, ROOT, Resource, Revision, Store, Transaction, Write,
     audit::{self, Number},
     cache::{Feed, Sink},
     collection::{Kind, Removal},
@@ -31,7 +30,7 @@ pub const ELECTION: &str = "/longspan/v1/election";
 /// grow linearly, to 1.2 s in all at most.
 const ATTEMPTS: u32 = 16;
 const PAUSE: Duration = Duration::from_millis(10);
-/// How often expired resources and old audit records are deleted.
+/// How often expired resources are deleted.
 const SWEEP: Duration = Duration::from_secs(60);
 
 /// How often the leader checks that the store still has its newest audit record.
@@ -169,35 +168,37 @@ impl Leader {
     /// After [`Error::Unavailable`] all of it may have happened; after any other error nothing has.
     pub async fn commit(&self, mut tx: Transaction) -> Result<Revision, Error> {
         let mut txn = tx.take();
+        let tenant = tx.tenants.first().filter(|_| tx.tenants.len() == 1);
         for (actor, event) in &tx.events {
-            txn.writes
-                .extend(actor.clone().map(|actor| self.audit_record(actor, event)));
+            let record = |actor| self.audit_record_of(actor, event, tenant);
+            txn.writes.extend(actor.clone().map(record));
         }
         if txn.writes.is_empty() {
             return Ok(0);
         }
-        let mut feeds = self.feeds();
-        feeds.retain(|feed| {
-            txn.writes
-                .iter()
-                .any(|write| write.key().starts_with(&feed.prefix))
-        });
         let (election, prefix) = (self.0.election.load(SeqCst), audit::Record::prefix());
+        let is_audit =
+            |write: &&Write| matches!(write, Write::Put { key, .. } if key.starts_with(&prefix));
+        let mut feeds = self.feeds();
+        // No change waits while a new leader reads the audit log.
+        feeds.retain(|feed| {
+            let mut changes = txn.writes.iter().filter(|write| !is_audit(write));
+            changes.any(|write| write.key().starts_with(&feed.prefix))
+        });
         txn.compares
             .push(Compare::Revision(ELECTION.to_owned(), election));
         txn.compares
             .extend(self.0.witness.lock().clone().map(Compare::Present));
-        let newest = txn.writes.iter().rev().find_map(|write| match write {
-            Write::Put { key, .. } if key.starts_with(&prefix) => Some(key.clone()),
-            _ => None,
-        });
+        let newest = txn
+            .writes
+            .iter()
+            .rfind(is_audit)
+            .map(|write| write.key().to_owned());
         let revision = match self.store().commit(txn).await {
-            Err(Error::Conflict) => match self.store().get(ELECTION).await? {
-                Some(entry) if entry.revision == election => {
-                    self.check_witness().await.and(Err(Error::Conflict))
-                }
-                _ => Err(Error::Deposed),
-            },
+            Err(Error::Conflict) => {
+                self.check_elected().await?;
+                self.check_witness().await.and(Err(Error::Conflict))
+            }
             committed => committed,
         }?;
         {
@@ -215,13 +216,37 @@ impl Leader {
 
     /// The write of the next audit record, for a transaction of the pure state, which has its own fence.
     pub fn audit_record(&self, actor: String, event: &Event) -> Write {
+        self.audit_record_of(actor, event, None)
+    }
+
+    fn audit_record_of(&self, actor: String, event: &Event, tenant: Option<&Tenant>) -> Write {
         let number = Number(self.0.last_audit.fetch_add(1, SeqCst) + 1);
         let record = audit::Record {
             at_ms: unix_ms(),
             actor,
             what: serde_json::to_value(event).unwrap_or_default(),
+            tenant: tenant.map(Tenant::to_string),
         };
         Write::put(audit::Record::key(&number), encode(&record))
+    }
+
+    /// Gives later audit records higher numbers than this.
+    pub(crate) fn continue_audit_after(&self, number: u64) {
+        self.0.last_audit.fetch_max(number, SeqCst);
+    }
+
+    /// Whether a key has to stay in the store: the witness, and the audit record from which the next leader counts on.
+    pub(crate) fn needs(&self, key: &str) -> bool {
+        let newest = Number(self.0.last_audit.load(SeqCst));
+        self.0.witness.lock().as_deref() == Some(key) || key == audit::Record::key(&newest)
+    }
+
+    /// Fails if another controller has been elected.
+    pub(crate) async fn check_elected(&self) -> Result<(), Error> {
+        match self.store().get(ELECTION).await? {
+            Some(entry) if entry.revision == self.0.election.load(SeqCst) => Ok(()),
+            _ => Err(Error::Deposed),
+        }
     }
 
     /// The kinds of which a tenant has resources that are [in use](Resource::in_use), each with their number.
@@ -277,30 +302,8 @@ impl Leader {
         Ok(last)
     }
 
-    /// Deletes the resources that have expired, and the audit records beyond their number.
+    /// Deletes the resources that have expired.
     pub(crate) async fn sweep(&self, now_ms: u64) -> Result<(), Error> {
-        let first_kept = (self.0.last_audit.load(SeqCst) + 1).saturating_sub(audit::RECORDS);
-        let (prefix, first_kept) = (
-            audit::Record::prefix(),
-            audit::Record::key(&Number(first_kept)),
-        );
-        loop {
-            let oldest = self
-                .store()
-                .range(&prefix, Order::Ascending, None, MAX_OPERATIONS);
-            let old = oldest
-                .await?
-                .entries
-                .into_iter()
-                .map(|entry| entry.key.to_string());
-            let old = old.filter(|key| *key < first_kept);
-            let mut tx = Transaction::default();
-            tx.writes
-                .extend(old.map(|key| (key.clone(), Write::Delete(key))));
-            if self.commit(tx).await? == 0 {
-                break;
-            }
-        }
         for kind in self.cached_kinds() {
             while self.transact(|tx| kind.delete_expired(tx, now_ms)).await?.1 > 0 {}
         }
@@ -312,10 +315,12 @@ impl Leader {
         let Some(key) = self.0.witness.lock().clone() else {
             return Ok(());
         };
-        if self.store().get(&key).await?.is_some() {
+        // An earlier witness may have moved to the database.
+        if self.store().get(&key).await?.is_some()
+            || (self.0.witness.lock().take_if(|witness| *witness == key)).is_none()
+        {
             return Ok(());
         }
-        self.0.witness.lock().take();
         self.feeds().iter().for_each(|feed| feed.invalidate());
         self.0.restored.notify_one();
         Err(restored())

@@ -4,7 +4,9 @@
 //! * [`Resource`]: a kind of value, with its key, version, tenant and limit. [`Collection`]: all resources of a kind.
 //! * [`Leader`]: the store as the elected controller uses it. It caches the collections, and commits each
 //!   [`Transaction`] together with its [`audit`] resources, unless another controller has been elected.
+//! * [`archive`]: history, which moves from the store to a database.
 
+pub mod archive;
 pub mod audit;
 mod backend;
 mod cache;

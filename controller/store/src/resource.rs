@@ -30,7 +30,7 @@ pub trait Resource: Serialize + DeserializeOwned + Clone + Send + Sync + 'static
     const VERSION: u32 = 1;
     /// How many there may be.
     const LIMIT: Limit = Limit::NONE;
-    /// Whether the leader keeps all of them in memory. History is not cached, and is read in pages. Limits, indexes,
+    /// Whether the leader keeps all of them in memory. Limits, indexes,
     /// expiry and removal with the tenant apply to cached kinds.
     const IS_CACHED: bool = true;
 
@@ -213,7 +213,7 @@ pub fn encode<T: Serialize>(value: &T) -> String {
     encode_as(1, value)
 }
 
-fn decode_up_to<T: DeserializeOwned>(version: u32, value: &str) -> Option<T> {
+pub(crate) fn decode_up_to<T: DeserializeOwned>(version: u32, value: &str) -> Option<T> {
     #[derive(Deserialize)]
     struct Versioned {
         v: u32,

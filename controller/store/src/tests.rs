@@ -50,12 +50,12 @@ fn room(tenant: &str, n: usize) -> RoomName {
     }
 }
 
-fn author() -> Author {
+pub(crate) fn author() -> Author {
     let (owner, reason) = ("ann".into(), String::new());
     Author { owner, reason }
 }
 
-async fn put(store: &dyn Store, key: &str, value: &str) -> Revision {
+pub(crate) async fn put(store: &dyn Store, key: &str, value: &str) -> Revision {
     let (compares, writes) = (Vec::new(), vec![Write::put(key.into(), value.into())]);
     store.commit(Txn { compares, writes }).await.unwrap()
 }
@@ -97,10 +97,8 @@ impl World {
     }
 
     async fn audited(&self) -> usize {
-        audit::read(self.leader.store(), None, usize::MAX)
-            .await
-            .unwrap()
-            .len()
+        let records = self.leader.store().all::<audit::Record>().await;
+        records.unwrap().len()
     }
 }
 
@@ -221,24 +219,16 @@ async fn a_removal_takes_only_what_the_tenant_owns_and_audits_each_transaction()
 }
 
 #[tokio::test]
-async fn a_sweep_deletes_expired_resources_and_the_oldest_audit_records() {
+async fn a_sweep_deletes_expired_resources() {
     let (world, _data) = World::embedded().await;
     let expiring = (0..119).map(|n| world.change(room("a", n), |note| note.expires_ms = Some(5)));
     join_all(expiring).await;
-    let election = world.leader.store().get(ELECTION).await.unwrap().unwrap();
-    world
-        .leader
-        .elected(election.revision, audit::RECORDS + 109);
     world
         .change(room("a", 119), |note| note.expires_ms = Some(6))
         .await
         .unwrap();
     world.leader.sweep(5).await.unwrap();
     assert_eq!(world.notes.view().unwrap().count(None), 1);
-    let records = audit::read(world.leader.store(), None, usize::MAX)
-        .await
-        .unwrap();
-    assert_eq!((records.len(), records[9].seq), (10, Some(111)));
 }
 
 #[test]

@@ -1,8 +1,12 @@
 //! A change that is being planned. Nothing is written until [`Leader::commit`](crate::Leader::commit).
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use longspan_api::Event;
+use longspan_proto::ids::Tenant;
 
 use crate::{Author, Compare, Revision, Txn, Write, cache::Feed};
 
@@ -16,6 +20,8 @@ pub struct Transaction {
     included: Txn,
     /// Each with its actor in the audit log; none: it is not audited.
     pub(crate) events: Vec<(Option<String>, Event)>,
+    /// The owners of the resources that it changes. If there is one, its audit records name it.
+    pub(crate) tenants: BTreeSet<Tenant>,
     /// New resources count against their limits until this is dropped.
     pub(crate) reservations: Vec<Arc<()>>,
     /// The part of the cache that was needed, and is still being read.
@@ -38,6 +44,11 @@ impl Transaction {
     /// Adds an audit record with an event of its own.
     pub fn audit_event(&mut self, actor: String, event: Event) {
         self.events.push((Some(actor), event));
+    }
+
+    /// Names the tenant in its audit records. A change of a tenant's resource does so by itself.
+    pub fn concerns(&mut self, tenant: &Tenant) {
+        self.tenants.insert(tenant.clone());
     }
 
     /// Adds an event for the log and the event stream, but not for the audit log.

@@ -30,18 +30,31 @@ pub fn trusting(file: &Path, and_system: bool) -> io::Result<Arc<ClientConfig>> 
     };
     let content = fs::read(file).map_err(|why| invalid(&why))?;
     let text = longspan_proto::text::decode(&content).map_err(|why| invalid(&why))?;
-    let mut roots = RootCertStore::empty();
-    for ca in CertificateDer::pem_slice_iter(text.as_bytes()) {
-        let ca = ca.map_err(|why| invalid(&why))?;
-        roots.add(ca).map_err(|why| invalid(&why))?;
-    }
-    if roots.is_empty() {
-        return Err(invalid(&"it contains no PEM certificate"));
-    }
+    let mut roots = parse(&text).map_err(|why| invalid(&why))?;
     if and_system {
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     }
     config(roots)
+}
+
+/// Trusts only the CAs in this PEM text.
+pub fn trusting_pem(text: &str) -> io::Result<Arc<ClientConfig>> {
+    config(
+        parse(text)
+            .map_err(|why| io::Error::other(format!("cannot use the CA certificate: {why}")))?,
+    )
+}
+
+fn parse(text: &str) -> Result<RootCertStore, String> {
+    let mut roots = RootCertStore::empty();
+    for ca in CertificateDer::pem_slice_iter(text.as_bytes()) {
+        let ca = ca.map_err(|why| why.to_string())?;
+        roots.add(ca).map_err(|why| why.to_string())?;
+    }
+    match roots.is_empty() {
+        true => Err("it contains no PEM certificate".into()),
+        false => Ok(roots),
+    }
 }
 
 fn config(roots: RootCertStore) -> io::Result<Arc<ClientConfig>> {

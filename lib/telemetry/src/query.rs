@@ -35,6 +35,8 @@ pub struct Filter {
     pub tenant: String,
     /// The room.
     pub room: String,
+    /// The room is one of these. Older nodes ignore this.
+    pub rooms: Vec<String>,
     /// The member of [`Kind::Session`] and [`Kind::Player`]. Publishers are not restricted.
     pub member: String,
     /// The neighbour of [`Kind::Link`] and [`Kind::Traffic`].
@@ -52,6 +54,7 @@ impl Filter {
             kinds: self.kinds.iter().fold(0, |all, it| all | 1 << *it as u8),
             tenant: self.tenant.clone(),
             room: self.room.clone(),
+            rooms: self.rooms.clone(),
             member: self.member.clone(),
             peer: self.peer.clone(),
             after: None,
@@ -60,7 +63,8 @@ impl Filter {
     }
 }
 
-fn may_match(query: &RecordsQuery, header: &Header) -> bool {
+/// `rooms`: the hashes of the query's rooms.
+fn may_match(query: &RecordsQuery, rooms: &[u32], header: &Header) -> bool {
     let passes =
         |wanted: &str, found| wanted.is_empty() || [hash(wanted), hash("")].contains(&found);
     let is_rest = header.kind == Kind::Traffic as u8 && header.room == hash("");
@@ -73,11 +77,14 @@ fn may_match(query: &RecordsQuery, header: &Header) -> bool {
         && header.first_ms < query.to_ms
         && passes(&query.tenant, header.tenant)
         && passes(&query.room, header.room)
+        && (rooms.is_empty() || header.room == hash("") || rooms.contains(&header.room))
 }
 
 fn matches(query: &RecordsQuery, row: &Row) -> bool {
     let passes = |wanted: &str, found: &str| wanted.is_empty() || wanted == found;
-    let is_in_room = passes(&query.tenant, &row.tenant) && passes(&query.room, &row.room);
+    let is_in_room = passes(&query.tenant, &row.tenant)
+        && passes(&query.room, &row.room)
+        && (query.rooms.is_empty() || query.rooms.contains(&row.room));
     (query.from_ms..query.to_ms).contains(&row.at_ms)
         && (row.room.is_empty() || is_in_room)
         && match &row.body {
@@ -94,6 +101,7 @@ pub fn read_page(dir: &Path, query: &RecordsQuery) -> io::Result<RecordsPage> {
     let files = files::list(dir)?;
     let mut reader = PageReader {
         query,
+        rooms: query.rooms.iter().map(|room| hash(room)).collect(),
         page: RecordsPage {
             oldest_ms: files.first().map_or(0, |it| it.began_ms),
             ..RecordsPage::default()
@@ -125,6 +133,7 @@ pub fn read_page(dir: &Path, query: &RecordsQuery) -> io::Result<RecordsPage> {
 
 struct PageReader<'a> {
     query: &'a RecordsQuery,
+    rooms: Vec<u32>,
     page: RecordsPage,
     page_bytes: usize,
     read_bytes: usize,
@@ -153,7 +162,7 @@ impl PageReader<'_> {
             };
             offset += (HEADER + header.len) as u64;
             self.read_bytes += HEADER;
-            if may_match(self.query, &header) {
+            if may_match(self.query, &self.rooms, &header) {
                 let mut payload = vec![0; header.len];
                 file.read_exact(&mut payload)?;
                 self.add(&header, &payload);

@@ -180,6 +180,15 @@ groups:
           description: Run `longspan status`, which names the tenant. At the limit, new ones are refused.
           runbook: docs/operator/troubleshooting.md#a-limit-is-nearly-reached
 
+      - alert: LongspanDatabaseDown
+        expr: longspan_database_failing == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The leader cannot use the database for history
+          description: Run `longspan database show`. Classes continue, but history cannot be listed and earlier recordings do not play.
+          runbook: docs/operator/troubleshooting.md#the-database-is-down
+
       - alert: LongspanBudgetAtRisk
         expr: longspan_net_budget_state == 1
         for: 5m

@@ -156,6 +156,20 @@ tests:
         exp_samples:
           - { labels: '{alertname="LongspanLimitNear",limit="recordings"}', value: 1 }
 
+  - name: a database that stays down is reported
+    interval: 15s
+    input_series:
+      - { series: 'longspan_leader{instance="c"}', values: '1x80' }
+      - { series: 'longspan_database_failing{instance="c"}', values: '1x8 0x8 1x64' }
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 8m
+        exp_samples: []
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="LongspanDatabaseDown"}', value: 1 }
+
   - name: a budget is reported before tracks leave its net
     interval: 15s
     input_series:

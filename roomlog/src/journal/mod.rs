@@ -293,6 +293,10 @@ impl Journal {
         self.last_seq = self.last_seq.saturating_add(1);
         self.changed_ms = now_ms;
         event.seq = self.last_seq;
+        event.class_ms = self.events.back().map_or(0, |last| last.class_ms);
+        if !event.ends && subject(&event) == Subject::default() {
+            event.class_ms = event.at_ms.max(event.class_ms + 1);
+        }
         self.event_bytes += event_cost(&event);
         self.events.push_back(event);
         while self.event_bytes > MAX_EVENT_BYTES
@@ -358,7 +362,19 @@ impl Journal {
             started_ms: self.started_ms,
             changed_ms: self.changed_ms,
             is_empty: self.is_empty(),
+            class_seq: 0,
         }
+    }
+
+    /// The number of the newest event that starts or ends a class, or of the class's first retained event.
+    pub fn class_seq(&self) -> u64 {
+        let Some(last) = self.events.back().filter(|_| self.started_ms > 0) else {
+            return self.last_seq;
+        };
+        let first = self
+            .events
+            .partition_point(|event| event.class_ms < last.class_ms);
+        self.events.get(first).unwrap_or(last).seq
     }
 
     /// The retained events after `seq`.

@@ -361,5 +361,53 @@ fn journals_only_append_to_the_formats_of_the_release_before() {
     let with = group.machine.snapshot();
     let journal = with.strip_prefix(&without[..]).expect("the same rooms");
     let stored = [&entry[..], journal].map(longspan_proto::text::hex);
-    assert_eq!(stored.join("\n"), include_str!("fixture-v1.hex").trim());
+    assert_eq!(
+        stored.join("\n"),
+        include_str!("fixture-v1-classes.hex").trim()
+    );
+
+    // Before 0.3.0 events named no class.
+    let earlier = include_str!("fixture-v1.hex")
+        .lines()
+        .nth(1)
+        .expect("a journal");
+    let byte = |at| u8::from_str_radix(&earlier[at..at + 2], 16).expect("hex");
+    let snapshot = without
+        .iter()
+        .copied()
+        .chain((0..earlier.len()).step_by(2).map(byte));
+    let snapshot = bytes::Bytes::from_iter(snapshot);
+    assert_eq!(
+        StateMachine::restore(snapshot.clone())
+            .expect("it opens")
+            .snapshot(),
+        snapshot
+    );
+}
+
+#[test]
+fn events_name_their_class() {
+    let (mut group, mut edge) = (Group::new(), reporter(1));
+    let mut starts = Vec::new();
+    for _ in 0..2 {
+        group.report(
+            &mut edge,
+            [false, true].map(|ends| event("anna", ends, 100)),
+        );
+        let journal = group.journal();
+        let last_seq = journal.last_seq;
+        assert_eq!(journal.class_seq(), last_seq - 2);
+        starts.extend([journal.events[journal.events.len() - 3].class_ms; 4]);
+        let reason = "empty".into();
+        group.change(Change::End(longspan_proto::control::RoomEnd {
+            last_seq,
+            reason,
+        }));
+        assert_eq!(group.journal().class_seq(), last_seq + 1);
+    }
+    assert!(0 < starts[0] && starts[0] < starts[4]);
+    assert_eq!(
+        Vec::from_iter(group.journal().events.iter().map(|event| event.class_ms)),
+        starts
+    );
 }

@@ -9,6 +9,7 @@ use clap::Subcommand;
 use longspan_api::{Recording, RecordingLink, RecordingRequest, Recordings};
 use longspan_command::{Context, Outcome, Watch, http::escape, output, table};
 
+pub use self::settings::{keep, keep_text};
 use super::{
     changes::{Audit, with_query},
     printable,

@@ -91,7 +91,7 @@ pub struct Store {
     audit: Audit,
 }
 
-fn keep(text: &str) -> Result<Duration, String> {
+pub fn keep(text: &str) -> Result<Duration, String> {
     match text {
         "forever" => Ok(Duration::ZERO),
         time => Some(output::duration(time)?)
@@ -127,17 +127,21 @@ pub async fn policy(options: Policy, context: &Context) -> Outcome {
     printable::show(context.format, json, |it| policies(vec![it]))
 }
 
-fn policies(all: Vec<RecordingPolicy>) -> String {
-    let keep = |seconds: f64| match (seconds * 1e3) as u64 {
+/// The inverse of [`keep`].
+pub fn keep_text(seconds: f64) -> String {
+    match (seconds * 1e3) as u64 {
         0 => "forever".into(),
         ms if ms.is_multiple_of(DAY_MS) => format!("{}d", ms / DAY_MS),
         ms => output::short_duration(ms),
-    };
+    }
+}
+
+fn policies(all: Vec<RecordingPolicy>) -> String {
     table! { it in &all;
         "TENANT" => it.tenant,
         "ROOM" => it.room.as_deref().unwrap_or("*"),
         "AUTO" => it.auto.map_or("-", |auto| if auto { "on" } else { "off" }),
-        "KEEP" => it.keep_s.map_or("-".into(), keep),
+        "KEEP" => it.keep_s.map_or("-".into(), keep_text),
     }
 }
 

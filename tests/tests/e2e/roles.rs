@@ -62,6 +62,10 @@ const CONTROLLER: &[(&str, &str)] = &[
     (OPERATE_TENANT, "add_restream remove_restream"),
     (READ_TENANT, "list_restreams"),
     (READ_ROOM, "list_room_events get_attendance get_attendance_csv"),
+    (READ_TENANT, "list_classes get_class get_class_attendance get_class_attendance_csv get_class_retention"),
+    (ADMINISTER_TENANT, "set_class_retention"),
+    (READ, "get_database"),
+    (ADMINISTER, "set_database remove_database"),
     (READ_TENANT, "diagnose_room"),
     (READ_TENANT, "list_cdns"),
     (OPERATE_TENANT, "set_cdn remove_cdn"),
@@ -200,7 +204,10 @@ async fn check_tenants(world: &World, operation: &Operation, is_for_apps: bool) 
         "/api/v1/recordings" => it.id == "start_recording",
         _ => it.path == collection && it.method == "POST",
     });
-    let object = world.create(&creation.expect("a creation").id).await;
+    let object = match collection {
+        "/api/v1/classes" => world.class().await,
+        _ => world.create(&creation.expect("a creation").id).await,
+    };
     let object = object["id"].as_str().expect("an ID");
     let call = Call {
         path: unnamed.path.replacen("absent", object, 1),
@@ -404,6 +411,18 @@ impl World {
     /// Creates an object of [`OWN`].
     async fn create(&self, id: &str) -> Value {
         self.call(id, Some(&self.tokens["app"]), true).await.json()
+    }
+
+    /// A class of [`OWN`], which a join starts.
+    async fn class(&self) -> Value {
+        let (edge, token) = (
+            self.edge.replacen("http", "ws", 1),
+            self.jwt(OWN, OWN, ROOM, false),
+        );
+        let socket = connect_async(format!("{edge}/rooms/{ROOM}/messages?token={token}")).await;
+        socket.expect("a join");
+        let listed = async || self.create("list_classes").await["classes"].get(0).cloned();
+        eventually("a class", PATIENCE, listed).await
     }
 
     /// A user's token, signed with the key of `signer`.

@@ -1,4 +1,4 @@
-//! Offers the journals' events to webhooks, and ends the journals of empty rooms.
+//! Offers the journals' events to webhooks and to [classes](crate::classes), and ends the journals of empty rooms.
 //!
 //! The leader polls the groups for journals with work. A delivery commits its webhook's cursor to the journal.
 
@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 use super::RoomLogs;
 use crate::{
-    Error,
+    Error, classes,
     webhooks::{Delivery, Source, count, payload},
 };
 
@@ -43,7 +43,11 @@ impl RoomLogs {
     /// The journals' events, for the dispatcher.
     pub(crate) fn deliveries(&self) -> Source<'_> {
         let delivery = move |backlog: Backlog| Delivery {
-            webhook: backlog.webhook.clone(),
+            // A tenant's classes wait only for each other.
+            webhook: match backlog.webhook.as_str() {
+                classes::CURSOR => format!("{}{}", backlog.webhook, backlog.room.tenant),
+                webhook => webhook.to_owned(),
+            },
             subject: backlog.room.to_string(),
             run: self.deliver(backlog).boxed(),
         };
@@ -102,8 +106,10 @@ impl RoomLogs {
             };
             self.change_journal(group, &room, Change::End(end)).await?;
         }
+        let has_class = status.class_seq > cursor(&status, classes::CURSOR);
         let webhooks = self.webhooks.ids(&room.tenant)?.into_iter();
         let mut due: Vec<_> = webhooks
+            .chain(has_class.then(|| classes::CURSOR.to_owned()))
             .map(|webhook| Backlog {
                 group,
                 room: room.clone(),
@@ -143,6 +149,11 @@ impl RoomLogs {
             webhook,
             cursor: mut after,
         } = backlog;
+        if webhook == classes::CURSOR {
+            let seq = self.classes.collect(self, group, &room, after).await?;
+            let collected = Change::Delivered(WebhookCursor { webhook, seq });
+            return self.change_journal(group, &room, collected).await;
+        }
         loop {
             let request = Request::Journal(JournalPage {
                 after,

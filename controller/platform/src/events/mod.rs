@@ -25,6 +25,7 @@ use tokio::{
 use crate::{
     Error,
     backbone::Backbone,
+    classes::Classes,
     context::Context,
     rooms::Rooms,
     webhooks::{Webhooks, payload},
@@ -53,16 +54,23 @@ pub struct RoomLogs {
     pub(crate) prepared: Collection<Prepared>,
     rooms: Rooms,
     webhooks: Webhooks,
+    classes: Classes,
 }
 
 impl RoomLogs {
-    pub(crate) fn new(cx: &Context, rooms: &Rooms, webhooks: &Webhooks) -> RoomLogs {
+    pub(crate) fn new(
+        cx: &Context,
+        rooms: &Rooms,
+        webhooks: &Webhooks,
+        classes: &Classes,
+    ) -> RoomLogs {
         RoomLogs {
             backbone: cx.backbone.clone(),
             cx: cx.clone(),
             prepared: cx.leader.collection(),
             rooms: rooms.clone(),
             webhooks: webhooks.clone(),
+            classes: classes.clone(),
         }
     }
 
@@ -114,7 +122,7 @@ impl RoomLogs {
 
     /// Reads a page of each journal of a room, the oldest journal first. It outlasts the room in the store, and a room that
     /// is used again may be placed elsewhere, so all groups are asked.
-    async fn journals(
+    pub(crate) async fn journals(
         &self,
         room: &RoomName,
         page: JournalPage,
@@ -217,7 +225,7 @@ impl RoomLogs {
     }
 
     /// The participants in a room's newest journal.
-    async fn attendees(&self, room: &RoomName) -> Result<Vec<Attendee>, Error> {
+    pub(crate) async fn attendees(&self, room: &RoomName) -> Result<Vec<Attendee>, Error> {
         let page = |after: &str| JournalPage {
             after: 0,
             after_identity: Some(after.to_owned()),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use longspan_api::{BudgetState, NetSpending, Spending, TariffRequest};
 use longspan_clock::unix_ms;
 use longspan_core::state::{State, Tariff};
-use longspan_proto::ids::Net;
+use longspan_proto::{features::TARIFFS, ids::Net};
 use longspan_store::{Author, Resource, Transaction};
 use longspan_telemetry::usage::HOUR_MS;
 use metrics::{describe_gauge, gauge};
@@ -92,7 +92,7 @@ impl Metering {
             (
                 it.tariffs(),
                 it.linked_regions(),
-                it.controller_without_tariffs(),
+                it.controller_without(TARIFFS),
             )
         };
         let (tariffs, linked, old_controller) = self.cx.backbone.inspect(read).await?;

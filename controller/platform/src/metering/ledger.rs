@@ -183,7 +183,7 @@ fn period_of(key: &str) -> Option<u64> {
 pub struct Ledger {
     pub leader: Leader,
     counted: Collection<Part<CountedRow>>,
-    totals: Collection<Part<Row>>,
+    pub totals: Collection<Part<Row>>,
 }
 
 impl Ledger {
@@ -277,6 +277,15 @@ impl Ledger {
         let mut tx = Transaction::default();
         table.replace(&self.totals, &mut tx, &parts(totals))?;
         Ok(self.leader.commit(tx).await.map(drop)?)
+    }
+
+    /// The sizes of the tenants' recordings as of the hour before.
+    pub async fn last_sample(&self, now_ms: u64) -> Result<BTreeMap<String, u64>, Error> {
+        Ok(self
+            .read_hour(now_ms.saturating_sub(HOUR_MS))
+            .await?
+            .0
+            .stored)
     }
 
     /// Moves old hours into their days, and deletes expired days.

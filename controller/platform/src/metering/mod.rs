@@ -1,7 +1,7 @@
 //! What tenants, links and nets have used: the leader collects it from the nodes and keeps the totals in the store.
 //!
 //! * `totals`: the sums of a period; `ledger`: adds to them exactly once; `table`: their form in the store;
-//!   `calendar`: the names of periods.
+//!   `calendar`: the names of periods; `old_days`: those in the database.
 //! * `report`: answers `longspan usage`; `metrics`: the totals for Prometheus.
 //! * `spending`: what the month has cost; `budgets`: keeps tariffs, and routing within their budgets.
 
@@ -9,6 +9,7 @@ mod budgets;
 mod calendar;
 mod ledger;
 mod metrics;
+mod old_days;
 mod report;
 mod spending;
 mod table;
@@ -24,7 +25,7 @@ use longspan_clock::unix_ms;
 use longspan_core::state::{State, Tariff};
 use longspan_proto::{
     control::{BacklogQuery, answer::Reply, query::Request},
-    features::USAGE,
+    features::{HISTORY, USAGE},
     ids::NodeId,
 };
 use longspan_store::Collection;
@@ -35,8 +36,10 @@ use self::{
     budgets::{Budgets, Month},
     ledger::{Counted, Ledger, Page},
     metrics::TenantMetrics,
+    old_days::OldDays,
 };
-use crate::{Error, context::Context, recordings::Recordings};
+pub(crate) use self::{table::split_within, totals::Amounts};
+use crate::{Error, context::Context, recordings::Recordings, tenants::Tenants};
 
 /// Nodes record at the multiples of [`INTERVAL`] on their clocks. The leader collects this much later, in ms.
 const DELAY_MS: u64 = 1_500;
@@ -46,6 +49,8 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 const CONCURRENT: usize = 256;
 /// The pause between two rounds while nodes have more to send.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(500);
+/// The end of an hour in which it gets a sample of recordings in any case, in ms.
+const LAST_CHANCE_MS: u64 = 300_000;
 
 /// Like the counters that it sets, it lasts for all terms of the process.
 static METRICS: LazyLock<parking_lot::Mutex<TenantMetrics>> =
@@ -54,27 +59,35 @@ static METRICS: LazyLock<parking_lot::Mutex<TenantMetrics>> =
 /// See the [module](self).
 pub struct Metering {
     cx: Context,
+    tenants: Tenants,
     recordings: Recordings,
     ledger: Ledger,
+    old_days: OldDays,
     tariffs: Collection<Tariff>,
     /// This month's usage, for budgets.
     month: Mutex<Month>,
 }
 
 impl Metering {
-    pub(crate) fn new(cx: &Context, recordings: &Recordings) -> Metering {
+    pub(crate) fn new(cx: &Context, tenants: &Tenants, recordings: &Recordings) -> Metering {
         LazyLock::force(&METRICS);
         Metering {
             cx: cx.clone(),
             recordings: recordings.clone(),
+            tenants: tenants.clone(),
             ledger: Ledger::new(&cx.leader),
+            old_days: OldDays::new(cx),
             tariffs: cx.leader.collection(),
             month: Mutex::default(),
         }
     }
 
-    /// What fails is tried again in the next round.
+    /// Runs while this controller leads. What fails is tried again in the next round.
     pub(crate) async fn run(&self) {
+        tokio::join!(self.collect(), self.keep_history());
+    }
+
+    async fn collect(&self) {
         let (mut maintained_hour, mut has_more, mut is_failing) = (None, false, false);
         let mut budgets = Budgets::new();
         loop {
@@ -88,7 +101,6 @@ impl Metering {
                 self.review_budgets(&mut budgets).await?;
                 let now_ms = unix_ms();
                 if maintained_hour != Some(now_ms / HOUR_MS) {
-                    self.sample_recordings(now_ms).await?;
                     self.ledger.compact(now_ms).await?;
                     maintained_hour = Some(now_ms / HOUR_MS);
                 }
@@ -150,13 +162,54 @@ impl Metering {
         }
     }
 
-    async fn sample_recordings(&self, now_ms: u64) -> Result<(), Error> {
-        let mut tenants = BTreeMap::<String, u64>::new();
-        for (room, bytes) in self.recordings.sizes().await? {
-            let sum = tenants.entry(room.tenant.to_string()).or_default();
-            *sum = sum.saturating_add(bytes);
+    /// The hourly work that needs the database, which must not delay the collection.
+    async fn keep_history(&self) {
+        let (mut sampled_hour, mut archived) = (None, None);
+        loop {
+            sleep(INTERVAL).await;
+            let now_ms = unix_ms();
+            let hour = Some(now_ms / HOUR_MS);
+            if sampled_hour != hour && self.sample_recordings(now_ms).await.is_ok() {
+                sampled_hour = hour;
+            }
+            let round = async {
+                let setting = self.cx.archive.setting().read().await?.get(&()).cloned();
+                let older = self
+                    .cx
+                    .backbone
+                    .inspect(|state| state.controller_without(HISTORY));
+                match setting {
+                    None => self.old_days.take_back(&self.ledger).await?,
+                    Some(setting) if setting.is_returning => {}
+                    Some(setting) => {
+                        let due = Some((hour, setting.changed_ms));
+                        if archived != due && older.await?.is_none() {
+                            self.old_days.hand_over(&self.ledger, now_ms).await?;
+                            archived = due;
+                        }
+                    }
+                }
+                Ok::<_, Error>(())
+            };
+            if let Err(why) = round.await {
+                tracing::debug!(%why, "cannot move the usage of old days");
+            }
         }
-        self.ledger.add_sample(tenants, now_ms).await
+    }
+
+    /// If the database is down for a whole hour, that hour gets the sizes of the one before.
+    async fn sample_recordings(&self, now_ms: u64) -> Result<(), Error> {
+        let sizes = match self.recordings.sizes(None).await {
+            Ok(sizes) => sizes
+                .into_iter()
+                .map(|((tenant, _), bytes)| (tenant, bytes))
+                .collect(),
+            Err(_) if now_ms % HOUR_MS >= HOUR_MS - LAST_CHANCE_MS => {
+                self.ledger.last_sample(now_ms).await?
+            }
+            Err(why) => return Err(why),
+        };
+        self.ledger.add_sample(sizes, now_ms).await
     }
 }
 

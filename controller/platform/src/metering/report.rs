@@ -22,12 +22,13 @@ use longspan_core::state::State;
 static REPORTS: Semaphore = Semaphore::const_new(2);
 
 impl Metering {
-    /// The usage of one tenant or of all. By default the period is from the start of the month until now.
+    /// The usage of one tenant or of all. By default the period is from the start of the month until now. A tenant that
+    /// asks for its own (`is_own`) gets nothing from before its creation, which may be a predecessor's.
     pub async fn usage_report(
         &self,
         (from_ms, to_ms): (Option<u64>, Option<u64>),
         by: UsageGrouping,
-        tenant: Option<&Tenant>,
+        (tenant, is_own): (Option<&Tenant>, bool),
     ) -> Result<UsageReport, Error> {
         let _turn = REPORTS.acquire().await;
         let (now_ms, has_end) = (unix_ms(), to_ms.is_some());
@@ -39,14 +40,23 @@ impl Metering {
                 "the period must start before it ends".into(),
             ));
         }
+        let created_ms = match tenant.filter(|_| is_own) {
+            Some(tenant) => self.tenants.get(tenant).await?.created_ms,
+            None => 0,
+        };
+        let own = wanted.start.max(created_ms).min(wanted.end)..wanted.end;
         if by == UsageGrouping::Room {
-            return self.room_report(wanted, tenant).await;
+            return self.room_report(own, tenant).await;
         }
         if has_end {
             ledger::check_boundaries(&wanted, now_ms)?;
         }
         let period = ledger::stored_period(wanted, now_ms);
-        let totals = self.ledger.totals(period.clone()).await?;
+        let own = match created_ms < period.end {
+            true => ledger::stored_period(own, now_ms).start.max(period.start)..period.end,
+            false => period.end..period.end,
+        };
+        let totals = self.old_days.totals(&self.ledger, own, now_ms).await?;
         let elapsed_ms = period.end.min(now_ms).saturating_sub(period.start);
         let mut nodes = self.cx.backbone.inspect(|state| state.view_nodes()).await?;
         nodes.retain(|_| period.end + usage::MAX_AGE_MS > now_ms);
@@ -100,13 +110,12 @@ impl Metering {
             let reason = it.error.or((is_losing || it.damaged > 0).then(lost));
             incomplete.extend(reason.map(|reason| (it.node.id.to_string(), reason)));
         }
-        let mut sizes = BTreeMap::new();
-        for (name, bytes) in self.recordings.sizes().await? {
-            if tenant.is_none_or(|it| *it == name.tenant) {
-                let key = (name.tenant.to_string(), name.room.to_string());
-                rooms.entry(key.clone()).or_default();
-                sizes.insert(key, bytes);
-            }
+        let mut sizes = (self.recordings)
+            .sizes(Some(&Vec::from_iter(rooms.keys().cloned())))
+            .await?;
+        sizes.retain(|(owner, _), _| tenant.is_none_or(|tenant| tenant.as_str() == owner));
+        for key in sizes.keys() {
+            rooms.entry(key.clone()).or_default();
         }
         let rows = rooms.into_iter().map(|(key, amounts)| UsageRow {
             recording_bytes: Some(sizes.get(&key).copied().unwrap_or(0)),

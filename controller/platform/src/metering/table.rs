@@ -31,14 +31,20 @@ where
 
 /// The parts that these rows need.
 pub fn split<R: Serialize>(rows: impl IntoIterator<Item = R>) -> Vec<Part<R>> {
-    let (mut parts, mut len) = (Vec::<Part<R>>::new(), 0);
+    let parts = split_within(rows, PART_BYTES).into_iter();
+    parts.map(|rows| Part { rows }).collect()
+}
+
+/// Splits rows into lists whose JSON has at most this many bytes.
+pub fn split_within<R: Serialize>(rows: impl IntoIterator<Item = R>, bytes: usize) -> Vec<Vec<R>> {
+    let (mut parts, mut len) = (Vec::<Vec<R>>::new(), 0);
     for row in rows {
         let row_len = serde_json::to_string(&row).map_or(0, |text| text.len() + 1);
         len += row_len;
-        match parts.last_mut().filter(|_| len <= PART_BYTES) {
-            Some(part) => part.rows.push(row),
+        match parts.last_mut().filter(|_| len <= bytes) {
+            Some(part) => part.push(row),
             None => {
-                parts.push(Part { rows: vec![row] });
+                parts.push(vec![row]);
                 len = row_len;
             }
         }

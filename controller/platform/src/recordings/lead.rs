@@ -1,6 +1,6 @@
-//! Recordings as jobs, and their retention.
+//! Recordings as jobs.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use futures_util::{FutureExt, StreamExt, stream};
 use longspan_api::{RecordingState, RoomEvent, RoomEventType};
@@ -12,7 +12,6 @@ use longspan_proto::{
 };
 use longspan_store::{Collection, Transaction};
 use metrics::{counter, gauge};
-use tokio::time::sleep;
 
 use super::{
     Recordings, policies,
@@ -25,8 +24,6 @@ use crate::{
     webhooks::job_payload,
 };
 
-/// How often retention is applied.
-const SWEEP: Duration = Duration::from_secs(5);
 /// Recordings that policies start at once.
 const STARTS: usize = 32;
 
@@ -42,6 +39,7 @@ impl Work for Recording {
             let mut payload = job_payload(&self.name(), id, &event.kind, event.at_ms);
             let failure = self.progress.failure.clone();
             payload.data.reason = failure.filter(|_| event.kind == RoomEventType::RecordingFailed);
+            payload.data.class.clone_from(&self.progress.class);
             payload.data.recording = Some(self.id.clone());
             (payload, &event.waiting[..])
         });
@@ -97,6 +95,9 @@ impl Feature for Recordings {
         _: &Round,
     ) -> Result<bool, Error> {
         let (now_ms, webhooks) = (unix_ms(), &self.webhooks.ids(&recording.tenant)?);
+        if recording.progress.class.is_none() && recording.progress.ended_ms == 0 {
+            recording.progress.class = self.classes.running(&recording.name());
+        }
         self.board.edges(|edges| {
             recording.advance(&Facts {
                 now_ms,
@@ -112,10 +113,7 @@ impl Feature for Recordings {
     /// Also sets what the room's users are shown.
     fn save(&self, tx: &mut Transaction, recording: &Recording) -> Result<(), Error> {
         let id = &recording.id;
-        match recording.is_left() {
-            true => self.all.put(tx, id, recording)?,
-            false => drop(self.all.delete(tx, id)?),
-        }
+        self.all.save(tx, id, recording)?;
         self.rooms.update(tx, &recording.name(), |control| {
             match recording.progress.ended_ms {
                 0 => control.recording = Some(id.clone()),
@@ -165,36 +163,5 @@ impl Recordings {
         if let Err(why) = self.try_to_start(room, None).await {
             tracing::debug!(%room, %why, "cannot start a recording");
         }
-    }
-
-    /// Runs while this controller leads.
-    pub(crate) async fn apply_retention(&self) {
-        loop {
-            sleep(SWEEP).await;
-            if let Err(why) = self.delete_expired().await {
-                tracing::debug!(%why, "cannot delete expired recordings");
-            }
-        }
-    }
-
-    async fn delete_expired(&self) -> Result<(), Error> {
-        let (author, now_ms) = (self.cx.author("retention"), unix_ms());
-        let (expired, obsolete) = {
-            let (all, policies) = (self.all.view()?, self.policies.view()?);
-            let kept = all.all().take_while(|_| policies.count(None) > 0);
-            let expired = kept.filter(|(_, recording)| {
-                let expiry = policies::expiry(&policies, recording);
-                recording.progress.deleted_ms == 0 && expiry.is_some_and(|at| at <= now_ms)
-            });
-            let expired: Vec<_> = expired.map(|(id, _)| id.clone()).collect();
-            (expired, stores::obsolete(&*self.stores.view()?, &all))
-        };
-        for id in expired {
-            self.delete(&id, None, &author).await?;
-        }
-        for name in obsolete {
-            self.remove_store(&name, &author).await?;
-        }
-        Ok(())
     }
 }

@@ -9,7 +9,7 @@ use longspan_proto::{
     ids::{NodeId, RoomName, Tenant},
     text::hex,
 };
-use longspan_store::{Author, Resource};
+use longspan_store::{Author, Resource, archive::Query};
 
 use super::{Recordings, recording::Recording, stores};
 use crate::{
@@ -122,6 +122,7 @@ impl Recordings {
             .link(&recording, &self.activity(&recording.name()).await?, None)
             .await?;
         let audited = self.cx.change(|tx| {
+            tx.concerns(&recording.tenant);
             tx.audit(author, Recording::KIND, id, "opened");
             Ok(())
         });
@@ -135,12 +136,17 @@ impl Recordings {
         room: &RoomName,
         id: &str,
     ) -> Result<Vec<FoundRecording>, Error> {
-        let recordings: Vec<_> = {
-            let all = self.all.read().await?;
-            let wanted = super::of_room(&all, room)
-                .filter(|it| is_playable(it) && (id.is_empty() || it.id == id));
-            wanted.take(LISTED).cloned().collect()
+        let mut recordings = match id {
+            "" => {
+                let listed = self
+                    .all
+                    .list(Query::of(None, Some(room)), LISTED, is_playable)
+                    .await?;
+                listed.into_iter().map(|(_, recording)| recording).collect()
+            }
+            id => Vec::from_iter(self.all.find(id, &room.tenant).await?),
         };
+        recordings.retain(|recording| is_playable(recording) && recording.room == room.room);
         let (activity, mut found, mut failure) = (self.activity(room).await?, Vec::new(), None);
         for recording in recordings {
             match self.link(&recording, &activity, Some(edge)).await {

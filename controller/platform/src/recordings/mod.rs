@@ -1,12 +1,13 @@
 //! Recordings: the controller decides, and edges do the work as [jobs](crate::jobs). It never reads an object.
 //!
-//! * `recording`: one recording and its next step; `lead`: its jobs and events.
+//! * `recording`: one recording and its next step; `lead`: its jobs and events; `retention`: its end.
 //! * `policies`, `stores`: settings. `links`: what replays are requested with. `view`: for the operator API.
 
 mod lead;
 mod links;
 mod policies;
 pub(crate) mod recording;
+mod retention;
 mod stores;
 #[cfg(test)]
 mod tests;
@@ -21,7 +22,10 @@ use longspan_proto::{
     ids::{RoomName, Tenant},
     text::hex,
 };
-use longspan_store::{Author, Collection, Resource, Table};
+use longspan_store::{
+    Author, Collection, Resource, Table,
+    archive::{Historic, Query, Shelf},
+};
 use metrics::{counter, describe_counter, describe_gauge};
 use tokio::time::sleep;
 
@@ -32,8 +36,9 @@ use self::{
 };
 use crate::{
     Error,
+    classes::Classes,
     context::Context,
-    jobs::{Board, Feature, placement::explain},
+    jobs::{Board, Feature, WORKING, placement::explain},
     rooms::Rooms,
     secrets::random,
     tenants::Tenants,
@@ -44,6 +49,11 @@ use crate::{
 const CHECKS: usize = 30;
 const CHECK: Duration = Duration::from_millis(100);
 
+/// What IDs begin with.
+const PREFIX: &str = "rec-";
+/// The recordings of one room that an audit of its residency covers.
+const AUDITED: usize = 10_000;
+
 /// See the [module](self).
 #[derive(Clone)]
 pub struct Recordings {
@@ -51,13 +61,14 @@ pub struct Recordings {
     tenants: Tenants,
     rooms: Rooms,
     webhooks: Webhooks,
+    classes: Classes,
     board: Board,
-    all: Collection<Recording>,
+    all: Shelf<Recording>,
     policies: Collection<Policy>,
     stores: Collection<Store>,
 }
 
-/// All recordings of a room, also purged ones; the newest first.
+/// The recordings of a room in the store, also purged ones; the newest first.
 fn of_room<'a>(
     all: &'a Table<Recording>,
     room: &RoomName,
@@ -79,6 +90,7 @@ impl Recordings {
         tenants: &Tenants,
         rooms: &Rooms,
         webhooks: &Webhooks,
+        classes: &Classes,
         board: &Board,
     ) -> Recordings {
         describe_gauge!(
@@ -96,7 +108,8 @@ impl Recordings {
             rooms: rooms.clone(),
             webhooks: webhooks.clone(),
             board: board.clone(),
-            all: cx.leader.collection(),
+            classes: classes.clone(),
+            all: cx.archive.shelf(),
             policies: cx.leader.collection(),
             stores: cx.leader.collection(),
         }
@@ -112,36 +125,58 @@ impl Recordings {
 
     /// A recording of this tenant, or of any, whose objects exist.
     async fn find(&self, id: &str, tenant: Option<&Tenant>) -> Result<Arc<Recording>, Error> {
-        let found = self.all.read().await?.get(&id.to_owned()).cloned();
-        let found = found.filter(|found| {
-            !found.progress.is_purged && tenant.is_none_or(|own| *own == found.tenant)
-        });
+        let found = self
+            .all
+            .find(id, tenant.map_or("", |tenant| tenant))
+            .await?;
+        let created_ms = self.created_ms(tenant.map_or("", |tenant| tenant)).await;
+        let found = found.filter(|found| is_listed(found, created_ms));
         found.ok_or_else(|| not_found(id))
     }
 
-    /// One page of recordings, the newest first: of a room, of a tenant, or all.
-    pub async fn list(
+    /// When a tenant was created; 0 if it never was.
+    async fn created_ms(&self, tenant: &str) -> u64 {
+        match tenant.parse() {
+            Ok(tenant) => (self.tenants.get(&tenant).await).map_or(0, |tenant| tenant.created_ms),
+            Err(_) => 0,
+        }
+    }
+
+    /// One page of recordings, the newest first.
+    pub async fn list(&self, query: Query, limit: usize) -> Result<api::Recordings, Error> {
+        let created_ms = self.created_ms(&query.tenant).await;
+        let page = self.all.list(query, limit + 1, |recording| {
+            is_listed(recording, created_ms)
+        });
+        self.page(page.await?, limit).await
+    }
+
+    /// The same for those that have work left. They are all in the store.
+    pub async fn list_in_progress(
         &self,
-        (tenant, room): (Option<Tenant>, Option<RoomName>),
-        after: Option<&str>,
+        query: Query,
         limit: usize,
     ) -> Result<api::Recordings, Error> {
-        let page = {
-            let all = self.all.read().await?;
-            let scope = room.map_or_else(
-                || all.of_tenant(tenant.as_ref()),
-                |room| all.find(&room.to_string()),
-            );
-            let wanted = scope.rev().filter(|(id, recording)| {
-                !recording.progress.is_purged && after.is_none_or(|after| id.as_str() < after)
-            });
-            wanted
-                .take(limit + 1)
-                .map(|(_, recording)| recording.clone())
-                .collect()
-        };
-        let Page { items, next } = Page::new(page, limit, false, |last| last.id.clone());
-        let recordings = self.views(items).await?;
+        let created_ms = self.created_ms(&query.tenant).await;
+        let page = (self.all.read().await?.find(WORKING).rev())
+            .filter(|(id, recording)| {
+                is_listed(recording, created_ms) && query.matches(&recording.columns(id))
+            })
+            .take(limit + 1)
+            .map(|(id, recording)| (id.clone(), recording.clone()))
+            .collect();
+        self.page(page, limit).await
+    }
+
+    async fn page(
+        &self,
+        found: Vec<(String, Arc<Recording>)>,
+        limit: usize,
+    ) -> Result<api::Recordings, Error> {
+        let Page { items, next } = Page::new(found, limit, false, |(id, _)| id.clone());
+        let recordings = self
+            .views(items.into_iter().map(|(_, recording)| recording).collect())
+            .await?;
         Ok(api::Recordings { recordings, next })
     }
 
@@ -159,7 +194,8 @@ impl Recordings {
         }
         let (policies, stores) = (self.policies.view()?, self.stores.view()?);
         let view = |(recording, room): (&Arc<Recording>, _)| {
-            let expires_ms = policies::expiry(&policies, recording);
+            let retention = policies::room_retention(&policies, &recording.name());
+            let expires_ms = retention.expiry(&recording.columns(&recording.id));
             let problem = stores::bucket(&stores, recording, cipher.as_ref()).err();
             self.board
                 .edges(|edges| view::view(recording, expires_ms, problem, room, edges))
@@ -208,7 +244,7 @@ impl Recordings {
                 return Ok((running.id.clone(), None));
             }
             let (now_ms, webhooks) = (unix_ms(), &self.webhooks.ids(&name.tenant)?);
-            let new = self.board.with_edges(|edges| {
+            let mut new = self.board.with_edges(|edges| {
                 let facts = Facts {
                     now_ms,
                     room,
@@ -224,6 +260,8 @@ impl Recordings {
                 }
                 Ok::<_, Error>(new)
             })?;
+            new.progress.class = self.classes.running(name);
+            self.use_policy(tx, name)?;
             if let Some(author) = author {
                 tx.audit(
                     author,
@@ -247,6 +285,17 @@ impl Recordings {
         let newest = of_room(&*self.all.read().await?, room)
             .find(|newest| !newest.progress.is_purged)
             .cloned();
+        let newest = match newest {
+            Some(newest) => Some(newest),
+            None => {
+                let is_kept = |recording: &Recording| !recording.progress.is_purged;
+                let archived = self
+                    .all
+                    .list(Query::of(None, Some(room)), 1, is_kept)
+                    .await?;
+                archived.into_iter().map(|(_, recording)| recording).next()
+            }
+        };
         let newest =
             newest.ok_or_else(|| Error::Refused(format!("room {room} is not being recorded")))?;
         if newest.progress.ended_ms == 0 {
@@ -254,7 +303,7 @@ impl Recordings {
                 recording.progress.blocks_policy = true;
                 recording.end(unix_ms(), unix_ms());
             };
-            self.change(&newest.id, stop, author, "stopped").await?;
+            self.change(&newest, stop, author, "stopped").await?;
         }
         self.get(&newest.id, None).await
     }
@@ -262,30 +311,28 @@ impl Recordings {
     /// Has a recording's objects and spools deleted. Its links stop working within seconds.
     pub async fn delete(
         &self,
-        id: &String,
+        id: &str,
         tenant: Option<&Tenant>,
         author: &Author,
     ) -> Result<api::Recording, Error> {
-        let (view, state) = (self.get(id, tenant).await?, api::RecordingState::Deleting);
-        self.change(
-            id,
-            |recording| recording.delete(unix_ms()),
-            author,
-            "deleted",
-        )
-        .await?;
+        let (found, state) = (self.find(id, tenant).await?, api::RecordingState::Deleting);
+        let view = self.views(vec![found.clone()]).await?.remove(0);
+        let delete = |recording: &mut Recording| recording.delete(unix_ms());
+        self.change(&found, delete, author, "deleted").await?;
         Ok(api::Recording { state, ..view })
     }
 
+    /// A recording that was found in the database returns to the store.
     async fn change(
         &self,
-        id: &String,
+        found: &Recording,
         change: impl Fn(&mut Recording),
         author: &Author,
         action: &str,
     ) -> Result<(), Error> {
+        let id = &found.id;
         let changed = self.cx.change_state(|tx| {
-            let mut recording = self.all.get(tx, id)?.ok_or_else(|| not_found(id))?;
+            let mut recording = self.all.get(tx, id)?.unwrap_or_else(|| found.clone());
             change(&mut recording);
             tx.audit(
                 author,
@@ -300,20 +347,33 @@ impl Recordings {
 
     /// All recordings of a room, also purged ones.
     pub(crate) async fn of_room(&self, room: &RoomName) -> Result<Vec<Arc<Recording>>, Error> {
-        Ok(of_room(&*self.all.read().await?, room).cloned().collect())
+        let all = self
+            .all
+            .list(Query::of(None, Some(room)), AUDITED, Recording::is_left)
+            .await?;
+        Ok(all.into_iter().map(|(_, recording)| recording).collect())
     }
 
-    /// The size of the finished recordings, by room.
-    pub(crate) async fn sizes(&self) -> Result<BTreeMap<RoomName, u64>, Error> {
-        let (all, mut sums) = (self.all.read().await?, BTreeMap::new());
-        for (_, recording) in all
-            .all()
-            .filter(|(_, recording)| !recording.progress.is_purged)
-        {
-            *sums.entry(recording.name()).or_default() += recording.progress.bytes;
-        }
-        Ok(sums)
+    /// The number of a tenant's recordings that only the database has.
+    pub(crate) async fn archived_of(&self, tenant: &Tenant) -> Result<usize, Error> {
+        Ok(self
+            .all
+            .count_archived(&Query::of(Some(tenant), None))
+            .await? as usize)
     }
+
+    /// The size of the finished recordings, as in [`Shelf::sizes`].
+    pub(crate) async fn sizes(
+        &self,
+        rooms: Option<&[(String, String)]>,
+    ) -> Result<BTreeMap<(String, String), u64>, Error> {
+        Ok(self.all.sizes(rooms).await?)
+    }
+}
+
+/// A tenant that was created at this time does not see how its predecessor's recordings are deleted.
+fn is_listed(recording: &Recording, created_ms: u64) -> bool {
+    !recording.progress.is_purged && !(1..=created_ms).contains(&recording.progress.deleted_ms)
 }
 
 fn not_found(id: &str) -> Error {
@@ -358,7 +418,7 @@ fn plan(
     };
     let chosen = store.as_ref().ok().copied().flatten();
     let mut recording = Recording {
-        id: format!("rec-{now_ms:011x}{suffix}"),
+        id: longspan_store::archive::time_id(PREFIX, now_ms) + suffix,
         tenant: name.tenant.clone(),
         room: name.room.clone(),
         started_ms: published_ms.unwrap_or(now_ms).max(earlier),

@@ -1,11 +1,12 @@
 //! Which rooms are recorded without a request, and how long recordings are kept.
 
 use longspan_api as api;
+use longspan_clock::unix_ms;
 use longspan_proto::ids::{Room, RoomName, Tenant};
-use longspan_store::{Author, Limit, Resource, Table};
+use longspan_store::{Author, Limit, Resource, Table, Transaction, archive::Retention};
 use serde::{Deserialize, Serialize};
 
-use super::{Recordings, recording::Recording};
+use super::Recordings;
 use crate::Error;
 
 /// The policy of a tenant, or of one of its rooms.
@@ -16,6 +17,13 @@ pub struct Policy {
     pub auto: Option<bool>,
     /// How long a recording is kept after its end; 0: for ever.
     pub keep_ms: Option<u64>,
+    /// When a room's policy was last set, or the room recorded, Unix ms.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub used_ms: u64,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// What a policy is for.
@@ -37,6 +45,7 @@ impl Policy {
         Policy {
             auto: self.auto.or(other.auto),
             keep_ms: self.keep_ms.or(other.keep_ms),
+            used_ms: 0,
         }
     }
 
@@ -65,14 +74,46 @@ pub(super) fn is_automatic(policies: &Table<Policy>, room: &RoomName) -> bool {
     of_room(policies, room).auto == Some(true)
 }
 
-/// When a recording is to be deleted, Unix ms.
-pub(super) fn expiry(policies: &Table<Policy>, recording: &Recording) -> Option<u64> {
-    let keep_ms = of_room(policies, &recording.name()).keep_ms?;
-    let ended_ms = recording.progress.ended_ms;
-    (keep_ms > 0 && ended_ms > 0).then_some(ended_ms + keep_ms)
+/// How long recordings are kept.
+pub(super) fn retention(policies: &Table<Policy>) -> Retention {
+    retention_of(policies.all())
+}
+
+/// The same for the recordings of one room.
+pub(super) fn room_retention(policies: &Table<Policy>, name: &RoomName) -> Retention {
+    let scopes = [None, Some(name.room.clone())].map(|room| (name.tenant.clone(), room));
+    retention_of(
+        scopes
+            .iter()
+            .filter_map(|scope| Some((scope, policies.get(scope)?))),
+    )
+}
+
+fn retention_of<'a>(
+    policies: impl Iterator<Item = (&'a Scope, &'a std::sync::Arc<Policy>)>,
+) -> Retention {
+    let rules = policies.filter_map(|((tenant, room), policy)| {
+        let room = room.as_deref().unwrap_or_default().to_owned();
+        Some(((tenant.to_string(), room), policy.keep_ms?))
+    });
+    Retention {
+        rules: rules.collect(),
+        prefix: super::PREFIX,
+    }
 }
 
 impl Recordings {
+    /// Notes that a room's own policy is in use.
+    pub(super) fn use_policy(&self, tx: &mut Transaction, name: &RoomName) -> Result<(), Error> {
+        let (scope, used_ms) = ((name.tenant.clone(), Some(name.room.clone())), unix_ms());
+        match self.policies.get(tx, &scope)? {
+            Some(policy) => Ok(self
+                .policies
+                .put(tx, &scope, &Policy { used_ms, ..policy })?),
+            None => Ok(()),
+        }
+    }
+
     /// The policies of one tenant, or of all.
     pub async fn policies(
         &self,
@@ -98,9 +139,12 @@ impl Recordings {
             }
             let before = self.policies.get(tx, &scope)?.filter(|_| !reset);
             let policy = change.or(before.unwrap_or_default());
+            let used_ms = scope.1.as_ref().map_or(0, |_| unix_ms());
             match policy == Policy::default() {
                 true => drop(self.policies.delete(tx, &scope)?),
-                false => self.policies.put(tx, &scope, &policy)?,
+                false => self
+                    .policies
+                    .put(tx, &scope, &Policy { used_ms, ..policy })?,
             }
             tx.audit(author, Policy::KIND, name.trim_end_matches('/'), "changed");
             Ok(policy.view(&scope))

@@ -8,7 +8,10 @@ use longspan_proto::{
     control::{Bucket, Job, JobStatus, StoredRecording, job::Task},
     ids::{NodeId, Room, RoomName, Tenant},
 };
-use longspan_store::{Limit, Resource};
+use longspan_store::{
+    Limit, Resource,
+    archive::{Columns, Erasure, Historic, Stage},
+};
 use serde::{Deserialize, Serialize};
 
 use crate::jobs::placement::{Edges, Need, choose};
@@ -55,20 +58,17 @@ pub struct Recording {
 impl Resource for Recording {
     const KIND: &str = "recording";
     const KEYS: &[&str] = &["recordings/all/{}"];
-    /// The leader keeps them in memory, about 1 kB each.
-    const LIMIT: Limit = Limit::shared(500_000, "recordings", "delete old ones");
+    /// Of those in the store. The leader keeps them in memory, about 1 kB each.
+    const LIMIT: Limit = Limit::shared(500_000, "recordings", "delete old ones, or set a database");
     type Id = String;
 
     fn tenant(&self, _: &String) -> Option<Tenant> {
         Some(self.tenant.clone())
     }
 
-    fn indexes(&self, _: &String) -> Vec<String> {
+    fn indexes(&self, id: &String) -> Vec<String> {
         let working = self.has_work().then(|| WORKING.to_owned());
-        working
-            .into_iter()
-            .chain([self.name().to_string()])
-            .collect()
+        working.into_iter().chain(self.labels(id)).collect()
     }
 
     fn in_use(&self, id: &String) -> Option<(String, &'static str)> {
@@ -79,6 +79,53 @@ impl Resource for Recording {
     fn without_tenant(mut self, now_ms: u64) -> Option<Recording> {
         self.delete(now_ms);
         Some(self).filter(Recording::is_left)
+    }
+}
+
+impl Historic for Recording {
+    const IS_OWNED: bool = true;
+
+    fn columns(&self, id: &String) -> Columns {
+        let Progress {
+            ended_ms, keep_ms, ..
+        } = self.progress;
+        let to_ms = if ended_ms > 0 { ended_ms } else { u64::MAX };
+        let expiry = |keep_ms| {
+            if keep_ms > 0 {
+                to_ms.saturating_add(keep_ms)
+            } else {
+                u64::MAX
+            }
+        };
+        Columns {
+            id: id.clone(),
+            tenant: self.tenant.to_string(),
+            room: self.room.to_string(),
+            from_ms: self.started_ms,
+            to_ms,
+            expires_ms: keep_ms.map(expiry),
+            label: self.store.clone().unwrap_or_default(),
+            bytes: if self.progress.is_purged {
+                0
+            } else {
+                self.progress.bytes
+            },
+            ..Columns::default()
+        }
+    }
+
+    fn stage(&self) -> Stage {
+        match (self.has_work(), self.progress.is_purged) {
+            (true, _) => Stage::Live,
+            (false, false) => Stage::Finished,
+            (false, true) => Stage::Gone,
+        }
+    }
+
+    /// Edges still have to delete its objects.
+    fn erased(mut self, erasure: &Erasure) -> Option<Recording> {
+        self.delete(erasure.before_ms);
+        Some(self)
     }
 }
 
@@ -125,6 +172,12 @@ pub struct Progress {
     pub is_purged: bool,
     /// The events that webhooks still have to get, the oldest first.
     pub events: Vec<Event>,
+    /// The ID of the first class that it has recorded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub class: Option<String>,
+    /// The retention of its room's policy, which has been deleted; 0: for ever.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_ms: Option<u64>,
 }
 
 /// An edge that records, or did.

@@ -7,7 +7,7 @@ use longspan_proto::{
     control::Bucket,
     ids::{NodeId, Tenant},
 };
-use longspan_store::{Author, Limit, Resource, Table};
+use longspan_store::{Author, Limit, Resource, Table, archive::Query};
 use serde::{Deserialize, Serialize};
 
 use super::{Recordings, recording::Recording};
@@ -189,23 +189,41 @@ pub(super) fn bucket(
     }
 }
 
-/// The stores of removed tenants that have no recordings any more.
-pub(super) fn obsolete(all: &Table<Store>, recordings: &Table<Recording>) -> Vec<String> {
-    let unused = all
-        .all()
-        .filter(|(name, store)| store.is_retired && stored_in(recordings, name).next().is_none());
-    unused.map(|(name, _)| name.clone()).collect()
-}
-
 fn stored_in<'a>(
     recordings: &'a Table<Recording>,
     store: &'a str,
 ) -> impl Iterator<Item = &'a Recording> {
     let all = recordings.all().map(|(_, recording)| &**recording);
-    all.filter(move |recording| recording.store.as_deref() == Some(store))
+    all.filter(move |recording| recording.store.as_deref() == Some(store) && recording.is_left())
 }
 
 impl Recordings {
+    /// The number of a store's recordings that only the database has.
+    async fn archived_in(&self, store: &str) -> Result<u64, Error> {
+        let query = Query {
+            label: store.to_owned(),
+            ..Query::default()
+        };
+        Ok(self.all.count_archived(&query).await?)
+    }
+
+    /// Removes the stores of removed tenants that have no recordings any more.
+    pub(super) async fn remove_retired_stores(&self) -> Result<(), Error> {
+        let unused: Vec<String> = {
+            let (stores, recordings) = (self.stores.view()?, self.all.view()?);
+            let retired = stores.all().filter(|(_, store)| store.is_retired);
+            let unused = retired.filter(|(name, _)| stored_in(&recordings, name).next().is_none());
+            unused.map(|(name, _)| name.clone()).collect()
+        };
+        for name in unused {
+            match self.remove_store(&name, &self.cx.author("retention")).await {
+                Ok(_) | Err(Error::Refused(_)) => {}
+                Err(why) => return Err(why),
+            }
+        }
+        Ok(())
+    }
+
     /// All stores, without their secrets.
     pub async fn stores(&self) -> Result<Vec<RecordingStore>, Error> {
         let stores = self.stores.read().await?;
@@ -239,13 +257,22 @@ impl Recordings {
             } = store.settings.clone();
             (bucket, prefix, country)
         };
+        let is_moved = |before: &Store| place(before) != place(&store);
+        let is_moving = self
+            .stores
+            .read()
+            .await?
+            .get(name)
+            .is_some_and(|before| is_moved(before));
+        let is_archived = is_moving && self.archived_in(name).await? > 0;
         let set = self.cx.change(|tx| {
             if let Some(tenant) = &tenant {
                 self.tenants.require(tx, tenant)?;
             }
             // A mistake can be corrected until something has been stored.
-            if self.stores.get(tx, name)?.is_some_and(|before| place(&before) != place(&store))
-                && stored_in(&*self.all.scan(tx)?, name).any(|Recording { progress, .. }| progress.finished > 0 && !progress.is_purged)
+            let is_stored = |Recording { progress, .. }: &Recording| progress.finished > 0 && !progress.is_purged;
+            if self.stores.get(tx, name)?.is_some_and(|before| is_moved(&before))
+                && (is_archived || stored_in(&*self.all.scan(tx)?, name).any(is_stored))
             {
                 return Err(Error::Refused(format!(
                     "store {name} has recordings, so its bucket, prefix and country cannot change; create another store"
@@ -264,11 +291,20 @@ impl Recordings {
         name: &String,
         author: &Author,
     ) -> Result<RecordingStore, Error> {
+        // The store first, as in every read of history.
+        let stored = stored_in(&*self.all.read().await?, name).count();
+        let exists = self.stores.read().await?.get(name).is_some();
+        let archived = if exists {
+            self.archived_in(name).await? as usize
+        } else {
+            0
+        };
         let removed = self.cx.change(|tx| {
             let store = self.stores.delete(tx, name)?;
             let store =
                 store.ok_or_else(|| Error::NotFound(format!("store {}", name.escape_debug())))?;
-            if let uses @ 1.. = stored_in(&*self.all.scan(tx)?, name).count() {
+            if let uses @ 1.. = archived + stored.max(stored_in(&*self.all.scan(tx)?, name).count())
+            {
                 return Err(Error::Refused(format!(
                     "store {name} has recordings ({uses}); delete them first"
                 )));

@@ -270,6 +270,8 @@ pub(crate) fn payload(room: &RoomName, event: RoomEvent) -> api::RoomEvent {
         data: api::RoomEventData {
             tenant: room.tenant.to_string(),
             room: room.room.to_string(),
+            class: (event.class_ms > 0)
+                .then(|| crate::classes::class::class_id(room, event.class_ms)),
             at_ms: event.at_ms,
             identity,
             name: text(event.name),

@@ -118,7 +118,9 @@ impl Outgoing {
                 Request::Loads(only!(Loads { whole, changed, gone } of it))
             }
             Request::Records(it) if it.tenant == *tenant || names_nobody(&it) => {
-                Request::Records(it)
+                // They may be the rooms of several tenants.
+                let rooms = Vec::new();
+                Request::Records(RecordsQuery { rooms, ..it })
             }
             Request::Backlog(it) => Request::Backlog(it),
             _ => return None,

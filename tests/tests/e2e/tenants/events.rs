@@ -31,7 +31,7 @@ use super::{
 
 /// A backend's endpoint for webhooks.
 #[derive(Default)]
-struct Receiver {
+pub struct Receiver {
     key: Vec<u8>,
     is_down: bool,
     is_gone: bool,
@@ -40,11 +40,11 @@ struct Receiver {
     events: BTreeMap<String, Vec<Value>>,
 }
 
-type Shared = Arc<Mutex<Receiver>>;
+pub type Shared = Arc<Mutex<Receiver>>;
 
 impl Receiver {
     /// Also returns the webhook's ID.
-    async fn register(api: &Api) -> (Shared, String) {
+    pub async fn register(api: &Api) -> (Shared, String) {
         let (receiver, listener) = (Shared::default(), TcpListener::bind("127.0.0.1:0").await);
         let listener = listener.unwrap();
         let url = format!("http://{}/", listener.local_addr().unwrap());
@@ -101,7 +101,7 @@ fn line(event: &Value) -> String {
     Vec::from_iter(words.into_iter().flatten()).join(" ")
 }
 
-async fn received(receiver: &Shared, room: &str, wanted: &str, bound: Duration) -> Vec<Value> {
+pub async fn received(receiver: &Shared, room: &str, wanted: &str, bound: Duration) -> Vec<Value> {
     eventually(&format!("{wanted} in {room}"), bound, async || {
         let receiver = receiver.lock();
         let events = receiver.events.get(room)?;
@@ -113,7 +113,7 @@ async fn received(receiver: &Shared, room: &str, wanted: &str, bound: Duration) 
     .await
 }
 
-async fn status(api: &Api, path: &str) -> u16 {
+pub async fn status(api: &Api, path: &str) -> u16 {
     let url = format!("{}/api/v1{path}", api.base);
     let answer = http::get_as(&url, Some(&api.token)).await;
     answer.map_or(0, |it| it.status)
@@ -249,23 +249,20 @@ async fn a_webhook_that_is_gone_is_disabled_and_can_catch_up() {
 }
 
 /// A second controller, which shares the store and the secrets of `up`'s.
-fn second_controller(backbone: &Backbone, etcd: &Etcd) -> (Process, String) {
+pub fn second_controller(backbone: &Backbone, etcd: &Etcd, id: &str) -> (Process, String) {
     let [grpc, http, admin] = [(); 3].map(|()| free_address());
     let config = format!(
-        "[controller]\nid = 'controller-2'\ngrpc_listen = '{grpc}'\nhttp_listen = '{http}'\n\
+        "[controller]\nid = '{id}'\ngrpc_listen = '{grpc}'\nhttp_listen = '{http}'\n\
          ticket_secret = 'ticket-secret'\noutbound_allow = ['127.0.0.1']\n\
          [store]\nkind = 'etcd'\nendpoints = ['{}']\n\
          [admin]\nlisten = '{admin}'\ntoken_file = 'admin-token'\n[log]\nlevel = 'error'\n",
         etcd.client
     );
-    let file = backbone.data().join("controller-2.toml");
+    let file = backbone.data().join(format!("{id}.toml"));
     std::fs::write(&file, config).unwrap();
     let mut command = Command::new(binary());
     command.args(["controller", "--config"]).arg(file);
-    (
-        Process::spawn("controller-2", &mut command),
-        format!("http://{http}"),
-    )
+    (Process::spawn(id, &mut command), format!("http://{http}"))
 }
 
 /// `dev/soak` sets `LONGSPAN_TEST_JOINS` to 5,000, with which the receiver is down for a minute.
@@ -283,7 +280,7 @@ async fn every_event_arrives_in_order_although_nodes_die_and_the_receiver_is_dow
         "cn-shanghai,hk,sg",
     ];
     let backbone = Backbone::start(&[&args[..], &["--etcd", &etcd.client]].concat());
-    let (_second, base) = second_controller(&backbone, &etcd);
+    let (_second, base) = second_controller(&backbone, &etcd, "controller-2");
     let school = School::create(&Api::admin(&backbone), "north").await;
     let api = Api {
         base,

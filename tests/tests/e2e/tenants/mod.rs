@@ -2,6 +2,7 @@
 
 mod cdn;
 mod events;
+mod history;
 mod keys;
 mod limits;
 mod moderation;

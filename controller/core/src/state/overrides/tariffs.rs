@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_proto::{
-    features::TARIFFS,
+    features::Feature,
     ids::{Net, NodeId, Region},
 };
 use longspan_topology::policy::Traffic;
@@ -66,10 +66,10 @@ impl State {
         linked
     }
 
-    /// A controller that would ignore tariffs if it became the leader.
-    pub fn controller_without_tariffs(&self) -> Option<NodeId> {
+    /// A controller that would ignore this feature if it became the leader.
+    pub fn controller_without(&self, feature: Feature) -> Option<NodeId> {
         let mut controllers = self.membership.recent_controllers(self.now.unix_ms);
-        let old = controllers.find(|(_, it)| !TARIFFS.is_in(it.features));
+        let old = controllers.find(|(_, controller)| !feature.is_in(controller.features));
         old.map(|(id, _)| id.clone())
     }
 

@@ -1,0 +1,129 @@
+//! Classes: the uses of rooms.
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::Recording;
+
+/// One use of a room, from its `room.started` to its `room.ended`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Class {
+    /// Its ID, as in `data.class` of its events.
+    pub id: String,
+    /// The room's tenant.
+    pub tenant: String,
+    /// The room.
+    pub room: String,
+    /// When it started, Unix ms.
+    pub started_ms: u64,
+    /// When it ended, Unix ms. Null while it is running.
+    pub ended_ms: Option<u64>,
+    /// `ended`, `empty`, or `lost` if its events were lost with their relays.
+    pub end_reason: Option<String>,
+    /// When it is deleted, Unix ms. Null while it is running, and if it is kept for ever.
+    pub expires_ms: Option<u64>,
+    /// The number of identities that took part. Null while it is running.
+    pub participants: Option<u32>,
+    /// The sum of their times. Null while it is running.
+    pub participant_minutes: Option<f64>,
+    /// What is known of its attendance.
+    pub attendance: AttendanceState,
+}
+
+string_enum! {
+    /// What is known of a class's attendance.
+    AttendanceState {
+        /// The class is running.
+        Live = "live",
+        /// It is stored with the class.
+        Complete = "complete",
+        /// It is stored, but events were lost, so participants or time may be missing.
+        Incomplete = "incomplete",
+        /// The room's residency does not allow storing it. It can be read for as long as the room's events.
+        Confined = "confined",
+    }
+}
+
+/// One page of classes, the newest first.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Classes {
+    /// The classes.
+    pub classes: Vec<Class>,
+    /// The value of `after` for the next page. Null on the last one.
+    pub next: Option<String>,
+}
+
+/// A class with what belongs to it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ClassDetails {
+    /// The class.
+    pub class: Class,
+    /// The room's recordings of that time, the newest first; at most 100.
+    pub recordings: Vec<Recording>,
+    /// Null until half a minute after its end.
+    pub usage: Option<ClassUsage>,
+}
+
+/// The traffic of a class.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ClassUsage {
+    /// Bytes that edges sent to users.
+    pub user_bytes: u64,
+    /// Bytes between nodes, counted on each link that they crossed, without FEC.
+    pub backbone_bytes: u64,
+    /// Bytes of forward error correction between nodes.
+    pub fec_bytes: u64,
+    /// Those two at the links' prices when it ended, without committed rates.
+    pub cost: f64,
+    /// False if a node did not respond, or had lost telemetry.
+    pub is_complete: bool,
+}
+
+/// Selects classes.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct ClassesQuery {
+    /// List only this tenant's; with a room, its tenant.
+    pub tenant: Option<String>,
+    /// List only this room's.
+    pub room: Option<String>,
+    /// List only those that started at or after this time, Unix ms.
+    pub from_ms: Option<u64>,
+    /// List only those that started before this time, Unix ms.
+    pub to_ms: Option<u64>,
+    /// List only those that are older than the class with this ID.
+    pub after: Option<String>,
+    /// The maximum number, 1 to 1000. Default: 100.
+    pub limit: Option<usize>,
+}
+
+/// The path of a class.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub struct ClassPath {
+    /// The class's ID.
+    pub id: String,
+}
+
+/// How long a tenant's classes are kept, with their attendance and usage.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ClassRetention {
+    /// The tenant.
+    pub tenant: String,
+    /// Seconds after a class's end; 0: for ever.
+    pub keep_s: f64,
+}
+
+/// Sets how long a tenant's classes are kept.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ClassRetentionRequest {
+    /// The tenant. Default: that of the `app` token, or `default`.
+    pub tenant: Option<String>,
+    /// Delete classes this many seconds after their end, also existing ones; 0: never.
+    pub keep_s: f64,
+    /// For the audit log.
+    pub reason: Option<String>,
+    /// Who makes the change. Only with the admin token.
+    pub owner: Option<String>,
+}

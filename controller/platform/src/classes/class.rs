@@ -1,0 +1,230 @@
+//! A class and its attendance as they are stored. Pure. Times are Unix ms.
+
+use longspan_api::{self as api, AttendanceState, ClassUsage};
+use longspan_proto::ids::{Room, RoomName, Tenant};
+use longspan_store::{
+    Resource,
+    archive::{Columns, Erasure, Historic, Pool, Retention, Stage, time_id},
+};
+use serde::{Deserialize, Serialize};
+
+use crate::secrets::hashed;
+
+/// What the IDs of classes begin with.
+pub const PREFIX: &str = "cls-";
+/// The label of the classes that are running, or wait for their usage.
+pub const LIVE: &str = "live";
+
+/// Ten days of 5,000 classes.
+pub const CLASSES: Pool = Pool {
+    name: "finished classes",
+    limit: 50_000,
+    outbox: 50_000,
+    counts_bytes: false,
+};
+/// Six days of 5,000 classes with 30 participants each.
+pub const ATTENDANCE: Pool = Pool {
+    name: "bytes of attendance",
+    limit: 64 << 20,
+    outbox: 64 << 20,
+    counts_bytes: true,
+};
+
+/// The ID of the class that the events of a room name by `class_ms`.
+pub fn class_id(room: &RoomName, class_ms: u64) -> String {
+    time_id(PREFIX, class_ms) + &hashed(&room.to_string())[..12]
+}
+
+/// One use of a room.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Class {
+    /// The room's tenant.
+    pub tenant: Tenant,
+    /// The room.
+    pub room: Room,
+    /// The `class_ms` of its events.
+    pub started_ms: u64,
+    /// The number of its first event.
+    pub first_seq: u64,
+    /// Its room's residency has kept its attendance out of history.
+    pub is_confined: bool,
+    /// None while it is running.
+    pub end: Option<End>,
+}
+
+/// What is known of a class after its end.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct End {
+    /// When it ended.
+    pub at_ms: u64,
+    /// Why.
+    pub reason: String,
+    /// The number of identities.
+    pub participants: u32,
+    /// The sum of their times.
+    pub participant_ms: u64,
+    /// The number of its [`Attendance`] lists.
+    pub lists: usize,
+    /// No event was lost.
+    pub is_complete: bool,
+    /// Its traffic.
+    pub usage: Option<ClassUsage>,
+    /// Its usage is final.
+    pub is_settled: bool,
+}
+
+impl Class {
+    /// Its room.
+    pub fn name(&self) -> RoomName {
+        RoomName {
+            tenant: self.tenant.clone(),
+            room: self.room.clone(),
+        }
+    }
+
+    /// Its ID.
+    pub fn id(&self) -> String {
+        class_id(&self.name(), self.started_ms)
+    }
+
+    pub(super) fn view(&self, retention: &Retention) -> api::Class {
+        let (id, end) = (self.id(), self.end.as_ref());
+        api::Class {
+            expires_ms: retention.expiry(&self.columns(&id)),
+            id,
+            tenant: self.tenant.to_string(),
+            room: self.room.to_string(),
+            started_ms: self.started_ms,
+            ended_ms: end.map(|end| end.at_ms),
+            end_reason: end.map(|end| end.reason.clone()),
+            participants: end.map(|end| end.participants),
+            participant_minutes: end.map(|end| (end.participant_ms / 60) as f64 / 1e3),
+            attendance: match end {
+                None => AttendanceState::Live,
+                Some(_) if self.is_confined => AttendanceState::Confined,
+                Some(end) if end.is_complete => AttendanceState::Complete,
+                Some(_) => AttendanceState::Incomplete,
+            },
+        }
+    }
+}
+
+impl Resource for Class {
+    const KIND: &str = "class";
+    const KEYS: &[&str] = &["classes/all/{}"];
+    type Id = String;
+
+    fn indexes(&self, id: &String) -> Vec<String> {
+        let live = (self.stage() == Stage::Live).then(|| LIVE.to_owned());
+        self.labels(id).into_iter().chain(live).collect()
+    }
+}
+
+impl Historic for Class {
+    const POOLS: &[Pool] = &[CLASSES];
+    const IS_OWNED: bool = true;
+
+    fn columns(&self, id: &String) -> Columns {
+        Columns {
+            id: id.clone(),
+            tenant: self.tenant.to_string(),
+            room: self.room.to_string(),
+            from_ms: self.started_ms,
+            to_ms: self.end.as_ref().map_or(u64::MAX, |end| end.at_ms),
+            ..Columns::default()
+        }
+    }
+
+    fn stage(&self) -> Stage {
+        match &self.end {
+            Some(end) if end.is_settled => Stage::Finished,
+            _ => Stage::Live,
+        }
+    }
+}
+
+/// One identity's time in a class: identity, name, first join, last leave (0: it is present), joins and total time.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Visitor(pub String, pub String, pub u64, pub u64, pub u32, pub u64);
+
+impl Visitor {
+    pub(super) fn view(self) -> api::Attendee {
+        let Visitor(identity, name, first_joined_ms, left_ms, joins, total_ms) = self;
+        api::Attendee {
+            identity,
+            name,
+            first_joined_ms,
+            last_left_ms: (left_ms > 0).then_some(left_ms),
+            joins,
+            duration_s: total_ms as f64 / 1e3,
+        }
+    }
+}
+
+/// The attendance of a class, or a part of it that fits into one value.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Attendance {
+    /// The room's tenant.
+    pub tenant: Tenant,
+    /// The room.
+    pub room: Room,
+    /// The start of the class.
+    pub started_ms: u64,
+    /// Its end.
+    pub ended_ms: u64,
+    /// Ordered by identity.
+    pub visitors: Vec<Visitor>,
+}
+
+impl Attendance {
+    /// The ID of a class's list with this number.
+    pub fn id(class: &str, number: usize) -> String {
+        format!("{class}.{number:04}")
+    }
+}
+
+impl Resource for Attendance {
+    const KIND: &str = "attendance";
+    const KEYS: &[&str] = &["classes/attendance/{}"];
+    type Id = String;
+
+    fn indexes(&self, id: &String) -> Vec<String> {
+        self.labels(id)
+    }
+}
+
+impl Historic for Attendance {
+    const POOLS: &[Pool] = &[ATTENDANCE];
+    const IS_OWNED: bool = true;
+    const HAS_IDENTITIES: bool = true;
+
+    fn columns(&self, id: &String) -> Columns {
+        Columns {
+            id: id.clone(),
+            tenant: self.tenant.to_string(),
+            room: self.room.to_string(),
+            from_ms: self.started_ms,
+            to_ms: self.ended_ms,
+            ..Columns::default()
+        }
+    }
+
+    fn weight(&self) -> (usize, usize) {
+        /// The JSON of a list and of a visitor, without their texts.
+        const LIST_BYTES: usize = 150;
+        const VISITOR_BYTES: usize = 48;
+        let visitor =
+            |Visitor(identity, name, ..): &Visitor| identity.len() + name.len() + VISITOR_BYTES;
+        (
+            0,
+            LIST_BYTES + self.visitors.iter().map(visitor).sum::<usize>(),
+        )
+    }
+
+    fn erased(mut self, erasure: &Erasure) -> Option<Attendance> {
+        let erased = erasure.identity.as_ref()?;
+        self.visitors
+            .retain(|Visitor(identity, ..)| identity != erased);
+        Some(self)
+    }
+}

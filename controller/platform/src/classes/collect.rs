@@ -1,0 +1,267 @@
+//! Makes classes of the journals' events. Like a webhook, it has a cursor in each journal, which it commits after the
+//! classes. So a leader that dies in between stores the same classes again.
+
+use std::time::Duration;
+
+use longspan_clock::unix_ms;
+use longspan_core::state::{State, key::GroupId};
+use longspan_proto::{
+    control::{JournalPage, group_query::Request},
+    ids::RoomName,
+};
+use longspan_store::{MAX_VALUE, Transaction};
+use tokio::time::sleep;
+
+use super::{
+    Classes,
+    class::{Attendance, Class, End, Visitor, class_id},
+    register::{self, Register},
+};
+use crate::{Error, events::RoomLogs, metering::split_within};
+
+/// The name of its cursor. No webhook has such an ID.
+pub(crate) const CURSOR: &str = "(classes)";
+
+/// The visitors of one list as JSON, in bytes; and the lists in one transaction, below etcd's 1.5 MB.
+const LIST_BYTES: usize = MAX_VALUE - 1_024;
+const LISTS: usize = 16;
+/// How often running classes without users are compared with their journals.
+const LOST_CHECK: Duration = Duration::from_secs(300);
+
+/// The classes in a journal's events after `after`, and the number of the last event.
+async fn registers(
+    logs: &RoomLogs,
+    group: GroupId,
+    room: &RoomName,
+    mut after: u64,
+) -> Result<(Vec<Register>, u64), Error> {
+    let mut registers = Vec::new();
+    loop {
+        let page = JournalPage {
+            after,
+            after_identity: None,
+            limit: u32::MAX,
+        };
+        let reply = logs
+            .query_group(group, Some(room), Request::Journal(page))
+            .await?;
+        let moved = || Error::Unavailable(format!("room {room} has just been moved"));
+        for event in reply.journal.ok_or_else(moved)?.events {
+            after = event.seq;
+            register::add(&mut registers, event);
+        }
+        if !reply.has_more {
+            registers.retain(|register| register.class_ms > 0);
+            return Ok((registers, after));
+        }
+    }
+}
+
+/// The attendance of a class whose events the journal still has.
+pub(super) async fn journal_attendance(
+    logs: &RoomLogs,
+    class: &Class,
+) -> Result<Vec<Visitor>, Error> {
+    let room = &class.name();
+    let gone = || {
+        Error::Refused(format!(
+            "the attendance of class {} was not stored, and the events of room {room} have expired",
+            class.id()
+        ))
+    };
+    // Just after the room's end, this waits for the last leaves.
+    logs.attendance(room).await.map_err(|why| match why {
+        Error::NotFound(_) => gone(),
+        why => why,
+    })?;
+    for (group, _) in logs.journals(room, JournalPage::default()).await? {
+        let (found, _) = registers(logs, group, room, class.first_seq - 1).await?;
+        if let Some(mut own) = found
+            .into_iter()
+            .find(|own| own.class_ms == class.started_ms)
+        {
+            if !own.is_complete {
+                own.complete(logs.attendees(room).await?);
+            }
+            return Ok(own.visitors(unix_ms()));
+        }
+    }
+    Err(gone())
+}
+
+impl Classes {
+    /// Stores the classes that have started or ended after the cursor. Returns the new cursor.
+    pub(crate) async fn collect(
+        &self,
+        logs: &RoomLogs,
+        group: GroupId,
+        room: &RoomName,
+        cursor: u64,
+    ) -> Result<u64, Error> {
+        let running: Vec<Class> = (self.all.read().await?.find(&room.to_string()))
+            .filter(|(_, class)| class.end.is_none())
+            .map(|(_, class)| Class::clone(class))
+            .collect();
+        let after = running
+            .iter()
+            .map(|class| class.first_seq - 1)
+            .fold(cursor, u64::min);
+        let (mut found, mut last_seq) = registers(logs, group, room, after).await?;
+        // A leader of an earlier release has passed the start.
+        if found
+            .first()
+            .is_some_and(|first| !first.is_complete && first.first_seq == after + 1)
+        {
+            (found, last_seq) = registers(logs, group, room, 0).await?;
+        }
+        let is_confined = self.is_confined(room).await?;
+        for mut register in found {
+            let known = running
+                .iter()
+                .find(|class| class.started_ms == register.class_ms);
+            let is_old = register.end.as_ref().is_some_and(|end| end.seq <= cursor);
+            if (is_old && known.is_none()) || (register.end.is_none() && known.is_some()) {
+                continue;
+            } else if register.end.is_some() && !register.is_complete {
+                register.complete(logs.attendees(room).await?);
+            }
+            let class = Class {
+                tenant: room.tenant.clone(),
+                room: room.room.clone(),
+                started_ms: register.class_ms,
+                first_seq: register.first_seq,
+                is_confined: is_confined || known.is_some_and(|class| class.is_confined),
+                end: None,
+            };
+            self.store(class, register).await?;
+        }
+        Ok(last_seq)
+    }
+
+    /// Whether a room's residency excludes the store or the database, or the operator has not said where they are.
+    async fn is_confined(&self, room: &RoomName) -> Result<bool, Error> {
+        let name = room.clone();
+        let allowed = self
+            .cx
+            .backbone
+            .inspect(move |state| state.allowed_countries(&name))
+            .await?;
+        let setting = self.cx.archive.setting().read().await?;
+        let stated = setting
+            .get(&())
+            .map_or(&[][..], |setting| &setting.countries);
+        Ok(allowed.is_some_and(|allowed| {
+            stated.is_empty() || !stated.iter().all(|country| allowed.contains(country))
+        }))
+    }
+
+    /// The class is committed with the last of its attendance.
+    async fn store(&self, mut class: Class, mut register: Register) -> Result<(), Error> {
+        let (id, mut lists) = (class_id(&class.name(), class.started_ms), Vec::new());
+        if let Some(end) = register.end.take() {
+            let (is_complete, ended_ms) = (register.is_complete, end.at_ms.max(class.started_ms));
+            let visitors = register.visitors(ended_ms);
+            let stored = visitors.iter().filter(|_| !class.is_confined).cloned();
+            for (number, list) in split_within(stored, LIST_BYTES).into_iter().enumerate() {
+                let list = Attendance {
+                    tenant: class.tenant.clone(),
+                    room: class.room.clone(),
+                    started_ms: class.started_ms,
+                    ended_ms,
+                    visitors: list,
+                };
+                lists.push((Attendance::id(&id, number), list));
+            }
+            class.end = Some(End {
+                at_ms: ended_ms,
+                reason: end.reason,
+                participants: visitors.len() as u32,
+                participant_ms: visitors.iter().map(|Visitor(.., total_ms)| total_ms).sum(),
+                lists: lists.len(),
+                is_complete,
+                ..End::default()
+            });
+        }
+        let save = |tx: &mut Transaction, lists: &[(String, Attendance)]| {
+            lists
+                .iter()
+                .try_for_each(|(id, list)| self.attendance.save(tx, id, list))
+        };
+        let mut chunks = lists.chunks(LISTS);
+        let last = chunks.next_back().unwrap_or_default();
+        for chunk in chunks {
+            self.cx.change(|tx| Ok(save(tx, chunk)?)).await?;
+        }
+        let stored = self.cx.change(|tx| {
+            // One that was taken for lost is corrected.
+            let before = self.all.get(tx, &id)?.and_then(|before| before.end);
+            if before.is_none_or(|end| end.reason == LOST) {
+                save(tx, last)?;
+                self.all.save(tx, &id, &class)?;
+            }
+            Ok(())
+        });
+        stored.await
+    }
+
+    /// Ends the classes whose journal is gone, until it is dropped.
+    pub(super) async fn end_lost(&self, logs: &RoomLogs) {
+        loop {
+            sleep(LOST_CHECK).await;
+            for class in self.live().await.unwrap_or_default() {
+                if let Err(why) = self.end_if_lost(logs, &class).await {
+                    tracing::debug!(room = %class.name(), %why, "cannot check a running class");
+                }
+            }
+        }
+    }
+
+    async fn end_if_lost(&self, logs: &RoomLogs, class: &Class) -> Result<(), Error> {
+        let (room, id) = (class.name(), class.id());
+        let name = room.clone();
+        let is_used = move |state: &State| {
+            let activity = state.room_activity(&name);
+            activity.has_sessions || activity.is_uncertain
+        };
+        let is_newest = self.running(&room).as_ref() == Some(&id);
+        if class.end.is_some() || (is_newest && self.cx.backbone.inspect(is_used).await?) {
+            return Ok(());
+        }
+        let page = JournalPage {
+            after: class.first_seq - 1,
+            after_identity: None,
+            limit: 1,
+        };
+        let journals = match logs.journals(&room, page).await {
+            Err(Error::NotFound(_)) => Vec::new(),
+            journals => journals?,
+        };
+        for (group, reply) in journals {
+            let events = reply.journal.unwrap_or_default().events;
+            if events
+                .iter()
+                .any(|event| event.class_ms == class.started_ms)
+            {
+                // A leader of an earlier release may have passed its end.
+                let collected = self.collect(logs, group, &room, class.first_seq - 1).await;
+                return collected.map(drop);
+            }
+        }
+        tracing::warn!(%room, class = id, "the events of a class were lost");
+        let ended = self.cx.change(|tx| {
+            let Some(mut class) = self.all.get(tx, &id)? else {
+                return Ok(());
+            };
+            class.end.get_or_insert(End {
+                at_ms: unix_ms().max(class.started_ms),
+                reason: LOST.into(),
+                ..End::default()
+            });
+            Ok(self.all.save(tx, &id, &class)?)
+        });
+        ended.await
+    }
+}
+
+/// Why a class ends whose journal is gone.
+const LOST: &str = "lost";

@@ -1,0 +1,245 @@
+//! Classes: each use of a room, with its attendance and usage. They are [history](longspan_store::archive).
+//!
+//! * `class`: what is stored; `register`: adds up attendance.
+//! * `collect`: makes classes of the journals' events; `usage`: adds their traffic.
+
+pub mod class;
+mod collect;
+mod register;
+mod usage;
+
+use std::{sync::Arc, time::Duration};
+
+use longspan_api::{self as api, Page};
+use longspan_clock::unix_ms;
+use longspan_proto::ids::Tenant;
+use longspan_store::{
+    Author, Collection, Resource,
+    archive::{Query, Retention, Shelf, time_id},
+};
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+use self::class::{Attendance, Class, LIVE, PREFIX, Visitor};
+pub(crate) use self::collect::CURSOR;
+use crate::{Error, Services, context::Context, events::RoomLogs, tenants::Tenants};
+
+/// How long classes are kept by default, in ms: a school year and the holidays after it.
+const KEEP_MS: u64 = 400 * 24 * 3_600_000;
+/// How often retention is applied.
+const SWEEP: Duration = Duration::from_secs(60);
+
+/// A tenant's own retention of classes, in ms; 0: for ever.
+#[derive(Clone, Serialize, Deserialize)]
+struct Keep {
+    keep_ms: u64,
+}
+
+impl Resource for Keep {
+    const KIND: &str = "class retention";
+    const KEYS: &[&str] = &["classes/retention/{}"];
+    type Id = Tenant;
+
+    fn tenant(&self, tenant: &Tenant) -> Option<Tenant> {
+        Some(tenant.clone())
+    }
+}
+
+/// See the [module](self).
+#[derive(Clone)]
+pub struct Classes {
+    cx: Context,
+    tenants: Tenants,
+    all: Shelf<Class>,
+    attendance: Shelf<Attendance>,
+    keep: Collection<Keep>,
+}
+
+impl Classes {
+    pub(crate) fn new(cx: &Context, tenants: &Tenants) -> Classes {
+        Classes {
+            cx: cx.clone(),
+            tenants: tenants.clone(),
+            all: cx.archive.shelf(),
+            attendance: cx.archive.shelf(),
+            keep: cx.leader.collection(),
+        }
+    }
+
+    /// One page of the classes of a scope that started within a period, the newest first.
+    pub async fn list(
+        &self,
+        scope: Query,
+        (from_ms, to_ms): (Option<u64>, Option<u64>),
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<api::Classes, Error> {
+        let [first, below] =
+            [from_ms, to_ms].map(|at_ms| at_ms.map(|at_ms| time_id(PREFIX, at_ms)));
+        let query = Query {
+            first: first.unwrap_or_default(),
+            ..scope.below(below.as_deref()).below(after)
+        };
+        let found = self.all.list(query, limit + 1, |_| true).await?;
+        let Page { items, next } = Page::new(found, limit, false, |(id, _)| id.clone());
+        let retention = self.retention().await?;
+        let classes = items
+            .iter()
+            .map(|(_, class)| class.view(&retention))
+            .collect();
+        Ok(api::Classes { classes, next })
+    }
+
+    /// A class of this tenant, or of any.
+    async fn find(&self, id: &str, tenant: Option<&Tenant>) -> Result<Arc<Class>, Error> {
+        let found = self
+            .all
+            .find(id, tenant.map_or("", |tenant| tenant))
+            .await?;
+        found.ok_or_else(|| Error::NotFound(format!("class {}", id.escape_debug())))
+    }
+
+    /// The ID of the class that is running in a room, as far as that is known yet.
+    pub(crate) fn running(&self, room: &longspan_proto::ids::RoomName) -> Option<String> {
+        let all = self.all.view().ok()?;
+        let (id, newest) = all.find(&room.to_string()).next_back()?;
+        newest.end.is_none().then(|| id.clone())
+    }
+
+    async fn stored_attendance(&self, class: &Class, lists: usize) -> Result<Vec<Visitor>, Error> {
+        let id = class.id();
+        let query = Query {
+            first: Attendance::id(&id, 0),
+            below: Attendance::id(&id, lists),
+            ..Query::of(None, Some(&class.name()))
+        };
+        let found = self.attendance.list(query, lists + 1, |_| true).await?;
+        if found.len() < lists {
+            return Err(Error::Refused(format!(
+                "the attendance of class {id} was deleted when the store reached its limit of history"
+            )));
+        }
+        let lists = found.into_iter().rev();
+        Ok(lists.flat_map(|(_, list)| list.visitors.clone()).collect())
+    }
+
+    async fn retention(&self) -> Result<Retention, Error> {
+        let keep = self.keep.read().await?;
+        let own = keep
+            .all()
+            .map(|(tenant, keep)| ((tenant.to_string(), String::new()), keep.keep_ms));
+        Ok(Retention {
+            rules: own.chain([(Default::default(), KEEP_MS)]).collect(),
+            prefix: PREFIX,
+        })
+    }
+
+    /// How long a tenant's classes are kept.
+    pub async fn retention_of(&self, tenant: &Tenant) -> Result<api::ClassRetention, Error> {
+        self.tenants.get(tenant).await?;
+        let keep_ms = self
+            .keep
+            .read()
+            .await?
+            .get(tenant)
+            .map_or(KEEP_MS, |keep| keep.keep_ms);
+        Ok(api::ClassRetention {
+            tenant: tenant.to_string(),
+            keep_s: keep_ms as f64 / 1e3,
+        })
+    }
+
+    /// Sets that, also for existing classes.
+    pub async fn set_retention(
+        &self,
+        tenant: &Tenant,
+        keep: Duration,
+        author: &Author,
+    ) -> Result<api::ClassRetention, Error> {
+        let keep_ms = keep.as_nanos().div_ceil(1_000_000) as u64;
+        let set = self.cx.change(|tx| {
+            self.tenants.require(tx, tenant)?;
+            tx.audit(
+                author,
+                Keep::KIND,
+                tenant,
+                &format!("set to {} s", keep.as_secs()),
+            );
+            Ok(self.keep.put(tx, tenant, &Keep { keep_ms })?)
+        });
+        set.await?;
+        self.retention_of(tenant).await
+    }
+
+    /// Runs while this controller leads.
+    pub(crate) async fn run(&self, logs: &RoomLogs) {
+        let sweeping = async {
+            loop {
+                sleep(SWEEP).await;
+                if let Err(why) = self.delete_expired().await {
+                    tracing::debug!(%why, "cannot delete expired classes");
+                }
+            }
+        };
+        tokio::join!(sweeping, self.add_usage(), self.end_lost(logs));
+    }
+
+    async fn delete_expired(&self) -> Result<(), Error> {
+        let (retention, now_ms) = (self.retention().await?, unix_ms());
+        // Neither waits for the other's database.
+        let classes = self.all.delete_expired(&retention, now_ms).await;
+        let attendance = self.attendance.delete_expired(&retention, now_ms).await;
+        Ok(classes.and(attendance)?)
+    }
+
+    /// The classes that are running or wait for their usage, the oldest first.
+    async fn live(&self) -> Result<Vec<Arc<Class>>, Error> {
+        Ok(self
+            .all
+            .read()
+            .await?
+            .find(LIVE)
+            .map(|(_, class)| class.clone())
+            .collect())
+    }
+}
+
+impl Services {
+    /// A class of this tenant or of any, with its recordings and usage.
+    pub async fn class(
+        &self,
+        id: &str,
+        tenant: Option<&Tenant>,
+    ) -> Result<api::ClassDetails, Error> {
+        /// More than a class has in practice.
+        const RECORDINGS: usize = 100;
+        let class = self.classes.find(id, tenant).await?;
+        let during = Query {
+            from_ms: Some(class.started_ms + 1),
+            to_ms: class.end.as_ref().map(|end| end.at_ms),
+            ..Query::of(None, Some(&class.name()))
+        };
+        Ok(api::ClassDetails {
+            class: class.view(&self.classes.retention().await?),
+            recordings: self.recordings.list(during, RECORDINGS).await?.recordings,
+            usage: class.end.as_ref().and_then(|end| end.usage.clone()),
+        })
+    }
+
+    /// Everybody's time in a class of this tenant, or of any.
+    pub async fn class_attendance(
+        &self,
+        id: &str,
+        tenant: Option<&Tenant>,
+    ) -> Result<api::Attendance, Error> {
+        let class = self.classes.find(id, tenant).await?;
+        let visitors = match &class.end {
+            Some(end) if !class.is_confined => {
+                self.classes.stored_attendance(&class, end.lists).await?
+            }
+            _ => collect::journal_attendance(&self.logs, &class).await?,
+        };
+        let participants = visitors.into_iter().map(Visitor::view).collect();
+        Ok(api::Attendance { participants })
+    }
+}

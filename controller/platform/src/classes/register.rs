@@ -1,0 +1,203 @@
+//! Adds up the attendance of one class from its events. Pure.
+
+use std::collections::BTreeMap;
+
+use longspan_proto::control::{Attendee, RoomEvent};
+
+use super::class::Visitor;
+
+/// The events of a class so far.
+#[derive(Debug, Default)]
+pub(super) struct Register {
+    pub class_ms: u64,
+    pub first_seq: u64,
+    /// It has all events since the start.
+    pub is_complete: bool,
+    /// The event that ends it.
+    pub end: Option<RoomEvent>,
+    last_seq: u64,
+    /// Each with the time of its last join.
+    visitors: BTreeMap<String, (Visitor, u64)>,
+}
+
+/// Adds the next event of a journal to the register of its class.
+pub(super) fn add(registers: &mut Vec<Register>, event: RoomEvent) {
+    let is_about_room = event.identity.is_empty() && event.stream.is_empty();
+    if registers
+        .last()
+        .is_none_or(|last| last.class_ms != event.class_ms)
+    {
+        registers.push(Register {
+            class_ms: event.class_ms,
+            first_seq: event.seq,
+            is_complete: is_about_room && !event.ends,
+            last_seq: event.seq.saturating_sub(1),
+            ..Register::default()
+        });
+    }
+    let Some(register) = registers.last_mut() else {
+        return;
+    };
+    register.is_complete &= std::mem::replace(&mut register.last_seq, event.seq) + 1 == event.seq;
+    if is_about_room {
+        register.end = event.ends.then_some(event);
+    } else if event.stream.is_empty() {
+        register.visit(event);
+    }
+}
+
+impl Register {
+    fn visit(&mut self, event: RoomEvent) {
+        let (at_ms, identity) = (event.at_ms, event.identity);
+        let new = || {
+            (
+                Visitor(identity.clone(), String::new(), at_ms, 0, 0, 0),
+                at_ms,
+            )
+        };
+        let (visitor, joined_ms) = self.visitors.entry(identity.clone()).or_insert_with(new);
+        let Visitor(_, name, _, left_ms, joins, total_ms) = visitor;
+        if !event.name.is_empty() {
+            *name = event.name;
+        }
+        if event.ends {
+            (*left_ms, *total_ms) = (at_ms, *total_ms + at_ms.saturating_sub(*joined_ms));
+        } else {
+            (*left_ms, *joins, *joined_ms) = (0, joins.saturating_add(1), at_ms);
+        }
+    }
+
+    /// Makes up for lost events with the journal's totals. They cover all classes of the room, so they are exact only for
+    /// those who took part in no other.
+    pub fn complete(&mut self, attendees: Vec<Attendee>) {
+        let ended_ms = self.end.as_ref().map_or(u64::MAX, |end| end.at_ms);
+        self.is_complete = true;
+        for attendee in attendees {
+            let left_ms = if attendee.sessions.is_empty() {
+                attendee.left_ms
+            } else {
+                u64::MAX
+            };
+            let Attendee {
+                identity,
+                name,
+                first_joined_ms,
+                joins,
+                total_ms,
+                ..
+            } = attendee;
+            if first_joined_ms >= self.class_ms && left_ms <= ended_ms {
+                let left_ms = if left_ms == u64::MAX { 0 } else { left_ms };
+                let visitor = Visitor(
+                    identity.clone(),
+                    name,
+                    first_joined_ms,
+                    left_ms,
+                    joins,
+                    total_ms,
+                );
+                self.visitors
+                    .insert(identity, (visitor, attendee.joined_ms));
+            } else if first_joined_ms <= ended_ms && left_ms >= self.class_ms {
+                self.is_complete = false;
+            }
+        }
+    }
+
+    /// Everybody's time until now, ordered by identity.
+    pub fn visitors(self, now_ms: u64) -> Vec<Visitor> {
+        let until_now = |(mut visitor, joined_ms): (Visitor, u64)| {
+            let Visitor(.., left_ms, _, total_ms) = &mut visitor;
+            *total_ms += u64::from(*left_ms == 0) * now_ms.saturating_sub(joined_ms);
+            visitor
+        };
+        self.visitors.into_values().map(until_now).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Two classes, as (class, identity, whether it ends, time).
+    const EVENTS: [(u64, &str, bool, u64); 11] = [
+        (10, "", false, 10),
+        (10, "ann", false, 10),
+        (10, "bob", false, 12),
+        (10, "ann", true, 15),
+        (10, "ann", false, 20),
+        (10, "ann", true, 30),
+        (10, "bob", true, 30),
+        (10, "", true, 31),
+        (50, "", false, 50),
+        (50, "ann", false, 50),
+        (50, "eve", false, 55),
+    ];
+
+    fn registers(skipped: usize) -> Vec<Register> {
+        let mut registers = Vec::new();
+        for (seq, (class_ms, identity, ends, at_ms)) in (1..).zip(EVENTS).skip(skipped) {
+            let identity = identity.into();
+            let event = RoomEvent {
+                seq,
+                class_ms,
+                identity,
+                ends,
+                at_ms,
+                ..RoomEvent::default()
+            };
+            add(&mut registers, event);
+        }
+        registers
+    }
+
+    fn visitor(identity: &str, first_ms: u64, left_ms: u64, joins: u32, total_ms: u64) -> Visitor {
+        Visitor(
+            identity.into(),
+            String::new(),
+            first_ms,
+            left_ms,
+            joins,
+            total_ms,
+        )
+    }
+
+    #[test]
+    fn each_class_of_a_room_has_its_own_attendance() {
+        let [first, second] = registers(0).try_into().unwrap();
+        assert!(
+            first.is_complete && first.end.is_some() && second.is_complete && second.end.is_none()
+        );
+        assert_eq!(
+            first.visitors(60),
+            [visitor("ann", 10, 30, 2, 15), visitor("bob", 12, 30, 1, 18)]
+        );
+        assert_eq!(
+            second.visitors(60),
+            [visitor("ann", 50, 0, 1, 10), visitor("eve", 55, 0, 1, 5)]
+        );
+    }
+
+    #[test]
+    fn totals_replace_lost_events_only_where_they_are_exact() {
+        let attendee = |identity: &str, first_joined_ms, left_ms, total_ms| Attendee {
+            identity: identity.into(),
+            first_joined_ms,
+            left_ms,
+            total_ms,
+            joins: 1,
+            ..Attendee::default()
+        };
+        for (ann_left_ms, is_complete) in [(30, true), (70, false)] {
+            let mut first = registers(4).remove(0);
+            assert!(!first.is_complete);
+            first.complete(vec![
+                attendee("ann", 10, ann_left_ms, 15),
+                attendee("bob", 12, 30, 18),
+                attendee("eve", 55, 70, 15),
+            ]);
+            assert_eq!(first.is_complete, is_complete);
+            assert_eq!(first.visitors(80)[1..], [visitor("bob", 12, 30, 1, 18)]);
+        }
+    }
+}

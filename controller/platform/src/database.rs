@@ -1,0 +1,399 @@
+//! Names the database for history, and keeps the [archive](longspan_store::archive) moving.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use futures_util::FutureExt;
+use longspan_api::{self as api, DatabaseRequest, DatabaseState, LimitUsage};
+use longspan_clock::unix_ms;
+use longspan_proto::{features::HISTORY, ids::NodeId, text::hex};
+use longspan_store::{
+    self as store, Author, Leader, Resource,
+    archive::{Archive, Database as Connection, Mover, Setting},
+    audit,
+};
+use longspan_topology::graph::country;
+use metrics::{counter, describe_counter, describe_gauge, gauge};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+use crate::{
+    Error,
+    context::{Context, Secrets},
+    recordings::recording::Recording,
+    secrets::random,
+    vault::Sealed,
+};
+
+/// The pause between two rounds that leave nothing to do.
+const ROUND: Duration = Duration::from_secs(1);
+/// How often history beyond the store's limits is deleted, and expired audit records.
+const TRIM: Duration = Duration::from_secs(10);
+const AUDIT_SWEEP: Duration = Duration::from_secs(600);
+/// How long a request waits for a new leader's first round.
+const FIRST_ROUND: Duration = Duration::from_secs(6);
+/// Without a database, history is reported from this share of a limit: there must be time to set one up.
+const EARLY_WARNING: f64 = 0.25;
+
+/// The archive of a term, which decrypts its setting with this controller's secrets.
+pub(crate) fn archive(leader: &Leader, secrets: Secrets) -> Archive {
+    Archive::new(leader, move |setting| {
+        let secrets = secrets.clone();
+        let opened = async move {
+            let url = reveal(&secrets, &setting).await?;
+            connection(url, setting.ca.clone(), setting.backbone.clone()).await
+        };
+        let failure = |why: Error| store::Error::Database(why.to_string());
+        opened.map(move |opened| opened.map_err(failure)).boxed()
+    })
+}
+
+async fn reveal(secrets: &Secrets, setting: &Setting) -> Result<String, Error> {
+    let sealed = Sealed::from(setting.sealed_url.clone());
+    secrets.cipher().await?.reveal(&sealed)
+}
+
+async fn connection(
+    url: String,
+    ca: Option<String>,
+    backbone: String,
+) -> Result<Connection, Error> {
+    // The system's CAs are read from files.
+    let created = tokio::task::spawn_blocking(move || {
+        Connection::new(&url, &backbone, ca.is_some(), || {
+            let config = ca
+                .as_deref()
+                .map_or_else(longspan_http::tls::system, longspan_http::tls::trusting_pem);
+            config
+                .map(Arc::unwrap_or_clone)
+                .map_err(|why| why.to_string())
+        })
+    });
+    let created = created
+        .await
+        .map_err(|why| Error::Unavailable(why.to_string()))?;
+    created.map_err(Error::Invalid)
+}
+
+/// See the [module](self).
+pub struct Database {
+    cx: Context,
+    /// The result of the last round, with why the database has failed.
+    health: watch::Sender<Option<Result<(), String>>>,
+}
+
+impl Database {
+    pub(crate) fn new(cx: &Context) -> Database {
+        describe_gauge!(
+            "longspan_database_failing",
+            "1 at the leader while the database for history is set and cannot be used."
+        );
+        describe_counter!(
+            "longspan_history_dropped_total",
+            "Classes, attendance lists and audit records that were deleted at a `limit` of the store."
+        );
+        counter!("longspan_history_dropped_total", "limit" => audit::ROUTINE.name).increment(0);
+        Database {
+            cx: cx.clone(),
+            health: watch::Sender::new(None),
+        }
+    }
+
+    /// The history of all kinds.
+    pub fn archive(&self) -> &Archive {
+        &self.cx.archive
+    }
+
+    async fn setting(&self) -> Result<Option<Arc<Setting>>, Error> {
+        Ok(self.archive().setting().read().await?.get(&()).cloned())
+    }
+
+    async fn older_controller(&self) -> Result<Option<NodeId>, Error> {
+        self.cx
+            .backbone
+            .inspect(|state| state.controller_without(HISTORY))
+            .await
+    }
+
+    /// The use of the store's limits on history. Without a database the audit log is meant to be full.
+    pub(crate) async fn limits(&self) -> Result<Vec<LimitUsage>, Error> {
+        let has_database = self.setting().await?.is_some();
+        let mut pools = self.archive().pools()?;
+        pools.retain(|(pool, _)| has_database || ![audit::ROUTINE, audit::SECURITY].contains(pool));
+        let usage = pools.into_iter().map(|(pool, used)| {
+            let limit = if has_database {
+                pool.outbox
+            } else {
+                pool.limit
+            };
+            LimitUsage::new(pool.name, None, used, limit)
+        });
+        Ok(usage.collect())
+    }
+
+    /// Where history goes, and what is wrong.
+    pub async fn status(&self) -> Result<api::Database, Error> {
+        let (setting, mut health) = (self.setting().await?, self.health.subscribe());
+        let mut fullest = self.cx.leader.limits().await?;
+        fullest.retain(|usage| usage.name == Recording::LIMIT.what && usage.tenant.is_none());
+        fullest.extend(self.limits().await?);
+        let fullest = fullest
+            .into_iter()
+            .max_by(|a, b| a.ratio().total_cmp(&b.ratio()));
+        let (ratio, used) = fullest.map_or_else(Default::default, |usage| {
+            let LimitUsage {
+                used, limit, name, ..
+            } = &usage;
+            (usage.ratio(), format!("{used} of {limit} {name}"))
+        });
+        if setting.is_some() {
+            let _ = timeout(FIRST_ROUND, health.wait_for(Option::is_some)).await;
+        }
+        let health = health
+            .borrow()
+            .clone()
+            .unwrap_or(Err("no response yet".into()));
+        let (state, problem) = match (&setting, health, self.older_controller().await?) {
+            (None, ..) => {
+                let advice = "set a database with longspan database set, or shorten the retention";
+                let problem = format!("the store holds {used}; {advice}");
+                (
+                    DatabaseState::None,
+                    (ratio >= EARLY_WARNING).then_some(problem),
+                )
+            }
+            (_, Err(why), _) => {
+                let problem = format!("{why}; history waits in the store, which holds {used}");
+                (DatabaseState::Unreachable, Some(problem))
+            }
+            (Some(setting), ..) if setting.is_returning => (DatabaseState::Returning, None),
+            (.., Some(id)) => {
+                let problem =
+                    format!("history stays in the store until controller {id} is upgraded");
+                (DatabaseState::Waiting, Some(problem))
+            }
+            _ => (DatabaseState::Connected, None),
+        };
+        let erasures = self.archive().erasures().read().await?.count(None);
+        Ok(api::Database {
+            state,
+            problem,
+            url: setting.as_ref().map(|setting| setting.address.clone()),
+            countries: setting
+                .iter()
+                .flat_map(|setting| setting.countries.clone())
+                .collect(),
+            waiting: self.archive().waiting()?,
+            erasures,
+            changed_ms: setting.map(|setting| setting.changed_ms),
+        })
+    }
+
+    /// Connects, creates the tables, and stores the setting. Repeating it changes nothing.
+    pub async fn set(
+        &self,
+        request: &DatabaseRequest,
+        author: &Author,
+    ) -> Result<api::Database, Error> {
+        let (url, before) = (request.url.trim(), self.setting().await?);
+        let countries = parse_countries(request.countries.as_deref().unwrap_or_default())?;
+        let backbone = match &before {
+            Some(before) => before.backbone.clone(),
+            None => hex(&random::<16>()?),
+        };
+        let database = connection(url.into(), request.ca.clone(), backbone.clone()).await?;
+        let unusable = |why: store::Error| {
+            Error::Refused(format!(
+                "cannot use {}: {}",
+                database.address(),
+                why.reason()
+            ))
+        };
+        let owner = database.prepare().await.map_err(unusable)?;
+        if let Some(why) =
+            obstacle(before.as_deref(), &owner, &countries).filter(|_| !request.force)
+        {
+            return Err(Error::Refused(why));
+        } else if owner != backbone {
+            database.claim().await.map_err(unusable)?;
+        }
+        let setting = Setting {
+            sealed_url: self.cx.cipher().await?.seal(url)?.into(),
+            address: database.address().into(),
+            ca: request.ca.clone(),
+            countries,
+            backbone,
+            is_returning: false,
+            changed_ms: unix_ms(),
+        };
+        let is_same = match &before {
+            Some(before) if !before.is_returning && owner == setting.backbone => {
+                (&before.ca, &before.countries) == (&setting.ca, &setting.countries)
+                    && reveal(&self.cx.secrets, before)
+                        .await
+                        .is_ok_and(|before| before == url)
+            }
+            _ => false,
+        };
+        if !is_same {
+            self.replace(before.as_deref(), Some(&setting), author, "set")
+                .await?;
+        }
+        self.health.send_replace(Some(Ok(())));
+        self.status().await
+    }
+
+    /// Has history moved back to the store; with `force` only forgets the database.
+    pub async fn remove(&self, force: bool, author: &Author) -> Result<api::Database, Error> {
+        let before = self.setting().await?;
+        let before = before.ok_or_else(|| Error::Refused("no database is set".into()))?;
+        if force {
+            self.replace(Some(&before), None, author, "removed").await?;
+        } else if !before.is_returning {
+            self.archive().check_fit().await?;
+            let returning = Setting {
+                is_returning: true,
+                ..Setting::clone(&before)
+            };
+            self.replace(Some(&before), Some(&returning), author, "returning")
+                .await?;
+        }
+        self.status().await
+    }
+
+    async fn replace(
+        &self,
+        before: Option<&Setting>,
+        after: Option<&Setting>,
+        author: &Author,
+        action: &str,
+    ) -> Result<(), Error> {
+        let (setting, name) = (self.archive().setting(), after.or(before));
+        let replaced = self.cx.change(|tx| {
+            if setting.delete(tx, &())?.as_ref() != before {
+                return Err(Error::Refused("the database was changed meanwhile".into()));
+            }
+            tx.audit(
+                author,
+                Setting::KIND,
+                name.map_or("", |name| &name.address),
+                action,
+            );
+            Ok(after.map_or(Ok(()), |after| setting.put(tx, &(), after))?)
+        });
+        replaced.await
+    }
+
+    /// Runs while this controller leads.
+    pub(crate) async fn run(&self) {
+        let trimming = async {
+            loop {
+                sleep(TRIM).await;
+                for (pool, count) in self.archive().trim().await.unwrap_or_default() {
+                    counter!("longspan_history_dropped_total", "limit" => pool.name)
+                        .increment(count as u64);
+                    if count > 0 && pool != audit::ROUTINE {
+                        tracing::warn!(
+                            count,
+                            limit = pool.name,
+                            "the store is at a limit; the oldest history was deleted"
+                        );
+                    }
+                }
+            }
+        };
+        let sweeping = async {
+            loop {
+                sleep(AUDIT_SWEEP).await;
+                if let Ok(Some(_)) = self.setting().await
+                    && let Err(why) = self.archive().delete_expired_audit(unix_ms()).await
+                {
+                    tracing::debug!(%why, "cannot delete expired audit records");
+                }
+            }
+        };
+        tokio::join!(self.move_history(), trimming, sweeping);
+    }
+
+    async fn move_history(&self) {
+        let mut mover = Mover::new(
+            self.archive().clone(),
+            self.cx.author("history is back in the store"),
+        );
+        loop {
+            let must_wait = match self.setting().await {
+                Ok(Some(_)) => self.older_controller().await != Ok(None),
+                _ => true,
+            };
+            let round = mover.round(unix_ms(), must_wait).await;
+            match &round {
+                Ok(_) => self.report(Ok(())),
+                Err(why @ (store::Error::Database(_) | store::Error::Unreadable(_))) => {
+                    self.report(Err(why.reason()))
+                }
+                Err(why) => tracing::debug!(%why, "cannot move history"),
+            }
+            match round {
+                Ok(true) => tokio::task::yield_now().await,
+                _ => sleep(ROUND).await,
+            }
+        }
+    }
+
+    fn report(&self, health: Result<(), String>) {
+        gauge!("longspan_database_failing").set(u8::from(health.is_err()));
+        match (self.health.send_replace(Some(health.clone())), health) {
+            (Some(Err(_)), Ok(())) => tracing::info!("the history database works again"),
+            (None | Some(Ok(())), Err(why)) => {
+                tracing::warn!(
+                    why,
+                    "cannot use the history database; history waits in the store"
+                )
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Drop for Database {
+    fn drop(&mut self) {
+        gauge!("longspan_database_failing").set(0);
+    }
+}
+
+fn parse_countries(codes: &[String]) -> Result<Vec<String>, Error> {
+    let codes = BTreeSet::from_iter(codes.iter().map(|code| code.trim().to_ascii_uppercase()));
+    match codes.iter().find(|code| country(code).is_none()) {
+        Some(code) => Err(Error::Invalid(format!(
+            "a country must be two letters (ISO 3166-1 alpha-2), not {code:?}"
+        ))),
+        None => Ok(codes.into_iter().collect()),
+    }
+}
+
+/// Why setting a database whose history is `owner`'s needs force.
+fn obstacle(before: Option<&Setting>, owner: &str, countries: &[String]) -> Option<String> {
+    let is_within = |stated: &[String]| {
+        !countries.is_empty() && countries.iter().all(|country| stated.contains(country))
+    };
+    match before {
+        Some(before) if owner.is_empty() => Some(format!(
+            "this database has no history; restore a dump of {} into it first, or use force to start a new history",
+            before.address
+        )),
+        Some(before) if owner == before.backbone => {
+            let stated = &before.countries;
+            (!stated.is_empty() && !is_within(stated)).then(|| {
+                let stated = stated.join(",");
+                format!("the history may have attendance that is confined to {stated}; state these countries, or use force")
+            })
+        }
+        _ if owner.is_empty() => None,
+        _ => Some(
+            "this database has the history of another backbone, or of this one before its store was lost or the \
+             database was removed; use force to take it over"
+                .into(),
+        ),
+    }
+}

@@ -1,0 +1,135 @@
+//! Deletes the recordings whose time is over, and what only they needed.
+
+use std::time::Duration;
+
+use longspan_clock::unix_ms;
+use longspan_proto::ids::RoomName;
+use longspan_store::{
+    BULK, Resource,
+    archive::{Historic, Query},
+};
+use tokio::time::sleep;
+
+use super::{Policy, Recordings, policies, recording::Recording};
+use crate::{Error, jobs::WORKING};
+
+/// How often retention is applied to the store. The database has its turn every twelfth time.
+const SWEEP: Duration = Duration::from_secs(5);
+const DATABASE_TURN: u32 = 12;
+/// Archived recordings are deleted this many at a time, and none while that many more have jobs.
+const DELETED: usize = 500;
+const MAX_WORKING: usize = 10_000;
+/// Above this number of policies, those of rooms that are over are deleted.
+const CROWDED: usize = Policy::LIMIT.total / 2;
+/// A policy that was set or used within this time stays, in ms.
+const RECENT_MS: u64 = 7 * 24 * 3_600_000;
+
+impl Recordings {
+    /// Runs while this controller leads.
+    pub(crate) async fn apply_retention(&self) {
+        let (mut wait, mut has_more) = (DATABASE_TURN, false);
+        loop {
+            sleep(SWEEP).await;
+            wait = wait.checked_sub(1).unwrap_or(DATABASE_TURN - 1);
+            let sweep = async {
+                self.delete_expired().await?;
+                if wait == 0 || std::mem::take(&mut has_more) {
+                    has_more = self.delete_archived().await?;
+                    self.retire_policies(CROWDED, unix_ms()).await?;
+                }
+                self.remove_retired_stores().await
+            };
+            if let Err(why) = sweep.await {
+                tracing::debug!(%why, "cannot delete expired recordings");
+            }
+        }
+    }
+
+    async fn delete_expired(&self) -> Result<(), Error> {
+        let (retention, now_ms) = (policies::retention(&*self.policies.view()?), unix_ms());
+        let is_over = |(id, recording): &(&String, &std::sync::Arc<Recording>)| {
+            let may_expire = !retention.rules.is_empty() || recording.progress.keep_ms.is_some();
+            may_expire
+                && recording.progress.deleted_ms == 0
+                && (retention.expiry(&recording.columns(id))).is_some_and(|at_ms| at_ms <= now_ms)
+        };
+        let expired: Vec<_> = (self.all.view()?.all().filter(is_over))
+            .map(|(_, recording)| recording.clone())
+            .collect();
+        self.delete_all(&expired).await
+    }
+
+    /// Returns whether there may be more.
+    async fn delete_archived(&self) -> Result<bool, Error> {
+        if self.all.view()?.find(WORKING).count() >= MAX_WORKING {
+            return Ok(true);
+        }
+        let retention = policies::retention(&*self.policies.view()?);
+        let expired = self.all.expired(&retention, unix_ms(), DELETED).await?;
+        self.delete_all(&expired).await?;
+        Ok(expired.len() == DELETED)
+    }
+
+    async fn delete_all(&self, recordings: &[std::sync::Arc<Recording>]) -> Result<(), Error> {
+        let author = self.cx.author("retention");
+        for recording in recordings {
+            let delete = |recording: &mut Recording| recording.delete(unix_ms());
+            self.change(recording, delete, &author, "deleted").await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the policies beyond `crowded` whose rooms are over, the least recently used first. Their recordings keep
+    /// the retention.
+    pub(super) async fn retire_policies(&self, crowded: usize, now_ms: u64) -> Result<(), Error> {
+        let (mut surplus, mut unused) = {
+            let policies = self.policies.view()?;
+            let surplus = policies.count(None).saturating_sub(crowded);
+            let rooms = policies.all().take_while(|_| surplus > 0).filter_map(
+                |((tenant, room), policy)| {
+                    let (tenant, room) = (tenant.clone(), room.clone()?);
+                    (policy.used_ms + RECENT_MS < now_ms)
+                        .then_some((RoomName { tenant, room }, **policy))
+                },
+            );
+            (surplus, rooms.collect::<Vec<_>>())
+        };
+        unused.sort_by_key(|(_, policy)| policy.used_ms);
+        let author = self.cx.author("its room is over");
+        for (room, policy) in unused {
+            if surplus == 0 {
+                break;
+            } else if self.activity(&room).await?.exists {
+                continue;
+            }
+            let query = Query::of(None, Some(&room));
+            let recordings = self
+                .all
+                .list(query, BULK, |_| policy.keep_ms.is_some())
+                .await?;
+            // So many recordings show that the room recurs.
+            if recordings.len() == BULK {
+                continue;
+            }
+            let scope = (room.tenant.clone(), Some(room.room.clone()));
+            let retired = self.cx.change(|tx| {
+                if self.policies.get(tx, &scope)? != Some(policy) {
+                    return Ok(());
+                }
+                for (id, listed) in &recordings {
+                    let mut recording = self
+                        .all
+                        .get(tx, id)?
+                        .unwrap_or_else(|| Recording::clone(listed));
+                    recording.progress.keep_ms = policy.keep_ms;
+                    self.all.save(tx, id, &recording)?;
+                }
+                tx.audit(&author, Policy::KIND, &room, "expired");
+                Ok(self.policies.delete(tx, &scope).map(drop)?)
+            });
+            retired.await?;
+            surplus -= 1;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,171 @@
+//! Takes the steps of all shelves in turn. There is one mover, so a row is never copied after its erasure.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use super::{
+    Archive, Erasure, Query, Setting,
+    postgres::{Purpose, set_backbone},
+    sql,
+};
+use crate::{Author, Error, Resource, audit::Record};
+
+/// An erasure is applied a last time when it is this old, in ms. Changes that were under way are committed by then.
+const SETTLED_MS: u64 = 15_000;
+/// The erasures of one tenant that take a step in one round.
+const ERASURES_PER_ROUND: usize = 20;
+
+/// See the [module](self).
+pub struct Mover {
+    archive: Archive,
+    author: Author,
+    passes: BTreeMap<String, Pass>,
+    /// The setting with which the audit log's numbers were raised.
+    numbered: Option<Arc<Setting>>,
+}
+
+/// How far an erasure has been applied. A new leader starts again.
+struct Pass {
+    began_ms: u64,
+    /// The next shelf in the database, and the ID below which it continues.
+    shelf: usize,
+    below: String,
+}
+
+impl Mover {
+    /// `author` ends the return of history to the store.
+    pub fn new(archive: Archive, author: Author) -> Mover {
+        Mover {
+            archive,
+            author,
+            passes: BTreeMap::new(),
+            numbered: None,
+        }
+    }
+
+    /// Erases, and moves history unless it `must_wait`. Fails if the database is down. Returns whether more is due.
+    pub async fn round(&mut self, now_ms: u64, must_wait: bool) -> Result<bool, Error> {
+        let erasures = self.erase_stored(now_ms).await?;
+        let setting = self.archive.setting().read().await?.get(&()).cloned();
+        if let Some(setting) = &setting {
+            self.continue_numbers(setting).await?;
+        }
+        let mut has_more = self.erase_archived(erasures).await?;
+        match setting {
+            Some(setting) if setting.is_returning => has_more |= self.move_back(&setting).await?,
+            Some(_) if !must_wait => {
+                for shelf in self.archive.shelves() {
+                    has_more |= shelf.move_out(now_ms).await?;
+                }
+            }
+            _ => {}
+        }
+        Ok(has_more)
+    }
+
+    /// A store that was restored or lost would repeat the numbers of archived audit records. This also tests the database.
+    async fn continue_numbers(&mut self, setting: &Arc<Setting>) -> Result<(), Error> {
+        let shared = &self.archive.shared;
+        let newest = shared
+            .scan(sql::page::<Record>(&Query::default(), &[], 1))
+            .await?;
+        if self.numbered.replace(setting.clone()).as_ref() != Some(setting) {
+            let number = newest.first().and_then(|row| Record::number(row.get(0)));
+            shared.leader.continue_audit_after(number.unwrap_or(0));
+        }
+        Ok(())
+    }
+
+    /// Begins the passes that are due. Returns the erasures whose turn it is in the database.
+    async fn erase_stored(&mut self, now_ms: u64) -> Result<Vec<(String, Arc<Erasure>)>, Error> {
+        let pending: BTreeMap<_, _> = (self.archive.erasures().read().await?.all())
+            .map(|(id, erasure)| (id.clone(), erasure.clone()))
+            .collect();
+        let (shelves, mut turns, mut due) = (self.archive.shelves(), BTreeMap::new(), Vec::new());
+        self.passes.retain(|id, pass| {
+            let is_repeated = |erasure: &Arc<Erasure>| {
+                pass.shelf == shelves.len()
+                    && !is_settled(erasure, pass.began_ms)
+                    && is_settled(erasure, now_ms)
+            };
+            pending.get(id).is_some_and(|erasure| !is_repeated(erasure))
+        });
+        for (id, erasure) in pending {
+            if !self.passes.contains_key(&id) {
+                for shelf in &shelves {
+                    shelf.erase_stored(&erasure).await?;
+                }
+                let pass = Pass {
+                    began_ms: now_ms,
+                    shelf: 0,
+                    below: String::new(),
+                };
+                self.passes.insert(id.clone(), pass);
+            }
+            let (pass, turn) = (
+                &self.passes[&id],
+                turns.entry(erasure.tenant.clone()).or_insert(0),
+            );
+            let has_step = pass.shelf < shelves.len() || is_settled(&erasure, pass.began_ms);
+            if has_step && *turn < ERASURES_PER_ROUND {
+                *turn += 1;
+                due.push((id, erasure));
+            }
+        }
+        Ok(due)
+    }
+
+    async fn erase_archived(&mut self, due: Vec<(String, Arc<Erasure>)>) -> Result<bool, Error> {
+        let (archive, shelves, mut has_more) = (&self.archive, self.archive.shelves(), false);
+        for (id, erasure) in due {
+            let Some(pass) = self.passes.get_mut(&id) else {
+                continue;
+            };
+            while let Some(shelf) = shelves.get(pass.shelf) {
+                let next = shelf.erase_archived(&erasure, pass.below.clone()).await?;
+                has_more |= next.as_ref() != Some(&pass.below);
+                pass.below = next.clone().unwrap_or_default();
+                if next.is_some() {
+                    break;
+                }
+                pass.shelf += 1;
+            }
+            if pass.shelf == shelves.len() && is_settled(&erasure, pass.began_ms) {
+                let done = archive
+                    .shared
+                    .leader
+                    .transact(|tx| archive.erasures().delete(tx, &id));
+                done.await?;
+            }
+        }
+        Ok(has_more)
+    }
+
+    /// Ends with the deletion of the setting. Any backbone may then use the database.
+    async fn move_back(&self, setting: &Setting) -> Result<bool, Error> {
+        let (shared, mut has_more) = (&self.archive.shared, false);
+        for shelf in self.archive.returning_shelves() {
+            has_more |= shelf.move_back().await?;
+        }
+        let Some(database) = shared.database().await?.filter(|_| !has_more) else {
+            return Ok(has_more);
+        };
+        let removed = shared
+            .leader
+            .transact(|tx| match shared.setting.delete(tx, &())? {
+                Some(current) if current == *setting => {
+                    tx.audit(&self.author, Setting::KIND, &setting.address, "removed");
+                    Ok(())
+                }
+                _ => Err(Error::Conflict),
+            });
+        removed.await?;
+        let released =
+            database.transact(Purpose::Write, |client| Box::pin(set_backbone(client, "")));
+        released.await.map(|()| false)
+    }
+}
+
+/// A clock that has been set back by more than the wait does not prolong it.
+fn is_settled(erasure: &Erasure, at_ms: u64) -> bool {
+    at_ms.abs_diff(erasure.before_ms) >= SETTLED_MS
+}

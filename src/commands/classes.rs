@@ -1,0 +1,195 @@
+//! `longspan class …`
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use longspan_api::{ClassDetails, ClassRetention, ClassRetentionRequest, Classes};
+use longspan_command::{Context, Outcome, Watch, fields, http::escape, output, table};
+
+use super::{
+    changes::{Audit, with_query},
+    printable,
+    recordings::{keep, keep_text},
+    room_events,
+    usage::Period,
+};
+
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// List classes by their start, the newest first
+    Ls {
+        /// List only this room's classes
+        room: Option<String>,
+        /// List only this tenant's classes; with a room, its tenant
+        #[arg(long)]
+        tenant: Option<String>,
+        #[command(flatten)]
+        period: Period,
+        /// List at most this many, up to 1000
+        #[arg(long, value_name = "N", default_value_t = 100)]
+        limit: usize,
+        /// List only those that are older than this class
+        #[arg(long, value_name = "ID")]
+        after: Option<String>,
+        #[command(flatten)]
+        watch: Watch,
+    },
+    /// Show a class with its usage and recordings
+    Show {
+        /// The ID, as listed by `longspan class ls`
+        id: String,
+    },
+    /// Show each participant's time in a class
+    Attendance {
+        /// The ID, as listed by `longspan class ls`
+        id: String,
+        /// Print CSV for Excel, with a byte order mark and readable times
+        #[arg(long)]
+        excel: bool,
+        /// The time zone for --excel, such as 8 or -3.5 [default: 0]
+        #[arg(
+            long,
+            value_name = "HOURS",
+            requires = "excel",
+            allow_negative_numbers = true
+        )]
+        utc_offset: Option<f64>,
+    },
+    /// Show or set how long a tenant's classes are kept, with their attendance and usage
+    Retention {
+        /// The tenant [default: that of the app token, or `default`]
+        #[arg(long)]
+        tenant: Option<String>,
+        /// Delete classes, also existing ones, this long after their end, such as 400d; `forever` keeps them
+        #[arg(long, value_name = "TIME", value_parser = keep)]
+        keep: Option<Duration>,
+        #[command(flatten)]
+        audit: Audit,
+    },
+}
+
+pub async fn run(verb: Verb, context: &Context) -> Outcome {
+    let api = context.api()?;
+    match verb {
+        Verb::Ls {
+            room,
+            tenant,
+            period,
+            limit,
+            after,
+            watch,
+        } => {
+            let (limit, [from, to]) = (limit.to_string(), period.parameters());
+            let query = [
+                ("room", room.as_deref()),
+                ("tenant", tenant.as_deref()),
+                ("from_ms", from.as_deref()),
+                ("to_ms", to.as_deref()),
+                ("limit", Some(&*limit)),
+                ("after", after.as_deref()),
+            ];
+            printable::get(context, &with_query("/classes", &query), watch, list).await
+        }
+        Verb::Show { id } => {
+            let json = api.get(&format!("/classes/{}", escape(&id))).await?;
+            printable::show(context.format, json, show)
+        }
+        Verb::Attendance {
+            id,
+            excel,
+            utc_offset,
+        } => {
+            let path = format!("/classes/{}/attendance", escape(&id));
+            if !excel {
+                return printable::show(context.format, api.get(&path).await?, room_events::list);
+            }
+            let offset = utc_offset.map(|hours| hours.to_string());
+            let path = with_query(&format!("{path}.csv"), &[("utc_offset", offset.as_deref())]);
+            room_events::print_csv(&api.text(&path).await?)
+        }
+        Verb::Retention {
+            tenant,
+            keep,
+            audit,
+        } => {
+            let json = match keep {
+                None => {
+                    api.get(&with_query(
+                        "/class-retention",
+                        &[("tenant", tenant.as_deref())],
+                    ))
+                    .await?
+                }
+                Some(keep) => {
+                    let body = ClassRetentionRequest {
+                        tenant,
+                        keep_s: keep.as_secs_f64(),
+                        reason: audit.reason,
+                        owner: audit.owner.name(),
+                    };
+                    api.send("/class-retention", &body).await?
+                }
+            };
+            printable::show(context.format, json, |retention: ClassRetention| {
+                fields! {
+                    "Tenant" => retention.tenant,
+                    "Keep" => keep_text(retention.keep_s),
+                }
+            })
+        }
+    }
+}
+
+fn list(page: Classes) -> String {
+    if let Some(next) = &page.next {
+        eprintln!("longspan: there are older classes; list them with --after {next}");
+    }
+    table! { class in &page.classes;
+        "ID" => class.id,
+        "TENANT" => class.tenant,
+        "ROOM" => class.room,
+        "STARTED" => output::utc_time(class.started_ms),
+        "ENDED" => class.ended_ms.map(output::utc_time),
+        "PARTICIPANTS" => class.participants,
+        "ATTENDANCE" => class.attendance,
+    }
+}
+
+fn show(
+    ClassDetails {
+        class,
+        recordings,
+        usage,
+    }: ClassDetails,
+) -> String {
+    let gb = |bytes: u64| format!("{:.3} GB", bytes as f64 / 1e9);
+    let usage = usage.map(|usage| {
+        let [users, backbone, fec] =
+            [usage.user_bytes, usage.backbone_bytes, usage.fec_bytes].map(gb);
+        let note = if usage.is_complete {
+            ""
+        } else {
+            " (a node's usage may be missing)"
+        };
+        format!(
+            "{users} to users, {backbone} backbone, {fec} FEC, cost {:.2}{note}",
+            usage.cost
+        )
+    });
+    let recordings = recordings
+        .iter()
+        .map(|recording| format!("{} ({})", recording.id, recording.state));
+    fields! {
+        "Class" => class.id,
+        "Room" => format!("{}/{}", class.tenant, class.room),
+        "Started" => output::utc_time(class.started_ms),
+        "Ended" => class.ended_ms.map(output::utc_time),
+        "End reason" => class.end_reason,
+        "Expires" => class.expires_ms.map(output::utc_time),
+        "Participants" => class.participants,
+        "Participant minutes" => class.participant_minutes.map(|minutes| format!("{minutes:.1}")),
+        "Attendance" => class.attendance,
+        "Usage" => usage,
+        "Recordings" => Some(output::join(recordings, ", ")).filter(|text| !text.is_empty()),
+    }
+}

@@ -1,0 +1,163 @@
+//! A real PostgreSQL server on a free port. Dropping it stops it and deletes its files.
+
+use std::{
+    fs,
+    os::unix::{
+        fs::{MetadataExt, PermissionsExt, chown},
+        process::CommandExt,
+    },
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+    time::Duration,
+};
+
+use crate::{eventually, free_address};
+
+/// PostgreSQL refuses to run as root.
+const NOBODY: u32 = 65_534;
+/// It needs escaping in a URL.
+const PASSWORD: &str = "p@ss/word";
+const SETTINGS: [&str; 5] = [
+    "listen_addresses=127.0.0.1",
+    "unix_socket_directories=",
+    "dynamic_shared_memory_type=mmap",
+    "shared_buffers=16MB",
+    "log_min_messages=fatal",
+];
+
+/// See the [module](self).
+pub struct Postgres {
+    dir: PathBuf,
+    port: u16,
+    user: Option<u32>,
+    has_tls: bool,
+    server: Option<Child>,
+}
+
+impl Postgres {
+    /// Starts one with the user `longspan`, who has a password. `tls`: a certificate and its key, in PEM.
+    pub async fn start(tls: Option<(&str, &str)>) -> Postgres {
+        let port = free_address().port();
+        let dir =
+            std::env::temp_dir().join(format!("longspan-postgres-{}-{port}", std::process::id()));
+        fs::create_dir(&dir).unwrap();
+        let user = (dir.metadata().unwrap().uid() == 0).then_some(NOBODY);
+        let (certificate, key) = tls.unwrap_or_default();
+        for (name, content) in [
+            ("password", PASSWORD),
+            ("tls.crt", certificate),
+            ("tls.key", key),
+        ] {
+            fs::write(dir.join(name), content).unwrap();
+            fs::set_permissions(dir.join(name), fs::Permissions::from_mode(0o600)).unwrap();
+            chown(dir.join(name), user, user).unwrap();
+        }
+        chown(&dir, user, user).unwrap();
+        let mut postgres = Postgres {
+            dir,
+            port,
+            user,
+            has_tls: tls.is_some(),
+            server: None,
+        };
+        let options =
+            "-D data -U longspan -A scram-sha-256 --pwfile password -E UTF8 --locale C --no-sync";
+        let created = postgres
+            .command("initdb")
+            .args(options.split(' '))
+            .output()
+            .unwrap();
+        assert!(
+            created.status.success(),
+            "{}",
+            String::from_utf8_lossy(&created.stderr)
+        );
+        postgres.restart().await;
+        postgres
+    }
+
+    /// The URL of its database.
+    pub fn url(&self) -> String {
+        format!(
+            "postgres://longspan:p%40ss%2Fword@127.0.0.1:{}/postgres",
+            self.port
+        )
+    }
+
+    /// Runs SQL with `psql`, and returns what that prints.
+    pub fn query(&self, sql: &str) -> String {
+        self.try_query(sql)
+            .unwrap_or_else(|why| panic!("{sql}: {why}"))
+    }
+
+    fn try_query(&self, sql: &str) -> Result<String, String> {
+        let output = self
+            .command("psql")
+            .args(["-AtXc", sql, &self.url()])
+            .output()
+            .unwrap();
+        let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
+        match output.status.success() {
+            true => Ok(text(&output.stdout)),
+            false => Err(text(&output.stderr)),
+        }
+    }
+
+    /// Ends all its processes at once, as a crash does.
+    pub fn kill(&mut self) {
+        if let Some(mut server) = self.server.take() {
+            // Unlike KILL, this signal also ends its children and frees its shared memory.
+            let _ = Command::new("kill")
+                .args(["-QUIT", &server.id().to_string()])
+                .status();
+            let _ = server.wait();
+        }
+    }
+
+    /// Starts it after [`kill`](Postgres::kill), and waits until it answers.
+    pub async fn restart(&mut self) {
+        let mut command = self.command("postgres");
+        command.args(["-D", "data", "-p", &self.port.to_string()]);
+        let tls = [
+            "ssl=on",
+            "ssl_cert_file=../tls.crt",
+            "ssl_key_file=../tls.key",
+        ];
+        for setting in SETTINGS.iter().chain(tls.iter().filter(|_| self.has_tls)) {
+            command.args(["-c", setting]);
+        }
+        self.server = Some(command.stdout(Stdio::null()).spawn().unwrap());
+        let answers = async || self.try_query("SELECT 1").is_ok();
+        eventually("PostgreSQL answers", Duration::from_secs(60), answers).await;
+    }
+
+    fn command(&self, program: &str) -> Command {
+        let mut command = Command::new(programs().join(program));
+        command
+            .current_dir(&self.dir)
+            .stdin(Stdio::null())
+            .env_clear();
+        if let Some(user) = self.user {
+            command.uid(user).gid(user);
+        }
+        command
+    }
+}
+
+impl Drop for Postgres {
+    fn drop(&mut self) {
+        self.kill();
+        let _ = fs::remove_dir_all(&self.dir);
+    }
+}
+
+/// Where Debian has the programs of its newest version.
+fn programs() -> PathBuf {
+    let versions =
+        fs::read_dir(Path::new("/usr/lib/postgresql")).expect("dev/test-tools installs PostgreSQL");
+    let programs = versions.map(|version| version.unwrap().path().join("bin"));
+    programs
+        .filter(|dir| dir.join("initdb").exists())
+        .max()
+        .expect("a server")
+}
