@@ -1,6 +1,7 @@
 # Creates a backbone from the inventory, or adds new hosts to a running one.
 - name: Validate the inventory and the hosts
   ansible.builtin.import_playbook: check.yml
+  tags: always
 
 - name: Prepare the hosts
   hosts: etcd:controller:relay:edge:monitoring
@@ -113,6 +114,26 @@
         tasks_from: restart
       vars:
         longspan_role: edge
+
+- name: Set the database for history
+  hosts: controller
+  become: true
+  gather_facts: false
+  roles:
+    - backbone
+  tags: database
+  tasks:
+    - name: Set the database
+      when: longspan_database_url != '' and longspan_starts
+      block:
+        - name: Find the leader
+          ansible.builtin.import_role:
+            name: backbone
+            tasks_from: leader
+
+        - name: Apply the setting
+          ansible.builtin.import_role:
+            name: database
 
 - name: Set up monitoring
   hosts: monitoring

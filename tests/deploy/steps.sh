@@ -177,3 +177,43 @@ token = subprocess.check_output(["longspan", "key", "token", "--room", room], te
 with urllib.request.urlopen(f"{edge}/live/{room}/{stream}.flv?token={token}", timeout=5) as lesson:
     assert lesson.read(20000).startswith(b"FLV")' "$(cat "$logs/$1.json")"
 }
+
+# database MACHINE: installs Debian's PostgreSQL there, which accepts only TLS, and adds its variables to the inventory.
+database() {
+  local address files=$MACHINES/$1/root/etc/postgresql/15/main
+  address=$(awk -v name="$1" '$1 == name { print $3 }' "$MACHINES/list")
+  database_machine=$1
+  inside "$1" apt-get install -qq -y postgresql >"$logs/postgresql.log" 2>&1 ||
+    { tail "$logs/postgresql.log" >&2; fail "PostgreSQL cannot be installed"; }
+  local request=(openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256)
+  "${request[@]}" -subj /CN=ca -keyout "$MACHINES/database-ca.key" -out "$MACHINES/database-ca.pem" 2>/dev/null
+  "${request[@]}" -subj /CN=database -keyout "$files/key.pem" -out "$files/cert.pem" -CA "$MACHINES/database-ca.pem" \
+    -CAkey "$MACHINES/database-ca.key" -addext basicConstraints=CA:false -addext "subjectAltName=IP:$address" 2>/dev/null
+  printf "listen_addresses = '*'\nssl_cert_file = '%s/cert.pem'\nssl_key_file = '%s/key.pem'\n" \
+    /etc/postgresql/15/main{,} >"$files/conf.d/longspan.conf"
+  echo 'hostssl longspan longspan all scram-sha-256' >>"$files/pg_hba.conf"
+  inside "$1" sh -c 'chown postgres /etc/postgresql/15/main/key.pem && systemctl restart postgresql@15-main'
+  sql postgres "CREATE ROLE longspan LOGIN PASSWORD 'hush+@ hush'" 'CREATE DATABASE longspan OWNER longspan'
+  mkdir -p "$MACHINES/group_vars"
+  cat >"$MACHINES/group_vars/all.yml" <<END
+longspan_database_url: postgres://longspan:hush+%40%20hush@$address/longspan
+longspan_database_ca: $MACHINES/database-ca.pem
+longspan_database_countries: [HK]
+END
+}
+
+# sql DATABASE STATEMENT…: runs them as the superuser, and prints the rows.
+sql() {
+  local name=$1
+  shift
+  inside "$database_machine" env -C / runuser -u postgres -- psql -XAtq -v ON_ERROR_STOP=1 -d "$name" "${@/#/--command=}"
+}
+
+# is_archived: whether the controllers use the database, and no history waits for it.
+is_archived() {
+  ctl -o json database show |
+    python3 -c 'import json, sys; shown = json.load(sys.stdin); sys.exit((shown["state"], shown["waiting"]) != ("connected", 0))'
+}
+
+# lose_history: replaces the database with an empty one.
+lose_history() { sql postgres 'DROP DATABASE longspan WITH (FORCE)' 'CREATE DATABASE longspan OWNER longspan'; }

@@ -20,9 +20,13 @@ longspan_start: true
 longspan_firewall: true
 longspan_firewall_allow: []
 longspan_init_options: []
+longspan_database_url: ""
+longspan_database_ca: ""
+longspan_database_countries: []
 longspan_backup_folder: "{{ playbook_dir }}/backups"
 longspan_backup: ""
 longspan_restore_anyway: false
+longspan_restore_history_anyway: false
 longspan_remove: ""
 longspan_purge: false
 longspan_keys_from: "{{ groups['controller'][0] }}"

@@ -60,10 +60,22 @@
   become: false
   run_once: true
 
+- name: Name the backup
+  ansible.builtin.set_fact:
+    longspan_backup_name: "{{ longspan_backup_folder }}/{{ now(utc=true).strftime('%Y%m%dT%H%M%SZ') }}"
+  run_once: true
+
+# After the store: rows move from there to the database, so in the other order one could be in neither copy.
+- name: Dump the history
+  when: longspan_database.state | default('none') != 'none'
+  ansible.builtin.include_role:
+    name: database
+    tasks_from: backup
+
 - name: Write the encrypted backup
   ansible.builtin.copy:
     content: "{{ backup | to_json | vault(longspan_backup_password) }}\n"
-    dest: "{{ longspan_backup_folder }}/{{ now(utc=true).strftime('%Y%m%dT%H%M%SZ') }}.vault"
+    dest: "{{ longspan_backup_name }}.vault"
     mode: "0600"
     decrypt: false
   vars:
@@ -71,6 +83,7 @@
       controller: "{{ longspan_secrets.stdout }}"
       etcd: "{{ longspan_snapshot.stdout | default('') }}"
       authority: "{{ longspan_authority.stdout | default('') }}"
+      history: "{{ longspan_history | default({}) }}"
   delegate_to: localhost
   become: false
   run_once: true
