@@ -14,6 +14,8 @@ const CSV_TYPE: [(header::HeaderName, &str); 1] =
     [(header::CONTENT_TYPE, "text/csv; charset=utf-8")];
 
 /// Checks the format before it awaits the value.
+///
+/// The OpenAPI document lists neither `format` nor its CSV: generated clients parse one content type per operation.
 pub async fn respond<T: Serialize>(
     format: Option<&str>,
     value: impl Future<Output = Result<T, Failure>>,
@@ -45,18 +47,32 @@ pub fn spreadsheet(csv: &str) -> Response {
     (CSV_TYPE, format!("\u{feff}{csv}")).into_response()
 }
 
-/// Spreadsheets show the apostrophe of a [`text_cell`]. A student number keeps its zeros and digits without one as a
-/// string constant, which is safe with these characters.
+/// Spreadsheets show the apostrophe of a [`text_cell`]. So a text that they would convert or evaluate becomes a string
+/// constant, `="007"`, unless it is too long for one or a spreadsheet with other settings could split it into cells.
 pub fn spreadsheet_text(text: &str) -> String {
     const MAX_CONSTANT: usize = 255;
-    let is_number = text.starts_with(|c: char| c.is_ascii_digit())
-        && text.len() <= MAX_CONSTANT
-        && text
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_'));
-    match is_number {
-        true => format!(r#""=""{text}""""#),
+    let fits = text.encode_utf16().count() <= MAX_CONSTANT
+        && !text.contains(|c: char| c == ';' || c.is_control());
+    match fits && is_converted(text) {
+        true => format!(r#""=""{}""""#, text.replace('"', r#""""""#)),
         false => text_cell(text),
+    }
+}
+
+/// Whether a spreadsheet may read this as a formula, a number, a truth value or a date, such as `May 5`.
+fn is_converted(text: &str) -> bool {
+    const MONTHS: &str =
+        "january february march april may june july august september october november december";
+    let lower = text.to_lowercase();
+    let word = lower.split(|c: char| !c.is_alphabetic()).next();
+    match word.unwrap_or_default() {
+        "" => !text.is_empty(),
+        "true" | "false" => true,
+        word => {
+            let is_month =
+                word.len() >= 3 && MONTHS.split(' ').any(|month| month.starts_with(word));
+            is_month && text.contains(|c: char| c.is_ascii_digit())
+        }
     }
 }
 
@@ -70,9 +86,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_plain_numbers_become_constants() {
-        assert_eq!(spreadsheet_text("0070X"), r#""=""0070X""""#);
-        for other in ["安娜", "=1+1", r#"1"&A1&""#, "1;=A1", ""] {
+    fn what_a_spreadsheet_would_convert_becomes_a_constant() {
+        for text in [
+            "0070X",
+            "=1+1",
+            "3班 王芳",
+            "+86 138",
+            "True",
+            "May 5",
+            "sept2",
+        ] {
+            assert_eq!(spreadsheet_text(text), format!(r#""=""{text}""""#));
+        }
+        // Quotes are doubled for the constant, and again for CSV.
+        assert_eq!(spreadsheet_text(r#""&A1"#), r#""=""""""&A1""""#);
+        for other in [
+            "安娜",
+            "May",
+            "mark1",
+            "1;=A1",
+            "1\n=A1",
+            &"1".repeat(256),
+            "",
+        ] {
             assert_eq!(spreadsheet_text(other), text_cell(other));
         }
     }

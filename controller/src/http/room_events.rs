@@ -35,8 +35,9 @@ pub async fn list_room_events(
 /// Get each participant's time in a room
 ///
 /// It adds up the room's classes, and is kept for 48 hours after the room's last event. That of a class is kept longer.
-#[utoipa::path(get, path = "/rooms/{room}/attendance", params(RoomPath, TenantQuery, FormatQuery),
-    responses((status = OK, content((Attendance = "application/json"), (String = "text/csv")))))]
+/// With `?format=csv` the response is CSV for programs; generated clients use `attendance.csv` instead.
+#[utoipa::path(get, path = "/rooms/{room}/attendance", params(RoomPath, TenantQuery),
+    responses((status = OK, body = Attendance)))]
 pub async fn get_attendance(
     app: Call,
     NamedRoom(room): NamedRoom,

@@ -13,10 +13,9 @@ use super::{
 
 /// Get the usage of tenants, rooms, links or networks
 ///
-/// Totals are kept for 13 months, and the usage of rooms for as long as the nodes' records. CSV cannot name nodes whose
-/// usage is missing; its column `complete` is false if there are any.
-#[utoipa::path(get, path = "/usage", params(UsageReportQuery, FormatQuery),
-    responses((status = OK, content((UsageReport = "application/json"), (String = "text/csv")))))]
+/// Totals are kept for 13 months, and the usage of rooms for as long as the nodes' records. With `?format=csv` the
+/// response is CSV for programs; generated clients use `/usage.csv` instead.
+#[utoipa::path(get, path = "/usage", params(UsageReportQuery), responses((status = OK, body = UsageReport)))]
 pub async fn get_usage(
     app: Call,
     Query(query): Query<UsageReportQuery>,
@@ -28,7 +27,8 @@ pub async fn get_usage(
 
 /// Get the usage as a file for Excel
 ///
-/// CSV with a byte order mark, and with times (UTC) that spreadsheets recognize.
+/// CSV with a byte order mark, and with times (UTC) that spreadsheets recognize. The column `complete` is false if the
+/// usage of any node is missing.
 #[utoipa::path(get, path = "/usage.csv", params(UsageReportQuery),
     responses((status = OK, content((String = "text/csv")))))]
 pub async fn get_usage_csv(

@@ -25,6 +25,13 @@ pub async fn generate(backbone: &Backbone, package: &str) -> TempDir {
     let directory = tempfile::tempdir().expect("a directory");
     let write = |name, text: &str| fs::write(directory.path().join(name), text).expect("written");
     let document = backbone.api("/api/v1/openapi.json").await;
+    // A generated client parses every response of an operation as its first content type.
+    for (path, operations) in document["paths"].as_object().expect("paths") {
+        for operation in operations.as_object().expect("operations").values() {
+            let types = operation["responses"]["200"]["content"].as_object();
+            assert!(types.is_none_or(|types| types.len() == 1), "{path}");
+        }
+    }
     write("openapi.json", &document.to_string());
     // The hooks only format the code.
     write("config.json", r#"{"post_hooks": []}"#);
@@ -41,7 +48,7 @@ pub async fn generate(backbone: &Backbone, package: &str) -> TempDir {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_generated_client_lists_rooms_and_cordons_a_link() {
+async fn a_generated_client_cordons_a_link_reads_csv_and_uses_a_webhook() {
     let backbone = Backbone::start(&["--regions", "hk,sg"]);
     let directory = generate(&backbone, "generated").await;
     let link = ["hk-relay-1", "sg-relay-1"];
@@ -70,6 +77,11 @@ async fn a_generated_client_lists_rooms_and_cordons_a_link() {
         "result OverridePreview\nresult Change\n",
         "override hk-relay-1 sg-relay-1 cordon\n",
         " override_set",
+        "reports Attendance UsageReport\n",
+        "csv \u{feff}Identity,Name,First joined (UTC+8),",
+        "csv \u{feff}period_start,",
+        "csv error not_found\n",
+        "listed True\ndelivered 204 204 True\ndisabled False\nwebhooks []\n",
     ] {
         assert!(out.contains(expected), "{expected:?} is not in {out}");
     }

@@ -75,6 +75,18 @@ pub async fn served(backbone: &Backbone, listed: &Names, real: &Real) -> Names {
             found.insert(line.clone());
         }
     }
+    // The document leaves `format` out, because generated clients cannot parse its response.
+    for line in listed.iter().filter(|line| line.ends_with(" ?format")) {
+        let base = backbone.info["dashboard"].as_str().expect("a URL");
+        let path = real.fill(line.split(' ').nth(2).expect("a path"));
+        let status = async |format: &str| {
+            let url = format!("{}{path}?format={format}", base.trim_end_matches('/'));
+            ask(Method::GET, &url, Some(token)).await.0
+        };
+        if status("csv").await.is_success() && status("xml").await == StatusCode::BAD_REQUEST {
+            found.insert(line.clone());
+        }
+    }
     let fields = described.into_iter();
     found.extend(fields.filter(|line| line.split(' ').count() == 4));
     found
