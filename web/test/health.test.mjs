@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { load } from "./module.mjs";
 
-const { knownNodes, linkLevel, linkState, pairs, worstOf } = await load("dashboard/health.ts");
+const { cpuShare, knownNodes, linkLevel, linkState, pairs, sentMbps, worstOf } = await load("dashboard/health.ts");
 const { problems } = await load("dashboard/problems.ts");
 
 const node = (id, state = "up", more = {}) => ({ id, state, region: id.split("-")[0], role: "relay", override: null, down_ms: null, attached: [], ...more });
@@ -75,4 +75,11 @@ test("many links with the same fault are one problem", () => {
   const told = (links) => problems({ nodes, pairs: pairs(links, nodes), groups: [], now: 0 }).map(({ text }) => text);
   assert.deepEqual(told(links), ['6 links have the status "high jitter". They are listed first under Links.']);
   assert.equal(told(links.slice(1)).length, 5);
+});
+
+test("CPU and bitrate are those of nodes and links that are up, in any release", () => {
+  const of = (state, status) => cpuShare(node("a", state, { status }));
+  assert.deepEqual([of("up", { cpu_percent: 0 }), of("up", { load: { cpu_percent: 40 } })], [0, 0.4]);
+  assert.deepEqual([of("up", { cpu_percent: null, load: null }), of("down", { cpu_percent: 9 })], [null, null]);
+  assert.deepEqual([...sentMbps([link("a", "b"), link("a", "c"), link("a", "d", { up: false })])], [["a", 2]]);
 });

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { load } from "./module.mjs";
 
-const { arrows, describe, effect, joined, takeBack } = await load("dashboard/words.ts");
+const { arrows, describe, effect, joined, levelOf, takeBack } = await load("dashboard/words.ts");
 const { fill, preferred, t } = await load("dashboard/text.ts");
 
 test("both languages have the same keys and placeholders on both pages", async () => {
@@ -54,4 +54,9 @@ test("paths that change together for one reason are one line", () => {
   assert.equal(describe(lines[0]), "2 paths changed: x");
   const [faster] = joined([moved(9_000, "5.1 ms faster"), moved(8_000, "7 ms faster")]);
   assert.equal(describe(faster), "2 paths changed: … ms faster");
+});
+
+test("a lost path is a fault, also among others", () => {
+  const moved = (after) => ({ t: "route_switched", at_ms: 0, reason: "x", from: "a", to: "b", after });
+  assert.deepEqual(joined([moved([]), moved(["b"]), moved([]), moved([])]).map(levelOf), ["bad", "ok", "bad"]);
 });

@@ -176,6 +176,8 @@ pub struct NodeStatus {
     pub warnings: Vec<String>,
     /// The load from its users. Null for a relay, and for an edge of early 0.1.0.
     pub load: Option<EdgeLoad>,
+    /// The process's share of the cores that it may use, in percent. Null for a node before 0.3.0.
+    pub cpu_percent: Option<u32>,
 }
 
 /// The load from an edge's users, by which new users are steered.

@@ -183,6 +183,7 @@ pub fn message(message: FromNode, max_links: usize) -> Parsed<NodeMessage> {
                     .map(|warning| printable(warning, MAX_TEXT))
                     .collect(),
                 load: status.load.map(edge_load),
+                cpu_percent: status.cpu_percent,
             };
             NodeMessage::Status(status, groups, moves, policies)
         }

@@ -30,6 +30,7 @@ pub(super) fn status(shared: &Shared) -> NodeStatus {
         certificate_late: certificate.late().as_secs(),
         warnings: shared.warnings(),
         load: shared.load.lock().clone(),
+        cpu_percent: *shared.cpu_percent.lock(),
     }
 }
 

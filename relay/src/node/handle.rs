@@ -254,6 +254,15 @@ impl Handle {
         *self.shared.load.lock() = Some(load);
     }
 
+    /// Sets the CPU use that the node reports to the controller. Each change costs a status message, so noise is ignored.
+    pub fn set_cpu_percent(&self, percent: u32) {
+        const NOISE: u32 = 2;
+        let mut reported = self.shared.cpu_percent.lock();
+        if reported.is_none_or(|before| before.abs_diff(percent) > NOISE) {
+            *reported = Some(percent);
+        }
+    }
+
     /// How long packets wait on their way to this node's connections: the median of their round trips above the
     /// shortest one. Acknowledgements wait in the same socket as media.
     pub fn packet_delay(&self) -> Duration {

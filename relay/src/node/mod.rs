@@ -124,6 +124,7 @@ impl Node {
             queries: OnceLock::new(),
             special_queries: Mutex::default(),
             load: Mutex::default(),
+            cpu_percent: Mutex::default(),
             is_overloaded: false.into(),
             name_in_use: watch::Sender::new(false),
             room_log: OnceLock::new(),

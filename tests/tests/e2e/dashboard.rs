@@ -95,6 +95,11 @@ async fn an_operator_signs_in_drains_a_relay_and_takes_it_back() {
     until(&mut page, "a wrong token is refused", refused).await;
     sign_in(&mut page, &token).await;
 
+    click(&mut page, "#tab-nodes").await;
+    let has_load = "/\\d %.*\\d Mbit/.test(document.querySelector('#panel-nodes tr:has([data-select=\"node/hk-relay-1\"])')?.textContent)";
+    until(&mut page, "a relay's CPU and bitrate", has_load).await;
+    let top = "document.querySelector('#panel-nodes table').getBoundingClientRect().top";
+    assert!(page.eval(top).await.as_f64().expect("pixels") < 200.0);
     click(&mut page, "#panel-nodes [data-select='node/hk-relay-1']").await;
     click(&mut page, "#details [data-do=drain]").await;
     let preview = "document.querySelectorAll('dialog[open] .preview li').length > 0";

@@ -19,7 +19,11 @@ export interface Node extends NodeInfo {
   state: "up" | "down" | "cordoned" | "draining" | "drained" | "revoked";
   /** Since when it is gone, Unix ms; null: it is here, or nobody saw it. */
   down_ms: number | null;
-  status: { subscriptions: number; tracks: number; relays: number; edges: number } | null;
+  status: {
+    subscriptions: number; tracks: number; relays: number; edges: number;
+    /** Nodes before 0.3.0 report their CPU only in `load`, which relays lack. */
+    cpu_percent?: number | null; load: { cpu_percent: number; bps: number } | null;
+  } | null;
   edges: number; rooms: number; members: number; viewers: number; publishers: number;
   groups: { group: string; role: string }[]; leads: number;
   table_sent: string | null; table_refused: [string, string] | null;
@@ -57,7 +61,7 @@ export interface NetSpending {
 export interface Spending { nets: NetSpending[]; spent: number; premium_net: string | null; premium_only: number | null }
 
 export type Event = { t: string; at_ms: number } & Record<string, unknown>;
-export interface AuditRecord { at_ms: number; actor: string; what: { t: string } & Record<string, unknown> }
+export interface AuditRecord { seq?: number; at_ms: number; actor: string; what: { t: string } & Record<string, unknown> }
 
 export interface PathChange { from: string; to: string; before: string[]; after: string[]; before_nets: HopNets; after_nets: HopNets }
 export interface StreamChange { room: string; tenant: string; stream: string; edge: string; before: string[]; after: string[] }
@@ -82,6 +86,27 @@ export interface LinkPoint { at_ms: number; rtt_ms: number | null; loss: number;
 export interface LinkMark { at_ms: number; kind: "down" | "up" | "reroute" | "change"; text: string }
 export interface LinkHistory { from_ms: number; to_ms: number; step_ms: number; points: LinkPoint[]; marks: LinkMark[]; missing: MissingRecords[] }
 
+export interface Quotas { rooms: number | null; publishers: number | null; viewers: number | null; mbps: number | null }
+export interface Tenant { tenant: string; quotas: Quotas; policy: { ways?: { residency?: string[] } } | null; usage?: Record<keyof Quotas, number> }
+export interface Class {
+  id: string; tenant: string; room: string; started_ms: number; ended_ms: number | null; end_reason: string | null;
+  participants: number; participant_minutes: number; attendance: string;
+}
+export interface Attendee { identity: string; name: string; first_joined_ms: number; last_left_ms: number | null; joins: number; duration_s: number }
+export interface Recording {
+  id: string; tenant: string; room: string; state: string; started_ms: number; ended_ms: number | null; expires_ms: number | null;
+  bytes: number; gaps: number; problems: string[];
+}
+interface Traffic { user_bytes: number | null; backbone_bytes: number; fec_bytes: number; cost: number }
+export interface ClassDetails { class: Class; recordings: Recording[]; usage: Traffic & { is_complete: boolean } | null }
+export interface UsageReport {
+  from_ms: number; to_ms: number; incomplete: MissingRecords[];
+  rows: (Traffic & { tenant: string; room: string | null; participant_minutes: number | null; recording_bytes: number | null })[];
+}
+
+/** Empty values are not sent. */
+type Query = Record<string, string | number | undefined>;
+
 const escape = encodeURIComponent;
 
 export class Api {
@@ -90,7 +115,11 @@ export class Api {
   /** Whether it is an API token, whose name the audit log records. */
   get isNamed(): boolean { return this.token.startsWith("lsa_"); }
 
-  private get<T>(path: string): Promise<T> { return request<T>(`api/v1${path}`, this.token); }
+  private get<T>(path: string, query: Query = {}): Promise<T> {
+    const given = Object.entries(query).filter(([, value]) => value !== undefined && value !== "");
+    const search = given.map(([name, value]) => `${name}=${escape(value!)}`).join("&");
+    return request<T>(`api/v1${path}${search && `?${search}`}`, this.token);
+  }
 
   nodes = () => this.get<Node[]>("/nodes");
   links = () => this.get<Link[]>("/links");
@@ -102,7 +131,14 @@ export class Api {
   groups = () => this.get<Group[]>("/groups");
   overrides = () => this.get<ListedOverride[]>("/overrides");
   spending = () => this.get<Spending>("/tariffs");
-  audit = () => this.get<AuditRecord[]>("/audit?limit=200");
+  audit = (query: Query) => this.get<AuditRecord[]>("/audit", query);
+  tenants = (query: Query) => this.get<Tenant[]>("/tenants", query);
+  tenant = (name: string) => this.get<Tenant>(`/tenants/${escape(name)}`);
+  classes = (query: Query) => this.get<{ classes: Class[]; next: string | null }>("/classes", query);
+  class = (id: string) => this.get<ClassDetails>(`/classes/${escape(id)}`);
+  attendance = (id: string) => this.get<{ participants: Attendee[] }>(`/classes/${escape(id)}/attendance`);
+  recordings = (query: Query) => this.get<{ recordings: Recording[]; next: string | null }>("/recordings", query);
+  usage = (query: Query) => this.get<UsageReport>("/usage", query);
 
   /** Asks for a change, or for its dry run. */
   post = <T>(path: string[], body: object) =>

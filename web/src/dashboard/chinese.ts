@@ -29,7 +29,7 @@ export const chinese: Record<Key, string> = {
   "problem.budget": "{0} 的预算已使用 {1}。{2}",
   "problem.more": "另有 {0} 项",
 
-  map: "地图", mapLabel: "{0} 个地区的地图。所有节点和链路也在下面的列表中。",
+  map: "地图", mapLabel: "{0} 个地区的地图。所有节点和链路也列在各自的标签页中。",
   "legend.ok": "正常", "legend.asked": "人工干预", "legend.warn": "性能下降", "legend.bad": "中断",
 
   nodes: "节点", links: "链路", rooms: "房间", changes: "人工干预", events: "事件", audit: "审计日志",
@@ -42,6 +42,19 @@ export const chinese: Record<Key, string> = {
   "link.unsteady": "高抖动", "link.slow": "高时延", "link.full": "满载", "link.costly": "已调整开销",
   "link.congested": "拥塞", "link.policed": "被限速", "link.overloaded": "过载", "link.tcp": "已回退到 TCP",
   transport: "传输协议", estimate: "估计容量", overloaded: "过载", avoided: "路径将绕开",
+  cpu: "CPU", toNodes: "发往节点", withUsers: "用户流量",
+
+  classes: "课程", recordings: "录制", tenants: "租户", usage: "用量", tenant: "租户", firstDay: "开始日期", lastDay: "结束日期",
+  groupBy: "分组", load: "查询", back: "返回", next: "下一页", page: "第 {0} 页", retry: "重试",
+  historyDown: "此列表暂时不可用，正在进行的课程不受影响。控制器报告：{0}",
+  olderController: "主控制器的版本较旧，不支持此列表。请升级所有控制器。",
+  started: "开始时间", endReason: "结束原因", participants: "参与者", participantMinutes: "参与分钟数", attendance: "考勤",
+  "class.live": "进行中", "class.complete": "已结束", "class.incomplete": "已结束，考勤不完整", "class.confined": "已结束，考勤受数据驻留限制",
+  identity: "身份标识", name: "姓名", firstJoined: "首次加入", lastLeft: "最后离开", joins: "加入次数",
+  "recording.recording": "录制中", "recording.finishing": "处理中", "recording.ready": "已完成", "recording.failed": "失败", "recording.deleting": "删除中",
+  size: "大小", expires: "过期时间", never: "永不", gaps: "缺口：{0}", mbps: "Mbit/s", unlimited: "不限", used: "{0} / {1}", residency: "数据驻留",
+  toUsers: "发往用户", backbone: "骨干网流量", cost: "费用", usagePeriod: "{0} 至 {1}（UTC）。", missingUsage: "{0} 的用量可能缺失：{1}",
+  partialUsage: "此课程的部分用量缺失。", noUsage: "此课程没有用量数据。",
 
   details: "详情", pick: "请在地图或列表中选择节点或链路。", close: "关闭",
   attachedTo: "接入中继", attachedEdges: "接入的边缘节点", connected: "连接", connections: "{0} 个中继，{1} 个边缘节点",

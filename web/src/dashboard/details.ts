@@ -2,9 +2,9 @@
 
 import { h, type Child } from "../shared/dom";
 import type { Link, Trace } from "./api";
-import { byNet, worstOf, type KnownNode, type Pair } from "./health";
-import { clock, ms, percent, t } from "./text";
-import { choose, figures, linkMark, linkName, nodeMark, overrideText, roundTrip, time, type View } from "./view";
+import { byNet, cpuShare, sentMbps, usersMbps, worstOf, type KnownNode, type Pair } from "./health";
+import { bitrate, clock, ms, percent, t } from "./text";
+import { choose, figures, linkMark, linkName, nodeMark, overrideText, roomName, roundTrip, time, type View } from "./view";
 import { arrows, withNet } from "./words";
 
 export interface Details { title: string; children: Child[] }
@@ -25,7 +25,7 @@ export function details(view: View): Details | null {
 
 const act = (action: string, label: string) => h("button", { type: "button", "data-do": action }, label);
 
-function ofNode(node: KnownNode, { pairs, now }: View): Child[] {
+function ofNode(node: KnownNode, { pairs, links, now }: View): Child[] {
   const { status, role, override: set } = node;
   const isThere = !["gone", "stopped", "revoked"].includes(node.state);
   const here = pairs.filter(({ a, b }) => a === node.id || b === node.id);
@@ -39,6 +39,8 @@ function ofNode(node: KnownNode, { pairs, now }: View): Child[] {
         ...(role === "edge" ? [
           [t("members"), node.members!], [t("viewers"), node.viewers!], [t("publishers"), node.publishers!], [t("rooms"), node.rooms!],
         ] : [[t("attachedEdges"), node.edges!], [t("groups"), t("led", node.groups!.length, node.leads!)]]) as [string, number | string][],
+        [t("cpu"), percent(cpuShare(node))], [t("toNodes"), bitrate(sentMbps(links).get(node.id) ?? null)],
+        [t("withUsers"), role === "edge" && bitrate(usersMbps(node))],
         [t("subscriptions"), status?.subscriptions ?? null], [t("tracks"), status?.tracks ?? null],
         [t("connected"), status && t("connections", status.relays, status.edges)],
       ] as [string, Child | number][] : []),
@@ -104,7 +106,7 @@ function ofRoom(tenant: string, name: string, view: View): Details | null {
       room.streams.length === 0 && h("p", { class: "dim" }, t("noStream")),
       // The lesson's page takes the token from this tab.
       watch && h("p", {}, h("a", { href: `lesson#room=${encodeURIComponent(name)}` }, t("watch"))),
-      h("div", { class: "actions" }, h("button", { type: "button", "data-why": tenant === "default" ? name : `${tenant}/${name}` }, t("diagnose"))),
+      h("div", { class: "actions" }, h("button", { type: "button", "data-why": roomName(tenant, name) }, t("diagnose"))),
       ...(view.trace?.streams ?? []).map(ofStream),
     ],
   };

@@ -4,8 +4,8 @@ import { byId, type Child, h, update } from "../shared/dom";
 import type { Api, Cause, Diagnosis, Lane, LaneSpan } from "./api";
 import { during, gridLines, missingRecords, timeAxis } from "./axis";
 import type { Level } from "./health";
-import { clock, hasText, type Key, minutes, t } from "./text";
-import { choose, mark, time } from "./view";
+import { clock, minutes, named, t } from "./text";
+import { choose, mark, table, time } from "./view";
 
 /** Most viewers listed; those with the longest interruptions come first. */
 const MAX_MEMBERS = 50;
@@ -73,8 +73,6 @@ export class DiagnosisPanel {
   }
 }
 
-/** A newer controller may know more causes and lanes. */
-const named = (key: string, fallback: string) => (hasText(key) ? t(key) : fallback);
 const causeMark = (cause: Cause, culprit: string | null) => mark(cause === "none" ? "ok" : cause === "unknown" || cause === "no_records" ? "warn" : "bad",
   named(`cause.${cause}`, cause) + (culprit ? `: ${culprit}` : ""));
 const seconds = (ms: number) => (ms < 120_000 ? t("seconds", Number((ms / 1_000).toFixed(1))) : t("minutes", Math.round(ms / 60_000)));
@@ -82,8 +80,6 @@ const seconds = (ms: number) => (ms < 120_000 ? t("seconds", Number((ms / 1_000)
 function report(diagnosis: Diagnosis): Child[] {
   const { cause, culprit, summary, missing, timeline, evidence, members, viewers, member } = diagnosis;
   const now = Date.now();
-  const table = (columns: Key[], rows: Child[][]) => h("table", { class: "compact" }, h("thead", {}, h("tr", {}, ...columns.map((key) => h("th", { scope: "col" }, t(key))))),
-    h("tbody", {}, ...rows.map((cells) => h("tr", {}, ...columns.map((key, i) => h("td", { "data-name": t(key) }, cells[i] ?? ""))))));
   const listed = members.slice(0, MAX_MEMBERS);
   return [
     h("h3", { role: "status" }, causeMark(cause, culprit), " ", h("small", {}, `${clock(diagnosis.from_ms, now)} – ${clock(diagnosis.to_ms, now)}`)),
@@ -94,12 +90,12 @@ function report(diagnosis: Diagnosis): Child[] {
       h("span", {}, h("i", { class: "span" }), t("level.none"))),
     h("p", { id: "why-about", class: "dim", role: "status" }),
     evidence.length > 0 && h("h3", {}, t("evidence")),
-    evidence.length > 0 && table(["when", "node", "what"], evidence.map((it) => [time(it.from_ms, now), choose(`node/${it.node}`, it.node), it.text])),
+    evidence.length > 0 && table(["when", "node", "what"], evidence.map((it) => [time(it.from_ms, now), choose(`node/${it.node}`, it.node), it.text]), "compact"),
     member === null && listed.length > 0 && h("h3", {}, `${t("viewers")} (${viewers})`),
     member === null && listed.length > 0 && table(["member", "edges", "transport", "watched", "interrupted", "cause"], listed.map((it) => [
       it.member ? h("button", { type: "button", class: "choose", "data-member": it.member }, it.member) : t("anonymous"),
       it.edges.join(", "), it.protocols.join(", "), seconds(it.watched_ms), seconds(it.interrupted_ms), causeMark(it.cause, it.culprit),
-    ])),
+    ]), "compact"),
     member === null && members.length > listed.length && h("p", { class: "dim" }, t("problem.more", viewers - listed.length)),
   ];
 }

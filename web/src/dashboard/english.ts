@@ -27,7 +27,7 @@ export const english = {
   "problem.budget": "{1} of the budget of {0} is spent. {2}",
   "problem.more": "and {0} more",
 
-  map: "Map", mapLabel: "Map of {0} regions. All nodes and links are also listed below.",
+  map: "Map", mapLabel: "Map of {0} regions. All nodes and links are also listed in their tabs.",
   "legend.ok": "healthy", "legend.asked": "operator override", "legend.warn": "degraded", "legend.bad": "down",
 
   nodes: "Nodes", links: "Links", rooms: "Rooms", changes: "Overrides", events: "Events", audit: "Audit log",
@@ -40,6 +40,19 @@ export const english = {
   "link.unsteady": "high jitter", "link.slow": "high latency", "link.full": "at capacity", "link.costly": "cost override",
   "link.congested": "congested", "link.policed": "policed", "link.overloaded": "overloaded", "link.tcp": "TCP fallback",
   transport: "Transport", estimate: "Estimated capacity", overloaded: "Overloaded", avoided: "paths avoid it",
+  cpu: "CPU", toNodes: "Sent to nodes", withUsers: "User traffic",
+
+  classes: "Classes", recordings: "Recordings", tenants: "Tenants", usage: "Usage", tenant: "Tenant", firstDay: "First day", lastDay: "Last day",
+  groupBy: "Group by", load: "Load", back: "Back", next: "Next", page: "Page {0}", retry: "Retry",
+  historyDown: "This list is unavailable at the moment. Running classes are not affected. The controller reports: {0}",
+  olderController: "The leader runs an older release that does not have this list. Upgrade all controllers.",
+  started: "Started", endReason: "End reason", participants: "Participants", participantMinutes: "Participant minutes", attendance: "Attendance",
+  "class.live": "in progress", "class.complete": "ended", "class.incomplete": "ended, attendance incomplete", "class.confined": "ended, attendance confined by residency",
+  identity: "Identity", name: "Name", firstJoined: "First joined", lastLeft: "Last left", joins: "Joins",
+  "recording.recording": "recording", "recording.finishing": "finishing", "recording.ready": "ready", "recording.failed": "failed", "recording.deleting": "deleting",
+  size: "Size", expires: "Expires", never: "never", gaps: "gaps: {0}", mbps: "Mbit/s", unlimited: "unlimited", used: "{0} of {1}", residency: "Residency",
+  toUsers: "Sent to users", backbone: "Backbone traffic", cost: "Cost", usagePeriod: "From {0} to {1} (UTC).", missingUsage: "Usage of {0} may be missing: {1}",
+  partialUsage: "Some of this class's usage is missing.", noUsage: "No usage is available for this class.",
 
   details: "Details", pick: "Select a node or link on the map or in a list.", close: "Close",
   attachedTo: "Attached to", attachedEdges: "Attached edges", connected: "Connections", connections: "relays: {0}, edges: {1}",

@@ -47,6 +47,28 @@ export function knownNodes(nodes: Node[]): KnownNode[] {
 export const refusesTable = ({ table_sent, table_refused }: Pick<KnownNode, "table_sent" | "table_refused">) => (
   !!table_refused && table_refused[0] === table_sent);
 
+/** What a lost node reported last is out of date. */
+const currentStatus = ({ status, state }: KnownNode) => (["down", "gone", "stopped", "revoked"].includes(state) ? null : status);
+
+export function cpuShare(node: KnownNode): number | null {
+  const status = currentStatus(node);
+  const percent = status?.cpu_percent ?? status?.load?.cpu_percent;
+  return percent === undefined ? null : percent / 100;
+}
+
+/** To and from an edge's users. */
+export function usersMbps(node: KnownNode): number | null {
+  const load = currentStatus(node)?.load;
+  return load ? load.bps / 1e6 : null;
+}
+
+/** What each node sends on its links. */
+export function sentMbps(links: Link[]): Map<string, number> {
+  const sums = new Map<string, number>();
+  for (const { from, up, neighbours, rate_mbps } of links) if (up && neighbours) sums.set(from, (sums.get(from) ?? 0) + rate_mbps);
+  return sums;
+}
+
 export function linkState(link: Link): LinkState {
   if (link.overrides.some(({ kind }) => kind === "cordon")) return "cordoned";
   if (!link.up) return "down";

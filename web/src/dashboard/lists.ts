@@ -1,45 +1,46 @@
-// The lists below the map: everything that the map shows, and what it does not.
+// The lists of what is live: everything that the map shows, and what it does not.
 
 import { h, type Child } from "../shared/dom";
-import { byNet, worstOf, type Level } from "./health";
+import { byNet, cpuShare, sentMbps, usersMbps, worstOf, type Level } from "./health";
 import { amount, budgetBar, budgetLevel, budgetState, total } from "./spending";
-import { clock, ms, percent, t, type Key } from "./text";
-import { choose, linkMark, linkName, mark, nodeMark, roundTrip, time, type View } from "./view";
+import { bitrate, clock, ms, percent, t, type Key } from "./text";
+import { choose, linkMark, linkName, mark, nodeMark, roomName, roundTrip, table, time, type View } from "./view";
 import { describe, effect, isRoutine, joined, levelOf, takeBack, withNet } from "./words";
 
 /** The most rows of a list; the filter finds the others. */
 const MAX_ROWS = 100;
 const ORDER: Level[] = ["bad", "warn", "asked", "ok"];
 
-export type ListName = "nodes" | "links" | "rooms" | "costs" | "changes" | "events" | "audit";
+export type ListName = "nodes" | "links" | "rooms" | "costs" | "changes" | "events";
 
 interface Row { text: string; cells: Child[] }
+
+export const isLive = (tab: string): tab is ListName => Object.hasOwn(LISTS, tab);
 
 export function list(name: ListName, view: View, filter: string, isAll: boolean): Child[] {
   const { columns, rows, note } = LISTS[name](view, isAll);
   const words = filter.toLowerCase().split(/\s+/).filter(Boolean);
   const found = words.length === 0 ? rows : rows.filter(({ text }) => words.every((word) => text.toLowerCase().includes(word)));
   if (found.length === 0) return [h("p", { class: "dim" }, note ?? t("none"))];
-  const head = h("thead", {}, h("tr", {}, ...columns.map((key) => h("th", { scope: "col" }, key ? t(key) : ""))));
-  const body = found.slice(0, MAX_ROWS).map(({ cells }) => h("tr", {}, ...cells.map((cell, i) => (
-    // Narrow screens show a row as a block, and each value with its column's name.
-    h("td", { "data-name": columns[i] ? t(columns[i]!) : "" }, cell)))));
   const more = found.length - MAX_ROWS;
-  return [h("table", {}, head, h("tbody", {}, ...body)), more > 0 && h("p", { class: "dim" }, t("more", more)), note !== undefined && h("p", {}, note)];
+  return [table(columns, found.slice(0, MAX_ROWS).map(({ cells }) => cells)), more > 0 && h("p", { class: "dim" }, t("more", more)), note !== undefined && h("p", {}, note)];
 }
 
 const LISTS: Record<ListName, (view: View, isAll: boolean) => { columns: (Key | "")[]; rows: Row[]; note?: string }> = {
-  nodes: ({ nodes }) => ({
-    columns: ["node", "state", "role", "region", "users", "subscriptions", "version"],
-    rows: sorted(nodes).map((node) => ({
-      text: `${node.id} ${node.region} ${node.city} ${t(node.role)} ${t(`state.${node.state}`)} ${node.version}`,
-      cells: [
-        choose(`node/${node.id}`, node.id), nodeMark(node), t(node.role), node.region,
-        node.role === "edge" && String((node.members ?? 0) + (node.viewers ?? 0) + (node.publishers ?? 0)),
-        node.status ? String(node.status.subscriptions) : null, node.version,
-      ],
-    })),
-  }),
+  nodes: ({ nodes, links }) => {
+    const sent = sentMbps(links);
+    return {
+      columns: ["node", "state", "role", "region", "users", "cpu", "toNodes", "withUsers", "version"],
+      rows: sorted(nodes).map((node) => ({
+        text: `${node.id} ${node.region} ${node.city} ${t(node.role)} ${t(`state.${node.state}`)} ${node.version}`,
+        cells: [
+          choose(`node/${node.id}`, node.id), nodeMark(node), t(node.role), node.region,
+          node.role === "edge" && String((node.members ?? 0) + (node.viewers ?? 0) + (node.publishers ?? 0)),
+          percent(cpuShare(node)), bitrate(sent.get(node.id) ?? null), node.role === "edge" && bitrate(usersMbps(node)), node.version,
+        ],
+      })),
+    };
+  },
   links: ({ pairs }) => ({
     columns: ["link", "state", "rtt", "loss", "jitter", "rate"],
     rows: sorted(pairs.flatMap(byNet)).map((pair) => {
@@ -48,14 +49,14 @@ const LISTS: Record<ListName, (view: View, isAll: boolean) => { columns: (Key | 
       const rate = Math.max(...pair.links.map(({ rate_mbps }) => rate_mbps));
       return {
         text: `${pair.a} ${pair.b} ${pair.net} ${state.textContent}`,
-        cells: [choose(`link/${pair.a}/${pair.b}`, withNet(linkName(pair.a, pair.b), pair.net)), state, roundTrip(link), percent(link.up ? link.loss : null), ms(link.up ? link.jitter_ms : null), `${rate.toFixed(1)} Mbit/s`],
+        cells: [choose(`link/${pair.a}/${pair.b}`, withNet(linkName(pair.a, pair.b), pair.net)), state, roundTrip(link), percent(link.up ? link.loss : null), ms(link.up ? link.jitter_ms : null), bitrate(rate)],
       };
     }),
   }),
   rooms: ({ rooms }) => ({
     columns: ["room", "streams", "members", "viewers", "edges"],
     rows: rooms.map(({ room, tenant, streams, edges }) => {
-      const name = tenant === "default" ? room : `${tenant}/${room}`;
+      const name = roomName(tenant, room);
       const sum = (of: "members" | "viewers") => String(edges.reduce((sum, edge) => sum + edge[of], 0));
       return {
         text: `${name} ${edges.map(({ edge }) => edge).join(" ")}`,
@@ -90,13 +91,6 @@ const LISTS: Record<ListName, (view: View, isAll: boolean) => { columns: (Key | 
     rows: joined(events.filter((event) => isAll || !isRoutine(event))).map((event) => {
       const text = describe(event);
       return { text, cells: [time(event.at_ms, now), mark(levelOf(event), text)] };
-    }),
-  }),
-  audit: ({ audit, now }) => ({
-    columns: ["when", "who", "what"],
-    rows: audit.map(({ at_ms, actor, what }) => {
-      const text = describe(what);
-      return { text: `${actor} ${text}`, cells: [time(at_ms, now), actor, text] };
     }),
   }),
 };

@@ -9,8 +9,10 @@ import { details } from "./details";
 import { DiagnosisPanel } from "./diagnosis";
 import { RequestDialog } from "./dialog";
 import { knownNodes, pairs } from "./health";
+import type { HistoryName } from "./history";
+import { HistoryPanel, isHistory } from "./history-panel";
 import { LinkChart } from "./link-chart";
-import { list, type ListName } from "./lists";
+import { isLive, list, type ListName } from "./lists";
 import { WorldMap } from "./map";
 import { problems } from "./problems";
 import { forLink, forNode, forOverrides, overridesOf, type Request } from "./requests";
@@ -38,12 +40,12 @@ function start(): void {
   let api: Api | null = null;
   /** Before the first answer nothing is known, and nothing is shown as well. */
   let lastAnswer: number | null = null;
-  let tab: ListName | "why" = "nodes";
+  let tab: ListName | HistoryName | "map" | "why" = "map";
   let timer = 0;
   let tracedAt = 0;
   let spendingAt = 0;
   const view: View = {
-    now: Date.now(), nodes: [], links: [], pairs: [], rooms: [], groups: [], overrides: [], events: [], audit: [], spending: null,
+    now: Date.now(), nodes: [], links: [], pairs: [], rooms: [], groups: [], overrides: [], events: [], spending: null,
     selection: null, trace: null,
   };
   const map = new WorldMap(el<SVGSVGElement>("map"), el("legend"), () => draw());
@@ -54,6 +56,7 @@ function start(): void {
   });
   const chart = new LinkChart(el("history"), draw);
   const diagnosis = new DiagnosisPanel(() => api);
+  const history = new HistoryPanel(() => api, (name) => tabs.show(`tab-${name}`));
   const language = el<HTMLSelectElement>("language");
 
   function draw(): void {
@@ -77,9 +80,8 @@ function start(): void {
     el("details-title").textContent = chosen?.title ?? t("details");
     update(el("details-body"), chosen?.children ?? [h("p", { class: "dim" }, t("pick"))]);
     el("all-label").hidden = tab !== "events";
-    el("filter-label").hidden = tab === "why";
     if (!document.hidden) chart.show(api, view.pairs.find(({ a, b }) => view.selection === `link/${a}/${b}`));
-    if (tab !== "why") update(el(`panel-${tab}`), list(tab, view, el<HTMLInputElement>("filter").value, el<HTMLInputElement>("all").checked));
+    if (isLive(tab)) update(el(`panel-${tab}`), list(tab, view, el<HTMLInputElement>("filter").value, el<HTMLInputElement>("all").checked));
   }
 
   function translate(): void {
@@ -88,6 +90,7 @@ function start(): void {
     for (const it of document.querySelectorAll<HTMLElement>("[data-text]")) it.textContent = t(it.dataset.text as Key);
     chart.draw();
     diagnosis.draw();
+    history.draw();
     draw();
   }
 
@@ -121,7 +124,6 @@ function start(): void {
     ]);
     const known = knownNodes(nodes);
     Object.assign(view, { nodes: known, links, pairs: pairs(links, known), overrides, rooms, groups });
-    if (tab === "audit") view.audit = await api.audit();
     if (Date.now() - spendingAt > SPENDING_MS) {
       spendingAt = Date.now();
       // It needs the store, which the rest of the page does not.
@@ -182,6 +184,19 @@ function start(): void {
   function showParts(isIn: boolean): void {
     el("sign-in").hidden = isIn;
     for (const id of ["to-lesson", "sign-out"]) el(id).hidden = !isIn;
+    showTab();
+  }
+
+  /** Beside a list the map is small, so that it displaces no rows. */
+  function showTab(): void {
+    el("lists").hidden = tab === "map";
+    el("filter-bar").hidden = !isLive(tab);
+    if (tab === "map") el("panel-map").append(el("map-section"), el("history"));
+    else {
+      el("details").before(el("map-section"));
+      el("details").after(el("history"));
+    }
+    history.show(isHistory(tab) ? tab : null);
     draw();
   }
 
@@ -238,8 +253,7 @@ function start(): void {
   });
   const tabs = new Tabs(document.querySelector("[role=tablist]")!, () => {
     tab = document.querySelector("[role=tab][aria-selected=true]")!.id.slice("tab-".length) as typeof tab;
-    draw();
-    if (tab === "audit") void refresh();
+    showTab();
   });
 
   language.value = localStorage.getItem(LANGUAGE) ?? preferred(navigator.languages);

@@ -1,9 +1,9 @@
 // What the page shows, and the small pieces that several parts of it draw.
 
 import { h, type Child } from "../shared/dom";
-import type { AuditRecord, Event, Group, Link, ListedOverride, Override, Room, Spending, Trace } from "./api";
+import type { Event, Group, Link, ListedOverride, Override, Room, Spending, Trace } from "./api";
 import { linkLevel, linkState, type KnownNode, type Level, type Pair } from "./health";
-import { clock, ms, t } from "./text";
+import { clock, ms, t, type Key } from "./text";
 import { effect } from "./words";
 
 /** What is chosen, as in `data-select`: `node/ID`, `link/A/B`, `regions/A/B`, `room/TENANT/ROOM`. */
@@ -18,7 +18,6 @@ export interface View {
   groups: Group[];
   overrides: ListedOverride[];
   events: Event[];
-  audit: AuditRecord[];
   /** Null until it is known, and with an older controller. */
   spending: Spending | null;
   selection: Selection | null;
@@ -42,6 +41,8 @@ export function linkMark(link: Link) {
   return mark(linkLevel(link), t(isCostly ? "link.costly" : `link.${state}`));
 }
 
+export const roomName = (tenant: string, room: string) => (tenant === "default" ? room : `${tenant}/${room}`);
+
 export const linkName = (a: string, b: string) => t("between", a, b);
 
 /** What was measured last says nothing of a link that is down. */
@@ -51,6 +52,14 @@ export const roundTrip = ({ up, rtt_ms }: Link) => ms(up ? rtt_ms : null);
 export function overrideText(set: Override, now: number): string {
   const until = set.until_ms === null ? t("forever") : t("until", clock(set.until_ms, now));
   return t("askedBy", effect(set), set.owner, until, set.reason);
+}
+
+export function table(columns: (Key | "")[], rows: Child[][], kind?: string): HTMLElement {
+  if (rows.length === 0) return h("p", { class: "dim" }, t("none"));
+  const names = columns.map((key) => key && t(key));
+  return h("table", { class: kind }, h("thead", {}, h("tr", {}, ...names.map((name) => h("th", { scope: "col" }, name)))),
+    // Narrow screens show a row as a block, and each value with its column's name.
+    h("tbody", {}, ...rows.map((cells) => h("tr", {}, ...cells.map((cell, i) => h("td", { "data-name": names[i] }, cell))))));
 }
 
 /** Terms and values; those without a value are left out. */

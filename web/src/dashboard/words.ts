@@ -46,7 +46,10 @@ const WARN = ["node_left", "table_refused", "room_move_failed", "groups_refused"
 const ROUTINE = ["tables_pushed", "stream_claimed", "stream_ended"];
 
 export const isRoutine = (event: { t: string }) => ROUTINE.includes(event.t);
-export function levelOf(event: { t: string }): Level {
+const losesPath = (event: Record<string, unknown>) => Array.isArray(event.after) && event.after.length === 0;
+
+export function levelOf(event: { t: string } & Record<string, unknown>): Level {
+  if (["route_switched", "routes_switched"].includes(event.t) && losesPath(event)) return "bad";
   return BAD.includes(event.t) ? "bad" : WARN.includes(event.t) ? "warn" : event.t.startsWith("override") ? "asked" : "ok";
 }
 
@@ -81,7 +84,7 @@ export function joined(events: Event[]): Event[] {
   for (const event of events) {
     const last = lines.at(-1);
     const isSame = event.t === "route_switched" && (last?.t === event.t || last?.t === "routes_switched")
-      && reasonOf(last) === reasonOf(event) && Math.abs(last.at_ms - event.at_ms) < TOGETHER_MS;
+      && losesPath(last) === losesPath(event) && reasonOf(last) === reasonOf(event) && Math.abs(last.at_ms - event.at_ms) < TOGETHER_MS;
     if (isSame) lines[lines.length - 1] = { ...last, t: "routes_switched", count: Number(last.count ?? 1) + 1, reason: last.reason === event.reason ? event.reason : reasonOf(event) };
     else lines.push(event);
   }

@@ -76,6 +76,7 @@ impl Monitor {
             apply(headroom);
             let is_overloaded = headroom != Headroom::Unlimited;
             node.set_overloaded(is_overloaded);
+            node.set_cpu_percent((cpu * 100.0).round() as u32);
             gauge!("longspan_cpu_ratio").set(cpu);
             gauge!("longspan_overloaded").set(u8::from(is_overloaded));
             tracing::debug!(cpu, ?delay, ?headroom, "CPU use");

@@ -1,6 +1,7 @@
 //! A platform's backend and its users: tenants, keys, quotas and room control.
 
 mod cdn;
+mod dashboard;
 mod events;
 mod history;
 mod keys;
