@@ -108,6 +108,7 @@ impl Services {
             self.cx.leader.run(),
             self.keys.follow(),
             self.keys.follow_key_sets(),
+            self.webhooks.convert_urls(),
             self.members.remove_ephemeral_edges(),
             loads::share(&self.cx),
             self.history.run(),

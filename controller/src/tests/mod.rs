@@ -18,6 +18,7 @@ mod takeover;
 #[expect(dead_code, reason = "the store's own tests use the rest")]
 pub mod test_etcd;
 mod tls;
+mod webhooks;
 
 use longspan_store::{Error, Store, etcd};
 use std::{net::Ipv4Addr, sync::Arc, time::Duration};

@@ -17,7 +17,7 @@ use serde_json::json;
 use super::{Running, enrolment::DAY};
 use crate::EnrolmentConfig;
 
-const SECRET: &str = "the-admin-token-of-all-controllers";
+pub(super) const SECRET: &str = "the-admin-token-of-all-controllers";
 
 async fn store(dir: &Path) -> Arc<dyn Store> {
     Arc::new(Embedded::open(&dir.join("store")).await.unwrap())

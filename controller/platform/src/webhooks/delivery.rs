@@ -122,8 +122,7 @@ impl Webhooks {
         event: &RoomEvent,
         wait: Duration,
     ) -> Result<(WebhookDelivery, Duration), Error> {
-        let secret = self.cx.cipher().await?.reveal(&webhook.secret)?;
-        let request = webhook.request(&secret, event).map_err(Error::Invalid)?;
+        let request = webhook.request(&self.cx.cipher().await?, event)?;
         let at_ms = unix_ms();
         let response = self.cx.settings.outbound.send(request, wait).await;
         let (now_ms, received) = (unix_ms(), response.as_ref().ok());

@@ -2,6 +2,7 @@
 
 mod delivery;
 mod dispatch;
+mod url;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -26,12 +27,13 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::dispatch::{Delivery, Source, dispatch};
+use self::url::StoredUrl;
 use crate::{
     Error,
     context::Context,
     secrets::{hashed, random},
     tenants::Tenants,
-    vault::Sealed,
+    vault::{Cipher, Sealed},
 };
 
 /// Webhooks per tenant. Each has a cursor in every room's journal.
@@ -39,7 +41,7 @@ const MAX_WEBHOOKS: usize = 8;
 const SECRET_PREFIX: &str = "whsec_";
 
 /// All webhooks of a tenant.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 struct Endpoints {
     webhooks: Vec<Webhook>,
 }
@@ -47,17 +49,23 @@ struct Endpoints {
 impl Resource for Endpoints {
     const KIND: &str = "webhook";
     const KEYS: &[&str] = &["platform/tenants/{}/webhooks"];
+    const VERSION: u32 = 2;
     type Id = Tenant;
+
+    fn version(&self) -> u32 {
+        1 + u32::from(self.webhooks.iter().any(|webhook| webhook.url.is_sealed()))
+    }
 
     fn tenant(&self, tenant: &Tenant) -> Option<Tenant> {
         Some(tenant.clone())
     }
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 struct Webhook {
     id: String,
-    url: String,
+    #[serde(flatten)]
+    url: StoredUrl,
     secret: Sealed,
     created_ms: u64,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -65,33 +73,43 @@ struct Webhook {
 }
 
 impl Webhook {
-    fn view(self, tenant: &Tenant, secret: Option<String>) -> api::Webhook {
+    /// One whose URL cannot be decrypted has an error instead, so that it can still be listed and removed.
+    fn view(&self, tenant: &Tenant, cipher: &Result<Cipher, Error>) -> api::Webhook {
+        let url = match (&self.url, cipher) {
+            (StoredUrl::Plain(url), _) => Ok(url.clone()),
+            (url, Ok(cipher)) => url.reveal(cipher).map_err(|why| why.to_string()),
+            (_, Err(why)) => Err(why.to_string()),
+        };
+        let disabled = self
+            .is_disabled
+            .then(|| "disabled after status 410 Gone; run longspan webhook enable".to_owned());
         api::Webhook {
-            id: self.id,
+            id: self.id.clone(),
             tenant: tenant.to_string(),
-            url: self.url,
+            error: url.clone().err().or(disabled),
+            url: url.unwrap_or_default(),
             created_ms: self.created_ms,
-            error: self
-                .is_disabled
-                .then(|| "disabled after status 410 Gone; run longspan webhook enable".to_owned()),
             disabled: self.is_disabled,
-            secret,
+            secret: None,
         }
     }
 
     /// The request that delivers an event.
-    fn request(&self, secret: &str, event: &api::RoomEvent) -> Result<Request<Bytes>, String> {
-        let body = serde_json::to_string(event).map_err(|why| why.to_string())?;
+    fn request(&self, cipher: &Cipher, event: &api::RoomEvent) -> Result<Request<Bytes>, Error> {
+        let (url, secret) = (self.url.reveal(cipher)?, cipher.reveal(&self.secret)?);
+        let body = serde_json::to_string(event).map_err(|why| Error::Invalid(why.to_string()))?;
         let timestamp = unix_ms() / 1_000;
-        let request = Request::post(&self.url)
+        let request = Request::post(url)
             .header(header::CONTENT_TYPE, "application/json")
             .header("webhook-id", &event.id)
             .header("webhook-timestamp", timestamp)
             .header(
                 "webhook-signature",
-                sign(secret, &event.id, timestamp, &body)?,
+                sign(&secret, &event.id, timestamp, &body).map_err(Error::Invalid)?,
             );
-        request.body(body.into()).map_err(|why| why.to_string())
+        request
+            .body(body.into())
+            .map_err(|why| Error::Invalid(why.to_string()))
     }
 }
 
@@ -127,10 +145,11 @@ impl Webhooks {
 
     /// The webhooks of one tenant, or of all.
     pub async fn list(&self, tenant: Option<&Tenant>) -> Result<Vec<api::Webhook>, Error> {
+        let cipher = self.cx.cipher().await;
         let (endpoints, mut all) = (self.endpoints.read().await?, Vec::new());
         for (tenant, own) in endpoints.of_tenant(tenant) {
             for webhook in &own.webhooks {
-                let (mut view, recent) = (webhook.clone().view(tenant, None), self.recent.lock());
+                let (mut view, recent) = (webhook.view(tenant, &cipher), self.recent.lock());
                 let last = recent
                     .get(&(tenant.clone(), view.id.clone()))
                     .and_then(Recent::back);
@@ -162,10 +181,11 @@ impl Webhooks {
         self.tenants.get(tenant).await?;
         let url = self.cx.settings.outbound.check(url).await?.to_string();
         let secret = format!("{SECRET_PREFIX}{}", STANDARD.encode(random::<32>()?));
+        let (cipher, is_sealed) = (self.cx.cipher().await?, self.seals_urls().await?);
         let webhook = Webhook {
             id: format!("wh-{}", hex(&random::<8>()?)),
-            url,
-            secret: self.cx.cipher().await?.seal(&secret)?,
+            url: StoredUrl::new(url, &cipher, is_sealed)?,
+            secret: cipher.seal(&secret)?,
             created_ms: unix_ms(),
             is_disabled: false,
         };
@@ -181,7 +201,10 @@ impl Webhooks {
             Ok(self.endpoints.put(tx, tenant, &own)?)
         });
         created.await?;
-        Ok(webhook.view(tenant, Some(secret)))
+        Ok(api::Webhook {
+            secret: Some(secret),
+            ..webhook.view(tenant, &Ok(cipher))
+        })
     }
 
     /// Removes a webhook of this tenant, or of any.
@@ -205,7 +228,7 @@ impl Webhooks {
         });
         removed.await?;
         self.recent.lock().remove(&(tenant.clone(), id.to_owned()));
-        Ok(webhook.view(&tenant, None))
+        Ok(webhook.view(&tenant, &self.cx.cipher().await))
     }
 
     /// Disables or enables a webhook of this tenant, or of any.
@@ -225,11 +248,12 @@ impl Webhooks {
                 let action = if is_disabled { "disabled" } else { "enabled" };
                 tx.audit(author, Endpoints::KIND, id, action);
             }
-            let view = webhook.clone().view(&tenant, None);
+            let changed = webhook.clone();
             self.endpoints.put(tx, &tenant, &own)?;
-            Ok(view)
+            Ok(changed)
         });
-        changed.await
+        let webhook = changed.await?;
+        Ok(webhook.view(&tenant, &self.cx.cipher().await))
     }
 
     /// A webhook of this tenant or of any, with its owner.
@@ -326,6 +350,8 @@ mod tests {
     fn the_first_format_of_the_record_is_read() {
         let stored = r#"{"v":1,"webhooks":[{"id":"wh-1","url":"https://a.example/","secret":"c2VhbGVk","created_ms":7}]}"#;
         let endpoints: Endpoints = longspan_store::decode(stored).unwrap();
-        assert_eq!(endpoints.webhooks[0].url, "https://a.example/");
+        let url = &endpoints.webhooks[0].url;
+        assert!(matches!(url, StoredUrl::Plain(url) if url == "https://a.example/"));
+        assert_eq!(longspan_store::encode(&endpoints), stored);
     }
 }
