@@ -5,14 +5,22 @@ use std::{
     time::{Duration, Instant},
 };
 
-use longspan_proto::ids::RoomName;
+use longspan_proto::{
+    control::{LimitUse, Tenancy},
+    ids::RoomName,
+    share::Tally,
+};
 
 /// The budgets are renewed this often.
 const PERIOD: Duration = Duration::from_secs(60);
 
 /// Bytes in a period. A check takes about 7 MB, so a user can make 4. The edge's budget is 133 Mbit/s.
+// limit: bytes of checks, and of probes, per user and minute | room | `too_many_checks`
 const PER_USER: u64 = 32_000_000;
+// limit: bytes of checks, and of probes, per room and minute | room | `too_many_checks`
 const PER_ROOM: u64 = 500_000_000;
+// limit: bytes of probes | node: share | `too_many_checks` for the rest of the minute
+// limit: bytes of checks | node: share | `too_many_checks` for the rest of the minute
 const PER_EDGE: u64 = 1_000_000_000;
 
 /// What any request counts as at least. This also bounds the table.
@@ -22,12 +30,12 @@ const MIN_COST: u64 = 100_000;
 #[derive(Debug, Default)]
 pub(crate) struct CheckBudget {
     renewed: Option<Instant>,
+    edge: Tally,
     used: HashMap<Scope, u64>,
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 enum Scope {
-    Edge,
     Room(RoomName),
     User(RoomName, String),
 }
@@ -37,32 +45,43 @@ impl CheckBudget {
     pub(crate) fn take(
         &mut self,
         now: Instant,
+        tenancy: &Tenancy,
         room: &RoomName,
         identity: &str,
         bytes: u64,
     ) -> bool {
-        if self.renewed.is_none_or(|renewed| now >= renewed + PERIOD) {
-            self.renewed = Some(now);
-            self.used.clear();
-        }
+        self.renew(now);
         let cost = bytes.max(MIN_COST);
-        let mut budgets = vec![
-            (Scope::Edge, PER_EDGE),
-            (Scope::Room(room.clone()), PER_ROOM),
-        ];
+        let mut budgets = vec![(Scope::Room(room.clone()), PER_ROOM)];
         if !identity.is_empty() {
             budgets.push((Scope::User(room.clone(), identity.to_owned()), PER_USER));
         }
         let used = |scope| self.used.get(scope).copied().unwrap_or(0);
-        let fits = budgets
-            .iter()
-            .all(|(scope, limit)| cost <= limit - used(scope));
+        let fits = cost <= PER_EDGE - self.edge.total() as u64
+            && self.edge.admits(PER_EDGE as usize, &room.tenant, tenancy)
+            && budgets
+                .iter()
+                .all(|(scope, limit)| cost <= limit - used(scope));
         if fits {
+            self.edge.add(&room.tenant, cost as usize);
             for (scope, _) in budgets {
                 *self.used.entry(scope).or_default() += cost;
             }
         }
         fits
+    }
+
+    /// The use of the edge's budget, under this name.
+    pub(crate) fn report(&mut self, now: Instant, name: &str) -> LimitUse {
+        self.renew(now);
+        self.edge.report(name, PER_EDGE as usize)
+    }
+
+    fn renew(&mut self, now: Instant) {
+        if self.renewed.is_none_or(|renewed| now >= renewed + PERIOD) {
+            *self = CheckBudget::default();
+            self.renewed = Some(now);
+        }
     }
 }
 
@@ -80,7 +99,7 @@ mod tests {
                 tenant: Tenant::default_tenant(),
                 room: room.parse().unwrap(),
             };
-            budget.take(now, &room, identity, bytes)
+            budget.take(now, &Tenancy::default(), &room, identity, bytes)
         };
         assert!(take(now, "math", "anna", PER_USER));
         assert!(!take(now, "math", "anna", 0));
@@ -89,5 +108,27 @@ mod tests {
         assert!(take(now, "art", "", PER_EDGE - PER_ROOM));
         assert!(!take(now + PERIOD / 2, "music", "carl", 0));
         assert!(take(now + PERIOD, "math", "anna", PER_USER));
+    }
+
+    // greedy: bytes of checks
+    // greedy: bytes of probes
+    #[test]
+    fn a_tenant_with_many_rooms_leaves_bytes_to_another() {
+        let (mut budget, now) = (CheckBudget::default(), Instant::now());
+        let tenancy = Tenancy {
+            tenants: vec!["greedy".into(), "modest".into()],
+            can_evict: false,
+        };
+        let mut check = |tenant: &str, room: u32| {
+            let room = RoomName {
+                tenant: tenant.parse().unwrap(),
+                room: room.to_string().parse().unwrap(),
+            };
+            budget.take(now, &tenancy, &room, "anna", PER_EDGE / 100)
+        };
+        assert_eq!((0..).take_while(|room| check("greedy", *room)).count(), 80);
+        assert!(check("modest", 0));
+        assert_eq!(budget.report(now, "").largest_tenant, "greedy");
+        assert_eq!(budget.report(now + PERIOD, "").used, 0);
     }
 }

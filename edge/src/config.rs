@@ -64,8 +64,11 @@ impl Default for Limits {
         Limits {
             streams: longspan_streams::Limits::default(),
             messages: longspan_messages::Limits::default(),
+            // limit: HTTP connections | node: share | `too_many_connections` beyond the share; closed without a response at the limit (`limits.http_connections`)
             http_connections: 20_000,
+            // limit: RTMP connections | node: share | `too_many_connections` beyond the share; closed without a response at the limit (`limits.rtmp_connections`)
             rtmp_connections: 5_000,
+            // limit: connecting WebRTC clients | node: share | `too_many_connecting` (`limits.webrtc_connecting`)
             webrtc_connecting: 1_000,
             turn: longspan_webrtc::turn::Limits::default(),
         }

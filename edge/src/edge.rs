@@ -21,7 +21,7 @@ use crate::{
     bind_error::BindError,
     config::{Config, Limits},
     http,
-    listener::Accepted,
+    listener::{Accepted, Limit},
     listeners::{Addresses, Listeners},
     shared::Shared,
 };
@@ -93,7 +93,7 @@ impl Edge {
         } = config;
         let webhook = Webhook::new(webhook)?;
         let auth = Auth::new(&auth)?;
-        let (listeners, mut addresses) = Listeners::bind(http, rtmp, tls.as_ref(), &limits)?;
+        let (listeners, mut addresses) = Listeners::bind(http, rtmp, tls.as_ref())?;
         let certificate = tls.map(|tls| tls.certificate);
         let host = certificate.as_ref().and_then(|own| own.host());
         let is_known = !node.http_url.is_empty() || host.is_some();
@@ -126,6 +126,7 @@ impl Edge {
         let recorder = Recorder::new(streams.clone(), messages.clone(), &recording);
         let shared = Arc::new(Shared {
             replays: Replays::new(streams.node.clone(), recorder),
+            swarms: crate::swarms::Swarms::new(streams.node.pools()),
             messages,
             streams,
             webrtc,
@@ -133,7 +134,6 @@ impl Edge {
             external_ice,
             check_budget: Default::default(),
             probe_budget: Default::default(),
-            swarms: crate::swarms::Swarms::new(),
             region,
             session_url: is_known.then(|| http_url.clone()),
             http_url,
@@ -181,12 +181,21 @@ impl Edge {
         let node = tokio::spawn(essential("node", node.run(node_stop.clone())));
         tasks.spawn(essential("streams", streams.clone().run()));
         let router = http::router(shared.clone());
+        let pools = streams.node.pools();
+        let http_limit = Limit {
+            connections: pools.add("HTTP connections", limits.http_connections),
+            rejected_as: "too_many_http_connections",
+        };
+        let rtmp_limit = Limit {
+            connections: pools.add("RTMP connections", limits.rtmp_connections),
+            rejected_as: "too_many_rtmp_connections",
+        };
         for listener in listeners.http {
             let (shared, router) = (shared.clone(), router.clone());
             let serve = move |accepted| http::serve(shared.clone(), accepted, router.clone());
             tasks.spawn(essential(
                 "listener",
-                listener.serve(streams.clone(), serve),
+                listener.serve(streams.clone(), http_limit.clone(), serve),
             ));
         }
         for listener in listeners.rtmp {
@@ -194,7 +203,7 @@ impl Edge {
             let serve = move |accepted| serve_rtmp(shared.clone(), accepted);
             tasks.spawn(essential(
                 "listener",
-                listener.serve(streams.clone(), serve),
+                listener.serve(streams.clone(), rtmp_limit.clone(), serve),
             ));
         }
         if let Some(webrtc) = webrtc {
@@ -204,6 +213,7 @@ impl Edge {
             () = messages.follow_admission() => {}
             () = streams.report_load(&shared.http_url, limits.messages.members) => {}
             () = shared.replays.run() => {}
+            () = shared.report_budgets() => {}
             () = report_expiry(certificate) => {}
             () = shutdown.cancelled() => {}
         }
@@ -226,8 +236,8 @@ impl Edge {
 
 async fn serve_rtmp(streams: Arc<Streams>, accepted: Accepted) {
     let peer = accepted.peer;
-    if let Some((socket, _permit)) = Box::pin(accepted.open()).await {
-        longspan_rtmp::serve(streams, socket, peer).await;
+    if let Some((socket, slot)) = Box::pin(accepted.open()).await {
+        longspan_rtmp::serve(streams, socket, peer, slot).await;
     }
 }
 

@@ -2,12 +2,16 @@
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
-use longspan_streams::{Streams, metrics::rejected};
+use longspan_proto::share::UNKNOWN;
+use longspan_streams::{
+    Streams,
+    metrics::rejected,
+    pools::{Pool, Slot},
+};
 use longspan_tls::Acceptor;
 use socket2::SockRef;
 use tokio::{
     net::{TcpListener, TcpSocket, TcpStream},
-    sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout,
 };
 use tokio_util::{either::Either, sync::CancellationToken};
@@ -27,24 +31,14 @@ const MAX_UNSENT: u32 = 16 * 1024;
 pub(crate) struct Listener {
     tcp: TcpListener,
     tls: Option<Acceptor>,
-    limit: Limit,
 }
 
 /// The most connections of all listeners of a protocol together.
 #[derive(Clone)]
 pub(crate) struct Limit {
-    connections: Arc<Semaphore>,
+    pub(crate) connections: Pool,
     /// The metric label of connections over the limit.
-    rejected_as: &'static str,
-}
-
-impl Limit {
-    pub(crate) fn new(connections: usize, rejected_as: &'static str) -> Limit {
-        Limit {
-            connections: Arc::new(Semaphore::new(connections)),
-            rejected_as,
-        }
-    }
+    pub(crate) rejected_as: &'static str,
 }
 
 /// An accepted connection; it counts towards the limit while the permit is held.
@@ -52,7 +46,7 @@ pub(crate) struct Accepted {
     tcp: TcpStream,
     tls: Option<Acceptor>,
     pub(crate) peer: SocketAddr,
-    pub(crate) permit: OwnedSemaphorePermit,
+    pub(crate) permit: Slot,
 }
 
 /// A connection whose TLS handshake, if it has one, is done.
@@ -69,12 +63,12 @@ impl Accepted {
     }
 
     /// The connection as it is.
-    pub(crate) fn into_tcp(self) -> (TcpStream, OwnedSemaphorePermit) {
+    pub(crate) fn into_tcp(self) -> (TcpStream, Slot) {
         (self.tcp, self.permit)
     }
 
     /// Makes the TLS handshake. `None`: it failed.
-    pub(crate) async fn open(self) -> Option<(Socket, OwnedSemaphorePermit)> {
+    pub(crate) async fn open(self) -> Option<(Socket, Slot)> {
         let socket = match &self.tls {
             None => Either::Left(self.tcp),
             Some(tls) => match tls.accept(self.tcp).await {
@@ -92,11 +86,7 @@ impl Accepted {
 
 impl Listener {
     /// `[::]` accepts IPv4 too, whatever `net.ipv6.bindv6only` says.
-    pub(crate) fn bind(
-        address: SocketAddr,
-        limit: Limit,
-        tls: Option<Acceptor>,
-    ) -> io::Result<Listener> {
+    pub(crate) fn bind(address: SocketAddr, tls: Option<Acceptor>) -> io::Result<Listener> {
         let socket = match address {
             SocketAddr::V4(_) => TcpSocket::new_v4()?,
             SocketAddr::V6(_) => TcpSocket::new_v6()?,
@@ -109,7 +99,6 @@ impl Listener {
         Ok(Listener {
             tcp: socket.listen(BACKLOG)?,
             tls,
-            limit,
         })
     }
 
@@ -118,18 +107,22 @@ impl Listener {
     }
 
     /// Serves each connection in a task, until the edge stops.
-    pub(crate) async fn serve<F>(self, streams: Arc<Streams>, serve: impl Fn(Accepted) -> F)
-    where
+    pub(crate) async fn serve<F>(
+        self,
+        streams: Arc<Streams>,
+        limit: Limit,
+        serve: impl Fn(Accepted) -> F,
+    ) where
         F: Future<Output = ()> + Send + 'static,
     {
-        while let Some(accepted) = self.accept(&streams.stop).await {
+        while let Some(accepted) = self.accept(&limit, &streams.stop).await {
             streams.tasks.spawn(serve(accepted));
         }
     }
 
     /// The next connection; `None` once `stop` is cancelled. One over the limit is closed without a response, which
     /// would cost what the limit protects.
-    async fn accept(&self, stop: &CancellationToken) -> Option<Accepted> {
+    async fn accept(&self, limit: &Limit, stop: &CancellationToken) -> Option<Accepted> {
         loop {
             let accepted = stop.run_until_cancelled(self.tcp.accept()).await?;
             let (tcp, peer) = match accepted {
@@ -140,8 +133,8 @@ impl Listener {
                     continue;
                 }
             };
-            let Ok(permit) = self.limit.connections.clone().try_acquire_owned() else {
-                rejected(self.limit.rejected_as);
+            let Some(permit) = limit.connections.take(UNKNOWN) else {
+                rejected(limit.rejected_as);
                 continue;
             };
             // Without it the connection still works.

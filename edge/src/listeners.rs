@@ -5,11 +5,7 @@ use std::{io, net::SocketAddr};
 use longspan_tls::{ACME_PROTOCOL, Acceptor};
 use longspan_webrtc::turn;
 
-use crate::{
-    bind_error::BindError,
-    config::{Limits, Tls},
-    listener::{Limit, Listener},
-};
+use crate::{bind_error::BindError, config::Tls, listener::Listener};
 
 /// The listeners of an edge.
 pub(crate) struct Listeners {
@@ -64,12 +60,9 @@ impl Listeners {
         http: SocketAddr,
         rtmp: SocketAddr,
         tls: Option<&Tls>,
-        limits: &Limits,
     ) -> Result<(Listeners, Addresses), BindError> {
-        let http_limit = Limit::new(limits.http_connections, "too_many_http_connections");
-        let rtmp_limit = Limit::new(limits.rtmp_connections, "too_many_rtmp_connections");
-        let http = listen(("http", "http.listen"), http, &http_limit, None)?;
-        let rtmp = listen(("rtmp", "rtmp.listen"), rtmp, &rtmp_limit, None)?;
+        let http = listen(("http", "http.listen"), http, None)?;
+        let rtmp = listen(("rtmp", "rtmp.listen"), rtmp, None)?;
         let mut addresses = Addresses {
             http: http.1,
             rtmp: rtmp.1,
@@ -88,14 +81,14 @@ impl Listeners {
             let protocols = ["h2", "http/1.1", ACME_PROTOCOL, turn::ALPN];
             let tls = Acceptor::new(tls.certificate.clone(), &protocols)?;
             let names = ("https", "http.tls_listen");
-            let (listener, bound) = listen(names, address, &http_limit, Some(tls))?;
+            let (listener, bound) = listen(names, address, Some(tls))?;
             listeners.http.push(listener);
             addresses.https = Some(bound);
         }
         if let Some(address) = tls.rtmp {
             let tls = Acceptor::new(tls.certificate.clone(), &[])?;
             let names = ("rtmps", "rtmp.tls_listen");
-            let (listener, bound) = listen(names, address, &rtmp_limit, Some(tls))?;
+            let (listener, bound) = listen(names, address, Some(tls))?;
             listeners.rtmp.push(listener);
             addresses.rtmps = Some(bound);
         }
@@ -106,7 +99,6 @@ impl Listeners {
 fn listen(
     (what, key): (&'static str, &'static str),
     address: SocketAddr,
-    limit: &Limit,
     tls: Option<Acceptor>,
 ) -> Result<(Listener, SocketAddr), BindError> {
     let failed = |source: io::Error| match source.kind() {
@@ -117,7 +109,7 @@ fn listen(
             source,
         },
     };
-    let listener = Listener::bind(address, limit.clone(), tls);
+    let listener = Listener::bind(address, tls);
     let listener = listener.map_err(failed)?;
     let bound = listener.address().map_err(failed)?;
     Ok((listener, bound))

@@ -1,6 +1,9 @@
 //! The state of the HTTP routes.
 
-use std::sync::Arc;
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use longspan_messages::Messages;
 use longspan_proto::ids::Region;
@@ -22,4 +25,17 @@ pub(crate) struct Shared {
     /// The same if the operator or a certificate names it, so that it is valid for all clients.
     pub(crate) session_url: Option<String>,
     pub(crate) rtmp_url: String,
+}
+
+impl Shared {
+    /// Keeps the use of the budgets in the node's status up to date. Never returns.
+    pub(crate) async fn report_budgets(&self) {
+        loop {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            let (pools, now) = (self.streams.node.pools(), Instant::now());
+            let checks = self.check_budget.lock().report(now, "bytes of checks");
+            let probes = self.probe_budget.lock().report(now, "bytes of probes");
+            pools.set_uses([checks, probes]);
+        }
+    }
 }

@@ -123,6 +123,13 @@ pub const SCHEDULING: Feature = Feature {
     concerns_relays: true,
 };
 
+/// A share of each limit for every tenant.
+pub const SHARES: Feature = Feature {
+    bit: 1 << 16,
+    name: "shares",
+    concerns_relays: true,
+};
+
 /// The features of this release.
 pub const SUPPORTED: &[Feature] = &[
     ROOM_CONTROL,
@@ -141,6 +148,7 @@ pub const SUPPORTED: &[Feature] = &[
     HISTORY,
     ERASURE,
     SCHEDULING,
+    SHARES,
 ];
 
 /// The bits that this release announces.

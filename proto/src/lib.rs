@@ -9,6 +9,7 @@
 //! * [`directory`]: versions of the directory, and the changes between them.
 //! * [`features`]: what nodes announce that they support.
 //! * [`hash`]: hashes that are the same in every version.
+//! * [`share`]: a tenant's share of a limit.
 //! * [`text`]: decoding of text files that people write.
 //! * [`time`]: clock values, which pure cores take as arguments.
 //! * [`control`]: the gRPC services between nodes and controllers, from `proto/*.proto`.
@@ -23,6 +24,7 @@ pub mod features;
 pub mod hash;
 pub mod ids;
 pub mod join_token;
+pub mod share;
 pub mod stream_key;
 pub mod text;
 pub mod time;

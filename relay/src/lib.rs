@@ -13,6 +13,7 @@
 //!
 //! * [`node`]: the running node, and the handle through which an edge publishes, subscribes and calls.
 //! * [`quic`]: connections between neighbours; [`probe`]: probes beside them; `calls`: streams along a path.
+//! * [`pools`]: the limits that tenants share.
 //! * [`control`]: the session with the controllers; `rooms`: the rooms watched over it.
 //! * `tickets`: lets edges into the rooms that a controller gave them; `confinement`: keeps a tenant's edge to its tenant.
 //! * `engine`: runs the forwarding core; `shared`: the state that the tasks of a node share.
@@ -31,6 +32,7 @@ pub mod neighbours;
 pub mod node;
 mod peer;
 mod peers;
+pub mod pools;
 pub mod probe;
 pub mod quic;
 pub mod repair;

@@ -81,6 +81,8 @@ pub(crate) struct Shared {
     pub load: Mutex<Option<control::EdgeLoad>>,
     /// The CPU use that is reported, once it is measured.
     pub cpu_percent: Mutex<Option<u32>>,
+    /// The limits that tenants share.
+    pub pools: crate::pools::Pools,
     /// The process is short of CPU and limits new work.
     pub is_overloaded: AtomicBool,
     /// Another node has this node's name: this one keeps away from others, which would take it for that one.

@@ -31,10 +31,12 @@ use super::{
 
 /// Most requests of a call without an answer. Further ones are not read, so that the edge waits. An edge keeps as many
 /// for a room.
+// limit: unanswered requests of an edge | room | The edge waits
 const MAX_UNANSWERED: usize = 4_096;
 
 /// Most bytes of messages without an answer, over all calls of a relay. Further ones are not read. Less than a leader
 /// accepts (8 MB), so that none is refused.
+// limit: bytes of unanswered messages at a relay | node: none | Edges wait, and the rooms take turns
 const MAX_PENDING_BYTES: usize = 4 << 20;
 
 /// How long a call waits for a leader, if there is none: most elections inside a region take no longer. Less than an edge

@@ -28,6 +28,7 @@ use super::{
 };
 
 /// Most requests of a call without an answer. Further ones are not read. A caller has half as many.
+// limit: unanswered parts of a room's move | room | The sender waits
 const MAX_UNANSWERED: usize = 64;
 
 /// A request whose command is not applied yet.

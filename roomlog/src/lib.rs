@@ -9,6 +9,7 @@
 //! * [`group`]: one member of a placement group, which replicates the log by Raft.
 //! * [`room_transfer`]: transfers rooms to other groups.
 //! * [`policy`]: applies operators' retention policies.
+//! * `shares`: keeps one tenant from taking a group's rooms and memory.
 //! * [`disk_retry`]: when to reopen the disk after an error.
 //!
 //! Drivers:
@@ -32,6 +33,7 @@ mod refusal;
 mod room;
 pub mod room_transfer;
 mod service;
+mod shares;
 pub mod state_machine;
 mod tracks;
 

@@ -44,20 +44,31 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Limits {
+            // limit: rooms per group | group: share | Messages in a further room get `too_many_rooms`
             rooms: 4_096,
+            // limit: sessions of a room | room | `room_full`
             sessions: 20_000,
+            // limit: keys of a room's state | room | `room_full`
             keys: 10_000,
+            // limit: keys last written by one member | room | `member_full`
             member_keys: 2_000,
+            // limit: bytes of state last written by one member | room | `member_full`
             member_bytes: 1 << 20,
+            // limit: bytes of a room's state | room | `room_full`
             state_bytes: 4 << 20,
+            // limit: retained messages | room | The oldest are removed
             history_messages: 1_024,
+            // limit: bytes of retained messages | room | The oldest are removed
             history_bytes: 2 << 20,
             history_age: Duration::from_secs(24 * 3_600),
+            // limit: remembered acknowledgements | connection | An older duplicate gets `n_went_back`
             acks: 256,
             session_idle: Duration::from_secs(600),
+            // limit: remembered expired sessions | room | The oldest are forgotten
             ended_sessions: 65_536,
             room_idle: Duration::from_secs(3_600),
             forgotten_rooms: 65_536,
+            // limit: bytes per group | group: share | The largest tenant's retained messages are removed. If its state alone fills its share, it gets `room_full`
             log_bytes: 256 << 20,
         }
     }

@@ -1,6 +1,9 @@
 //! Answers the leading controller's queries about journals and messages (`GroupQuery` in `journal.proto`).
 
-use std::sync::Arc;
+use std::{
+    collections::HashMap,
+    sync::{Arc, Weak},
+};
 
 use bytes::{Bytes, BytesMut};
 use longspan_clock::unix_ms;
@@ -9,7 +12,6 @@ use longspan_proto::{
         self, GroupQuery, GroupReply, Journal, JournalPage, answer::Reply, group_query::Request,
         query,
     },
-    hash::{FNV_OFFSET, fnv1a},
     ids::{NameError, RoomName, SessionId},
     wire::{envelope::Envelope, room::Answer, roster},
 };
@@ -26,23 +28,24 @@ use crate::{
     state_machine::{Command, RoomLocation, StateMachine},
 };
 
-/// Most concurrent queries. Further ones wait in the node's queue.
+/// Most concurrent queries. Further ones wait in the node's queue, but those of a tenant that has its share are refused.
+// limit: group queries | node: share | The API answers 503, and webhooks are delivered later
 const MAX_QUERIES: usize = 1_024;
 /// A page takes no further item beyond this size, half of what an answer may have.
 const PAGE_BYTES: usize = 512 << 10;
-/// Rooms share this many locks for publishing.
-const LOCKS: usize = 64;
 /// The application's session changes this often, in ms: sooner than an unused one expires.
 const SESSION_MS: u64 = 300_000;
 
 const NOT_LEADER: &str = "it is not the leader of the room's placement group";
+const BUSY: &str = "the tenant has its share of the relay's concurrent queries";
 const MOVED: &str = "the room is being moved";
 
 struct Queries {
     host: Arc<HostHandle>,
     /// Distinguishes this process's sessions.
     nonce: u64,
-    publishing: [Mutex<()>; LOCKS],
+    /// The locks of the rooms in which messages are being published.
+    publishing: parking_lot::Mutex<HashMap<RoomName, Weak<Mutex<()>>>>,
 }
 
 /// Answers queries until the node stops. Once per node.
@@ -50,9 +53,10 @@ pub(crate) async fn run(node: Handle, host: Arc<HostHandle>) {
     let queries = Arc::new(Queries {
         host,
         nonce: rand::random(),
-        publishing: std::array::from_fn(|_| Mutex::new(())),
+        publishing: Default::default(),
     });
     let (mut incoming, stopping, mut tasks) = (node.queries(), node.stopping(), JoinSet::new());
+    let slots = node.pools().add("group queries", MAX_QUERIES);
     loop {
         let query = tokio::select! {
             () = stopping.cancelled() => return,
@@ -60,9 +64,18 @@ pub(crate) async fn run(node: Handle, host: Arc<HostHandle>) {
             Some(query) = incoming.recv(), if tasks.len() < MAX_QUERIES => query,
         };
         let queries = queries.clone();
+        let slot = match &query.request {
+            // Its tenant says only where the list continues.
+            query::Request::Group(of) if matches!(of.request, Some(Request::Pending(_))) => {
+                slots.take(longspan_proto::share::UNKNOWN)
+            }
+            query::Request::Group(of) => slots.take(&of.tenant),
+            _ => None,
+        };
         tasks.spawn(async move {
-            let reply = match query.request {
-                query::Request::Group(request) => queries.answer(request).await,
+            let reply = match (query.request, &slot) {
+                (query::Request::Group(request), Some(_)) => queries.answer(request).await,
+                (query::Request::Group(_), None) => Err(BUSY.into()),
                 _ => Err("a relay does not serve this request".into()),
             };
             let reply = reply.map_or_else(Reply::Error, Reply::Group);
@@ -145,11 +158,19 @@ impl Queries {
         answer.map_err(|why| why.to_string())
     }
 
+    fn lock_of(&self, room: &RoomName) -> Arc<Mutex<()>> {
+        let mut locks = self.publishing.lock();
+        locks.retain(|_, lock| lock.strong_count() > 0);
+        let lock = locks.get(room).and_then(Weak::upgrade).unwrap_or_default();
+        locks.insert(room.clone(), Arc::downgrade(&lock));
+        lock
+    }
+
     /// Appends a message of the application. They share a session, so that they do not use up the room's sessions.
     async fn publish(&self, group: u64, mut message: Envelope) -> Result<GroupReply, String> {
         let room = message.room.clone();
-        let lock = fnv1a(FNV_OFFSET, room.to_string().bytes()) as usize % LOCKS;
-        let _one_at_a_time = self.publishing[lock].lock().await;
+        let lock = self.lock_of(&room);
+        let _one_at_a_time = lock.lock().await;
         let id = u128::from(self.nonce) << 64 | u128::from(unix_ms() / SESSION_MS);
         let session = SessionId(id.to_be_bytes());
         let held = Command::QueryHeld { room, session };

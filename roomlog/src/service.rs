@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use longspan_proto::wire::call::{Status, Verb};
 use longspan_relay::node::Handle;
-use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
 use super::{calls::RoomCalls, host::handle::HostHandle};
 
 /// Most concurrent calls: one for each edge and room, and short ones for states. Further ones are answered `busy`.
+// limit: room calls | node: share | The edge is answered `busy`, and tries again
 const MAX_CALLS: usize = 16_384;
 
 /// Serves calls until the node stops. Once per node. `host`: `None` if the relay stores no groups.
@@ -20,7 +20,7 @@ pub(crate) async fn run(node: Handle, host: Option<Arc<HostHandle>>) {
     let mut state = node.serve(Verb::State);
     let mut transfer = node.serve(Verb::Move);
     let directory = node.directory();
-    let permits = Arc::new(Semaphore::new(MAX_CALLS));
+    let permits = node.pools().add("room calls", MAX_CALLS);
     let tasks = TaskTracker::new();
     loop {
         let call = tokio::select! {
@@ -29,11 +29,11 @@ pub(crate) async fn run(node: Handle, host: Option<Arc<HostHandle>>) {
             Some(call) = state.recv() => call,
             Some(call) = transfer.recv() => call,
         };
-        let permit = permits.clone().try_acquire_owned();
+        let permit = permits.take(&call.open().room.tenant);
         let (calls, stopping) = (calls.clone(), stopping.clone());
         let directory = directory.clone();
         tasks.spawn(async move {
-            let Ok(_permit) = permit else {
+            let Some(_permit) = permit else {
                 let why = format!("the limit of {MAX_CALLS} concurrent calls is reached");
                 return call.refuse(Status::Busy, &why).await;
             };

@@ -28,8 +28,6 @@ use super::{
 
 /// The packet loss at which streams leave a link. As in the dashboard.
 const LOSS_CRITICAL: f64 = 0.1;
-/// The share of a limit from which it is reported. As in the alert rules.
-const NEAR_LIMIT: f64 = 0.8;
 /// With the summary, this many fit in a terminal of 24 lines.
 const MAX_PROBLEMS: usize = 15;
 
@@ -296,18 +294,27 @@ impl Status {
     }
 
     fn check_limits(&mut self, limits: Vec<LimitUsage>) {
-        for usage in limits.iter().filter(|usage| usage.ratio() >= NEAR_LIMIT) {
+        for usage in limits
+            .iter()
+            .filter(|usage| usage.ratio() >= LimitUsage::NEAR)
+        {
             let (severity, state) = match usage.used < usage.limit {
                 true => (Severity::Warning, "near"),
                 false => (Severity::Critical, "at"),
             };
-            let object = usage
-                .tenant
-                .as_ref()
-                .map_or("backbone".into(), |name| format!("tenant {name}"));
+            let object = match (&usage.tenant, &usage.node) {
+                (Some(tenant), _) => format!("tenant {tenant}"),
+                (None, Some(node)) => node.clone(),
+                (None, None) => "backbone".into(),
+            };
+            let largest = usage.largest_tenant.as_ref();
+            let largest = largest.map(|tenant| format!("; tenant {tenant} holds the most"));
             let message = format!(
-                "{state} its limit: {} of {} {}",
-                usage.used, usage.limit, usage.name
+                "{state} its limit: {} of {} {}{}",
+                usage.used,
+                usage.limit,
+                usage.name,
+                largest.unwrap_or_default()
             );
             self.report(severity, &object, message);
         }

@@ -7,6 +7,7 @@ use crate::graph::{Country, Node};
 pub use crate::traffic::{Media, Mode, Traffic};
 
 /// Most policy classes of a backbone at one time. Each has its own paths in every route table.
+// limit: policy classes | backbone: classes | A new combination of mode and countries is refused
 pub const MAX_CLASSES: usize = 64;
 
 /// A policy class. Rooms of one class have the same paths.

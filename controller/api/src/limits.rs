@@ -1,5 +1,6 @@
-//! How much of the controller's limits is used.
+//! How much of the backbone's limits is used.
 
+use longspan_proto::control::LimitUse;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -14,9 +15,18 @@ pub struct LimitUsage {
     pub used: usize,
     /// The number from which further ones are refused.
     pub limit: usize,
+    /// The node, for a limit of a node or of a placement group that it leads.
+    #[serde(default)]
+    pub node: Option<String>,
+    /// The tenant that holds the most of a shared limit, if that is known.
+    #[serde(default)]
+    pub largest_tenant: Option<String>,
 }
 
 impl LimitUsage {
+    /// From this [ratio](LimitUsage::ratio) on, operators are warned.
+    pub const NEAR: f64 = 0.8;
+
     /// The use of a limit of this tenant, or of the backbone.
     pub fn new(name: &str, tenant: Option<&str>, used: usize, limit: usize) -> LimitUsage {
         let (name, tenant) = (name.to_owned(), tenant.map(str::to_owned));
@@ -25,6 +35,17 @@ impl LimitUsage {
             tenant,
             used,
             limit,
+            node: None,
+            largest_tenant: None,
+        }
+    }
+
+    /// The use of a shared limit of this node, or of the backbone.
+    pub fn shared(usage: LimitUse, node: Option<&str>) -> LimitUsage {
+        LimitUsage {
+            node: node.map(str::to_owned),
+            largest_tenant: Some(usage.largest_tenant).filter(|name| !name.is_empty()),
+            ..LimitUsage::new(&usage.name, None, usage.used as usize, usage.limit as usize)
         }
     }
 

@@ -178,6 +178,9 @@ pub struct NodeStatus {
     pub load: Option<EdgeLoad>,
     /// The process's share of the cores that it may use, in percent. Null for a node before 0.3.0.
     pub cpu_percent: Option<u32>,
+    /// The use of its shared limits, which `GET /limits` shows.
+    #[serde(skip)]
+    pub limits: Vec<crate::LimitUsage>,
 }
 
 /// The load from an edge's users, by which new users are steered.

@@ -19,9 +19,9 @@ pub struct Limits {
     pub session_queue: usize,
     /// Sessions at once. Another node is answered RESOURCE_EXHAUSTED.
     pub sessions: usize,
-    /// Rooms one node may watch. Another is answered RESOURCE_EXHAUSTED, ending the session.
+    /// Rooms one node may watch. It is not sent further ones.
     pub rooms_per_node: usize,
-    /// Rooms in memory. Another is answered RESOURCE_EXHAUSTED; idle ones are deleted after an hour.
+    /// Rooms in memory. Nodes are not sent further ones; idle ones are deleted after an hour.
     pub rooms: usize,
     /// Streams in one room. Another claim is answered RESOURCE_EXHAUSTED.
     pub streams_per_room: usize,
@@ -66,21 +66,35 @@ impl Default for Limits {
             capacities: Capacities::default(),
             lease_ttl: Duration::from_secs(15),
             election_ttl: Duration::from_secs(3),
+            // limit: messages to a node | connection | The node is disconnected, and reconnects
             session_queue: 1_024,
+            // limit: nodes | backbone: operator | A further node is refused
             sessions: 4_096,
+            // limit: rooms per node | node: share | The node is not sent the room, whose users cannot join there
             rooms_per_node: 16_384,
+            // limit: open rooms | backbone: share | A further room cannot be used. A room is open until an hour after its last use
             rooms: 262_144,
+            // limit: streams per room | room | A further publisher is refused
             streams_per_room: 256,
+            // limit: links in a report | connection | The node's session is closed
             links_per_report: 4_096,
+            // limit: events for a reader of `/events` | connection | The oldest are skipped, and their number is sent
             events: 1_024,
+            // limit: route switches kept | backbone: operator | The oldest are dropped
             switches: 256,
+            // limit: claims waiting for the store | backbone: none | The edge tries again
             commits: 4_096,
+            // limit: placement groups | backbone: operator | Rooms of a region without groups get no message log
             groups: 4_096,
             member_grace: Duration::from_secs(10),
+            // limit: overrides | backbone: operator | A further one is refused
             overrides: 4_096,
+            // limit: room policies | tenant | A further one is refused
             policies: 50_000,
+            // limit: traces of rooms at once | backbone: none | The paths of the route tables are shown instead
             traces: 64,
             recompute_every: Duration::from_millis(250),
+            // limit: nodes times relays routed in the main loop | backbone: operator | Routes are computed on another thread
             inline_pairs: 10_000,
             store_timeout: Duration::from_secs(3),
             store_history: Duration::from_secs(300),

@@ -41,6 +41,7 @@ impl Services {
         let mut all = self.cx.leader.limits().await?;
         all.extend(self.database.limits().await?);
         all.extend(self.cx.backbone.inspect(State::view_limits).await?);
+        all.extend(self.board.limits());
         all.sort_by(|a, b| b.ratio().total_cmp(&a.ratio()));
         Ok(all)
     }
@@ -49,7 +50,7 @@ impl Services {
     pub(crate) async fn report_limits(&self) {
         describe_gauge!(
             "longspan_limit_usage_ratio",
-            "The used share of a limit of the controller; for a limit per tenant, that of the fullest tenant."
+            "The used share of a limit; for a limit per tenant, node or placement group, that of the fullest."
         );
         let mut gauges = Gauges::default();
         loop {

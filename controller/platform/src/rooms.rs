@@ -23,6 +23,7 @@ pub const CLOSED_FOR: Duration = Duration::from_secs(3_600);
 pub const STOPPED_FOR: Duration = Duration::from_secs(60);
 
 /// Restricted identities. Those of a room are part of each update that its edges get.
+// limit: restricted identities per room | room | A further one is refused
 const MAX_RESTRICTIONS_PER_ROOM: usize = 5_000;
 
 /// How often the use of created rooms is recorded.

@@ -48,7 +48,7 @@ pub struct Services {
     pub metering: Metering,
     pub history: History,
     pub database: Database,
-    board: Board,
+    pub(crate) board: Board,
 }
 
 impl Services {

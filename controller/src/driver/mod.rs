@@ -48,6 +48,7 @@ use longspan_core::{
 use longspan_store::{Error, LeaseId, Revision, Store};
 
 /// Messages waiting for the loop; further senders wait.
+// limit: requests waiting for the controller's loop | backbone: none | Further ones wait
 const QUEUE: usize = 4_096;
 /// How often the same reason is logged while no election can be held.
 const WARN_EVERY: Duration = Duration::from_secs(10);

@@ -13,6 +13,7 @@ use longspan_core::state::{
 use longspan_store::{Compare, Error, Store, Transaction, Txn, Write, era};
 
 /// Audit records of observations that wait for the store. At the limit the oldest is lost, and that is logged.
+// limit: observations waiting for the audit log | backbone: operator | The oldest is lost, which is logged
 const AUDIT_QUEUE: usize = 256;
 
 impl Term<'_> {

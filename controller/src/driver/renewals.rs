@@ -14,6 +14,7 @@ use longspan_store::{Error, LeaseId, Store};
 /// Renewals that the loop has not processed. At the limit the loop hangs, so the election is not renewed any
 /// more and another controller leads. At one per second this is several times what taking over 262,144 rooms
 /// takes.
+// limit: results of election renewals | node: operator | Renewing waits
 const MAX_UNPROCESSED: usize = 30;
 
 /// When a renewal was requested, and its result.

@@ -38,6 +38,7 @@ use longspan_core::state::{
 use longspan_store::{Error, LeaseId, Revision, Store, Watch};
 
 /// Calls on the store at once; further ones wait. etcd commits some hundreds together.
+// limit: calls to the store at once | backbone: none | Further ones wait
 const MAX_CALLS: usize = 128;
 /// Inputs that wait for a computation of routes: some seconds of 4,096 nodes. Then no more messages are read.
 const MAX_POSTPONED: usize = 32_768;

@@ -30,6 +30,8 @@ const MAX_ADDRESSES: usize = 16;
 const MAX_NETS: usize = 16;
 /// Further warnings of a node are dropped.
 const MAX_WARNINGS: usize = 16;
+/// Further limits in a node's status are dropped.
+const MAX_LIMITS: usize = 64;
 /// Relays an edge may be attached to.
 const MAX_ATTACHED: usize = 8;
 /// The longest publisher identity, in bytes (a token's subject).
@@ -184,6 +186,7 @@ pub fn message(message: FromNode, max_links: usize) -> Parsed<NodeMessage> {
                     .collect(),
                 load: status.load.map(edge_load),
                 cpu_percent: status.cpu_percent,
+                limits: Vec::from_iter(status.limits.into_iter().take(MAX_LIMITS).map(limit_use)),
             };
             NodeMessage::Status(status, groups, moves, policies)
         }
@@ -193,6 +196,12 @@ pub fn message(message: FromNode, max_links: usize) -> Parsed<NodeMessage> {
             NodeMessage::Traced(traced.id, tracks)
         }
     })
+}
+
+fn limit_use(mut usage: control::LimitUse) -> longspan_api::LimitUsage {
+    usage.name = printable(&usage.name, MAX_TEXT);
+    usage.largest_tenant = printable(&usage.largest_tenant, MAX_TEXT);
+    longspan_api::LimitUsage::shared(usage, None)
 }
 
 fn edge_load(load: control::EdgeLoad) -> EdgeLoad {

@@ -13,6 +13,7 @@ use tokio::sync::Semaphore;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 /// Connections at once; further ones are closed.
+// limit: HTTPS connections to a controller | node: none | A further one is closed
 const CONNECTIONS: usize = 2_048;
 /// How long a connection may wait for the headers of its next request.
 const IDLE: Duration = Duration::from_secs(30);

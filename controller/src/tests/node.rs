@@ -216,6 +216,7 @@ impl Node {
             }
             ToNodeMessage::Moves(_)
             | ToNodeMessage::Policies(_)
+            | ToNodeMessage::Tenancy(_)
             | ToNodeMessage::Ticket(_)
             | ToNodeMessage::Keyring(_)
             | ToNodeMessage::Query(_)

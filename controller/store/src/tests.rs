@@ -252,6 +252,7 @@ fn a_key_has_one_id() {
     }
 }
 
+// greedy: resources
 #[tokio::test]
 async fn a_tenant_gets_its_guaranteed_share_when_others_have_used_up_the_total() {
     let (world, _data) = World::embedded().await;

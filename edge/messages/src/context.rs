@@ -1,13 +1,8 @@
 //! What the hubs and the connections of an edge share.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use longspan_relay::pools::{Pool, Slot};
 use longspan_streams::{Streams, clock::Clock};
 use tokio::sync::watch;
 
@@ -19,35 +14,37 @@ pub(crate) struct Context {
     pub(crate) clock: Clock,
     /// Set while members are to leave this edge.
     pub(crate) goaway: watch::Sender<Option<GoAway>>,
-    members: AtomicUsize,
+    members: Pool,
 }
 
 /// One of the [`Limits::members`] that may be connected, until dropped.
-pub(crate) struct MemberSlot(pub(crate) Arc<Context>);
+pub(crate) struct MemberSlot {
+    pub(crate) context: Arc<Context>,
+    _counted: Slot,
+}
 
 impl Context {
     pub(crate) fn new(streams: Arc<Streams>, limits: Limits) -> Context {
         Context {
+            members: streams.node.pools().add("members", limits.members),
             streams,
             limits,
             clock: Clock::default(),
             goaway: watch::Sender::new(None),
-            members: AtomicUsize::new(0),
         }
     }
 
     /// The members connected to this edge.
     pub(crate) fn members(&self) -> usize {
-        self.members.load(Ordering::Relaxed)
+        self.members.used()
     }
 
     /// `None` at the limit.
-    pub(crate) fn slot(self: &Arc<Self>) -> Option<MemberSlot> {
-        let add = |members| (members < self.limits.members).then_some(members + 1);
-        self.members
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
-            .ok()?;
-        Some(MemberSlot(self.clone()))
+    pub(crate) fn slot(self: &Arc<Self>, tenant: &str) -> Option<MemberSlot> {
+        Some(MemberSlot {
+            _counted: self.members.take(tenant)?,
+            context: self.clone(),
+        })
     }
 
     /// How long a room is followed after its last member left: nobody reconnects to an edge that admits nobody.
@@ -56,11 +53,5 @@ impl Context {
             true => self.limits.linger,
             false => Duration::ZERO,
         }
-    }
-}
-
-impl Drop for MemberSlot {
-    fn drop(&mut self) {
-        self.0.members.fetch_sub(1, Ordering::Relaxed);
     }
 }

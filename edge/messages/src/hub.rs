@@ -43,6 +43,7 @@ use crate::{
 const TICK: Duration = Duration::from_millis(250);
 
 /// Responses queued for a member. A member may have fewer requests in flight.
+// limit: responses to a member | connection | Not reached: a member has fewer unanswered messages
 const RESPONSE_QUEUE: usize = 256;
 
 /// Members written to before the hub yields to its other work: about a millisecond.
@@ -92,7 +93,7 @@ impl Drop for Membership {
         let mut state = self.hub.lock();
         state.leave(self.key);
         if let Some(name) = &self.reported_name {
-            let now = self.slot.0.clock.now();
+            let now = self.slot.context.clock.now();
             state.presence.leave(now, name);
             self.hub.has_requests.notify_one();
         }

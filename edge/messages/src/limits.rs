@@ -35,11 +35,14 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Limits {
         Limits {
+            // limit: members | node: share | `too_many_members` (`limits.members`)
             members: 20_000,
             member: member::Limits::default(),
             view: view::Limits::default(),
             outbox: outbox::Limits::default(),
+            // limit: messages per second of a room at an edge | room | `room_rate_limited` (`limits.room_rate`)
             room_rate: 1_000,
+            // limit: burst of a room's messages at an edge | room | `room_rate_limited` (`limits.room_burst`)
             room_burst: 2_000,
             presence: true,
             goaway: Duration::from_secs(5),

@@ -139,7 +139,7 @@ impl Messages {
         context.streams.admission.admit(WEBSOCKET)?;
         let limit = context.limits.members;
         let slot = context
-            .slot()
+            .slot(&access.room.tenant)
             .ok_or(JoinRefused::TooManyMembers { limit })?;
         let room = context.streams.rooms.get(&access.room)?;
         let membership = self.join(

@@ -33,7 +33,9 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Limits {
         Limits {
+            // limit: messages waiting for a room's leader | room | `busy`
             requests: 4_096,
+            // limit: bytes waiting for a room's leader | room | `busy`
             bytes: 4 << 20,
             timeout: Duration::from_secs(6),
             stall: Duration::from_secs(2),

@@ -37,8 +37,11 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Limits {
         Limits {
+            // limit: messages that an edge keeps | room | A member that lags further gets a gap
             messages: 1_024,
+            // limit: bytes of messages that an edge keeps | room | A member that lags further gets a gap
             bytes: 8 << 20,
+            // limit: ephemeral messages that an edge keeps | room | The oldest are dropped
             ephemeral: 128,
         }
     }

@@ -43,6 +43,7 @@ const LOSS_REPORTED: Duration = Duration::from_secs(10);
 /// An edge takes no new recording with less room in its spool, in bytes: about three seconds of a stream.
 const MIN_FREE: u64 = 1 << 20;
 /// Recordings that are verified at once.
+// limit: recordings verified at once | node: none | Further ones wait
 const PRUNING: usize = 2;
 /// Abandoned spools are looked for once in this many intervals.
 const SWEEP: u32 = 3_600;

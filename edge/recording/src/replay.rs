@@ -42,10 +42,12 @@ const IDLE: Duration = Duration::from_secs(300);
 /// Downloads whose headers are kept. That of eight hours has 20 MB.
 const MAX_DOWNLOADS: usize = 16;
 /// Those that are made at once.
+// limit: MP4 downloads prepared at once | node: none | Further ones wait
 const HEADERS: usize = 4;
 /// Pages of messages that are kept. One of a recording in progress is made of up to a few hundred objects.
 const MAX_PAGES: usize = 64;
 /// Concurrent lookups of unknown links, which anybody can send.
+// limit: lookups of unknown replay links at once | node: none | Further ones wait
 const LOOKUPS: usize = 16;
 /// For how many seconds caches may keep a file that may change, or that is final.
 const CHANGING_S: u64 = 1;

@@ -6,7 +6,7 @@ use axum::{
     extract::{ConnectInfo, FromRequestParts},
     http::{HeaderMap, header, request::Parts},
 };
-use longspan_streams::{Credential, Protocol};
+use longspan_streams::{Credential, Protocol, pools::Slot};
 
 use crate::shared::Shared;
 
@@ -15,6 +15,7 @@ pub(crate) struct Caller {
     headers: HeaderMap,
     query: Option<String>,
     address: IpAddr,
+    connection: Option<Arc<Slot>>,
 }
 
 impl FromRequestParts<Arc<Shared>> for Caller {
@@ -32,6 +33,7 @@ impl FromRequestParts<Arc<Shared>> for Caller {
             headers: parts.headers.clone(),
             query: parts.uri.query().map(str::to_owned),
             address: proxies.client(peer, forwarded.map(|value| value.as_bytes())),
+            connection: parts.extensions.get().cloned(),
         })
     }
 }
@@ -84,6 +86,7 @@ impl Caller {
             secret: self.token(),
             address: self.address,
             protocol,
+            connection: self.connection.as_deref(),
         }
     }
 
@@ -99,6 +102,7 @@ impl Caller {
             headers: HeaderMap::new(),
             query: Some(directives.collect::<Vec<_>>().join("&")),
             address: self.address,
+            connection: self.connection.clone(),
         }
     }
 
@@ -128,6 +132,7 @@ mod tests {
             headers,
             query: query.map(str::to_owned),
             address: [127, 0, 0, 1].into(),
+            connection: None,
         };
         caller.token().map(str::to_owned)
     }

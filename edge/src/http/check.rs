@@ -230,7 +230,8 @@ async fn admit(
     let permit = streams.authorize(caller.credential(CHECK), action).await?;
     streams.admit_unless_saturated(&permit)?;
     let (user, mut budget) = (&permit.access, shared.check_budget.lock());
-    if !budget.take(Instant::now(), &user.room, &user.identity, bytes) {
+    let tenancy = shared.streams.node.pools().tenancy();
+    if !budget.take(Instant::now(), &tenancy, &user.room, &user.identity, bytes) {
         let why = "too many checks; try again in a minute".to_owned();
         return Err(ApiError::new(
             StatusCode::TOO_MANY_REQUESTS,

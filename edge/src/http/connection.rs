@@ -28,7 +28,7 @@ use hyper_util::{
     service::TowerToHyperService,
 };
 use longspan_messages::shared_socket::{OwnedSocket, SharedSocket};
-use longspan_streams::rare;
+use longspan_streams::{pools::Slot, rare};
 use longspan_webrtc::is_webrtc;
 use tokio::{
     io::AsyncBufReadExt,
@@ -57,14 +57,14 @@ pub(crate) async fn serve(shared: Arc<Shared>, accepted: Accepted, router: Route
         let (tcp, _permit) = accepted.into_tcp();
         return Box::pin(webrtc.serve_tcp(tcp)).await;
     }
-    let Some((socket, _permit)) = Box::pin(accepted.open()).await else {
+    let Some((socket, slot)) = Box::pin(accepted.open()).await else {
         return;
     };
-    let stall = shared.streams.limits.stall;
+    let (stall, slot) = (shared.streams.limits.stall, Arc::new(slot));
     match socket {
         Either::Left(tcp) => {
             let owned = OwnedSocket::new(tcp);
-            let service = service(router, peer, Some(owned.shared().clone()));
+            let service = service(router, peer, slot, Some(owned.shared().clone()));
             let io = TokioIo::new(WriteTimeout::new(owned, stall));
             let connection = http1(&shared).serve_connection(io, service).with_upgrades();
             let end = http1::UpgradeableConnection::graceful_shutdown;
@@ -84,7 +84,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, accepted: Accepted, router: Route
                     Ok(Err(_)) | Err(_) => return,
                 }
             }
-            let service = service(router, peer, None);
+            let service = service(router, peer, slot, None);
             let io = WriteTimeout::new(tls, stall);
             let activity = io.activity();
             let io = TokioIo::new(io);
@@ -112,10 +112,11 @@ async fn idle(activity: &AtomicBool, interval: Duration) {
     }
 }
 
-/// The router, which gets to know where the connection comes from, and the socket if others may write to it.
+/// The router, which gets to know where the connection comes from, its slot, and the socket if others may write to it.
 fn service(
     router: Router,
     peer: SocketAddr,
+    slot: Arc<Slot>,
     socket: Option<Arc<SharedSocket>>,
 ) -> impl Service<Request<Incoming>, Response = Response, Error = Infallible, Future: Send + 'static>
 {
@@ -123,6 +124,7 @@ fn service(
     service_fn(move |mut request: Request<Incoming>| {
         let extensions = request.extensions_mut();
         extensions.insert(ConnectInfo(peer.ip()));
+        extensions.insert(slot.clone());
         if let Some(socket) = &socket {
             extensions.insert(socket.clone());
         }

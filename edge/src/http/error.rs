@@ -158,6 +158,7 @@ impl From<Denied> for ApiError {
             Denied::RoomFull { .. } | Denied::Quota { .. } => StatusCode::TOO_MANY_REQUESTS,
             Denied::Unanswered
             | Denied::Overloaded
+            | Denied::TooManyConnections { .. }
             | Denied::KeysUnavailable
             | Denied::KeyUnchecked(_) => StatusCode::SERVICE_UNAVAILABLE,
         };

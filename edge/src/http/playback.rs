@@ -61,7 +61,14 @@ pub(super) async fn probe(
     let permit = streams.authorize_report(credential, room, stream).await?;
     if size > 0 {
         let (user, mut budget) = (&permit.access, shared.probe_budget.lock());
-        if !budget.take(Instant::now(), &user.room, &user.identity, size as u64) {
+        let tenancy = shared.streams.node.pools().tenancy();
+        if !budget.take(
+            Instant::now(),
+            &tenancy,
+            &user.room,
+            &user.identity,
+            size as u64,
+        ) {
             let why = "too many bandwidth probes; try again in a minute".to_owned();
             return Err(ApiError::new(
                 StatusCode::TOO_MANY_REQUESTS,

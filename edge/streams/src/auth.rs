@@ -217,6 +217,12 @@ pub enum Denied {
     /// The edge is short of CPU.
     #[error("this edge is overloaded (overload.cpu_percent); try another one, or again later")]
     Overloaded,
+    /// The tenant has its share of the edge's connections.
+    #[error("the tenant has its share of this edge's {limit} connections; try another edge")]
+    TooManyConnections {
+        /// The limit of the edge.
+        limit: usize,
+    },
 }
 
 impl Access {
@@ -263,6 +269,7 @@ impl Denied {
             Denied::KeyInvalid(_) => "stream_key_invalid",
             Denied::KeyUnchecked(_) | Denied::KeysUnavailable => "unavailable",
             Denied::Overloaded => "overloaded",
+            Denied::TooManyConnections { .. } => "too_many_connections",
             Denied::Refused(_) => "webhook_denied",
             Denied::Unanswered => "webhook_unanswered",
         }

@@ -7,7 +7,7 @@ use longspan_proto::{
     ids::{NodeId, Room, Stream},
     stream_key::{Error as KeyError, StreamKey},
 };
-
+use longspan_relay::pools::Slot;
 use tokio::time::{Instant, timeout};
 
 use crate::{
@@ -34,6 +34,8 @@ pub struct Credential<'a> {
     pub address: IpAddr,
     /// The client's protocol.
     pub protocol: Protocol,
+    /// The client's TCP connection, which counts for its tenant once that is known.
+    pub connection: Option<&'a Slot>,
 }
 
 /// What a client requests.
@@ -145,6 +147,12 @@ impl Streams {
         if let Some(own) = self.auth.tenant().filter(|it| *it != access.room.tenant) {
             let why = format!("this edge serves only the tenant {own}");
             return Err(Denied::Forbidden(why));
+        }
+        if let Some(connection) = credential.connection
+            && !connection.assign(&access.room.tenant)
+        {
+            let limit = connection.pool().limit();
+            return Err(Denied::TooManyConnections { limit });
         }
         let mut permit = Permit::new(access, credential.protocol, verb, stream);
         permit.key = key;

@@ -32,6 +32,7 @@ use crate::{
 };
 
 /// The most requests of a stream that wait for something new. A player has two.
+// limit: blocking HLS requests per stream | room | A further one is refused
 const MAX_WAITING: usize = 10_000;
 
 /// The least time for which a request may wait for something new. hls.js gives up after three requests that fail or

@@ -50,6 +50,7 @@ pub mod webhook;
 pub use authorize::{Action, Credential};
 pub use control::Rights;
 pub use limits::Limits;
+pub use longspan_relay::pools;
 pub use permit::{Permit, RightsWatch};
 pub use protocol::Protocol;
 pub use rare::rare;

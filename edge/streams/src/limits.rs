@@ -46,11 +46,16 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Limits {
         Limits {
+            // limit: viewers | node: share | Redirected to another edge, or `too_many_viewers` (`limits.viewers`)
             viewers: 10_000,
+            // limit: watched streams | node: share | `too_many_streams` (`limits.streams`)
             streams: 1_000,
+            // limit: rooms per edge | node: share | `too_many_rooms` (`limits.rooms`)
             rooms: 2_000,
+            // limit: publishers | node: share | `too_many_publishers` (`limits.publishers`)
             publishers: 500,
             // About half of the machine: Opus to AAC takes 3 to 4 % of a core.
+            // limit: transcoded streams | node: share | Viewers that need the other audio codec are refused (`limits.transcodes`)
             transcodes: 16 * available_parallelism().map_or(1, NonZero::get),
             ring: ring::Limits::default(),
             // In a lecture a late frame is better than none, until the next group is of more use.

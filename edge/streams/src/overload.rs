@@ -12,8 +12,7 @@ use crate::{auth::Denied, permit::Permit, streams::Streams};
 impl Streams {
     /// Takes the result of a measurement of the CPU. Viewers that it disconnects are redirected when they reconnect.
     pub fn set_headroom(&self, headroom: Headroom) {
-        let viewers =
-            || self.limits.viewers - self.viewers.available_permits() + self.quality.hls_sessions();
+        let viewers = || self.viewers.used() + self.quality.hls_sessions();
         let mut gate = self.gate.lock();
         let excess = gate.set(self.clock.now(), headroom, viewers);
         let newest = std::iter::from_fn(|| gate.take_newest());

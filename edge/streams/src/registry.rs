@@ -12,6 +12,7 @@ use std::{
 };
 
 use longspan_proto::ids::{RoomName, Stream};
+use longspan_relay::pools::{Pool, Slot};
 use metrics::gauge;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -64,7 +65,7 @@ pub struct Watched {
 type Key = (RoomName, Stream);
 
 pub(crate) struct Registry {
-    limit: usize,
+    slots: Pool,
     streams: Mutex<HashMap<Key, Vec<Arc<Entry>>>>,
 }
 
@@ -76,13 +77,15 @@ pub(crate) struct Entry {
     users: AtomicUsize,
     last_used: Mutex<Instant>,
     removed: CancellationToken,
+    /// The feeds of a stream share one, until they leave the registry.
+    slot: Mutex<Option<Arc<Slot>>>,
 }
 
 impl Registry {
-    /// For at most `limit` streams.
-    pub(crate) fn new(limit: usize) -> Registry {
+    /// Each stream takes one of `slots`.
+    pub(crate) fn new(slots: Pool) -> Registry {
         Registry {
-            limit,
+            slots,
             streams: Mutex::default(),
         }
     }
@@ -105,11 +108,13 @@ impl Registry {
         if let Some(running) = known.filter(|feed| !feed.has_ended()) {
             return Ok((running, None));
         }
-        if feeds.map_or(streams.len() >= self.limit, |feeds| {
-            feeds.len() >= MAX_FEEDS
-        }) {
-            return Err(WatchError::TooManyStreams { limit: self.limit });
-        }
+        let slot = match feeds {
+            Some(feeds) if feeds.len() >= MAX_FEEDS => None,
+            Some(feeds) => feeds.iter().find_map(|feed| feed.slot.lock().clone()),
+            None => self.slots.take(&selection.room.tenant).map(Arc::new),
+        };
+        let limit = self.slots.limit();
+        let slot = slot.ok_or(WatchError::TooManyStreams { limit })?;
         let (feed, reader) = create()?;
         let feed = Arc::new(feed);
         let entry = Arc::new(Entry {
@@ -120,6 +125,7 @@ impl Registry {
             users: AtomicUsize::new(0),
             last_used: Mutex::new(Instant::now()),
             removed: CancellationToken::new(),
+            slot: Mutex::new(Some(slot)),
         });
         let feeds = streams.entry(key(selection)).or_default();
         feeds.retain(|ended| !(ended.feed.is::<F>() && ended.selection == *selection));
@@ -158,6 +164,7 @@ impl Registry {
             }
         }
         gauge!("longspan_live_streams").set(streams.len() as f64);
+        entry.slot.lock().take();
         entry.removed.cancel();
         true
     }

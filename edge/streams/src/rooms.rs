@@ -21,7 +21,10 @@ use longspan_proto::{
     control::RoomState,
     ids::{Generation, NodeId, RoomName, Stream},
 };
-use longspan_relay::node::{Handle, RoomWatch};
+use longspan_relay::{
+    node::{Handle, RoomWatch},
+    pools::{Pool, Slot},
+};
 use longspan_telemetry::{INTERVAL, Row};
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -50,7 +53,7 @@ pub struct TooMany {
 /// All rooms of this edge.
 pub struct Rooms {
     node: Handle,
-    limit: usize,
+    slots: Pool,
     linger: Duration,
     open: Mutex<HashMap<RoomName, Entry>>,
     /// By tenant. Locked before anything else.
@@ -69,6 +72,7 @@ struct Entry {
     /// Its bytes at the last sweep.
     swept: (Instant, u64),
     unreported: Unreported,
+    _slot: Slot,
 }
 
 /// One room, while it is in use and a little longer.
@@ -135,8 +139,8 @@ pub struct Origin {
 impl Rooms {
     pub(crate) fn new(node: Handle, limit: usize, linger: Duration) -> Rooms {
         Rooms {
+            slots: node.pools().add("rooms per edge", limit),
             node,
-            limit,
             linger,
             open: Mutex::default(),
             tenants_elsewhere: Mutex::default(),
@@ -153,9 +157,8 @@ impl Rooms {
             entry.idle = None;
             return Ok(entry.room.clone());
         }
-        if open.len() >= self.limit {
-            return Err(TooMany { limit: self.limit });
-        }
+        let limit = self.slots.limit();
+        let slot = self.slots.take(&name.tenant).ok_or(TooMany { limit })?;
         let room = Arc::new(Room {
             name: name.clone(),
             node: self.node.clone(),
@@ -174,6 +177,7 @@ impl Rooms {
             idle: None,
             swept: (now(), 0),
             unreported: Unreported::default(),
+            _slot: slot,
         };
         open.insert(name.clone(), entry);
         Ok(room)

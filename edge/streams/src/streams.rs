@@ -10,9 +10,10 @@ use longspan_proto::control::{Keyring, answer::Reply, query::Request};
 use longspan_relay::{
     forward::Gate,
     node::{Handle, Verb},
+    pools::Pool,
 };
 use tokio::{
-    sync::{Mutex, Semaphore, watch},
+    sync::{Mutex, watch},
     time::{Instant, sleep, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -85,8 +86,7 @@ pub struct Streams {
     pub(crate) publications: Arc<Publications>,
     pub(crate) registry: Registry,
     pub(crate) catalogs: CatalogCache,
-    /// One permit for each viewer.
-    pub(crate) viewers: Arc<Semaphore>,
+    pub(crate) viewers: Pool,
     /// Knows recent viewers by what ends their permits.
     pub(crate) gate: parking_lot::Mutex<Gate<Weak<CancellationToken>>>,
 }
@@ -120,10 +120,10 @@ impl Streams {
             stop: CancellationToken::new(),
             direct: OnceLock::new(),
             clock: Clock::default(),
-            publications: Arc::new(Publications::new(limits.publishers, limits.transcodes)),
-            registry: Registry::new(limits.streams),
+            publications: Arc::new(Publications::new(node.pools(), &limits)),
+            registry: Registry::new(node.pools().add("watched streams", limits.streams)),
             catalogs: CatalogCache::default(),
-            viewers: Arc::new(Semaphore::new(limits.viewers)),
+            viewers: node.pools().add("viewers", limits.viewers),
             gate: Default::default(),
             node,
         }
@@ -183,9 +183,8 @@ impl Streams {
         if !self.admission.hands_over() {
             return;
         }
-        let is_watched = self.viewers.available_permits() < self.limits.viewers;
-        let all = u32::try_from(self.limits.viewers).unwrap_or(u32::MAX);
-        let viewers_gone = async { drop(self.viewers.acquire_many(all).await) };
+        let (is_watched, mut viewers) = (self.viewers.used() > 0, self.viewers.changes());
+        let viewers_gone = async { drop(viewers.wait_for(|tally| tally.total() == 0).await) };
         self.movable.close();
         let _ = timeout(limit, async {
             tokio::join!(viewers_gone, self.movable.wait())

@@ -5,7 +5,7 @@ use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 use futures_util::FutureExt;
 use longspan_media::Catalog;
 use longspan_proto::ids::{RoomName, Stream, Track};
-use tokio::sync::OwnedSemaphorePermit;
+use longspan_relay::pools::Slot;
 
 use crate::{
     auth::Verb,
@@ -23,7 +23,7 @@ pub struct Seat {
     /// Counts its bytes.
     pub session: Session,
     _in_room: CountGuard,
-    _slot: OwnedSemaphorePermit,
+    _slot: Slot,
 }
 
 impl Permit {
@@ -109,8 +109,8 @@ impl Streams {
     pub fn admit_viewer(&self, permit: &Permit) -> Result<Seat, WatchError> {
         self.admission.admit(permit.protocol)?;
         let limit = self.limits.viewers;
-        let slot = self.viewers.clone().try_acquire_owned();
-        let slot = slot.map_err(|_| WatchError::TooManyViewers { limit })?;
+        let slot = self.viewers.take(&permit.access.room.tenant);
+        let slot = slot.ok_or(WatchError::TooManyViewers { limit })?;
         self.admit_within_headroom(permit)?;
         let room = self.rooms.get(&permit.access.room)?;
         Ok(Seat {

@@ -19,6 +19,7 @@ use self::answers::Answers;
 use crate::auth::Denied;
 
 /// Requests at once; further ones wait, and their time counts.
+// limit: requests at once to the authorization webhook | node: none | Further ones wait, within their timeout
 const REQUESTS: usize = 256;
 /// What is read of an answer, in bytes.
 const MAX_ANSWER: usize = 4 * 1024;

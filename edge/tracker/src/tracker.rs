@@ -33,9 +33,10 @@ pub const MAX_INTRODUCTIONS: usize = 64;
 /// The most messages of a client per interval: an answer for each introduction, and its announcements.
 const MAX_MESSAGES: u32 = 2 * MAX_INTRODUCTIONS as u32;
 
-/// The most connections of an edge, of a swarm, and of one identity in a swarm. Further viewers use HTTP.
-const MAX_PEERS: usize = 20_000;
+/// The most connections of a swarm, and of one identity in a swarm. Further viewers use HTTP.
+// limit: peers of a swarm | room | Further viewers use HTTP
 const MAX_SWARM: usize = 1_000;
+// limit: peers of one identity in a swarm | room | Further viewers use HTTP
 const MAX_PER_IDENTITY: usize = 4;
 
 /// Who may meet. The edge determines it; nothing that a client sends can widen it.
@@ -59,7 +60,8 @@ pub struct ConnectionId(u64);
 pub struct Full {
     /// The limit.
     pub limit: usize,
-    scope: &'static str,
+    /// What it applies to.
+    pub scope: &'static str,
 }
 
 /// See the [crate](crate).
@@ -97,7 +99,6 @@ impl Tracker {
         let members = || self.members(&swarm);
         let own = members().filter(|(_, it)| !identity.is_empty() && it.identity == identity);
         for (count, limit, scope) in [
-            (self.peers.len(), MAX_PEERS, "edge"),
             (members().count(), MAX_SWARM, "swarm"),
             (own.count(), MAX_PER_IDENTITY, "identity"),
         ] {

@@ -17,6 +17,7 @@ use crate::{
 };
 
 /// The most streams of a session. The classroom page shows 12 and publishes 2.
+// limit: streams of a WebRTC session | connection | `invalid_streams`
 const MAX_STREAMS: usize = 32;
 
 /// Who makes a request.
@@ -83,7 +84,7 @@ impl Server {
                 "a new session needs a stream".to_owned(),
             )));
         };
-        let (opened, connection, _) = self.open(offer, Direction::Both).await?;
+        let (opened, connection, _) = self.open(&user.room.tenant, offer, Direction::Both).await?;
         let bundle = self.bundle(&opened.name);
         let bundle = bundle.ok_or(OpenError::Streams("the session has ended".to_owned()))?;
         let mut bundle = bundle.lock().await;
@@ -154,6 +155,7 @@ impl Server {
             Role::Publish(_) => (WHIP, Action::Publish(Some((room, stream)))),
         };
         let credential = Credential {
+            connection: None,
             secret: client.token,
             address: client.address,
             protocol,

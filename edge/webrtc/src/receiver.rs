@@ -17,6 +17,7 @@ use super::{
 };
 
 /// How many frames may wait for their publication. Beyond it they are lost, as on a network.
+// limit: frames of a WebRTC publisher | connection | Further ones are dropped
 pub(super) const MAX_WAITING: usize = 256;
 
 /// A frame, and where to publish it.

@@ -11,14 +11,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use longspan_streams::{Streams, auth::Denied, metrics, publish::Refused, subscribe::WatchError};
+use longspan_streams::{
+    Streams, auth::Denied, metrics, pools::Pool, publish::Refused, subscribe::WatchError,
+};
 use longspan_task::essential;
 use parking_lot::Mutex;
 use rand::distr::{Alphanumeric, SampleString};
 use str0m::{Candidate, IceCreds};
 use tokio::{
     net::TcpStream,
-    sync::{Semaphore, mpsc, oneshot},
+    sync::{mpsc, oneshot},
     time::sleep,
 };
 
@@ -63,8 +65,7 @@ pub struct Server {
     pub(crate) candidates: Vec<Candidate>,
     sessions: Arc<Sessions>,
     /// For clients that have not connected yet.
-    connecting: Arc<Semaphore>,
-    max_connecting: usize,
+    connecting: Pool,
     next: AtomicU64,
 }
 
@@ -169,8 +170,7 @@ impl Server {
             socket,
             routes,
             sessions: Arc::default(),
-            connecting: Arc::new(Semaphore::new(max_connecting)),
-            max_connecting,
+            connecting: (streams.node.pools()).add("connecting WebRTC clients", max_connecting),
             next: AtomicU64::new(0),
             streams,
         })
@@ -257,11 +257,12 @@ impl Server {
     /// Accepts an offer. The session has no stream yet.
     pub(crate) async fn open(
         &self,
+        tenant: &str,
         offer: String,
         direction: Direction,
     ) -> Result<(Opened, Connection, Vec<Line>), OfferError> {
-        let connecting = self.connecting.clone().try_acquire_owned();
-        let connecting = connecting.map_err(|_| OfferError::Busy(self.max_connecting))?;
+        let connecting = self.connecting.take(tenant);
+        let connecting = connecting.ok_or(OfferError::Busy(self.connecting.limit()))?;
         let now = Instant::now();
         let credentials = credentials();
         let stun_name = credentials.ufrag.clone();

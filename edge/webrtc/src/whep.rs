@@ -35,8 +35,9 @@ pub(crate) struct Admitted {
 impl Server {
     /// Accepts a viewer's offer. The stream need not be published yet.
     pub async fn play(&self, permit: Permit, offer: String) -> Result<Opened, OpenError> {
+        let tenant = permit.access.room.tenant.clone();
         let admitted = self.admit_viewer(permit).await?;
-        let (opened, connection, lines) = self.open(offer, Direction::Out).await?;
+        let (opened, connection, lines) = self.open(&tenant, offer, Direction::Out).await?;
         let (lines, view) = (Lines::first(&lines), View::default());
         self.start_playing(admitted, &connection, 0, lines, view)
             .await;

@@ -42,7 +42,9 @@ impl Server {
         source: VideoSource,
     ) -> Result<Opened, OpenError> {
         // An invalid offer must not claim the stream, so it is checked before the claim.
-        let (opened, connection, lines) = self.open(offer, Direction::In).await?;
+        let (opened, connection, lines) = self
+            .open(&permit.access.room.tenant, offer, Direction::In)
+            .await?;
         let started = self.start_publishing(permit, source, &connection, 0, Lines::first(&lines));
         if let Err(error) = started.await {
             connection.close().await;

@@ -12,7 +12,7 @@ use longspan_streams::{
     metrics::{Meter, rejected},
 };
 use str0m::change::SdpOffer;
-use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
@@ -33,9 +33,11 @@ use crate::{
 };
 
 /// How many datagrams and orders may wait for a worker. Beyond it datagrams are lost, as on a network.
+// limit: datagrams waiting for a WebRTC worker | node: none | Further ones are dropped
 pub(super) const MAX_COMMANDS: usize = 4_096;
 
 /// How many frames may wait for a worker: some seconds of 20 streams.
+// limit: frames waiting for a WebRTC worker | node: none | Further ones are dropped
 const MAX_FRAMES: usize = 4_096;
 
 /// A frame that waits longer for its turn is lost: viewers would be later and later.
@@ -73,7 +75,7 @@ pub(super) enum Command {
 pub(super) struct Entry {
     pub(super) session: Session,
     /// Until the client has connected.
-    pub(super) connecting: Option<OwnedSemaphorePermit>,
+    pub(super) connecting: Option<longspan_streams::pools::Slot>,
     /// Dropped with the session.
     pub(super) guard: Box<dyn Send>,
 }
@@ -107,7 +109,7 @@ struct Running {
     session: Session,
     /// Its entry in `timeouts`.
     timeout: Instant,
-    connecting: Option<OwnedSemaphorePermit>,
+    connecting: Option<longspan_streams::pools::Slot>,
     streams: BTreeMap<StreamId, Attached>,
     _guard: Box<dyn Send>,
 }

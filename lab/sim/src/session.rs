@@ -297,6 +297,8 @@ impl World {
             to_node::Message::Room(received) => self.receive_room(node, &received),
             to_node::Message::Groups(received) => self.receive_groups(node, received),
             to_node::Message::Moves(received) => self.nodes[node].log.moves = received.moves,
+            // Simulated nodes have no limits that tenants share.
+            to_node::Message::Tenancy(_) => {}
             to_node::Message::Policies(received) => self.receive_policies(node, received),
             // There are neither traces nor strangers here, and directories are whole.
             to_node::Message::Trace(_)

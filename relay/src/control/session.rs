@@ -281,6 +281,7 @@ impl Session<'_> {
             Some(to_node::Message::Room(room)) => self.shared.set_room(room),
             Some(to_node::Message::Ticket(ticket)) => self.shared.rooms.give(ticket),
             Some(to_node::Message::Groups(groups)) => self.shared.set_groups(groups),
+            Some(to_node::Message::Tenancy(tenancy)) => self.shared.pools.set_tenancy(tenancy),
             Some(to_node::Message::Moves(moves)) => {
                 if let Some(log) = self.shared.room_log.get() {
                     log.set_moves(moves);

@@ -96,6 +96,11 @@ impl Handle {
         Ok(())
     }
 
+    /// The limits of this node that tenants share.
+    pub fn pools(&self) -> &crate::pools::Pools {
+        &self.shared.pools
+    }
+
     /// What an operator should know, although the node does its work.
     pub fn warnings(&self) -> Vec<String> {
         let certificate = self.certificate_warning().into_iter();

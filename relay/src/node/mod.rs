@@ -125,6 +125,7 @@ impl Node {
             special_queries: Mutex::default(),
             load: Mutex::default(),
             cpu_percent: Mutex::default(),
+            pools: Default::default(),
             is_overloaded: false.into(),
             name_in_use: watch::Sender::new(false),
             room_log: OnceLock::new(),

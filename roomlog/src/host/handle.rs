@@ -32,9 +32,11 @@ use super::{
 };
 
 /// Received packets that wait for the host. Further ones are dropped and counted; Raft sends them again.
+// limit: Raft packets waiting at a relay | node: none | Further ones are dropped, and sent again
 const PACKET_QUEUE: usize = 4_096;
 
 /// Requests that wait for the host. Further callers wait.
+// limit: requests waiting for a relay's groups | node: none | Further ones wait
 const REQUEST_QUEUE: usize = 4_096;
 
 /// A packet from another member.

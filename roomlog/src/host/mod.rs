@@ -446,11 +446,15 @@ impl Host {
         let groups: Vec<u64> = self.replicas.keys().copied().collect();
         for group in &groups {
             if let Some(replica) = self.replicas.get_mut(group)
-                && (replica.expire_edges(now) | replica.apply_policies(now))
+                && (replica.expire_edges(now)
+                    | replica.apply_policies(now)
+                    | replica.enforce_shares(now))
             {
                 self.process_outputs(*group).await;
             }
         }
+        let limits = self.replicas.values().filter_map(Replica::limits);
+        self.node.pools().set_uses(limits.flatten());
         if self.ticks.is_multiple_of(CLEANUP_TICKS) {
             let (now, idle) = (self.now(), Limits::default().room_idle);
             for group in groups {

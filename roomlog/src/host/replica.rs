@@ -8,7 +8,7 @@ use std::{
 
 use longspan_clock::unix_ms;
 use longspan_proto::{
-    control::{GroupStatus, journal_change::Change},
+    control::{GroupStatus, LimitUse, journal_change::Change},
     ids::{Generation, RoomName, SessionId},
     time::Time,
     wire::{
@@ -29,6 +29,7 @@ use super::{
         policy::Policies,
         room::check_format,
         room_transfer::TransferManager,
+        shares::Shares,
         state_machine::{Command, RoomLocation, StateMachine},
         tracks::RoomTracks,
     },
@@ -78,6 +79,7 @@ pub(super) struct Replica {
     /// Session and number of the message that was published last.
     last_published: Option<(SessionId, u64)>,
     heartbeats: EdgeHeartbeats,
+    shares: Shares,
 }
 
 impl Replica {
@@ -118,6 +120,7 @@ impl Replica {
             skipped: BTreeMap::new(),
             last_published: None,
             heartbeats: EdgeHeartbeats::default(),
+            shares: Shares::default(),
         }
     }
 
@@ -400,6 +403,10 @@ impl Replica {
     }
 
     fn propose_with_token(&mut self, now: Time, token: u64, command: Command) {
+        let state_machine = self.member.as_ref().map(RaftMember::state_machine);
+        if let Some(Err(refusal)) = state_machine.map(|state| self.shares.admit(state, &command)) {
+            return self.completed(token, Ok(Some(refusal)));
+        }
         let input = Input::Propose {
             token,
             command,
@@ -456,6 +463,29 @@ impl Replica {
             self.propose_internal(now, command);
         }
         any
+    }
+
+    /// Counts what the tenants hold, also at a follower, which may lead next. Returns whether anything was proposed.
+    pub fn enforce_shares(&mut self, now: Time) -> bool {
+        let Some(member) = &self.member else {
+            return false;
+        };
+        self.shares = Shares::count(member.state_machine(), self.node.pools().tenancy());
+        let due = match member.is_ready_leader() {
+            true => self.shares.shed(member.state_machine()),
+            false => Vec::new(),
+        };
+        let any = !due.is_empty();
+        for command in due {
+            self.propose_internal(now, command);
+        }
+        any
+    }
+
+    /// The use of the group's limits, if this relay leads it.
+    pub fn limits(&self) -> Option<[LimitUse; 3]> {
+        let leader = self.member.as_ref().filter(|member| member.is_leader())?;
+        Some(self.shares.report(leader.state_machine()))
     }
 
     /// Publishes a message that is not in the log, and acknowledges it at once.

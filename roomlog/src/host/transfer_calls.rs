@@ -25,6 +25,7 @@ use super::{
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Requests that wait to be sent on a call. The manager never has as many without an answer; if the queue is full, the
 /// call is ended.
+// limit: requests of a room's move | room | The call is ended, and the move continues on a new one
 const REQUEST_QUEUE: usize = 64;
 
 /// The calls to other groups.

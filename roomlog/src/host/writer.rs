@@ -15,6 +15,7 @@ use super::{
 
 /// Writes that wait. When the queue is full, the host waits, and with it all groups of this relay: a relay with such a
 /// slow disk must not lead.
+// limit: writes waiting for a relay's disk | node: none | All its groups wait
 const WRITE_QUEUE: usize = 4_096;
 
 /// Most writes in one transaction.

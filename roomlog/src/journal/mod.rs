@@ -34,8 +34,10 @@ pub const EDGE_TIMEOUT: Duration = Duration::from_secs(10);
 pub const RETENTION: Duration = Duration::from_secs(48 * 3_600);
 
 /// The memory of a room's events. The oldest are removed first, delivered or not.
+// limit: bytes of a room's events | room | The oldest are removed, delivered or not, which leaves a gap in `seq`
 const MAX_EVENT_BYTES: usize = 16 << 20;
 /// Identities and streams. A further one replaces an absent one, or is ignored.
+// limit: identities and streams in a room's attendance | room | A further one replaces one that has left
 const MAX_ATTENDEES: usize = 30_000;
 /// Edges' sessions. A further one replaces the oldest without attendees, or is refused.
 const MAX_SESSIONS: usize = 1_024;
@@ -100,7 +102,7 @@ impl Journal {
                 self.cursors.retain(|_, seq| *seq > self.settled);
             }
             // The state machine removes the journal.
-            Change::Expire(_) => {}
+            Change::Expire(_) | Change::Evict(_) => {}
         }
         None
     }
@@ -336,10 +338,15 @@ impl Journal {
     /// The journal with the lowest rank is removed when its group's are too large: the oldest of those that are
     /// finished, else the largest.
     pub(crate) fn rank(&self) -> (bool, u64) {
-        match self.is_pending() || self.started_ms > 0 {
-            false => (false, self.changed_ms),
-            true => (true, u64::MAX - self.cost() as u64),
+        match self.is_finished() {
+            true => (false, self.changed_ms),
+            false => (true, u64::MAX - self.cost() as u64),
         }
+    }
+
+    /// Whether its class has ended, and its events are delivered.
+    pub(crate) fn is_finished(&self) -> bool {
+        !self.is_pending() && self.started_ms == 0
     }
 
     /// The memory that it takes, in bytes. An estimate that is the same at every member.

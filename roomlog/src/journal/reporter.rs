@@ -16,6 +16,7 @@ use super::{Subject, subject};
 use crate::Refusal;
 
 /// Events that wait for the leader. Beyond this only who is present is kept: twice the members that an edge admits.
+// limit: events at an edge that reaches no relay | room | Only who is present is kept
 const MAX_QUEUED: usize = 100_000;
 
 /// The events that an edge still has to report of one room.

@@ -272,6 +272,11 @@ impl Room {
         keys.skip_while(move |message| message.key.as_deref() <= Some(key))
     }
 
+    /// The memory that the retained messages take, in bytes.
+    pub fn history_bytes(&self) -> usize {
+        self.history.bytes()
+    }
+
     /// Removes the older half of the retained messages, by bytes.
     pub fn halve_history(&mut self) {
         let half = Retention {

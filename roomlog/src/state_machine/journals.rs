@@ -18,8 +18,9 @@ use super::{
 };
 use crate::journal::Journal;
 
-/// The memory of a group's journals. Beyond it whole journals are removed, by [`Journal::rank`].
-const MAX_BYTES: usize = 64 << 20;
+/// The memory of a group's journals. Beyond it whole journals are removed, the lowest rank first.
+// limit: bytes of journals | group: share | The largest tenant's events and attendance are removed: of ended rooms whose events are delivered, then of its largest rooms
+pub const MAX_BYTES: usize = 64 << 20;
 
 #[derive(Debug, Default)]
 pub(super) struct Journals {
@@ -43,6 +44,7 @@ impl Journals {
     pub fn apply(&mut self, now_ms: u64, room: RoomName, change: Change) -> Option<Answer> {
         let mut journal = match (self.remove(&room), &change) {
             (Some(journal), Change::Expire(_)) if journal.has_expired(now_ms) => return None,
+            (_, Change::Evict(_)) => return None,
             (Some(journal), _) => journal,
             (None, Change::Report(_)) => Journal::new(now_ms),
             (None, _) => return None,

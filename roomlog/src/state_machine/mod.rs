@@ -26,6 +26,7 @@ use longspan_proto::{
 
 pub use self::{
     entry::{Command, Entry},
+    journals::MAX_BYTES as MAX_JOURNAL_BYTES,
     snapshot::MAX_SNAPSHOT,
     transfers::{MAX_ROOM, RoomLocation},
 };
@@ -94,6 +95,11 @@ impl StateMachine {
     /// The log's time: the newest time of an entry, in ms since the Unix epoch.
     pub fn time(&self) -> u64 {
         self.time
+    }
+
+    /// The limits that the group was created with.
+    pub fn limits(&self) -> &Limits {
+        &self.limits
     }
 
     /// The longest retention that the limits allow, which new rooms have.
@@ -398,7 +404,7 @@ impl StateMachine {
 }
 
 /// The memory that a room and its name take, in bytes.
-fn cost(name: &RoomName, room: &Room) -> usize {
+pub(crate) fn cost(name: &RoomName, room: &Room) -> usize {
     const FIXED: usize = 512;
     FIXED + name.tenant.len() + name.room.len() + room.cost()
 }

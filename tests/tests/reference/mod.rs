@@ -8,6 +8,7 @@ mod cli;
 mod configuration;
 mod edge_api;
 pub mod http;
+pub mod limits;
 mod metrics;
 mod operator_api;
 

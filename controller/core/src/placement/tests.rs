@@ -226,6 +226,7 @@ impl World {
             relays: names.map(|(n, id)| (name(id), relay(n))).collect(),
             all_members: members.iter().map(|m| (m.number, m.clone())).collect(),
             resource: Group {
+                tenant: None,
                 residency: BTreeSet::new(),
                 region: region("hk"),
                 era: 1,

@@ -69,7 +69,7 @@ pub(super) enum Initiator {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum GroupsChange {
     /// The groups are new, for rooms of this pool.
-    Created(Pool),
+    Created(Pool, longspan_proto::ids::Tenant),
     /// The members of a group change.
     Members,
     /// Relays' disks had newer resources than the store.

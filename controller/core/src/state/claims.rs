@@ -165,7 +165,7 @@ impl State {
             });
         }
         match self.rooms.get(&claim.room) {
-            None if self.rooms.len() >= self.limits.rooms => {
+            None if !self.admits_room(&claim.room) => {
                 return Err(ClaimError::Limit {
                     what: "rooms",
                     limit: self.limits.rooms,

@@ -44,17 +44,18 @@ pub struct CountedRoom {
     pub has_sessions: bool,
 }
 
+/// No room of the tenant sorts before this name.
+pub(super) fn first_room(tenant: &Tenant) -> Option<RoomName> {
+    let (tenant, room) = (tenant.clone(), "-".parse().ok()?);
+    Some(RoomName { tenant, room })
+}
+
 /// The entries of a tenant's rooms.
 pub(super) fn of_tenant<'a, T>(
     all: &'a BTreeMap<RoomName, T>,
     tenant: &'a Tenant,
 ) -> impl Iterator<Item = (&'a RoomName, &'a T)> {
-    // No name sorts before this one.
-    let first = "-".parse().ok().map(|room| RoomName {
-        tenant: tenant.clone(),
-        room,
-    });
-    let rooms = first.into_iter().flat_map(|first| all.range(first..));
+    let rooms = (first_room(tenant).into_iter()).flat_map(|first| all.range(first..));
     rooms.take_while(move |(name, _)| name.tenant == *tenant)
 }
 

@@ -35,6 +35,10 @@ pub struct JobEdge {
 pub struct RoomActivity {
     /// The controller knows the room, from its use or its creation.
     pub exists: bool,
+    /// Its tenant.
+    pub tenant: String,
+    /// The backbone has other tenants, with which that one shares the edges.
+    pub has_other_tenants: bool,
     /// When it was last ended, Unix ms; 0: never.
     pub ended_ms: u64,
     /// It refuses participants.
@@ -113,6 +117,8 @@ impl State {
         let paths = self.path_policy_of(name).into_iter();
         RoomActivity {
             exists: room.is_some() || control.is_some_and(|it| it.is_created()),
+            tenant: name.tenant.to_string(),
+            has_other_tenants: self.has_other_tenants(&name.tenant),
             ended_ms: control.map_or(0, |it| it.ended_ms),
             is_closed: control.is_some_and(|it| it.is_closed(self.now.unix_ms)),
             is_uncertain: self.grace.until().is_some(),

@@ -45,6 +45,7 @@ pub mod resource;
 mod resource_views;
 mod room_quota;
 mod rooms;
+mod shares;
 mod tables;
 mod takeover_grace;
 mod tenant_edges;
@@ -123,6 +124,8 @@ pub struct State {
     rooms: BTreeMap<RoomName, Room>,
     /// Rooms in use that may lack their resource or their group.
     unplaced: BTreeSet<RoomName>,
+    /// The open rooms of each tenant: those at the last sweep, and those that nodes have opened since.
+    room_tally: longspan_proto::share::Tally,
     /// Rooms that were withheld during the grace period and are still to be sent.
     withheld: VecDeque<RoomName>,
     /// When deferred updates of rooms are sent.
@@ -182,6 +185,7 @@ impl State {
             directory_due: None,
             rooms: BTreeMap::new(),
             unplaced: BTreeSet::new(),
+            room_tally: Default::default(),
             withheld: VecDeque::new(),
             deferred_due: None,
             sweep_due: Time::ZERO,

@@ -35,6 +35,7 @@ const RETRY: Duration = Duration::from_millis(500);
 /// Requests that wait for a target. Another is refused.
 const MAX_WAITING: usize = 64;
 /// Rooms that move at once. Another is refused. A group carries out 64 at once.
+// limit: room moves at once | backbone: none | A further move is refused, or waits
 const MAX_MOVES: usize = 1_024;
 
 #[derive(Debug, Default)]

@@ -71,6 +71,7 @@ pub(super) struct Node {
     pub groups_sent: Vec<(GroupId, (u16, u64))>,
     pub moves_sent: control::Moves,
     pub policies_sent: control::Policies,
+    pub tenancy_sent: control::Tenancy,
     /// What is in effect in rooms of groups that it leads; none: the room has no messages yet.
     pub policies_in_effect: BTreeMap<(GroupId, RoomName), Option<RetentionLimits>>,
 }
@@ -128,6 +129,7 @@ impl Node {
             groups_sent: Vec::new(),
             moves_sent: control::Moves::default(),
             policies_sent: control::Policies::default(),
+            tenancy_sent: control::Tenancy::default(),
             policies_in_effect: BTreeMap::new(),
         }
     }

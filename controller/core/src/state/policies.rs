@@ -48,7 +48,8 @@ const PUSH_DELAY: Duration = Duration::from_millis(100);
 /// Policies that were reset and are deleted in one sweep. The rest waits for the next.
 const MAX_DELETED: usize = 256;
 /// The policies that a relay accepts.
-const MAX_PER_RELAY: usize = 4_096;
+// limit: policies per relay | node: equal | The largest tenants' further policies stay `pending`, first those of unused rooms without a residency
+pub(super) const MAX_PER_RELAY: usize = 4_096;
 
 #[derive(Debug, Default)]
 pub(super) struct Policies {
@@ -315,6 +316,7 @@ impl State {
             self.policies.due = None;
             // First, so that a log that moves is confined on its way.
             self.push_policies();
+            self.push_tenancy();
             self.confine_logs(now);
         }
     }
@@ -386,7 +388,7 @@ impl State {
         }
         for node in self.nodes.values_mut().filter(|node| node.is_relay()) {
             let mut policies = lists.remove(&node.info.id).unwrap_or_default();
-            policies.truncate(MAX_PER_RELAY);
+            longspan_proto::share::truncate(&mut policies, MAX_PER_RELAY, |policy| &policy.tenant);
             let policies = control::Policies { policies };
             if let Some(conn) = node.conn.filter(|_| node.policies_sent != policies) {
                 node.policies_sent = policies.clone();

@@ -295,6 +295,9 @@ pub struct Group {
     /// The countries to which its members are confined for good; empty: none.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub residency: BTreeSet<String>,
+    /// The tenant for whose residency it was created, against whose share it counts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<longspan_proto::ids::Tenant>,
     /// Raised when the group is formed anew because most members are lost for good.
     pub era: u16,
     /// Rises with each change of this resource within an era.
@@ -613,6 +616,7 @@ mod tests {
     #[test]
     fn group_and_room_resources_have_golden_bytes() {
         let group = Group {
+            tenant: None,
             region: "hk".parse().unwrap(),
             residency: BTreeSet::new(),
             era: 1,

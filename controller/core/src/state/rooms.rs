@@ -13,7 +13,7 @@ use longspan_proto::{
 };
 
 use super::{
-    CloseReason, MoveStage, Now, Output, State,
+    MoveStage, Now, State,
     calls::Initiator,
     key::{GroupId, Key},
     mirror::SWEEP_INTERVAL,
@@ -110,23 +110,14 @@ impl State {
         viewers: u32,
         members: u32,
     ) {
-        let Some(node) = self.nodes.get_mut(id) else {
+        // A refused room stays unknown to the node, which names it again when its users change.
+        let is_admitted = |node| self.admits_room_at(node, &name) && self.admits_room(&name);
+        let is_admitted = self.nodes.get(id).is_some_and(is_admitted);
+        let Some(node) = self.nodes.get_mut(id).filter(|_| is_admitted) else {
             return;
         };
-        let per_node = self.limits.rooms_per_node;
-        let exceeded = if !node.rooms.contains(&name) && node.rooms.len() >= per_node {
-            Some(("rooms watched per node", per_node))
-        } else if !self.rooms.contains_key(&name) && self.rooms.len() >= self.limits.rooms {
-            Some(("rooms", self.limits.rooms))
-        } else {
-            None
-        };
-        if let Some((what, limit)) = exceeded {
-            if let Some(conn) = node.conn {
-                self.outputs
-                    .push_back(Output::Close(conn, CloseReason::Limit { what, limit }));
-            }
-            return;
+        if !self.rooms.contains_key(&name) {
+            self.room_tally.add(&name.tenant, 1);
         }
         let is_new = node.rooms.insert(name.clone());
         // On a new connection the room is sent again: it may have changed in between.
@@ -245,6 +236,7 @@ impl State {
     /// policies and unused policy classes.
     pub(super) fn sweep(&mut self, now: Now) {
         self.sweep_due = now.time + SWEEP_INTERVAL;
+        self.room_tally = self.rooms.keys().map(|name| (&*name.tenant, 1)).collect();
         if !self.store_up {
             return;
         }

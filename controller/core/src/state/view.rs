@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_api::{
-    self as api, ClientCounts, Explained, LimitUsage, LinkMetrics, MemberRole, NodeState,
-    RelayDrainPlan, StreamPath,
+    self as api, ClientCounts, Explained, LinkMetrics, MemberRole, NodeState, RelayDrainPlan,
+    StreamPath,
 };
 use longspan_proto::{
     ids::{NodeId, Region, RoomName, Stream, Tenant},
@@ -43,27 +43,6 @@ fn crosses(path: &Path, node: &NodeId) -> bool {
 }
 
 impl State {
-    /// The use of the state's limits.
-    pub fn view_limits(&self) -> Vec<LimitUsage> {
-        let served = self.nodes.values().map(|node| node.rooms.len()).max();
-        let all = [
-            ("nodes", self.nodes.len(), self.limits.sessions),
-            ("open rooms", self.rooms.len(), self.limits.rooms),
-            (
-                "rooms per node",
-                served.unwrap_or(0),
-                self.limits.rooms_per_node,
-            ),
-            (
-                "placement groups",
-                self.group_ids().len(),
-                self.limits.groups,
-            ),
-        ];
-        let all = all.map(|(name, used, limit)| LimitUsage::new(name, None, used, limit));
-        all.into_iter().chain(self.policy_limits()).collect()
-    }
-
     /// All nodes, ordered by name, also those that are gone and were not removed by an operator.
     pub fn view_members(&self) -> Vec<api::Node> {
         let mut nodes = self.view_nodes();

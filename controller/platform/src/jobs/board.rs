@@ -2,15 +2,16 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use longspan_api::LimitUsage;
 use longspan_core::state::{Conn, jobs::JobEdge};
 use longspan_proto::{
-    control::{Job, Jobs, answer::Reply, query::Request},
+    control::{Job, Jobs, answer::Reply, job::Task, query::Request},
     ids::NodeId,
 };
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 
-use super::placement::{Edge, Edges};
+use super::placement::{Edge, Edges, MAX_JOBS};
 use crate::backbone::Backbone;
 
 /// How often an edge is asked: while it has jobs, and without any.
@@ -63,7 +64,10 @@ impl Board {
             let known = before.remove(&info.id);
             let edge = Edge {
                 is_lost: silent_since.is_some_and(|it| it.elapsed() >= LOST_AFTER),
-                jobs: known.as_ref().map_or(0, |it| it.jobs),
+                jobs: known
+                    .as_ref()
+                    .map(|known| known.jobs.clone())
+                    .unwrap_or_default(),
                 // A new process may have another directory, or none.
                 report: known
                     .filter(|it| it.info.boot == info.boot)
@@ -73,6 +77,18 @@ impl Board {
             edges.insert(edge.info.id.clone(), edge);
         }
         queries.retain(|id, _| edges.contains_key(id));
+    }
+
+    /// The use of the limit on jobs: at the fullest edge, and at all that are near it.
+    pub fn limits(&self) -> Vec<LimitUsage> {
+        let usage = |edge: &Edge| {
+            LimitUsage::shared(edge.jobs.report("jobs", MAX_JOBS), Some(&edge.info.id))
+        };
+        let mut all = self.edges(|edges| Vec::from_iter(edges.values().map(usage)));
+        all.sort_by_key(|usage| std::cmp::Reverse(usage.used));
+        let near = all.partition_point(|usage| usage.ratio() >= LimitUsage::NEAR);
+        all.truncate(near.max(1));
+        all
     }
 
     /// Has the next round begin at once: a request has changed the work.
@@ -90,7 +106,7 @@ impl Board {
         let Contacts { edges, queries } = &mut *self.0.lock();
         for (id, edge) in edges {
             let jobs = wanted.remove(id).unwrap_or_default();
-            edge.jobs = jobs.len();
+            edge.jobs = jobs.iter().map(|job| (tenant(job), 1)).collect();
             let queries = queries.get_mut(id).filter(|it| !it.is_under_way);
             let (Some(conn), Some(queries)) = (edge.info.conn, queries) else {
                 continue;
@@ -115,6 +131,14 @@ impl Board {
             queries.silent_since.get_or_insert_with(Instant::now);
             tokio::spawn(ask(self.0.clone(), backbone.clone(), id.clone(), jobs));
         }
+    }
+}
+
+fn tenant(job: &Job) -> &str {
+    match &job.task {
+        Some(Task::Record(of) | Task::Finish(of) | Task::Delete(of)) => &of.tenant,
+        Some(Task::Restream(restream)) => &restream.tenant,
+        None => longspan_proto::share::UNKNOWN,
     }
 }
 

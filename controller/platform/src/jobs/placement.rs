@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use longspan_proto::{
     control::{JobStatus, JobStatuses},
     ids::{NodeId, Region},
+    share::{self, Tally},
 };
 
 use longspan_core::state::jobs::{JobEdge, RoomActivity};
 
 /// An edge with this many jobs gets no more: about a core of recording.
+// limit: jobs | node: share | A recording or restream goes to another edge, or waits for one
 pub const MAX_JOBS: usize = 200;
 /// An edge that serves the room is preferred while it has at most this many jobs more than another.
 const NEARNESS: usize = 20;
@@ -25,7 +27,7 @@ pub struct Edge {
     /// It has not answered for some seconds.
     pub is_lost: bool,
     /// The number of its jobs.
-    pub jobs: usize,
+    pub jobs: Tally,
     /// Its last answer, with the statuses ordered by ID.
     pub report: Option<JobStatuses>,
 }
@@ -72,8 +74,17 @@ impl Edge {
             _ if !need.spools => None,
             _ if !self.info.is_free => Some("it is cordoned, draining or not attached to a relay"),
             Some(report) if !report.refusal.is_empty() => Some(&report.refusal),
-            _ if self.jobs >= MAX_JOBS => Some("it has reached its limit of jobs"),
-            _ => None,
+            _ => self.lacks_slot(need.room),
+        }
+    }
+
+    /// Why it takes no further job for this room, if it takes none.
+    pub fn lacks_slot(&self, room: &RoomActivity) -> Option<&'static str> {
+        let (total, own) = (self.jobs.total(), || self.jobs.of(&room.tenant));
+        match share::admits(MAX_JOBS, total, room.has_other_tenants, own) {
+            true => None,
+            false if total >= MAX_JOBS => Some("it has reached its limit of jobs"),
+            false => Some("the tenant has its share of its jobs"),
         }
     }
 }
@@ -96,7 +107,7 @@ pub fn choose<'a>(
         (
             !edge.info.is_free,
             avoid.contains(&edge.info.region),
-            edge.jobs + distance * NEARNESS / 2,
+            edge.jobs.total() + distance * NEARNESS / 2,
         )
     })
 }

@@ -67,6 +67,7 @@ impl Resource for Key {
     /// A token without a key ID is tried with all keys of its tenant, and all keys travel to each edge in one message.
     const LIMIT: Limit = Limit {
         per_tenant: 16,
+        guaranteed: 2,
         ..Limit::total(10_000, "keys", "revoke unused ones")
     };
     /// The hash of its `id`.

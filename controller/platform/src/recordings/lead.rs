@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     Error,
-    jobs::{Feature, Round, Work},
+    jobs::{Feature, Round, Work, placement::Edge},
     webhooks::job_payload,
 };
 
@@ -98,13 +98,19 @@ impl Feature for Recordings {
         if recording.progress.class.is_none() && recording.progress.ended_ms == 0 {
             recording.progress.class = self.classes.running(&recording.name());
         }
-        self.board.edges(|edges| {
+        self.board.with_edges(|edges| {
             recording.advance(&Facts {
                 now_ms,
                 room,
                 edges,
                 webhooks,
-            })
+            });
+            // Until the next poll, so that recordings that wait do not all take the same free slot.
+            let recorders = recording.progress.recorders.iter();
+            for new in recorders.filter(|recorder| recorder.since_ms == now_ms) {
+                let count = |edge: &mut Edge| _ = edge.jobs.add(&room.tenant, 1);
+                edges.entry(new.edge.clone()).and_modify(count);
+            }
         });
         // The removal of a tenant ends a recording without its room, as did the release 0.1.0.
         Ok((recording.progress.ended_ms == 0) != (room.announced.as_ref() == Some(&recording.id)))

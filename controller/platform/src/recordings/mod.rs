@@ -256,7 +256,7 @@ impl Recordings {
                 for recorder in &new.progress.recorders {
                     edges
                         .entry(recorder.edge.clone())
-                        .and_modify(|edge| edge.jobs += 1);
+                        .and_modify(|edge| _ = edge.jobs.add(&name.tenant, 1));
                 }
                 Ok::<_, Error>(new)
             })?;
@@ -270,7 +270,15 @@ impl Recordings {
                     "started",
                 );
             }
-            self.save(tx, &new).map(|()| (new.id, new.progress.failure))
+            match self.save(tx, &new) {
+                // At a limit. Only the failure is stored, until webhooks have it and the class is over.
+                Err(Error::Refused(why)) if author.is_none() => {
+                    let failed = new.refused(now_ms, room, webhooks, why);
+                    self.all.put_beyond_limit(tx, &failed.id, &failed)?;
+                    Ok((failed.id, failed.progress.failure))
+                }
+                saved => saved.map(|()| (new.id, new.progress.failure)),
+            }
         });
         let (id, failure) = started.await?;
         if let Some(why) = failure {

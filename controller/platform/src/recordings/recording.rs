@@ -414,6 +414,31 @@ impl Recording {
         }
     }
 
+    /// What is left of a new one that a limit has refused: no objects and no jobs, only its failure.
+    pub fn refused(
+        mut self,
+        now_ms: u64,
+        room: &RoomActivity,
+        webhooks: &[String],
+        why: String,
+    ) -> Recording {
+        self.progress = Progress {
+            ended_ms: now_ms.max(self.started_ms),
+            blocks_policy: true,
+            is_purged: true,
+            ..Progress::default()
+        };
+        let edges = &Edges::new();
+        let facts = Facts {
+            now_ms,
+            room,
+            edges,
+            webhooks,
+        };
+        self.fail(&facts, why);
+        self
+    }
+
     fn announce(&mut self, facts: &Facts, kind: RoomEventType) {
         let (at_ms, waiting) = (facts.now_ms, facts.webhooks.to_vec());
         if !waiting.is_empty() {

@@ -36,7 +36,7 @@ impl World {
                 features: 0,
             },
             is_lost: false,
-            jobs: 0,
+            jobs: Default::default(),
             report: Some(JobStatuses::default()),
         };
         let stored = r#"{"v":1,"id":"rec-1","tenant":"t","room":"r","started_ms":1000,"started_by":"policy","store":"s","country":"CN"}"#;
@@ -287,4 +287,21 @@ fn a_recording_stays_confined_when_its_rooms_policy_has_expired() {
         world.recording.confined(&world.room).allows("DE"),
         "a new policy applies"
     );
+}
+
+#[test]
+fn one_that_a_limit_refuses_is_announced_and_kept_only_until_its_class_is_over() {
+    let mut world = World::new();
+    let (webhooks, why) = (["wh".to_owned()], "the limit is reached".to_owned());
+    world.recording = (world.recording).refused(world.now_ms, &world.room, &webhooks, why);
+    let kinds = world.recording.progress.events.iter();
+    let kinds = Vec::from_iter(kinds.map(|event| event.kind.to_string()));
+    assert_eq!(kinds, ["recording.failed"]);
+    world.run(60_000);
+    assert!(world.recording.progress.blocks_policy && world.recording.jobs(None).is_empty());
+    world.recording.progress.events.clear();
+    world.room.ended_ms = world.now_ms;
+    world.room.published_ms = None;
+    world.run(60_000);
+    assert!(!world.recording.is_left());
 }

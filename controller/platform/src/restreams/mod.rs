@@ -31,6 +31,7 @@ use crate::{
 };
 
 /// The most destinations of a stream.
+// limit: restream destinations per stream | room | A further one is refused
 const MAX_PER_STREAM: usize = 20;
 
 /// See the [module](self).

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     jobs::WORKING,
-    jobs::placement::{Edge, Edges, MAX_JOBS, Need, choose, explain_by},
+    jobs::placement::{Edge, Edges, Need, choose, explain_by},
     vault::{Cipher, Sealed},
 };
 use longspan_core::state::jobs::{JobEdge, RoomActivity};
@@ -295,7 +295,9 @@ impl Restream {
             .or_else(|| among(&|it| self.near.has_country_of(it)))
             .or_else(|| among(&|_| true));
         if let Some(id) = chosen {
-            edges.entry(id.clone()).and_modify(|it| it.jobs += 1);
+            edges
+                .entry(id.clone())
+                .and_modify(|edge| _ = edge.jobs.add(&facts.room.tenant, 1));
             let it = &mut self.progress;
             (it.edge, it.is_live) = (Some(id), false);
             it.assigned_ms = facts.now_ms.max(it.assigned_ms + 1);
@@ -351,7 +353,6 @@ fn obstacle<'a>(edge: &'a Edge, need: Need) -> Option<&'a str> {
     edge.obstacle(need).or(match () {
         () if !RESTREAMING.is_in(edge.info.features) => Some("it runs an older release"),
         () if !edge.info.is_free => Some("it is cordoned, draining or not attached to a relay"),
-        () if edge.jobs >= MAX_JOBS => Some("it has reached its limit of jobs"),
-        () => None,
+        () => edge.lacks_slot(need.room),
     })
 }

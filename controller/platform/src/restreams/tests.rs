@@ -37,7 +37,7 @@ impl World {
                 features: features::announced(),
             },
             is_lost: false,
-            jobs: 0,
+            jobs: Default::default(),
             report: Some(JobStatuses::default()),
         };
         let edges = [("at", "AT"), ("cn", "CN"), ("sg", "SG"), ("tuas", "SG")].map(edge);

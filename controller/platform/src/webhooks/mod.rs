@@ -37,6 +37,7 @@ use crate::{
 };
 
 /// Webhooks per tenant. Each has a cursor in every room's journal.
+// limit: webhooks | tenant | A further one is refused
 const MAX_WEBHOOKS: usize = 8;
 const SECRET_PREFIX: &str = "whsec_";
 

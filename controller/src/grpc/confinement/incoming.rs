@@ -59,8 +59,12 @@ pub fn incoming(tenant: &str, message: NodeMessage) -> Option<NodeMessage> {
             }
             Some(message)
         }
+        // The names of limits become labels of the operator's metrics.
         NodeMessage::Status(status, ..) => Some(NodeMessage::Status(
-            status,
+            longspan_api::NodeStatus {
+                limits: Vec::new(),
+                ..status
+            },
             Vec::new(),
             Vec::new(),
             Vec::new(),

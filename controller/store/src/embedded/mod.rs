@@ -37,10 +37,12 @@ use file::{Backend, Failure};
 use recovery::Lost;
 
 /// Requests waiting for the task; further callers wait.
+// limit: requests waiting for the embedded store | backbone: none | Further ones wait
 const QUEUE: usize = 1_024;
 /// Requests per flush.
 const MAX_PER_FLUSH: usize = 256;
 /// Batches that wait for one watcher. At the limit the watch ends with [`Error::Compacted`].
+// limit: changes waiting for a watcher of the embedded store | connection | The watcher reads the store again
 const WATCH_QUEUE: usize = 4_096;
 /// Keys per step of a read. Other requests, such as renewals of leases, are served between two steps.
 const PAGE: usize = 1_000;

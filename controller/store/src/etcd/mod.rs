@@ -38,6 +38,7 @@ const MAX_PAGE: usize = 16_000;
 /// … or about this many bytes, by the size of the resources so far.
 const PAGE_BYTES: usize = 4 << 20;
 /// Batches that wait for one watcher; further ones wait in etcd.
+// limit: changes waiting for a watcher of etcd | connection | Further ones wait in etcd
 const WATCH_QUEUE: usize = 1_024;
 
 /// A client of an etcd cluster.

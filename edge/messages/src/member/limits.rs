@@ -30,10 +30,15 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Limits {
         Limits {
+            // limit: messages per second of a member | connection | `rate_limited` (`limits.member_rate`)
             rate: 50,
+            // limit: burst of a member's messages | connection | `rate_limited` (`limits.member_burst`)
             burst: 200,
+            // limit: unanswered messages of a member | connection | A further one is refused
             unanswered: 200,
+            // limit: refused messages in a row | connection | Disconnected with `too_many_errors`
             errors: 1_000,
+            // limit: gaps of a member in a minute | connection | Disconnected with `too_slow`
             gaps: 4,
             gap_window: Duration::from_secs(60),
             hello: Duration::from_secs(10),

@@ -6,7 +6,7 @@ use bytes::{Buf, BytesMut};
 use futures_util::FutureExt;
 use longspan_proto::ids::{Room, Stream};
 use longspan_streams::{
-    Action, Credential, Permit, Protocol, Streams, auth::Denied, metrics::rejected,
+    Action, Credential, Permit, Protocol, Streams, auth::Denied, metrics::rejected, pools::Slot,
 };
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
@@ -42,6 +42,7 @@ pub(super) struct Connection {
     pub(super) streams: Arc<Streams>,
     pub(super) session: Session,
     pub(super) peer: SocketAddr,
+    slot: Slot,
     socket: Box<dyn Socket>,
     input: BytesMut,
     read_size: usize,
@@ -57,11 +58,13 @@ impl Connection {
         streams: Arc<Streams>,
         socket: Box<dyn Socket>,
         peer: SocketAddr,
+        slot: Slot,
     ) -> Connection {
         Connection {
             streams,
             session: Session::new(rand::random()),
             peer,
+            slot,
             socket,
             input: BytesMut::new(),
             read_size: COMMAND_READ_SIZE,
@@ -117,6 +120,7 @@ impl Connection {
             secret: secret.as_deref(),
             address: self.peer.ip().to_canonical(),
             protocol,
+            connection: Some(&self.slot),
         };
         self.streams.authorize(credential, action).await
     }

@@ -24,13 +24,14 @@ use self::{
 /// would reset it, and the client might never see the reason.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Serves a client, with TLS or without, until the connection is closed.
+/// Serves a client, with TLS or without, until the connection is closed. `slot` counts the connection.
 pub async fn serve(
     streams: Arc<Streams>,
     socket: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     peer: SocketAddr,
+    slot: longspan_streams::pools::Slot,
 ) {
-    match run(Connection::new(streams, Box::new(socket), peer)).await {
+    match run(Connection::new(streams, Box::new(socket), peer, slot)).await {
         Ok(()) => tracing::debug!(%peer, "RTMP connection ended"),
         Err(reason) => {
             if let Some(slug) = reason.slug() {

@@ -17,6 +17,7 @@ use super::Denied;
 /// free half.
 const MAX_TOKENS: usize = 20_000;
 /// Requests to the controller at once: 300 students take five round trips. Further ones wait.
+// limit: token checks at once of a tenant's edge | tenant | Further ones wait
 const MAX_REQUESTS: usize = 64;
 /// How long a user waits for a verdict, in the queue and for the controller.
 const TIMEOUT: Duration = Duration::from_secs(8);

@@ -32,9 +32,12 @@ impl Default for Limits {
     /// fastest. A viewer of a live stream who is 5 s behind is better served by a jump.
     fn default() -> Limits {
         Limits {
+            // limit: bytes buffered for a stream's viewers | room | The oldest frames are dropped, except those since the last key frame
             bytes: 8 << 20,
             span: Duration::from_secs(10),
+            // limit: bytes buffered since a key frame | room | New viewers wait for the next key frame
             max_bytes: 32 << 20,
+            // limit: bytes that a viewer may lag | connection | It skips ahead
             lag_bytes: 4 << 20,
             lag: Duration::from_secs(5),
         }

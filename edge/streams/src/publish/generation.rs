@@ -64,7 +64,7 @@ impl PublishedGeneration {
         if stream.is_reserved() {
             return Err(Refused::Reserved(stream.to_string()));
         }
-        let slot = publications.reserve()?;
+        let slot = publications.reserve(&room.tenant)?;
         let claim = node.claim(room, stream, identity);
         let claim = match timeout(CLAIM_TIMEOUT, claim).await {
             Ok(Ok(claim)) => claim,
@@ -107,7 +107,7 @@ impl PublishedGeneration {
             opus_track: Some(publish(AudioCodec::Opus.track())),
             conversion: None,
             node: node.clone(),
-            applicant: publications.conversions.applicant(),
+            applicant: Applicant::new(&publications.conversions, &room.tenant),
         })
     }
 

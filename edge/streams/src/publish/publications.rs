@@ -8,10 +8,12 @@ use std::{
 };
 
 use longspan_proto::ids::{Generation, RoomName, Stream};
+use longspan_relay::pools::{self, Pool, Pools};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Notify, watch};
 
-use super::{error::Refused, slots::Slots};
+use super::error::Refused;
+use crate::Limits;
 
 type Key = (RoomName, Stream);
 
@@ -28,9 +30,8 @@ const MAX_NUMBERS: usize = 4_096;
 /// The streams published at this edge.
 #[derive(Debug)]
 pub(crate) struct Publications {
-    limit: usize,
-    permits: Arc<Semaphore>,
-    pub(super) conversions: Slots,
+    permits: Pool,
+    pub(super) conversions: Pool,
     published: Mutex<HashMap<Key, Published>>,
     numbers: Mutex<HashMap<Key, StoredNumbers>>,
 }
@@ -67,7 +68,7 @@ struct StoredNumbers {
 #[derive(Debug)]
 pub(super) struct Slot {
     publications: Arc<Publications>,
-    permit: OwnedSemaphorePermit,
+    permit: pools::Slot,
 }
 
 /// One generation of a stream that is published at this edge, until dropped.
@@ -78,32 +79,29 @@ pub(super) struct Registration {
     generation: Generation,
     newest: watch::Receiver<Generation>,
     key_frame_requests: Arc<Notify>,
-    _permit: OwnedSemaphorePermit,
+    _permit: pools::Slot,
 }
 
 impl Publications {
     /// The number of publishers.
     pub(crate) fn count(&self) -> usize {
-        self.limit - self.permits.available_permits()
+        self.permits.used()
     }
 
-    /// For at most `limit` streams. The audio of at most `conversions` is converted at once.
-    pub(crate) fn new(limit: usize, conversions: usize) -> Publications {
+    pub(crate) fn new(pools: &Pools, limits: &Limits) -> Publications {
         Publications {
-            limit,
-            permits: Arc::new(Semaphore::new(limit)),
-            conversions: Slots::new(conversions),
+            permits: pools.add("publishers", limits.publishers),
+            conversions: pools.add("transcoded streams", limits.transcodes),
             published: Mutex::default(),
             numbers: Mutex::default(),
         }
     }
 
-    pub(super) fn reserve(self: &Arc<Publications>) -> Result<Slot, Refused> {
-        let limit = self.limit;
-        let permit = self.permits.clone().try_acquire_owned();
+    pub(super) fn reserve(self: &Arc<Publications>, tenant: &str) -> Result<Slot, Refused> {
+        let (limit, permit) = (self.permits.limit(), self.permits.take(tenant));
         Ok(Slot {
             publications: self.clone(),
-            permit: permit.map_err(|_| Refused::TooMany { limit })?,
+            permit: permit.ok_or(Refused::TooMany { limit })?,
         })
     }
 
@@ -234,12 +232,20 @@ mod tests {
 
     use super::*;
 
+    fn limited_to(publishers: usize) -> Arc<Publications> {
+        let limits = Limits {
+            publishers,
+            ..Limits::default()
+        };
+        Arc::new(Publications::new(&Pools::default(), &limits))
+    }
+
     fn register(publications: &Arc<Publications>, generation: u64) -> Registration {
         let room = RoomName {
             tenant: Tenant::default_tenant(),
             room: Room::new("math").unwrap(),
         };
-        let slot = publications.reserve().unwrap();
+        let slot = publications.reserve("north").unwrap();
         slot.register(
             room,
             Stream::new("teacher").unwrap(),
@@ -250,7 +256,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_older_generations_are_superseded() {
-        let publications = Arc::new(Publications::new(9, 9));
+        let publications = limited_to(9);
         let mut old = register(&publications, 1);
         let mut new = register(&publications, 2);
         assert_eq!(old.superseded().await, Generation(2));
@@ -261,14 +267,14 @@ mod tests {
 
     #[tokio::test]
     async fn an_old_claim_that_was_answered_late_is_superseded_at_once() {
-        let publications = Arc::new(Publications::new(9, 9));
+        let publications = limited_to(9);
         let _new = register(&publications, 2);
         assert_eq!(register(&publications, 1).superseded().await, Generation(2));
     }
 
     #[tokio::test]
     async fn the_next_generation_continues_the_hls_numbers() {
-        let publications = Arc::new(Publications::new(9, 9));
+        let publications = limited_to(9);
         let old = register(&publications, 1);
         assert_eq!(
             (old.continued_numbers(), old.is_superseded()),
@@ -294,11 +300,11 @@ mod tests {
 
     #[test]
     fn slots_are_limited_and_reusable() {
-        let publications = Arc::new(Publications::new(1, 1));
-        let first = publications.reserve().unwrap();
-        let refused = publications.reserve().unwrap_err();
+        let publications = limited_to(1);
+        let first = publications.reserve("north").unwrap();
+        let refused = publications.reserve("north").unwrap_err();
         assert_eq!(refused, Refused::TooMany { limit: 1 });
         drop(first);
-        assert!(publications.reserve().is_ok());
+        assert!(publications.reserve("north").is_ok());
     }
 }

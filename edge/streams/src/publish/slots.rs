@@ -1,54 +1,37 @@
 //! The limit on streams whose audio is transcoded at once at this edge.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::{Arc, Weak};
 
+use longspan_proto::{ids::Tenant, share::Tally};
+use longspan_relay::pools::{Pool, Slot};
+use parking_lot::Mutex;
 use tokio::sync::watch;
-
-/// The slots of an edge.
-#[derive(Debug, Clone)]
-pub(super) struct Slots {
-    limit: usize,
-    used: watch::Sender<usize>,
-}
 
 /// One generation's access to the slots. Clones share its slot.
 #[derive(Debug, Clone)]
 pub(super) struct Applicant {
-    slots: Slots,
-    changes: watch::Receiver<usize>,
-    /// Changes together with `Slots::used`.
-    has_slot: Arc<AtomicBool>,
-}
-
-/// Frees its slot when dropped.
-pub(super) struct Slot(Applicant);
-
-impl Slots {
-    pub(super) fn new(limit: usize) -> Slots {
-        Slots {
-            limit,
-            used: watch::Sender::new(0),
-        }
-    }
-
-    pub(super) fn applicant(&self) -> Applicant {
-        Applicant {
-            slots: self.clone(),
-            changes: self.used.subscribe(),
-            has_slot: Arc::default(),
-        }
-    }
+    slots: Pool,
+    tenant: Tenant,
+    changes: watch::Receiver<Tally>,
+    /// Locked while a slot is taken, so that it is never counted before it is here.
+    held: Arc<Mutex<Weak<Slot>>>,
 }
 
 impl Applicant {
-    /// The limit, if it has no slot and none is free.
+    pub(super) fn new(slots: &Pool, tenant: &Tenant) -> Applicant {
+        Applicant {
+            slots: slots.clone(),
+            tenant: tenant.clone(),
+            changes: slots.changes(),
+            held: Arc::default(),
+        }
+    }
+
+    /// The limit, if it has no slot and would get none.
     pub(super) fn refusal(&self) -> Option<usize> {
-        let used = self.changes.borrow();
-        let is_refused = *used >= self.slots.limit && !self.has_slot.load(Ordering::Relaxed);
-        is_refused.then_some(self.slots.limit)
+        let held = self.held.lock();
+        let is_refused = held.strong_count() == 0 && !self.slots.admits(&self.tenant);
+        is_refused.then(|| self.slots.limit())
     }
 
     /// Waits until [`refusal`](Applicant::refusal) may have changed. Cancel-safe.
@@ -58,34 +41,49 @@ impl Applicant {
     }
 
     /// Waits for a slot. Cancel-safe.
-    pub(super) async fn acquire(&mut self) -> Slot {
-        if !self.try_acquire() {
+    pub(super) async fn acquire(&mut self) -> Arc<Slot> {
+        if let Some(limit) = self.refusal() {
             tracing::warn!(
-                limit = self.slots.limit,
+                limit,
                 "viewers are rejected: this edge has reached its transcoding limit (limits.transcodes)"
             );
-            while !self.try_acquire() {
-                self.changed().await;
+        }
+        loop {
+            match self.try_acquire() {
+                Some(slot) => return slot,
+                None => self.changed().await,
             }
         }
-        Slot(self.clone())
     }
 
-    fn try_acquire(&self) -> bool {
-        self.slots.used.send_if_modified(|used| {
-            let is_free = *used < self.slots.limit;
-            *used += usize::from(is_free);
-            self.has_slot.store(is_free, Ordering::Relaxed);
-            is_free
-        })
+    fn try_acquire(&self) -> Option<Arc<Slot>> {
+        let mut held = self.held.lock();
+        let slot = Arc::new(self.slots.take(&self.tenant)?);
+        *held = Arc::downgrade(&slot);
+        Some(slot)
     }
 }
 
-impl Drop for Slot {
-    fn drop(&mut self) {
-        self.0.slots.used.send_modify(|used| {
-            *used -= 1;
-            self.0.has_slot.store(false, Ordering::Relaxed);
-        });
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use longspan_relay::pools::Pools;
+
+    use super::*;
+
+    // greedy: transcoded streams
+    #[tokio::test]
+    async fn a_tenant_beyond_its_share_waits_while_another_gets_a_slot() {
+        let slots = Pools::default().add("transcoded streams", 20);
+        let applicant = |tenant: &str| Applicant::new(&slots, &tenant.parse().unwrap());
+        let _first = applicant("modest").acquire().await;
+        let acquire = || applicant("greedy").acquire().now_or_never();
+        let mut held: Vec<_> = std::iter::from_fn(acquire).collect();
+        let mut waiting = applicant("greedy");
+        assert_eq!((held.len(), waiting.refusal()), (16, Some(20)));
+        assert!(applicant("modest").acquire().now_or_never().is_some());
+        held.pop();
+        let _slot = waiting.acquire().await;
+        assert_eq!(waiting.refusal(), None);
     }
 }

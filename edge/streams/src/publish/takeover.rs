@@ -44,7 +44,7 @@ impl Streams {
         }
         self.admission.admit(permit.protocol)?;
         self.admit_unless_saturated(&permit)?;
-        drop(self.publications.reserve()?);
+        drop(self.publications.reserve(&permit.access.room.tenant)?);
         Ok(Admitted::Takeover(Box::new(Takeover {
             streams: self.clone(),
             permit,

@@ -50,7 +50,7 @@ impl Streams {
     }
 
     fn load(&self, cpu_percent: u32, max_members: usize) -> EdgeLoad {
-        let viewers = (self.limits.viewers - self.viewers.available_permits()) as u32;
+        let viewers = self.viewers.used() as u32;
         let publishers = self.publications.count() as u32;
         let (members, bps) = self.rooms.totals();
         let shares = [

@@ -135,12 +135,6 @@ fn connections_introductions_and_messages_are_bounded() {
         tracker.receive(Time::ZERO + INTERVAL, all[0], &next),
         Ok(())
     );
-
-    for i in MAX_SWARM..MAX_PEERS {
-        let room = swarm("north", &format!("room-{i}"), "teacher", "192.0.2.1");
-        tracker.connect(room, "").unwrap();
-    }
-    assert_eq!(tracker.connect(school(), "").unwrap_err().scope, "edge");
 }
 
 #[test]

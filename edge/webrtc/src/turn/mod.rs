@@ -71,16 +71,21 @@ impl Turn {
         (limits.allocations > 0).then_some(Turn {
             url: url(https_url)?,
             peer: peer(&server.candidates)?,
+            quota: Quota::new(server.streams.node.pools(), limits),
             server,
             secret: hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; 32]>()),
-            quota: Quota::new(limits),
             connections: AtomicU16::new(0),
         })
     }
 
     /// This server, with the credentials for a session of `user`.
     pub fn ice_server(&self, user: &Access, session: &Opened) -> IceServer {
-        let username = format!("{}:{}", session.version, pseudonym(user, session));
+        let username = format!(
+            "{}:{}.{}",
+            session.version,
+            pseudonym(user, session),
+            user.room.tenant
+        );
         IceServer {
             url: self.url.clone(),
             credentials: Some((username.clone(), self.password(&username))),
@@ -183,7 +188,8 @@ impl Host for Relay<'_> {
         let turn = self.turn;
         let allocation = || {
             let (session, user) = username.split_once(':').ok_or(Refusal::Expired)?;
-            let slot = turn.quota.take(user)?;
+            let (user, tenant) = user.split_once('.').ok_or(Refusal::Expired)?;
+            let slot = turn.quota.take(tenant, user)?;
             let session = turn.server.routes.attach(session, self.sender);
             Ok((session.ok_or(Refusal::Expired)?, slot))
         };

@@ -3,6 +3,7 @@
 mod cdn;
 mod dashboard;
 mod events;
+mod greedy;
 mod history;
 mod keys;
 mod limits;

@@ -14,12 +14,12 @@ mod room_placement;
 mod view;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, HashMap},
     time::Duration,
 };
 
 use longspan_proto::{
-    ids::{NodeId, Region},
+    ids::{NodeId, Region, Tenant},
     time::Time,
     wire::Role,
 };
@@ -46,8 +46,8 @@ const RETRY: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(super) struct Groups {
     known: BTreeMap<GroupId, Known>,
-    /// Pools whose rooms wait for new groups.
-    wanted: BTreeSet<Pool>,
+    /// Pools whose rooms wait for new groups, each with the tenant of such a room.
+    wanted: BTreeMap<Pool, Tenant>,
     /// A commit of new groups is under way.
     creating: bool,
     /// A commit of resources from relays' disks is under way.
@@ -115,10 +115,10 @@ impl State {
     }
 
     /// Creates the groups that a pool lacks, for rooms that are to come. Returns whether it lacks any.
-    pub(super) fn request_groups(&mut self, now: Now, pool: &Pool) -> bool {
-        let lacks = self.groups_missing(pool) > 0;
+    pub(super) fn request_groups(&mut self, now: Now, pool: &Pool, tenant: &Tenant) -> bool {
+        let lacks = self.groups_missing(pool, tenant) > 0;
         if lacks {
-            self.groups.wanted.insert(pool.clone());
+            self.groups.wanted.insert(pool.clone(), tenant.clone());
             self.check_groups_soon(now);
         }
         lacks
@@ -261,6 +261,7 @@ impl State {
             region,
             // Relays do not store it either. Rooms with a residency leave a group that has lost its own.
             residency: known.map(|it| it.residency.clone()).unwrap_or_default(),
+            tenant: known.and_then(|known| known.tenant.clone()),
             era: held.era,
             revision: held.revision,
             next: known.map_or(next, |known| known.next.max(next)),
@@ -343,7 +344,7 @@ impl State {
             }
         }
         match &change {
-            GroupsChange::Created(_) => self.groups.creating = true,
+            GroupsChange::Created(..) => self.groups.creating = true,
             GroupsChange::Restored => self.groups.restoring = true,
             GroupsChange::Members => {}
         }
@@ -370,13 +371,13 @@ impl State {
             }
         }
         match &change {
-            GroupsChange::Created(_) => self.groups.creating = false,
+            GroupsChange::Created(..) => self.groups.creating = false,
             GroupsChange::Restored => self.groups.restoring = false,
             GroupsChange::Members => {}
         }
         if result.is_err() {
-            if let GroupsChange::Created(pool) = change {
-                self.groups.wanted.insert(pool);
+            if let GroupsChange::Created(pool, tenant) = change {
+                self.groups.wanted.insert(pool, tenant);
             }
             self.groups.schedule(now.time + RETRY);
             return;

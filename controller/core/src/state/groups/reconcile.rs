@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use longspan_proto::{ids::NodeId, time::Time};
+use longspan_proto::{
+    ids::{NodeId, Tenant},
+    time::Time,
+};
 use longspan_topology::graph;
 
 use super::{
@@ -128,10 +131,10 @@ impl State {
         if self.groups.creating {
             return;
         }
-        let Some(pool) = self.groups.wanted.pop_first() else {
+        let Some((pool, tenant)) = self.groups.wanted.pop_first() else {
             return;
         };
-        let count = self.groups_missing(&pool);
+        let count = self.groups_missing(&pool, &tenant);
         if count > 0 {
             let mut loads = self.group_loads();
             let countries = pool.residency.iter().filter_map(|it| graph::country(it));
@@ -145,10 +148,12 @@ impl State {
                 region: pool.region.to_string(),
                 groups: ids.iter().map(ToString::to_string).collect(),
             };
-            let resources = members.into_iter().map(|relays| new_group(&pool, relays));
+            let resources = members
+                .into_iter()
+                .map(|relays| new_group(&pool, &tenant, relays));
             let groups: Vec<_> = ids.into_iter().zip(resources).collect();
             if !groups.is_empty() {
-                self.commit_groups(groups, GroupsChange::Created(pool), Some(event));
+                self.commit_groups(groups, GroupsChange::Created(pool, tenant), Some(event));
             }
         }
         if !self.groups.wanted.is_empty() {
@@ -157,7 +162,7 @@ impl State {
     }
 
     /// How many groups a pool lacks. It is to have as many as its region has relays that can be members.
-    pub(super) fn groups_missing(&self, pool: &Pool) -> usize {
+    pub(super) fn groups_missing(&self, pool: &Pool, tenant: &Tenant) -> usize {
         let is_usable = |n: &&Node| {
             n.info.region == pool.region
                 && is_allowed(&pool.residency, &n.info)
@@ -169,10 +174,15 @@ impl State {
         let missing = relays
             .min(placement::MAX_GROUPS)
             .saturating_sub(existing.count());
-        // Tenants choose residencies, and groups are never deleted: half of the limit is kept for the others.
+        // Tenants choose residencies, and groups are never deleted.
+        let (confined, has_others) = (self.max_confined_groups(), self.has_other_tenants(tenant));
+        let own = || self.group_tally().of(tenant);
         let limit = match pool.residency.is_empty() {
             true => self.limits.groups,
-            false => self.limits.groups / 2,
+            false if longspan_proto::share::admits(confined, known.len(), has_others, own) => {
+                confined
+            }
+            false => 0,
         };
         missing.min(limit.saturating_sub(known.len()))
     }
@@ -255,7 +265,7 @@ impl State {
     }
 }
 
-fn new_group(pool: &Pool, relays: Vec<(NodeId, u64)>) -> resource::Group {
+fn new_group(pool: &Pool, tenant: &Tenant, relays: Vec<(NodeId, u64)>) -> resource::Group {
     let members: Vec<resource::Member> = (1..)
         .zip(relays)
         .map(|(number, (node, disk))| resource::Member { number, node, disk })
@@ -263,6 +273,7 @@ fn new_group(pool: &Pool, relays: Vec<(NodeId, u64)>) -> resource::Group {
     resource::Group {
         region: pool.region.clone(),
         residency: pool.residency.clone(),
+        tenant: (!pool.residency.is_empty()).then(|| tenant.clone()),
         era: 1,
         revision: 1,
         born: members.iter().map(|member| member.number).collect(),

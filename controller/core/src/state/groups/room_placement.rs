@@ -128,7 +128,7 @@ impl State {
     /// The group in which a room would be placed now; none: there is none yet.
     pub(in super::super) fn group_for(&mut self, now: Now, name: &RoomName) -> Option<GroupId> {
         let pool = self.pool_for(name)?;
-        if self.request_groups(now, &pool) {
+        if self.request_groups(now, &pool, &name.tenant) {
             return None;
         }
         let group = self.group_on_ring(&pool, name)?;

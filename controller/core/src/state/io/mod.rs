@@ -252,12 +252,4 @@ pub enum CloseReason {
         /// The operator's reason.
         reason: String,
     },
-    /// The session exceeds a limit.
-    #[error("{what}: the limit of {limit} is reached")]
-    Limit {
-        /// What is limited.
-        what: &'static str,
-        /// The limit.
-        limit: usize,
-    },
 }

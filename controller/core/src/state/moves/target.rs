@@ -130,7 +130,7 @@ impl State {
             ));
         }
         drop(nodes);
-        self.request_groups(now, &pool);
+        self.request_groups(now, &pool, &room.tenant);
         let others = self.group_ids().into_iter().filter(|id| {
             let group = self.group_resource(*id);
             *id != from

@@ -60,7 +60,7 @@ impl State {
         if classes.get(paths.number).is_some()
             || paths.class.residency.is_empty()
             || classes.iter().count() < MAX_CLASSES / 2
-            || self.controls.tenants.keys().all(|other| other == tenant)
+            || !self.has_other_tenants(tenant)
         {
             return Ok(());
         }
@@ -111,20 +111,12 @@ impl State {
             LimitUsage::new("room policies", Some(tenant), used, self.limits.policies)
         };
         let classes = self.router.classes().iter().count();
-        let sent = self
-            .nodes
-            .values()
-            .map(|node| node.policies_sent.policies.len())
-            .max();
-        let shared = [
-            LimitUsage::new("policy classes", None, classes, MAX_CLASSES),
-            LimitUsage::new(
-                "policies per relay",
-                None,
-                sent.unwrap_or(0),
-                super::MAX_PER_RELAY,
-            ),
-        ];
+        let shared = [LimitUsage::new(
+            "policy classes",
+            None,
+            classes,
+            MAX_CLASSES,
+        )];
         counts.into_iter().map(own).chain(shared).collect()
     }
 }

@@ -307,12 +307,10 @@ fn exceeded_limits_are_named() {
     );
     granted(2, world.claim("hk-edge-1", CLASS, "ann"));
     world.watch(hk, "second");
-    assert!(world.controllers[0].closed.is_empty());
     world.watch(hk, "third");
-    assert_eq!(
-        world.controllers[0].closed[&hk].to_string(),
-        "rooms watched per node: the limit of 2 is reached"
-    );
+    assert!(world.controllers[0].closed.is_empty());
+    let is_served = |name| world.room_sent(hk, name).is_some();
+    assert!(is_served("second") && !is_served("third"));
     world.controllers[0].state.limits.commits = 0;
     unavailable(world.claim("hk-edge-1", CLASS, "ann"));
 }

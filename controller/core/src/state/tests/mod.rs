@@ -12,6 +12,7 @@ mod path_policies;
 mod policies;
 mod residency;
 mod scale;
+mod shares;
 mod takeover;
 mod tenants;
 mod tickets;

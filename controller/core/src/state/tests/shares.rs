@@ -1,0 +1,138 @@
+//! A greedy tenant at the limits of the state, which are scaled down where they are fields.
+
+use longspan_proto::features;
+
+use super::{
+    groups::{hong_kong, reconcile, relay_with_disk},
+    *,
+};
+use crate::state::{key::PlatformKey, policies::MAX_PER_RELAY, pool::Pool};
+
+fn add_tenants(world: &mut World, resource: &str) {
+    for tenant in ["greedy", "modest"] {
+        let (now, key) = (world.now(), PlatformKey::Tenant(tenant.parse().unwrap()));
+        let state = &mut world.controllers[0].state;
+        state.platform_stored(now, key, Some(resource));
+    }
+}
+
+const TENANT: &str = r#"{"v": 1, "created_ms": 1}"#;
+
+/// Returns whether the edge serves the room then.
+fn open(world: &mut World, edge: Conn, tenant: &str, number: usize) -> bool {
+    let room = RoomName {
+        tenant: tenant.parse().unwrap(),
+        room: number.to_string().parse().unwrap(),
+    };
+    let watch = NodeMessage::Watch {
+        room: room.clone(),
+        viewers: 0,
+        members: 1,
+    };
+    world.receive(edge, watch);
+    !world.state().edges_of(&room).is_empty()
+}
+
+fn usage(world: &World, name: &str) -> (usize, Option<String>) {
+    let mut all = world.state().view_limits().into_iter();
+    let usage = all.find(|usage| usage.name == name).unwrap();
+    (usage.used, usage.largest_tenant)
+}
+
+// greedy: open rooms
+// greedy: rooms per node
+#[test]
+fn rooms_are_left_for_other_tenants_and_the_edge_keeps_its_session() {
+    for name in ["open rooms", "rooms per node"] {
+        let (mut world, _, edge) = hong_kong();
+        add_tenants(&mut world, TENANT);
+        let limits = &mut world.controllers[0].state.limits;
+        match name {
+            "open rooms" => limits.rooms = 50,
+            _ => limits.rooms_per_node = 50,
+        }
+        let opened = (0..60).filter(|n| open(&mut world, edge, "greedy", *n));
+        assert_eq!(opened.count(), 40);
+        assert_eq!(usage(&world, name), (40, Some("greedy".into())));
+        assert!(open(&mut world, edge, "modest", 0));
+        assert!(world.controllers[0].closed.is_empty());
+    }
+}
+
+// greedy: policies per relay
+#[test]
+fn a_relay_at_its_limit_still_gets_the_policies_of_other_tenants() {
+    let (mut world, _, edge) = hong_kong();
+    open(&mut world, edge, "modest", 0);
+    reconcile(&mut world);
+    let state = &mut world.controllers[0].state;
+    let (modest, placed) = state.rooms.first_key_value().unwrap();
+    let (modest, group) = (modest.clone(), placed.group);
+    let policy = r#"{"v": 1, "word": 1, "messages": 5, "reason": "", "owner": "", "since_ms": 1}"#;
+    let greedy = (0..=MAX_PER_RELAY).map(|n| RoomName {
+        tenant: "greedy".parse().unwrap(),
+        room: n.to_string().parse().unwrap(),
+    });
+    for name in greedy.chain([modest]) {
+        state.rooms.entry(name.clone()).or_default().group = group;
+        let policy = Some(longspan_store::decode(policy).expect("a policy"));
+        state.policy_stored(state.now, name, policy);
+    }
+    state.reconcile_policies(state.now);
+    let sent = &state.nodes[&node("hk-relay-1")].policies_sent.policies;
+    assert!(sent.iter().any(|policy| policy.tenant == "modest"));
+    let expected = (MAX_PER_RELAY, Some("greedy".into()));
+    assert_eq!(usage(&world, "policies per relay"), expected);
+}
+
+// greedy: placement groups for residencies
+#[test]
+fn a_tenant_that_keeps_changing_its_residency_leaves_groups_to_others() {
+    let mut world = World::new();
+    for n in 1..=3 {
+        let mut join = relay_with_disk(&format!("hk-relay-{n}"), 1, n);
+        join.node.country = "HK".into();
+        world.join_with(0, join);
+    }
+    world.settle();
+    add_tenants(&mut world, TENANT);
+    world.controllers[0].state.limits.groups = 60;
+    let mut confine = |tenant: &str, letter: char| {
+        let pool = Pool {
+            region: "hk".parse().unwrap(),
+            residency: ["HK".into(), format!("A{letter}")].into(),
+        };
+        let (now, before) = (world.now(), world.state().group_ids().len());
+        let state = &mut world.controllers[0].state;
+        state.request_groups(now, &pool, &tenant.parse().unwrap());
+        reconcile(&mut world);
+        world.state().group_ids().len() > before
+    };
+    assert_eq!(('A'..'M').filter(|n| confine("greedy", *n)).count(), 8);
+    assert!(confine("modest", 'Z'));
+    let expected = (27, Some("greedy".into()));
+    assert_eq!(usage(&world, "placement groups for residencies"), expected);
+}
+
+#[test]
+fn journals_are_evicted_only_while_no_relay_is_older() {
+    let mut world = World::new();
+    add_tenants(&mut world, TENANT);
+    let mut join = |number, features| {
+        let mut join = relay_with_disk(&format!("hk-relay-{number}"), 1, number);
+        join.node.features = features;
+        world.join_with(0, join);
+        reconcile(&mut world);
+        let sent = |name| world.state().nodes.get(&node(name));
+        ["hk-relay-1", "hk-relay-2"].map(|name| Some(sent(name)?.tenancy_sent.clone()))
+    };
+    assert!(
+        join(1, features::announced())[0]
+            .as_ref()
+            .unwrap()
+            .can_evict
+    );
+    let [newer, older] = join(2, 0).map(Option::unwrap);
+    assert_eq!((newer.tenants.len(), newer.can_evict), (2, false));
+    assert_eq!(older, Default::default());
+}
