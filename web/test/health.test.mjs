@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { load } from "./module.mjs";
 
-const { cpuShare, knownNodes, linkLevel, linkState, pairs, sentMbps, worstOf } = await load("dashboard/health.ts");
+const { cpuPercent, knownNodes, linkLevel, linkState, pairs, sentMbps, worstOf } = await load("dashboard/health.ts");
 const { problems } = await load("dashboard/problems.ts");
 
 const node = (id, state = "up", more = {}) => ({ id, state, region: id.split("-")[0], role: "relay", override: null, down_ms: null, attached: [], ...more });
@@ -78,8 +78,8 @@ test("many links with the same fault are one problem", () => {
 });
 
 test("CPU and bitrate are those of nodes and links that are up, in any release", () => {
-  const of = (state, status) => cpuShare(node("a", state, { status }));
-  assert.deepEqual([of("up", { cpu_percent: 0 }), of("up", { load: { cpu_percent: 40 } })], [0, 0.4]);
+  const of = (state, status) => cpuPercent(node("a", state, { status }));
+  assert.deepEqual([of("up", { cpu_percent: 0 }), of("up", { load: { cpu_percent: 40 } })], [0, 40]);
   assert.deepEqual([of("up", { cpu_percent: null, load: null }), of("down", { cpu_percent: 9 })], [null, null]);
   assert.deepEqual([...sentMbps([link("a", "b"), link("a", "c"), link("a", "d", { up: false })])], [["a", 2]]);
 });

@@ -90,7 +90,7 @@ export interface Quotas { rooms: number | null; publishers: number | null; viewe
 export interface Tenant { tenant: string; quotas: Quotas; policy: { ways?: { residency?: string[] } } | null; usage?: Record<keyof Quotas, number> }
 export interface Class {
   id: string; tenant: string; room: string; started_ms: number; ended_ms: number | null; end_reason: string | null;
-  participants: number; participant_minutes: number; attendance: string;
+  participants: number | null; participant_minutes: number | null; attendance: string;
 }
 export interface Attendee { identity: string; name: string; first_joined_ms: number; last_left_ms: number | null; joins: number; duration_s: number }
 export interface Recording {

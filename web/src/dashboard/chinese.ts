@@ -54,7 +54,7 @@ export const chinese: Record<Key, string> = {
   "recording.recording": "录制中", "recording.finishing": "处理中", "recording.ready": "已完成", "recording.failed": "失败", "recording.deleting": "删除中",
   size: "大小", expires: "过期时间", never: "永不", gaps: "缺口：{0}", mbps: "Mbit/s", unlimited: "不限", used: "{0} / {1}", residency: "数据驻留",
   toUsers: "发往用户", backbone: "骨干网流量", cost: "费用", usagePeriod: "{0} 至 {1}（UTC）。", missingUsage: "{0} 的用量可能缺失：{1}",
-  partialUsage: "此课程的部分用量缺失。", noUsage: "此课程没有用量数据。",
+  partialUsage: "此课程的部分用量缺失。", noUsage: "用量在课程结束半分钟后可用。",
 
   details: "详情", pick: "请在地图或列表中选择节点或链路。", close: "关闭",
   attachedTo: "接入中继", attachedEdges: "接入的边缘节点", connected: "连接", connections: "{0} 个中继，{1} 个边缘节点",

@@ -2,8 +2,8 @@
 
 import { h, type Child } from "../shared/dom";
 import type { Link, Trace } from "./api";
-import { byNet, cpuShare, sentMbps, usersMbps, worstOf, type KnownNode, type Pair } from "./health";
-import { bitrate, clock, ms, percent, t } from "./text";
+import { byNet, cpuPercent, sentMbps, usersMbps, worstOf, type KnownNode, type Pair } from "./health";
+import { bitrate, clock, ms, percent, t, wholePercent } from "./text";
 import { choose, figures, linkMark, linkName, nodeMark, overrideText, roomName, roundTrip, time, type View } from "./view";
 import { arrows, withNet } from "./words";
 
@@ -39,7 +39,7 @@ function ofNode(node: KnownNode, { pairs, links, now }: View): Child[] {
         ...(role === "edge" ? [
           [t("members"), node.members!], [t("viewers"), node.viewers!], [t("publishers"), node.publishers!], [t("rooms"), node.rooms!],
         ] : [[t("attachedEdges"), node.edges!], [t("groups"), t("led", node.groups!.length, node.leads!)]]) as [string, number | string][],
-        [t("cpu"), percent(cpuShare(node))], [t("toNodes"), bitrate(sentMbps(links).get(node.id) ?? null)],
+        [t("cpu"), wholePercent(cpuPercent(node))], [t("toNodes"), bitrate(sentMbps(links).get(node.id) ?? null)],
         [t("withUsers"), role === "edge" && bitrate(usersMbps(node))],
         [t("subscriptions"), status?.subscriptions ?? null], [t("tracks"), status?.tracks ?? null],
         [t("connected"), status && t("connections", status.relays, status.edges)],

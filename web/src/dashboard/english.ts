@@ -52,7 +52,7 @@ export const english = {
   "recording.recording": "recording", "recording.finishing": "finishing", "recording.ready": "ready", "recording.failed": "failed", "recording.deleting": "deleting",
   size: "Size", expires: "Expires", never: "never", gaps: "gaps: {0}", mbps: "Mbit/s", unlimited: "unlimited", used: "{0} of {1}", residency: "Residency",
   toUsers: "Sent to users", backbone: "Backbone traffic", cost: "Cost", usagePeriod: "From {0} to {1} (UTC).", missingUsage: "Usage of {0} may be missing: {1}",
-  partialUsage: "Some of this class's usage is missing.", noUsage: "No usage is available for this class.",
+  partialUsage: "Some of this class's usage is missing.", noUsage: "Its usage is available half a minute after its end.",
 
   details: "Details", pick: "Select a node or link on the map or in a list.", close: "Close",
   attachedTo: "Attached to", attachedEdges: "Attached edges", connected: "Connections", connections: "relays: {0}, edges: {1}",

@@ -50,10 +50,9 @@ export const refusesTable = ({ table_sent, table_refused }: Pick<KnownNode, "tab
 /** What a lost node reported last is out of date. */
 const currentStatus = ({ status, state }: KnownNode) => (["down", "gone", "stopped", "revoked"].includes(state) ? null : status);
 
-export function cpuShare(node: KnownNode): number | null {
+export function cpuPercent(node: KnownNode): number | null {
   const status = currentStatus(node);
-  const percent = status?.cpu_percent ?? status?.load?.cpu_percent;
-  return percent === undefined ? null : percent / 100;
+  return status?.cpu_percent ?? status?.load?.cpu_percent ?? null;
 }
 
 /** To and from an edge's users. */

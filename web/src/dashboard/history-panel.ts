@@ -7,7 +7,7 @@ import { HISTORY, loadClass, type Filter, type HistoryName, type Page } from "./
 import { t } from "./text";
 import { mark } from "./view";
 
-const FIELDS = ["tenant", "room", "from", "to", "by"] as const;
+const FIELDS = ["tenant", "room", "actor", "from", "to", "by"] as const;
 
 export const isHistory = (tab: string): tab is HistoryName => Object.hasOwn(HISTORY, tab);
 

@@ -14,7 +14,7 @@ const DAY_MS = 86_400_000;
 export type HistoryName = "classes" | "recordings" | "tenants" | "usage" | "audit";
 
 /** The fields of the form; each may be empty. Days are `2026-12-31`. */
-export interface Filter { tenant: string; room: string; from: string; to: string; by: string }
+export interface Filter { tenant: string; room: string; actor: string; from: string; to: string; by: string }
 
 /** Its texts are written when it is drawn, since the language may change. */
 export interface Page {
@@ -65,9 +65,9 @@ export const HISTORY: Record<HistoryName, List> = {
     },
   },
   audit: {
-    fields: [],
+    fields: ["tenant", "actor", "from", "to"],
     async load(api, filter, after) {
-      const records = await api.audit({ after, limit: PAGE_ROWS });
+      const records = await api.audit({ tenant: filter.tenant, actor: filter.actor, ...period(filter, "local"), after, limit: PAGE_ROWS });
       const last = records[PAGE_ROWS - 1]?.seq;
       return {
         draw: () => [table(["when", "who", "what"], records.map(({ at_ms, actor, what }) => [time(at_ms, Date.now()), actor, describe(what)]))],
@@ -116,8 +116,7 @@ export function period({ from, to }: Pick<Filter, "from" | "to">, zone: "local" 
 
 const link = (data: Record<string, string>, label: string) => h("button", { type: "button", class: "choose", ...data }, label);
 
-function classMark({ attendance, ended_ms }: Class): HTMLElement {
-  if (ended_ms === null) return mark("ok", t("class.live"));
+function classMark({ attendance }: Class): HTMLElement {
   return mark(attendance === "incomplete" ? "warn" : "ok", named(`class.${attendance}`, attendance));
 }
 

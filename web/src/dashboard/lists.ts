@@ -1,9 +1,9 @@
 // The lists of what is live: everything that the map shows, and what it does not.
 
 import { h, type Child } from "../shared/dom";
-import { byNet, cpuShare, sentMbps, usersMbps, worstOf, type Level } from "./health";
+import { byNet, cpuPercent, sentMbps, usersMbps, worstOf, type Level } from "./health";
 import { amount, budgetBar, budgetLevel, budgetState, total } from "./spending";
-import { bitrate, clock, ms, percent, t, type Key } from "./text";
+import { bitrate, clock, ms, percent, t, wholePercent, type Key } from "./text";
 import { choose, linkMark, linkName, mark, nodeMark, roomName, roundTrip, table, time, type View } from "./view";
 import { describe, effect, isRoutine, joined, levelOf, takeBack, withNet } from "./words";
 
@@ -36,7 +36,7 @@ const LISTS: Record<ListName, (view: View, isAll: boolean) => { columns: (Key | 
         cells: [
           choose(`node/${node.id}`, node.id), nodeMark(node), t(node.role), node.region,
           node.role === "edge" && String((node.members ?? 0) + (node.viewers ?? 0) + (node.publishers ?? 0)),
-          percent(cpuShare(node)), bitrate(sent.get(node.id) ?? null), node.role === "edge" && bitrate(usersMbps(node)), node.version,
+          wholePercent(cpuPercent(node)), bitrate(sent.get(node.id) ?? null), node.role === "edge" && bitrate(usersMbps(node)), node.version,
         ],
       })),
     };

@@ -21,6 +21,7 @@ export const ms = (value: number | null) => value === null ? "–" : `${value < 
 export const minutes = (count: number) => (count < 60 ? t("minutes", count) : t("hours", count / 60));
 export const percent = (share: number | null) => share === null ? "–" : `${(share * 100).toFixed(share > 0 && share < 0.1 ? 1 : 0)} %`;
 export const count = (value: number | null) => value === null ? "–" : Math.round(value).toLocaleString("en");
+export const wholePercent = (value: number | null) => value === null ? "–" : `${value} %`;
 export const bitrate = (mbps: number | null) => mbps === null ? "–" : `${mbps.toFixed(1)} Mbit/s`;
 
 /** Such as "1.5 GB", in powers of 1,000. */
