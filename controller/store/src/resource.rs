@@ -15,6 +15,7 @@ pub const ROOT: &str = "/longspan/v1/";
 
 /// The most resources of one kind that a tenant may have of classes that are [over](Resource::is_over): those of
 /// 40 days at 5,000 classes a day. At this number, new ones are refused until some have expired.
+// limit: objects of one kind of classes that are over | tenant | New ones are refused until some have expired
 pub const MAX_OVER: usize = 200_000;
 
 /// How often an unfenced update is tried while others change the same key.

@@ -133,8 +133,8 @@ fn scan(sources: &[(String, String)]) -> Found {
                 }
             }
         }
-        let declarations = code.split("const LIMIT: Limit = ").skip(1);
-        for declaration in declarations.filter(|text| !text.starts_with("Limit::NONE")) {
+        let declarations = code.split("const LIMIT: Limit =").skip(1);
+        for declaration in declarations.filter(|text| !text.starts_with(" Limit::NONE")) {
             let declaration = declaration.split(";\n").next().unwrap();
             found.limits.extend(of_resource(declaration));
         }

@@ -34,8 +34,10 @@ pub use self::{
 use crate::{Collection, Error, Leader, Order, Resource, Transaction, audit::Record};
 
 /// The connections that the requests of one tenant may use at once.
+// limit: connections to the database at once | tenant | Further requests wait
 const TENANT_CONNECTIONS: usize = 4;
 /// The erasures of one tenant that may wait for the database. A further one is refused.
+// limit: erasures waiting for the database | tenant | A further one is refused
 pub const MAX_ERASURES: usize = 50_000;
 
 /// Names the database for all controllers.

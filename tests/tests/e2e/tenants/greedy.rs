@@ -300,8 +300,10 @@ async fn sessions_rooms_and_classes_are_left_for_another_tenant_and_the_operator
         let (_, status, _) = backbone.run(&["status"]);
         let warning = "of 30 rooms per edge; tenant greedy holds the most";
         assert!(status.contains(warning), "{status}");
-        let admin = backbone.info["controllers"][0]["admin"].as_str().unwrap();
-        let url = format!("{}/metrics", admin.trim_end_matches('/'));
+        let config = backbone.data().join("nodes/controller-1/config.toml");
+        let config: toml::Table = fs::read_to_string(config).unwrap().parse().unwrap();
+        let admin = config["admin"]["listen"].as_str().unwrap();
+        let url = format!("http://{admin}/metrics");
         eventually("the metric", BOUND, async || {
             let text = String::from_utf8(http::get(&url).await.ok()?.body.into()).ok()?;
             let labels = [r#"limit="rooms per edge""#];
