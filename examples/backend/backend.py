@@ -57,7 +57,7 @@ def link(room: str, identity: str, is_teacher: bool) -> str:
 
 
 def start(room: str, teacher: str, students: list[str]) -> None:
-    settings = models.CreateRoomRequest(room=room, max_participants=30, end_when_empty_s=600)
+    settings = models.CreateRoomRequest(room=room, max_participants=30, end_when_empty_s=600, start_empty=True)
     checked(create_room.sync(client=client, body=settings))
     for identity in [teacher, *students]:
         print(identity, link(room, identity, identity == teacher))

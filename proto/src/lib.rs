@@ -10,6 +10,7 @@
 //! * [`features`]: what nodes announce that they support.
 //! * [`hash`]: hashes that are the same in every version.
 //! * [`share`]: a tenant's share of a limit.
+//! * [`erasure`]: what an erasure covers; [`own_stream`]: the streams that are named for a participant.
 //! * [`text`]: decoding of text files that people write.
 //! * [`time`]: clock values, which pure cores take as arguments.
 //! * [`control`]: the gRPC services between nodes and controllers, from `proto/*.proto`.
@@ -20,10 +21,12 @@ pub mod allow_list;
 pub mod backoff;
 pub mod destination;
 pub mod directory;
+pub mod erasure;
 pub mod features;
 pub mod hash;
 pub mod ids;
 pub mod join_token;
+pub mod own_stream;
 pub mod share;
 pub mod stream_key;
 pub mod text;

@@ -50,7 +50,7 @@ use self::{
 pub use self::{
     limits::Limits,
     refusal::Refusal,
-    room::{Accepted, Retention, Room, Snapshot},
+    room::{Accepted, Retention, Room, Snapshot, is_placeholder},
 };
 
 /// The file in a relay's data directory that stores the room log. A relay without it joins its groups as a new member.

@@ -9,8 +9,8 @@ use bytes::{Bytes, BytesMut};
 use longspan_clock::unix_ms;
 use longspan_proto::{
     control::{
-        self, GroupQuery, GroupReply, Journal, JournalPage, answer::Reply, group_query::Request,
-        query,
+        self, Erasure, GroupErasure, GroupQuery, GroupReply, Journal, JournalPage, answer::Reply,
+        group_query::Request, query,
     },
     ids::{NameError, RoomName, SessionId},
     wire::{envelope::Envelope, room::Answer, roster},
@@ -25,7 +25,7 @@ use tokio::{
 use crate::{
     Room,
     host::handle::{HostHandle, HostRequest},
-    state_machine::{Command, RoomLocation, StateMachine},
+    state_machine::{Command, MAX_ERASURE, RoomLocation, StateMachine},
 };
 
 /// Most concurrent queries. Further ones wait in the node's queue, but those of a tenant that has its share are refused.
@@ -121,6 +121,7 @@ impl Queries {
                 let read = move |state: &StateMachine| keys(state, &room, &page);
                 self.inspect(group, read).await?
             }
+            Request::Erase(request) => self.erase(group, request).await,
             Request::History(page) => {
                 let room = room?;
                 let read = move |it: &StateMachine| history(it, &room, &page);
@@ -164,6 +165,37 @@ impl Queries {
         let lock = locks.get(room).and_then(Weak::upgrade).unwrap_or_default();
         locks.insert(room.clone(), Arc::downgrade(&lock));
         lock
+    }
+
+    /// Fails unless the group has nothing left that the erasure covers.
+    async fn erase(&self, group: u64, request: GroupErasure) -> Result<GroupReply, String> {
+        let erasure = request.erasure.unwrap_or_default();
+        if erasure.encoded_len() > MAX_ERASURE {
+            return Err("the erasure is too long".into());
+        }
+        let check = async || {
+            let erasure = erasure.clone();
+            let read = move |state: &StateMachine| {
+                (state.erasable(&erasure), state.is_transferring(&erasure))
+            };
+            self.inspect(group, read).await
+        };
+        let (erased, _) = check().await?;
+        if erased.items > 0 {
+            self.propose(group, Command::Erase(erasure.clone())).await?;
+        } else if !request.is_repeated && !erasure.only_messages {
+            // Old entries may have what the state has no more. An empty erasure removes them, and names nobody.
+            let compact = Command::Erase(Erasure::default());
+            self.propose(group, compact).await?;
+        }
+        match check().await? {
+            (_, true) => Err(MOVED.into()),
+            (left, _) if left.items > 0 => Err("earlier data is still arriving".into()),
+            _ => Ok(GroupReply {
+                erased: Some(erased),
+                ..GroupReply::default()
+            }),
+        }
     }
 
     /// Appends a message of the application. They share a session, so that they do not use up the room's sessions.

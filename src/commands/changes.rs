@@ -6,6 +6,7 @@ use clap::Args;
 use longspan_api::{Applied, PolicySettings, UnreachedEdge};
 use longspan_command::{Context, Outcome, http::escape, output};
 use serde::Serialize;
+use serde_json::Value;
 
 use super::{overrides::Owner, printable::escaped};
 
@@ -85,6 +86,15 @@ pub fn with_query(path: &str, parameters: &[(&str, Option<&str>)]) -> String {
         query if query.is_empty() => path.to_owned(),
         query => format!("{path}?{query}"),
     }
+}
+
+/// Like `Api::send`, but keeps a `start_empty` that is false: it differs from one that is not set.
+pub async fn send_settings(context: &Context, path: &str, body: &impl Serialize) -> Outcome<Value> {
+    let mut body = serde_json::json!(body);
+    if let Value::Object(fields) = &mut body {
+        fields.retain(|name, value| !value.is_null() && (*value != false || name == "start_empty"));
+    }
+    context.api()?.post(path, &body).await
 }
 
 /// Sends a change that edges enforce, and prints `done`.

@@ -11,6 +11,7 @@ mod cost;
 mod database;
 mod drain;
 mod dry_run;
+mod erasures;
 mod event_text;
 mod events;
 mod globals;
@@ -97,15 +98,18 @@ enum Verb {
     /// Manage tenants, their quotas and their default room policy
     #[command(subcommand)]
     Tenant(tenants::Verb),
-    /// Create, inspect and end rooms
+    /// Create, inspect, end and remove rooms
     #[command(subcommand)]
     Room(rooms::Verb),
     /// List past and running classes with their attendance, and set how long they are kept
     #[command(subcommand)]
     Class(classes::Verb),
-    /// List, remove, ban and mute a room's participants
+    /// List, remove, ban, mute and erase participants
     #[command(subcommand)]
     Participant(participants::Verb),
+    /// Follow the erasure of tenants, rooms and participants
+    #[command(subcommand)]
+    Erasure(erasures::Verb),
     /// List and stop a room's streams
     #[command(subcommand)]
     Stream(streams::Verb),
@@ -241,6 +245,7 @@ pub fn run(cli: Cli) -> Outcome {
         Verb::Room(verb) => block_on(rooms::run(verb, context)),
         Verb::Tenant(verb) => block_on(tenants::run(verb, context)),
         Verb::Participant(verb) => block_on(participants::run(verb, context)),
+        Verb::Erasure(verb) => block_on(erasures::run(verb, context)),
         Verb::Stream(verb) => block_on(streams::run(verb, context)),
         Verb::Message(verb) => block_on(messages::run(verb, context)),
         Verb::Recording(verb) => block_on(recordings::run(verb, context)),

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::{
     changes::{self, Audit},
-    pages, printable,
+    erasures, pages, printable,
     room_name::Name,
 };
 
@@ -59,6 +59,7 @@ pub enum Verb {
     Forbid(Change),
     /// Return a participant's permissions to what the token allows
     Reset(Who),
+    Erase(erasures::EraseParticipant),
     /// List the identities that are removed or banned, or whose permissions were changed
     Restrictions {
         #[command(flatten)]
@@ -134,6 +135,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             who.apply(context, "permissions", &body, "permissions reset")
                 .await
         }
+        Verb::Erase(options) => erasures::erase_participant(options, context).await,
         Verb::Restrictions { room, watch } => {
             printable::get(context, &room.path("/restrictions"), watch, restrictions).await
         }

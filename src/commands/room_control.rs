@@ -35,6 +35,9 @@ pub struct Create {
     /// Let viewers behind one public address share HLS segments; requires the mode broadcast
     #[arg(long)]
     p2p: bool,
+    /// Begin without the messages and state of earlier classes [default: the tenant's setting]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    start_empty: Option<bool>,
     #[command(flatten)]
     audit: Audit,
     #[command(flatten)]
@@ -62,11 +65,12 @@ pub async fn create(options: Create, context: &Context) -> Outcome {
         end_when_empty_s: seconds(options.end_when_empty),
         starts_ms: options.starts,
         p2p: options.p2p,
+        start_empty: options.start_empty,
         policy: options.policy.settings(),
         reason: options.audit.reason,
         owner: options.audit.owner.name(),
     };
-    let json = context.api()?.send("/rooms", &body).await?;
+    let json = changes::send_settings(context, "/rooms", &body).await?;
     output::show(context.format, &json, |Room { room, .. }| {
         format!("{room}: created\n")
     })?;

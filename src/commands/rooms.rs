@@ -13,7 +13,7 @@ use longspan_command::{
 
 use super::{
     changes::with_query,
-    printable,
+    erasures, printable,
     room_control::{self, Create, End},
     room_events::{self, AttendanceOptions, EventOptions},
     room_move::{self, Move},
@@ -26,6 +26,7 @@ use super::{
 pub enum Verb {
     Create(Create),
     End(End),
+    Rm(erasures::RemoveRoom),
     /// List rooms, ordered by tenant and name
     Ls {
         /// List only this tenant's rooms
@@ -67,6 +68,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
     match verb {
         Verb::Create(options) => room_control::create(options, context).await,
         Verb::End(options) => room_control::end(options, context).await,
+        Verb::Rm(options) => erasures::remove_room(options, context).await,
         Verb::Ls {
             tenant,
             limit,

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use longspan_api::{
-    Controller, Controllers, Database, DatabaseState, Group, GroupState, LimitUsage, Link,
+    Controller, Controllers, Database, DatabaseState, Erasure, Group, GroupState, LimitUsage, Link,
     LinkState, Node, NodeState, OverrideKind, RecordingState, Recordings, Role, Room, SigningKey,
     Spending, Transport, Webhook,
 };
+use longspan_clock::unix_ms;
 use longspan_command::{
     Context, Format, Outcome, Watch,
     failure::{Kind, hint},
@@ -21,13 +22,15 @@ use serde_json::json;
 
 use super::{
     cost::tenths,
-    links, nodes, overrides,
+    erasures, links, nodes, overrides,
     printable::escaped,
     versions::{Versions, listed},
 };
 
 /// The packet loss at which streams leave a link. As in the dashboard.
 const LOSS_CRITICAL: f64 = 0.1;
+/// An erasure that is pending for this long is reported, in ms. Most take seconds.
+const SLOW_ERASURE_MS: u64 = 60_000;
 /// With the summary, this many fit in a terminal of 24 lines.
 const MAX_PROBLEMS: usize = 15;
 
@@ -114,6 +117,7 @@ pub async fn run(options: Options, context: &Context) -> Outcome {
                 if let Ok(database) = api.read("/database").await {
                     status.check_database(database);
                 }
+                status.check_erasures(api.read("/erasures").await.unwrap_or_default(), unix_ms());
                 if let Ok(month) = api.read("/tariffs").await {
                     status.check_budgets(month);
                 }
@@ -330,6 +334,21 @@ impl Status {
         }
     }
 
+    /// One problem for all, because they usually wait for the same node.
+    fn check_erasures(&mut self, mut all: Vec<Erasure>, now_ms: u64) {
+        all.retain(|erasure| {
+            erasure.completed_ms.is_none() && erasure.before_ms + SLOW_ERASURE_MS < now_ms
+        });
+        if let Some(oldest) = all.first() {
+            let (since, waits_for) = (utc_time(oldest.before_ms), erasures::waits_for(oldest));
+            let message = format!(
+                "{} pending; the oldest has waited since {since} for {waits_for}",
+                all.len()
+            );
+            self.report(Severity::Warning, "erasures", message);
+        }
+    }
+
     fn check_budgets(&mut self, month: Spending) {
         for it in month.nets {
             if let Some(warning) = it.warning {
@@ -500,6 +519,28 @@ fn link_fault(Link { link, since_ms, .. }: &Link) -> Option<(Severity, String)> 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_erasure_that_waits_for_a_minute_is_a_warning() {
+        let erasure = |completed_ms: Option<u64>| -> Erasure {
+            let pending = json!([{"place": "node a", "reason": "it is down"}]);
+            let erasure = json!({
+                "id": "er-1", "kind": "room", "tenant": "north", "before_ms": 0, "completed_ms": completed_ms,
+                "pending": pending,
+            });
+            output::decode(&erasure).unwrap()
+        };
+        let mut status = Status::default();
+        status.check_erasures(vec![erasure(None)], SLOW_ERASURE_MS);
+        status.check_erasures(vec![erasure(Some(1))], 2 * SLOW_ERASURE_MS);
+        assert!(status.problems.is_empty());
+        status.check_erasures(vec![erasure(None)], SLOW_ERASURE_MS + 1);
+        assert!(
+            status.problems[0]
+                .message
+                .ends_with("for node a (it is down)")
+        );
+    }
 
     #[test]
     fn a_net_with_one_node_is_a_warning() {

@@ -6,6 +6,7 @@ use longspan_command::{Context, Failure, Outcome, Watch, fields, http::escape, o
 
 use super::{
     changes::{self, Audit, PolicyOptions},
+    erasures,
     room_policy::paths_text,
 };
 
@@ -35,7 +36,7 @@ pub enum Verb {
         #[command(flatten)]
         settings: Settings,
     },
-    /// Remove a tenant
+    /// Remove a tenant, and erase its messages, events, attendance and session records
     Rm {
         /// The tenant
         tenant: String,
@@ -54,6 +55,9 @@ pub struct Settings {
     tenant: String,
     #[command(flatten)]
     audit: Audit,
+    /// Create its rooms without the messages and state of earlier classes
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    start_empty: Option<bool>,
     /// Maximum number of rooms in use
     #[arg(long, value_name = "N", help_heading = "Quotas")]
     rooms: Option<u32>,
@@ -83,6 +87,7 @@ impl Settings {
                 mbps: self.mbps,
             }),
             policy: self.policy.settings(),
+            start_empty: self.start_empty,
             reason: self.audit.reason,
             owner: self.audit.owner.name(),
             ..TenantRequest::default()
@@ -94,7 +99,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
     let path = |tenant: &str| format!("/tenants/{}", escape(tenant));
     match verb {
         Verb::Create(settings) => {
-            let json = context.api()?.send("/tenants", &settings.request()).await?;
+            let json = changes::send_settings(context, "/tenants", &settings.request()).await?;
             output::show(context.format, &json, show)
         }
         Verb::Ls(watch) => context.show("/tenants", watch, list).await,
@@ -110,13 +115,13 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 reset_policy,
                 ..settings.request()
             };
-            let sets = body.quotas.is_some() || body.policy.is_some();
+            let sets = body.quotas.is_some() || body.policy.is_some() || body.start_empty.is_some();
             if !sets && body.unlimited.is_none() && !reset_policy {
                 return Err(Failure::usage(
                     "nothing to change; see longspan tenant set --help",
                 ));
             }
-            let json = context.api()?.send(&path, &body).await?;
+            let json = changes::send_settings(context, &path, &body).await?;
             output::show(context.format, &json, show)
         }
         Verb::Rm {
@@ -130,7 +135,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 owner: audit.owner.name(),
             };
             let (path, done) = (path(&tenant) + "/remove", format!("{tenant}: removed"));
-            changes::apply(context, &path, &body, &done).await
+            erasures::request(context, &path, &body, &done).await
         }
     }
 }
@@ -152,6 +157,7 @@ fn show(tenant: Tenant) -> String {
     let head = fields! {
         "Tenant" => tenant.tenant,
         "Created" => (tenant.created_ms > 0).then(|| output::utc_time(tenant.created_ms)),
+        "Start empty" => tenant.start_empty,
         "Paths" => paths_text(policy),
         "Retained messages" => retention.messages,
         "Retained bytes" => retention.bytes.map(output::short_size),

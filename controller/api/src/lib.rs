@@ -17,6 +17,7 @@ mod credentials;
 mod database;
 mod diagnosis;
 mod discovery;
+mod erasures;
 mod error;
 mod events;
 mod groups;
@@ -40,8 +41,8 @@ mod usage;
 mod webhooks;
 
 pub use self::{
-    cdn::*, classes::*, credentials::*, database::*, diagnosis::*, discovery::*, error::*,
-    events::*, groups::*, limits::*, links::*, nodes::*, overrides::*, page::*, params::*,
-    policies::*, recordings::*, residency::*, restreams::*, room_control::*, room_events::*,
-    rooms::*, routes::*, tariffs::*, tenants::*, usage::*, webhooks::*,
+    cdn::*, classes::*, credentials::*, database::*, diagnosis::*, discovery::*, erasures::*,
+    error::*, events::*, groups::*, limits::*, links::*, nodes::*, overrides::*, page::*,
+    params::*, policies::*, recordings::*, residency::*, restreams::*, room_control::*,
+    room_events::*, rooms::*, routes::*, tariffs::*, tenants::*, usage::*, webhooks::*,
 };

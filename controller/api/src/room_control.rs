@@ -25,6 +25,10 @@ pub struct CreateRoomRequest {
     /// Let viewers behind one public address share HLS segments. Requires the mode `broadcast`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub p2p: bool,
+    /// Begin without the messages and state of earlier classes. No effect on a room that was created and has not ended.
+    /// Default: the tenant's setting.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_empty: Option<bool>,
     /// Its message retention and routing. Default: the tenant's.
     pub policy: Option<PolicySettings>,
     /// The reason, for the audit log. At most 512 bytes.

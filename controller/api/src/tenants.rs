@@ -16,6 +16,9 @@ pub struct Tenant {
     pub quotas: Quotas,
     /// The default policy of its rooms.
     pub policy: Option<RequestedPolicy>,
+    /// Whether its rooms are created without the messages and state of earlier classes.
+    #[serde(default)]
+    pub start_empty: bool,
     /// What it uses now. Omitted in lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usage: Option<TenantUsage>,
@@ -71,6 +74,9 @@ pub struct TenantRequest {
     /// Remove the default policy first.
     #[serde(default)]
     pub reset_policy: bool,
+    /// The default of `start_empty` when its rooms are created. A new tenant has `false`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_empty: Option<bool>,
     /// The reason, for the audit log. At most 512 bytes.
     pub reason: Option<String>,
     /// The operator, for the audit log.

@@ -6,6 +6,7 @@
 //! * [`events`]: rooms' events and attendance; [`messages`]: the application's messages; [`webhooks`].
 //! * `preparation`: keeps the logs of classes that are still to come. `generations`: deletes those of past streams.
 //! * [`classes`]: each use of a room, with its attendance; [`database`]: where history goes.
+//! * [`erasures`]: erases tenants, rooms and participants at all nodes.
 //! * [`jobs`]: assigns work to edges; [`recordings`], [`restreams`]: such work.
 //! * [`metering`]: totals of usage and their reports; tariffs and budgets.
 //! * [`telemetry`]: reads it from the nodes; [`residency`]: where a room's data has been.
@@ -19,6 +20,7 @@ pub mod classes;
 mod context;
 pub mod database;
 pub mod enrolment;
+pub mod erasures;
 mod error;
 pub mod events;
 pub mod feed;

@@ -10,7 +10,7 @@ use longspan_core::state::{
 };
 use longspan_proto::{
     control::query::Request,
-    ids::{RoomName, Stream},
+    ids::{RoomName, Stream, Tenant},
 };
 use longspan_store::{Author, BULK, Collection, Resource, Transaction};
 use tokio::time::sleep;
@@ -254,6 +254,30 @@ impl Rooms {
                 }
             }
         }
+    }
+
+    /// A tenant's rooms that store a restriction of this identity.
+    pub(crate) async fn restricting(
+        &self,
+        tenant: &Tenant,
+        identity: &str,
+    ) -> Result<Vec<RoomName>, Error> {
+        let all = self.restrictions.read().await?;
+        let own = all.of_tenant(Some(tenant));
+        let own = own.filter(|(_, restriction)| restriction.identity == identity);
+        Ok(own.map(|((room, _), _)| room.clone()).collect())
+    }
+
+    /// Leaves only what keeps an ended room closed, and what its recording needs to end.
+    pub(crate) fn forget(&self, tx: &mut Transaction, room: &RoomName) -> Result<(), Error> {
+        self.update(tx, room, |control| {
+            *control = Control {
+                ended_ms: control.ended_ms,
+                closed_until_ms: control.closed_until_ms,
+                recording: control.recording.take(),
+                ..Control::default()
+            }
+        })
     }
 
     /// Changes the control of a room, which need not have been created.

@@ -12,6 +12,7 @@ use crate::{
     context::{Context, Settings},
     database::Database,
     enrolment::{self, Members},
+    erasures::Erasures,
     events::RoomLogs,
     generations,
     history::History,
@@ -32,6 +33,7 @@ use crate::{
 #[expect(missing_docs, reason = "each field is named for its type")]
 pub struct Services {
     pub(crate) cx: Context,
+    pub erasures: Erasures,
     pub tenants: Tenants,
     pub api_tokens: ApiTokens,
     pub keys: SigningKeys,
@@ -60,7 +62,8 @@ impl Services {
         backbone: Backbone,
     ) -> Services {
         let (cx, board) = (Context::new(settings, leader, backbone), Board::default());
-        let tenants = Tenants::new(&cx);
+        let erasures = Erasures::new(&cx);
+        let tenants = Tenants::new(&cx, &erasures);
         let api_tokens = ApiTokens::new(&cx, &tenants);
         let keys = SigningKeys::new(&cx, &tenants);
         let stream_keys = StreamKeys::new(&cx);
@@ -78,6 +81,7 @@ impl Services {
             history: History::new(&cx),
             database: Database::new(&cx),
             cx,
+            erasures,
             tenants,
             api_tokens,
             keys,
@@ -114,6 +118,7 @@ impl Services {
             self.history.run(),
             self.database.run(),
             self.classes.run(&self.logs),
+            self.continue_erasures(),
             self.report_limits(),
             self.rooms.record_use(),
             self.logs.hold_prepared(),

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use longspan_api::Event;
 use longspan_clock::unix_ms;
 use longspan_proto::{
-    ids::{RoomName, Stream, Tenant},
+    ids::{Room, RoomName, Stream, Tenant},
     stream_key::StreamKey,
 };
 use longspan_store::{self as store, Author, Collection, Limit, Resource, Store};
@@ -46,6 +46,10 @@ impl Resource for Grant {
 
     fn tenant(&self, _: &String) -> Option<Tenant> {
         Some(self.room.tenant.clone())
+    }
+
+    fn room(&self, _: &String) -> Option<Room> {
+        Some(self.room.room.clone())
     }
 
     fn has_expired(&self, now_ms: u64) -> bool {

@@ -1,20 +1,21 @@
 //! Deletes a tenant with what it owns. Each kind of resource names its own tenant, so nothing here lists them.
 
-use longspan_api::Applied;
-use longspan_core::state::controls::resource::Control;
-use longspan_proto::ids::Tenant;
-use longspan_store::{Author, Resource, Revision};
+use longspan_api::Erased;
+use longspan_core::state::{State, controls::resource::Control};
+use longspan_proto::ids::{RoomName, Tenant};
+use longspan_store::{Author, BULK, Resource, Revision, Txn};
 
-use crate::{Error, Services, context::Context, rooms::CLOSED_FOR};
+use crate::{Error, Services, context::Context, erasures::Scope, rooms::CLOSED_FOR};
 
 /// With `force` it ends the tenant's rooms, revokes its credentials and deletes its recordings; without, it must have
-/// none. The tenant itself is deleted last, so a removal that is interrupted can be repeated.
+/// none. The tenant itself is deleted last, so a removal that is interrupted can be repeated. The same
+/// transaction stores the [erasure](crate::erasures) of its data at the nodes.
 pub async fn remove(
     services: &Services,
     tenant: &Tenant,
     force: bool,
     author: &Author,
-) -> Result<Applied, Error> {
+) -> Result<Erased, Error> {
     let Services { cx, tenants, .. } = services;
     if *tenant == Tenant::default_tenant() {
         return Err(Error::Refused(
@@ -57,13 +58,23 @@ pub async fn remove(
         );
     }
     // The ended rooms stay closed until their controls expire, for edges that were not reached.
+    for rooms in rooms.chunks(BULK) {
+        let forgotten = cx.change(|tx| {
+            let names = Vec::from_iter(rooms.iter().map(RoomName::to_string)).join(", ");
+            let action = format!("removed with the tenant {tenant}");
+            tx.audit(author, Control::KIND, names, &action);
+            (rooms.iter()).try_for_each(|room| services.rooms.forget(tx, room))
+        });
+        forgotten.await?;
+    }
     let ended: Vec<String> = rooms.iter().map(Control::key).collect();
     remove_owned(cx, tenant, &ended, author).await?;
     let deleted = cx.leader.transact(|tx| {
         tx.audit(author, "tenant", tenant, "removed");
-        tenants.delete(tx, tenant)
+        tenants.delete(tx, tenant)?;
+        (services.erasures).plan(tx, Scope::now(tenant, None, None))
     });
-    let ((), deleted) = deleted.await?;
+    let (erasure, deleted) = deleted.await?;
     // What was created for it meanwhile.
     let last = remove_owned(cx, tenant, &ended, author).await?;
     cx.backbone.in_effect(deleted.max(last)).await?;
@@ -72,7 +83,11 @@ pub async fn remove(
     }
     unreached.sort_by(|a, b| a.edge.cmp(&b.edge));
     unreached.dedup_by(|a, b| a.edge == b.edge);
-    Ok(Applied { unreached })
+    let erased = services.complete_erasure(&erasure).await?;
+    Ok(Erased {
+        unreached,
+        ..erased
+    })
 }
 
 /// Removes the resources of all collections, then the room policies, which the state keeps. Returns the revision of the
@@ -85,18 +100,27 @@ async fn remove_owned(
 ) -> Result<Revision, Error> {
     let last = cx.leader.remove_owned(tenant, kept, author).await?;
     let action = format!("removed with the tenant {tenant}");
-    loop {
-        let name = tenant.clone();
-        let planned = (cx.backbone).inspect(move |state| state.plan_policy_removal(&name));
-        let Some((txn, rooms)) = planned.await? else {
-            return Ok(last);
-        };
+    let tenant = tenant.clone();
+    let plan = move |state: &State| state.plan_policy_removal(&tenant);
+    remove_policies(cx, plan, author, &action).await?;
+    Ok(last)
+}
+
+/// Commits the transactions that the state plans, until there is none.
+pub(crate) async fn remove_policies(
+    cx: &Context,
+    plan: impl Fn(&State) -> Option<(Txn, Vec<RoomName>)> + Clone + Send + 'static,
+    author: &Author,
+    action: &str,
+) -> Result<(), Error> {
+    while let Some((txn, rooms)) = cx.backbone.inspect(plan.clone()).await? {
         let rooms: Vec<String> = rooms.iter().map(ToString::to_string).collect();
         let removed = cx.change_state(|tx| {
             tx.include(txn.clone());
-            tx.audit(author, "room policy", rooms.join(", "), &action);
+            tx.audit(author, "room policy", rooms.join(", "), action);
             Ok(())
         });
         removed.await?;
     }
+    Ok(())
 }

@@ -6,13 +6,14 @@ use longspan_core::state::{DefaultPolicyRequest, controls::resource, key::Key};
 use longspan_proto::ids::{RoomName, Tenant};
 use longspan_store::{Author, Collection, Transaction, Txn, Write, encode};
 
-use crate::{Error, context::Context};
+use crate::{Error, context::Context, erasures::Erasures};
 
 /// See the [module](self).
 #[derive(Clone)]
 pub struct Tenants {
     cx: Context,
     tenants: Collection<resource::Tenant>,
+    erasures: Erasures,
 }
 
 fn or_default(
@@ -30,14 +31,20 @@ fn view(tenant: &Tenant, stored: &resource::Tenant) -> api::Tenant {
         created_ms: stored.created_ms,
         quotas: stored.quotas,
         policy: policy.map(Into::into),
+        start_empty: stored.start_empty,
         usage: None,
     }
 }
 
 impl Tenants {
-    pub(crate) fn new(cx: &Context) -> Tenants {
+    pub(crate) fn new(cx: &Context, erasures: &Erasures) -> Tenants {
         let (cx, tenants) = (cx.clone(), cx.leader.collection());
-        Tenants { cx, tenants }
+        let erasures = erasures.clone();
+        Tenants {
+            cx,
+            tenants,
+            erasures,
+        }
     }
 
     /// All tenants, ordered by name.
@@ -75,7 +82,9 @@ impl Tenants {
     }
 
     /// A new tenant would get the logs that an earlier one of its name has left, and could take them to any country.
+    /// A residency outlasts the erasure only if an earlier release removed the tenant.
     async fn check_name_is_free(&self, tenant: &Tenant) -> Result<(), Error> {
+        self.erasures.check_tenant_is_erased(tenant).await?;
         let name = tenant.clone();
         let orphaned = (self.cx.backbone).inspect(move |state| state.orphaned_room(&name));
         match orphaned.await? {
@@ -94,6 +103,7 @@ impl Tenants {
         tenant: &Tenant,
         is_new: bool,
         set_quotas: impl Fn(&mut Quotas),
+        start_empty: Option<bool>,
         policy: Option<DefaultPolicyRequest>,
         author: &Author,
     ) -> Result<api::Tenant, Error> {
@@ -127,6 +137,7 @@ impl Tenants {
                 (before, false) => before?,
             };
             set_quotas(&mut stored.quotas);
+            stored.start_empty = start_empty.unwrap_or(stored.start_empty);
             stored.policy = new_policy.clone().or(stored.policy);
             tx.include(class.clone());
             self.tenants.put(tx, tenant, &stored)?;

@@ -11,7 +11,7 @@ use longspan_proto::{
     ids::{Net, NodeId},
     time::Utc,
 };
-use longspan_telemetry::{Body, Filter, Kind, Row};
+use longspan_telemetry::{Body, Filter, Kind, Row, erase_row};
 use serde::Deserialize;
 
 use super::{
@@ -25,7 +25,7 @@ use longspan_core::diagnosis::{
     link_history::{Ends, Points},
 };
 
-use longspan_platform::telemetry::Coverage;
+use longspan_platform::{erasures::Scope, telemetry::Coverage};
 
 const MINUTE_MS: u64 = 60_000;
 const WHY_WINDOW_MS: RangeInclusive<u64> = 10_000..=180 * MINUTE_MS;
@@ -74,11 +74,15 @@ pub async fn diagnose_room(
         member: query.member.clone().unwrap_or_default(),
         ..Filter::default()
     };
-    app.services()?;
+    let erasures = app.services()?.erasures.pending(&room)?;
     let (backbone, mut records) = (&app.handle.backbone, Vec::new());
     let mut coverage = backbone
         .gather_records(&filter, collect(&mut records))
         .await?;
+    // A node that was down has not erased them yet.
+    for erasure in erasures.iter().map(Scope::message) {
+        records.retain_mut(|(_, record)| !erase_row(&erasure, record));
+    }
     // Only nodes that had the room are on its paths.
     let involved = records.iter().filter(|(_, it)| !it.room.is_empty());
     let involved: BTreeSet<NodeId> = involved.map(|(node, _)| node.clone()).collect();

@@ -12,6 +12,7 @@ mod csv;
 mod database;
 mod diagnosis;
 mod discovery;
+mod erasures;
 mod events;
 mod failure;
 mod forward;
@@ -239,6 +240,7 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             tenants::get_tenant => READ_TENANT,
             tenants::set_tenant => ADMINISTER,
             tenants::remove_tenant => ADMINISTER,
+            erasures::list_erasures => READ_TENANT,
             usage::get_usage => READ_TENANT,
             usage::get_usage_csv => READ_TENANT,
         ]),
@@ -247,6 +249,7 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             room_control::create_room => OPERATE_TENANT,
             rooms::get_room => READ_ROOM,
             room_control::end_room => MODERATE,
+            erasures::remove_room => OPERATE_TENANT,
             room_control::list_streams => READ_ROOM,
             room_control::stop_stream => MODERATE,
             rooms::trace_room => READ,
@@ -265,6 +268,7 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             room_control::ban_participant => MODERATE,
             room_control::unban_participant => MODERATE,
             room_control::set_permissions => MODERATE,
+            erasures::erase_participant => OPERATE_TENANT,
         ]),
         ("messages", all![
             messages::list_messages => MODERATE,

@@ -67,6 +67,7 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
         require_broadcast(&app, room.clone(), mode).await?;
     }
     let services = app.services()?;
+    let mut unreached = services.prepare_class(&room, body.start_empty).await?;
     if let Some(policy) = body.policy {
         let force = policy.force;
         let (retention, paths) = policy_change(policy)?;
@@ -83,8 +84,15 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
         set_policy(&app, request).await?;
     }
     let applied = services.rooms.create(&room, settings, &author).await?;
+    unreached.retain(|edge| {
+        applied
+            .unreached
+            .iter()
+            .all(|other| other.edge != edge.edge)
+    });
+    unreached.extend(applied.unreached);
     Ok(Json(Room {
-        unreached: applied.unreached,
+        unreached,
         ..view_room(&app, room).await?
     }))
 }

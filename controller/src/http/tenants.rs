@@ -2,7 +2,7 @@
 
 use axum::Json;
 use longspan_api::{
-    Applied, PageQuery, Quotas, RemoveTenantRequest, Tenant, TenantPath, TenantRequest,
+    Erased, PageQuery, Quotas, RemoveTenantRequest, Tenant, TenantPath, TenantRequest,
 };
 use longspan_platform::tenant_removal;
 use longspan_proto::ids;
@@ -107,19 +107,29 @@ async fn set(app: &Call, tenant: ids::Tenant, is_new: bool, body: TenantRequest)
     Ok(Json(
         services
             .tenants
-            .set(&tenant, is_new, set_quotas, policy, &author)
+            .set(
+                &tenant,
+                is_new,
+                set_quotas,
+                body.start_empty,
+                policy,
+                &author,
+            )
             .await?,
     ))
 }
 
 /// Remove a tenant
+///
+/// Also erases its messages, state, events, attendance and session records. Until `erasure.completed_ms` is set, some
+/// node still has data of it.
 #[utoipa::path(post, path = "/tenants/{tenant}/remove", params(TenantPath),
-    request_body = Option<RemoveTenantRequest>, responses((status = OK, body = Applied)))]
+    request_body = Option<RemoveTenantRequest>, responses((status = OK, body = Erased)))]
 pub async fn remove_tenant(
     app: Call,
     path: Path<TenantPath>,
     Body(body): Body<RemoveTenantRequest>,
-) -> Reply<Applied> {
+) -> Reply<Erased> {
     let (tenant, author) = (
         parsed(&path.tenant)?,
         app.author(body.reason.as_deref(), body.owner.as_deref())?,

@@ -105,6 +105,8 @@ fn script(database: &str) -> Vec<(&'static str, Value)> {
         ("/rooms/math/recordings/stop?tenant=north", json!({})),
         ("/recordings/$/remove", json!({})),
         ("/rooms/math/end?tenant=north", json!({})),
+        ("/participants/erase", north(json!({"identity": "eve"}))),
+        ("/rooms/music/remove?tenant=north", json!({})),
         ("/rooms", north(json!({"room": "art"}))),
         ("/rooms/art/recordings/start?tenant=north", json!({})),
         ("/tenants/north/remove", json!({"force": true})),
@@ -147,11 +149,12 @@ fn is_requested(key: &str) -> bool {
         .any(|prefix| key[ROOT.len()..].starts_with(prefix))
 }
 
-/// The reconciler also commits recordings. A request that does so has a step at its audit record.
+/// The leader also commits the progress of recordings and erasures. A request that does so has a step at its audit record.
 fn is_step(txn: &Txn) -> bool {
     let mut keys = txn.writes.iter().map(|write| write.key());
     keys.any(|key| {
-        key.contains("/audit/") || (is_requested(key) && !key.contains("/recordings/all/"))
+        let is_progress = key.contains("/recordings/all/") || key.contains("/erasures/");
+        key.contains("/audit/") || (is_requested(key) && !is_progress)
     })
 }
 
@@ -162,6 +165,7 @@ fn essence(entries: &[Entry]) -> (BTreeMap<&str, Value>, usize) {
         let value: Value = serde_json::from_str(&entry.value).unwrap();
         match entry.key.contains("/recordings/all/") {
             true => (&*entry.key, json!([value["ended_ms"], value["deleted_ms"]])),
+            false if entry.key.contains("/erasures/") => (&*entry.key, Value::Null),
             false => (&*entry.key, value),
         }
     });
@@ -373,8 +377,9 @@ async fn assert_removal_resumes(
     complete: &[Entry],
     key_file: &std::path::Path,
 ) {
-    let keys =
-        |entries: &[Entry]| Vec::from_iter(essence(entries).0.into_keys().map(str::to_owned));
+    // The IDs of erasures are random.
+    let without_id = |key: &str| key.split("/erasures/").next().unwrap().to_owned();
+    let keys = |entries: &[Entry]| Vec::from_iter(essence(entries).0.into_keys().map(without_id));
     for entries in interrupted.iter().step_by(3) {
         let trial = Trial::start(entries, key_file, "").await;
         let reply = trial
@@ -392,6 +397,7 @@ async fn assert_removal_resumes(
         let value: Value = serde_json::from_str(&entry.value).unwrap();
         let is_leaving = value["deleted_ms"].as_u64() > Some(0)
             || value["is_retired"] == true
+            || entry.key.contains("/erasures/")
             || value["material"] == "revoked";
         assert!(is_leaving, "{entry:?} is left");
     }

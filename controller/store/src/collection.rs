@@ -6,7 +6,7 @@ use std::{
 };
 
 use longspan_api::LimitUsage;
-use longspan_proto::ids::Tenant;
+use longspan_proto::ids::{Room, Tenant};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::sync::watch;
 
@@ -206,9 +206,10 @@ pub(crate) trait Kind: Sink {
     ) -> Result<Option<String>, Error>;
 }
 
-/// The removal of a tenant.
+/// The removal of a tenant, or of one of its rooms.
 pub(crate) struct Removal<'a> {
     pub tenant: &'a Tenant,
+    pub room: Option<&'a Room>,
     /// The keys that stay.
     pub kept: &'a [String],
     pub author: &'a Author,
@@ -264,6 +265,9 @@ impl<R: Resource> Kind for Collection<R> {
         let (table, after) = (self.scan(tx)?, after.and_then(R::id));
         let owned = table.of_tenant(Some(removal.tenant));
         let owned = owned.skip_while(|(id, _)| Some(*id) <= after.as_ref());
+        let owned = owned.filter(|(id, value)| {
+            (removal.room).is_none_or(|room| value.room(id).as_ref() == Some(room))
+        });
         let (mut last, mut others) = (None, Vec::new());
         for (id, before) in owned.take(BULK) {
             if removal.kept.contains(last.insert(R::key(id))) {
@@ -280,7 +284,10 @@ impl<R: Resource> Kind for Collection<R> {
             }
         }
         if !others.is_empty() {
-            let action = format!("removed with the tenant {}", removal.tenant);
+            let action = match removal.room {
+                Some(room) => format!("removed with the room {}/{room}", removal.tenant),
+                None => format!("removed with the tenant {}", removal.tenant),
+            };
             tx.audit(removal.author, R::KIND, others.join(", "), &action);
         }
         Ok(last)

@@ -10,7 +10,7 @@ use std::{
 
 use futures_util::future::{join_all, join3};
 use longspan_api::{Event, LimitUsage};
-use longspan_proto::ids::Tenant;
+use longspan_proto::ids::{RoomName, Tenant};
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::sleep};
 
@@ -283,12 +283,33 @@ impl Leader {
         kept: &[String],
         author: &Author,
     ) -> Result<Revision, Error> {
-        let removal = Removal {
+        self.remove(Removal {
             tenant,
+            room: None,
             kept,
             author,
             now_ms: unix_ms(),
-        };
+        })
+        .await
+    }
+
+    /// The same for the resources that name a [room](Resource::room).
+    pub async fn remove_of_room(
+        &self,
+        room: &RoomName,
+        author: &Author,
+    ) -> Result<Revision, Error> {
+        self.remove(Removal {
+            tenant: &room.tenant,
+            room: Some(&room.room),
+            kept: &[],
+            author,
+            now_ms: unix_ms(),
+        })
+        .await
+    }
+
+    async fn remove(&self, removal: Removal<'_>) -> Result<Revision, Error> {
         let mut last = 0;
         for kind in self.cached_kinds() {
             let mut after: Option<String> = None;

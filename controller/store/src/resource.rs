@@ -48,6 +48,11 @@ pub trait Resource: Serialize + DeserializeOwned + Clone + Send + Sync + 'static
         None
     }
 
+    /// The room of that tenant with which it is removed.
+    fn room(&self, _id: &Self::Id) -> Option<Room> {
+        None
+    }
+
     /// The labels by which [`Table::find`](crate::Table::find) finds it.
     fn indexes(&self, _id: &Self::Id) -> Vec<String> {
         Vec::new()

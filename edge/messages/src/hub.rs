@@ -65,6 +65,8 @@ pub(super) struct Hub {
     has_requests: Notify,
     /// The leader has not answered for too long: call it again.
     call_stalled: Notify,
+    /// The view was unloaded: read the room again.
+    unloaded: Notify,
 }
 
 /// Why a request was not queued for the room's leader.
@@ -126,6 +128,7 @@ impl Hub {
             leader: watch::Sender::new(None),
             has_requests: Notify::new(),
             call_stalled: Notify::new(),
+            unloaded: Notify::new(),
         }
     }
 
@@ -176,6 +179,12 @@ impl Hub {
     /// Sends a message to its recipient only. Returns the number of its connections.
     pub fn send_direct(&self, message: Envelope) -> u32 {
         self.lock().send_direct(message)
+    }
+
+    /// Forgets the room's messages and state, so that no member joins before they are read again.
+    pub fn unload(&self) {
+        self.lock().view.unload();
+        self.unloaded.notify_one();
     }
 
     /// Calls `read` with the room's view, under the hub's lock.

@@ -11,10 +11,12 @@ use std::{
 
 use axum::{extract::ws::WebSocketUpgrade, response::Response};
 use longspan_proto::{
+    control::{answer::Reply, query::Request},
     features::SCHEDULING,
     ids::RoomName,
     wire::envelope::{Envelope, MAX_MEMBER, MAX_MEMBER_OF_OLDER_NODES},
 };
+use longspan_relay::node::IncomingQuery;
 use longspan_streams::{
     Permit, Protocol, Streams,
     auth::Access,
@@ -24,7 +26,10 @@ use longspan_streams::{
 use longspan_task::essential;
 use metrics::{Unit, describe_counter, describe_histogram};
 use parking_lot::Mutex;
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::mpsc,
+    time::{sleep, timeout},
+};
 
 use crate::{
     context::{Context, MemberSlot},
@@ -105,6 +110,10 @@ impl Messages {
         );
         Events::start(&streams);
         let hubs = Arc::<Hubs>::default();
+        let erasures =
+            (streams.node).queries_for(|request| matches!(request, Request::EraseViews(_)));
+        let erase = essential("view erasure", erase_views(erasures, hubs.clone()));
+        (streams.tasks).spawn(streams.stop.clone().run_until_cancelled_owned(erase));
         let known = Arc::downgrade(&hubs);
         let send = move |envelope| {
             let message = Envelope::decode(envelope).ok()?;
@@ -267,6 +276,20 @@ impl Messages {
         );
         tracing::info!(members, leaving = ?notice, "asking members to reconnect to another edge");
         notice
+    }
+}
+
+/// Unloads the views of erased rooms. The log announces an erasure too, but a member could join before that arrives.
+async fn erase_views(mut queries: mpsc::Receiver<IncomingQuery>, hubs: Arc<Hubs>) {
+    while let Some(IncomingQuery { request, responder }) = queries.recv().await {
+        if let Request::EraseViews(all) = request {
+            let is_erased = |room| all.erasures.iter().any(|erasure| erasure.covers_room(room));
+            let hubs = Vec::from_iter(hubs.lock().values().cloned());
+            for hub in hubs.iter().filter(|hub| is_erased(hub.room())) {
+                hub.unload();
+            }
+            responder.reply(Reply::Done(Default::default()));
+        }
     }
 }
 

@@ -13,7 +13,7 @@ use longspan_proto::wire::{
     envelope::{Class, Envelope},
     roster,
 };
-use longspan_roomlog::{Retention, Snapshot};
+use longspan_roomlog::{Retention, Snapshot, is_placeholder};
 
 use super::wire::{Event, HistoryEntry, StateEntry};
 
@@ -72,6 +72,8 @@ pub struct View {
     /// Counts the logs that were loaded: a `seq` of one means nothing in another.
     epoch: u64,
     seq: u64,
+    /// The `seq` of the newest erasure. A member before it gets a gap, and with it the state.
+    erased: u64,
     keys: BTreeMap<String, Arc<Event>>,
     /// Contiguous, the last one at `seq`.
     events: VecDeque<Arc<Event>>,
@@ -110,7 +112,7 @@ pub enum Applied {
     Appended,
     /// It was known already.
     Known,
-    /// Messages before it are missing; it was ignored.
+    /// Messages before it are missing or were erased; it was ignored.
     Gap,
 }
 
@@ -148,6 +150,7 @@ impl View {
             id: None,
             epoch: 0,
             seq: 0,
+            erased: 0,
             keys: BTreeMap::new(),
             events: VecDeque::new(),
             bytes: 0,
@@ -189,9 +192,17 @@ impl View {
         if same && snapshot.seq < self.seq {
             return;
         }
+        let erasure = snapshot
+            .history
+            .iter()
+            .rfind(|message| is_placeholder(message));
+        let known = if same { self.erased } else { 0 };
+        self.erased = erasure.map_or(known, |message| message.seq);
         if !same {
             self.id = Some(log);
             self.epoch += 1;
+            self.clear_events();
+        } else if self.erased > self.seq {
             self.clear_events();
         } else if snapshot
             .history
@@ -215,12 +226,19 @@ impl View {
         self.seq = snapshot.seq;
     }
 
+    /// Forgets the room until it is loaded again.
+    pub fn unload(&mut self) {
+        self.id = None;
+        self.keys.clear();
+        self.clear_events();
+    }
+
     /// Appends the next message of the log.
     pub fn apply(&mut self, message: Envelope) -> Applied {
         if message.seq <= self.seq {
             return Applied::Known;
         }
-        if message.seq > self.seq + 1 {
+        if message.seq > self.seq + 1 || is_placeholder(&message) {
             return Applied::Gap;
         }
         self.seq = message.seq;
@@ -299,10 +317,10 @@ impl View {
         }
     }
 
-    /// The cursor before the oldest ordered message held.
+    /// The cursor before the oldest ordered message held since the last erasure.
     pub fn oldest(&self) -> Cursor {
         Cursor {
-            seq: self.first() - 1,
+            seq: self.erased.max(self.first() - 1),
             ..self.latest()
         }
     }
@@ -339,7 +357,7 @@ impl View {
 
     /// The next batch at a cursor: at most `messages`, and about `bytes`.
     pub fn next(&self, cursor: &mut Cursor, messages: usize, bytes: usize) -> Next {
-        if cursor.epoch != self.epoch || cursor.seq + 1 < self.first() {
+        if cursor.epoch != self.epoch || cursor.seq < self.oldest().seq {
             let gap = Next::Gap {
                 from: cursor.seq + 1,
                 to: self.seq,

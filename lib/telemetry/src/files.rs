@@ -92,6 +92,12 @@ impl Writer {
         Ok(())
     }
 
+    /// Ends the newest file, and returns all files: none of them is written again.
+    pub fn close(&mut self) -> io::Result<Vec<Entry>> {
+        self.current = None;
+        list(&self.config.dir)
+    }
+
     fn create(&self, now_ms: u64) -> io::Result<(File, Entry)> {
         let (dir, mut began_ms) = (&self.config.dir, now_ms);
         while path(dir, began_ms).exists() {

@@ -4,11 +4,13 @@
 //! * [`Row`]: the types. A node produces them every [`INTERVAL`].
 //! * [`Sink`]: queues them for its thread, which writes them to bounded files.
 //! * [`block`]: the file format; [`read_page`]: answers a query from the files.
+//! * [`erase_row`], [`Sink::erase`]: erase a tenant, a room or a participant in them.
 //! * [`usage`]: their sums, until the controller has counted them.
 //! * [`otlp`]: encodes them for a collector; [`Stalls`]: measures interruptions for them.
 //! * [`cpu_seconds`], [`cores`], [`memory_bytes`]: what the process uses and may use.
 
 pub mod block;
+mod erasure;
 mod files;
 mod link;
 mod machine;
@@ -23,6 +25,7 @@ pub mod usage;
 
 use std::time::Duration;
 
+pub use erasure::erase_row;
 pub use files::Config;
 pub use machine::{cores, cpu_seconds, memory_bytes};
 pub use query::{Filter, read_page};

@@ -1,6 +1,7 @@
 //! Passes rows to observers, and through a bounded queue to the thread that writes them. Nobody waits for the disk.
 
 use std::{
+    collections::VecDeque,
     io,
     path::PathBuf,
     sync::{
@@ -11,17 +12,24 @@ use std::{
     time::Duration,
 };
 
-use longspan_proto::control::{RecordsPage, RecordsQuery};
+use longspan_proto::control::{Erasure, RecordsPage, RecordsQuery};
 use metrics::{Unit, counter, describe_counter};
 
 use crate::{
     Body, Lost, Row, block,
-    files::{Config, Writer},
+    erasure::{erase_files, erase_rows},
+    files::{Config, Entry, Writer},
     read_page,
 };
 
 /// Batches that wait for the disk, about five minutes. Further ones are lost.
 const QUEUE: usize = 32;
+
+/// Rows that began before an erasure's cut-off are produced within this time after it, in ms.
+const LATE_ROWS_MS: u64 = 60_000;
+
+/// Applied erasures that are remembered, so that a repeated request reads no file. An older one is applied again.
+const REMEMBERED: usize = 1_024;
 
 /// Sees every batch as it is produced, whether or not it can be written. It must not block.
 pub type Observer = Box<dyn Fn(&[Row]) + Send + Sync>;
@@ -31,11 +39,15 @@ pub struct Sink {
     observers: Vec<Observer>,
     files: Option<(PathBuf, SyncSender<Job>)>,
     losses: Arc<Losses>,
+    /// The newest applied erasures. Locked while the files are rewritten.
+    erased: Mutex<VecDeque<Erasure>>,
 }
 
 enum Job {
     Write(u64, Vec<Row>),
     Flush(SyncSender<()>),
+    /// Apply these to further rows, and return the files with the earlier ones.
+    Erase(Vec<Erasure>, SyncSender<io::Result<Vec<Entry>>>),
 }
 
 /// The start of the first lost row and the number of all, until that has been written as a row.
@@ -78,6 +90,7 @@ impl Sink {
         Ok(Sink {
             observers,
             files: files.transpose()?,
+            erased: Mutex::default(),
             losses,
         })
     }
@@ -104,6 +117,28 @@ impl Sink {
         }
     }
 
+    /// Erases rows in the files, and those that are still to be written. It blocks, but rows are written meanwhile.
+    pub fn erase(&self, mut erasures: Vec<Erasure>) -> Result<(), String> {
+        let Some((dir, queue)) = &self.files else {
+            return Ok(());
+        };
+        let mut erased = (self.erased.try_lock()).map_err(|_| "it is still erasing records")?;
+        erasures.retain(|erasure| !erased.contains(erasure));
+        if erasures.is_empty() {
+            return Ok(());
+        }
+        let (reply, closed) = mpsc::sync_channel(1);
+        let _ = queue.send(Job::Erase(erasures.clone(), reply));
+        let files = closed.recv().map_err(|_| "it is stopping")?;
+        files
+            .and_then(|files| erase_files(dir, &files, &erasures))
+            .map_err(|why| format!("cannot erase its records: {why}"))?;
+        erased.extend(erasures);
+        let excess = erased.len().saturating_sub(REMEMBERED);
+        erased.drain(..excess);
+        Ok(())
+    }
+
     /// Answers a controller's query. It blocks.
     pub fn read(&self, query: &RecordsQuery) -> Result<RecordsPage, String> {
         let (dir, _) = (self.files.as_ref())
@@ -118,14 +153,22 @@ impl Sink {
 }
 
 fn write(mut writer: Writer, jobs: &Receiver<Job>, losses: &Losses) {
+    let mut recent: Vec<Erasure> = Vec::new();
     for job in jobs {
-        let (now_ms, rows) = match job {
+        let (now_ms, mut rows) = match job {
+            Job::Erase(erasures, files) => {
+                recent.extend(erasures);
+                let _ = files.send(writer.close());
+                continue;
+            }
             Job::Write(now_ms, rows) => (now_ms, rows),
             Job::Flush(done) => {
                 let _ = done.send(());
                 continue;
             }
         };
+        erase_rows(&recent, &mut rows);
+        recent.retain(|erasure| now_ms < erasure.before_ms.saturating_add(LATE_ROWS_MS));
         if let Err(why) = writer.append(now_ms, &block::encode(&rows)) {
             losses.add(&rows, &why);
             continue;

@@ -286,3 +286,45 @@ fn rows_that_cannot_be_written_are_observed_and_their_loss_is_reported() {
     );
     assert_eq!(observed.try_iter().collect::<Vec<_>>(), [3, 3]);
 }
+
+#[test]
+fn an_erasure_rewrites_the_files_and_filters_rows_that_are_written_later() {
+    let dir = tempfile::tempdir().unwrap();
+    let sink = Sink::start(Some(config(dir.path(), 1 << 30)), Vec::new()).unwrap();
+    let write = |at_ms, rows| {
+        sink.push(at_ms, rows);
+        sink.flush(Duration::from_secs(60));
+    };
+    let members = |tenant: &str| {
+        let (mut rows, pages) = read(dir.path(), &all_of(&[Kind::Session]));
+        assert!(pages.iter().all(|page| page.damaged == 0));
+        rows.retain(|row| row.tenant == tenant);
+        let member = |row: Row| match row.body {
+            Some(Body::Session(session)) => format!("{}:{}", session.member, session.stream),
+            other => panic!("{other:?}"),
+        };
+        Vec::from_iter(rows.into_iter().map(member))
+    };
+    let erasure = |identity: &str| longspan_proto::control::Erasure {
+        tenant: "north".into(),
+        identity: identity.into(),
+        before_ms: HOUR_MS + 5_000,
+        ..Default::default()
+    };
+    let mut north = sessions(HOUR_MS, "north", 2);
+    if let Some(Body::Session(viewer)) = &mut north[0].body {
+        viewer.stream = "student-1-screen".into();
+    }
+    let others = ["east", "south"].map(|tenant| sessions(HOUR_MS, tenant, 3_000));
+    write(HOUR_MS, [north, others.concat()].concat());
+
+    sink.erase(vec![erasure("student-1")]).unwrap();
+    assert_eq!(members("north"), ["student-0:(erased)"]);
+    sink.erase(vec![erasure("")]).unwrap();
+    write(HOUR_MS + 10_000, sessions(HOUR_MS + 10_000, "north", 2));
+    assert_eq!(members("north"), [""; 0]);
+    write(HOUR_MS + 20_000, sessions(HOUR_MS + 20_000, "north", 1));
+    sink.erase(vec![erasure("student-0")]).unwrap();
+    assert_eq!(members("north"), ["student-0:"]);
+    assert_eq!([members("east").len(), members("south").len()], [3_000; 2]);
+}

@@ -91,6 +91,8 @@ pub struct RaftMember {
     last_write: u64,
     /// A snapshot of the leader is installed but not yet on the disk.
     installing: bool,
+    /// The index of the newest erasure, and when the entries up to it are removed from the disk.
+    purge: Option<(u64, Time)>,
     membership: Membership,
     last_packets: BTreeMap<MemberId, LastPacket>,
     leader_info: Option<LeaderInfo>,
@@ -142,6 +144,7 @@ impl RaftMember {
             writes: VecDeque::new(),
             last_write: 0,
             installing: false,
+            purge: None,
             membership: Membership::default(),
             last_packets: BTreeMap::new(),
             leader_info: None,

@@ -1,5 +1,7 @@
 //! Handles what Raft has ready: messages to send, entries to write, committed entries to apply.
 
+use std::time::Duration;
+
 use longspan_proto::time::Time;
 use raft::{
     StateRole,
@@ -7,9 +9,13 @@ use raft::{
 };
 
 use super::{
-    super::state_machine::{Entry, StateMachine},
+    super::state_machine::{Command, Entry, StateMachine},
     DiskWrite, Output, RaftMember, RequestError,
 };
+
+/// The log is compacted this long after an erasure, whose data its entries and snapshot still have. So many erasures share
+/// one snapshot, and the other members have the entries by then.
+pub(super) const PURGE_DELAY: Duration = Duration::from_secs(10);
 
 /// A [`DiskWrite`] that is not yet synced, and what has to wait for it.
 pub(super) struct PendingWrite {
@@ -38,7 +44,7 @@ impl RaftMember {
         }
         self.report_leader();
         self.answer_reads();
-        self.compact_if_long();
+        self.compact_if_due(now);
     }
 
     fn process_one(&mut self, now: Time) {
@@ -61,7 +67,7 @@ impl RaftMember {
         let entries = ready.take_entries();
         self.node.mut_store().append(entries, &mut write);
         let committed = ready.take_committed_entries();
-        self.apply(committed);
+        self.apply(now, committed);
 
         let must_sync = ready.must_sync();
         let number = ready.number();
@@ -141,7 +147,7 @@ impl RaftMember {
         self.outputs.push_back(Output::SnapshotInstalled);
     }
 
-    fn apply(&mut self, entries: Vec<eraftpb::Entry>) {
+    fn apply(&mut self, now: Time, entries: Vec<eraftpb::Entry>) {
         for entry in entries {
             if entry.get_entry_type() != EntryType::EntryNormal {
                 self.apply_membership_change(&entry);
@@ -156,6 +162,10 @@ impl RaftMember {
                 Ok(entry) => entry,
                 Err(error) => return self.halt(format!("cannot decode entry {index}: {error}")),
             };
+            if matches!(&entry.command, Command::Erase(erasure) if !erasure.only_messages) {
+                let due = self.purge.map_or(now + PURGE_DELAY, |(_, due)| due);
+                self.purge = Some((index, due));
+            }
             let applied = self.state_machine.apply(entry);
             for message in applied.published {
                 self.outputs.push_back(Output::Published(message));
@@ -196,11 +206,12 @@ impl RaftMember {
         }
     }
 
-    fn compact_if_long(&mut self) {
+    fn compact_if_due(&mut self, now: Time) {
         let compaction = self.config.compaction;
         let applied = self.node.raft.raft_log.applied;
         let (entries, bytes) = self.node.store().since_snapshot(applied);
-        if entries >= compaction.entries || bytes >= compaction.bytes {
+        let is_purge_due = self.purge.is_some_and(|(_, due)| due <= now);
+        if entries >= compaction.entries || bytes >= compaction.bytes || is_purge_due {
             self.compact();
         }
     }
@@ -213,9 +224,12 @@ impl RaftMember {
         let applied = self.node.raft.raft_log.applied;
         let data = self.state_machine.snapshot();
         let mut write = DiskWrite::default();
-        let retained = self.config.compaction.retained;
+        let erased = self.purge.take().map_or(0, |(index, _)| index);
+        let retained = (self.config.compaction.retained).min(applied.saturating_sub(erased));
         let store = self.node.mut_store();
         if store.compact(applied, retained, data, &mut write) {
+            // Otherwise the entry before the retained ones stays on the disk, for its term.
+            write.keep.start = write.keep.start.max(erased.min(applied) + 1);
             self.write(write, None, Vec::new(), None);
         }
     }

@@ -359,6 +359,55 @@ fn the_log_is_compacted_and_survives_a_restart() {
 }
 
 #[test]
+fn an_erasure_leaves_the_disks_of_all_members_even_of_one_that_was_away() {
+    let mut cluster = Cluster::new(Compaction::default());
+    let leader = cluster.elect();
+    let propose = |cluster: &mut Cluster, command| {
+        let (token, wall_ms) = (9, 1_000);
+        let input = Input::Propose {
+            token,
+            command,
+            wall_ms,
+        };
+        cluster.members[leader].handle(cluster.now, input);
+        cluster.drain();
+    };
+    let has = |disk: &StoredLog, text: &str| {
+        let mut stored = disk.entries.values().chain(&disk.snapshot);
+        stored.any(|bytes| String::from_utf8_lossy(bytes).contains(text))
+    };
+    for (n, from) in [(1, "anna"), (2, "benjamin")] {
+        let from = from.to_owned();
+        propose(
+            &mut cluster,
+            Command::Publish(Envelope { from, ..message(n) }),
+        );
+    }
+    assert!(cluster.disks.iter().all(|disk| has(disk, "anna")));
+    let away = (leader + 1) % 3;
+    cluster.isolated = vec![away as u64 + 1];
+    let erasure = longspan_proto::control::Erasure {
+        tenant: "default".into(),
+        identity: "anna".into(),
+        before_ms: 2_000,
+        ..Default::default()
+    };
+    propose(&mut cluster, Command::Erase(erasure));
+    cluster.until("the purge", |cluster| !has(&cluster.disks[leader], "anna"));
+    assert!(has(&cluster.disks[away], "anna"));
+    cluster.isolated.clear();
+    cluster.until("the purge at all members", |cluster| {
+        !cluster.disks.iter().any(|disk| has(disk, "anna"))
+    });
+    cluster.publish(leader, 3);
+    assert!(cluster.acked(3));
+    for disk in cluster.disks.clone() {
+        assert!(has(&disk, "benjamin"));
+        cluster.join(disk, Compaction::default());
+    }
+}
+
+#[test]
 fn packets_that_no_correct_member_sends_are_dropped() {
     let mut cluster = Cluster::new(Compaction::default());
     let leader = cluster.elect();

@@ -22,6 +22,7 @@ impl Journal {
             events: self.events.iter().cloned().collect(),
             attendees: self.attendees.values().cloned().collect(),
             sessions: self.sessions.values().cloned().collect(),
+            erased_ms: self.erased_ms,
         };
         out.put_u8(VERSION);
         out.prefixed(&journal.encode_to_vec());
@@ -47,6 +48,7 @@ impl Journal {
             cursors: cursors.map(|it| (it.webhook, it.seq)).collect(),
             started_ms: status.started_ms,
             changed_ms: status.changed_ms,
+            erased_ms: stored.erased_ms,
             event_bytes: stored.events.iter().map(event_cost).sum(),
             events: stored.events.into(),
             sessions: sessions.map(|it| (session_id(&it.id), it)).collect(),

@@ -5,6 +5,7 @@
 //! and ends with the last.
 
 mod encoding;
+mod erasure;
 mod reporter;
 #[cfg(test)]
 mod tests;
@@ -64,6 +65,8 @@ pub struct Journal {
     attendees: BTreeMap<Subject, Attendee>,
     attendee_bytes: usize,
     sessions: BTreeMap<SessionId, EdgeSession>,
+    /// Reports of joins before this time are ignored: the room was erased.
+    erased_ms: u64,
 }
 
 impl Journal {
@@ -161,7 +164,7 @@ impl Journal {
     /// A participant has joined, or a stream has started, at one edge.
     fn begin(&mut self, now_ms: u64, id: SessionId, mut event: RoomEvent) {
         let (subject, ended_ms) = (subject(&event), std::mem::take(&mut event.ended_ms));
-        if subject == Subject::default() {
+        if subject == Subject::default() || event.at_ms < self.erased_ms {
             return;
         }
         // The room was ended and reopened before a controller saw it empty.

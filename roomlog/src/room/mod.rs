@@ -2,6 +2,7 @@
 
 mod body;
 mod encoding;
+mod erasure;
 mod history;
 mod keyed_state;
 mod presence;
@@ -20,7 +21,7 @@ use longspan_proto::{
     },
 };
 
-pub use self::retention::Retention;
+pub use self::{erasure::is_placeholder, retention::Retention};
 use self::{
     history::History,
     keyed_state::KeyedState,

@@ -311,7 +311,7 @@ fn add(a: u64, b: u64) -> u64 {
 }
 
 /// A member's key. A name that is too long is truncated and gets a digest, so that it stays unique.
-fn key(name: &str) -> String {
+pub(super) fn key(name: &str) -> String {
     let whole = format!("{TOPIC}/{name}");
     if whole.len() <= MAX_KEY {
         return whole;

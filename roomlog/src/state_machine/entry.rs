@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use longspan_proto::{
-    control::{JournalChange, journal_change::Change},
+    control::{Erasure, JournalChange, journal_change::Change},
     ids::{RoomName, SessionId},
     wire::{
         Error, Reader, Writer,
@@ -15,6 +15,9 @@ use longspan_proto::{
 use prost::Message;
 
 use super::super::room::Retention;
+
+/// The longest encoded erasure, in bytes: several times what its names and identity can have.
+pub(crate) const MAX_ERASURE: usize = 4_096;
 
 /// An entry of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -155,6 +158,8 @@ pub enum Command {
         /// The change.
         change: JournalChange,
     },
+    /// Erase messages, state and journals. Only if all members announce `erasure`: others would halt.
+    Erase(Erasure),
 }
 
 impl Command {
@@ -259,6 +264,10 @@ impl Entry {
                 put_transfer(&mut out, 15, room, 0);
                 out.prefixed(&change.encode_to_vec());
             }
+            Command::Erase(erasure) => {
+                out.put_u8(16);
+                out.prefixed(&erasure.encode_to_vec());
+            }
         }
         out.freeze()
     }
@@ -330,6 +339,10 @@ impl Entry {
                 room: get_room(&mut r)?,
                 until: r.varint("until")?,
             },
+            16 => {
+                let erasure = Erasure::decode(&r.bytes("erasure", MAX_ERASURE)?[..]);
+                Command::Erase(erasure.map_err(|_| Error::Forged { what: "erasure" })?)
+            }
             value => {
                 return Err(Error::Unknown {
                     what: "command",

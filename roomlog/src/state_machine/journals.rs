@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::BytesMut;
 use longspan_proto::{
-    control::journal_change::Change,
+    control::{Erasure, journal_change::Change},
     ids::RoomName,
     wire::{Error, Reader, room::Answer},
 };
@@ -69,6 +69,13 @@ impl Journals {
         let journal = self.by_room.remove(room)?;
         self.cost -= journal.cost();
         Some(journal)
+    }
+
+    pub fn erase(&mut self, room: &RoomName, erasure: &Erasure) {
+        if let Some(mut journal) = self.remove(room) {
+            journal.erase(erasure);
+            self.insert(room.clone(), journal);
+        }
     }
 
     /// Appends the encoding, which is empty without journals.

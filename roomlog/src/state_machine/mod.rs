@@ -5,6 +5,7 @@
 //! applied the same entries have the same bytes, including those that were restored from a snapshot.
 
 mod entry;
+mod erasure;
 mod journals;
 mod snapshot;
 #[cfg(test)]
@@ -24,6 +25,7 @@ use longspan_proto::{
     },
 };
 
+pub(crate) use self::entry::MAX_ERASURE;
 pub use self::{
     entry::{Command, Entry},
     journals::MAX_BYTES as MAX_JOURNAL_BYTES,
@@ -260,6 +262,7 @@ impl StateMachine {
                 let apply = |change| self.journals.apply(self.time, room, change);
                 applied.answer = change.change.and_then(apply);
             }
+            Command::Erase(erasure) => applied.published = self.erase(&erasure),
         }
         applied
     }

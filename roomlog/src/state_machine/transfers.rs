@@ -175,6 +175,11 @@ impl StateMachine {
             .filter_map(|(name, entry)| Some((name, &entry.closed.as_ref()?.to)))
     }
 
+    /// The rooms that are being received.
+    pub(super) fn incoming_rooms(&self) -> impl Iterator<Item = &RoomName> {
+        self.transfers.incoming.keys()
+    }
+
     /// Transfers whose end the target group has not confirmed, and whether the room was released to it.
     pub fn unconfirmed_transfers(
         &self,
@@ -533,7 +538,8 @@ impl Command {
             | Command::Confirm { .. }
             | Command::Part { .. }
             | Command::Open { .. }
-            | Command::Drop { .. } => None,
+            | Command::Drop { .. }
+            | Command::Erase(_) => None,
         }
     }
 }

@@ -30,6 +30,7 @@ fn every_change_names_the_edges_that_were_not_reached() {
         "room create math",
         "room end math",
         "room end math -o json",
+        "room rm math",
         "participant remove math ann",
         "participant ban math ann --ttl 1h",
         "participant unban math ann",

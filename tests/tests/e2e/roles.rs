@@ -51,6 +51,8 @@ const CONTROLLER: &[(&str, &str)] = &[
     (READ_TENANT, "list_tenants get_tenant list_rooms list_policies get_policy list_keys list_stream_keys"),
     (READ_TENANT, "get_usage get_usage_csv"),
     (OPERATE_TENANT, "create_room set_policy"),
+    (OPERATE_TENANT, "remove_room erase_participant"),
+    (READ_TENANT, "list_erasures"),
     (ADMINISTER_TENANT, "create_key revoke_key create_stream_key revoke_stream_key"),
     (ADMINISTER_TENANT, "list_webhooks create_webhook remove_webhook"),
     (ADMINISTER_TENANT, "enable_webhook test_webhook list_webhook_deliveries redeliver_event"),

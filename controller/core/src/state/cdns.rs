@@ -47,6 +47,10 @@ impl Resource for Cdn {
     fn is_over(&self) -> bool {
         self.expiry.is_some_and(|expiry| expiry.gone_ms.is_some())
     }
+
+    fn room(&self, (_, room): &Scope) -> Option<Room> {
+        room.clone()
+    }
 }
 
 impl State {

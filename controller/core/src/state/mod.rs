@@ -23,6 +23,7 @@ mod computation;
 pub mod controls;
 mod directory;
 mod edge_drain;
+pub mod erasures;
 pub mod expiry;
 mod groups;
 mod io;

@@ -277,6 +277,7 @@ impl State {
             .filter(|it| tenant.is_none_or(|tenant| it.tenant == *tenant) && Some(*it) > after);
         let names = names.collect::<BTreeSet<_>>().into_iter();
         names
+            .filter(|name| !self.is_left_over(name))
             .filter_map(|name| self.view(name, false))
             .take(limit)
             .collect()

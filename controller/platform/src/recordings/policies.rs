@@ -38,6 +38,10 @@ impl Resource for Policy {
     fn tenant(&self, (tenant, _): &Scope) -> Option<Tenant> {
         Some(tenant.clone())
     }
+
+    fn room(&self, (_, room): &Scope) -> Option<Room> {
+        room.clone()
+    }
 }
 
 impl Policy {

@@ -56,6 +56,10 @@ impl Resource for Restream {
         Some(self.tenant.clone())
     }
 
+    fn room(&self, _: &String) -> Option<Room> {
+        Some(self.room.clone())
+    }
+
     fn indexes(&self, _: &String) -> Vec<String> {
         vec![WORKING.into()]
     }

@@ -123,6 +123,11 @@ impl Outgoing {
                 Request::Records(RecordsQuery { rooms, ..it })
             }
             Request::Backlog(it) => Request::Backlog(it),
+            Request::EraseRecords(ref all) | Request::EraseViews(ref all)
+                if all.erasures.iter().all(|erasure| erasure.tenant == *tenant) =>
+            {
+                request
+            }
             _ => return None,
         })
     }

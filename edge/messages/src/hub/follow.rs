@@ -35,6 +35,7 @@ impl Hub {
             };
             tokio::select! {
                 () = leader::group_changed(group, &mut room) => {}
+                () = self.unloaded.notified() => {}
                 () = follow => {}
             }
         }

@@ -192,6 +192,28 @@ fn a_state_with_enough_history_leaves_no_gap() {
 }
 
 #[test]
+fn an_erasure_replaces_the_history_and_is_a_gap_for_members_before_it() {
+    let placeholder = |seq| Envelope {
+        topic: roster::TOPIC.into(),
+        n: 0,
+        ..message(seq, Some("presence/"), "")
+    };
+    let mut view = view();
+    apply(&mut view, 1..=2);
+    let mut connected = view.latest();
+    assert_eq!(view.apply(placeholder(3)), Applied::Gap);
+    let mut erased = snapshot(3, 1..2);
+    erased.history.extend([placeholder(2), placeholder(3)]);
+    view.load(log(1), erased);
+    assert_eq!(view.history(1 << 20).len(), 1);
+    assert_eq!(next(&view, &mut connected), "gap 3-3");
+    apply(&mut view, 4..=4);
+    assert_eq!(next(&view, &mut connected), "4");
+    assert_eq!(next(&view, &mut view.resume(1)), "gap 2-4");
+    assert_eq!(next(&view, &mut view.oldest()), "4");
+}
+
+#[test]
 fn another_log_is_a_gap_for_everybody() {
     let mut view = view();
     apply(&mut view, 1..=3);

@@ -126,7 +126,8 @@ async fn produce(
 }
 
 async fn answer(node: Handle, sink: Arc<Sink>) {
-    let mut queries = node.queries_for(|it| matches!(it, Request::Records(_)));
+    let mut queries = node
+        .queries_for(|request| matches!(request, Request::Records(_) | Request::EraseRecords(_)));
     let mut reads = JoinSet::new();
     while let Some(query) = queries.recv().await {
         if reads.len() >= MAX_READS {
@@ -134,12 +135,14 @@ async fn answer(node: Handle, sink: Arc<Sink>) {
         }
         let sink = sink.clone();
         reads.spawn_blocking(move || {
-            if let Request::Records(request) = &query.request {
-                let page = sink.read(request);
-                query
-                    .responder
-                    .reply(page.map_or_else(Reply::Error, Reply::Records));
-            }
+            let reply = match query.request {
+                Request::Records(request) => sink.read(&request).map(Reply::Records),
+                Request::EraseRecords(all) => {
+                    (sink.erase(all.erasures)).map(|()| Reply::Done(Default::default()))
+                }
+                _ => return,
+            };
+            query.responder.reply(reply.unwrap_or_else(Reply::Error));
         });
     }
 }

@@ -2,6 +2,7 @@
 
 mod cdn;
 mod dashboard;
+mod erasure;
 mod events;
 mod greedy;
 mod history;

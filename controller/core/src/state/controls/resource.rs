@@ -27,6 +27,9 @@ pub struct Tenant {
     pub quotas: Quotas,
     /// What applies where a room's own policy has no value.
     pub policy: Option<Policy>,
+    /// Its rooms are created without the messages and state of earlier classes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub start_empty: bool,
 }
 
 impl Resource for Tenant {
@@ -177,6 +180,10 @@ impl Resource for Restriction {
 
     fn tenant(&self, (room, _): &Self::Id) -> Option<ids::Tenant> {
         Some(room.tenant.clone())
+    }
+
+    fn room(&self, (room, _): &Self::Id) -> Option<ids::Room> {
+        Some(room.room.clone())
     }
 
     fn indexes(&self, (room, _): &Self::Id) -> Vec<String> {

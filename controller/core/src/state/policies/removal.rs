@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use longspan_proto::ids::{RoomName, Tenant};
+use longspan_proto::ids::{Room, RoomName, Tenant};
 use longspan_store::{BULK, Txn, Write, encode};
 
 use super::super::{
@@ -18,9 +18,38 @@ impl State {
         let own = own.filter(|name| name.tenant == *tenant);
         let rooms = self.rooms_of(tenant).map(|(name, _)| name);
         let names: BTreeSet<&RoomName> = own.chain(rooms).collect();
-        let removals = names
-            .into_iter()
-            .filter_map(|name| Some((name, self.policy_removal(name)?)));
+        let names = names.into_iter();
+        self.plan_removals(names.filter_map(|name| Some((name, self.policy_removal(name)?))))
+    }
+
+    /// The same for the policies that were set before `before_ms` for rooms whose logs have been erased, whatever their
+    /// residency. `room`: only for this one.
+    pub fn plan_policy_erasure(
+        &self,
+        tenant: &Tenant,
+        room: Option<&Room>,
+        before_ms: u64,
+    ) -> Option<(Txn, Vec<RoomName>)> {
+        let erased = self.policies.by_room.iter().filter(|(name, policy)| {
+            name.tenant == *tenant
+                && room.is_none_or(|room| name.room == *room)
+                && (policy.since_ms < before_ms || policy.is_orphaned)
+                && !policy.is_reset()
+        });
+        self.plan_removals(erased.map(|(name, _)| {
+            let key = Key::Policy(name.clone()).to_string();
+            let write = match self.group_of_room(name) {
+                Some(_) => Write::put(key, encode(&self.reset_policy(name, "it was erased"))),
+                None => Write::Delete(key),
+            };
+            (name, write)
+        }))
+    }
+
+    fn plan_removals<'a>(
+        &self,
+        removals: impl Iterator<Item = (&'a RoomName, Write)>,
+    ) -> Option<(Txn, Vec<RoomName>)> {
         let (mut txn, mut changed) = (Txn::default(), Vec::new());
         for (name, write) in removals.take(BULK) {
             let key = Key::Policy(name.clone());
@@ -47,18 +76,26 @@ impl State {
             None => own.is_none_or(Policy::is_reset),
         };
         let rest = Policy {
+            is_orphaned: paths.is_some(),
+            paths,
+            ..self.reset_policy(name, "its tenant was removed")
+        };
+        (!is_removed).then(|| Write::put(key, encode(&rest)))
+    }
+
+    fn reset_policy(&self, name: &RoomName, reason: &str) -> Policy {
+        Policy {
             version: self.next_policy_version(name),
             retention: Retention::default(),
-            is_orphaned: paths.is_some(),
+            is_orphaned: false,
             is_with_room: false,
             expiry: None,
             is_locked: false,
-            paths,
-            reason: "its tenant was removed".to_owned(),
+            paths: None,
+            reason: reason.to_owned(),
             owner: String::new(),
             since_ms: self.now.unix_ms,
-        };
-        (!is_removed).then(|| Write::put(key, encode(&rest)))
+        }
     }
 
     /// A room of a removed tenant whose log is still bound by its residency.

@@ -1,0 +1,95 @@
+//! What has to be erased before a room is created: the log of a removed room, and on request that of the earlier class.
+
+use longspan_api::{ErasureKind, UnreachedEdge};
+use longspan_clock::unix_ms;
+use longspan_core::state::key::GroupId;
+use longspan_proto::{
+    control::{self, Erasures, query::Request},
+    ids::RoomName,
+};
+
+use super::resource::label;
+use crate::{Error, Services};
+
+impl Services {
+    /// To be called before a room is created. `start_empty`: none for the tenant's setting. Returns the edges that may
+    /// show the earlier class until they reach the room's group.
+    pub async fn prepare_class(
+        &self,
+        room: &RoomName,
+        start_empty: Option<bool>,
+    ) -> Result<Vec<UnreachedEdge>, Error> {
+        let name = room.clone();
+        let group = (self.cx.backbone).inspect(move |state| state.group_of_room(&name));
+        let group = group.await?;
+        self.check_room_is_erased(room, group).await?;
+        let start_empty = match (start_empty, self.tenants.get(&room.tenant).await) {
+            (Some(requested), _) => requested,
+            (None, Err(Error::NotFound(_))) => false,
+            (None, tenant) => tenant?.start_empty,
+        };
+        let control = self.rooms.control(room).await?;
+        // A log expires when its room loses its group.
+        if !start_empty || group.is_none() || control.is_some_and(|control| control.is_created()) {
+            return Ok(Vec::new());
+        }
+        self.clear_log(room).await
+    }
+
+    /// Other groups do not serve the room, so they delay nothing.
+    async fn check_room_is_erased(
+        &self,
+        room: &RoomName,
+        group: Option<GroupId>,
+    ) -> Result<(), Error> {
+        let (all, group) = (
+            self.erasures.all.read().await?,
+            group.map(|id| id.to_string()),
+        );
+        let mut pending = all.find(&label(&room.tenant, Some(&room.room)));
+        let blocking = pending.find(|(_, erasure)| {
+            erasure.kind() == ErasureKind::Room
+                && erasure.pending.as_ref().is_none_or(|pending| {
+                    (group.as_ref()).is_some_and(|group| pending.groups.contains_key(group))
+                })
+        });
+        blocking.map_or(Ok(()), |(id, erasure)| {
+            Err(Error::Unavailable(
+                erasure.not_yet(id, &format!("room {room}")),
+            ))
+        })
+    }
+
+    async fn clear_log(&self, room: &RoomName) -> Result<Vec<UnreachedEdge>, Error> {
+        let Some(group) = self.logs.group_of(room).await? else {
+            return Ok(Vec::new());
+        };
+        let name = room.clone();
+        let known = (self.cx.backbone)
+            .inspect(move |state| (state.obstacle_to_clearing(&name), state.edges_of(&name)));
+        let (obstacle, edges) = known.await?;
+        if let Some(why) = obstacle {
+            return Err(Error::Refused(format!(
+                "room {room} cannot start empty: {why}; upgrade it, or use a new room name"
+            )));
+        }
+        let erasure = control::Erasure {
+            tenant: room.tenant.to_string(),
+            room: room.room.to_string(),
+            identity: String::new(),
+            before_ms: unix_ms(),
+            only_messages: true,
+        };
+        let erased = self
+            .erase_at_group(group, None, erasure.clone(), false)
+            .await;
+        erased.map_err(|why| {
+            Error::Unavailable(format!(
+                "room {room} cannot start empty now: placement group {group}: {why}"
+            ))
+        })?;
+        let erasures = vec![erasure];
+        let request = Request::EraseViews(Erasures { erasures });
+        Ok(self.cx.backbone.broadcast(edges, request).await.1.unreached)
+    }
+}

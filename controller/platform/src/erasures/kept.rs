@@ -1,0 +1,97 @@
+//! What an erasure cannot change.
+
+use std::collections::BTreeSet;
+
+use longspan_api::KeptData;
+
+use super::Scope;
+use crate::{Error, Services};
+
+/// The most names in a report.
+const MAX_NAMES: usize = 20;
+
+/// After the erasure of a participant.
+const OF_PARTICIPANT: [(&str, &str); 2] = [
+    (
+        "recordings",
+        "their audio, video and messages in recordings; delete those with longspan recording rm",
+    ),
+    (
+        "mentions",
+        "what others have written about them, and messages that the application has sent",
+    ),
+];
+
+/// After every erasure.
+const OF_ALL: [(&str, &str); 5] = [
+    ("audit", "earlier audit records, until they expire"),
+    ("usage", "totals of usage, which name no person"),
+    ("webhooks", "events that webhooks have received"),
+    (
+        "exports",
+        "records that were exported by OTLP, the logs of processes, and what users' devices and CDNs have stored",
+    ),
+    (
+        "backups",
+        "backups of the store and of nodes' disks, and nodes that were removed with their disks",
+    ),
+];
+
+impl Services {
+    /// `connected`: the rooms to which the erased participant is connected.
+    pub(super) async fn kept(
+        &self,
+        scope: &Scope,
+        connected: Vec<String>,
+    ) -> Result<Vec<KeptData>, Error> {
+        let mut found = Vec::new();
+        if let Some(identity) = &scope.identity {
+            let erasure = scope.message();
+            let mut restricted = self.rooms.restricting(&scope.tenant, identity).await?;
+            restricted.retain(|room| erasure.covers_room(room));
+            let restricted = restricted.iter().map(|room| room.room.to_string());
+            let keys = self.stream_keys.list(Some(&scope.tenant)).await;
+            let keys = keys.map_err(|why| Error::Unavailable(why.to_string()))?;
+            let keys = keys.into_iter().filter_map(|(id, grant)| {
+                (grant.identity == *identity && erasure.covers_room(&grant.room)).then_some(id)
+            });
+            let live = [
+                (
+                    "sessions",
+                    "they are still connected; remove them, then erase them again",
+                    BTreeSet::from_iter(connected),
+                ),
+                (
+                    "restrictions",
+                    "a ban, removal or permission keeps the identity until it expires; lift it with longspan \
+                     participant unban or reset",
+                    restricted.collect(),
+                ),
+                (
+                    "stream_keys",
+                    "a stream key keeps the identity; revoke it with longspan key stream revoke",
+                    keys.collect(),
+                ),
+            ];
+            let live = live.into_iter().filter(|(.., names)| !names.is_empty());
+            found.extend(
+                live.map(|(kind, what, names)| (kind, format!("{}: {what}", list(&names)))),
+            );
+            found.extend(OF_PARTICIPANT.map(|(kind, detail)| (kind, detail.to_owned())));
+        }
+        found.extend(OF_ALL.map(|(kind, detail)| (kind, detail.to_owned())));
+        let kept = found.into_iter().map(|(kind, detail)| KeptData {
+            kind: kind.to_owned(),
+            detail,
+        });
+        Ok(kept.collect())
+    }
+}
+
+fn list(names: &BTreeSet<String>) -> String {
+    let first = Vec::from_iter(names.iter().take(MAX_NAMES).cloned()).join(", ");
+    match names.len().saturating_sub(MAX_NAMES) {
+        0 => first,
+        more => format!("{first} and {more} more"),
+    }
+}

@@ -1,0 +1,82 @@
+//! Erases the data of tenants, rooms and participants at all placement groups and nodes (docs/decisions/erasure.md).
+//!
+//! An erasure is stored with the change that causes it ([`Erasures::plan`]), and is pending until all have applied it.
+//!
+//! * `resource`: what is stored; `requests`: removes rooms and erases participants; `kept`: what that cannot change.
+//! * `progress`: applies erasures. `empty_start`: clears a room for a new class.
+
+mod empty_start;
+mod kept;
+mod progress;
+mod requests;
+mod resource;
+
+use longspan_api as api;
+use longspan_proto::{
+    ids::{RoomName, Tenant},
+    text::hex,
+};
+use longspan_store::{Collection, Transaction};
+
+use self::resource::Erasure;
+pub use self::resource::Scope;
+use crate::{Error, context::Context, secrets::random};
+
+/// See the [module](self).
+#[derive(Clone)]
+pub struct Erasures {
+    all: Collection<Erasure>,
+}
+
+impl Erasures {
+    pub(crate) fn new(cx: &Context) -> Erasures {
+        let all = cx.leader.collection();
+        Erasures { all }
+    }
+
+    /// Adds an erasure to a transaction, and returns its ID. Every erasure is created here. The caller adds the audit
+    /// record.
+    pub(crate) fn plan(&self, tx: &mut Transaction, scope: Scope) -> Result<String, Error> {
+        let id = format!("er-{:011x}{}", scope.before_ms, hex(&random::<3>()?));
+        let erasure = Erasure::new(scope);
+        match erasure.kind() {
+            api::ErasureKind::Tenant => self.all.put_beyond_limit(tx, &id, &erasure)?,
+            _ => self.all.put(tx, &id, &erasure)?,
+        }
+        Ok(id)
+    }
+
+    /// The erasures that concern a room, and that a group or node has not applied yet. Reads only the cache's index.
+    pub fn pending(&self, room: &RoomName) -> Result<Vec<Scope>, Error> {
+        let all = self.all.view()?;
+        let labels = [Some(&room.room), None].map(|name| resource::label(&room.tenant, name));
+        let pending = labels.iter().flat_map(|label| all.find(label));
+        Ok(pending.map(|(_, erasure)| erasure.scope.clone()).collect())
+    }
+
+    /// The erasures of one tenant or of all, the oldest first, that were requested since this time (Unix ms).
+    pub async fn list(
+        &self,
+        tenant: Option<&Tenant>,
+        since_ms: u64,
+    ) -> Result<Vec<api::Erasure>, Error> {
+        let all = self.all.read().await?;
+        let own = all.of_tenant(tenant);
+        let own = own.filter(|(_, erasure)| erasure.scope.requested_ms() >= since_ms);
+        Ok(own.map(|(id, erasure)| erasure.view(id)).collect())
+    }
+
+    /// Fails while a placement group may still have messages or events of a removed tenant of this name.
+    pub(crate) async fn check_tenant_is_erased(&self, tenant: &Tenant) -> Result<(), Error> {
+        let all = self.all.read().await?;
+        let mut pending = all.find(&resource::label(tenant, None));
+        let blocking = pending.find(|(_, erasure)| {
+            erasure.kind() == api::ErasureKind::Tenant && erasure.awaits_groups()
+        });
+        blocking.map_or(Ok(()), |(id, erasure)| {
+            Err(Error::Refused(
+                erasure.not_yet(id, &format!("tenant {tenant}")),
+            ))
+        })
+    }
+}

@@ -1,0 +1,251 @@
+//! Applies erasures: first at the placement groups, then at the nodes. Only what is still pending is stored.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use futures_util::future::join_all;
+use longspan_api::{self as api, ErasureKind};
+use longspan_clock::unix_ms;
+use longspan_core::state::{
+    State,
+    erasures::{TargetNode, Targets},
+    key::GroupId,
+};
+use longspan_proto::{
+    control::{self, Erased, Erasures, GroupErasure, group_query, query::Request},
+    ids::NodeId,
+};
+use tokio::time::{sleep, timeout};
+
+use super::resource::{Erasure, PENDING, Pending};
+use crate::{Error, Services, tenant_removal::remove_policies};
+
+/// The pause between two rounds of attempts.
+const RETRY: Duration = Duration::from_secs(2);
+
+/// How long a request applies its erasure. Then it reports it as pending, well before a follower stops waiting.
+const REQUEST_TIME: Duration = Duration::from_secs(5);
+
+/// How long a node has to answer. It continues after that.
+const NODE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Erasures that are applied together. A node reads its records once for all of them.
+const BATCH: usize = 64;
+
+/// One attempt to apply an erasure.
+struct Attempt {
+    id: String,
+    erasure: Erasure,
+    /// What is left after it.
+    pending: Pending,
+    erased: Erased,
+}
+
+impl Attempt {
+    fn new(id: &str, erasure: &Erasure) -> Attempt {
+        Attempt {
+            id: id.to_owned(),
+            erasure: erasure.clone(),
+            pending: Pending::default(),
+            erased: Erased::default(),
+        }
+    }
+
+    fn awaits_group(&self, group: GroupId) -> bool {
+        let before = self.erasure.pending.as_ref();
+        before.is_none_or(|before| before.groups.contains_key(&group.to_string()))
+    }
+
+    fn awaits_node(&self, id: &NodeId, node: &TargetNode) -> bool {
+        let (before, tenant) = (self.erasure.pending.as_ref(), &self.erasure.scope.tenant);
+        before.is_none_or(|before| before.nodes.contains_key(id))
+            && node.tenant.as_ref().is_none_or(|own| **own == **tenant)
+    }
+}
+
+impl Services {
+    /// Makes the first attempt at an erasure that has just been stored, and reports the result.
+    pub(crate) async fn complete_erasure(&self, id: &String) -> Result<api::Erased, Error> {
+        let stored = || {
+            let erasure = self.erasures.all.view()?.get(id).cloned();
+            erasure.ok_or_else(|| Error::Unavailable(format!("erasure {id} is not readable yet")))
+        };
+        let erasure = stored()?;
+        let scope = &erasure.scope;
+        let mut attempts = [Attempt::new(id, &erasure)];
+        let attempt = async {
+            let until_cut_off = scope.before_ms.saturating_sub(unix_ms());
+            sleep(Duration::from_millis(until_cut_off)).await;
+            self.attempt(&mut attempts).await
+        };
+        timeout(REQUEST_TIME, attempt).await.unwrap_or(Ok(()))?;
+        let [Attempt { erased, .. }] = attempts;
+        Ok(api::Erased {
+            unreached: Vec::new(),
+            erasure: Some(stored()?.view(id)),
+            items: erased.items,
+            kept: self.kept(scope, erased.connected).await?,
+        })
+    }
+
+    /// Repeats the pending erasures, until it is dropped.
+    pub(crate) async fn continue_erasures(&self) {
+        loop {
+            sleep(RETRY).await;
+            for batch in self.due_erasures().chunks_mut(BATCH) {
+                if let Err(why) = self.attempt(batch).await {
+                    tracing::debug!(%why, "cannot continue erasures");
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Those that no request is working on.
+    fn due_erasures(&self) -> Vec<Attempt> {
+        let Ok(all) = self.erasures.all.view() else {
+            return Vec::new();
+        };
+        let requests_ms = unix_ms().saturating_sub(REQUEST_TIME.as_millis() as u64);
+        let due = all.find(PENDING).filter(|(_, erasure)| {
+            erasure.pending.is_some() || erasure.scope.requested_ms() < requests_ms
+        });
+        due.map(|(id, erasure)| Attempt::new(id, erasure)).collect()
+    }
+
+    async fn attempt(&self, attempts: &mut [Attempt]) -> Result<(), Error> {
+        let targets = self.cx.backbone.inspect(State::erasure_targets).await?;
+        let at_groups = attempts
+            .iter_mut()
+            .filter(|attempt| attempt.erasure.awaits_groups());
+        let at_groups = at_groups.map(|attempt| self.erase_logs(attempt, &targets));
+        join_all(Vec::from_iter(at_groups)).await;
+
+        let at_nodes = targets.nodes.iter();
+        let at_nodes = at_nodes.map(|(id, node)| self.erase_at_node(id, node, attempts));
+        let failures = join_all(Vec::from_iter(at_nodes)).await;
+        for ((id, node), failure) in targets.nodes.iter().zip(failures) {
+            for attempt in attempts.iter_mut() {
+                if let Some(why) = failure.as_ref().filter(|_| attempt.awaits_node(id, node)) {
+                    attempt.pending.nodes.insert(id.clone(), why.clone());
+                }
+            }
+        }
+        for attempt in attempts {
+            self.store_progress(attempt).await?;
+        }
+        Ok(())
+    }
+
+    /// A room may have moved from a group that had not applied the erasure to one that had. So all groups check again
+    /// after the last one has applied it.
+    async fn erase_logs(&self, attempt: &mut Attempt, targets: &Targets) {
+        let mut connected = BTreeSet::new();
+        for is_check in [false, true] {
+            let groups = targets.groups.iter();
+            let groups = groups.filter(|(group, _)| is_check || attempt.awaits_group(**group));
+            let queries = groups.map(|(group, obstacle)| {
+                let erasure = attempt.erasure.scope.message();
+                let erased = self.erase_at_group(*group, obstacle.clone(), erasure, is_check);
+                async move { (*group, erased.await) }
+            });
+            for (group, result) in join_all(Vec::from_iter(queries)).await {
+                match result {
+                    Ok(erased) => {
+                        attempt.erased.items += erased.items;
+                        connected.extend(erased.connected);
+                    }
+                    Err(why) => drop(attempt.pending.groups.insert(group.to_string(), why)),
+                }
+            }
+            if !attempt.pending.groups.is_empty() {
+                break;
+            }
+        }
+        attempt.erased.connected = connected.into_iter().collect();
+    }
+
+    /// The error says why the group has not erased everything.
+    pub(super) async fn erase_at_group(
+        &self,
+        group: GroupId,
+        obstacle: Option<String>,
+        erasure: control::Erasure,
+        is_repeated: bool,
+    ) -> Result<Erased, String> {
+        obstacle.map_or(Ok(()), Err)?;
+        let request = group_query::Request::Erase(GroupErasure {
+            erasure: Some(erasure),
+            is_repeated,
+        });
+        let reply = self.logs.query_group(group, None, request).await;
+        let prefix = format!("placement group {group}: ");
+        let reply = reply.map_err(|why| why.to_string().replacen(&prefix, "", 1))?;
+        (reply.erased).ok_or_else(|| "its leader sent an unexpected reply".to_owned())
+    }
+
+    /// Returns why the node has not applied all erasures that wait for it.
+    async fn erase_at_node(
+        &self,
+        id: &NodeId,
+        node: &TargetNode,
+        attempts: &[Attempt],
+    ) -> Option<String> {
+        if let Some(obstacle) = node.obstacle {
+            return Some(obstacle.into());
+        }
+        let waiting = attempts
+            .iter()
+            .filter(|attempt| attempt.awaits_node(id, node));
+        let erasures = Vec::from_iter(waiting.map(|attempt| attempt.erasure.scope.message()));
+        // For a participant, the log's announcement is enough: only the rooms that have changed are read again.
+        let mut of_views = erasures.clone();
+        of_views.retain(|erasure| node.is_edge && erasure.identity.is_empty());
+        let requests: [(fn(Erasures) -> Request, _); 2] = [
+            (Request::EraseViews, of_views),
+            (Request::EraseRecords, erasures),
+        ];
+        for (request, erasures) in requests {
+            if !erasures.is_empty() {
+                let request = request(Erasures { erasures });
+                if let Err(why) = self.cx.backbone.query(id, request, NODE_TIMEOUT).await {
+                    return Some(why);
+                }
+            }
+        }
+        None
+    }
+
+    async fn store_progress(&self, attempt: &Attempt) -> Result<(), Error> {
+        let Attempt {
+            id,
+            erasure,
+            pending,
+            ..
+        } = attempt;
+        if erasure.pending.as_ref() == Some(pending) {
+            return Ok(());
+        }
+        // A residency lasts as long as the log that it confines.
+        if erasure.awaits_groups()
+            && pending.groups.is_empty()
+            && erasure.kind() != ErasureKind::Participant
+        {
+            let scope = erasure.scope.clone();
+            let plan = move |state: &State| {
+                state.plan_policy_erasure(&scope.tenant, scope.room.as_ref(), scope.before_ms)
+            };
+            let author = self.cx.author(&format!("erasure {id}"));
+            remove_policies(&self.cx, plan, &author, "removed").await?;
+        }
+        let stored = self.cx.change(|tx| {
+            let current = self.erasures.all.get(tx, id)?;
+            // Otherwise another attempt was faster.
+            if let Some(mut current) = current.filter(|current| current == erasure) {
+                current.set_pending(pending.clone(), unix_ms());
+                self.erasures.all.put_beyond_limit(tx, id, &current)?;
+            }
+            Ok(())
+        });
+        stored.await
+    }
+}

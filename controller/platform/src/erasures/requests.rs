@@ -1,0 +1,56 @@
+//! Removes rooms and erases participants. [`tenant_removal`](crate::tenant_removal) removes tenants.
+
+use longspan_api::Erased;
+use longspan_core::state::controls::resource::Control;
+use longspan_proto::ids::{Room, RoomName, Tenant};
+use longspan_store::{Author, Resource};
+
+use super::Scope;
+use crate::{Error, Services, rooms::CLOSED_FOR};
+
+impl Services {
+    /// Ends a room, and erases its data and settings. The controller need not know it: its data outlasts its resources.
+    pub async fn remove_room(&self, room: &RoomName, author: &Author) -> Result<Erased, Error> {
+        self.tenants.get(&room.tenant).await?;
+        let name = room.clone();
+        let is_known = (self.cx.backbone).inspect(move |state| state.view_room(&name).is_some());
+        let unreached = match is_known.await? {
+            true => self.rooms.end(room, CLOSED_FOR, author).await?.unreached,
+            false => Vec::new(),
+        };
+        // Before the erasure is stored, so that a removal that is interrupted never looks complete.
+        let removed = self.cx.leader.remove_of_room(room, author).await?;
+        self.cx.backbone.in_effect(removed).await?;
+        let stored = self.cx.change(|tx| {
+            self.rooms.forget(tx, room)?;
+            let scope = Scope::now(&room.tenant, Some(&room.room), None);
+            let id = self.erasures.plan(tx, scope)?;
+            tx.audit(author, Control::KIND, room, &format!("removed by {id}"));
+            Ok(id)
+        });
+        let erased = self.complete_erasure(&stored.await?).await?;
+        Ok(Erased {
+            unreached,
+            ..erased
+        })
+    }
+
+    /// Erases one person's data in one room, or in all rooms of a tenant. The audit record does not name the person.
+    pub async fn erase_participant(
+        &self,
+        tenant: &Tenant,
+        room: Option<&Room>,
+        identity: &str,
+        author: &Author,
+    ) -> Result<Erased, Error> {
+        let stored = self.cx.change(|tx| {
+            self.tenants.require(tx, tenant)?;
+            let id = (self.erasures).plan(tx, Scope::now(tenant, room, Some(identity)))?;
+            let place = room.map_or(tenant.to_string(), |room| format!("{tenant}/{room}"));
+            let action = format!("erased by {id}");
+            tx.audit(author, "participant", format!("in {place}"), &action);
+            Ok(id)
+        });
+        self.complete_erasure(&stored.await?).await
+    }
+}
