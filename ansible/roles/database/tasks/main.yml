@@ -1,4 +1,4 @@
-# For a play over the controllers, after `leader`. With `longspan_adopt` the database may hold an earlier history.
+# For a play over the controllers, after `leader`. It never uses --force, which could abandon or expose a history.
 
 - name: Install the CA
   ansible.builtin.import_tasks: ca.yml
@@ -16,10 +16,8 @@
 
     - name: Send the setting
       ansible.builtin.command:
-        argv: "{{ 'longspan database set --url-file - --reason Ansible'.split() + longspan_database_options + force }}"
+        argv: "{{ 'longspan database set --url-file - --reason Ansible'.split() + longspan_database_options }}"
         stdin: "{{ longspan_database_url }}"
-      vars:
-        force: "{{ ['--force'] if longspan_adopt | default(false) | bool else [] }}"
       delegate_to: "{{ longspan_leader }}"
       changed_when: false
       failed_when: false

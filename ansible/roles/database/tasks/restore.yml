@@ -17,17 +17,17 @@
 
     - name: Decide whether to restore
       ansible.builtin.set_fact:
-        longspan_adopt: "{{ longspan_ran.stdout == 't' or longspan_restore_history_anyway | bool }}"
+        longspan_restores: "{{ longspan_ran.stdout == 't' or longspan_restore_history_anyway | bool }}"
         longspan_dump: "/var/tmp/longspan-{{ lookup('password', '/dev/null chars=hexdigits length=24') }}.history"
 
 - name: Report that the history is kept
-  when: not longspan_adopt | default(true) | bool
+  when: not longspan_restores | default(true) | bool
   ansible.builtin.debug:
     msg: The database has a history, which is kept. Set longspan_restore_history_anyway=true to replace it with the backup.
   run_once: true
 
 - name: Restore the history
-  when: longspan_adopt | default(false) | bool
+  when: longspan_restores | default(false) | bool
   run_once: true
   block:
     - name: Copy the dump to the leader

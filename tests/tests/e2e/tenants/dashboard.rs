@@ -1,6 +1,6 @@
 //! Tenants, classes, recordings and usage in the dashboard, in a real browser.
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, postgres::Postgres};
 use serde_json::json;
 
 use super::{Api, BOUND, School, Socket, claims};
@@ -29,6 +29,10 @@ async fn filter(page: &mut Page, field: &str, value: &str) {
 async fn a_tenant_leads_to_its_classes_attendance_recordings_and_usage() {
     let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
     let admin = Api::admin(&backbone);
+    let mut postgres = Postgres::start(None).await;
+    admin
+        .post("/database", json!({"url": postgres.url()}))
+        .await;
     // They fill the first page.
     for number in 0..50 {
         let tenant = json!({"tenant": format!("academy-{number}")});
@@ -45,7 +49,9 @@ async fn a_tenant_leads_to_its_classes_attendance_recordings_and_usage() {
     let recording = school.api.post("/rooms/math/recordings/start", json!({}));
     let recording = recording.await["id"].as_str().expect("an ID").to_owned();
     eventually("the class has its participant", BOUND, async || {
-        school.api.get("/classes").await["classes"][0]["participants"] == 1
+        let attendance = school.api.get("/rooms/math/attendance").await;
+        let classes = school.api.get("/classes").await;
+        attendance["participants"][0].is_object() && classes["classes"][0].is_object()
     })
     .await;
 
@@ -104,7 +110,20 @@ async fn a_tenant_leads_to_its_classes_attendance_recordings_and_usage() {
     .await;
     click(&mut page, "#tab-usage").await;
     shows(&mut page, "usage", "north/math").await;
+    filter(&mut page, "room", "").await;
+    filter(&mut page, "tenant", "").await;
     click(&mut page, "#tab-audit").await;
     click(&mut page, "#panel-audit [data-page=next]").await;
     shows(&mut page, "audit", "academy-0:").await;
+
+    postgres.kill();
+    click(&mut page, "#tab-classes").await;
+    shows(&mut page, "classes", "This list is unavailable").await;
+    postgres.restart().await;
+    eventually("the database is back", BOUND, async || {
+        admin.get("/database").await["state"] == "connected"
+    })
+    .await;
+    click(&mut page, "#panel-classes [data-page=retry]").await;
+    shows(&mut page, "classes", "north/math").await;
 }
