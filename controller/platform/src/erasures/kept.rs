@@ -8,7 +8,7 @@ use super::Scope;
 use crate::{Error, Services};
 
 /// The most names in a report.
-const MAX_NAMES: usize = 20;
+const SHOWN_NAMES: usize = 20;
 
 /// After the erasure of a participant.
 const OF_PARTICIPANT: [(&str, &str); 2] = [
@@ -89,8 +89,8 @@ impl Services {
 }
 
 fn list(names: &BTreeSet<String>) -> String {
-    let first = Vec::from_iter(names.iter().take(MAX_NAMES).cloned()).join(", ");
-    match names.len().saturating_sub(MAX_NAMES) {
+    let first = Vec::from_iter(names.iter().take(SHOWN_NAMES).cloned()).join(", ");
+    match names.len().saturating_sub(SHOWN_NAMES) {
         0 => first,
         more => format!("{first} and {more} more"),
     }

@@ -23,7 +23,7 @@ impl State {
     }
 
     /// The same for the policies that were set before `before_ms` for rooms whose logs have been erased, whatever their
-    /// residency. `room`: only for this one.
+    /// residency. `room`: only for this one, which keeps a locked residency: its application must not lift that.
     pub fn plan_policy_erasure(
         &self,
         tenant: &Tenant,
@@ -32,7 +32,7 @@ impl State {
     ) -> Option<(Txn, Vec<RoomName>)> {
         let erased = self.policies.by_room.iter().filter(|(name, policy)| {
             name.tenant == *tenant
-                && room.is_none_or(|room| name.room == *room)
+                && room.is_none_or(|room| name.room == *room && !policy.is_locked)
                 && (policy.since_ms < before_ms || policy.is_orphaned)
                 && !policy.is_reset()
         });
