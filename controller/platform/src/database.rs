@@ -321,6 +321,7 @@ impl Database {
             self.archive().clone(),
             self.cx.author("history is back in the store"),
         );
+        let mut erasures = self.archive().erasures().changes();
         loop {
             let must_wait = match self.setting().await {
                 Ok(Some(_)) => self.older_controller().await != Ok(None),
@@ -336,7 +337,8 @@ impl Database {
             }
             match round {
                 Ok(true) => tokio::task::yield_now().await,
-                _ => sleep(ROUND).await,
+                Ok(false) => drop(timeout(ROUND, erasures.changed()).await),
+                Err(_) => sleep(ROUND).await,
             }
         }
     }

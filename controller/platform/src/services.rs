@@ -70,7 +70,7 @@ impl Services {
         let members = Members::new(&cx, &tenants, enrolment);
         let rooms = Rooms::new(&cx);
         let webhooks = Webhooks::new(&cx, &tenants);
-        let classes = Classes::new(&cx, &tenants);
+        let classes = Classes::new(&cx, &tenants, &erasures);
         let recordings = Recordings::new(&cx, &tenants, &rooms, &webhooks, &classes, &board);
         Services {
             participants: Participants::new(&cx, &rooms),

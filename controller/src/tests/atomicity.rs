@@ -33,7 +33,6 @@ const UNAUDITED_KINDS: &[&str] = &[
     "class",
     "attendance",
     "usage of a day",
-    "history erasure",
 ];
 
 /// Routes that the script leaves out, and why.
@@ -141,6 +140,7 @@ fn is_requested(key: &str) -> bool {
         "history/",
         "known/",
         "nodes/",
+        "platform/history-erasures/",
         "platform/keys/files/",
         "platform/vault",
         "usage/",

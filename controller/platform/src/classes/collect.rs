@@ -57,39 +57,63 @@ async fn registers(
     }
 }
 
-/// The attendance of a class whose events the journal still has.
-pub(super) async fn journal_attendance(
-    logs: &RoomLogs,
-    class: &Class,
-) -> Result<Vec<Visitor>, Error> {
-    let room = &class.name();
-    let gone = || {
-        Error::Refused(format!(
-            "the attendance of class {} was not stored, and the events of room {room} have expired",
-            class.id()
-        ))
-    };
-    // Just after the room's end, this waits for the last leaves.
-    logs.attendance(room).await.map_err(|why| match why {
-        Error::NotFound(_) => gone(),
-        why => why,
-    })?;
-    for (group, _) in logs.journals(room, JournalPage::default()).await? {
-        let (found, _) = registers(logs, group, room, class.first_seq - 1).await?;
-        if let Some(mut own) = found
-            .into_iter()
-            .find(|own| own.class_ms == class.started_ms)
-        {
-            if !own.is_complete {
-                own.complete(logs.attendees(room).await?);
-            }
-            return Ok(own.visitors(unix_ms()));
-        }
-    }
-    Err(gone())
-}
-
 impl Classes {
+    /// The [`registers`] of a journal, without what its group has still to erase.
+    async fn registers(
+        &self,
+        logs: &RoomLogs,
+        group: GroupId,
+        room: &RoomName,
+        after: u64,
+    ) -> Result<(Vec<Register>, u64), Error> {
+        let pending = self.erasures.pending(room)?;
+        let (mut found, last_seq) = registers(logs, group, room, after).await?;
+        for scope in pending {
+            let is_covered = |register: &Register| register.class_ms < scope.before_ms;
+            match &scope.identity {
+                Some(identity) => (found.iter_mut().filter(|register| is_covered(register)))
+                    .for_each(|register| register.erase(identity, scope.before_ms)),
+                None => found.retain(|register| !is_covered(register)),
+            }
+        }
+        Ok((found, last_seq))
+    }
+
+    /// The attendance of a class whose events the journal still has.
+    pub(super) async fn journal_attendance(
+        &self,
+        logs: &RoomLogs,
+        class: &Class,
+    ) -> Result<Vec<Visitor>, Error> {
+        let room = &class.name();
+        let gone = || {
+            Error::Refused(format!(
+                "the attendance of class {} was not stored, and the events of room {room} have expired",
+                class.id()
+            ))
+        };
+        // Just after the room's end, this waits for the last leaves.
+        logs.attendance(room).await.map_err(|why| match why {
+            Error::NotFound(_) => gone(),
+            why => why,
+        })?;
+        for (group, _) in logs.journals(room, JournalPage::default()).await? {
+            let (found, _) = self
+                .registers(logs, group, room, class.first_seq - 1)
+                .await?;
+            if let Some(mut own) = found
+                .into_iter()
+                .find(|own| own.class_ms == class.started_ms)
+            {
+                if !own.is_complete {
+                    own.complete(logs.attendees(room).await?);
+                }
+                return Ok(own.visitors(unix_ms()));
+            }
+        }
+        Err(gone())
+    }
+
     /// Stores the classes that have started or ended after the cursor. Returns the new cursor.
     pub(crate) async fn collect(
         &self,
@@ -106,13 +130,13 @@ impl Classes {
             .iter()
             .map(|class| class.first_seq - 1)
             .fold(cursor, u64::min);
-        let (mut found, mut last_seq) = registers(logs, group, room, after).await?;
+        let (mut found, mut last_seq) = self.registers(logs, group, room, after).await?;
         // A leader of an earlier release has passed the start.
         if found
             .first()
             .is_some_and(|first| !first.is_complete && first.first_seq == after + 1)
         {
-            (found, last_seq) = registers(logs, group, room, 0).await?;
+            (found, last_seq) = self.registers(logs, group, room, 0).await?;
         }
         let is_confined = self.is_confined(room).await?;
         for mut register in found {

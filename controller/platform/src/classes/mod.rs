@@ -22,7 +22,9 @@ use tokio::time::sleep;
 
 use self::class::{Attendance, Class, LIVE, PREFIX, Visitor};
 pub(crate) use self::collect::CURSOR;
-use crate::{Error, Services, context::Context, events::RoomLogs, tenants::Tenants};
+use crate::{
+    Error, Services, context::Context, erasures::Erasures, events::RoomLogs, tenants::Tenants,
+};
 
 /// How long classes are kept by default, in ms: a school year and the holidays after it.
 const KEEP_MS: u64 = 400 * 24 * 3_600_000;
@@ -50,16 +52,18 @@ impl Resource for Keep {
 pub struct Classes {
     cx: Context,
     tenants: Tenants,
+    erasures: Erasures,
     all: Shelf<Class>,
     attendance: Shelf<Attendance>,
     keep: Collection<Keep>,
 }
 
 impl Classes {
-    pub(crate) fn new(cx: &Context, tenants: &Tenants) -> Classes {
+    pub(crate) fn new(cx: &Context, tenants: &Tenants, erasures: &Erasures) -> Classes {
         Classes {
             cx: cx.clone(),
             tenants: tenants.clone(),
+            erasures: erasures.clone(),
             all: cx.archive.shelf(),
             attendance: cx.archive.shelf(),
             keep: cx.leader.collection(),
@@ -237,7 +241,7 @@ impl Services {
             Some(end) if !class.is_confined => {
                 self.classes.stored_attendance(&class, end.lists).await?
             }
-            _ => collect::journal_attendance(&self.logs, &class).await?,
+            _ => self.classes.journal_attendance(&self.logs, &class).await?,
         };
         let participants = visitors.into_iter().map(Visitor::view).collect();
         Ok(api::Attendance { participants })

@@ -16,6 +16,7 @@ pub(super) struct Register {
     /// The event that ends it.
     pub end: Option<RoomEvent>,
     last_seq: u64,
+    erased: Vec<String>,
     /// Each with the time of its last join.
     visitors: BTreeMap<String, (Visitor, u64)>,
 }
@@ -67,6 +68,16 @@ impl Register {
         }
     }
 
+    /// Leaves out a person who had joined before this time.
+    pub fn erase(&mut self, identity: &str, before_ms: u64) {
+        let has_joined =
+            |(Visitor(_, _, first_joined_ms, ..), _): &(Visitor, u64)| *first_joined_ms < before_ms;
+        if self.visitors.get(identity).is_some_and(has_joined) {
+            self.visitors.remove(identity);
+            self.erased.push(identity.to_owned());
+        }
+    }
+
     /// Makes up for lost events with the journal's totals. They cover all classes of the room, so they are exact only for
     /// those who took part in no other.
     pub fn complete(&mut self, attendees: Vec<Attendee>) {
@@ -86,7 +97,9 @@ impl Register {
                 total_ms,
                 ..
             } = attendee;
-            if first_joined_ms >= self.class_ms && left_ms <= ended_ms {
+            if self.erased.contains(&identity) {
+                continue;
+            } else if first_joined_ms >= self.class_ms && left_ms <= ended_ms {
                 let left_ms = if left_ms == u64::MAX { 0 } else { left_ms };
                 let visitor = Visitor(
                     identity.clone(),

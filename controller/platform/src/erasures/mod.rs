@@ -16,7 +16,7 @@ use longspan_proto::{
     ids::{RoomName, Tenant},
     text::hex,
 };
-use longspan_store::{Collection, Transaction};
+use longspan_store::{Collection, Transaction, archive::Archive};
 
 use self::resource::Erasure;
 pub use self::resource::Scope;
@@ -26,18 +26,20 @@ use crate::{Error, context::Context, secrets::random};
 #[derive(Clone)]
 pub struct Erasures {
     all: Collection<Erasure>,
+    archive: Archive,
 }
 
 impl Erasures {
     pub(crate) fn new(cx: &Context) -> Erasures {
-        let all = cx.leader.collection();
-        Erasures { all }
+        let (all, archive) = (cx.leader.collection(), cx.archive.clone());
+        Erasures { all, archive }
     }
 
     /// Adds an erasure to a transaction, and returns its ID. Every erasure is created here. The caller adds the audit
     /// record.
     pub(crate) fn plan(&self, tx: &mut Transaction, scope: Scope) -> Result<String, Error> {
         let id = format!("er-{:011x}{}", scope.before_ms, hex(&random::<3>()?));
+        self.archive.erase(tx, &id, &scope.history())?;
         let erasure = Erasure::new(scope);
         match erasure.kind() {
             api::ErasureKind::Tenant => self.all.put_beyond_limit(tx, &id, &erasure)?,

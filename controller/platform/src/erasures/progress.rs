@@ -28,6 +28,9 @@ const REQUEST_TIME: Duration = Duration::from_secs(5);
 /// How long a node has to answer. It continues after that.
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long the first attempt waits for the archive.
+const HISTORY_TIME: Duration = Duration::from_millis(500);
+
 /// Erasures that are applied together. A node reads its records once for all of them.
 const BATCH: usize = 64;
 
@@ -131,9 +134,28 @@ impl Services {
             }
         }
         for attempt in attempts {
+            attempt.pending.history = self.history_left(attempt).await?;
             self.store_progress(attempt).await?;
         }
         Ok(())
+    }
+
+    /// Why the archive, or the store of recordings, still has what an erasure covers.
+    async fn history_left(&self, attempt: &Attempt) -> Result<Option<String>, Error> {
+        let (archive, erasure) = (&self.cx.archive, attempt.erasure.scope.history());
+        let wait = if attempt.erasure.pending.is_none() {
+            HISTORY_TIME
+        } else {
+            Duration::ZERO
+        };
+        if timeout(wait, archive.applied(&attempt.id)).await.is_err() {
+            return Ok(Some(
+                "it is hidden, and waits for the database; see longspan database show".into(),
+            ));
+        }
+        let is_deleting =
+            erasure.identity.is_none() && self.recordings.has_any(&erasure.query())?;
+        Ok(is_deleting.then(|| "edges are still deleting recordings".into()))
     }
 
     /// A room may have moved from a group that had not applied the erasure to one that had. So all groups check again

@@ -25,7 +25,7 @@ impl Services {
             self.rooms.forget(tx, room)?;
             let scope = Scope::now(&room.tenant, Some(&room.room), None);
             let id = self.erasures.plan(tx, scope)?;
-            tx.audit(author, Control::KIND, room, &format!("removed by {id}"));
+            tx.audit(author, Control::KIND, room, &format!("erased by {id}"));
             Ok(id)
         });
         let erased = self.complete_erasure(&stored.await?).await?;

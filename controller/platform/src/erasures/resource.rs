@@ -46,6 +46,16 @@ impl Scope {
         self.before_ms.saturating_sub(MARGIN_MS)
     }
 
+    /// As the archive gets it.
+    pub(crate) fn history(&self) -> longspan_store::archive::Erasure {
+        longspan_store::archive::Erasure {
+            tenant: self.tenant.clone(),
+            room: self.room.clone(),
+            identity: self.identity.clone(),
+            before_ms: self.before_ms.saturating_sub(1),
+        }
+    }
+
     /// As nodes get it.
     pub fn message(&self) -> control::Erasure {
         control::Erasure {
@@ -74,6 +84,9 @@ pub(super) struct Pending {
     /// By the ID that operators see.
     pub groups: BTreeMap<String, String>,
     pub nodes: BTreeMap<NodeId, String>,
+    /// Why history or recordings are left.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<String>,
 }
 
 impl Resource for Erasure {
@@ -158,10 +171,16 @@ impl Erasure {
     }
 
     pub fn view(&self, id: &str) -> api::Erasure {
-        let Pending { groups, nodes } = self.pending.clone().unwrap_or_default();
+        let Pending {
+            groups,
+            nodes,
+            history,
+        } = self.pending.clone().unwrap_or_default();
         let groups = (groups.into_iter()).map(|(group, why)| (format!("group {group}"), why));
         let nodes = (nodes.into_iter()).map(|(node, why)| (format!("node {node}"), why));
-        let pending = groups.chain(nodes);
+        let pending = groups
+            .chain(nodes)
+            .chain(history.map(|why| ("history".into(), why)));
         api::Erasure {
             id: id.to_owned(),
             kind: self.kind(),

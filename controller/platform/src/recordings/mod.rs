@@ -362,6 +362,14 @@ impl Recordings {
         Ok(all.into_iter().map(|(_, recording)| recording).collect())
     }
 
+    /// Whether a recording with jobs left matches.
+    pub(crate) fn has_any(&self, query: &Query) -> Result<bool, Error> {
+        let all = self.all.view()?;
+        Ok(all
+            .find(WORKING)
+            .any(|(id, recording)| query.matches(&recording.columns(id))))
+    }
+
     /// The number of a tenant's recordings that only the database has.
     pub(crate) async fn archived_of(&self, tenant: &Tenant) -> Result<usize, Error> {
         Ok(self

@@ -16,13 +16,16 @@ mod sql;
 mod tests;
 mod upkeep;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use futures_util::future::BoxFuture;
 use longspan_api::AuditRecord;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 use self::upkeep::Upkeep;
 pub use self::{
@@ -84,6 +87,8 @@ struct Shared {
     open: Opener,
     opened: tokio::sync::Mutex<Option<(Arc<Setting>, Arc<Database>)>>,
     turns: Mutex<BTreeMap<String, Arc<Semaphore>>>,
+    /// The stored erasures that have been applied once.
+    applied: watch::Sender<BTreeSet<String>>,
 }
 
 impl Shared {
@@ -115,6 +120,7 @@ impl Archive {
             open: Box::new(open),
             opened: Default::default(),
             turns: Mutex::default(),
+            applied: watch::Sender::default(),
         });
         let audit = Shelf {
             shared: shared.clone(),
@@ -158,6 +164,19 @@ impl Archive {
             )));
         }
         self.erasures().put(tx, id, erasure)
+    }
+
+    /// Returns when an erasure has been applied to the store and the database.
+    pub async fn applied(&self, id: &String) {
+        let is_done = || {
+            self.erasures()
+                .view()
+                .is_ok_and(|pending| pending.get(id).is_none())
+        };
+        let mut applied = self.shared.applied.subscribe();
+        let _ = applied
+            .wait_for(|applied| applied.contains(id) || is_done())
+            .await;
     }
 
     /// The number of resources that a database would get now.

@@ -129,12 +129,18 @@ impl Mover {
                 }
                 pass.shelf += 1;
             }
-            if pass.shelf == shelves.len() && is_settled(&erasure, pass.began_ms) {
+            if pass.shelf < shelves.len() {
+                continue;
+            }
+            let applied = &archive.shared.applied;
+            applied.send_if_modified(|applied| applied.insert(id.clone()));
+            if is_settled(&erasure, pass.began_ms) {
                 let done = archive
                     .shared
                     .leader
                     .transact(|tx| archive.erasures().delete(tx, &id));
                 done.await?;
+                applied.send_if_modified(|applied| applied.remove(&id));
             }
         }
         Ok(has_more)

@@ -221,7 +221,7 @@ impl Erasure {
     }
 
     /// The rows that it covers.
-    pub(super) fn query(&self) -> Query {
+    pub fn query(&self) -> Query {
         Query {
             tenant: self.tenant.to_string(),
             room: self.room.as_deref().unwrap_or_default().to_owned(),
