@@ -6,6 +6,9 @@ use longspan_proto::control::{Attendee, RoomEvent};
 
 use super::class::Visitor;
 
+/// What a journal has in place of an erased identity.
+const ERASED: &str = "(erased)";
+
 /// The events of a class so far.
 #[derive(Debug, Default)]
 pub(super) struct Register {
@@ -42,7 +45,7 @@ pub(super) fn add(registers: &mut Vec<Register>, event: RoomEvent) {
     register.is_complete &= std::mem::replace(&mut register.last_seq, event.seq) + 1 == event.seq;
     if is_about_room {
         register.end = event.ends.then_some(event);
-    } else if event.stream.is_empty() {
+    } else if event.stream.is_empty() && event.identity != ERASED {
         register.visit(event);
     }
 }
