@@ -223,7 +223,7 @@ async fn take_steps<F: Feature>(
         let with_room = |work: Arc<F::Work>| {
             let room = work
                 .is_due(state)
-                .then(|| state.room_activity(&work.room()));
+                .then(|| state.room_activity(&Work::room(&*work)));
             (work, room)
         };
         working.into_iter().map(with_room).collect::<Vec<_>>()
@@ -281,7 +281,7 @@ async fn deliver<F: Feature>(
     let next = |work: &Arc<F::Work>| {
         let mut events = work.events().into_iter();
         let (event, _) = events.find(|(_, waiting)| waiting.contains(&webhook))?;
-        Some((work.room(), event))
+        Some((Work::room(&**work), event))
     };
     loop {
         let Some((room, event)) = feature.collection().view()?.get(&id).and_then(next) else {
