@@ -59,6 +59,9 @@ impl Shares {
             Command::Skip { room, session, .. } => self
                 .take(state, room, false, 0)
                 .map_err(answer(*session, 0)),
+            Command::Hold { room, until } if *until > 0 => self
+                .take(state, room, false, 0)
+                .map_err(answer(SessionId([0; 16]), 0)),
             _ => Ok(()),
         }
     }

@@ -138,7 +138,7 @@ impl Classes {
         {
             (found, last_seq) = self.registers(logs, group, room, 0).await?;
         }
-        let is_confined = self.is_confined(room).await?;
+        let is_confined = self.is_confined(group, room).await?;
         for mut register in found {
             let known = running
                 .iter()
@@ -163,12 +163,12 @@ impl Classes {
     }
 
     /// Whether a room's residency excludes the store or the database, or the operator has not said where they are.
-    async fn is_confined(&self, room: &RoomName) -> Result<bool, Error> {
+    async fn is_confined(&self, group: GroupId, room: &RoomName) -> Result<bool, Error> {
         let name = room.clone();
         let allowed = self
             .cx
             .backbone
-            .inspect(move |state| state.allowed_countries(&name))
+            .inspect(move |state| state.journal_countries(&name, group))
             .await?;
         let setting = self.cx.archive.setting().read().await?;
         let stated = setting

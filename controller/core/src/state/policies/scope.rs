@@ -9,6 +9,7 @@ use longspan_proto::{
 
 use super::super::{
     ClaimError, Now, RequestError, State,
+    key::GroupId,
     resource::{self, Scope},
 };
 use crate::placement::MEMBERS;
@@ -25,6 +26,15 @@ impl State {
     pub fn allowed_countries(&self, room: &RoomName) -> Option<BTreeSet<String>> {
         let paths = self.path_policy_of(room)?;
         (paths.scope == Scope::All).then_some(paths.class.residency)
+    }
+
+    /// The same for a room's journal in a group, which may outlast the room's policy.
+    pub fn journal_countries(&self, room: &RoomName, group: GroupId) -> Option<BTreeSet<String>> {
+        let group = self
+            .group_resource(group)
+            .filter(|group| !group.residency.is_empty() && !self.rooms.contains_key(room));
+        let confined = group.map(|group| group.residency.clone());
+        confined.or_else(|| self.allowed_countries(room))
     }
 
     /// The relays that store a room's log now, or are receiving it.
