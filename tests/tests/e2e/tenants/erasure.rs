@@ -262,13 +262,7 @@ async fn a_participant_and_a_room_are_erased_and_a_class_starts_empty() {
 
     let mut cleo = join(&edge, "math", &school.student("math", "cleo")).await;
     say(&mut cleo, None, "cleo's chat").await;
-    let lists = [
-        "/stream-keys",
-        "/restreams",
-        "/cdns",
-        "/recording-policies",
-        "/policies",
-    ];
+    let lists = ["/stream-keys", "/restreams", "/cdns", "/recording-policies"];
     for room in ["math", "art"] {
         for line in [
             "room create ROOM --metadata settings-of-ROOM --messages 100",
@@ -311,9 +305,15 @@ async fn a_participant_and_a_room_are_erased_and_a_class_starts_empty() {
         "eve"
     );
     for list in lists {
-        let left = async || api.get(list).await.to_string();
-        eventually(list, BOUND, async || !left().await.contains("math")).await;
-        assert!(left().await.contains(r#""art""#), "{list}");
+        let left = api.get(list).await.to_string();
+        assert!(
+            !left.contains("math") && left.contains(r#""art""#),
+            "{left}"
+        );
+    }
+    for (room, retained) in [("math", Value::Null), ("art", json!(100))] {
+        let policy = api.get(&format!("/rooms/{room}/policy")).await;
+        assert_eq!(policy["policy"]["messages"], retained, "{policy}");
     }
     assert!(!records(backbone.data()).contains("cleo"));
 }
