@@ -83,3 +83,8 @@ test("CPU and bitrate are those of nodes and links that are up, in any release",
   assert.deepEqual([of("up", { cpu_percent: null, load: null }), of("down", { cpu_percent: 9 })], [null, null]);
   assert.deepEqual([...sentMbps([link("a", "b"), link("a", "c"), link("a", "d", { up: false })])], [["a", 2]]);
 });
+
+test("a database that cannot be reached needs attention", () => {
+  const levels = (database) => problems({ nodes: [], pairs: [], groups: [], database }).map(({ level }) => level);
+  assert.deepEqual([null, { state: "connected", problem: null }, { state: "unreachable", problem: "refused" }].map(levels), [[], [], ["bad"]]);
+});

@@ -71,7 +71,7 @@ pub async fn attendance_for_excel(
     let hours = within("utc_offset", zone.utc_offset.unwrap_or(0.0), -12.0..=14.0)?;
     let time = |at_ms: u64| spreadsheet_time(at_ms.saturating_add_signed((hours * 3.6e6) as i64));
     let mut csv = format!(
-        "Identity,Name,First joined (UTC{hours:+}),Last left (UTC{hours:+}),Joins,Duration\r\n"
+        "Identity,Name,First joined (UTC{hours:+}),Last left (UTC{hours:+}),Joins,Duration,Minutes\r\n"
     );
     for attendee in attendance.await?.participants {
         let seconds = attendee.duration_s.round() as u64;
@@ -87,6 +87,8 @@ pub async fn attendance_for_excel(
                 seconds / 60 % 60,
                 seconds % 60
             ),
+            // With American settings, LibreOffice shows the duration as a time of day.
+            format!("{:.1}", attendee.duration_s / 60.0),
         ];
         csv.extend([&cells.join(","), "\r\n"]);
     }

@@ -78,7 +78,7 @@ async fn a_generated_client_cordons_a_link_reads_csv_and_uses_a_webhook() {
         "override hk-relay-1 sg-relay-1 cordon\n",
         " override_set",
         "reports Attendance UsageReport\n",
-        "csv \u{feff}Identity,Name,First joined (UTC+8),",
+        "csv \u{feff}Identity,Name,First joined (UTC+8),Last left (UTC+8),Joins,Duration,Minutes\r\n",
         "csv \u{feff}period_start,",
         "csv error not_found\n",
         "listed True\ndelivered 204 204 True\ndisabled False\nwebhooks []\n",

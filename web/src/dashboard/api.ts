@@ -131,6 +131,7 @@ export class Api {
   groups = () => this.get<Group[]>("/groups");
   overrides = () => this.get<ListedOverride[]>("/overrides");
   spending = () => this.get<Spending>("/tariffs");
+  database = () => this.get<{ state: string; problem: string | null }>("/database");
   audit = (query: Query) => this.get<AuditRecord[]>("/audit", query);
   tenants = (query: Query) => this.get<Tenant[]>("/tenants", query);
   tenant = (name: string) => this.get<Tenant>(`/tenants/${escape(name)}`);

@@ -27,6 +27,7 @@ export const chinese: Record<Key, string> = {
   "problem.groupStopped": "{1} 的放置组 {0} 不可用：其中的房间无法接收消息", "problem.table": "{0} 拒绝了路由表：{1}",
   "problem.many": "{0} 条链路的状态为“{1}”，排在链路列表的最前面。",
   "problem.budget": "{0} 的预算已使用 {1}。{2}",
+  "problem.database": "历史数据库：{0}",
   "problem.more": "另有 {0} 项",
 
   map: "地图", mapLabel: "{0} 个地区的地图。所有节点和链路也列在各自的标签页中。",

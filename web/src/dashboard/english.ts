@@ -25,6 +25,7 @@ export const english = {
   "problem.groupStopped": "Placement group {0} in {1} is unavailable: its rooms cannot accept messages", "problem.table": "{0} rejected its route table: {1}",
   "problem.many": "{0} links have the status \"{1}\". They are listed first under Links.",
   "problem.budget": "{1} of the budget of {0} is spent. {2}",
+  "problem.database": "Database for history: {0}",
   "problem.more": "and {0} more",
 
   map: "Map", mapLabel: "Map of {0} regions. All nodes and links are also listed in their tabs.",

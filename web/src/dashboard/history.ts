@@ -83,8 +83,9 @@ export async function loadClass(api: Api, id: string): Promise<Page> {
   const [{ class: shown, recordings, usage }, attendance] = await Promise.all([api.class(id), api.attendance(id).catch((error: Error) => error)]);
   return cut(attendance instanceof Error ? [] : attendance.participants, (participants) => [
     h("h2", {}, roomName(shown.tenant, shown.room), " ", classMark(shown)),
+    h("p", { class: "dim" }, shown.id),
     figures([
-      ["ID", shown.id], [t("started"), dateTime(shown.started_ms)], [t("duration"), elapsed(shown)], [t("endReason"), shown.end_reason],
+      [t("started"), dateTime(shown.started_ms)], [t("duration"), elapsed(shown)], [t("endReason"), shown.end_reason],
       [t("participants"), count(shown.participants)], [t("participantMinutes"), count(shown.participant_minutes)],
       [t("toUsers"), usage && bytes(usage.user_bytes)], [t("backbone"), usage && bytes(usage.backbone_bytes + usage.fec_bytes)],
       [t("cost"), usage && amount(usage.cost)],

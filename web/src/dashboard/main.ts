@@ -46,7 +46,7 @@ function start(): void {
   let spendingAt = 0;
   const view: View = {
     now: Date.now(), nodes: [], links: [], pairs: [], rooms: [], groups: [], overrides: [], events: [], spending: null,
-    selection: null, trace: null,
+    database: null, selection: null, trace: null,
   };
   const map = new WorldMap(el<SVGSVGElement>("map"), el("legend"), () => draw());
   const dialog = new RequestDialog(el<HTMLDialogElement>("dialog"), (text) => {
@@ -126,8 +126,9 @@ function start(): void {
     Object.assign(view, { nodes: known, links, pairs: pairs(links, known), overrides, rooms, groups });
     if (Date.now() - spendingAt > SPENDING_MS) {
       spendingAt = Date.now();
-      // It needs the store, which the rest of the page does not.
+      // They need the store, which the rest of the page does not.
       api.spending().then((spending) => { if (isCurrent(api)) view.spending = spending; }, () => { /* the last figures stay */ });
+      api.database().then((database) => { if (isCurrent(api)) view.database = database; }, () => { /* its last state stays */ });
     }
     const [kind, tenant, room] = view.selection?.split("/") ?? [];
     if (kind === "room" && Date.now() - tracedAt > TRACE_MS) {

@@ -12,10 +12,10 @@ export interface Problem { level: Level; text: string; selection: Selection | nu
 /** More links than this with the same fault are one problem: they mostly have one cause. */
 const MANY_LINKS = 5;
 
-export function problems({ nodes, pairs, groups, spending, now }: Pick<View, "nodes" | "pairs" | "groups" | "spending" | "now">): Problem[] {
+export function problems({ nodes, pairs, groups, spending, database, now }: Pick<View, "nodes" | "pairs" | "groups" | "spending" | "database" | "now">): Problem[] {
   const found = [
     ...nodes.flatMap((node) => ofNode(node, now)), ...ofLinks(pairs.flatMap(byNet), now), ...groups.flatMap(ofGroup),
-    ...(spending?.nets ?? []).flatMap(ofBudget),
+    ...(spending?.nets ?? []).flatMap(ofBudget), ...ofDatabase(database),
   ];
   return [...found.filter(({ level }) => level === "bad"), ...found.filter(({ level }) => level !== "bad")];
 }
@@ -64,4 +64,9 @@ function ofGroup({ group, region, rooms, state }: Group): Problem[] {
 function ofBudget(net: NetSpending): Problem[] {
   const text = t("problem.budget", net.net, budgetShare(net), budgetState(net));
   return net.state === "ok" ? [] : [{ level: budgetLevel(net), text, selection: null }];
+}
+
+function ofDatabase(database: View["database"]): Problem[] {
+  if (!database?.problem) return [];
+  return [{ level: database.state === "unreachable" ? "bad" : "warn", text: t("problem.database", database.problem), selection: null }];
 }

@@ -20,6 +20,8 @@ export interface View {
   events: Event[];
   /** Null until it is known, and with an older controller. */
   spending: Spending | null;
+  /** Of the database for history; the same applies. */
+  database: { state: string; problem: string | null } | null;
   selection: Selection | null;
   /** Of the room that is chosen. */
   trace: Trace | null;
