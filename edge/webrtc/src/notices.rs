@@ -11,6 +11,7 @@ pub(super) type StreamId = u32;
 const LABEL: &str = "longspan";
 
 /// How many streams' notices wait for the channel. Those of the oldest streams are lost beyond it.
+// limit: streams whose notices wait for a WebRTC data channel | connection | Those of the oldest streams are lost
 const MAX_WAITING: usize = 64;
 
 /// The new state of a stream.

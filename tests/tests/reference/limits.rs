@@ -92,15 +92,13 @@ fn find() -> Found {
 
 fn scan(sources: &[(String, String)]) -> Found {
     let mut found = Found::default();
+    let queues = Vec::from_iter(sources.iter().flat_map(|(file, code)| queues(file, code)));
     for (file, code) in sources {
-        // A queue's constant may be declared in another file of its directory.
         let directory = file.rsplit_once('/').map_or("", |(directory, _)| directory);
         let is_queue = |name: &str| {
-            let uses = ["channel", "Semaphore::new"].map(|call| format!("{call}({name})"));
-            let declares = |other: &str| other.contains(&format!("const {name}:"));
-            sources.iter().any(|(path, other)| {
-                uses.iter().any(|call| other.contains(call))
-                    && (path == file || (path.starts_with(directory) && !declares(other)))
+            let mut uses = queues.iter().filter(|(_, constant, _)| *constant == name);
+            uses.any(|(user, _, declares)| {
+                user == file || (!declares && user.starts_with(directory))
             })
         };
         let (mut notes, mut doc, mut in_limits) = (Vec::new(), String::new(), false);
@@ -133,13 +131,50 @@ fn scan(sources: &[(String, String)]) -> Found {
                 }
             }
         }
+        for declaration in code.split(": Pool = Pool {").skip(1) {
+            let limits = declaration.split("};").next().and_then(of_pool);
+            found.limits.extend(limits.expect("a name and two limits"));
+        }
         let declarations = code.split("const LIMIT: Limit =").skip(1);
         for declaration in declarations.filter(|text| !text.starts_with(" Limit::NONE")) {
             let declaration = declaration.split(";\n").next().unwrap();
             found.limits.extend(of_resource(declaration));
         }
     }
+    for (file, code) in sources.iter().filter(|(_, code)| code.contains("pools")) {
+        let pools = code.split(".add(\"").skip(1);
+        for name in pools.filter_map(|rest| rest.split('"').next()) {
+            if found.limits.iter().all(|limit| limit.name != name) {
+                found.missing.push(format!("{file}: {name}"));
+            }
+        }
+    }
     found
+}
+
+/// The constants that bound a file's channels and semaphores, each with the file and whether that declares it.
+fn queues<'a>(file: &'a str, code: &'a str) -> Vec<(&'a str, &'a str, bool)> {
+    let calls = ["channel(", "Semaphore::new("].into_iter();
+    let arguments = calls.flat_map(|call| code.split(call).skip(1));
+    let names = arguments.filter_map(|rest| rest.split(')').next()?.rsplit("::").next());
+    let with_file = |name| (file, name, code.contains(&format!("const {name}:")));
+    names.map(with_file).collect()
+}
+
+/// The limits of history in the store, from the value of a `Pool`.
+fn of_pool(declaration: &str) -> Option<[Limit; 2]> {
+    let field = |name: &str| declaration.split_once(name)?.1.split(',').next();
+    let (name, limit, outbox) = (field("name: \"")?, field("limit: ")?, field("outbox: ")?);
+    let name = name.trim_end_matches('"');
+    let limit_of = |suffix: &str, value| {
+        let note =
+            format!("{name}{suffix} | backbone: history | The oldest are deleted from the store");
+        describe(&note, &number(value))
+    };
+    Some([
+        limit_of("", limit),
+        limit_of(" while the database is down", outbox),
+    ])
 }
 
 /// The name and the value of a constant that is a number.
@@ -156,7 +191,7 @@ fn describe(note: &str, value: &str) -> Limit {
     };
     let (scope, share) = scope.split_once(": ").unwrap_or((scope, ""));
     let is_valid = match SCOPES.iter().position(|(known, _)| *known == scope) {
-        Some(0..3) => ["share", "equal", "classes", "operator", "none"].contains(&share),
+        Some(0..3) => ["share", "equal", "history", "classes", "operator", "none"].contains(&share),
         Some(_) => share.is_empty(),
         None => false,
     };
@@ -237,6 +272,7 @@ fn page(found: &Found) -> String {
          | up to {percent} % | With several tenants, one gets no more once it holds {FACTOR} times what is free |\n\
          | equal | At the limit, each tenant keeps equally many, or all of its own |\n\
          | guaranteed | A tenant gets this many even when others have used up the limit |\n\
+         | history | The tenant that has the most loses its oldest ([History](../operator/history.md)) |\n\
          | classes | See [Policy classes](../operator/limits.md#policy-classes) |\n\
          | operator | Only the operator uses it up |\n\
          | none | Short-lived work of all tenants, in the order of arrival |\n"
@@ -282,12 +318,15 @@ const LIMIT: Limit = Limit::shared(2_000, "quizzes", "remove some");
 // limit: answers | room | Refused
 const ANSWERS: usize = 4 << 20;
 const VOTES: usize = 8;
-fn queue() { mpsc::channel(VOTES) }
+fn queue() { (mpsc::channel(VOTES), pools.add("seats", 3)) }
 impl Default for Limits {
     polls: 16,
 }"#;
     let found = scan(&[("a/b.rs".into(), code.into())]);
-    assert_eq!(found.missing, ["a/b.rs: VOTES", "a/b.rs: polls"]);
+    assert_eq!(
+        found.missing,
+        ["a/b.rs: VOTES", "a/b.rs: polls", "a/b.rs: seats"]
+    );
     let page = page(&found);
     assert!(page.contains("| answers | 4 MiB | Refused |"), "{page}");
     assert!(page.contains("| quizzes | 2,000 | 1 % guaranteed |"));

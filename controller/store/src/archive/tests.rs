@@ -438,6 +438,7 @@ async fn history_returns_to_the_store_if_it_fits() {
     );
 }
 
+// greedy: history
 #[tokio::test]
 async fn at_the_limit_the_largest_tenant_loses_its_oldest_history() {
     let world = World::new().await;

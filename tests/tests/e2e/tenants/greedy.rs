@@ -256,6 +256,7 @@ async fn drive(drivers: &[Driver], check: impl AsyncFnOnce(&Backbone, &Api)) {
     let joined = async || modest.join(999).await.ok();
     drop(eventually("the first join", BOUND, joined).await);
 
+    let listed = BTreeSet::from_iter(limits::all().into_iter().map(|limit| limit.name));
     let mut held = Vec::new();
     for driver in drivers {
         let (name, mut count) = (driver.name, 0);
@@ -272,15 +273,14 @@ async fn drive(drivers: &[Driver], check: impl AsyncFnOnce(&Backbone, &Api)) {
         held.push(taken.unwrap_or_else(|why| panic!("{name}, after {count}: {why}")));
         // Half of the classes are reserved, so they do not reach 80 %.
         if name != "policy classes" {
-            until_reported(&admin, name).await;
+            until_reported(&admin, name, &listed).await;
         }
     }
     modest.hold_a_class().await;
     check(&backbone, &greedy.school.api).await;
 }
 
-async fn until_reported(admin: &Api, name: &str) {
-    let listed = BTreeSet::from_iter(limits::all().into_iter().map(|limit| limit.name));
+async fn until_reported(admin: &Api, name: &str, listed: &BTreeSet<String>) {
     eventually(&format!("80 % of {name}"), BOUND, async || {
         let all = admin.get("/limits").await;
         let all: Vec<longspan_api::LimitUsage> = serde_json::from_value(all).unwrap();
@@ -341,6 +341,8 @@ fn every_shared_limit_has_a_greedy_tenant() {
         if limit.is_guaranteed() {
             // One piece of code enforces them all.
             shared.insert("resources".to_owned());
+        } else if limit.share == "history" {
+            shared.insert(limit.share);
         } else if limit.is_divided() {
             shared.insert(limit.name);
         } else if limit.is_resource && limit.scope == "backbone" {
