@@ -316,4 +316,11 @@ async fn a_participant_and_a_room_are_erased_and_a_class_starts_empty() {
         assert_eq!(policy["policy"]["messages"], retained, "{policy}");
     }
     assert!(!records(backbone.data()).contains("cleo"));
+
+    let lock = json!({"residency": ["HK"], "lock_residency": true, "reason": "law"});
+    admin.post("/rooms/law/policy?tenant=north", lock).await;
+    api.post("/rooms/law/remove", json!({})).await;
+    all_complete(api).await;
+    let policy = api.get("/rooms/law/policy").await;
+    assert_eq!(policy["policy"]["residency_locked"], true, "{policy}");
 }

@@ -121,3 +121,21 @@ fn what_was_deleted_while_the_store_was_lost_is_forgotten() {
     assert_eq!(change_unnoticed(put), (1, true));
     assert_eq!(change_unnoticed(Write::Delete), (0, false));
 }
+
+#[test]
+fn no_erasure_is_sent_to_an_older_node_or_to_a_group_with_one() {
+    let (mut world, ..) = groups::led_groups();
+    let mut upgraded = join("sg-edge-1", 1, 0);
+    upgraded.node.features = features::announced();
+    world.join_with(0, upgraded);
+    world.settle();
+    let targets = world.state().erasure_targets();
+    assert!(!targets.groups.is_empty());
+    for obstacle in targets.groups.values() {
+        assert!(obstacle.as_ref().unwrap().ends_with("an older release"));
+    }
+    for (id, node) in &targets.nodes {
+        assert_eq!(node.obstacle.is_none(), id.as_str() == "sg-edge-1", "{id}");
+    }
+    assert!(world.state().obstacle_to_clearing(&room("class")).is_some());
+}
