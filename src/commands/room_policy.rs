@@ -100,7 +100,11 @@ pub async fn run(policy: Policy, context: &Context) -> Outcome {
         return context.show(&path, policy.watch, show).await;
     };
     let started = Instant::now();
-    let mut json = api.send(&path, &body).await?;
+    let mut json = match policy.unlock_residency {
+        // `send` leaves false values out.
+        true => api.post(&path, &serde_json::json!(body)).await?,
+        false => api.send(&path, &body).await?,
+    };
     loop {
         let current: RoomPolicy = output::decode(&json)?;
         if policy.detach || current.state != PolicyState::Pending {

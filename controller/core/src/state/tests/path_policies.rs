@@ -80,8 +80,7 @@ fn beside_older_nodes_a_path_policy_applies_from_the_next_claim_on() {
     // What is not named stays.
     let lecture = PathPolicyChange {
         mode: Some(Mode::Lecture),
-        residency: None,
-        scope: None,
+        ..PathPolicyChange::default()
     };
     let view = request(&mut world, 0, "class", lecture).unwrap();
     let paths = view.policy.unwrap().paths.unwrap();
