@@ -238,7 +238,7 @@ fn rows(postgres: &Postgres, condition: &str) -> usize {
     count.parse().unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn every_query_gives_the_same_wherever_the_rows_are() {
     let (postgres, mut world) = (Postgres::start(None).await, World::new().await);
     let (mut random, mut model) = (StdRng::seed_from_u64(1), BTreeMap::new());
@@ -333,7 +333,7 @@ async fn every_query_gives_the_same_wherever_the_rows_are() {
     assert_eq!(world.all().await, Vec::from_iter(model.into_values()));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn changes_and_erasures_wait_for_the_database_and_are_hidden_at_once() {
     let (mut postgres, mut world) = (Postgres::start(None).await, World::new().await);
     world.set(&postgres, false).await;
@@ -384,7 +384,7 @@ async fn changes_and_erasures_wait_for_the_database_and_are_hidden_at_once() {
     assert_eq!(rows(&postgres, "value LIKE '%李%'"), 2);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn only_the_leader_writes_and_only_to_its_own_history() {
     let (postgres, mut old) = (Postgres::start(None).await, World::new().await);
     old.set(&postgres, false).await;
@@ -411,7 +411,7 @@ async fn only_the_leader_writes_and_only_to_its_own_history() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn history_returns_to_the_store_if_it_fits() {
     let (postgres, mut world) = (Postgres::start(None).await, World::new().await);
     world.set(&postgres, false).await;
@@ -439,7 +439,7 @@ async fn history_returns_to_the_store_if_it_fits() {
 }
 
 // greedy: history
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn at_the_limit_the_largest_tenant_loses_its_oldest_history() {
     let world = World::new().await;
     let modest = Vec::from_iter((1..=10).map(|at_ms| Lesson::new("a", "x", at_ms)));
@@ -456,7 +456,7 @@ async fn at_the_limit_the_largest_tenant_loses_its_oldest_history() {
     assert_eq!(world.all().await, [&modest[..], &greedy[150..]].concat());
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn routine_actions_displace_neither_security_records_nor_another_tenants() {
     let world = World::new().await;
     world.audit("API token", "backend", "revoked", 1).await;
@@ -488,7 +488,7 @@ async fn routine_actions_displace_neither_security_records_nor_another_tenants()
     assert_eq!(records.len(), audit::ROUTINE.limit + 2);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn audit_records_are_filtered_in_the_database_and_outlast_the_store() {
     let (postgres, mut world) = (Postgres::start(None).await, World::new().await);
     world.set(&postgres, false).await;
