@@ -22,7 +22,7 @@ const SETTINGS: [&str; 5] = [
     "unix_socket_directories=",
     "dynamic_shared_memory_type=mmap",
     "shared_buffers=16MB",
-    "log_min_messages=fatal",
+    "log_min_messages=panic",
 ];
 
 /// See the [module](self).

@@ -6,6 +6,7 @@ mod enrolment;
 mod ephemeral;
 mod faulty_store;
 mod groups;
+mod history;
 mod membership;
 mod node;
 mod outage;

@@ -24,6 +24,8 @@ use crate::{
     webhooks::job_payload,
 };
 
+/// The first event waits this long for the class to be known, in ms.
+const CLASS_WAIT_MS: u64 = 3_000;
 /// Recordings that policies start at once.
 const STARTS: usize = 32;
 
@@ -33,16 +35,26 @@ impl Work for Recording {
     }
 
     fn events(&self) -> Vec<(RoomEvent, &[String])> {
-        let events = self.progress.events.iter().map(|event| {
-            let name = event.kind.as_str().trim_start_matches("recording.");
-            let id = format!("evt_{}_{name}", self.id);
-            let mut payload = job_payload(&self.name(), id, &event.kind, event.at_ms);
-            let failure = self.progress.failure.clone();
-            payload.data.reason = failure.filter(|_| event.kind == RoomEventType::RecordingFailed);
-            payload.data.class.clone_from(&self.progress.class);
-            payload.data.recording = Some(self.id.clone());
-            (payload, &event.waiting[..])
-        });
+        let awaits_class = self.progress.class.is_none()
+            && self.progress.ended_ms == 0
+            && (self.progress.events.first())
+                .is_some_and(|first| unix_ms().abs_diff(first.at_ms) < CLASS_WAIT_MS);
+        let events = self
+            .progress
+            .events
+            .iter()
+            .filter(|_| !awaits_class)
+            .map(|event| {
+                let name = event.kind.as_str().trim_start_matches("recording.");
+                let id = format!("evt_{}_{name}", self.id);
+                let mut payload = job_payload(&self.name(), id, &event.kind, event.at_ms);
+                let failure = self.progress.failure.clone();
+                payload.data.reason =
+                    failure.filter(|_| event.kind == RoomEventType::RecordingFailed);
+                payload.data.class.clone_from(&self.progress.class);
+                payload.data.recording = Some(self.id.clone());
+                (payload, &event.waiting[..])
+            });
         events.collect()
     }
 

@@ -81,7 +81,7 @@ impl Recordings {
 
     /// Deletes the policies beyond `crowded` whose rooms are over, the least recently used first. Their recordings keep
     /// the retention.
-    pub(super) async fn retire_policies(&self, crowded: usize, now_ms: u64) -> Result<(), Error> {
+    pub async fn retire_policies(&self, crowded: usize, now_ms: u64) -> Result<(), Error> {
         let (mut surplus, mut unused) = {
             let policies = self.policies.view()?;
             let surplus = policies.count(None).saturating_sub(crowded);

@@ -109,7 +109,7 @@ async fn a_class_leads_to_its_attendance_recording_and_usage_in_the_store_and_in
         None,
     );
     let events = received(&receiver, "math", "stream.started board", BOUND).await;
-    let id = text(&events[0]["data"]["class"]).to_owned();
+    let id = text(&events.last().unwrap()["data"]["class"]).to_owned();
     let path = format!("/classes/{id}");
     eventually("the class is being recorded", BOUND, async || {
         status(api, &path).await == 200
@@ -203,6 +203,59 @@ async fn a_class_leads_to_its_attendance_recording_and_usage_in_the_store_and_in
     .await;
     assert_eq!(rows(&postgres, "kind <> 'audit record'"), 0);
     assert_eq!(api.get(&path).await, details);
+
+    // The database has been released, so it is taken without force.
+    assert_eq!(set_database(&backbone, &url, &with_ca).0, 0);
+    let moved = async || rows(&postgres, "kind <> 'audit record'") == 5;
+    eventually("history has moved again", BOUND, moved).await;
+    api.post("/participants/erase", json!({"identity": "anna"}))
+        .await;
+    assert_eq!(identities(api, &classes[0]).await, ["teacher"]);
+    erased(&admin).await;
+    assert_eq!(rows(&postgres, "value LIKE '%anna%'"), 0);
+
+    postgres.kill();
+    let removal = admin
+        .post("/tenants/north/remove", json!({"force": true}))
+        .await;
+    assert!(removal["erasure"]["completed_ms"].is_null(), "{removal}");
+    postgres.restart().await;
+    eventually("the name is free", BOUND, async || {
+        admin
+            .try_post("/tenants", json!({"tenant": "north"}))
+            .await
+            .0
+            == 200
+    })
+    .await;
+    assert_eq!(
+        admin.get("/classes?tenant=north").await["classes"],
+        json!([])
+    );
+    assert_eq!(
+        admin.get("/recordings?tenant=north").await["recordings"],
+        json!([])
+    );
+    erased(&admin).await;
+    let files = Command::new("find")
+        .arg(backbone.data().join("recordings"))
+        .args(["-type", "f"])
+        .output();
+    assert!(!String::from_utf8_lossy(&files.unwrap().stdout).contains(recording));
+    let is_empty = async || rows(&postgres, "kind <> 'audit record'") == 0;
+    eventually("no row is left", BOUND, is_empty).await;
+}
+
+/// Waits until all erasures are complete.
+async fn erased(admin: &Api) {
+    eventually("the erasure is complete", BOUND, async || {
+        let erasures = admin.get("/erasures").await;
+        items(&erasures)
+            .iter()
+            .all(|erasure| erasure["completed_ms"].is_u64())
+            && erasures[0].is_object()
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

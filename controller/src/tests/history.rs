@@ -1,0 +1,94 @@
+//! The stored form of history, which is also that of the values in the database.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use longspan_clock::unix_ms;
+use longspan_store::{ROOT, Store, Txn, Write, archive::Setting, decode, embedded::Embedded};
+use serde_json::{Value, json};
+
+use super::Running;
+
+const CLASS: &str = "/api/v1/classes/cls-1a2bf62ebe40bbe29f20301";
+
+async fn start(dir: &std::path::Path) -> Running {
+    let store: Arc<dyn Store> = Arc::new(Embedded::open(&dir.join("store")).await.unwrap());
+    let stored: BTreeMap<String, Value> =
+        serde_json::from_str(include_str!("history-v1.json")).unwrap();
+    let writes = stored
+        .iter()
+        .map(|(key, value)| Write::put(format!("{ROOT}{key}"), value.to_string()));
+    let (compares, writes) = (Vec::new(), writes.collect());
+    store.commit(Txn { compares, writes }).await.unwrap();
+    Running::on(Some(store), |_| {}).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn history_of_version_1_opens() {
+    let dir = tempfile::tempdir().unwrap();
+    let controller = start(dir.path()).await;
+    let details = controller.get(CLASS).await;
+    let class = &details["class"];
+    assert_eq!(
+        json!([
+            class["participant_minutes"],
+            class["expires_ms"],
+            details["usage"]["cost"],
+            details["recordings"][0]["bytes"]
+        ]),
+        json!([1.5, null, 0.25, 900])
+    );
+    let anna = json!({"identity": "anna", "name": "安娜", "first_joined_ms": 1_798_507_260_900_u64,
+                      "last_left_ms": 1_798_507_320_900_u64, "joins": 1, "duration_s": 60.0});
+    assert_eq!(
+        controller.get(&format!("{CLASS}/attendance")).await["participants"],
+        json!([anna])
+    );
+    assert_eq!(
+        controller.get("/api/v1/audit?tenant=north").await[0]["action"],
+        "key.revoked"
+    );
+    assert_eq!(controller.get("/api/v1/database").await["state"], "none");
+    let setting = r#"{"v":1,"sealed_url":"AAAA","address":"postgres://longspan@db:5432/longspan","ca":null,
+        "countries":["CN"],"backbone":"0123","is_returning":false,"changed_ms":1798507260000}"#;
+    assert_eq!(decode::<Setting>(setting).unwrap().countries, ["CN"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_crowded_backbone_deletes_the_recording_policies_of_rooms_that_are_over() {
+    let dir = tempfile::tempdir().unwrap();
+    let controller = start(dir.path()).await;
+    assert_eq!(
+        controller
+            .post("/api/v1/rooms", json!({"room": "music"}))
+            .await
+            .0,
+        200
+    );
+    let rooms = async || {
+        let policies = controller.get("/api/v1/recording-policies").await;
+        json!(Vec::from_iter(
+            policies
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|policy| &policy["room"])
+        ))
+    };
+    let recordings = &controller.handle.services().unwrap().recordings;
+    for (crowded, left) in [
+        (4, json!([null, "art", "math", "music"])),
+        (3, json!([null, "art", "music"])),
+        (0, json!([null, "music"])),
+    ] {
+        recordings
+            .retire_policies(crowded, unix_ms())
+            .await
+            .unwrap();
+        assert_eq!(rooms().await, left);
+        // The tenant's retention would delete it.
+        assert_eq!(
+            controller.get(CLASS).await["recordings"][0]["expires_ms"],
+            Value::Null
+        );
+    }
+}
