@@ -1,4 +1,4 @@
-//! A greedy tenant at the real limits of a group.
+//! A greedy tenant at the limits of a group, of which only the memory for rooms is scaled down.
 
 use bytes::Bytes;
 use longspan_proto::{
@@ -9,6 +9,8 @@ use longspan_proto::{
 use super::*;
 use crate::{Limits, state_machine::Entry};
 
+const LOG_BYTES: usize = 32 << 20;
+
 /// A state machine behind its leader's admission.
 struct Group {
     state: StateMachine,
@@ -18,8 +20,11 @@ struct Group {
 
 impl Group {
     fn of(tenants: &[&str], can_evict: bool) -> Group {
-        let (state, tenants) = (StateMachine::new(Limits::default()), tenants.iter());
-        let tenants = tenants.map(|&name| name.to_owned()).collect();
+        let state = StateMachine::new(Limits {
+            log_bytes: LOG_BYTES,
+            ..Limits::default()
+        });
+        let tenants = tenants.iter().map(|&name| name.to_owned()).collect();
         let shares = Shares::count(&state, Tenancy { tenants, can_evict });
         Group {
             state,
@@ -133,8 +138,8 @@ fn retained_messages_give_way_only_in_the_largest_tenant() {
     for _ in 0..10 {
         assert!(group.publish(modest.clone(), Class::Log, 100));
     }
-    for n in 0..Limits::default().log_bytes / MAX_BODY * 5 / 4 {
-        assert!(group.publish(room("greedy", n % 200), Class::Log, MAX_BODY));
+    for n in 0..LOG_BYTES / MAX_BODY * 5 / 4 {
+        assert!(group.publish(room("greedy", n % 50), Class::Log, MAX_BODY));
     }
     assert_eq!(group.state.room(&modest).unwrap().first_retained(), 1);
     let max = group.state.max_retention();
@@ -153,10 +158,9 @@ fn journals_are_evicted_from_the_largest_tenant_once_all_members_can() {
     assert!(group.state.journal(&room("modest", 0)).is_some());
     assert!((79..=87).contains(&group.percent("bytes of journals")));
 
-    for n in 0..200 {
-        let report = room("greedy", 10_000 + n);
-        group.shares.tenancy.can_evict = false;
-        group.join(report, 50);
+    group.shares.tenancy.can_evict = false;
+    for n in 10_000..10_200 {
+        group.join(room("greedy", n), 50);
     }
     assert_eq!(group.shares.shed(&group.state), []);
     group.shares.tenancy.can_evict = true;

@@ -8,15 +8,15 @@ use super::{
 };
 use crate::state::{key::PlatformKey, policies::MAX_PER_RELAY, pool::Pool};
 
-fn add_tenants(world: &mut World, resource: &str) {
+fn add_tenants(world: &mut World) {
     for tenant in ["greedy", "modest"] {
         let (now, key) = (world.now(), PlatformKey::Tenant(tenant.parse().unwrap()));
         let state = &mut world.controllers[0].state;
-        state.platform_stored(now, key, Some(resource));
+        state.platform_stored(now, key, Some(TENANT));
     }
 }
 
-const TENANT: &str = r#"{"v": 1, "created_ms": 1}"#;
+const TENANT: &str = r#"{"v": 1, "created_ms": 1, "quotas": {}}"#;
 
 /// Returns whether the edge serves the room then.
 fn open(world: &mut World, edge: Conn, tenant: &str, number: usize) -> bool {
@@ -45,7 +45,7 @@ fn usage(world: &World, name: &str) -> (usize, Option<String>) {
 fn rooms_are_left_for_other_tenants_and_the_edge_keeps_its_session() {
     for name in ["open rooms", "rooms per node"] {
         let (mut world, _, edge) = hong_kong();
-        add_tenants(&mut world, TENANT);
+        add_tenants(&mut world);
         let limits = &mut world.controllers[0].state.limits;
         match name {
             "open rooms" => limits.rooms = 50,
@@ -68,7 +68,8 @@ fn a_relay_at_its_limit_still_gets_the_policies_of_other_tenants() {
     let state = &mut world.controllers[0].state;
     let (modest, placed) = state.rooms.first_key_value().unwrap();
     let (modest, group) = (modest.clone(), placed.group);
-    let policy = r#"{"v": 1, "word": 1, "messages": 5, "reason": "", "owner": "", "since_ms": 1}"#;
+    let policy =
+        r#"{"v": 1, "word": "0.1", "messages": 5, "reason": "", "owner": "", "since_ms": 1}"#;
     let greedy = (0..=MAX_PER_RELAY).map(|n| RoomName {
         tenant: "greedy".parse().unwrap(),
         room: n.to_string().parse().unwrap(),
@@ -95,7 +96,7 @@ fn a_tenant_that_keeps_changing_its_residency_leaves_groups_to_others() {
         world.join_with(0, join);
     }
     world.settle();
-    add_tenants(&mut world, TENANT);
+    add_tenants(&mut world);
     world.controllers[0].state.limits.groups = 60;
     let mut confine = |tenant: &str, letter: char| {
         let pool = Pool {
@@ -117,7 +118,7 @@ fn a_tenant_that_keeps_changing_its_residency_leaves_groups_to_others() {
 #[test]
 fn journals_are_evicted_only_while_no_relay_is_older() {
     let mut world = World::new();
-    add_tenants(&mut world, TENANT);
+    add_tenants(&mut world);
     let mut join = |number, features| {
         let mut join = relay_with_disk(&format!("hk-relay-{number}"), 1, number);
         join.node.features = features;
