@@ -459,8 +459,8 @@ fn golden_bytes() {
     .concat();
     assert_eq!(entry.encode(), golden);
     assert_eq!(Entry::decode(golden.into()), Ok(entry));
-    let unknown = Entry::decode(Bytes::from_static(b"\x00\x10")).unwrap_err();
-    assert_eq!(unknown.to_string(), "unknown command 16");
+    let unknown = Entry::decode(Bytes::from_static(b"\x00\xff")).unwrap_err();
+    assert_eq!(unknown.to_string(), "unknown command 255");
     let room = room(1);
     for (command, golden) in [
         (
