@@ -61,6 +61,27 @@ fn control_accepts_every_publisher_and_outlives_its_leader() {
 }
 
 #[test]
+fn year_finds_held_and_loaded_classes_in_every_list() {
+    let etcd = std::env::var("LONGSPAN_TEST_ETCD").unwrap_or_else(|_| "/usr/bin/etcd".into());
+    let size = "--days 20 --live-days 1 --classes 6 --tenants 2 --samples 3 --kills 1 --no-fsync";
+    let report = bench(&format!("year {size} --new-rooms --etcd {etcd}"));
+    assert_eq!(number(&report, "/live_classes"), 12.0, "{report}");
+    assert_eq!(number(&report, "/loaded_classes"), 108.0, "{report}");
+    for figure in [
+        "store/keys",
+        "database_mb",
+        "memory_mb/standby",
+        "memory_mb/postgres",
+        "lead_s/p50",
+        "create_room_ms/p99",
+        "lists_ms/recordings_by_tenant/p99",
+    ] {
+        let value = number(&report, &format!("/days/20/{figure}"));
+        assert!(value > 0.0, "{figure}: {report}");
+    }
+}
+
+#[test]
 fn floor() {
     for kind in ["floor", "floor --tcp"] {
         let report = bench(&format!("{kind} --subscribers 3 --seconds 1"));

@@ -4,6 +4,7 @@
 //! the latest results. The modules are named after the benches, apart from these:
 //!
 //! * `testbed`: a whole backbone in an emulated network.
+//! * `cluster`: etcd, controllers and nodes on loopback; `fake_clock` sets their date.
 //! * `relay_chain`, `node_spec`, `node_process`: relays in a row without a controller.
 //! * `load`: publishes frames and measures what arrives; `webrtc` does both for browsers' protocol, and
 //!   `rtmp_publisher` publishes as an encoder does.
@@ -19,12 +20,14 @@ mod border;
 mod broadcast;
 mod chain;
 mod class;
+mod cluster;
 mod congestion;
 mod control;
 mod disk;
 mod economy;
 mod edge_lost;
 mod failover;
+mod fake_clock;
 mod fanout;
 mod floor;
 mod history;
@@ -51,6 +54,7 @@ mod usage;
 mod viewer_fanout;
 mod viewers;
 mod webrtc;
+mod year;
 
 use std::{path::PathBuf, process::exit};
 
@@ -106,6 +110,8 @@ enum Verb {
     Routes(routes::Args),
     /// Measure controllers and etcd under thousands of nodes and rooms: publisher latency, failover, memory
     Control(control::Args),
+    /// Measure a school year of classes: size of etcd, memory, failover and the latency of lists as history grows
+    Year(year::Args),
     /// Measure the CPU time and memory of an edge that records many streams
     Record(record::Args),
     /// Measure audio transcoding between AAC and Opus
@@ -164,6 +170,7 @@ pub fn run(bench: &Bench, context: &Context) -> Outcome {
         Verb::Overload(args) => block_on(overload::run(args))?,
         Verb::Routes(args) => routes::run(args),
         Verb::Control(args) => block_on(control::run(args))?,
+        Verb::Year(args) => block_on(year::run(args))?,
         Verb::Record(args) => block_on(record::run(args))?,
         Verb::Transcode(args) => transcode::run(args)?,
         Verb::Overlay(args) => overlay::run(args)?,

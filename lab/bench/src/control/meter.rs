@@ -6,8 +6,8 @@ use longspan_command::{Failure, Outcome};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::{Backbone, cluster::Cluster};
-use crate::{report::round, usage::Usage};
+use super::Backbone;
+use crate::{cluster::Cluster, report::round, usage::Usage};
 
 /// The counters at one moment.
 pub struct Reading {

@@ -2,10 +2,9 @@
 //!
 //! The phases of a run: the nodes join; rooms are filled in; nothing happens; classes start; the leader is killed.
 //!
-//! * `cluster`: etcd and the controllers. `meter`: what a phase has cost them.
+//! * `meter`: what a phase has cost etcd and the controllers.
 //! * `node`, `session`: a light node. `layout`: where nodes are.
 
-mod cluster;
 mod connection;
 mod layout;
 mod meter;
@@ -28,12 +27,14 @@ use tokio::{
 };
 
 use self::{
-    cluster::Cluster,
     layout::Layout,
     meter::Reading,
     node::{Connection, Node, State, Until},
 };
-use crate::report::{self, Distribution};
+use crate::{
+    cluster::{self, Cluster, wait_until},
+    report::{self, Distribution},
+};
 
 /// Between the starts of two nodes.
 const JOIN_PAUSE: Duration = Duration::from_millis(5);
@@ -41,7 +42,6 @@ const JOIN_PAUSE: Duration = Duration::from_millis(5);
 const FILLING: usize = 256;
 /// An edge refuses a publisher after this.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
@@ -167,7 +167,14 @@ impl Run<'_> {
             Ok(Arc::new(Node::new(number, info, &authority.pem(), pair)))
         };
         let nodes = (0..count).map(node).collect::<Outcome<_>>()?;
-        let cluster = Cluster::start(args, &authority).await?;
+        let options = cluster::Options {
+            etcd: Some(&args.etcd),
+            no_fsync: args.no_fsync,
+            controllers: args.controllers.into(),
+            program: args.program.clone(),
+            clock: None,
+        };
+        let cluster = Cluster::start(options, &authority).await?;
         let changes = f64::from(u32::from(args.link_changes) * args.stretch);
         let backbone = Arc::new(Backbone {
             layout,
@@ -294,14 +301,4 @@ impl Run<'_> {
         figures["rooms_s"] = rooms.into();
         Ok(figures)
     }
-}
-
-/// Returns whether the condition was met within the limit.
-async fn wait_until(limit: Duration, condition: impl AsyncFn() -> bool) -> bool {
-    let met = async {
-        while !condition().await {
-            sleep(POLL_INTERVAL).await;
-        }
-    };
-    timeout(limit, met).await.is_ok()
 }
