@@ -29,7 +29,7 @@ pub enum Verb {
 
 /// End a room, and erase its data and settings
 ///
-/// Erases its messages, state, events, attendance and session records, and removes its policies, restrictions, stream
+/// Erases its messages, state, events, classes, recordings and session records, and removes its policies, restrictions, stream
 /// keys, restreams and CDN setting. Nodes that are down erase their data when they return.
 #[derive(Debug, Args)]
 pub struct RemoveRoom {
