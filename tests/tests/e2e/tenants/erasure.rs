@@ -313,7 +313,7 @@ async fn a_participant_and_a_room_are_erased_and_a_class_starts_empty() {
     }
     for (room, retained) in [("math", Value::Null), ("art", json!(100))] {
         let policy = api.get(&format!("/rooms/{room}/policy")).await;
-        assert_eq!(policy["policy"]["messages"], retained, "{policy}");
+        assert_eq!(policy["wished"]["messages"], retained, "{policy}");
     }
     assert!(!records(backbone.data()).contains("cleo"));
 
@@ -322,5 +322,5 @@ async fn a_participant_and_a_room_are_erased_and_a_class_starts_empty() {
     api.post("/rooms/law/remove", json!({})).await;
     all_complete(api).await;
     let policy = api.get("/rooms/law/policy").await;
-    assert_eq!(policy["policy"]["residency_locked"], true, "{policy}");
+    assert_eq!(policy["wished"]["residency_locked"], true, "{policy}");
 }
