@@ -2,15 +2,18 @@
 
 use std::{path::PathBuf, sync::Arc};
 
+use futures_util::FutureExt;
 use longspan_proto::ids::NodeId;
-use longspan_store::{Author, Collection, Leader, Transaction, archive::Archive};
+use longspan_store::{
+    Author, Collection, Leader, Transaction,
+    archive::{Archive, Database, Setting},
+};
 
 use crate::{
     Error,
     backbone::Backbone,
-    database,
     outbound::Outbound,
-    vault::{Cipher, DataKey, Vault},
+    vault::{Cipher, DataKey, Sealed, Vault},
 };
 
 /// One controller's configuration.
@@ -65,7 +68,7 @@ impl Context {
             data_key: leader.collection(),
         };
         Context {
-            archive: database::archive(&leader, secrets.clone()),
+            archive: archive(&leader, secrets.clone()),
             settings,
             leader,
             backbone,
@@ -102,4 +105,46 @@ impl Context {
             reason: reason.into(),
         }
     }
+}
+
+/// The archive of a term, which decrypts its setting with this controller's secrets.
+fn archive(leader: &Leader, secrets: Secrets) -> Archive {
+    Archive::new(leader, move |setting| {
+        let secrets = secrets.clone();
+        let opened = async move {
+            let url = reveal(&secrets, &setting).await?;
+            connection(url, setting.ca.clone(), setting.backbone.clone()).await
+        };
+        let failure = |why: Error| longspan_store::Error::Database(why.to_string());
+        opened.map(move |opened| opened.map_err(failure)).boxed()
+    })
+}
+
+/// The URL of the database.
+pub(crate) async fn reveal(secrets: &Secrets, setting: &Setting) -> Result<String, Error> {
+    let sealed = Sealed::from(setting.sealed_url.clone());
+    secrets.cipher().await?.reveal(&sealed)
+}
+
+/// A database that is not connected yet.
+pub(crate) async fn connection(
+    url: String,
+    ca: Option<String>,
+    backbone: String,
+) -> Result<Database, Error> {
+    // The system's CAs are read from files.
+    let created = tokio::task::spawn_blocking(move || {
+        Database::new(&url, &backbone, ca.is_some(), || {
+            let config = ca
+                .as_deref()
+                .map_or_else(longspan_http::tls::system, longspan_http::tls::trusting_pem);
+            config
+                .map(Arc::unwrap_or_clone)
+                .map_err(|why| why.to_string())
+        })
+    });
+    let created = created
+        .await
+        .map_err(|why| Error::Unavailable(why.to_string()))?;
+    created.map_err(Error::Invalid)
 }

@@ -2,13 +2,12 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use futures_util::FutureExt;
 use longspan_api::{self as api, DatabaseRequest, DatabaseState, LimitUsage};
 use longspan_clock::unix_ms;
-use longspan_proto::{features::HISTORY, ids::NodeId, text::hex};
+use longspan_proto::{features::HISTORY, ids::NodeId, text::hex, time::Utc};
 use longspan_store::{
-    self as store, Author, Leader, Resource,
-    archive::{Archive, Database as Connection, Mover, Setting},
+    self as store, Author, Resource,
+    archive::{Archive, Mover, Setting},
     audit,
 };
 use longspan_topology::graph::country;
@@ -20,10 +19,9 @@ use tokio::{
 
 use crate::{
     Error,
-    context::{Context, Secrets},
+    context::{Context, connection, reveal},
     recordings::recording::Recording,
     secrets::random,
-    vault::Sealed,
 };
 
 /// The pause between two rounds that leave nothing to do.
@@ -35,46 +33,6 @@ const AUDIT_SWEEP: Duration = Duration::from_secs(600);
 const FIRST_ROUND: Duration = Duration::from_secs(6);
 /// Without a database, history is reported from this share of a limit: there must be time to set one up.
 const EARLY_WARNING: f64 = 0.25;
-
-/// The archive of a term, which decrypts its setting with this controller's secrets.
-pub(crate) fn archive(leader: &Leader, secrets: Secrets) -> Archive {
-    Archive::new(leader, move |setting| {
-        let secrets = secrets.clone();
-        let opened = async move {
-            let url = reveal(&secrets, &setting).await?;
-            connection(url, setting.ca.clone(), setting.backbone.clone()).await
-        };
-        let failure = |why: Error| store::Error::Database(why.to_string());
-        opened.map(move |opened| opened.map_err(failure)).boxed()
-    })
-}
-
-async fn reveal(secrets: &Secrets, setting: &Setting) -> Result<String, Error> {
-    let sealed = Sealed::from(setting.sealed_url.clone());
-    secrets.cipher().await?.reveal(&sealed)
-}
-
-async fn connection(
-    url: String,
-    ca: Option<String>,
-    backbone: String,
-) -> Result<Connection, Error> {
-    // The system's CAs are read from files.
-    let created = tokio::task::spawn_blocking(move || {
-        Connection::new(&url, &backbone, ca.is_some(), || {
-            let config = ca
-                .as_deref()
-                .map_or_else(longspan_http::tls::system, longspan_http::tls::trusting_pem);
-            config
-                .map(Arc::unwrap_or_clone)
-                .map_err(|why| why.to_string())
-        })
-    });
-    let created = created
-        .await
-        .map_err(|why| Error::Unavailable(why.to_string()))?;
-    created.map_err(Error::Invalid)
-}
 
 /// See the [module](self).
 pub struct Database {
@@ -173,9 +131,21 @@ impl Database {
                     format!("history stays in the store until controller {id} is upgraded");
                 (DatabaseState::Waiting, Some(problem))
             }
-            _ => (DatabaseState::Connected, None),
+            _ => {
+                let mark = self.archive().mark().read().await?.get(&()).cloned();
+                let lost = mark.and_then(|mark| mark.lost).map(|(from_ms, to_ms)| {
+                    let (from, to) = (Utc(from_ms), Utc(to_ms));
+                    format!(
+                        "it was restored from a backup, and lacks the history and erasures from {from} to {to}; repeat \
+                         the erasures, then run longspan database set --force"
+                    )
+                });
+                (DatabaseState::Connected, lost)
+            }
         };
-        let erasures = self.archive().erasures().read().await?.count(None);
+        let erasures = (self.archive().erasures().read().await?.all())
+            .filter(|(_, erasure)| !erasure.is_final)
+            .count();
         Ok(api::Database {
             state,
             problem,
@@ -236,9 +206,17 @@ impl Database {
             }
             _ => false,
         };
-        if !is_same {
-            self.replace(before.as_deref(), Some(&setting), author, "set")
-                .await?;
+        let has_lost =
+            (self.archive().mark().read().await?.get(&())).is_some_and(|mark| mark.lost.is_some());
+        if !is_same || (has_lost && request.force) {
+            self.replace(
+                before.as_deref(),
+                Some(&setting),
+                request.force,
+                author,
+                "set",
+            )
+            .await?;
         }
         self.health.send_replace(Some(Ok(())));
         self.status().await
@@ -249,14 +227,15 @@ impl Database {
         let before = self.setting().await?;
         let before = before.ok_or_else(|| Error::Refused("no database is set".into()))?;
         if force {
-            self.replace(Some(&before), None, author, "removed").await?;
+            self.replace(Some(&before), None, true, author, "removed")
+                .await?;
         } else if !before.is_returning {
             self.archive().check_fit().await?;
             let returning = Setting {
                 is_returning: true,
                 ..Setting::clone(&before)
             };
-            self.replace(Some(&before), Some(&returning), author, "returning")
+            self.replace(Some(&before), Some(&returning), false, author, "returning")
                 .await?;
         }
         self.status().await
@@ -266,6 +245,7 @@ impl Database {
         &self,
         before: Option<&Setting>,
         after: Option<&Setting>,
+        accepts_loss: bool,
         author: &Author,
         action: &str,
     ) -> Result<(), Error> {
@@ -273,6 +253,9 @@ impl Database {
         let replaced = self.cx.change(|tx| {
             if setting.delete(tx, &())?.as_ref() != before {
                 return Err(Error::Refused("the database was changed meanwhile".into()));
+            }
+            if accepts_loss {
+                self.archive().mark().delete(tx, &())?;
             }
             tx.audit(
                 author,

@@ -4,12 +4,12 @@ use std::{ops::Deref, time::Instant};
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use axum::{
-    extract::{FromRequestParts, Request, State},
+    extract::{FromRequestParts, Query, Request, State},
     http::{HeaderMap, StatusCode, header, request::Parts},
     middleware::Next,
     response::Response,
 };
-use longspan_api::{ApiRole, ErrorCode};
+use longspan_api::{ApiRole, ErrorCode, TenantQuery};
 use longspan_proto::ids::{RoomName, Tenant};
 
 use super::{App, Failure, author};
@@ -152,6 +152,8 @@ pub fn forbidden(message: impl ToString) -> Failure {
 pub struct Call {
     app: App,
     principal: Principal,
+    /// The query parameter `tenant`, which also counts where the body names the tenant.
+    queried: Option<String>,
 }
 
 impl FromRequestParts<App> for Call {
@@ -159,7 +161,10 @@ impl FromRequestParts<App> for Call {
 
     async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Call, Failure> {
         let principal = parts.extensions.get().cloned();
+        let Query(TenantQuery { tenant }) =
+            Query::try_from_uri(&parts.uri).map_err(|why| Failure::bad(why.body_text()))?;
         Ok(Call {
+            queried: tenant,
             app: app.clone(),
             principal: principal.ok_or_else(|| unauthorized("missing token"))?,
         })
@@ -186,6 +191,16 @@ impl Call {
 
     /// The tenant to which a list is limited; none: all.
     pub fn tenant_filter(&self, named: Option<&str>) -> Result<Option<Tenant>, Failure> {
+        let queried = self.queried.as_deref();
+        if named
+            .zip(queried)
+            .is_some_and(|(named, queried)| named != queried)
+        {
+            return Err(Failure::bad(
+                "the query and the request name different tenants",
+            ));
+        }
+        let named = named.or(queried);
         match (
             named.map(Tenant::new).transpose().map_err(Failure::bad)?,
             self.own_tenant(),

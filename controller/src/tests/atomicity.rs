@@ -33,6 +33,7 @@ const UNAUDITED_KINDS: &[&str] = &[
     "class",
     "attendance",
     "usage of a day",
+    "database mark",
 ];
 
 /// Routes that the script leaves out, and why.
@@ -140,6 +141,7 @@ fn is_requested(key: &str) -> bool {
         "history/",
         "known/",
         "nodes/",
+        "platform/database-mark",
         "platform/history-erasures/",
         "platform/keys/files/",
         "platform/vault",

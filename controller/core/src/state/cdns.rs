@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use longspan_store::{Limit, Resource};
 
-use super::{State, expiry::Expiry, key, mirror::set_entry};
+use super::{State, key, mirror::set_entry, resource::Expiry};
 
 /// A tenant, or one of its rooms.
 pub type Scope = (Tenant, Option<Room>);

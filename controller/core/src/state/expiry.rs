@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 
 use longspan_proto::ids::{RoomName, Tenant};
 use longspan_store::{BULK, encode};
-use serde::{Deserialize, Serialize};
 
 use super::{
     State,
     calls::Initiator,
     controls::resource::{DAY_MS, UNUSED_MS},
     key::{Key, PlatformKey},
+    resource::Expiry,
 };
 
 /// Nothing of a kind is deleted up to this number, so that all but large backbones keep everything.
@@ -26,17 +26,6 @@ const ABANDONED_MS: u64 = 15 * DAY_MS;
 const KEPT_ABANDONED: usize = 20;
 /// The changes of one kind in one sweep. The rest waits for the next.
 const MAX_CHANGES: usize = 20 * BULK;
-
-/// What decides when a room's setting is deleted.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Expiry {
-    /// Since when its room is gone, Unix ms.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub gone_ms: Option<u64>,
-    /// Its room has come back, and has relied on it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_reused: bool,
-}
 
 /// What has become of a setting's room.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -35,9 +35,9 @@ use super::{
     RequestId, State,
     calls::Initiator,
     commit::{Change, refusal},
-    expiry::Expiry,
     key::Key,
     mirror::set_entry,
+    resource::Expiry,
     resource::{self, PathPolicy, Retention, Scope},
 };
 use longspan_store::Error;

@@ -207,7 +207,7 @@ pub struct Policy {
     pub is_with_room: bool,
     /// Set if it may be deleted although it has a residency or a retention.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub expiry: Option<super::expiry::Expiry>,
+    pub expiry: Option<Expiry>,
     /// An operator has locked its residency.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_locked: bool,
@@ -573,6 +573,17 @@ pub fn role_name(role: Role) -> &'static str {
         Role::Relay => "relay",
         Role::Edge => "edge",
     }
+}
+
+/// What decides when a room's setting is deleted.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Expiry {
+    /// Since when its room is gone, Unix ms.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gone_ms: Option<u64>,
+    /// Its room has come back, and has relied on it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_reused: bool,
 }
 
 #[cfg(test)]

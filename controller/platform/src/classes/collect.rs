@@ -58,6 +58,15 @@ async fn registers(
 }
 
 impl Classes {
+    /// Runs while this controller leads.
+    pub(crate) async fn run(&self, logs: &RoomLogs) {
+        tokio::join!(
+            self.apply_retention(),
+            self.add_usage(),
+            self.end_lost(logs)
+        );
+    }
+
     /// The [`registers`] of a journal, without what its group has still to erase.
     async fn registers(
         &self,
@@ -229,7 +238,7 @@ impl Classes {
     }
 
     /// Ends the classes whose journal is gone, until it is dropped.
-    pub(super) async fn end_lost(&self, logs: &RoomLogs) {
+    async fn end_lost(&self, logs: &RoomLogs) {
         loop {
             sleep(LOST_CHECK).await;
             for class in self.live().await.unwrap_or_default() {

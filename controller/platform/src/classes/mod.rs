@@ -1,10 +1,11 @@
 //! Classes: each use of a room, with its attendance and usage. They are [history](longspan_store::archive).
 //!
 //! * `class`: what is stored; `register`: adds up attendance.
-//! * `collect`: makes classes of the journals' events; `usage`: adds their traffic.
+//! * `collect`: makes classes of the journals' events; `usage`: adds their traffic; `details`: answers requests.
 
 pub mod class;
 mod collect;
+mod details;
 mod register;
 mod usage;
 
@@ -22,9 +23,7 @@ use tokio::time::sleep;
 
 use self::class::{Attendance, Class, LIVE, PREFIX, Visitor};
 pub(crate) use self::collect::CURSOR;
-use crate::{
-    Error, Services, context::Context, erasures::Erasures, events::RoomLogs, tenants::Tenants,
-};
+use crate::{Error, context::Context, erasures::Erasures, tenants::Tenants};
 
 /// How long classes are kept by default, in ms: a school year and the holidays after it.
 const KEEP_MS: u64 = 400 * 24 * 3_600_000;
@@ -175,17 +174,14 @@ impl Classes {
         self.retention_of(tenant).await
     }
 
-    /// Runs while this controller leads.
-    pub(crate) async fn run(&self, logs: &RoomLogs) {
-        let sweeping = async {
-            loop {
-                sleep(SWEEP).await;
-                if let Err(why) = self.delete_expired().await {
-                    tracing::debug!(%why, "cannot delete expired classes");
-                }
+    /// Applies the retention until it is dropped.
+    async fn apply_retention(&self) {
+        loop {
+            sleep(SWEEP).await;
+            if let Err(why) = self.delete_expired().await {
+                tracing::debug!(%why, "cannot delete expired classes");
             }
-        };
-        tokio::join!(sweeping, self.add_usage(), self.end_lost(logs));
+        }
     }
 
     async fn delete_expired(&self) -> Result<(), Error> {
@@ -205,45 +201,5 @@ impl Classes {
             .find(LIVE)
             .map(|(_, class)| class.clone())
             .collect())
-    }
-}
-
-impl Services {
-    /// A class of this tenant or of any, with its recordings and usage.
-    pub async fn class(
-        &self,
-        id: &str,
-        tenant: Option<&Tenant>,
-    ) -> Result<api::ClassDetails, Error> {
-        /// More than a class has in practice.
-        const RECORDINGS: usize = 100;
-        let class = self.classes.find(id, tenant).await?;
-        let during = Query {
-            from_ms: Some(class.started_ms + 1),
-            to_ms: class.end.as_ref().map(|end| end.at_ms),
-            ..Query::of(None, Some(&class.name()))
-        };
-        Ok(api::ClassDetails {
-            class: class.view(&self.classes.retention().await?),
-            recordings: self.recordings.list(during, RECORDINGS).await?.recordings,
-            usage: class.end.as_ref().and_then(|end| end.usage.clone()),
-        })
-    }
-
-    /// Everybody's time in a class of this tenant, or of any.
-    pub async fn class_attendance(
-        &self,
-        id: &str,
-        tenant: Option<&Tenant>,
-    ) -> Result<api::Attendance, Error> {
-        let class = self.classes.find(id, tenant).await?;
-        let visitors = match &class.end {
-            Some(end) if !class.is_confined => {
-                self.classes.stored_attendance(&class, end.lists).await?
-            }
-            _ => self.classes.journal_attendance(&self.logs, &class).await?,
-        };
-        let participants = visitors.into_iter().map(Visitor::view).collect();
-        Ok(api::Attendance { participants })
     }
 }

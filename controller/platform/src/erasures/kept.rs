@@ -11,7 +11,11 @@ use crate::{Error, Services};
 const SHOWN_NAMES: usize = 20;
 
 /// After the erasure of a participant.
-const OF_PARTICIPANT: [(&str, &str); 2] = [
+const OF_PARTICIPANT: [(&str, &str); 3] = [
+    (
+        "stream_names",
+        "the names of their streams, in the store until the room has been unused for an hour, and in longspan events",
+    ),
     (
         "recordings",
         "their audio, video and messages in recordings; delete those with longspan recording rm",

@@ -123,6 +123,13 @@ impl Services {
         let at_groups = at_groups.map(|attempt| self.erase_logs(attempt, &targets));
         join_all(Vec::from_iter(at_groups)).await;
 
+        for attempt in attempts
+            .iter()
+            .filter(|attempt| attempt.erasure.awaits_groups())
+        {
+            (self.webhooks).erase(attempt.erasure.scope.message(), attempt.erased.items > 0);
+        }
+
         let at_nodes = targets.nodes.iter();
         let at_nodes = at_nodes.map(|(id, node)| self.erase_at_node(id, node, attempts));
         let failures = join_all(Vec::from_iter(at_nodes)).await;

@@ -53,6 +53,7 @@ impl Scope {
             room: self.room.clone(),
             identity: self.identity.clone(),
             before_ms: self.before_ms.saturating_sub(1),
+            is_final: false,
         }
     }
 

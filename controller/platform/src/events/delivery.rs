@@ -49,7 +49,7 @@ impl RoomLogs {
                 webhook => webhook.to_owned(),
             },
             subject: backlog.room.to_string(),
-            run: self.deliver(backlog).boxed(),
+            run: self.deliver_until_erased(backlog).boxed(),
         };
         let polls = stream::repeat(()).then(|()| self.poll_journals());
         polls
@@ -139,6 +139,16 @@ impl RoomLogs {
         let change = Some(change);
         let request = Request::Change(JournalChange { change });
         self.query_group(group, Some(room), request).await.map(drop)
+    }
+
+    /// A delivery holds a page of events, for a day if its webhook fails.
+    async fn deliver_until_erased(&self, backlog: Backlog) -> Result<(), Error> {
+        let erased = self.webhooks.erased(backlog.room.clone());
+        tokio::select! {
+            biased;
+            () = erased => Ok(()),
+            delivered = self.deliver(backlog) => delivered,
+        }
     }
 
     /// Delivers events until there are no more.

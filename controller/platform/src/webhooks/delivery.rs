@@ -11,6 +11,7 @@ use longspan_api::{RoomEvent, RoomEventType, WebhookDelivery};
 use longspan_clock::unix_ms;
 use longspan_proto::{
     backoff::Backoff,
+    control::Erasure,
     ids::{Room, RoomName, Tenant},
     text::hex,
 };
@@ -87,6 +88,34 @@ impl Webhooks {
             .get(&(tenant.clone(), webhook.id))
             .cloned();
         Ok((recent.unwrap_or_default().into(), tenant))
+    }
+
+    /// Forgets the requests that an erasure covers. If it `has_changed` journals, their deliveries read them again.
+    pub(crate) fn erase(&self, erasure: Erasure, has_changed: bool) {
+        let is_erased = |RoomEvent { data, .. }: &RoomEvent| {
+            let is_named = data.identity.as_ref() == Some(&erasure.identity)
+                || (data.stream.as_ref()).is_some_and(|stream| erasure.names_stream(stream));
+            let is_earlier = erasure.identity.is_empty() && data.at_ms < erasure.before_ms;
+            erasure.covers(&data.tenant, &data.room) && (is_named || is_earlier)
+        };
+        for ((tenant, _), recent) in self.recent.lock().iter_mut() {
+            if tenant.as_str() == erasure.tenant {
+                recent.retain(|delivery| !is_erased(&delivery.event));
+            }
+        }
+        if has_changed {
+            let _ = self.erased.send(erasure.into());
+        }
+    }
+
+    /// Returns when an erasure may have changed a room's events.
+    pub(crate) async fn erased(&self, room: RoomName) {
+        let mut erased = self.erased.subscribe();
+        while erased
+            .recv()
+            .await
+            .is_ok_and(|erasure| !erasure.covers_room(&room))
+        {}
     }
 
     /// Sends a `webhook.test` event once.

@@ -132,6 +132,8 @@ pub struct Webhooks {
     endpoints: Collection<Endpoints>,
     /// The latest requests to each webhook, by its tenant and ID.
     recent: Arc<Mutex<BTreeMap<(Tenant, String), Recent>>>,
+    /// The erasures that have changed journals.
+    erased: tokio::sync::broadcast::Sender<Arc<longspan_proto::control::Erasure>>,
 }
 
 impl Webhooks {
@@ -141,6 +143,8 @@ impl Webhooks {
             tenants: tenants.clone(),
             endpoints: cx.leader.collection(),
             recent: Arc::default(),
+            // A delivery that misses one is interrupted too.
+            erased: tokio::sync::broadcast::Sender::new(64),
         }
     }
 

@@ -68,6 +68,21 @@ impl Resource for Setting {
     type Id = ();
 }
 
+/// How far the database had been written. It is behind this after it has been restored from a backup.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mark {
+    /// The time of a recent write, Unix ms.
+    pub written_ms: u64,
+    /// The first and last time of the writes that it has lost. The operator deletes this.
+    pub lost: Option<(u64, u64)>,
+}
+
+impl Resource for Mark {
+    const KIND: &str = "database mark";
+    const KEYS: &[&str] = &["platform/database-mark"];
+    type Id = ();
+}
+
 /// Decrypts a setting.
 type Opener =
     Box<dyn Fn(Arc<Setting>) -> BoxFuture<'static, Result<Database, Error>> + Send + Sync>;
@@ -83,6 +98,7 @@ pub struct Archive {
 struct Shared {
     leader: Leader,
     setting: Collection<Setting>,
+    mark: Collection<Mark>,
     erasures: Collection<Erasure>,
     open: Opener,
     opened: tokio::sync::Mutex<Option<(Arc<Setting>, Arc<Database>)>>,
@@ -116,6 +132,7 @@ impl Archive {
         let shared = Arc::new(Shared {
             leader: leader.clone(),
             setting: leader.collection(),
+            mark: leader.collection(),
             erasures: leader.collection(),
             open: Box::new(open),
             opened: Default::default(),
@@ -149,19 +166,33 @@ impl Archive {
         &self.shared.setting
     }
 
-    /// The pending erasures, with their tenant as the label.
+    /// Whether the database has lost writes.
+    pub fn mark(&self) -> &Collection<Mark> {
+        &self.shared.mark
+    }
+
+    /// The pending erasures, and those of whole tenants; with their tenant as the label.
     pub fn erasures(&self) -> &Collection<Erasure> {
         &self.shared.erasures
     }
 
     /// Hides history when the transaction commits, and has it erased.
     pub fn erase(&self, tx: &mut Transaction, id: &String, erasure: &Erasure) -> Result<(), Error> {
-        let is_partial = erasure.room.is_some() || erasure.identity.is_some();
+        let is_partial = erasure.is_partial();
         let pending = self.erasures().scan(tx)?.find(&erasure.tenant).count();
         if is_partial && pending >= MAX_ERASURES {
             return Err(Error::Limit(format!(
                 "the limit of {MAX_ERASURES} erasures per tenant that wait for the database is reached"
             )));
+        }
+        let all = self.erasures().scan(tx)?;
+        let is_replaced = |earlier: &Erasure| !is_partial && earlier.is_final;
+        for (earlier, _) in all
+            .find(&erasure.tenant)
+            .filter(|(_, earlier)| is_replaced(earlier))
+            .take(1)
+        {
+            self.erasures().delete(tx, earlier)?;
         }
         self.erasures().put(tx, id, erasure)
     }
@@ -171,7 +202,7 @@ impl Archive {
         let is_done = || {
             self.erasures()
                 .view()
-                .is_ok_and(|pending| pending.get(id).is_none())
+                .is_ok_and(|pending| pending.get(id).is_none_or(|erasure| erasure.is_final))
         };
         let mut applied = self.shared.applied.subscribe();
         let _ = applied

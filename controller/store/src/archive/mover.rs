@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    Archive, Erasure, Query, Setting,
+    Archive, Erasure, Mark, Query, Setting,
     postgres::{Purpose, set_backbone},
     sql,
 };
@@ -11,6 +11,8 @@ use crate::{Author, Error, Resource, audit::Record};
 
 /// An erasure is applied a last time when it is this old, in ms. Changes that were under way are committed by then.
 const SETTLED_MS: u64 = 15_000;
+/// While the database is written all the time, its mark is this much behind, in ms.
+const MARK_MS: u64 = 10_000;
 /// The erasures of one tenant that take a step in one round.
 const ERASURES_PER_ROUND: usize = 20;
 
@@ -21,6 +23,8 @@ pub struct Mover {
     passes: BTreeMap<String, Pass>,
     /// The setting with which the audit log's numbers were raised.
     numbered: Option<Arc<Setting>>,
+    /// The last write to the database with that setting, as of the round before.
+    written_ms: u64,
 }
 
 /// How far an erasure has been applied. A new leader starts again.
@@ -39,15 +43,20 @@ impl Mover {
             author,
             passes: BTreeMap::new(),
             numbered: None,
+            written_ms: 0,
         }
     }
 
     /// Erases, and moves history unless it `must_wait`. Fails if the database is down. Returns whether more is due.
     pub async fn round(&mut self, now_ms: u64, must_wait: bool) -> Result<bool, Error> {
-        let erasures = self.erase_stored(now_ms).await?;
+        let mut erasures = self.erase_stored(now_ms).await?;
         let setting = self.archive.setting().read().await?.get(&()).cloned();
         if let Some(setting) = &setting {
             self.continue_numbers(setting).await?;
+            self.check_mark().await?;
+            if self.passes.is_empty() {
+                erasures = self.erase_stored(now_ms).await?;
+            }
         }
         let mut has_more = self.erase_archived(erasures).await?;
         match setting {
@@ -71,6 +80,51 @@ impl Mover {
         if self.numbered.replace(setting.clone()).as_ref() != Some(setting) {
             let number = newest.first().and_then(|row| Record::number(row.get(0)));
             shared.leader.continue_audit_after(number.unwrap_or(0));
+            self.written_ms = 0;
+            self.passes.clear();
+        }
+        Ok(())
+    }
+
+    /// Notices a database that has been restored, and then applies the erasures of tenants again.
+    async fn check_mark(&mut self) -> Result<(), Error> {
+        let shared = &self.archive.shared;
+        let before = shared
+            .mark
+            .read()
+            .await?
+            .get(&())
+            .cloned()
+            .unwrap_or_default();
+        let Some(row) = shared.scan(sql::written()).await?.pop() else {
+            return Ok(());
+        };
+        let (written_ms, seen_ms) = (
+            sql::unsigned(&row, 0),
+            self.written_ms.max(before.written_ms),
+        );
+        let is_restored = written_ms < seen_ms;
+        let is_idle = written_ms == self.written_ms;
+        if is_restored
+            || (written_ms > before.written_ms
+                && (is_idle || written_ms >= before.written_ms + MARK_MS))
+        {
+            let marked = shared.leader.transact(|tx| {
+                let mut lost = shared.mark.get(tx, &())?.and_then(|mark| mark.lost);
+                if is_restored {
+                    lost = Some((
+                        lost.map_or(written_ms, |(from_ms, _)| from_ms.min(written_ms)),
+                        seen_ms,
+                    ));
+                }
+                shared.mark.put(tx, &(), &Mark { written_ms, lost })
+            });
+            marked.await?;
+        }
+        self.written_ms = written_ms;
+        if is_restored {
+            tracing::warn!("the history database has been restored from a backup");
+            self.passes.clear();
         }
         Ok(())
     }
@@ -105,7 +159,8 @@ impl Mover {
                 &self.passes[&id],
                 turns.entry(erasure.tenant.clone()).or_insert(0),
             );
-            let has_step = pass.shelf < shelves.len() || is_settled(&erasure, pass.began_ms);
+            let has_step = pass.shelf < shelves.len()
+                || (!erasure.is_final && is_settled(&erasure, pass.began_ms));
             if has_step && *turn < ERASURES_PER_ROUND {
                 *turn += 1;
                 due.push((id, erasure));
@@ -135,10 +190,21 @@ impl Mover {
             let applied = &archive.shared.applied;
             applied.send_if_modified(|applied| applied.insert(id.clone()));
             if is_settled(&erasure, pass.began_ms) {
-                let done = archive
-                    .shared
-                    .leader
-                    .transact(|tx| archive.erasures().delete(tx, &id));
+                let done =
+                    archive
+                        .shared
+                        .leader
+                        .transact(|tx| match archive.erasures().get(tx, &id)? {
+                            Some(whole) if !whole.is_partial() => archive.erasures().put(
+                                tx,
+                                &id,
+                                &Erasure {
+                                    is_final: true,
+                                    ..whole
+                                },
+                            ),
+                            _ => archive.erasures().delete(tx, &id).map(drop),
+                        });
                 done.await?;
                 applied.send_if_modified(|applied| applied.remove(&id));
             }
@@ -159,6 +225,7 @@ impl Mover {
             .leader
             .transact(|tx| match shared.setting.delete(tx, &())? {
                 Some(current) if current == *setting => {
+                    shared.mark.delete(tx, &())?;
                     tx.audit(&self.author, Setting::KIND, &setting.address, "removed");
                     Ok(())
                 }

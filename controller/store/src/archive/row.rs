@@ -199,6 +199,9 @@ pub struct Erasure {
     pub identity: Option<String>,
     /// Only what began up to this time, Unix ms.
     pub before_ms: u64,
+    /// It has been applied. That of a tenant is kept, so that no restored database shows a later tenant its history.
+    #[serde(default)]
+    pub is_final: bool,
 }
 
 impl Resource for Erasure {
@@ -213,6 +216,10 @@ impl Resource for Erasure {
 }
 
 impl Erasure {
+    pub(super) fn is_partial(&self) -> bool {
+        self.room.is_some() || self.identity.is_some()
+    }
+
     pub(super) fn concerns<R: Historic>(&self) -> bool {
         match self.identity {
             Some(_) => R::HAS_IDENTITIES,

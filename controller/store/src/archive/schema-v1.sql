@@ -14,6 +14,9 @@ CREATE TABLE longspan_history (
     value text NOT NULL,
     PRIMARY KEY (kind, id)
 );
+-- Rises with each write, so it shows when the database has been restored.
+ALTER TABLE longspan_meta ADD written_ms bigint NOT NULL DEFAULT 0;
+
 CREATE INDEX longspan_history_tenant ON longspan_history (kind, tenant, id);
 CREATE INDEX longspan_history_room ON longspan_history (kind, tenant, room, id) WHERE room <> '';
 CREATE INDEX longspan_history_expiry ON longspan_history (kind, expires_ms) WHERE expires_ms IS NOT NULL;

@@ -296,7 +296,7 @@ impl Shared {
         let write = database.transact(Purpose::Write, move |client| {
             Box::pin(async move {
                 leader.check_elected().await?;
-                for statement in &statements {
+                for statement in statements.iter().chain([&sql::raise_written()]) {
                     statement.run(client).await?;
                 }
                 Ok(())

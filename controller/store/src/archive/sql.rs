@@ -273,3 +273,16 @@ fn upsert(kind: &str, (rows, values): (Vec<Columns>, Vec<String>)) -> Statement 
          ON CONFLICT (kind, id) DO UPDATE SET ({CHANGED}) = (excluded.{new})"
     ))
 }
+
+/// The time of the last write, Unix ms.
+pub(super) fn written() -> Statement {
+    Statement::default().with("SELECT written_ms FROM longspan_meta".into())
+}
+
+/// Raises it.
+pub(super) fn raise_written() -> Statement {
+    let now = "(extract(epoch FROM now()) * 1000)::bigint";
+    Statement::default().with(format!(
+        "UPDATE longspan_meta SET written_ms = greatest(written_ms + 1, {now})"
+    ))
+}

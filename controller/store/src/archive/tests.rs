@@ -177,6 +177,7 @@ impl World {
             room: room.map(|room| room.parse().unwrap()),
             identity: identity.map(str::to_owned),
             before_ms,
+            is_final: false,
         };
         self.change(|tx| self.archive.erase(tx, &format!("{before_ms}"), &erasure))
             .await;
@@ -409,6 +410,33 @@ async fn only_the_leader_writes_and_only_to_its_own_history() {
         assert!(failure.to_string().contains(why), "{failure}");
         assert_eq!(new.stored(), 1);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_database_is_reported_and_brings_back_no_removed_tenant() {
+    let (postgres, mut world) = (Postgres::start(None).await, World::new().await);
+    world.set(&postgres, false).await;
+    let (removed, other) = (Lesson::new("a", "x", 1), Lesson::new("b", "x", 2));
+    world.save(&[removed, other.clone()]).await;
+    world.settle().await;
+    postgres.query("CREATE TABLE old_rows AS TABLE longspan_history; CREATE TABLE old_meta AS TABLE longspan_meta");
+    world.erase(None, None, 5).await;
+    for _ in 0..3 {
+        world.settle().await;
+    }
+    let lost = |world: &World| world.archive.mark().view().unwrap().get(&()).unwrap().lost;
+    assert_eq!((rows(&postgres, "true"), lost(&world)), (1, None));
+
+    let mut world = World::on(world.store.clone()).await;
+    world.settle().await;
+    postgres.query(
+        "TRUNCATE longspan_history, longspan_meta;
+         INSERT INTO longspan_history TABLE old_rows; INSERT INTO longspan_meta TABLE old_meta",
+    );
+    assert_eq!(world.all().await, [other]);
+    world.settle().await;
+    assert_eq!(rows(&postgres, "true"), 1);
+    assert!(lost(&world).is_some_and(|(from_ms, to_ms)| from_ms < to_ms));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -100,7 +100,7 @@ async fn a_class_leads_to_its_attendance_recording_and_usage_in_the_store_and_in
         School::create(&admin, "north").await,
         School::create(&admin, "south").await,
     );
-    let (api, (receiver, _)) = (&school.api, Receiver::register(&school.api).await);
+    let (api, (receiver, webhook)) = (&school.api, Receiver::register(&school.api).await);
 
     api.post("/recording-policies", json!({"auto": true})).await;
     let token = school.teacher("math", "teacher");
@@ -208,10 +208,21 @@ async fn a_class_leads_to_its_attendance_recording_and_usage_in_the_store_and_in
     assert_eq!(set_database(&backbone, &url, &with_ca).0, 0);
     let moved = async || rows(&postgres, "kind <> 'audit record'") == 5;
     eventually("history has moved again", BOUND, moved).await;
-    api.post("/participants/erase", json!({"identity": "anna"}))
+    let deliveries = async || {
+        api.get(&format!("/webhooks/{webhook}/deliveries"))
+            .await
+            .to_string()
+    };
+    assert!(deliveries().await.contains("anna"));
+    admin
+        .post(
+            "/participants/erase?tenant=north",
+            json!({"identity": "anna"}),
+        )
         .await;
     assert_eq!(identities(api, &classes[0]).await, ["teacher"]);
     erased(&admin).await;
+    assert!(!deliveries().await.contains("anna"));
     assert_eq!(rows(&postgres, "value LIKE '%anna%'"), 0);
 
     postgres.kill();

@@ -11,9 +11,10 @@ use super::{
 use crate::state::{
     cdns::Cdn,
     controls::resource::{Control, DAY_MS},
-    expiry::{ALWAYS_KEPT, Expiry},
+    expiry::ALWAYS_KEPT,
     key::{Key, PlatformKey},
     prepared::Prepared,
+    resource::Expiry,
 };
 
 /// Writes or deletes a resource as the platform's services do.

@@ -1,0 +1,48 @@
+//! What one class leads to.
+
+use longspan_api as api;
+use longspan_proto::ids::Tenant;
+use longspan_store::archive::Query;
+
+use super::class::Visitor;
+use crate::{Error, Services};
+
+impl Services {
+    /// A class of this tenant or of any, with its recordings and usage.
+    pub async fn class(
+        &self,
+        id: &str,
+        tenant: Option<&Tenant>,
+    ) -> Result<api::ClassDetails, Error> {
+        /// More than a class has in practice.
+        const RECORDINGS: usize = 100;
+        let class = self.classes.find(id, tenant).await?;
+        let during = Query {
+            from_ms: Some(class.started_ms + 1),
+            to_ms: class.end.as_ref().map(|end| end.at_ms),
+            ..Query::of(None, Some(&class.name()))
+        };
+        Ok(api::ClassDetails {
+            class: class.view(&self.classes.retention().await?),
+            recordings: self.recordings.list(during, RECORDINGS).await?.recordings,
+            usage: class.end.as_ref().and_then(|end| end.usage.clone()),
+        })
+    }
+
+    /// Everybody's time in a class of this tenant, or of any.
+    pub async fn class_attendance(
+        &self,
+        id: &str,
+        tenant: Option<&Tenant>,
+    ) -> Result<api::Attendance, Error> {
+        let class = self.classes.find(id, tenant).await?;
+        let visitors = match &class.end {
+            Some(end) if !class.is_confined => {
+                self.classes.stored_attendance(&class, end.lists).await?
+            }
+            _ => self.classes.journal_attendance(&self.logs, &class).await?,
+        };
+        let participants = visitors.into_iter().map(Visitor::view).collect();
+        Ok(api::Attendance { participants })
+    }
+}
