@@ -137,7 +137,6 @@ fn is_requested(key: &str) -> bool {
         "audit/",
         "controllers/",
         "election",
-        "era",
         "history/",
         "known/",
         "nodes/",
@@ -147,8 +146,8 @@ fn is_requested(key: &str) -> bool {
         "platform/vault",
         "usage/",
     ];
-    !own.iter()
-        .any(|prefix| key[ROOT.len()..].starts_with(prefix))
+    let key = &key[ROOT.len()..];
+    key != "era" && !own.iter().any(|prefix| key.starts_with(prefix))
 }
 
 /// The leader also commits the progress of recordings and erasures. A request that does so has a step at its audit record.
