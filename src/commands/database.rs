@@ -81,7 +81,14 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 reason,
                 owner,
             };
-            context.api()?.send("/database/remove", &body).await?
+            let json = context.api()?.send("/database/remove", &body).await?;
+            if force {
+                eprintln!(
+                    "longspan: warning: no erasure or retention reaches the history in that database any more, or the \
+                     files of its recordings; delete them yourself"
+                );
+            }
+            json
         }
     };
     printable::show(context.format, json, show)

@@ -37,7 +37,7 @@ const OF_ALL: [(&str, &str); 5] = [
     ),
     (
         "backups",
-        "backups of the store, of the database and of nodes' disks, and nodes that were removed with their disks",
+        "backups of the store, of the database and of nodes' disks, and databases and nodes that were removed with their data",
     ),
 ];
 

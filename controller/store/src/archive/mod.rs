@@ -103,6 +103,8 @@ struct Shared {
     open: Opener,
     opened: tokio::sync::Mutex<Option<(Arc<Setting>, Arc<Database>)>>,
     turns: Mutex<BTreeMap<String, Arc<Semaphore>>>,
+    /// The keys that the database has, but the leader still needs in the store.
+    copied: Mutex<Vec<String>>,
     /// The stored erasures that have been applied once.
     applied: watch::Sender<BTreeSet<String>>,
 }
@@ -137,6 +139,7 @@ impl Archive {
             open: Box::new(open),
             opened: Default::default(),
             turns: Mutex::default(),
+            copied: Mutex::default(),
             applied: watch::Sender::default(),
         });
         let audit = Shelf {

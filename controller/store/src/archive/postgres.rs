@@ -1,6 +1,11 @@
 //! The connections to PostgreSQL, and its schema.
 
-use std::{error::Error as _, net::IpAddr, time::Duration};
+use std::{
+    error::Error as _,
+    net::IpAddr,
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    time::Duration,
+};
 
 use deadpool_postgres::{Manager, Object, Pool, PoolError};
 use futures_util::future::BoxFuture;
@@ -44,10 +49,17 @@ pub(super) enum Purpose {
 
 /// A PostgreSQL database. It connects when it is used.
 pub struct Database {
-    requests: Pool,
-    upkeep: Pool,
+    servers: Vec<Server>,
+    /// The server that is tried first.
+    preferred: AtomicUsize,
     address: String,
     backbone: String,
+}
+
+/// One host of the URL. The driver would try them in turn, but wait for ever for one that accepts and does not answer.
+struct Server {
+    requests: Pool,
+    upkeep: Pool,
 }
 
 impl Database {
@@ -61,45 +73,39 @@ impl Database {
     ) -> Result<Database, String> {
         let url = (url.replace("sslmode=verify-full", "sslmode=require"))
             .replace("sslmode=verify-ca", "sslmode=require");
-        if !url.starts_with("postgres://") && !url.starts_with("postgresql://") {
-            return Err("the URL must be like postgres://USER:PASSWORD@HOST:5432/DATABASE".into());
-        }
-        let mut config: Config =
-            (url.parse()).map_err(|why| format!("{}; {ESCAPE_ADVICE}", without_values(&why)))?;
-        let is_mangled = |host: &Host| matches!(host, Host::Tcp(name) if name.contains('@'));
-        let is_cut = config.get_dbname().is_some_and(|name| name.contains('@'));
-        if is_cut || config.get_hosts().iter().any(is_mangled) {
-            return Err(format!("the URL has a second @; {ESCAPE_ADVICE}"));
-        } else if config.get_hosts().is_empty() || config.get_user().is_none() {
-            return Err("the URL needs a user and a host".into());
-        }
-        if config.get_ssl_mode() == SslMode::Prefer {
-            let is_local = !has_own_ca && config.get_hosts().iter().all(is_local);
-            config.ssl_mode(if is_local {
+        let all = parse(&url)?;
+        let mode = match all.get_ssl_mode() {
+            SslMode::Prefer if !has_own_ca && all.get_hosts().iter().all(is_local) => {
                 SslMode::Disable
-            } else {
-                SslMode::Require
-            });
-        }
-        config.application_name("longspan");
-        // Of several hosts, one that does not respond must leave time for the next.
-        config.connect_timeout(REQUEST_TIMEOUT / 2);
-        let tls = match config.get_ssl_mode() {
+            }
+            SslMode::Prefer => SslMode::Require,
+            mode => mode,
+        };
+        let tls = match mode {
             SslMode::Disable => None,
             _ => Some(MakeRustlsConnect::new(tls()?)),
         };
-        let pool = |size| {
-            let manager = match &tls {
-                Some(tls) => Manager::new(config.clone(), tls.clone()),
-                None => Manager::new(config.clone(), NoTls),
+        let mut servers = Vec::new();
+        for url in of_each_host(&url) {
+            let mut config = parse(&url)?;
+            config.ssl_mode(mode).application_name("longspan");
+            let pool = |size| {
+                let manager = match &tls {
+                    Some(tls) => Manager::new(config.clone(), tls.clone()),
+                    None => Manager::new(config.clone(), NoTls),
+                };
+                let pool = Pool::builder(manager).max_size(size).build();
+                pool.map_err(|why| why.to_string())
             };
-            let pool = Pool::builder(manager).max_size(size).build();
-            pool.map_err(|why| why.to_string())
-        };
+            servers.push(Server {
+                requests: pool(REQUEST_CONNECTIONS)?,
+                upkeep: pool(UPKEEP_CONNECTIONS)?,
+            });
+        }
         Ok(Database {
-            requests: pool(REQUEST_CONNECTIONS)?,
-            upkeep: pool(UPKEEP_CONNECTIONS)?,
-            address: address(&config),
+            servers,
+            preferred: AtomicUsize::new(0),
+            address: address(&all),
             backbone: backbone.to_owned(),
         })
     }
@@ -164,29 +170,12 @@ impl Database {
         purpose: Purpose,
         work: impl for<'a> FnOnce(&'a Client) -> BoxFuture<'a, Result<T, Error>>,
     ) -> Result<T, Error> {
-        let (pool, time) = match purpose {
-            Purpose::Request => (&self.requests, REQUEST_TIMEOUT),
-            _ => (&self.upkeep, UPKEEP_TIMEOUT),
+        let time = match purpose {
+            Purpose::Request => REQUEST_TIMEOUT,
+            _ => UPKEEP_TIMEOUT,
         };
-        let ms = time.as_millis();
-        let begin = format!(
-            "BEGIN; SET LOCAL statement_timeout = {ms}; SET LOCAL idle_in_transaction_session_timeout = {ms}"
-        );
-        let start = async {
-            // After a restart of the server, every idle connection fails once.
-            let mut stale = pool.status().available;
-            loop {
-                let connection = Borrowed(Some(pool.get().await?));
-                match connection.client().batch_execute(&begin).await {
-                    Err(_) if stale > 0 => stale -= 1,
-                    begun => return begun.map(|()| connection).map_err(Error::from),
-                }
-            }
-        };
-        let late = |time| Error::Database(format!("no response within {time:?}"));
         let transaction = async {
-            let started = timeout(REQUEST_TIMEOUT, start).await;
-            let mut connection = started.map_err(|_| late(REQUEST_TIMEOUT))??;
+            let mut connection = self.begin(purpose, time).await?;
             let value = work(connection.client()).await?;
             connection.client().batch_execute("COMMIT").await?;
             connection.0.take();
@@ -194,6 +183,72 @@ impl Database {
         };
         timeout(time, transaction).await.map_err(|_| late(time))?
     }
+
+    /// Begins a transaction of at most this time, at the first server that accepts it.
+    async fn begin(&self, purpose: Purpose, time: Duration) -> Result<Borrowed, Error> {
+        let ms = time.as_millis();
+        let begin = format!(
+            "BEGIN; SET LOCAL statement_timeout = {ms}; SET LOCAL idle_in_transaction_session_timeout = {ms}"
+        );
+        let (count, first) = (self.servers.len(), self.preferred.load(Relaxed));
+        let (wait, mut failure) = (REQUEST_TIMEOUT / count.min(2) as u32, None);
+        for at in (first..first + count).map(|at| at % count) {
+            let Server { requests, upkeep } = &self.servers[at];
+            let pool = if purpose == Purpose::Request {
+                requests
+            } else {
+                upkeep
+            };
+            let start = async {
+                // After a restart of the server, every idle connection fails once.
+                let mut stale = pool.status().available;
+                loop {
+                    let connection = Borrowed(Some(pool.get().await?));
+                    match connection.client().batch_execute(&begin).await {
+                        Err(_) if stale > 0 => stale -= 1,
+                        begun => return begun.map(|()| connection).map_err(Error::from),
+                    }
+                }
+            };
+            match timeout(wait, start).await.unwrap_or(Err(late(wait))) {
+                Ok(connection) => return Ok(connection),
+                Err(why) => failure = failure.or(Some(why)),
+            }
+            self.preferred.store((at + 1) % count, Relaxed);
+        }
+        Err(failure.unwrap_or(late(wait)))
+    }
+}
+
+fn late(time: Duration) -> Error {
+    Error::Database(format!("no response within {time:?}"))
+}
+
+fn parse(url: &str) -> Result<Config, String> {
+    if !url.starts_with("postgres://") && !url.starts_with("postgresql://") {
+        return Err("the URL must be like postgres://USER:PASSWORD@HOST:5432/DATABASE".into());
+    }
+    let config: Config = url.parse().map_err(|why| without_values(&why))?;
+    let is_mangled = |host: &Host| matches!(host, Host::Tcp(name) if name.contains('@'));
+    let is_cut = config.get_dbname().is_some_and(|name| name.contains('@'));
+    if is_cut || config.get_hosts().iter().any(is_mangled) {
+        return Err(format!("the URL has a second @; {ESCAPE_ADVICE}"));
+    } else if config.get_hosts().is_empty() || config.get_user().is_none() {
+        return Err("the URL needs a user and a host".into());
+    }
+    Ok(config)
+}
+
+/// A URL for each of the hosts that follow the credentials.
+fn of_each_host(url: &str) -> Vec<String> {
+    let Some((credentials, rest)) = url.split_once('@') else {
+        return vec![url.to_owned()];
+    };
+    let (hosts, rest) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    hosts
+        .split(',')
+        .map(|host| format!("{credentials}@{host}{rest}"))
+        .collect()
 }
 
 const ESCAPE_ADVICE: &str = "write @, /, ?, # and % in a password as %40, %2F, %3F, %23 and %25";
@@ -297,7 +352,9 @@ fn without_values(error: &tokio_postgres::Error) -> String {
         Some(name) if name.starts_with("sslrootcert`") => {
             "the URL cannot have sslrootcert; pass the CA with --ca-file".into()
         }
-        Some(name) if !name.starts_with("ssl") => "the URL has an unknown option".into(),
+        Some(name) if !name.starts_with("ssl") => {
+            format!("the URL has an unknown option after its ?; {ESCAPE_ADVICE}")
+        }
         _ => format!("invalid URL: {cause}"),
     }
 }
@@ -306,6 +363,12 @@ impl From<tokio_postgres::Error> for Error {
     fn from(error: tokio_postgres::Error) -> Error {
         Error::Database(match (error.as_db_error(), error.source()) {
             (Some(refusal), _) if *refusal.code() == SqlState::UNDEFINED_TABLE => NOT_OURS.into(),
+            (Some(refusal), _) if *refusal.code() == SqlState::INSUFFICIENT_PRIVILEGE => {
+                format!(
+                    "{}; make the user the owner of the database",
+                    refusal.message()
+                )
+            }
             (Some(refusal), _) => refusal.message().to_owned(),
             (None, Some(cause)) if cause.to_string().contains("UnknownIssuer") => {
                 "its certificate is not from a trusted CA; pass that CA with --ca-file".into()

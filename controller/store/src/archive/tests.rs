@@ -525,8 +525,8 @@ async fn audit_records_are_filtered_in_the_database_and_outlast_the_store() {
     world.audit("tenant", "b", "removed", 1).await;
     let all = world.audited(Query::default()).await;
     world.settle().await;
-    // The newest shows whether the store is restored.
-    assert_eq!(rows(&postgres, "true"), 5);
+    assert_eq!(rows(&postgres, "true"), 6);
+    // The newest also stays: it shows whether the store is restored.
     assert!(
         world
             .store
@@ -598,13 +598,33 @@ async fn audit_records_are_filtered_in_the_database_and_outlast_the_store() {
     empty.settle().await;
     empty.audit("key", "k2", "revoked", 1).await;
     let continued = empty.audited(none()).await;
-    assert_eq!((continued[0].seq, &continued[1..]), (Some(6), &all[1..]));
+    assert_eq!((continued[0].seq, &continued[1..]), (Some(7), &all[..]));
     empty
         .archive
         .delete_expired_audit(first_ms + 500 * 24 * 3_600_000)
         .await
         .unwrap();
-    assert_eq!(empty.audited(none()).await, continued[..3]);
+    assert_eq!(empty.audited(none()).await, continued[..4]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_that_accepts_and_never_answers_is_passed_over() {
+    let (postgres, silent) = (
+        Postgres::start(None).await,
+        std::net::TcpListener::bind("127.0.0.1:0").unwrap(),
+    );
+    let url = postgres
+        .url()
+        .replacen('@', &format!("@{},", silent.local_addr().unwrap()), 1);
+    let database = Database::new(&url, "ours", false, || Err("no TLS".into())).unwrap();
+    let is_prepared = async || database.prepare().await.is_ok();
+    longspan_tests::eventually(
+        "the second server",
+        std::time::Duration::from_secs(60),
+        is_prepared,
+    )
+    .await;
+    assert_eq!(rows(&postgres, "true"), 0);
 }
 
 #[test]

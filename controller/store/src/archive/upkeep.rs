@@ -81,12 +81,18 @@ impl<R: Historic> Upkeep for Shelf<R> {
         async move {
             let (leader, mut changes, mut moved) =
                 (&self.shared.leader, Changes::default(), Vec::new());
-            let mut bytes = 0;
+            let (mut bytes, mut kept) = (0, Vec::new());
             {
                 let table = self.read().await?;
                 for (id, value) in table.find(OUTBOX) {
                     let row = value.columns(id);
-                    if row.to_ms.abs_diff(now_ms) < MIN_AGE_MS || leader.needs(&R::key(id)) {
+                    let (key, is_young) = (R::key(id), row.to_ms.abs_diff(now_ms) < MIN_AGE_MS);
+                    if is_young || (leader.needs(&key) && self.shared.copied.lock().contains(&key))
+                    {
+                        continue;
+                    } else if leader.needs(&key) {
+                        changes.put(id, &**value);
+                        kept.push(key);
                         continue;
                     }
                     match value.stage() {
@@ -101,6 +107,11 @@ impl<R: Historic> Upkeep for Shelf<R> {
                 }
             }
             self.shared.write(changes.statements::<R>()).await?;
+            {
+                let mut copied = self.shared.copied.lock();
+                copied.retain(|key| leader.needs(key));
+                copied.extend(kept);
+            }
             for moved in moved.chunks(2 * BULK) {
                 // One that has changed meanwhile is moved again.
                 let plan = |tx: &mut Transaction| {
