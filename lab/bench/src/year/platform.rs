@@ -255,9 +255,14 @@ async fn receive(socket: &mut Socket, expected: &str) -> Outcome {
             .unwrap_or_default();
         if message["t"] == expected {
             return Ok(());
-        } else if message["t"] == "err" {
+        } else if message["t"] == "err" && !is_delay(&message) {
             return Err(Failure::failed(message));
         }
     }
     Err(Failure::failed("the edge closed the connection"))
+}
+
+/// The edge reports that the welcome is late.
+fn is_delay(error: &Value) -> bool {
+    error["error"] == "unavailable" && error["n"].is_null()
 }
