@@ -202,13 +202,12 @@ impl View {
             self.id = Some(log);
             self.epoch += 1;
             self.clear_events();
-        } else if self.erased > self.seq {
-            self.clear_events();
-        } else if snapshot
-            .history
-            .first()
-            .is_none_or(|first| first.seq > self.seq + 1)
-            && snapshot.seq > self.seq
+        } else if self.erased > self.seq
+            || (snapshot
+                .history
+                .first()
+                .is_none_or(|first| first.seq > self.seq + 1)
+                && snapshot.seq > self.seq)
         {
             self.clear_events();
         }

@@ -31,7 +31,7 @@ const startOf = ({ code, message }: Refusal) => (isEarly(code) ? /starts at (\S+
 /** The room's start time in a `not_started` error, Unix ms; null for other errors. */
 export function startTime(error: Refusal): number | null {
   const start = startOf(error);
-  return start && Date.parse(start[1]!);
+  return start && Date.parse(start[1] ?? "");
 }
 
 /** The pause after a temporary refusal. It follows the edge's clock, not the user's. `chance` is random in 0..1. */

@@ -229,8 +229,8 @@ impl Services {
         // For a participant, the log's announcement is enough: only the rooms that have changed are read again.
         let mut of_views = erasures.clone();
         of_views.retain(|erasure| node.is_edge && erasure.identity.is_empty());
-        let requests: [(fn(Erasures) -> Request, _); 2] = [
-            (Request::EraseViews, of_views),
+        let requests = [
+            (Request::EraseViews as fn(_) -> _, of_views),
             (Request::EraseRecords, erasures),
         ];
         for (request, erasures) in requests {
