@@ -131,12 +131,17 @@ pub(super) fn mentions<R: Historic>(query: &Query, identity: &str, limit: usize)
 /// The lowest and the highest ID of the audit records in a query's time. Without these, the planner would look for the
 /// records of an earlier day from the newest one.
 pub(super) fn id_bounds(query: &Query) -> Statement {
+    /// The records at each end of the period that are examined. A wrong clock reorders fewer than those of a day.
+    const ENDS: usize = 20_000;
     let mut sql = Statement::default();
     let from = sql.number(query.from_ms.unwrap_or(0));
     let to = sql.number(query.to_ms.unwrap_or(u64::MAX));
+    let period = format!(
+        "SELECT id FROM longspan_history WHERE actor <> '' AND from_ms >= {from} AND from_ms < {to} ORDER BY from_ms"
+    );
     sql.with(format!(
-        "SELECT min(id), max(id) FROM (SELECT id FROM longspan_history
-         WHERE actor <> '' AND from_ms >= {from} AND from_ms < {to} OFFSET 0) period"
+        "SELECT (SELECT min(id) FROM ({period} LIMIT {ENDS}) earliest),
+                (SELECT max(id) FROM ({period} DESC LIMIT {ENDS}) latest)"
     ))
 }
 
