@@ -382,7 +382,11 @@ impl Stream for Pushes {
                 return Poll::Ready(message.map(Ok));
             }
         }
-        Poll::Ready(None)
+        // The loop drops a session's queue and its `close` one after the other, and the node needs the reason.
+        match this.closed.is_some() && this.refused.is_some() {
+            true => Poll::Pending,
+            false => Poll::Ready(None),
+        }
     }
 }
 
