@@ -33,7 +33,6 @@ const UNAUDITED_KINDS: &[&str] = &[
     "class",
     "attendance",
     "usage of a day",
-    "database mark",
 ];
 
 /// Routes that the script leaves out, and why.

@@ -143,8 +143,8 @@ async fn concurrent_transactions_cannot_exceed_a_limit() {
 async fn what_is_over_uses_up_no_part_of_its_tenants_limit() {
     let (world, _data) = World::embedded().await;
     let set = async |n, change| world.change(room("a", n), change).await.is_ok();
-    let (end, reopen): (fn(&mut Note), fn(&mut Note)) =
-        (|note| note.is_over = true, |note| note.is_over = false);
+    let end: fn(&mut Note) = |note| note.is_over = true;
+    let reopen: fn(&mut Note) = |note| note.is_over = false;
     assert!(
         !join_all((0..120).map(|n| set(n, reopen)))
             .await

@@ -376,7 +376,7 @@ fn journals_only_append_to_the_formats_of_the_release_before() {
         .iter()
         .copied()
         .chain((0..earlier.len()).step_by(2).map(byte));
-    let snapshot = bytes::Bytes::from_iter(snapshot);
+    let snapshot = Bytes::from_iter(snapshot);
     assert_eq!(
         StateMachine::restore(snapshot.clone())
             .expect("it opens")
@@ -399,10 +399,7 @@ fn events_name_their_class() {
         assert_eq!(journal.class_seq(), last_seq - 2);
         starts.extend([journal.events[journal.events.len() - 3].class_ms; 4]);
         let reason = "empty".into();
-        group.change(Change::End(longspan_proto::control::RoomEnd {
-            last_seq,
-            reason,
-        }));
+        group.change(Change::End(RoomEnd { last_seq, reason }));
         assert_eq!(group.journal().class_seq(), last_seq + 1);
     }
     assert!(0 < starts[0] && starts[0] < starts[4]);

@@ -183,6 +183,11 @@ async fn a_name_is_refused_until_the_group_that_was_down_has_erased_it() {
     run(&backbone, &format!("lab node restart {}", hk.relay));
     all_complete(&admin).await;
     let new = School::create(&admin, "north").await;
+    // The relay was killed while the log was moving into its residency.
+    eventually("the move has ended", BOUND, async || {
+        events::status(&new.api, "/rooms/math/messages").await == 200
+    })
+    .await;
     assert!(!history(&new.api, "math").await.contains("earlier"));
     assert!(!new.api.get("/policies").await.to_string().contains("HK"));
 }
