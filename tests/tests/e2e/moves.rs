@@ -118,7 +118,7 @@ async fn a_room_moves_to_and_fro_and_its_members_talk_on() {
     }
     let audit = backbone.run(&["audit", "ls"]);
     assert!(
-        audit.1.contains("new disks") && audit.1.contains("room_moved"),
+        audit.1.contains("new disks") && audit.1.contains("room.moved"),
         "{}",
         audit.1
     );

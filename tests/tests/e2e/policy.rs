@@ -229,7 +229,7 @@ async fn whoever_comes_back_is_given_what_the_policy_keeps_also_when_the_leader_
     }
     let audit = backbone.run(&["audit", "ls"]).1;
     assert!(
-        audit.contains("room_policy_set") && audit.contains("room_policy_reset"),
+        audit.contains("room_policy.set") && audit.contains("room_policy.reset"),
         "{audit}"
     );
 }
