@@ -352,7 +352,10 @@ async fn a_change_and_its_audit_record_both_exist_or_neither_does() {
 
     let trial = Trial::start(&entries, key_file.path(), "").await;
     let services = trial.world.controller.handle.services().unwrap();
-    for (kind, is_covered) in services.leader().kinds_of(&audited) {
+    let mut kinds = services.leader().kinds_of(&audited);
+    // The removal of the database deletes it, if the leader has written to the database by then.
+    kinds.retain(|(kind, _)| *kind != "database mark");
+    for (kind, is_covered) in kinds {
         assert_ne!(
             is_covered,
             UNAUDITED_KINDS.contains(&kind),
