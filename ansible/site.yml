@@ -131,8 +131,9 @@
             name: backbone
             tasks_from: leader
 
+        # Not imported: ansible-core 2.20 evaluates `delegate_to` also in a task that is skipped.
         - name: Apply the setting
-          ansible.builtin.import_role:
+          ansible.builtin.include_role:
             name: database
 
 - name: Set up monitoring
