@@ -1,6 +1,6 @@
 //! Erases the data of tenants, rooms and participants at all placement groups and nodes (docs/decisions/erasure.md).
 //!
-//! An erasure is stored with the change that causes it ([`Erasures::plan`]), and is pending until all have applied it.
+//! An erasure is stored with the change that causes it (`Erasures::plan`), and is pending until all have applied it.
 //!
 //! * `resource`: what is stored; `requests`: removes rooms and erases participants; `kept`: what that cannot change.
 //! * `progress`: applies erasures. `empty_start`: clears a room for a new class.

@@ -16,7 +16,7 @@ const MARK_MS: u64 = 10_000;
 /// The erasures of one tenant that take a step in one round.
 const ERASURES_PER_ROUND: usize = 20;
 
-/// See the [module](self).
+/// Moves and erases the history of all shelves. A term has one.
 pub struct Mover {
     archive: Archive,
     author: Author,
