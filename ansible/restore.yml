@@ -83,10 +83,10 @@
             tasks_from: leader
 
         - name: Restore the tables
-          ansible.builtin.import_role:
+          ansible.builtin.include_role:
             name: database
             tasks_from: restore
 
         - name: Use the database
-          ansible.builtin.import_role:
+          ansible.builtin.include_role:
             name: database
