@@ -36,7 +36,9 @@ const UNAUDITED_KINDS: &[&str] = &[
 ];
 
 /// Routes that the script leaves out, and why.
-const OTHER_ROUTES: [(&str, &str); 8] = [
+const OTHER_ROUTES: [(&str, &str); 10] = [
+    ("/database", "it takes the audit records out of the store"),
+    ("/database/remove", "it needs a database"),
     ("/webhooks/{id}/test", "it stores nothing"),
     ("/webhooks/{id}/redeliver", "it stores nothing"),
     (
@@ -61,7 +63,7 @@ const ENROL: &str = "enrol";
 
 /// Paths with their bodies. `$` is the ID of what was created last.
 #[rustfmt::skip]
-fn script(database: &str) -> Vec<(&'static str, Value)> {
+fn script() -> Vec<(&'static str, Value)> {
     let north = |mut body: Value| {
         body["tenant"] = "north".into();
         body
@@ -124,8 +126,6 @@ fn script(database: &str) -> Vec<(&'static str, Value)> {
         ("/nodes/ap-east-1-relay-1/revoke", why(json!({}))),
         ("/nodes/ap-east-1-relay-1/unrevoke", why(json!({}))),
         ("/nodes/ap-east-1-relay-1/remove", why(json!({}))),
-        ("/database", json!({"url": database, "force": true})),
-        ("/database/remove", json!({"force": true})),
     ]);
     script
 }
@@ -139,7 +139,6 @@ fn is_requested(key: &str) -> bool {
         "history/",
         "known/",
         "nodes/",
-        "platform/database-mark",
         "platform/history-erasures/",
         "platform/keys/files/",
         "platform/vault",
@@ -307,8 +306,6 @@ async fn a_change_and_its_audit_record_both_exist_or_neither_does() {
     let key_file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&key_file, format!("from-file = \"{}\"", "s".repeat(32))).unwrap();
     let (mut entries, mut last, mut audited, mut faults) = (Vec::new(), json!({}), Vec::new(), 0);
-    let postgres = longspan_tests::postgres::Postgres::start(None).await;
-    let script = || script(&postgres.url());
     for (path, body) in script() {
         let mut outcomes = Vec::new();
         let plans = (0..).flat_map(|step| {
@@ -353,8 +350,8 @@ async fn a_change_and_its_audit_record_both_exist_or_neither_does() {
     let trial = Trial::start(&entries, key_file.path(), "").await;
     let services = trial.world.controller.handle.services().unwrap();
     let mut kinds = services.leader().kinds_of(&audited);
-    // The removal of the database deletes it, if the leader has written to the database by then.
-    kinds.retain(|(kind, _)| *kind != "database mark");
+    // Their routes are among the others.
+    kinds.retain(|(kind, _)| !["database", "database mark"].contains(kind));
     for (kind, is_covered) in kinds {
         assert_ne!(
             is_covered,

@@ -111,7 +111,7 @@ impl Class {
 
 impl Resource for Class {
     const KIND: &str = "class";
-    const KEYS: &[&str] = &["classes/all/{}"];
+    const KEYS: &[&str] = &["class-history/all/{}"];
     type Id = String;
 
     fn indexes(&self, id: &String) -> Vec<String> {
@@ -185,7 +185,7 @@ impl Attendance {
 
 impl Resource for Attendance {
     const KIND: &str = "attendance";
-    const KEYS: &[&str] = &["classes/attendance/{}"];
+    const KEYS: &[&str] = &["class-history/attendance/{}"];
     type Id = String;
 
     fn indexes(&self, id: &String) -> Vec<String> {

@@ -38,7 +38,7 @@ struct Keep {
 
 impl Resource for Keep {
     const KIND: &str = "class retention";
-    const KEYS: &[&str] = &["classes/retention/{}"];
+    const KEYS: &[&str] = &["class-history/retention/{}"];
     type Id = Tenant;
 
     fn tenant(&self, tenant: &Tenant) -> Option<Tenant> {

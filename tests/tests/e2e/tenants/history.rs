@@ -446,7 +446,7 @@ async fn nothing_is_missing_or_doubled_although_the_database_and_two_leaders_die
         audited == rooms && items(&audit).len() <= attempts,
         "{audit}"
     );
-    let is_history = |key: &&String| key.contains("/classes/") || key.contains("usage/days/");
+    let is_history = |key: &&String| key.contains("/class-history/") || key.contains("usage/days/");
     eventually("the store has no history", BOUND, async || {
         !etcd.keys().iter().any(|key| is_history(&key))
     })
