@@ -148,11 +148,15 @@ fn is_requested(key: &str) -> bool {
     key != "era" && !own.iter().any(|prefix| key.starts_with(prefix))
 }
 
-/// The leader also commits the progress of recordings and erasures. A request that does so has a step at its audit record.
+/// The leader also commits the progress of erasures and recordings, the latter together with the room's indicator. A request
+/// that does so has a step at its audit record.
 fn is_step(txn: &Txn) -> bool {
     let mut keys = txn.writes.iter().map(|write| write.key());
+    let has_recording = keys.clone().any(|key| key.contains("/recordings/all/"));
     keys.any(|key| {
-        let is_progress = key.contains("/recordings/all/") || key.contains("/erasures/");
+        let is_progress = key.contains("/recordings/all/")
+            || key.contains("/erasures/")
+            || (has_recording && key.ends_with("/control"));
         key.contains("/audit/") || (is_requested(key) && !is_progress)
     })
 }

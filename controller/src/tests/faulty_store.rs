@@ -1,9 +1,6 @@
 //! A store that ends its controller's leadership at a chosen commit.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering::SeqCst},
-};
+use std::sync::Arc;
 
 use futures_util::{FutureExt, future::BoxFuture};
 use longspan_store::{
@@ -28,7 +25,8 @@ pub struct FaultyStore {
     /// The fault, and how many commits that `is_step` pass before it.
     pub plan: Mutex<Option<(Fault, usize)>>,
     is_step: fn(&Txn) -> bool,
-    is_dead: AtomicBool,
+    /// Locked during a commit, so that none of the leader's other tasks commits during the fault.
+    is_dead: tokio::sync::Mutex<bool>,
     /// Once the fault has happened: the contents just before it.
     pub at_fault: watch::Sender<Option<Vec<Entry>>>,
     /// The keys that were committed together with an audit record.
@@ -51,7 +49,7 @@ impl FaultyStore {
             inner,
             plan: Mutex::default(),
             is_step,
-            is_dead: AtomicBool::new(false),
+            is_dead: false.into(),
             at_fault: watch::Sender::new(None),
             audited: Mutex::default(),
             _data: data,
@@ -63,13 +61,14 @@ impl FaultyStore {
     }
 
     async fn commit_or_fail(&self, txn: Txn) -> Result<Revision, Error> {
+        let mut is_dead = self.is_dead.lock().await;
         let died = Err(Error::Unavailable("the leader has died".into()));
         let is_due = |(_, steps): &mut (Fault, usize)| {
             (self.is_step)(&txn) && std::mem::replace(steps, steps.saturating_sub(1)) == 0
         };
         let fault = self.plan.lock().take_if(is_due);
         let Some((fault, _)) = fault else {
-            if self.is_dead.load(SeqCst) {
+            if *is_dead {
                 return died;
             }
             let keys: Vec<_> = txn
@@ -82,7 +81,7 @@ impl FaultyStore {
             }
             return self.inner.commit(txn).await;
         };
-        self.is_dead.store(fault != Fault::Deposed, SeqCst);
+        *is_dead = fault != Fault::Deposed;
         let before = self.contents().await;
         let result = match fault {
             Fault::KilledBefore => died,
