@@ -89,7 +89,11 @@ impl State {
         }
         let policies = self.policies.by_room.iter().filter_map(|(name, policy)| {
             let is_settled = policy.since_ms + MIN_AGE_MS < self.now.unix_ms;
-            Some((name.clone(), policy.expiry.filter(|_| is_settled)?, policy))
+            // The same sweep deletes an obsolete one, so a change of it would fail its whole transaction.
+            let expiry = policy
+                .expiry
+                .filter(|_| is_settled && !self.is_obsolete(name, policy))?;
+            Some((name.clone(), expiry, policy))
         });
         let policies = self.expiries(
             policies,

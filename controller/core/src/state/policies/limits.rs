@@ -82,7 +82,7 @@ impl State {
     }
 
     /// Whether its room is over, and deleting it would widen no residency and extend no retention.
-    pub(super) fn is_obsolete(&self, name: &RoomName, policy: &Policy) -> bool {
+    pub(in crate::state) fn is_obsolete(&self, name: &RoomName, policy: &Policy) -> bool {
         let residency = |policy: &Policy| {
             let paths = policy
                 .paths

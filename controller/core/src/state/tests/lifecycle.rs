@@ -2,6 +2,7 @@
 
 use longspan_proto::features;
 use longspan_store::encode;
+use longspan_topology::policy::Mode;
 
 use super::{
     groups::{reconcile, relay_with_disk},
@@ -86,6 +87,36 @@ fn the_policies_of_past_classes_go_once_a_tenant_has_shown_that_it_does_not_retu
         .count();
     assert!(left <= ALWAYS_KEPT, "{left}");
     assert!(has_policy(&world, "permanent") && has_policy(&world, "next-month"));
+}
+
+#[test]
+fn policies_that_set_only_the_mode_go_at_once_and_do_not_hold_up_the_others() {
+    let mut world = World::new();
+    wait(&mut world, 0);
+    set_policy(&mut world, "abroad", true);
+    for n in 0..ALWAYS_KEPT {
+        let lecture = PathPolicyChange {
+            mode: Some(Mode::Lecture),
+            ..PathPolicyChange::default()
+        };
+        let request = PolicyRequest {
+            is_with_room: true,
+            ..policy_request(&format!("class-{n}"), lecture)
+        };
+        let id = world.next_id();
+        world.input(0, Input::SetPolicy(id, request));
+        world.settle();
+    }
+    world.at += Duration::from_secs(61);
+    world.input(0, Input::Time);
+    let now = world.now();
+    world.controllers[0].state.sweep(now);
+    world.controllers[0].drain();
+    world.settle();
+    let policies = &world.state().policies.by_room;
+    assert!(policies.len() < ALWAYS_KEPT, "{}", policies.len());
+    let expiry = policies[&room("abroad")].expiry;
+    assert!(expiry.is_some_and(|expiry| expiry.gone_ms.is_some()));
 }
 
 #[test]
