@@ -71,7 +71,7 @@ pub fn describe(event: Event) -> (String, String) {
         RoomMoveFailed { room, from, to, reason, .. } =>
             about("room", &room, &format!("move from group {from} to {to} failed: {reason}")),
         RoomPolicySet { room, reason, owner, .. } => about("room", &room, &format!("policy set by {owner}: {reason}")),
-        RoomPolicyReset { room, reason, owner } => about("room", &room, &format!("policy reset by {owner}: {reason}")),
+        RoomPolicyReset { room, reason, owner, .. } => about("room", &room, &format!("policy reset by {owner}: {reason}")),
 
         OverrideSet { target, kind, reason, owner, .. } => {
             let message = format!("{} set by {owner}: {reason}", summary(&kind, &target));

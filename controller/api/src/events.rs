@@ -210,19 +210,23 @@ pub enum Event {
         transfer_id: String,
         reason: String,
     },
-    /// An operator set a room's retention (`keep`) and routing policy (`ways`).
+    /// An operator set a room's retention (`keep`) and routing policy (`ways`). `residency_locked` is set if the lock changed.
     RoomPolicySet {
         room: String,
         #[serde(rename = "keep")]
         retention: Retention,
         #[serde(rename = "ways", skip_serializing_if = "Option::is_none")]
         paths: Option<RoutingPolicy>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        residency_locked: Option<bool>,
         reason: String,
         owner: String,
     },
-    /// An operator reset a room's policy.
+    /// An operator reset a room's policy. `residency_locked` is false if that removed a lock.
     RoomPolicyReset {
         room: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        residency_locked: Option<bool>,
         reason: String,
         owner: String,
     },

@@ -24,6 +24,13 @@ fn or_default(
     (stored.or(default)).ok_or_else(|| Error::NotFound(format!("tenant {tenant}")))
 }
 
+fn is_locked(stored: &resource::Tenant) -> bool {
+    stored
+        .policy
+        .as_ref()
+        .is_some_and(|policy| policy.is_locked)
+}
+
 fn view(tenant: &Tenant, stored: &resource::Tenant) -> api::Tenant {
     let policy = stored.policy.as_ref().filter(|policy| !policy.is_reset());
     api::Tenant {
@@ -138,15 +145,17 @@ impl Tenants {
             };
             set_quotas(&mut stored.quotas);
             stored.start_empty = start_empty.unwrap_or(stored.start_empty);
+            let was_locked = is_locked(&stored);
             stored.policy = new_policy.clone().or(stored.policy);
             tx.include(class.clone());
             self.tenants.put(tx, tenant, &stored)?;
-            tx.audit(
-                author,
-                "tenant",
-                tenant,
-                if is_new { "created" } else { "changed" },
-            );
+            let verb = if is_new { "created" } else { "changed" };
+            let lock = match (was_locked, is_locked(&stored)) {
+                (false, true) => ", residency locked",
+                (true, false) => ", residency unlocked",
+                _ => "",
+            };
+            tx.audit(author, "tenant", tenant, &format!("{verb}{lock}"));
             Ok(view(tenant, &stored))
         });
         changed.await

@@ -62,9 +62,14 @@ pub fn change(at_ms: u64, what: &Value) -> Option<String> {
         }
         Event::OverrideEnded { kind, .. } => format!("{} removed", effect(kind?, at_ms)?),
         Event::RoomPolicySet {
-            retention, paths, ..
-        } => policy(retention, paths),
-        Event::RoomPolicyReset { .. } => "no policy".to_owned(),
+            retention,
+            paths,
+            residency_locked,
+            ..
+        } => policy(retention, paths) + lock(residency_locked),
+        Event::RoomPolicyReset {
+            residency_locked, ..
+        } => format!("no policy{}", lock(residency_locked)),
         Event::JoinTokenMade {
             role, region, uses, ..
         } => format!("{role} in {region}, {uses} uses"),
@@ -107,6 +112,14 @@ fn policy(retention: Retention, paths: Option<RoutingPolicy>) -> String {
     match set.is_empty() {
         true => "any path, default retention".to_owned(),
         false => set.join(", "),
+    }
+}
+
+fn lock(residency_locked: Option<bool>) -> &'static str {
+    match residency_locked {
+        Some(true) => ", residency locked",
+        Some(false) => ", residency unlocked",
+        None => "",
     }
 }
 
@@ -164,6 +177,15 @@ mod tests {
                 "messages 10, age 90s, mode lecture, residency CN,HK",
             ),
             (json!({"t": "room_policy_reset"}), "no policy"),
+            (
+                json!({"t": "room_policy_set", "keep": {}, "residency_locked": true,
+                       "ways": {"class": 1, "mode": "lecture", "residency": ["CN"]}}),
+                "mode lecture, residency CN, residency locked",
+            ),
+            (
+                json!({"t": "room_policy_reset", "residency_locked": false}),
+                "no policy, residency unlocked",
+            ),
         ] {
             assert_eq!(
                 text(1_000, what.clone()).as_deref(),

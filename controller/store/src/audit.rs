@@ -29,7 +29,7 @@ const ROUTINE_MS: u64 = 400 * DAY_MS;
 const SECURITY_MS: u64 = 3_660 * DAY_MS;
 const DAY_MS: u64 = 24 * 3_600_000;
 
-/// The objects whose changes are routine, unless they are erased.
+/// The objects whose changes are routine, unless they are erased or a residency's lock changes.
 const ROUTINE_OBJECTS: [&str; 9] = [
     "cdn",
     "participant",
@@ -115,7 +115,9 @@ impl Historic for Record {
 
     fn weight(&self) -> (usize, usize) {
         let (object, verb) = self.object_and_verb();
-        let is_routine = ROUTINE_OBJECTS.contains(&object.as_str()) && verb != "erased";
+        let is_routine = ROUTINE_OBJECTS.contains(&object.as_str())
+            && verb != "erased"
+            && !self.what["residency_locked"].is_boolean();
         (usize::from(!is_routine), 1)
     }
 }

@@ -223,9 +223,13 @@ impl State {
             ));
         }
         let actor = format!("operator {}", policy.owner);
+        let before = self.policies.by_room.get(&room);
+        let was_locked = before.is_some_and(|before| before.is_locked);
+        let residency_locked = (policy.is_locked != was_locked).then_some(policy.is_locked);
         let event = match policy.is_reset() {
             true => Event::RoomPolicyReset {
                 room: room.to_string(),
+                residency_locked,
                 reason: policy.reason,
                 owner: policy.owner,
             },
@@ -233,6 +237,7 @@ impl State {
                 room: room.to_string(),
                 retention: policy.retention,
                 paths: policy.paths.map(Into::into),
+                residency_locked,
                 reason: policy.reason,
                 owner: policy.owner,
             },
