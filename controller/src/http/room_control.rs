@@ -66,12 +66,12 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
         let mode = body.policy.as_ref().and_then(|it| it.mode.as_ref());
         require_broadcast(&app, room.clone(), mode).await?;
     }
-    let services = app.services()?;
-    let mut unreached = services.prepare_class(&room, body.start_empty).await?;
+    // Checked first, so that an invalid request does not erase the earlier class.
+    let mut request = None;
     if let Some(policy) = body.policy {
         let force = policy.force;
         let (retention, paths) = policy_change(policy)?;
-        let request = PolicyRequest {
+        request = Some(PolicyRequest {
             is_from_app: is_from_app(&app, &paths)?,
             room: room.clone(),
             retention: Some(retention),
@@ -80,7 +80,11 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
             reason: author.reason.clone(),
             owner: author.owner.clone(),
             is_with_room: true,
-        };
+        });
+    }
+    let services = app.services()?;
+    let mut unreached = services.prepare_class(&room, body.start_empty).await?;
+    if let Some(request) = request {
         set_policy(&app, request).await?;
     }
     let applied = services.rooms.create(&room, settings, &author).await?;
