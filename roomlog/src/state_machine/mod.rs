@@ -276,17 +276,30 @@ impl StateMachine {
         let deletes = message.class == Class::State && message.body.is_empty();
         let added = if deletes { 0 } else { message.body.len() };
         let name = message.room.clone();
+        self.renew_if_held(&name);
         self.change(&name, added, |room, now, at| room.publish(now, at, message))?
     }
 
     fn hold(&mut self, name: &RoomName, until: u64) -> Result<(), Refusal> {
         if until > 0 {
+            self.renew_if_held(name);
             self.change(name, 0, |_, _, _| ())?;
         }
         if let Some(entry) = self.rooms.get_mut(name) {
             entry.last_used = until.max(self.time);
         }
         Ok(())
+    }
+
+    /// Keeps the messages of a held room without members from ageing. That moves them past the cut-off of a pending
+    /// erasure, so only commands that a removed room does not get may call it.
+    fn renew_if_held(&mut self, name: &RoomName) {
+        if let Some(entry) = self.rooms.get_mut(name)
+            && entry.last_used > self.time
+            && entry.room.edges().next().is_none()
+        {
+            entry.room.renew_prepared(self.time);
+        }
     }
 
     /// Returns the version of the roster that is held afterwards, and the messages to publish.
@@ -303,7 +316,10 @@ impl StateMachine {
             Ok((room.roster_version(session), published))
         };
         match is_empty {
-            false => self.change(name, added, set)?,
+            false => {
+                self.renew_if_held(name);
+                self.change(name, added, set)?
+            }
             // An empty roster is not stored, and creates no room.
             true => {
                 let changed = self.change_existing(name, set).transpose()?;
@@ -352,9 +368,6 @@ impl StateMachine {
             closed: None,
         });
         let before = if is_new { 0 } else { cost(name, &entry.room) };
-        if entry.last_used > self.time && entry.room.edges().next().is_none() {
-            entry.room.renew_prepared(self.time);
-        }
         entry.last_used = entry.last_used.max(self.time);
         let now = Time::ZERO + Duration::from_millis(self.time);
         let changed = change(&mut entry.room, now, self.time);

@@ -226,6 +226,21 @@ fn a_class_that_starts_empty_keeps_the_journal() {
 }
 
 #[test]
+fn a_late_erasure_covers_a_held_room_whose_policy_was_reset() {
+    let (mut group, room) = (Group::new(), name("north/math"));
+    group.apply(Command::Hold {
+        room: room.clone(),
+        until: 100 * CUT_OFF,
+    });
+    group.say("north/math", "", None, "welcome");
+    group.now_ms = 2 * CUT_OFF;
+    let retention = group.machine.max_retention();
+    group.apply(Command::SetRetention { room, retention });
+    group.erase(&erasure("", ""));
+    assert!(!group.has("welcome"));
+}
+
+#[test]
 fn a_room_that_is_being_transferred_is_erased_when_it_has_arrived() {
     let (mut source, mut target, all) = (Group::new(), Group::new(), erasure("", ""));
     let (room, transfer_id) = (name("north/math"), 1);
