@@ -47,6 +47,10 @@ impl StateMachine {
                 self.cost -= cost(name, &entry.room);
                 published.extend(entry.room.erase(self.time, name, erasure));
                 self.cost += cost(name, &entry.room);
+                // Nobody else releases the holds of a removed tenant. One that is still needed is renewed in time.
+                if erasure.identity.is_empty() && !erasure.only_messages {
+                    entry.last_used = entry.last_used.min(self.time);
+                }
             }
         }
         let journals = self.journals_of(erasure).map(|(name, _)| name.clone());

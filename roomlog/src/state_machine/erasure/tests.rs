@@ -238,6 +238,8 @@ fn a_late_erasure_covers_a_held_room_whose_policy_was_reset() {
     group.apply(Command::SetRetention { room, retention });
     group.erase(&erasure("", ""));
     assert!(!group.has("welcome"));
+    let last_used = group.machine.last_used().map(|(_, at)| at);
+    assert_eq!(Vec::from_iter(last_used), [group.now_ms]);
 }
 
 #[test]
