@@ -41,6 +41,8 @@ struct Attempt {
     /// What is left after it.
     pending: Pending,
     erased: Erased,
+    /// An earlier attempt may have erased items without learning of it.
+    is_retry: bool,
 }
 
 impl Attempt {
@@ -50,7 +52,12 @@ impl Attempt {
             erasure: erasure.clone(),
             pending: Pending::default(),
             erased: Erased::default(),
+            is_retry: false,
         }
+    }
+
+    fn may_have_changed_journals(&self) -> bool {
+        self.erased.items > 0 || (self.is_retry && self.pending.groups.is_empty())
     }
 
     fn awaits_group(&self, group: GroupId) -> bool {
@@ -112,7 +119,11 @@ impl Services {
         let due = all.find(PENDING).filter(|(_, erasure)| {
             erasure.pending.is_some() || erasure.scope.requested_ms() < requests_ms
         });
-        due.map(|(id, erasure)| Attempt::new(id, erasure)).collect()
+        let retries = due.map(|(id, erasure)| Attempt {
+            is_retry: true,
+            ..Attempt::new(id, erasure)
+        });
+        retries.collect()
     }
 
     async fn attempt(&self, attempts: &mut [Attempt]) -> Result<(), Error> {
@@ -127,7 +138,8 @@ impl Services {
             .iter()
             .filter(|attempt| attempt.erasure.awaits_groups())
         {
-            (self.webhooks).erase(attempt.erasure.scope.message(), attempt.erased.items > 0);
+            let erasure = attempt.erasure.scope.message();
+            (self.webhooks).erase(erasure, attempt.may_have_changed_journals());
         }
 
         let at_nodes = targets.nodes.iter();
