@@ -49,8 +49,8 @@ pub struct Erased {
 /// Data that an erasure does not change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct KeptData {
-    /// `sessions`, `restrictions`, `stream_keys`, `recordings`, `mentions`, `audit`, `usage`, `webhooks`, `exports` or
-    /// `backups`.
+    /// `sessions`, `restrictions`, `stream_keys`, `stream_names`, `recordings`, `mentions`, `audit`, `usage`, `webhooks`,
+    /// `exports` or `backups`.
     pub kind: String,
     /// What remains, and what can be done about it.
     pub detail: String,
