@@ -134,8 +134,9 @@ impl Query {
         }
     }
 
-    /// The same with IDs that are also below this one.
+    /// The same with IDs that are also below this one. An empty one is no bound.
     pub fn below(mut self, id: Option<&str>) -> Query {
+        let id = id.filter(|id| !id.is_empty());
         if let Some(id) = id.filter(|id| self.below.is_empty() || *id < self.below.as_str()) {
             id.clone_into(&mut self.below);
         }

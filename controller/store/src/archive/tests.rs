@@ -628,6 +628,12 @@ async fn a_server_that_accepts_and_never_answers_is_passed_over() {
 }
 
 #[test]
+fn an_empty_cursor_keeps_the_upper_bound() {
+    let query = Query::default().below(Some("l-5"));
+    assert_eq!(query.below(Some("")).below, "l-5");
+}
+
+#[test]
 fn a_mistaken_url_is_explained_without_its_password() {
     for (url, advice) in [
         ("host=db password=hush", "must be like postgres://"),
