@@ -1,9 +1,9 @@
 //! Deletes the recordings whose time is over, and what only they needed.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use longspan_clock::unix_ms;
-use longspan_proto::ids::RoomName;
+use longspan_proto::ids::{RoomName, Tenant};
 use longspan_store::{
     BULK, Resource,
     archive::{Historic, Query},
@@ -79,12 +79,16 @@ impl Recordings {
         Ok(())
     }
 
-    /// Deletes the policies beyond `crowded` whose rooms are over, the least recently used first. Their recordings keep
-    /// the retention.
+    /// Deletes the policies beyond `crowded` whose rooms are over, the least recently used first. Only the tenants
+    /// that have the most lose any. Their recordings keep the retention.
     pub async fn retire_policies(&self, crowded: usize, now_ms: u64) -> Result<(), Error> {
+        let mut counts = BTreeMap::<Tenant, usize>::new();
         let (mut surplus, mut unused) = {
             let policies = self.policies.view()?;
             let surplus = policies.count(None).saturating_sub(crowded);
+            for ((tenant, _), _) in policies.all().take_while(|_| surplus > 0) {
+                *counts.entry(tenant.clone()).or_default() += 1;
+            }
             let rooms = policies.all().take_while(|_| surplus > 0).filter_map(
                 |((tenant, room), policy)| {
                     let (tenant, room) = (tenant.clone(), room.clone()?);
@@ -96,10 +100,12 @@ impl Recordings {
         };
         unused.sort_by_key(|(_, policy)| policy.used_ms);
         let author = self.cx.author("its room is over");
+        let share = fair_share(counts.values().copied().collect(), crowded);
         for (room, policy) in unused {
+            let count = counts.entry(room.tenant.clone()).or_default();
             if surplus == 0 {
                 break;
-            } else if self.activity(&room).await?.exists {
+            } else if *count <= share || self.activity(&room).await?.exists {
                 continue;
             }
             let query = Query::of(None, Some(&room));
@@ -129,7 +135,33 @@ impl Recordings {
             });
             retired.await?;
             surplus -= 1;
+            *count -= 1;
         }
         Ok(())
+    }
+}
+
+/// The most that any tenant may keep, so that these counts add up to at most `total` (max-min fairness).
+fn fair_share(mut counts: Vec<usize>, mut total: usize) -> usize {
+    counts.sort_unstable();
+    for (at, &count) in counts.iter().enumerate() {
+        let share = total / (counts.len() - at);
+        if count > share {
+            return share;
+        }
+        total -= count;
+    }
+    usize::MAX
+}
+
+#[cfg(test)]
+mod tests {
+    use super::fair_share;
+
+    #[test]
+    fn only_the_largest_tenants_are_above_their_share() {
+        assert_eq!(fair_share(vec![900, 3, 20], 100), 77);
+        assert_eq!(fair_share(vec![60, 70, 10], 100), 45);
+        assert_eq!(fair_share(vec![50, 50], 100), usize::MAX);
     }
 }
