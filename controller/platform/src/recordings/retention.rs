@@ -19,6 +19,8 @@ const DATABASE_TURN: u32 = 12;
 /// Archived recordings are deleted this many at a time, and none while that many more have jobs.
 const DELETED: usize = 500;
 const MAX_WORKING: usize = 10_000;
+/// One tenant's part of that. Deletions keep their jobs for as long as their store refuses them.
+const TENANT_WORKING: usize = MAX_WORKING / 5 * 4;
 /// Above this number of policies, those of rooms that are over are deleted.
 const CROWDED: usize = Policy::LIMIT.total / 2;
 /// A policy that was set or used within this time stays, in ms.
@@ -61,10 +63,20 @@ impl Recordings {
 
     /// Returns whether there may be more.
     async fn delete_archived(&self) -> Result<bool, Error> {
-        if self.all.view()?.find(WORKING).count() >= MAX_WORKING {
+        let mut working = BTreeMap::<String, usize>::new();
+        for (_, recording) in self.all.view()?.find(WORKING) {
+            *working.entry(recording.tenant.to_string()).or_default() += 1;
+        }
+        if working.values().sum::<usize>() >= MAX_WORKING {
             return Ok(true);
         }
-        let retention = policies::retention(&*self.policies.view()?);
+        let mut retention = policies::retention(&*self.policies.view()?);
+        for ((tenant, _), keep_ms) in &mut retention.rules {
+            // A tenant that has used up its part keeps its recordings until a later sweep.
+            if working.get(tenant).copied().unwrap_or(0) >= TENANT_WORKING {
+                *keep_ms = 0;
+            }
+        }
         let expired = self.all.expired(&retention, unix_ms(), DELETED).await?;
         self.delete_all(&expired).await?;
         Ok(expired.len() == DELETED)

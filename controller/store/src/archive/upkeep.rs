@@ -9,7 +9,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 
 use super::{
     Erasure, Historic, Pool, Query, Shelf, Stage,
-    row::OUTBOX,
+    row::{OUTBOX, scope_label},
     shelf::matching,
     sql::{self, Changes},
 };
@@ -27,6 +27,8 @@ const ERASED_ROWS: usize = 10 * BULK;
 /// An erasure pauses while this many resources of a kind are live: it makes archived recordings live until edges have
 /// deleted them.
 const MAX_LIVE: usize = 10_000;
+/// The same for its own tenant, so that one whose recordings cannot be deleted pauses no other's erasures.
+const TENANT_LIVE: usize = MAX_LIVE / 5 * 4;
 
 /// A [`Shelf`], whatever its kind.
 pub(super) trait Upkeep: Send + Sync {
@@ -238,7 +240,10 @@ impl<R: Historic> Upkeep for Shelf<R> {
                 .await?
                 .count(None)
                 .saturating_sub(self.waiting()?);
-            if live >= MAX_LIVE {
+            let own = (self.view()?.find(&scope_label(erasure.tenant.as_str(), "")))
+                .filter(|(_, value)| value.stage() == Stage::Live)
+                .count();
+            if live >= MAX_LIVE || own >= TENANT_LIVE {
                 return Ok(Some(below));
             }
             let query = erasure.query().below(Some(&below));
