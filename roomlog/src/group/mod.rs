@@ -93,6 +93,8 @@ pub struct RaftMember {
     installing: bool,
     /// The index of the newest erasure, and when the entries up to it are removed from the disk.
     purge: Option<(u64, Time)>,
+    /// The log is not compacted for an erasure before this time.
+    next_purge: Time,
     membership: Membership,
     last_packets: BTreeMap<MemberId, LastPacket>,
     leader_info: Option<LeaderInfo>,
@@ -145,6 +147,7 @@ impl RaftMember {
             last_write: 0,
             installing: false,
             purge: None,
+            next_purge: now,
             membership: Membership::default(),
             last_packets: BTreeMap::new(),
             leader_info: None,

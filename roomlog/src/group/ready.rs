@@ -17,6 +17,10 @@ use super::{
 /// one snapshot, and the other members have the entries by then.
 pub(super) const PURGE_DELAY: Duration = Duration::from_secs(10);
 
+/// The least time between two such compactions. Every erasure reaches all groups, so otherwise one tenant could keep all
+/// relays writing snapshots.
+const PURGE_INTERVAL: Duration = Duration::from_secs(600);
+
 /// A [`DiskWrite`] that is not yet synced, and what has to wait for it.
 pub(super) struct PendingWrite {
     number: u64,
@@ -163,7 +167,8 @@ impl RaftMember {
                 Err(error) => return self.halt(format!("cannot decode entry {index}: {error}")),
             };
             if matches!(&entry.command, Command::Erase(erasure) if !erasure.only_messages) {
-                let due = self.purge.map_or(now + PURGE_DELAY, |(_, due)| due);
+                let earliest = (now + PURGE_DELAY).max(self.next_purge);
+                let due = self.purge.map_or(earliest, |(_, due)| due);
                 self.purge = Some((index, due));
             }
             let applied = self.state_machine.apply(entry);
@@ -213,6 +218,9 @@ impl RaftMember {
         let is_purge_due = self.purge.is_some_and(|(_, due)| due <= now);
         if entries >= compaction.entries || bytes >= compaction.bytes || is_purge_due {
             self.compact();
+        }
+        if is_purge_due && self.purge.is_none() {
+            self.next_purge = now + PURGE_INTERVAL;
         }
     }
 

@@ -401,6 +401,10 @@ fn an_erasure_leaves_the_disks_of_all_members_even_of_one_that_was_away() {
     });
     cluster.publish(leader, 3);
     assert!(cluster.acked(3));
+    // The next erasure waits for the interval between such snapshots.
+    propose(&mut cluster, Command::Erase(Default::default()));
+    let (_, due) = cluster.members[leader].purge.expect("it is scheduled");
+    assert!(due > cluster.now + Duration::from_secs(500));
     for disk in cluster.disks.clone() {
         assert!(has(&disk, "benjamin"));
         cluster.join(disk, Compaction::default());
