@@ -48,6 +48,17 @@ impl Erasures {
         Ok(id)
     }
 
+    /// Fails if a limit would refuse an erasure. Otherwise it counts against the tenant's limit until the returned
+    /// transaction, which must not be committed, is dropped.
+    async fn reserve(&self, scope: Scope) -> Result<Transaction, Error> {
+        // A new leader may still be reading them.
+        drop(self.all.read().await?);
+        drop(self.archive.erasures().read().await?);
+        let mut tx = Transaction::default();
+        self.plan(&mut tx, scope)?;
+        Ok(tx)
+    }
+
     /// The erasures that concern a room, and that a group or node has not applied yet. Reads only the cache's index.
     pub fn pending(&self, room: &RoomName) -> Result<Vec<Scope>, Error> {
         let all = self.all.view()?;

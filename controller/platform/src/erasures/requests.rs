@@ -12,6 +12,9 @@ impl Services {
     /// Ends a room, and erases its data and settings. The controller need not know it: its data outlasts its resources.
     pub async fn remove_room(&self, room: &RoomName, author: &Author) -> Result<Erased, Error> {
         self.tenants.get(&room.tenant).await?;
+        let scope = || Scope::now(&room.tenant, Some(&room.room), None);
+        // First, so that a refused request leaves the room as it is.
+        let reservation = self.erasures.reserve(scope()).await?;
         let name = room.clone();
         let is_known = (self.cx.backbone).inspect(move |state| state.view_room(&name).is_some());
         let unreached = match is_known.await? {
@@ -21,10 +24,10 @@ impl Services {
         // Before the erasure is stored, so that a removal that is interrupted never looks complete.
         let removed = self.cx.leader.remove_of_room(room, author).await?;
         self.cx.backbone.in_effect(removed).await?;
+        drop(reservation);
         let stored = self.cx.change(|tx| {
             self.rooms.forget(tx, room)?;
-            let scope = Scope::now(&room.tenant, Some(&room.room), None);
-            let id = self.erasures.plan(tx, scope)?;
+            let id = self.erasures.plan(tx, scope())?;
             tx.audit(author, Control::KIND, room, &format!("erased by {id}"));
             Ok(id)
         });
