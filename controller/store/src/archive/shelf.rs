@@ -113,16 +113,26 @@ impl<R: Historic> Shelf<R> {
         Ok(rows.first().map_or(0, |row| sql::unsigned(row, 0)))
     }
 
-    /// The sums of [`Columns::bytes`] by tenant and room. With `rooms`: of these, and of all in the store. Without: of
-    /// all, under an empty room.
+    /// The sums of [`Columns::bytes`] by tenant and room. With `rooms`: of these, and of all in the store, without what
+    /// is being erased. Without: of all, under an empty room.
     pub async fn sizes(
         &self,
         rooms: Option<&[(String, String)]>,
     ) -> Result<BTreeMap<(String, String), u64>, Error> {
+        let mut erased = self.erasures("").await?;
+        erased.retain(|erasure| rooms.is_some() && erasure.identity.is_none());
+        let mut cut_offs = BTreeMap::<String, u64>::new();
+        for erasure in &erased {
+            let Query { tenant, room, .. } = erasure.query();
+            let cut_off = cut_offs.entry(scope_label(&tenant, &room)).or_default();
+            *cut_off = erasure.before_ms.max(*cut_off);
+        }
         let (mut sums, mut ids) = (BTreeMap::<_, u64>::new(), Vec::new());
         for (id, value) in self.read().await?.all() {
             let row = value.columns(id);
-            if value.stage() != Stage::Gone {
+            let cut_off = |room: &str| cut_offs.get(&scope_label(&row.tenant, room)).copied();
+            let is_erased = cut_off("").max(cut_off(&row.room)) >= Some(row.from_ms);
+            if value.stage() != Stage::Gone && !is_erased {
                 let room = rooms.map(|_| row.room).unwrap_or_default();
                 *sums.entry((row.tenant, room)).or_default() += row.bytes;
             }
@@ -134,7 +144,7 @@ impl<R: Historic> Shelf<R> {
         });
         for row in self
             .shared
-            .scan(sql::sizes::<R>(rooms.as_deref(), ids))
+            .scan(sql::sizes::<R>(rooms.as_deref(), &erased, ids))
             .await?
         {
             *sums.entry((row.get(0), row.get(1))).or_default() += sql::unsigned(&row, 2);

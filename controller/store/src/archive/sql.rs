@@ -81,6 +81,21 @@ impl Statement {
     fn except(&mut self, ids: Vec<String>) -> String {
         format!("h.id NOT IN (SELECT unnest({}))", self.texts(ids))
     }
+
+    /// An addition to a condition, which leaves out what these erasures of tenants and rooms cover.
+    fn unerased(&mut self, erased: &[Arc<Erasure>]) -> String {
+        if erased.is_empty() {
+            return String::new();
+        }
+        let queries = || erased.iter().map(|erasure| erasure.query());
+        let tenants = self.texts(queries().map(|query| query.tenant));
+        let rooms = self.texts(queries().map(|query| query.room));
+        let times = self.numbers(erased.iter().map(|erasure| erasure.before_ms));
+        format!(
+            " AND NOT EXISTS (SELECT FROM unnest({tenants}, {rooms}, {times}) e (tenant, room, before_ms)
+              WHERE e.tenant = h.tenant AND e.room IN ('', h.room) AND h.from_ms <= e.before_ms OFFSET 0)"
+        )
+    }
 }
 
 fn signed(number: u64) -> i64 {
@@ -100,20 +115,9 @@ pub(super) fn decode<R: Historic>(rows: &[Row]) -> Vec<(String, Option<Arc<R>>)>
 /// A page of IDs and values, without what these erasures of tenants and rooms cover.
 pub(super) fn page<R: Historic>(query: &Query, erased: &[Arc<Erasure>], limit: usize) -> Statement {
     let mut sql = Statement::default();
-    let mut filter = sql.filter::<R>(query);
-    if !erased.is_empty() {
-        let queries = || erased.iter().map(|erasure| erasure.query());
-        let tenants = sql.texts(queries().map(|query| query.tenant));
-        let rooms = sql.texts(queries().map(|query| query.room));
-        let times = sql.numbers(erased.iter().map(|erasure| erasure.before_ms));
-        let _ = write!(
-            filter,
-            " AND NOT EXISTS (SELECT FROM unnest({tenants}, {rooms}, {times}) e (tenant, room, before_ms)
-              WHERE e.tenant = h.tenant AND e.room IN ('', h.room) AND h.from_ms <= e.before_ms OFFSET 0)"
-        );
-    }
+    let (filter, unerased) = (sql.filter::<R>(query), sql.unerased(erased));
     sql.with(format!(
-        "SELECT id, value FROM longspan_history h WHERE {filter} ORDER BY id DESC LIMIT {limit}"
+        "SELECT id, value FROM longspan_history h WHERE {filter}{unerased} ORDER BY id DESC LIMIT {limit}"
     ))
 }
 
@@ -193,9 +197,11 @@ pub(super) fn count<R: Historic>(query: &Query, except: Vec<String>) -> Statemen
     ))
 }
 
-/// Tenant, room and the sum of `bytes`: for each of these rooms, else for each tenant with an empty room.
+/// Tenant, room and the sum of `bytes`: for each of these rooms, without what the erasures cover; else for each tenant
+/// with an empty room.
 pub(super) fn sizes<R: Historic>(
     rooms: Option<&[(String, String)]>,
+    erased: &[Arc<Erasure>],
     except: Vec<String>,
 ) -> Statement {
     let mut sql = Statement::default();
@@ -211,9 +217,10 @@ pub(super) fn sizes<R: Historic>(
     };
     let tenants = sql.texts(rooms.iter().map(|(tenant, _)| tenant.clone()));
     let rooms = sql.texts(rooms.iter().map(|(_, room)| room.clone()));
+    let unerased = sql.unerased(erased);
     sql.with(format!(
         "SELECT tenant, room, sum(bytes)::bigint FROM unnest({tenants}, {rooms}) r (tenant, room)
-         JOIN longspan_history h USING (tenant, room) WHERE h.room <> '' AND {filter} GROUP BY tenant, room"
+         JOIN longspan_history h USING (tenant, room) WHERE h.room <> '' AND {filter}{unerased} GROUP BY tenant, room"
     ))
 }
 

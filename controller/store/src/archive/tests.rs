@@ -386,6 +386,21 @@ async fn changes_and_erasures_wait_for_the_database_and_are_hidden_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_sizes_of_rooms_leave_out_what_is_being_erased() {
+    let (postgres, mut world) = (Postgres::start(None).await, World::new().await);
+    world.set(&postgres, false).await;
+    let archived = [Lesson::new("a", "x", 1), Lesson::new("b", "x", 2)];
+    world.save(&archived).await;
+    world.settle().await;
+    let stored = [Lesson::new("a", "y", 3), Lesson::new("a", "x", 20)];
+    world.save(&stored).await;
+    world.erase(None, None, 10).await;
+    let rooms = ["a", "b"].map(|tenant| (tenant.to_owned(), "x".to_owned()));
+    let sizes = world.lessons.sizes(Some(&rooms[..])).await.unwrap();
+    assert_eq!(sizes, BTreeMap::from_iter(rooms.into_iter().zip([20, 2])));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_the_leader_writes_and_only_to_its_own_history() {
     let (postgres, mut old) = (Postgres::start(None).await, World::new().await);
     old.set(&postgres, false).await;
