@@ -77,7 +77,7 @@ impl Services {
             cdns: Cdns::new(&cx, &tenants),
             logs: RoomLogs::new(&cx, &rooms, &webhooks, &classes),
             restreams: Restreams::new(&cx, &tenants, &webhooks, &board),
-            metering: Metering::new(&cx, &tenants, &recordings),
+            metering: Metering::new(&cx, &erasures, &tenants, &recordings),
             history: History::new(&cx),
             database: Database::new(&cx),
             cx,

@@ -11,15 +11,18 @@ mod progress;
 mod requests;
 mod resource;
 
+use std::collections::BTreeMap;
+
 use longspan_api as api;
 use longspan_proto::{
     ids::{RoomName, Tenant},
     text::hex,
 };
 use longspan_store::{Collection, Transaction, archive::Archive};
+use longspan_telemetry::Row;
 
-use self::resource::Erasure;
 pub use self::resource::Scope;
+use self::resource::{Erasure, PENDING};
 use crate::{Error, context::Context, secrets::random};
 
 /// See the [module](self).
@@ -67,6 +70,20 @@ impl Erasures {
         Ok(pending.map(|(_, erasure)| erasure.scope.clone()).collect())
     }
 
+    /// See [`ErasedRooms`].
+    pub(crate) async fn erased_rooms(&self) -> Result<ErasedRooms, Error> {
+        let (all, mut cut_offs) = (self.all.read().await?, BTreeMap::<String, u64>::new());
+        for (_, erasure) in all.find(PENDING) {
+            let scope = &erasure.scope;
+            if scope.identity.is_none() {
+                let label = resource::label(&scope.tenant, scope.room.as_ref());
+                let cut_off = cut_offs.entry(label).or_default();
+                *cut_off = scope.before_ms.max(*cut_off);
+            }
+        }
+        Ok(ErasedRooms(cut_offs))
+    }
+
     /// The erasures of one tenant or of all, the oldest first, that were requested since this time (Unix ms).
     pub async fn list(
         &self,
@@ -91,5 +108,16 @@ impl Erasures {
                 erasure.not_yet(id, &format!("tenant {tenant}")),
             ))
         })
+    }
+}
+
+/// The removed tenants and rooms whose records a node may still have: the latest cut-off for each label, Unix ms.
+pub(crate) struct ErasedRooms(BTreeMap<String, u64>);
+
+impl ErasedRooms {
+    /// Whether a record's node has yet to erase it.
+    pub fn covers(&self, record: &Row) -> bool {
+        let cut_off = |room: &str| self.0.get(&format!("{}/{room}", record.tenant)).copied();
+        cut_off("").max(cut_off(&record.room)) > Some(record.start_ms())
     }
 }

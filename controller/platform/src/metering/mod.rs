@@ -39,7 +39,9 @@ use self::{
     old_days::OldDays,
 };
 pub(crate) use self::{table::split_within, totals::Amounts};
-use crate::{Error, context::Context, recordings::Recordings, tenants::Tenants};
+use crate::{
+    Error, context::Context, erasures::Erasures, recordings::Recordings, tenants::Tenants,
+};
 
 /// Nodes record at the multiples of [`INTERVAL`] on their clocks. The leader collects this much later, in ms.
 const DELAY_MS: u64 = 1_500;
@@ -59,6 +61,7 @@ static METRICS: LazyLock<parking_lot::Mutex<TenantMetrics>> =
 /// See the [module](self).
 pub struct Metering {
     cx: Context,
+    erasures: Erasures,
     tenants: Tenants,
     recordings: Recordings,
     ledger: Ledger,
@@ -69,10 +72,16 @@ pub struct Metering {
 }
 
 impl Metering {
-    pub(crate) fn new(cx: &Context, tenants: &Tenants, recordings: &Recordings) -> Metering {
+    pub(crate) fn new(
+        cx: &Context,
+        erasures: &Erasures,
+        tenants: &Tenants,
+        recordings: &Recordings,
+    ) -> Metering {
         LazyLock::force(&METRICS);
         Metering {
             cx: cx.clone(),
+            erasures: erasures.clone(),
             recordings: recordings.clone(),
             tenants: tenants.clone(),
             ledger: Ledger::new(&cx.leader),

@@ -91,12 +91,13 @@ impl Metering {
         };
         let prices = self.cx.backbone.inspect(State::router_overrides).await?;
         let (mut rooms, mut incomplete) = (BTreeMap::<_, Amounts>::new(), BTreeMap::new());
+        let erased = self.erasures.erased_rooms().await?;
         let lost = || "it has lost records".to_owned();
         let gathered =
             self.cx
                 .backbone
                 .gather_records(&filter, |node, record| match usage::row(&record) {
-                    Some(_) if record.room.is_empty() => {}
+                    Some(_) if record.room.is_empty() || erased.covers(&record) => {}
                     Some(row) => {
                         let sum = rooms.entry((record.tenant, record.room)).or_default();
                         sum.add(Amounts::priced(node, &row, &prices));

@@ -32,8 +32,13 @@ pub async fn audit(
         only_room_traffic: true,
         ..Filter::default()
     };
+    let erased = services.erasures.erased_rooms().await?;
     let mut nodes = backbone
-        .gather_records(&of_room, |node, it| trail.add(node, it))
+        .gather_records(&of_room, |node, record| {
+            if !erased.covers(&record) {
+                trail.add(node, record);
+            }
+        })
         .await?;
     add_stored(services, room, window, &mut trail).await?;
     // Each node has one of these for every interval, so they are read only from the room's first data on.
