@@ -118,6 +118,14 @@ impl Rooms {
         Ok(self.controls.read().await?.get(room).cloned())
     }
 
+    /// Fails if the limit of rooms would refuse this one now. Requires the cache, as after [`control`](Self::control).
+    pub(crate) fn check_limit(&self, room: &RoomName) -> Result<(), Error> {
+        let mut discarded = Transaction::default();
+        Ok(self
+            .controls
+            .put(&mut discarded, room, &Control::default())?)
+    }
+
     /// Creates a room, reopens it, or replaces its settings.
     pub async fn create(
         &self,

@@ -83,7 +83,15 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
         });
     }
     let services = app.services()?;
-    let mut unreached = services.prepare_class(&room, body.start_empty).await?;
+    let mut unreached = Vec::new();
+    if services.prepare_class(&room, body.start_empty).await? {
+        // The policy is only checked here: setting it may start a move of the log, which cannot be cleared meanwhile.
+        if let Some(request) = request.clone() {
+            app.inspect(move |state| state.check_policy_request(&request))
+                .await??;
+        }
+        unreached = services.clear_log(&room).await?;
+    }
     if let Some(request) = request {
         set_policy(&app, request).await?;
     }

@@ -88,6 +88,11 @@ impl State {
         }
     }
 
+    /// Fails if a request for a policy would be refused now.
+    pub fn check_policy_request(&self, request: &PolicyRequest) -> Result<(), RequestError> {
+        self.new_policy(self.now, request).map(drop)
+    }
+
     /// The policy that a request results in.
     fn new_policy(
         &self,

@@ -12,13 +12,13 @@ use super::resource::label;
 use crate::{Error, Services};
 
 impl Services {
-    /// To be called before a room is created. `start_empty`: none for the tenant's setting. Returns the edges that may
-    /// show the earlier class until they reach the room's group.
+    /// To be called before a room is created. `start_empty`: none for the tenant's setting. Returns whether the room's
+    /// log has to be [cleared](Self::clear_log).
     pub async fn prepare_class(
         &self,
         room: &RoomName,
         start_empty: Option<bool>,
-    ) -> Result<Vec<UnreachedEdge>, Error> {
+    ) -> Result<bool, Error> {
         let name = room.clone();
         let group = (self.cx.backbone).inspect(move |state| state.group_of_room(&name));
         let group = group.await?;
@@ -31,9 +31,10 @@ impl Services {
         let control = self.rooms.control(room).await?;
         // A log expires when its room loses its group.
         if !start_empty || group.is_none() || control.is_some_and(|control| control.is_created()) {
-            return Ok(Vec::new());
+            return Ok(false);
         }
-        self.clear_log(room).await
+        self.rooms.check_limit(room)?;
+        Ok(true)
     }
 
     /// Other groups do not serve the room, so they delay nothing.
@@ -60,7 +61,8 @@ impl Services {
         })
     }
 
-    async fn clear_log(&self, room: &RoomName) -> Result<Vec<UnreachedEdge>, Error> {
+    /// Erases a room's messages and state. Returns the edges that may show them until they reach the room's group.
+    pub async fn clear_log(&self, room: &RoomName) -> Result<Vec<UnreachedEdge>, Error> {
         let Some(group) = self.logs.group_of(room).await? else {
             return Ok(Vec::new());
         };
