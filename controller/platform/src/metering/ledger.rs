@@ -288,10 +288,15 @@ impl Ledger {
             .stored)
     }
 
+    /// The starts of the hours that have not been moved into their days.
+    pub async fn hours(&self) -> Result<BTreeSet<u64>, Error> {
+        let keys = self.keys("hours/".into()).await?;
+        Ok(keys.iter().filter_map(|key| period_of(key)).collect())
+    }
+
     /// Moves old hours into their days, and deletes expired days.
     pub async fn compact(&self, now_ms: u64) -> Result<(), Error> {
-        let hours = self.keys("hours/".into()).await?;
-        let hours: BTreeSet<u64> = hours.iter().filter_map(|key| period_of(key)).collect();
+        let hours = self.hours().await?;
         for &hour_ms in hours.range(..first_hour(now_ms)) {
             let (moved, hour_table) = self.read_hour(hour_ms).await?;
             let (mut day, day_table) = self.read(format!("days/{}", day_name(hour_ms))).await?;

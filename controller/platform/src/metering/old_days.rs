@@ -112,7 +112,10 @@ impl OldDays {
     /// Moves old days to the archive, and deletes those that have expired there.
     pub async fn hand_over(&self, ledger: &Ledger, now_ms: u64) -> Result<(), Error> {
         let prefix = Part::<Row>::key(&"days/".to_owned());
-        let is_old = |part: &Stored<Part<Row>>| day_of(&part.id) < Some(first_recent_day(now_ms));
+        // After a long outage an old day may still lack some of its hours. They are read first, because they move into it.
+        let oldest_hour_ms = ledger.hours().await?.pop_first().unwrap_or(now_ms);
+        let end_ms = first_recent_day(now_ms).min(oldest_hour_ms / DAY_MS * DAY_MS);
+        let is_old = |part: &Stored<Part<Row>>| day_of(&part.id) < Some(end_ms);
         let entries = self.cx.leader.store().read(&prefix, None).await?.entries;
         for part in entries.iter().flat_map(Stored::decode).take_while(is_old) {
             let _moving = self.moving.write().await;
