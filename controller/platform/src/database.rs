@@ -7,7 +7,7 @@ use longspan_clock::unix_ms;
 use longspan_proto::{features::HISTORY, ids::NodeId, text::hex, time::Utc};
 use longspan_store::{
     self as store, Author, Resource,
-    archive::{Archive, Mover, Setting},
+    archive::{Archive, Mark, Mover, Setting},
     audit,
 };
 use longspan_topology::graph::country;
@@ -168,9 +168,12 @@ impl Database {
     ) -> Result<api::Database, Error> {
         let (url, before) = (request.url.trim(), self.setting().await?);
         let countries = parse_countries(request.countries.as_deref().unwrap_or_default())?;
-        let backbone = match &before {
-            Some(before) => before.backbone.clone(),
-            None => hex(&random::<16>()?),
+        let marks = self.archive().mark();
+        let mark = marks.read().await?.get(&()).cloned();
+        let backbone = match (&before, mark.and_then(|mark| mark.claim.clone())) {
+            (Some(before), _) => before.backbone.clone(),
+            (None, Some(claim)) => claim,
+            (None, None) => hex(&random::<16>()?),
         };
         let database = connection(url.into(), request.ca.clone(), backbone.clone()).await?;
         let unusable = |why: store::Error| {
@@ -181,11 +184,20 @@ impl Database {
             ))
         };
         let owner = database.prepare().await.map_err(unusable)?;
+        let is_retry = before.is_none() && owner == backbone;
         if let Some(why) =
-            obstacle(before.as_deref(), &owner, &countries).filter(|_| !request.force)
+            obstacle(before.as_deref(), &owner, &countries).filter(|_| !request.force && !is_retry)
         {
             return Err(Error::Refused(why));
         } else if owner != backbone {
+            if before.is_none() {
+                // If the setting is not stored after the claim, a retry recognizes the database by this.
+                let mark = Mark {
+                    claim: Some(backbone.clone()),
+                    ..Mark::default()
+                };
+                self.cx.change(|tx| Ok(marks.put(tx, &(), &mark)?)).await?;
+            }
             database.claim().await.map_err(unusable)?;
         }
         let setting = Setting {
@@ -206,8 +218,7 @@ impl Database {
             }
             _ => false,
         };
-        let has_lost =
-            (self.archive().mark().read().await?.get(&())).is_some_and(|mark| mark.lost.is_some());
+        let has_lost = (marks.read().await?.get(&())).is_some_and(|mark| mark.lost.is_some());
         if !is_same || (has_lost && request.force) {
             self.replace(
                 before.as_deref(),
@@ -254,7 +265,7 @@ impl Database {
             if setting.delete(tx, &())?.as_ref() != before {
                 return Err(Error::Refused("the database was changed meanwhile".into()));
             }
-            if accepts_loss {
+            if accepts_loss || before.is_none() {
                 self.archive().mark().delete(tx, &())?;
             }
             tx.audit(

@@ -75,6 +75,9 @@ pub struct Mark {
     pub written_ms: u64,
     /// The first and last time of the writes that it has lost. The operator deletes this.
     pub lost: Option<(u64, u64)>,
+    /// Before there is a setting: the [name](Setting::backbone) with which a database may have been claimed already.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub claim: Option<String>,
 }
 
 impl Resource for Mark {

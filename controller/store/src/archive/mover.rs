@@ -117,7 +117,12 @@ impl Mover {
                         seen_ms,
                     ));
                 }
-                shared.mark.put(tx, &(), &Mark { written_ms, lost })
+                let mark = Mark {
+                    written_ms,
+                    lost,
+                    claim: None,
+                };
+                shared.mark.put(tx, &(), &mark)
             });
             marked.await?;
         }
