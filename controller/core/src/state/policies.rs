@@ -45,6 +45,10 @@ use longspan_store::Error;
 /// Changes are gathered for this long before relays are sent them: those of a group's members concern
 /// thousands of rooms at once.
 const PUSH_DELAY: Duration = Duration::from_millis(100);
+/// Relays get whole lists, so each push takes time for every open room. The next waits [`PUSH_DELAY`] for each so many.
+const ROOMS_PER_DELAY: usize = 1_000;
+/// But no longer than this, because a new residency waits too.
+const MAX_PUSH_PAUSE: Duration = Duration::from_millis(500);
 /// Policies that were reset and are deleted in one sweep. The rest waits for the next.
 const MAX_DELETED: usize = 256;
 /// The policies that a relay accepts.
@@ -59,12 +63,14 @@ pub(super) struct Policies {
     /// The tenant that last added each class, which counts against its share even while it is unused.
     class_authors: BTreeMap<u8, Tenant>,
     due: Option<Time>,
+    /// Nothing is pushed before this time.
+    next_push: Time,
 }
 
 impl Policies {
     /// When [`State::reconcile_policies`] has something to do.
     pub fn due(&self) -> Option<Time> {
-        self.due
+        self.due.map(|due| due.max(self.next_push))
     }
 
     fn schedule(&mut self, at: Time) {
@@ -263,8 +269,10 @@ impl State {
         id: Option<RequestId>,
         result: Result<(), Error>,
     ) {
-        if result.is_ok() {
+        if result.is_ok() && self.policies.next_push <= self.now.time {
             self.push_policies();
+        } else {
+            self.policies.schedule(self.now.time);
         }
         if let Some(id) = id {
             let answer = match result {
@@ -322,7 +330,7 @@ impl State {
     }
 
     pub(super) fn reconcile_policies(&mut self, now: Now) {
-        if self.policies.due.is_some_and(|due| due <= now.time) {
+        if self.policies.due().is_some_and(|due| due <= now.time) {
             self.policies.due = None;
             // First, so that a log that moves is confined on its way.
             self.push_policies();
@@ -366,6 +374,7 @@ impl State {
         });
         let mut names = self.open_rooms_with_policy();
         names.extend(others.map(|(name, _)| name));
+        let pause = PUSH_DELAY * (names.len() / ROOMS_PER_DELAY) as u32;
         if names.len() > MAX_PER_RELAY {
             names.sort_by_cached_key(|name| {
                 let room = &self.rooms[*name];
@@ -396,6 +405,7 @@ impl State {
                 lists.entry(node.clone()).or_default().push(message.clone());
             }
         }
+        self.policies.next_push = self.now.time + pause.min(MAX_PUSH_PAUSE);
         for node in self.nodes.values_mut().filter(|node| node.is_relay()) {
             let mut policies = lists.remove(&node.info.id).unwrap_or_default();
             longspan_proto::share::truncate(&mut policies, MAX_PER_RELAY, |policy| &policy.tenant);

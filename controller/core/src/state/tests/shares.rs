@@ -82,6 +82,10 @@ fn a_relay_at_its_limit_still_gets_the_policies_of_other_tenants() {
     state.reconcile_policies(state.now);
     let sent = &state.nodes[&node("hk-relay-1")].policies_sent.policies;
     assert!(sent.iter().any(|policy| policy.tenant == "modest"));
+    // Its further changes do not each cost a push of the whole list.
+    let changed = Some(longspan_store::decode(policy).expect("a policy"));
+    state.policy_stored(state.now, room("another"), changed);
+    assert!(state.policies.due() > Some(state.now.time));
     let expected = (MAX_PER_RELAY, Some("greedy".into()));
     assert_eq!(usage(&world, "policies per relay"), expected);
 }
