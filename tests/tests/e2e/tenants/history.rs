@@ -123,7 +123,8 @@ async fn a_class_leads_to_its_attendance_recording_and_usage_in_the_store_and_in
         school.student("math", "anna")
     );
     let mut viewer = super::super::flv::Viewer::open(&url).await.unwrap();
-    super::super::controllers::runs_on(&mut viewer, 3_000).await;
+    // Nodes record usage every 10 s, and the row that the next class shares counts there.
+    super::super::controllers::runs_on(&mut viewer, 14_000).await;
     api.post("/rooms/math/end", json!({})).await;
     drop(publisher);
     ended(api, "math", 1).await;
