@@ -256,7 +256,8 @@ async fn start_lessons(
     if !running {
         let running = lessons.iter().filter(|(_, l)| l.is_on_one_path()).count();
         return Err(Failure::failed(format!(
-            "only {running} of {count} lessons are running after {START_TIMEOUT:?}"
+            "after {START_TIMEOUT:?}, only {running} of {count} lessons have their audio and video on one path; if the machine is \
+             overloaded, lower --lessons or --video-kbps"
         )));
     }
     tokio::time::sleep(WARM_UP + MEASURE).await;

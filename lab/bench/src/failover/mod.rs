@@ -59,9 +59,8 @@ pub struct Args {
     /// Number of concurrent lessons for --fault drain; other faults use one
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=200))]
     lessons: u32,
-    /// Video bitrate per lesson for --fault drain, in kbit/s; other faults use 2500. Lower it if the machine is
-    /// overloaded
-    #[arg(long, default_value_t = lesson::VIDEO_KBPS, value_parser = clap::value_parser!(u32).range(100..=20_000))]
+    /// Video bitrate per lesson for --fault drain, in kbit/s; other faults use 2500. The default fits two cores
+    #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(100..=20_000))]
     video_kbps: u32,
     /// Command that runs another backbone in the same lab under the same faults (see dev/peers)
     #[arg(long, value_name = "COMMAND")]
