@@ -136,7 +136,10 @@ impl Peers {
             return Err(Refused::Duplicate);
         }
         for old in held.extract_if(.., |old| is_rival(old) || old.boot != peer.boot) {
-            old.close(limits::close::DUPLICATE, b"replaced by a newer connection");
+            old.conn.close(
+                limits::close::DUPLICATE.into(),
+                b"replaced by a newer connection",
+            );
         }
         held.push(peer.clone());
         drop(state);

@@ -485,15 +485,13 @@ impl Status {
 }
 
 fn link_fault(Link { link, since_ms, .. }: &Link) -> Option<(Severity, String)> {
-    const SMALL_MTU: &str = "drops large UDP packets; check its MTU and filters";
-    let (state, loss) = (links::state(link), link.loss.unwrap_or_default());
     if !link.up {
-        let down = format!("down since {}", utc_time(*since_ms));
-        return Some(match state {
-            LinkState::SmallMtu => (Severity::Critical, format!("{down}: it {SMALL_MTU}")),
-            _ => (Severity::Critical, down),
-        });
+        return Some((
+            Severity::Critical,
+            format!("down since {}", utc_time(*since_ms)),
+        ));
     }
+    let (state, loss) = (links::state(link), link.loss.unwrap_or_default());
     let load = format!(
         "{:.1} of {} Mbit/s",
         link.rate_mbps,
@@ -503,7 +501,6 @@ fn link_fault(Link { link, since_ms, .. }: &Link) -> Option<(Severity, String)> 
         LinkState::Ok if link.full && !link.overloaded => Some(format!("near capacity: {load}")),
         LinkState::Ok => None,
         LinkState::Lossy => Some(format!("{} % packet loss", percent(loss))),
-        LinkState::SmallMtu => Some(SMALL_MTU.to_owned()),
         _ => Some(format!("{state}: {load}")),
     };
     let overloaded = link

@@ -18,7 +18,7 @@ use std::{
 use longspan_lab::wan::{Direction, Verdict};
 use longspan_proto::{
     time::Time,
-    wire::{Frame, GroupHeader, Message, Priority, Stamp},
+    wire::{Frame, GroupHeader, Message, Stamp},
 };
 use longspan_relay::{forward::StreamKey, quic::limits::ACK_DELAY, repair::Measured};
 
@@ -46,8 +46,7 @@ pub enum Lane {
 #[derive(Debug)]
 pub enum Item {
     Control(Message),
-    /// With the priority of its first frame.
-    Open(GroupHeader, Priority),
+    Open(GroupHeader),
     Frame(Frame, Stamp),
     Finish,
     /// The stream ends, and its group goes on in fragments.
