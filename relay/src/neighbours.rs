@@ -2,7 +2,12 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use longspan_proto::{backoff::Backoff, ids::NodeId, time::Time, wire::Role};
+use longspan_proto::{
+    backoff::Backoff,
+    ids::NodeId,
+    time::Time,
+    wire::{LinkCondition, LinkStatus, Role},
+};
 
 use crate::{directory::NodeInfo, quic::limits};
 
@@ -93,6 +98,38 @@ impl Redial {
         };
         self.0.next(limits::REDIAL_FIRST..=max, random)
     }
+}
+
+/// When the dialer of a policed link replaces its connection by one from another port: carriers limit single flows, too.
+#[derive(Debug, Clone, Default)]
+pub struct PortChange {
+    pause: Duration,
+    next: Time,
+}
+
+impl PortChange {
+    /// Whether to do that now. `directions`: what is known of the link.
+    pub fn is_due(&mut self, now: Time, directions: [Option<LinkStatus>; 2]) -> bool {
+        let mut conditions = directions.iter().flatten().map(|status| status.condition);
+        let is_due =
+            self.next <= now && conditions.any(|condition| condition == LinkCondition::Policed);
+        if is_due {
+            let (first, longest) = limits::PORT_CHANGE;
+            self.pause = match now < self.next + longest {
+                true => (4 * self.pause).clamp(first, longest),
+                false => first,
+            };
+            self.next = now + self.pause;
+        }
+        is_due
+    }
+}
+
+/// How long after the node's own port another one dials, on a link with this RTT that has failed.
+pub fn other_port_delay(rtt: Duration) -> Duration {
+    limits::NEXT_ADDRESS
+        .max(rtt * 3 / 2)
+        .min(limits::DIAL_PATIENCE / 2)
 }
 
 /// How long an attempt to connect may take. `has_old`: a connection whose link is down is still held. QUIC's timers

@@ -19,8 +19,9 @@ use longspan_topology::link::LinkUse;
 use parking_lot::Mutex;
 
 use crate::{
-    congestion::uplink::Share,
+    congestion::{direction::Legacy, uplink::Share},
     forward::PeerKey,
+    neighbours::Protocol,
     probe::{Link, monitor},
     quic::{
         limits, packet_queue::PacketQueue, repairing::Repairing, transport::Flow, worker::Worker,
@@ -103,6 +104,8 @@ pub(crate) struct PeerState {
     pub demand: u64,
     /// Its part of a configured uplink.
     pub share: Option<Share>,
+    /// For the connection that replaces it; at first that of the one before.
+    pub legacy: Legacy,
 }
 
 /// What the route table says of a connection's net, the best first.
@@ -129,6 +132,29 @@ impl Peer {
     /// Whether it is open and its link is not down.
     pub fn works(&self) -> bool {
         !self.link.is_down() && self.conn.close_reason().is_none()
+    }
+
+    /// Closes the connection and tells the peer why, also over a congested link.
+    pub fn close(&self, code: u32, reason: &[u8]) {
+        self.flow.prepare_close();
+        self.conn.close(code.into(), reason);
+    }
+
+    /// Closes it because its path carries probes but no data.
+    pub fn close_for_large_packets(&self) {
+        tracing::warn!(peer = %self.node, net = %self.worker.net, "the link drops large packets; check its MTU and filters");
+        self.close(
+            limits::close::LARGE_PACKETS,
+            b"the path drops large packets",
+        );
+    }
+
+    /// Takes what the connection that it replaces has learned of the link.
+    pub fn inherit(&self, before: &Peer) {
+        if self.boot == before.boot && self.worker.protocol == Protocol::Udp && !self.is_lane() {
+            let (before, mut state) = (*before.state.lock(), self.state.lock());
+            (state.legacy, state.incoming) = (before.legacy, before.incoming);
+        }
     }
 
     pub fn is_lane(&self) -> bool {
@@ -214,8 +240,7 @@ impl Peer {
             "protocol violation: {reason}"
         );
         metrics::counter!("longspan_rejected_total", "reason" => "protocol").increment(1);
-        self.conn
-            .close(limits::close::PROTOCOL.into(), reason.as_bytes());
+        self.close(limits::close::PROTOCOL, reason.as_bytes());
     }
 }
 

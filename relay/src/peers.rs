@@ -136,10 +136,7 @@ impl Peers {
             return Err(Refused::Duplicate);
         }
         for old in held.extract_if(.., |old| is_rival(old) || old.boot != peer.boot) {
-            old.conn.close(
-                limits::close::DUPLICATE.into(),
-                b"replaced by a newer connection",
-            );
+            old.close(limits::close::DUPLICATE, b"replaced by a newer connection");
         }
         held.push(peer.clone());
         drop(state);

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use longspan_clock::unix_seconds;
 use longspan_proto::{
     control::{self, LinkReport},
-    ids::{NodeId, RoomName},
+    ids::{Net, NodeId, RoomName},
     wire::Role,
 };
 use longspan_topology::routes::Routes;
@@ -71,6 +71,8 @@ pub(crate) struct Shared {
     pub reports: watch::Sender<Arc<Vec<LinkReport>>>,
     /// Neighbours that could not be reached at the last attempt.
     pub unreachable: watch::Sender<BTreeSet<NodeId>>,
+    /// The links from neighbours that drop large packets, until UDP connects again.
+    pub drop_large_packets: Mutex<BTreeSet<(NodeId, Net)>>,
     /// Takes the controller's messages that the node itself does not use.
     pub message_handler: OnceLock<MessageHandler>,
     /// To the service that answers the controller's queries, if there is one.

@@ -28,8 +28,8 @@ const LOSSY: f64 = 0.02;
 pub enum Verb {
     /// List links with their measurements, one row per direction and network
     ///
-    /// STATE is ok, lossy, congested or policed, followed by "overloaded" if paths avoid the link and "tcp" if it
-    /// uses the fallback transport. LOSS % covers the last 60 s. CAPACITY is in Mbit/s; ~ marks an estimate below
+    /// STATE is ok, lossy, congested, policed or small_mtu, followed by "overloaded" if paths avoid the link and "tcp"
+    /// if it uses the fallback transport. LOSS % covers the last 60 s. CAPACITY is in Mbit/s; ~ marks an estimate below
     /// the configured capacity.
     Ls(Watch),
     /// Show the details of one direction of a link

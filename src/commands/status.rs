@@ -485,13 +485,15 @@ impl Status {
 }
 
 fn link_fault(Link { link, since_ms, .. }: &Link) -> Option<(Severity, String)> {
-    if !link.up {
-        return Some((
-            Severity::Critical,
-            format!("down since {}", utc_time(*since_ms)),
-        ));
-    }
+    const SMALL_MTU: &str = "drops large UDP packets; check its MTU and filters";
     let (state, loss) = (links::state(link), link.loss.unwrap_or_default());
+    if !link.up {
+        let down = format!("down since {}", utc_time(*since_ms));
+        return Some(match state {
+            LinkState::SmallMtu => (Severity::Critical, format!("{down}: it {SMALL_MTU}")),
+            _ => (Severity::Critical, down),
+        });
+    }
     let load = format!(
         "{:.1} of {} Mbit/s",
         link.rate_mbps,
@@ -501,6 +503,7 @@ fn link_fault(Link { link, since_ms, .. }: &Link) -> Option<(Severity, String)> 
         LinkState::Ok if link.full && !link.overloaded => Some(format!("near capacity: {load}")),
         LinkState::Ok => None,
         LinkState::Lossy => Some(format!("{} % packet loss", percent(loss))),
+        LinkState::SmallMtu => Some(SMALL_MTU.to_owned()),
         _ => Some(format!("{state}: {load}")),
     };
     let overloaded = link

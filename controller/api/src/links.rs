@@ -92,7 +92,7 @@ impl LinkMetrics {
 }
 
 string_enum! {
-    /// The condition of a link that is up.
+    /// The condition of a link.
     LinkState {
         /// Healthy.
         Ok = "ok",
@@ -102,6 +102,8 @@ string_enum! {
         Congested = "congested",
         /// A rate limiter drops packets above some bitrate.
         Policed = "policed",
+        /// It drops the large packets of UDP, and passes small ones. So it uses TCP, or is down.
+        SmallMtu = "small_mtu",
     }
 }
 

@@ -50,6 +50,8 @@ pub struct PublishedStream {
     pub(crate) every: Duration,
     /// Frames of a group.
     frames: u64,
+    /// The priority and the bytes of a group's first frame and of the others, unless the world's setup decides.
+    pub(crate) shape: Option<[(Priority, usize); 2]>,
     /// Viewers know it without a controller.
     is_static: bool,
     /// The next frame: its group, and its index there.
@@ -76,6 +78,8 @@ pub struct Viewer {
     pub since: Time,
     /// How often its path changed.
     pub moves: u64,
+    /// When each frame of a stream with a shape was published, and when it arrived.
+    pub(crate) arrivals: Vec<[Time; 2]>,
 }
 
 impl World {
@@ -116,6 +120,7 @@ impl World {
             room,
             every: FRAME_EVERY,
             frames: FRAMES,
+            shape: None,
             is_static: self.setup.tables == Tables::Static,
             next: (0, 0),
         });
@@ -259,6 +264,10 @@ impl World {
             (_, _, 0) => Priority::VideoKey,
             _ => Priority::VideoDelta,
         };
+        let (priority, size) = match self.streams[stream].shape {
+            Some(shape) => shape[usize::from(index > 0)],
+            None => (priority, self.setup.frame_size),
+        };
         let frame = Frame {
             timestamp: self.now.as_micros(),
             flags: Flags {
@@ -266,7 +275,7 @@ impl World {
                 ..Flags::default()
             },
             priority,
-            payload: payload(&track, group, index, self.setup.frame_size),
+            payload: payload(&track, group, index, size),
         };
         *self
             .published
@@ -299,6 +308,7 @@ impl World {
             resubscribed: 0,
             since: self.now,
             moves: 0,
+            arrivals: Vec::new(),
         });
         let viewer = self.viewers.len() - 1;
         match self.streams[stream].is_static {
@@ -435,6 +445,13 @@ impl World {
         if let LocalEvent::Path(path) = &event {
             viewer.moves += u64::from(!viewer.seen.path.is_empty() && viewer.seen.path != *path);
             self.checker.path(path);
+        }
+        if let LocalEvent::Frame { frame, .. } = &event
+            && self.streams[viewer.stream].shape.is_some()
+        {
+            viewer
+                .arrivals
+                .push([Time::from_micros(frame.timestamp), self.now]);
         }
         let published = self.published.get(&viewer.seen.track);
         let len = |group| published.and_then(|t| t.get(&group)).copied().unwrap_or(0);

@@ -4,11 +4,10 @@
 
 use std::time::Duration;
 
-use longspan_lab::wan::Verdict;
-use longspan_proto::{ids::BootId, time::Time};
+use longspan_proto::{ids::BootId, time::Time, wire::LinkStatus};
 use longspan_relay::{
     forward::{Input, PeerKey},
-    neighbours::{dials, handshake_timeout},
+    neighbours::{dials, handshake_timeout, other_port_delay},
     probe::monitor::Monitor,
     quic::limits,
     repair::Repair,
@@ -17,6 +16,7 @@ use longspan_topology::link::LinkState;
 
 use crate::{
     pipe::{OVERHEAD, Pipe},
+    quic::End,
     world::{Event, Tables, World},
 };
 
@@ -61,6 +61,10 @@ pub struct Half {
     pub opened: Time,
     /// Packets that arrived, probes not counted.
     pub packets: u64,
+    /// A probe has arrived while its link was down.
+    pub has_redialed: bool,
+    /// The direction from the other end, as that has reported it.
+    pub incoming: Option<LinkStatus>,
 }
 
 /// A connection; side 0 is the link's `a`.
@@ -70,6 +74,12 @@ pub struct Conn {
     pub halves: [Half; 2],
     /// What each side sends.
     pub pipes: [Pipe; 2],
+    /// The ends of the QUIC library, which replace the pipes' model.
+    pub quic: Option<Box<[End; 2]>>,
+    /// The dialer's port; 0: the one on which it listens.
+    pub port: u32,
+    /// The first flight of the other end has arrived.
+    pub is_answered: bool,
 }
 
 impl World {
@@ -136,13 +146,44 @@ impl World {
         self.dial_soon(link, pause);
     }
 
+    /// A connection that is down gets probes again, so a new attempt succeeds sooner than the pending one.
+    pub(crate) fn dial_again(&mut self, id: u32, side: usize) {
+        let Some(link) = self
+            .conn(id)
+            .filter(|conn| conn.quic.is_some() && conn.dialer == side)
+            .map(|conn| conn.link)
+        else {
+            return;
+        };
+        if let Some(pending) = self.links[link].dialing {
+            self.close(pending, side, false);
+        }
+        self.dial(link);
+    }
+
     pub(crate) fn dial(&mut self, link: usize) {
         self.links[link].dial_due = false;
         let dialer = self.dialer(link);
         let node = self.end(link, dialer);
-        if !self.alive(node) || self.is_up(link, dialer) || !self.wants(node, link) {
+        if self.alive(node) && !self.is_up(link, dialer) && self.wants(node, link) {
+            self.dial_from(link, 0);
+        }
+    }
+
+    /// The dialer's own port has had no response, so it tries another one.
+    pub(crate) fn try_other_port(&mut self, id: u32) {
+        if let Some(conn) = self.conn(id).filter(|conn| !conn.is_answered) {
+            conn.port = id;
+            self.send_flight(id, 0, 0);
+        }
+    }
+
+    /// Begins a handshake from this port, unless one is under way.
+    pub(crate) fn dial_from(&mut self, link: usize, port: u32) {
+        if self.links[link].dialing.is_some() {
             return;
         }
+        let dialer = self.dialer(link);
         let has_old = self.links[link].conns[dialer].is_some();
         let half = |side: usize| {
             let node = self.end(link, side);
@@ -164,6 +205,8 @@ impl World {
                 last_sent: self.now,
                 opened: self.now,
                 packets: 0,
+                has_redialed: false,
+                incoming: None,
             }
         };
         let conn = Conn {
@@ -171,12 +214,18 @@ impl World {
             dialer,
             halves: [half(0), half(1)],
             pipes: Default::default(),
+            quic: None,
+            port,
+            is_answered: false,
         };
         let id = self.conns.len() as u32;
         self.conns.push(Some(Box::new(conn)));
         self.links[link].dialing = Some(id);
         self.after(limits::DIAL_PATIENCE, Event::DialTimeout(id, false));
         self.after(handshake_timeout(has_old), Event::DialTimeout(id, true));
+        if self.setup.quic.is_some() && self.links[link].unreachable && port == 0 {
+            self.after(other_port_delay(self.rtt(link)), Event::OtherPort(id));
+        }
         self.send_flight(id, 0, 0);
     }
 
@@ -190,13 +239,13 @@ impl World {
             _ => 1 - conn.dialer,
         };
         let half = &conn.halves[side];
-        let (node, boot, link) = (half.node, half.boot, conn.link);
+        let (node, boot, path) = (half.node, half.boot, (conn.link, conn.port));
         if half.stage == Stage::Closed || self.nodes[node].boot != boot || !self.alive(node) {
             return;
         }
         let arrives = match self.nodes[node].stopped {
             true => None,
-            false => self.packet(link, side, FLIGHT_BYTES, 1),
+            false => self.packet(path, side, FLIGHT_BYTES, 1),
         };
         match arrives {
             Some(at) => self.schedule(at, Event::FlightArrives(id, flight)),
@@ -235,6 +284,9 @@ impl World {
             }
         } else if half.boot != self.nodes[node].boot {
             return;
+        }
+        if let Some(conn) = self.conn(id).filter(|_| flight == 1) {
+            conn.is_answered = true;
         }
         if flight >= 2 {
             self.open(id, to);
@@ -293,6 +345,8 @@ impl World {
         half.last_sent = now;
         half.is_backup = is_backup;
         half.monitor = Some(monitor);
+        self.start_quic(id);
+        self.inherit(id, side);
         let state = &mut self.links[link];
         if side == dialer {
             state.dialing = None;
@@ -329,7 +383,7 @@ impl World {
         let Some(conn) = self.conns[id as usize].as_deref_mut() else {
             return;
         };
-        let (link, dialer) = (conn.link, conn.dialer);
+        let (link, dialer, port) = (conn.link, conn.dialer, conn.port);
         let half = &mut conn.halves[side];
         let stage = std::mem::replace(&mut half.stage, Stage::Closed);
         let (node, boot, peer, opened) = (half.node, half.boot, half.peer, half.opened);
@@ -348,7 +402,7 @@ impl World {
         if is_here
             && notify
             && !self.nodes[node].stopped
-            && let Some(at) = self.packet(link, side, OVERHEAD, 1)
+            && let Some(at) = self.packet((link, port), side, OVERHEAD, 1)
         {
             self.schedule(at, Event::Closed(id, 1 - side as u8));
         }
@@ -396,22 +450,6 @@ impl World {
         }
     }
 
-    /// One packet of so many bytes over a link; when it arrives, if it does.
-    pub(crate) fn packet(
-        &mut self,
-        link: usize,
-        side: usize,
-        bytes: usize,
-        class: usize,
-    ) -> Option<Time> {
-        let state = &mut self.links[link];
-        state.bytes[side][class] += bytes as u64;
-        match state.directions[side].send(self.now, bytes) {
-            Verdict::Deliver(at) => Some(at),
-            Verdict::Drop(_) => None,
-        }
-    }
-
     /// Whether the half can take something in now.
     pub(crate) fn is_receiving(&self, id: u32, side: usize) -> bool {
         self.conns[id as usize].as_deref().is_some_and(|conn| {
@@ -430,14 +468,15 @@ impl World {
         let Some(conn) = &self.conns[id as usize] else {
             return;
         };
-        let (link, node, sender) = (conn.link, conn.halves[side].node, &conn.halves[1 - side]);
+        let (link, port) = (conn.link, conn.port);
+        let (node, sender) = (conn.halves[side].node, &conn.halves[1 - side]);
         let is_closed = conn.halves[side].stage == Stage::Closed
             || conn.halves[side].boot != self.nodes[node].boot;
         let listens = self.alive(node) && !self.nodes[node].stopped;
         if is_closed
             && listens
             && sender.stage == Stage::Open
-            && let Some(at) = self.packet(link, side, OVERHEAD, 1)
+            && let Some(at) = self.packet((link, port), side, OVERHEAD, 1)
         {
             self.schedule(at, Event::Closed(id, 1 - side as u8));
         }

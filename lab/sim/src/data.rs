@@ -25,6 +25,11 @@ impl World {
         };
         let now = self.now;
         let Some(conn) = self.conn(id) else { return };
+        if let Some(ends) = &mut conn.quic {
+            ends[usize::from(side)].add(lane, size, item);
+            self.wake_quic(id, side.into());
+            return;
+        }
         let n = conn.pipes[usize::from(side)].number(lane);
         let carried = Carried {
             lane,
@@ -158,7 +163,7 @@ impl World {
         }
     }
 
-    fn take(&mut self, id: u32, side: usize, lane: Lane, item: Item) {
+    pub(crate) fn take(&mut self, id: u32, side: usize, lane: Lane, item: Item) {
         // An earlier item may have ended the connection.
         if !self.is_receiving(id, side) {
             return;
@@ -175,10 +180,15 @@ impl World {
                 if let Message::GoAway { .. } = message {
                     half.is_leaving = true;
                     self.neighbours_changed(node);
+                } else if let Message::LinkStatus(status) = message {
+                    let before = half.incoming.replace(status).unwrap_or_default();
+                    if before.condition.is_overloaded() != status.condition.is_overloaded() {
+                        self.report_now(node);
+                    }
                 }
                 Input::Control { peer, message }
             }
-            (Lane::Group(stream), Item::Open(header)) => {
+            (Lane::Group(stream), Item::Open(header, _)) => {
                 open.insert(stream, header.clone());
                 Input::GroupOpened {
                     peer,
@@ -250,8 +260,12 @@ impl World {
             let half = &mut conn.halves[side];
             let (node, peer) = (half.node, half.peer);
             let pipe = &mut conn.pipes[side];
+            let room = match &conn.quic {
+                Some(ends) => ends[side].room(half.repair.waiting()),
+                None => [half.repair.waiting() < IN_HAND; 2],
+            };
             let waits = self.links[conn.link].directions[side].queueing_delay(now);
-            if waits > UNSENT {
+            if waits > UNSENT && conn.quic.is_none() {
                 let at = now + waits - UNSENT / 2;
                 if !std::mem::replace(&mut pipe.pulling, true) {
                     self.schedule(at, Event::Pull(id, side as u8));
@@ -260,23 +274,27 @@ impl World {
             }
             let state = &mut self.nodes[node];
             let local = state.clock.local_time(now);
-            let core = state
-                .core
-                .as_mut()
-                .filter(|_| half.repair.waiting() < IN_HAND);
-            let Some(transmit) = core.and_then(|core| core.poll_transmit(local, peer)) else {
-                break;
-            };
+            let next = state.core.as_mut().and_then(|core| match room {
+                [true, _] => core.poll_transmit(local, peer),
+                [false, true] => core.poll_urgent(local, peer),
+                [false, false] => None,
+            });
+            let Some(transmit) = next else { break };
             let taken = match half.repair.is_unused() {
                 true => Taken::No,
                 false => half.repair.take(local, &transmit),
             };
             let (stream, size, item) = match transmit {
-                Transmit::Open { stream, header, .. } => {
+                Transmit::Open {
+                    stream,
+                    header,
+                    class,
+                    ..
+                } => {
                     pipe.sent.insert(stream, header.subscription);
                     let open = pipe.sent.values().filter(|s| **s == header.subscription);
                     self.checker.open_sends(open.count());
-                    (stream, SMALL, Item::Open(header))
+                    (stream, SMALL, Item::Open(header, class))
                 }
                 Transmit::Frame {
                     stream,

@@ -60,6 +60,9 @@ impl World {
     /// Sends what is due, as far as the link has room.
     pub(crate) fn send_datagrams(&mut self, id: u32, side: usize) {
         let now = self.now;
+        if self.wake_quic(id, side) {
+            return;
+        }
         while self.is_receiving(id, side)
             && let Some(conn) = self.conns[id as usize].as_deref_mut()
         {
@@ -99,7 +102,7 @@ impl World {
     }
 
     /// A copy meets all links of its path as they are now.
-    fn send_copy(&mut self, id: u32, side: usize, symbol: Symbol) -> Option<()> {
+    pub(crate) fn send_copy(&mut self, id: u32, side: usize, symbol: Symbol) -> Option<()> {
         let conn = self.conn(id)?;
         let [sender, receiver] = [side, 1 - side].map(|side| conn.halves[side].node);
         let hops = SecondPath::find(&self.nodes[sender].table, self.layout.name(receiver))?
@@ -116,7 +119,7 @@ impl World {
             let link = self.link_of(here, next).filter(|_| self.runs(next))?;
             let from = usize::from(self.end(link, 1) == here);
             delay += self
-                .packet(link, from, symbol.data.len() + OVERHEAD, 1)?
+                .packet((link, 0), from, symbol.data.len() + OVERHEAD, 1)?
                 .saturating_since(self.now);
             here = next;
         }

@@ -8,10 +8,11 @@
 //! * [`Plan`]: a sequence of [`Op`]s from a seed; [`run`]: plays it and checks the [`invariants`]; [`shrink`]: shortens a
 //!   plan that fails.
 //! * [`failover`]: measures single faults; [`stability`]: counts changes of paths while nothing fails;
-//!   [`diagnosis`]: checks that `room why` names a fault.
+//!   [`diagnosis`]: checks that `room why` names a fault; [`degraded`]: counts late frames on links that are degraded.
 //!
 //! Not run but modelled: QUIC (`pipe`: streams over packets; `connection`: the handshake), the drivers' loops (`session`,
-//! `probing`, `datagrams`, `node`), the election (`control_plane`) and room logs (`logs`).
+//! `probing`, `datagrams`, `node`, `packets`, `outgoing`), the election (`control_plane`) and room logs (`logs`).
+//! With [`Setup::quic`], relays use the QUIC library and congestion control instead of `pipe`.
 //! Each module names the code it replaces.
 
 mod clients;
@@ -21,17 +22,22 @@ mod consumer;
 mod control_plane;
 mod data;
 mod datagrams;
+pub mod degraded;
 pub mod diagnosis;
 pub mod failover;
+mod impairment;
 pub mod invariants;
 mod layout;
 mod logs;
 mod node;
 mod op;
+mod outgoing;
+mod packets;
 mod pipe;
 mod plan;
 mod probing;
 mod queue;
+pub mod quic;
 mod residency;
 mod rng;
 mod rooms;
@@ -40,10 +46,12 @@ mod session;
 mod stability;
 mod static_tables;
 mod store;
+mod upload;
 mod world;
 
 pub use clients::FRAME_EVERY;
 pub use consumer::Consumer;
+pub use impairment::Policer;
 pub use layout::{Layout, Link, Placed};
 pub use op::{Action, Op};
 pub use plan::{Plan, Size, Traffic};

@@ -9,6 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use longspan_core::state::HeldStream;
+use longspan_lab::wan::Direction;
 use longspan_proto::{
     control,
     ids::{Generation, NodeId, RoomName},
@@ -31,6 +32,7 @@ use longspan_topology::{
 use crate::{
     clock::Clock,
     connection::Half,
+    impairment::Cpu,
     pipe::{Item, Lane, SMALL},
     rooms::NodeLog,
     session::Session,
@@ -48,6 +50,10 @@ pub(crate) struct Node {
     /// Events that were due while it was stopped.
     pub deferred: Vec<Event>,
     pub clock: Clock,
+    /// A bottleneck that all its packets to other relays share.
+    pub uplink: Option<Direction>,
+    /// A limit on the packets that it handles.
+    pub cpu: Option<Cpu>,
     pub next_peer: u64,
     pub peers: BTreeMap<PeerKey, (u32, u8)>,
     wake: Option<Time>,
@@ -99,6 +105,8 @@ impl Node {
             resumed_at: Time::ZERO,
             deferred: Vec::new(),
             clock,
+            uplink: None,
+            cpu: None,
             next_peer: 0,
             peers: BTreeMap::new(),
             wake: None,

@@ -18,7 +18,7 @@ use std::{
 use longspan_lab::wan::{Direction, Verdict};
 use longspan_proto::{
     time::Time,
-    wire::{Frame, GroupHeader, Message, Stamp},
+    wire::{Frame, GroupHeader, Message, Priority, Stamp},
 };
 use longspan_relay::{forward::StreamKey, quic::limits::ACK_DELAY, repair::Measured};
 
@@ -46,7 +46,8 @@ pub enum Lane {
 #[derive(Debug)]
 pub enum Item {
     Control(Message),
-    Open(GroupHeader),
+    /// With the priority of its first frame.
+    Open(GroupHeader, Priority),
     Frame(Frame, Stamp),
     Finish,
     /// The stream ends, and its group goes on in fragments.

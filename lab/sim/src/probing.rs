@@ -41,10 +41,15 @@ impl World {
         };
         // A probe of an earlier boot is ignored.
         let is_due = monitor.receive(local, *probe).unwrap_or(false);
+        let is_down = monitor.life() == link::LinkState::Down;
+        let is_retried = is_down && !std::mem::replace(&mut half.has_redialed, true);
         // The node updates each monitor at this interval. Here that is done with the next probe: idle links have no
         // events of their own.
         if is_due || now.saturating_since(half.updated) >= UPDATE_INTERVAL {
             self.update_monitor(id, side);
+        }
+        if is_retried {
+            self.dial_again(id, side);
         }
     }
 
@@ -58,7 +63,8 @@ impl World {
         if half.due.is_some_and(|at| at <= now) {
             half.due = None;
         }
-        let (node, link, peer) = (half.node, conn.link, half.peer);
+        let (node, path, peer) = (half.node, (conn.link, conn.port), half.peer);
+        let uses_quic = conn.quic.is_some();
         let state = &self.nodes[node];
         if state.boot != half.boot || half.stage != Stage::Open || state.core.is_none() {
             return;
@@ -85,12 +91,14 @@ impl World {
                 self.queue.push(at, Event::Monitor(id, side as u8));
             }
         }
-        if monitor::is_active(now, half.frame_sent) {
+        if uses_quic {
+            self.update_outgoing(id, side);
+        } else if monitor::is_active(now, half.frame_sent) {
             self.measure(id, side);
         }
         for probe in probes {
             let bytes = longspan_proto::wire::probe::LEN + 28;
-            if let Some(at) = self.packet(link, side, bytes, 2) {
+            if let Some(at) = self.packet(path, side, bytes, 2) {
                 self.schedule(at, Event::Probe(id, side as u8, Box::new(probe)));
             }
         }

@@ -18,7 +18,7 @@ use longspan_relay::{
     probe::monitor::REPORT_INTERVAL,
     tables,
 };
-use longspan_routing::Report;
+use longspan_routing::{Condition, Report};
 use longspan_topology::{
     graph::{Link, Metrics},
     link::LinkState,
@@ -530,13 +530,20 @@ impl World {
                 up: monitor.life() != LinkState::Down,
                 metrics,
             };
-            // No link is near its capacity here.
+            // Without QUIC no link is near its capacity.
+            let status = conn.halves[side].incoming.unwrap_or_default();
+            let end = conn.quic.as_ref().map(|ends| &ends[side]);
             let report = Report {
                 from: from.clone(),
                 link,
-                rate_bps: 0,
+                rate_bps: end.map_or(0, |end| end.received_bps),
                 sends: None,
-                condition: Default::default(),
+                condition: Condition {
+                    estimated_bps: (status.estimate > 0).then_some(status.estimate),
+                    overloaded: status.condition.is_overloaded(),
+                    sent_loss: end.and_then(|end| end.sent_loss),
+                    ..Condition::default()
+                },
             };
             reports.insert(from, report);
         }

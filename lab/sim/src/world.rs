@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::BytesMut;
 use longspan_core::state::resource::PolicyClass;
 use longspan_lab::wan::{Direction, Profile};
 use longspan_proto::{
@@ -15,8 +16,9 @@ use longspan_proto::{
     wire::{Role, datagram::Datagram, probe::Probe},
 };
 use longspan_relay::{
+    congestion::direction::Legacy,
     forward::{self, Config},
-    neighbours::Redial,
+    neighbours::{PortChange, Redial},
     repair,
 };
 use longspan_topology::link::ProbeIntervals;
@@ -27,11 +29,14 @@ use crate::{
     clock::Clock,
     connection::Conn,
     control_plane::{ControlMessage, ControlPlane},
+    impairment::Impairments,
     invariants::Checker,
     node::Node,
     pipe::Carried,
     queue::Queue,
+    quic::Quic,
     rooms::{Logs, Residencies},
+    upload::{Feedback, Upload},
 };
 
 /// Whether worlds log their events to standard error.
@@ -74,6 +79,8 @@ pub struct Setup {
     pub cadence: ProbeIntervals,
     /// How frames cross lossy links.
     pub repair: repair::Config,
+    /// Connections between relays run the QUIC library with congestion control, at several times the cost.
+    pub quic: Option<Quic>,
 }
 
 impl Setup {
@@ -89,6 +96,7 @@ impl Setup {
             recompute_every: longspan_core::Limits::default().recompute_every,
             cadence: ProbeIntervals::default(),
             repair: repair::Config::default(),
+            quic: None,
         }
     }
 }
@@ -107,6 +115,14 @@ pub(crate) enum Event {
     Datagram(u32, u8, Box<Datagram>),
     /// This side has datagrams to send.
     Datagrams(u32, u8),
+    /// A QUIC packet of this side arrives at the other.
+    Packet(u32, u8, BytesMut),
+    /// This side's QUIC connection has work.
+    Quic(u32, u8),
+    /// A node that is short of CPU time gets to an event.
+    Delayed(Box<Event>),
+    /// An upload learns the fate of a packet.
+    Upload(u32, Feedback),
     /// This side's monitor is due.
     Monitor(u32, u8),
     /// This side's pipe has room.
@@ -121,6 +137,8 @@ pub(crate) enum Event {
     FlightArrives(u32, u8),
     /// A handshake takes long. `true`: it is given up; `false`: the other node only counts as unreachable.
     DialTimeout(u32, bool),
+    /// A handshake is also tried from another port.
+    OtherPort(u32),
     Dial(u32),
     Wake(u32),
     Produce(u32, u64),
@@ -141,11 +159,16 @@ pub(crate) struct LinkState {
     pub cut: [bool; 2],
     pub cut_since: Time,
     pub degraded: bool,
+    /// Of the direction from each end.
+    pub impairments: [Impairments; 2],
     /// Each end's connection.
     pub conns: [Option<u32>; 2],
     /// The connection whose handshake is under way.
     pub dialing: Option<u32>,
     pub redial: Redial,
+    pub port_change: PortChange,
+    /// What each end passes on to its next QUIC connection.
+    pub legacy: [Legacy; 2],
     /// Whether a dial is scheduled.
     pub dial_due: bool,
     /// The last attempt to dial failed.
@@ -188,6 +211,8 @@ pub struct World {
     pub(crate) classes: Vec<PolicyClass>,
     pub(crate) residencies: Residencies,
     pub(crate) logs: Logs,
+    /// TCP connections of other programs.
+    pub(crate) uploads: Vec<Upload>,
     hash: u64,
     /// How often a link was declared down although it worked in both directions.
     pub false_downs: u64,
@@ -216,9 +241,12 @@ impl World {
             cut: [false; 2],
             cut_since: Time::ZERO,
             degraded: false,
+            impairments: Default::default(),
             conns: [None; 2],
             dialing: None,
             redial: Redial::default(),
+            port_change: PortChange::default(),
+            legacy: Default::default(),
             dial_due: false,
             unreachable: false,
             bytes: [[0; 3]; 2],
@@ -257,6 +285,7 @@ impl World {
             classes: Vec::new(),
             residencies: Residencies::default(),
             logs: Logs::default(),
+            uploads: Vec::new(),
             hash: 0xcbf2_9ce4_8422_2325,
             false_downs: 0,
             fragments: 0,
@@ -337,12 +366,14 @@ impl World {
             Event::Monitor(id, side)
             | Event::Datagrams(id, side)
             | Event::Pull(id, side)
+            | Event::Quic(id, side)
             | Event::Idle(id, side)
             | Event::Resend(id, side, _)
             | Event::Acknowledged(id, side, _)
             | Event::Closed(id, side) => half(*id, *side),
             Event::Arrive(id, side, _)
             | Event::Probe(id, side, _)
+            | Event::Packet(id, side, _)
             | Event::Datagram(id, side, _) => half(*id, 1 - *side),
             Event::DialTimeout(id, _) => {
                 let dialer = self.conns[*id as usize].as_deref().map(|c| c.dialer);
@@ -372,7 +403,24 @@ impl World {
             }
             return;
         }
+        let event = match event {
+            Event::Delayed(event) => *event,
+            Event::Packet(..) | Event::Probe(..)
+                if let Some(node) = self.node_of(&event)
+                    && let Some(cpu) = &mut self.nodes[node].cpu =>
+            {
+                if let Some(at) = cpu.receive(self.now) {
+                    self.schedule(at, Event::Delayed(Box::new(event)));
+                }
+                return;
+            }
+            event => event,
+        };
         match event {
+            Event::Delayed(_) => unreachable!("an event is delayed once"),
+            Event::Packet(conn, side, packet) => self.packet_arrives(conn, side.into(), packet),
+            Event::Quic(conn, side) => self.quic_due(conn, side.into()),
+            Event::Upload(upload, feedback) => self.upload_learns(upload as usize, feedback),
             Event::Arrive(conn, side, carried) => self.arrive(conn, side.into(), *carried),
             Event::Resend(conn, side, number) => self.resend(conn, side.into(), number),
             Event::Acknowledged(conn, side, sent) => self.acknowledged(conn, side.into(), sent),
@@ -388,6 +436,7 @@ impl World {
             Event::SendFlight(conn, flight, attempt) => self.send_flight(conn, flight, attempt),
             Event::FlightArrives(conn, flight) => self.flight_arrived(conn, flight),
             Event::DialTimeout(conn, over) => self.dial_timeout(conn, over),
+            Event::OtherPort(conn) => self.try_other_port(conn),
             Event::Dial(link) => self.dial(link as usize),
             Event::Wake(node) => self.wake(node as usize),
             Event::Produce(stream, generation) => self.produce(stream as usize, generation),

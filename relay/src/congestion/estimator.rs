@@ -5,6 +5,8 @@
 //! | loss has risen, a queue stands, packets are marked | a test at twice the recent delivery rate |
 //! | a test is delivered at its rate | the next one at twice that, until the rate is plenty |
 //! | a test is delivered more slowly | that is the capacity; traffic is paced below it, and tested again with back-off |
+//! | the tracks do not fit | frequent glances just above the capacity; one that is delivered starts a test |
+//! | an outage ends | its backlog is the next test, from just above the earlier rate |
 //! | a test loses packets | a second one below its delivery rate: the loss that remains is random, and is added back |
 //!
 //! The delivery rate as the measure of a bottleneck is BBR's (draft-ietf-ccwg-bbr); tests with padding are WebRTC's.
@@ -24,6 +26,11 @@ use super::{
 
 /// The rate of a repeated test, as a multiple of the capacity.
 const RETEST: f64 = 1.25;
+/// While tracks do not fit, a glance at this multiple follows this long after each test. It hardly queues anything, so it
+/// loses no audio, and can be frequent.
+const GLANCE: (f64, Duration) = (1.12, Duration::from_millis(700));
+/// A delay that grows by this share of a test's duration is that of a queue.
+const QUEUEING: f64 = 0.12;
 /// A test has passed if this share of its rate is delivered.
 const PASSED: f64 = 0.88;
 /// A test that has passed although its delay grew by this share of its duration has met a full link.
@@ -49,12 +56,20 @@ const BACKLOG: Duration = Duration::from_millis(80);
 /// Steady loss above this share may be that of key frames at a short queue, so the link is tested once in a while.
 const SUSPICIOUS_LOSS: f64 = 0.01;
 const SUSPICIOUS_EVERY: Duration = Duration::from_secs(600);
+/// Traffic that loses this share at a queue has overrun the link, so a faster test would only lose more audio.
+const OVERRUN: f64 = 0.5;
 /// Behind a policer only this much more loss than the probes have counts as random. Its bursts and other senders blur tests.
 const POLICED_LOSS: f64 = 0.03;
 /// A delay up to this may be that of processes that wait for a core. It lowers an estimate only step by step.
 const STALL: Duration = Duration::from_millis(100);
 /// The time in which the recent delivery rate falls to half.
 const PEAK_HALF_LIFE: f64 = 4.0;
+/// Tracks need this multiple of their bitrate, for headers and key frames.
+const HEADROOM: f64 = 1.4;
+/// The longest queue that is put up with as that of other senders. Beyond it frames are late anyway.
+const OTHERS_QUEUE: Duration = Duration::from_millis(250);
+/// After an outage a backlog is sent at this multiple of the earlier rate at first. It is expected for this long.
+const CATCH_UP: (f64, Duration) = (1.5, Duration::from_secs(5));
 
 /// The standing queue that is tolerated: a quarter of the RTT, within bounds. Jitter alone can be an eighth of it, and on
 /// busy machines packets wait up to 25 ms for a core.
@@ -69,12 +84,15 @@ pub(super) struct Estimator {
     is_reliable: bool,
     pub is_starved: bool,
     pub probe_loss: Option<f64>,
+    /// The bitrate of the tracks; 0: unknown.
+    pub demand: f64,
     base: Base,
     loss: RandomLoss,
     limit: Limit,
     test: Option<Test>,
     next_test: Time,
     pause: Duration,
+    next_glance: Time,
     next_suspicion: Time,
     /// The rate at which a search has ended, and until when the next one need not go as far.
     plenty: Option<(f64, Time)>,
@@ -84,10 +102,24 @@ pub(super) struct Estimator {
     peak: (f64, Time),
     /// The standing queue of the last sample.
     queue: Duration,
+    /// The present delay beyond the link's own, or that before the running test.
+    delay: Duration,
+    /// Delay alone has lowered the estimate since the last test.
+    is_reduced: bool,
+    /// Until then a backlog is that of an outage.
+    catching_up: Option<Time>,
     /// The last sample used the paced rate.
     is_busy: bool,
     proofs: u64,
     counts: Counts,
+}
+
+/// What stays true of a link when its connection is replaced.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Path {
+    bottleneck: Option<Bottleneck>,
+    /// The highest recent delivery rate.
+    rate: f64,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -137,6 +169,8 @@ enum Phase {
 enum Kind {
     /// Whether the link carries more.
     Search,
+    /// Whether a search is worth its risk.
+    Glance,
     /// Whether it carries a given rate for seconds.
     Proof,
     /// Whether it carries less than it did: ordinary traffic has met loss.
@@ -200,7 +234,49 @@ impl Estimator {
             is_testing: self.is_testing(),
             proofs: self.proofs,
             counts: self.counts,
+            ..Estimate::default()
         }
+    }
+
+    pub fn path(&self) -> Path {
+        Path {
+            bottleneck: self.bottleneck().filter(|found| found.is_confirmed),
+            rate: self.peak.0,
+        }
+    }
+
+    /// The bottleneck is tested at once: the new connection may have another path.
+    pub fn inherit(&mut self, now: Time, path: Path) {
+        self.limit = path.bottleneck.map_or(self.limit, Limit::Found);
+        self.peak = (path.rate, now);
+        self.expect_backlog(now);
+    }
+
+    /// A link of unknown capacity has been shown to carry only its earlier rate. More is tested with the backlog.
+    pub fn expect_backlog(&mut self, now: Time) {
+        if self.bottleneck().is_none() && CATCH_UP.0 * self.peak.0 > FIRST_TEST {
+            self.limit = Limit::AtLeast(CATCH_UP.0 * self.peak.0);
+            self.catching_up = Some(now + CATCH_UP.1);
+        }
+    }
+
+    /// The queue that does not slow packets down. A window that ignored it would yield to every sender who fills queues.
+    pub fn others_queue(&self) -> Duration {
+        match self.demand > 0.0 && (self.is_testing() || !self.is_overloaded()) {
+            true => self.delay.min(OTHERS_QUEUE),
+            false => Duration::ZERO,
+        }
+    }
+
+    /// A policer saves up enough for any glance.
+    fn glances(&self, found: Bottleneck) -> bool {
+        CRUISE * found.capacity < self.demand.min(CRUISE * self.bound)
+            && !found.is_policer
+            && !self.is_reliable
+    }
+
+    fn is_overloaded(&self) -> bool {
+        (self.bottleneck()).is_some_and(|found| CRUISE * found.capacity < self.demand)
     }
 
     fn bottleneck(&self) -> Option<Bottleneck> {
@@ -228,10 +304,23 @@ impl Estimator {
     }
 
     /// `backlog`: for how long packets have been waiting in the pacer.
-    pub fn update(&mut self, now: Time, backlog: Duration) {
+    pub fn update(&mut self, now: Time, backlog: Duration, smoothed_rtt: Duration) {
+        if self.test.is_none() {
+            self.delay = smoothed_rtt.saturating_sub(self.base.get().unwrap_or(smoothed_rtt));
+        }
         match (self.test, self.limit) {
+            (None, Limit::AtLeast(rate)) if let Some(until) = self.catching_up => {
+                if backlog > BACKLOG / 4 {
+                    self.start(now, Kind::Search, rate, None);
+                } else if until <= now {
+                    (self.limit, self.catching_up) = (Limit::None, None);
+                }
+            }
             (None, Limit::Found(found)) if self.next_test <= now => {
                 self.start(now, Kind::Search, RETEST * found.capacity, None);
+            }
+            (None, Limit::Found(found)) if self.glances(found) && self.next_glance <= now => {
+                self.start(now, Kind::Glance, GLANCE.0 * found.capacity, None);
             }
             (None, Limit::AtLeast(_)) if backlog > BACKLOG && self.next_test <= now => {
                 self.limit = Limit::None;
@@ -271,7 +360,9 @@ impl Estimator {
             1
         };
         let duration = (repeats * time_for(TEST_BYTES, rate).min(TEST_TIME.1)).max(TEST_TIME.0);
-        if self.bottleneck().is_none() {
+        self.is_reduced = false;
+        // A backlog would stay at the tested rate until the result is known.
+        if self.bottleneck().is_none() && (self.catching_up.is_none() || control_for.is_some()) {
             self.limit =
                 Limit::AtLeast(control_for.map_or(rate, |(_, higher)| higher.min(2.0 * rate)));
         }
@@ -299,6 +390,26 @@ impl Estimator {
                     && !self.loss.is_exceeded_by(sample) =>
             {
                 self.limit = Limit::None
+            }
+            Some(Test {
+                kind: Kind::Glance,
+                rate,
+                ..
+            }) if self.loss.is_exceeded_by(sample)
+                && sample.loss > self.loss.share() + 1.0 - PASSED =>
+            {
+                self.conclude(now, Kind::Search, rate, None, sample);
+            }
+            Some(Test {
+                kind: Kind::Glance,
+                rate,
+                ..
+            }) => {
+                let carried = sample.delivered / (1.0 - self.loss.share());
+                if carried >= rate * (1.0 + 1.0 / GLANCE.0) / 2.0 {
+                    self.start(now, Kind::Search, RETEST * rate, None);
+                }
+                self.next_glance = now + GLANCE.1;
             }
             Some(test) => self.conclude(now, test.kind, test.rate, test.control_for, sample),
             None if sample.delivered == 0.0 => return,
@@ -355,7 +466,11 @@ impl Estimator {
         self.next_suspicion = now + SUSPICIOUS_EVERY;
         match self.bottleneck() {
             // The traffic has been a test itself.
-            None if self.has_queue(self.queue) && sample.delivered < PASSED * sample.sent => {
+            None if self.has_queue(self.queue) && sample.delivered < PASSED * sample.sent
+                || sample.loss > OVERRUN
+                    && self.loss.share() < SUSPICIOUS_LOSS
+                    && self.has_queue(self.queue) =>
+            {
                 self.conclude(now, Kind::Search, sample.sent, None, sample);
             }
             None => {
@@ -366,15 +481,30 @@ impl Estimator {
             Some(found) if self.loss.is_exceeded_by(sample) => {
                 self.start(now, Kind::Trouble, CRUISE * found.capacity, None);
             }
+            // A queue that outlasts a reduction may be that of other senders. The next test tells.
+            Some(_) if self.is_reduced && self.is_overloaded() => {}
             Some(found) => {
                 // Unless the traffic filled the link, only its bursts were too fast.
                 let is_certain = self.is_busy && self.queue > STALL;
                 let least = if is_certain { 0.0 } else { REDUCE };
                 let rate = sample.delivered / (1.0 - sample.loss);
                 let capacity = rate.clamp(least * found.capacity, CRUISE * found.capacity);
-                self.found(now, capacity, found.is_policer);
+                let capacity = match sample.delivered >= PASSED * sample.sent {
+                    true => capacity.max(self.needed()),
+                    false => capacity,
+                };
+                if capacity < found.capacity {
+                    self.found(now, capacity, found.is_policer);
+                    self.is_reduced = true;
+                }
             }
         }
+    }
+
+    /// The part of the estimate that is kept for as long as the link delivers: what the tracks need, if they fit.
+    fn needed(&self) -> f64 {
+        let found = self.bottleneck().filter(|_| !self.is_overloaded());
+        found.map_or(0.0, |found| found.capacity.min(HEADROOM * self.demand))
     }
 
     fn conclude(
@@ -388,9 +518,14 @@ impl Estimator {
         let is_known = self
             .bottleneck()
             .is_some_and(|it| it.agrees(sample.delivered / (1.0 - self.loss.share())));
+        // A slower test would only prolong the overload.
+        let has_grown = self.is_overloaded()
+            && (self.bottleneck()).is_some_and(|found| sample.delivered > found.capacity);
         let (high, rate, random_loss) = match control_for {
             None if !self.loss.is_exceeded_by(sample) => (*sample, rate, sample.loss),
-            None if is_known && kind == Kind::Search => (*sample, rate, self.loss.share()),
+            None if (is_known || has_grown) && kind == Kind::Search => {
+                (*sample, rate, self.loss.share())
+            }
             None => return self.start(now, kind, 0.9 * sample.delivered, Some((*sample, rate))),
             Some((high, higher)) => {
                 match self
@@ -431,7 +566,10 @@ impl Estimator {
             && (1.0 + high.stretch) * PASSED <= 1.0
             && kind != Kind::Proof;
         let has_passed = (carried >= needed * offered || is_unharmed) && !high.is_marked;
+        // A queue that fills slowly spares the first packets.
+        let is_queueing = high.stretch.is_finite() && high.stretch > QUEUEING;
         let is_policer = match is_policed {
+            _ if is_queueing => false,
             true => queue <= Some(STALL / 4),
             false => {
                 high.loss > random_loss
@@ -441,7 +579,7 @@ impl Estimator {
         let is_crowding = self.is_busy && high.stretch > CROWDING && self.bottleneck().is_some();
         match kind {
             Kind::Trouble if has_passed && high.loss <= random_loss => self.loss.settle(true),
-            Kind::Trouble if has_passed => self.found(now, carried, is_policer),
+            Kind::Trouble if has_passed => self.found(now, carried.max(self.needed()), is_policer),
             // It gained by crowding out another sender, who must be able to win its share back.
             Kind::Search if has_passed && is_crowding => self.found(now, carried, is_policer),
             _ if has_passed => self.passed(now, kind, &high, rate),
@@ -469,6 +607,8 @@ impl Estimator {
         }
         if let Limit::Found(found) = &mut self.limit {
             found.capacity = found.capacity.max(sample.sent);
+        } else if self.catching_up.is_some() {
+            self.limit = Limit::AtLeast(rate);
         }
         let enough = PLENTY.max(4.0 * self.peak.0);
         let recent = (self.plenty).filter(|(_, until)| now < *until && self.bottleneck().is_none());
@@ -476,11 +616,11 @@ impl Estimator {
             self.proofs += 1;
         } else if rate >= CRUISE * self.bound {
             self.loss.settle(true);
-            self.limit = Limit::None;
+            (self.limit, self.catching_up) = (Limit::None, None);
         } else if recent.is_some() || rate >= PASSED * enough {
             self.loss.settle(true);
             let (plenty, _) = *self.plenty.insert(recent.unwrap_or((rate, now + PAUSE.1)));
-            self.limit = Limit::AtLeast(rate.max(plenty));
+            (self.limit, self.catching_up) = (Limit::AtLeast(rate.max(plenty)), None);
             // The padding of the test is no backlog.
             self.next_test = now + TEST_TIME.0;
         } else {
@@ -490,16 +630,27 @@ impl Estimator {
 
     fn found(&mut self, now: Time, capacity: f64, is_policer: bool) {
         self.loss.settle(false);
-        self.plenty = None;
+        (self.plenty, self.catching_up) = (None, None);
         let before = self.bottleneck();
         let agrees = before.is_some_and(|it| it.agrees(capacity));
-        let longest = if self.is_busy { 4 * PAUSE.0 } else { PAUSE.1 };
+        let glances = before.is_some_and(|before| self.glances(before));
+        let longest = if self.is_busy && !glances {
+            4 * PAUSE.0
+        } else {
+            PAUSE.1
+        };
         self.pause = match before {
             None => Duration::ZERO,
+            // Video is being dropped, and the backlog takes the place of padding.
+            Some(before)
+                if CRUISE * capacity < self.demand && PASSED * capacity > before.capacity =>
+            {
+                Duration::ZERO
+            }
             Some(_) if agrees => (4 * self.pause).clamp(4 * PAUSE.0, longest),
             Some(_) => PAUSE.0,
         };
-        self.next_test = now + self.pause;
+        (self.next_test, self.next_glance) = (now + self.pause, now + GLANCE.1);
         let capacity = match before {
             Some(before) if agrees => (before.capacity + capacity) / 2.0,
             _ => capacity,

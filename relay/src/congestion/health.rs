@@ -104,7 +104,7 @@ pub struct Health {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Failure {
+pub(super) struct Failure {
     /// The load that the link could not carry, and when it last had it.
     load: u64,
     at: Time,
@@ -117,6 +117,18 @@ struct Failure {
 }
 
 impl Health {
+    pub(super) fn failure(&self) -> Option<Failure> {
+        self.failure
+    }
+
+    /// Takes the failure of the connection before, which only a test of this one clears.
+    pub(super) fn inherit(&mut self, failure: Option<Failure>) {
+        self.failure = failure.map(|failure| Failure {
+            proofs: 0,
+            ..failure
+        });
+    }
+
     /// To be called a few times a second.
     pub fn update(&mut self, now: Time, seen: &Observed) -> (LinkStatus, Option<Proof>) {
         let Estimate { capacity, .. } = seen.estimate;

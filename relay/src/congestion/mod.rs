@@ -7,7 +7,8 @@
 //! * [`Sender`]: the window and the pacer of a connection, driven by QUIC's events.
 //! * `samples`: delivery rate, loss and delay of consecutive parts of the traffic; `base`: the RTT without a queue.
 //! * `estimator`: tests the link and estimates its capacity; `loss`: the loss that does not depend on the rate.
-//! * `pacer`: spaces packets.
+//! * `pacer`: spaces packets; `silence`: notices outages, and a path that drops large packets.
+//! * [`direction`]: what a sender is told of its link, and what others are told of its findings.
 //! * [`current_loss`]: the packet loss that routing counts on.
 //! * [`health`]: the state of a link for its receiver and for operators; [`uplink`]: links that share a capacity.
 //!
@@ -15,11 +16,13 @@
 
 mod base;
 pub mod current_loss;
+pub mod direction;
 mod estimator;
 pub mod health;
 mod loss;
 mod pacer;
 mod samples;
+mod silence;
 pub mod uplink;
 
 use std::time::Duration;
@@ -27,9 +30,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use longspan_proto::time::Time;
 
-use estimator::Estimator;
+use estimator::{Estimator, Path};
 use pacer::Pacer;
 use samples::Samples;
+use silence::Silence;
 
 /// The bounds of a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,10 +48,14 @@ pub struct Config {
 pub const PACED_UP_TO: u64 = 100_000_000;
 /// Video that has left the forwarding core can no longer be dropped. It lasts this long, within these bytes.
 const VIDEO_AHEAD: (Duration, u64, u64) = (Duration::from_millis(40), 4 << 10, 64 << 10);
+/// On a full link QUIC sends the packets of this long at once.
+const BATCH: Duration = Duration::from_millis(15);
 /// The window of a paced link allows at least this delay, so that a busy receiver does not slow it down.
 const PACED_QUEUE: Duration = Duration::from_millis(50);
 /// The share of the capacity at which traffic is paced. The rest drains queues, and covers IP and UDP headers.
 const CRUISE: f64 = 0.93;
+/// How long a receiver may hold back an acknowledgement.
+const ACK_PATIENCE: Duration = Duration::from_millis(100);
 /// Bytes of a full packet.
 const PACKET: u64 = 1_452;
 
@@ -64,6 +72,10 @@ pub struct Estimate {
     pub random_loss: f64,
     /// A test is running.
     pub is_testing: bool,
+    /// So many packets have just been lost that one will run.
+    pub has_sudden_loss: bool,
+    /// Large packets have not been acknowledged for some time.
+    pub lacks_large_packets: bool,
     /// How many calls of [`Sender::prove`] have succeeded.
     pub proofs: u64,
     /// The fate of packets since the connection began, without those of tests.
@@ -73,7 +85,8 @@ pub struct Estimate {
 impl Estimate {
     /// The loss that FEC should answer, where QUIC's count includes congestion, which FEC would add to.
     pub fn loss_for_fec(&self) -> Option<f64> {
-        (self.capacity.is_some() || self.is_testing).then_some(self.random_loss)
+        (self.capacity.is_some() || self.is_testing || self.has_sudden_loss)
+            .then_some(self.random_loss)
     }
 }
 
@@ -83,10 +96,14 @@ impl Estimate {
 #[derive(Debug)]
 pub struct Sender {
     floor: u64,
+    /// As of the last acknowledgement, and the bytes that were sent since, less those that were lost.
     in_flight: u64,
     samples: Samples,
     estimator: Estimator,
     pacer: Pacer,
+    silence: Silence,
+    /// The time of the last update.
+    updated: Time,
 }
 
 impl Sender {
@@ -98,6 +115,8 @@ impl Sender {
             samples: Samples::default(),
             estimator: Estimator::new(config.capacity),
             pacer: Pacer::default(),
+            silence: Silence::default(),
+            updated: Time::ZERO,
         }
     }
 
@@ -116,6 +135,11 @@ impl Sender {
         self.estimator.probe_loss = Some(share);
     }
 
+    /// The bitrate of the tracks that the peer subscribes to.
+    pub fn set_demand(&mut self, demand: u64) {
+        self.estimator.demand = demand as f64;
+    }
+
     /// The packets travel inside a transport that holds the sender back instead of losing them.
     pub fn set_reliable(&mut self) {
         self.estimator.set_reliable();
@@ -130,10 +154,8 @@ impl Sender {
         match self.estimator.pace() {
             // Lost packets count as in flight for 9/8 of a round trip, and so do those in the pacer.
             Some(rate) => {
-                bytes_in(
-                    base * 9 / 8 + queue.max(PACED_QUEUE) + self.pacer.extra_wait(),
-                    rate,
-                ) + 20 * PACKET
+                let queue = queue.max(PACED_QUEUE) + self.estimator.others_queue();
+                bytes_in(base * 9 / 8 + queue + self.pacer.extra_wait(), rate) + 20 * PACKET
             }
             None => bytes_in(base + queue, self.estimator.bound()).max(self.floor),
         }
@@ -145,6 +167,21 @@ impl Sender {
         Some(bytes_in(time, self.estimator.pace()?).clamp(least, most))
     }
 
+    /// The window that QUIC is told. It fills that with up to ten packets at once, behind which audio waits in the pacer:
+    /// 120 ms at 1 Mbit/s. So a link that is full is offered only a few at a time. Any other one needs the whole window,
+    /// because QUIC derives its own pace from that.
+    pub fn allowance(&self) -> u64 {
+        let is_full = self.pacer.busy_for(self.updated) >= self.samples.smoothed_rtt();
+        match self.estimator.pace().filter(|_| is_full) {
+            _ if self.is_blocked() => 1,
+            Some(rate) => {
+                let batch = bytes_in(BATCH + self.pacer.extra_wait(), rate) + 2 * PACKET;
+                self.window().min(self.in_flight + batch)
+            }
+            None => self.window(),
+        }
+    }
+
     /// Whether the pacer has enough packets. QUIC must then hold further ones back, so that it chooses by priority as
     /// late as possible.
     pub fn is_blocked(&self) -> bool {
@@ -153,11 +190,16 @@ impl Sender {
 
     /// QUIC has sent packets.
     pub fn handle_sent(&mut self, now: Time, bytes: u64) {
+        self.in_flight += bytes;
         self.samples.sent(now, bytes);
+        self.silence.sent(now, bytes);
     }
 
     /// A packet that was sent at `sent` is acknowledged. `rtt`: the smoothed RTT without the receiver's delay.
     pub fn handle_ack(&mut self, now: Time, sent: Time, bytes: u64, rtt: Duration) {
+        if self.silence.acknowledged(sent, bytes) {
+            self.handle_outage(now);
+        }
         // For a single packet the difference is more precise while a queue drains.
         let least = rtt.min(now.saturating_since(sent));
         self.estimator.handle_rtt(now, least);
@@ -173,13 +215,20 @@ impl Sender {
 
     /// Packets are lost, the last of which was sent at `sent`.
     pub fn handle_loss(&mut self, sent: Time, bytes: u64) {
+        self.in_flight = self.in_flight.saturating_sub(bytes);
         self.samples.lost(sent, bytes);
     }
 
-    /// The link is down. What is lost now says nothing about its capacity.
+    /// Probes are missing, too.
+    fn handle_suspicion(&mut self) {
+        self.silence.forget_large();
+    }
+
+    /// The link is down. What is lost now says nothing about its capacity, and a backlog will follow.
     pub fn handle_outage(&mut self, now: Time) {
         self.samples.clear();
         self.estimator.handle_outage(now);
+        self.estimator.expect_backlog(now);
     }
 
     /// A queue has marked a packet that was sent at `sent` (ECN, RFC 3168).
@@ -192,8 +241,10 @@ impl Sender {
         while let Some(sample) = self.samples.poll(now) {
             self.estimator.handle_sample(now, &sample, &self.samples);
         }
+        self.updated = now;
         let backlog = self.pacer.busy_for(now);
-        self.estimator.update(now, backlog);
+        self.estimator
+            .update(now, backlog, self.samples.smoothed_rtt());
         let has_room = self.in_flight < self.window();
         self.estimator
             .advance_test(now, has_room, &mut self.samples);
@@ -246,7 +297,21 @@ impl Sender {
 
     /// What is known of the link.
     pub fn estimate(&self) -> Estimate {
-        self.estimator.estimate()
+        let patience = self.samples.smoothed_rtt() * 9 / 8 + ACK_PATIENCE;
+        Estimate {
+            has_sudden_loss: self.samples.has_sudden_loss(),
+            lacks_large_packets: !self.estimator.is_starved
+                && self.silence.lacks_large(self.updated, patience),
+            ..self.estimator.estimate()
+        }
+    }
+
+    fn path(&self) -> Path {
+        self.estimator.path()
+    }
+
+    fn inherit(&mut self, now: Time, path: Path) {
+        self.estimator.inherit(now, path);
     }
 }
 

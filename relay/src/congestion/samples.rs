@@ -13,6 +13,9 @@ const QUEUE_FORMS: Duration = Duration::from_millis(40);
 /// Packets that are neither acknowledged nor lost after two round trips and this are ignored.
 const PATIENCE: Duration = Duration::from_millis(500);
 
+/// A sample that has lost this share, in at least so many bytes, has probably overloaded the link.
+const SUDDEN_LOSS: (f64, u64) = (0.3, 12_000);
+
 /// What became of the packets of one sample.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sample {
@@ -85,6 +88,18 @@ impl Samples {
     /// Discards the samples that are not complete.
     pub fn clear(&mut self) {
         self.open.clear();
+    }
+
+    pub fn smoothed_rtt(&self) -> Duration {
+        self.smoothed_rtt
+    }
+
+    /// Whether a sample that is not complete has a [`SUDDEN_LOSS`].
+    pub fn has_sudden_loss(&self) -> bool {
+        let (share, bytes) = SUDDEN_LOSS;
+        (self.open.iter()).any(|open| {
+            open.lost >= bytes && open.lost as f64 > share * (open.lost + open.acknowledged) as f64
+        })
     }
 
     /// The id of the sample that the last packet belongs to.

@@ -65,7 +65,7 @@ pub use gate::{Gate, Headroom};
 pub use policy::RoomTickets;
 pub use stats::{GroupView, Rejected, Stats, TrackView};
 pub use tally::Sent;
-pub(crate) use transmit::urgency;
+pub use transmit::urgency;
 
 /// A map by numbers that this process assigns: peers cannot choose them to cause collisions, so a fast hash will do.
 type Numbered<K, V> = HashMap<K, V, FxBuildHasher>;

@@ -334,7 +334,7 @@ impl Forwarder {
 /// Quinn's priority of a stream while a frame of this class is sent. Within a class newer groups of video go first, and older
 /// groups of everything that is never dropped. The lowest 24 bits of the group's number decide: at one group per second they
 /// repeat after half a year.
-pub(crate) fn urgency(class: Priority, group: u64) -> i32 {
+pub fn urgency(class: Priority, group: u64) -> i32 {
     const BITS: u32 = 24;
     let mask = (1 << BITS) - 1;
     let recent = (group & mask) as i32;

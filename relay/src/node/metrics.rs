@@ -34,7 +34,7 @@ pub(super) fn describe() {
     describe_counter!(
         "longspan_frames_dropped_total",
         Unit::Count,
-        "Frames (reason: duplicate, gap, unknown, cache_full; at an edge also late, undecodable, payload, viewer_lag, \
+        "Frames (reason: duplicate, which nobody misses; gap, cache_full; at an edge also late, undecodable, payload, viewer_lag, \
          webrtc_overload) or complete groups for one subscriber (stale, congested, evicted, broken) that were not forwarded."
     );
     describe_counter!(
@@ -187,9 +187,11 @@ pub(super) async fn keep(shared: Arc<Shared>) {
         gauge!("longspan_peers").set(stats.peers as f64);
         gauge!("longspan_route_epoch").set(shared.routes.borrow().version.n as f64);
         for (reason, count) in [
-            ("duplicate", stats.frames_duplicate),
+            // An unknown stream is one that this node has stopped, because it has the frames or no use for them.
+            ("duplicate", stats.frames_duplicate + stats.frames_unknown),
+            // Released, so queries for it keep their series.
+            ("unknown", 0),
             ("gap", stats.frames_gap),
-            ("unknown", stats.frames_unknown),
             ("cache_full", stats.frames_cache_full),
             ("stale", stats.groups_stale),
             ("congested", stats.groups_congested),

@@ -108,6 +108,7 @@ impl Node {
         let shared = Arc::new(Shared {
             peers: Peers::new((config.node.clone(), config.role), config.limits.peers),
             choosing: Mutex::default(),
+            drop_large_packets: Mutex::default(),
             served: Served::new(config.limits.waiting_calls),
             passed_on: Default::default(),
             rooms: Arc::default(),

@@ -44,7 +44,7 @@ pub(crate) async fn drive(shared: Arc<Shared>, peer: Arc<Peer>) {
         }
         tokio::select! {
             biased;
-            late = until_due(clock, link, now + UPDATE_INTERVAL) => outgoing.timer_was_late(clock.now(), late),
+            late = until_due(clock, link, now + UPDATE_INTERVAL) => outgoing.direction.timer_was_late(clock.now(), late),
             () = link.woken() => {}
         }
     }

@@ -81,7 +81,7 @@ pub(super) fn retire(shared: &Shared, tcp: &Peer) {
         && is_replaced
         && shared.engine.view(|core| core.is_unused(tcp.key))
     {
-        tcp.conn.close(close::DONE.into(), b"UDP works again");
+        tcp.close(close::DONE, b"UDP works again");
     }
 }
 

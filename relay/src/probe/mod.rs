@@ -23,6 +23,7 @@ pub(crate) use backups::mark_backups;
 pub(crate) use drive::drive;
 pub(crate) use link::{Link, Measured};
 pub(crate) use outgoing::other_net;
+pub use rate::Rates;
 pub(crate) use report::report;
 pub(crate) use socket::Socket;
 pub(crate) use uplink::divide_uplinks;

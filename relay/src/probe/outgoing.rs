@@ -12,9 +12,9 @@ use longspan_topology::policy::Media;
 use super::{monitor::UPDATE_INTERVAL, rate::Rates};
 use crate::{
     congestion::{
-        Estimate, PACED_UP_TO,
-        current_loss::CurrentLoss,
-        health::{Health, Observed},
+        PACED_UP_TO,
+        direction::{Direction, LOAD_INTERVAL, Probed, Verdict, load},
+        health::Observed,
     },
     forward,
     neighbours::Protocol,
@@ -23,51 +23,32 @@ use crate::{
     shared::Shared,
 };
 
-/// The load of a link is averaged over this: a group of frames with its key frame. An unchanged condition is reported no
-/// more often.
-const LOAD_INTERVAL: Duration = Duration::from_secs(1);
-
-/// A node whose timer is this late counts as short of CPU time for this long.
-const STARVED: (Duration, Duration) = (Duration::from_millis(30), Duration::from_secs(3));
-
 /// With prices, a link of this loss that is a backup, or has carried tracks within this time, is probed as if it carried
 /// them. Otherwise it would take minutes to tell that it has healed.
 const WATCHED: (f64, Duration) = (0.005, Duration::from_secs(12 * 3_600));
 
 pub(super) struct Outgoing {
-    health: Health,
-    loss: CurrentLoss,
+    pub direction: Direction,
     is_priced: bool,
-    estimate: Estimate,
-    /// The highest sending rate outside of tests, in bit/s.
-    limit: u64,
     /// This connection's part of the link's capacity, if the link has lanes.
     lane_capacity: Option<u64>,
     second_path: Option<SecondPath>,
     rates: Rates<2>,
-    starved_until: Time,
     next_update: Time,
-    next_load: Time,
-    /// The last status that the peer was sent, and when.
-    reported: Option<(LinkStatus, Time)>,
 }
 
 impl Outgoing {
     pub fn new(shared: &Shared, peer: &Peer) -> Outgoing {
         let mut outgoing = Outgoing {
-            health: Health::default(),
-            loss: CurrentLoss::default(),
+            direction: Direction::new(peer.since),
             is_priced: false,
-            estimate: Estimate::default(),
-            limit: 0,
             lane_capacity: None,
             second_path: None,
             rates: Rates::new(peer.since, payload(peer)),
-            starved_until: Time::ZERO,
             next_update: peer.since,
-            next_load: peer.since + LOAD_INTERVAL,
-            reported: None,
         };
+        let legacy = peer.state.lock().legacy;
+        (peer.flow).change(|sender, now| outgoing.direction.inherit(legacy, sender, now));
         outgoing.table_received(shared, peer);
         outgoing
     }
@@ -94,13 +75,6 @@ impl Outgoing {
         self.next_update = Time::ZERO;
     }
 
-    /// A timer has gone off so much too late.
-    pub fn timer_was_late(&mut self, now: Time, by: Duration) {
-        if by > STARVED.0 {
-            self.starved_until = now + STARVED.1;
-        }
-    }
-
     pub fn update(
         &mut self,
         shared: &Shared,
@@ -123,8 +97,8 @@ impl Outgoing {
             lost: stats.path.lost_packets,
             bytes: stats.udp_tx.bytes.saturating_sub(padding),
             probe_loss: peer.link.outgoing_loss(),
-            limit_bps: self.limit,
-            random_loss: self.estimate.loss_for_fec(),
+            limit_bps: self.direction.limit,
+            random_loss: self.direction.estimate.loss_for_fec(),
             second_path: other_net.or(self.second_path),
         };
         peer.repair.measure(now, measured);
@@ -136,33 +110,26 @@ impl Outgoing {
         let [rate, room] = (state.share).map_or([u64::MAX; 2], |share| [share.rate, share.room]);
         let [rate, room] = [rate, room].map(|it| it.min(state.capacity));
         let rate = self.lane_capacity.map_or(rate, |share| share.min(rate));
-        let probe_loss = peer.link.outgoing_loss();
-        let (is_down, is_starved) = (peer.link.is_down(), now < self.starved_until);
-        self.estimate = peer.flow.change(|sender, now| {
-            if is_down {
-                sender.handle_outage(now);
-            }
-            sender.set_starved(is_starved);
-            sender.set_probe_loss(probe_loss);
-            sender.set_bound(rate, is_paced);
-            sender.update(now);
-            sender.estimate()
-        });
-        if !self.estimate.is_testing {
-            self.limit = self.estimate.pace.unwrap_or(rate);
-        }
+        let link = Probed {
+            life: peer.link.life(),
+            loss: peer.link.outgoing_loss(),
+            bound: rate,
+            is_paced,
+        };
+        let direction = &mut self.direction;
+        (peer.flow).change(|sender, sender_now| direction.steer(now, &link, sender, sender_now));
 
-        let is_load_due = self.next_load <= now;
-        let demand = match is_load_due || self.estimate.pace.is_some() {
+        let demand = match direction.needs_demand(now) {
             true => shared.engine.view(|core| core.demand(peer.key)),
             false => state.demand,
         };
-        let has_fallback = peer.worker.protocol == Protocol::Udp && self.estimate.pace.is_some();
+        let has_fallback =
+            peer.worker.protocol == Protocol::Udp && direction.estimate.pace.is_some();
         let tcp =
             has_fallback.then(|| shared.peers.on(&peer.node, &peer.worker.net, Protocol::Tcp));
         let tcp = tcp.flatten().filter(|tcp| tcp.works());
         let observed = Observed {
-            estimate: self.estimate,
+            estimate: direction.estimate,
             probes: peer.link.outgoing_counts(),
             reordered: peer.repair.lock().reordered(),
             bound: is_paced.then_some(room),
@@ -171,7 +138,16 @@ impl Outgoing {
                 .as_ref()
                 .map(|tcp| tcp.flow.with(|sender| sender.estimate())),
         };
-        let (mut status, proof) = self.health.update(now, &observed);
+        let Verdict {
+            mut status,
+            proof,
+            loss,
+            drops_large_packets,
+            is_load_due,
+        } = direction.judge(now, &observed);
+        if drops_large_packets && peer.worker.protocol == Protocol::Udp {
+            return peer.close_for_large_packets();
+        }
         if room < state.capacity && !(1..room).contains(&status.estimate) {
             // The controller knows nothing of the uplink.
             status.estimate = room;
@@ -185,10 +161,6 @@ impl Outgoing {
                 .flow
                 .change(|sender, now| sender.prove(now, proof.rate, proof.duration));
         }
-        let mut loss = self
-            .loss
-            .update(now, self.estimate.counts.and(observed.probes));
-        loss.share = (loss.share - observed.reordered).max(0.0);
         let is_wanted =
             || peer.is_backup.load(Ordering::Relaxed) || peer.has_sent_within(now, WATCHED.1);
         if self.is_priced && loss.share >= WATCHED.0 && is_wanted() {
@@ -199,11 +171,11 @@ impl Outgoing {
         {
             let mut state = peer.state.lock();
             (state.demand, state.outgoing, state.loss) = (demand, status, Some(loss));
+            state.legacy = direction.legacy();
         }
         self.report(shared, peer, status, now);
 
         if is_load_due {
-            self.next_load = now + LOAD_INTERVAL;
             let [received_bps, sent_bps] = self.rates.take(now, payload(peer));
             peer.received_bps.store(received_bps, Ordering::Relaxed);
             peer.sent_bps.store(sent_bps, Ordering::Relaxed);
@@ -211,11 +183,8 @@ impl Outgoing {
             let all = Vec::from_iter(link.iter().map(|it| it.sent_bps.load(Ordering::Relaxed)));
             self.lane_capacity =
                 (all.len() > 1).then(|| capacity_share(state.capacity, sent_bps, &all));
-            let (sent_bps, capacity_bps) = match status.limit {
-                0 => (sent_bps, self.lane_capacity.unwrap_or(state.capacity)),
-                // What waits for a narrow link is load, too. Its limit is without headers.
-                limit => (demand.max(sent_bps.min(limit) * 7 / 8), limit),
-            };
+            let capacity = self.lane_capacity.unwrap_or(state.capacity);
+            let (sent_bps, capacity_bps) = load(&status, sent_bps, capacity);
             shared.engine.handle(forward::Input::Load {
                 peer: peer.key,
                 sent_bps,
@@ -225,21 +194,13 @@ impl Outgoing {
     }
 
     fn report(&mut self, shared: &Shared, peer: &Peer, status: LinkStatus, now: Time) {
-        let is_overloaded = status.demand > status.limit;
-        let is_due = self.reported.is_none_or(|(last, at)| {
-            let is_urgent = (last.condition, last.uses_fallback)
-                != (status.condition, status.uses_fallback)
-                || is_overloaded != (last.demand > last.limit);
-            // An overload is repeated: the peer may have had no other path for its tracks.
-            is_urgent || at + LOAD_INTERVAL <= now && (is_overloaded || differs(&last, &status))
-        });
-        if !is_due {
+        let before = self.direction.reported();
+        if !self.direction.report(now, status) {
             return;
         }
-        let before = self.reported.replace((status, now));
-        if before.is_some_and(|(last, _)| {
-            last.condition.is_overloaded() != status.condition.is_overloaded()
-        }) {
+        if before
+            .is_some_and(|last| last.condition.is_overloaded() != status.condition.is_overloaded())
+        {
             let (net, condition, mbps) = (
                 &peer.worker.net,
                 status.condition.as_str(),
@@ -256,13 +217,6 @@ impl Outgoing {
             shared.engine.send(peer.key, Message::LinkStatus(status));
         }
     }
-}
-
-/// Whether a figure has changed by more than 3 %.
-fn differs(a: &LinkStatus, b: &LinkStatus) -> bool {
-    let figures = |it: &LinkStatus| [it.loss_ppm.into(), it.estimate, it.limit, it.demand];
-    let mut pairs = figures(a).into_iter().zip(figures(b));
-    pairs.any(|(a, b): (u64, u64)| a.abs_diff(b) > a / 32)
 }
 
 /// A connection between the same two relays on another net, as the second path for copies.

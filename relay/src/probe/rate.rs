@@ -4,7 +4,7 @@ use longspan_proto::time::Time;
 
 /// `N` counters and their last values.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Rates<const N: usize> {
+pub struct Rates<const N: usize> {
     at: Time,
     bytes: [u64; N],
 }

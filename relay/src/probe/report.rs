@@ -31,6 +31,9 @@ const LARGE_LOSS: f64 = 0.03;
 /// So is a rise of the loss of sent packets by this beyond [`LARGE_SHARE`]: audio may need another path.
 const LARGE_RISE: f64 = 0.005;
 
+/// The state of a link that drops large packets. It is down, or uses TCP.
+const SMALL_MTU: &str = "small_mtu";
+
 /// Reports until stopped.
 pub(crate) async fn report(shared: Arc<Shared>) {
     let mut checks = interval(CHECK_INTERVAL);
@@ -94,12 +97,15 @@ fn collect(shared: &Shared) -> Vec<LinkReport> {
             measure(shared, peer),
         );
     }
-    let named = links.into_iter().filter_map(|((from, net), report)| {
-        Some(LinkReport {
-            from: from.to_string(),
-            net: net.to_string(),
-            ..report?
-        })
+    let mut drop_large_packets = shared.drop_large_packets.lock();
+    drop_large_packets.retain(|(node, _)| directory.get(node).is_some());
+    let named = links.into_iter().filter_map(|(link, report)| {
+        let mut report = report?;
+        if drop_large_packets.contains(&link) {
+            SMALL_MTU.clone_into(&mut report.state);
+        }
+        (report.from, report.net) = (link.0.to_string(), link.1.to_string());
+        Some(report)
     });
     named.collect()
 }

@@ -136,8 +136,8 @@ async fn greet(
     };
     match tokio::time::timeout(limits::HANDSHAKE, greet).await {
         Ok(Ok((conn, greeted))) => {
-            let begun =
-                greeted.and_then(|g| peer::begin(shared, tasks, worker, conn.clone(), g, false));
+            let begun = greeted
+                .and_then(|g| peer::begin(shared, tasks, worker, conn.clone(), g, false, None));
             if let Err(refusal) = begun {
                 refuse(&conn, &refusal);
             }

@@ -31,6 +31,17 @@ pub(super) struct Target {
     pub protocol: Protocol,
 }
 
+/// The source ports of an attempt over UDP. A carrier may block or police the one flow that a link has used for days.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Source {
+    /// The port on which the node listens.
+    Own,
+    /// That, and after this time also a new one.
+    Both(Duration),
+    /// Only a new one.
+    New,
+}
+
 /// The addresses of these `host:port` that a socket at `local` can reach, or why there are none.
 pub(crate) async fn resolve(
     names: &[String],
@@ -62,8 +73,10 @@ pub(super) async fn connect(
     shared: &Arc<Shared>,
     tasks: &TaskTracker,
     target: &Target,
+    source: Source,
     patience: Duration,
 ) -> Result<(), String> {
+    let replaced = shared.peers.on(&target.node, &target.net, target.protocol);
     let directory = shared.directory.borrow().clone();
     let info = directory
         .get(&target.node)
@@ -76,10 +89,10 @@ pub(super) async fn connect(
     let addresses = resolve(&names, port.config.listen).await?;
 
     let greet = async {
-        let (worker, conn) = first_handshake(shared, target, &addresses).await?;
+        let (worker, conn) = first_handshake(shared, target, source, &addresses).await?;
         let greeted = hello::dialer(&conn, &shared.config, &target.node, None).await;
-        let begun =
-            greeted.and_then(|g| peer::begin(shared, tasks, &worker, conn.clone(), g, true));
+        let begun = greeted
+            .and_then(|g| peer::begin(shared, tasks, &worker, conn.clone(), g, true, replaced));
         let peer = begun.map_err(|refusal| {
             refuse(&conn, &refusal);
             format!("{}: {refusal}", conn.remote_address())
@@ -99,6 +112,7 @@ pub(super) async fn connect(
 async fn first_handshake(
     shared: &Arc<Shared>,
     target: &Target,
+    source: Source,
     addresses: &[SocketAddr],
 ) -> Result<(Arc<Worker>, Connection), String> {
     let mut attempts = JoinSet::new();
@@ -108,7 +122,16 @@ async fn first_handshake(
             if place > 0 {
                 sleep(place * limits::NEXT_ADDRESS).await;
             }
-            let result = handshake(&shared, &target, address).await;
+            let from = |is_new_port| handshake(&shared, &target, address, is_new_port);
+            let result = match source {
+                Source::Own => from(false).await,
+                Source::New => from(true).await,
+                Source::Both(delay) => tokio::select! {
+                    biased;
+                    own = from(false) => own,
+                    Ok(connected) = async { sleep(delay).await; from(true).await } => Ok(connected),
+                },
+            };
             result.map_err(|why| format!("{address}: {why}"))
         });
     }
@@ -126,6 +149,7 @@ async fn handshake(
     shared: &Shared,
     target: &Target,
     address: SocketAddr,
+    is_new_port: bool,
 ) -> Result<(Arc<Worker>, Connection), String> {
     let endpoint = &shared.endpoint;
     let port = endpoint
@@ -140,12 +164,20 @@ async fn handshake(
         let socket = stream.and_then(|stream| tcp::Socket::start(stream, &worker.thread.runtime));
         let over_tcp = socket.and_then(|socket| endpoint.over_tcp(port, socket, false));
         worker = over_tcp.map_err(|error| error.to_string())?;
+    } else if is_new_port {
+        worker = (endpoint.on_new_port(port, &worker.thread)).map_err(|error| error.to_string())?;
     }
+    let sending = is_new_port.then(|| worker.broken.clone().drop_guard());
     let connecting = worker
         .quic
         .connect_with(endpoint.client.clone(), address, &target.node);
     match connecting.map_err(|error| error.to_string())?.await {
-        Ok(conn) => Ok((worker, conn)),
+        Ok(conn) => {
+            if let Some(sending) = sending {
+                worker.send_until_idle(sending);
+            }
+            Ok((worker, conn))
+        }
         Err(error) => {
             let refusal = Refusal::from(error);
             refusal.log(address);

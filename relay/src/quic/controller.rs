@@ -16,6 +16,7 @@ use quinn::congestion::{Controller, ControllerFactory};
 use quinn_proto::RttEstimator;
 use tokio::sync::Notify;
 
+use super::limits::UNSENT_DATAGRAMS;
 use crate::congestion::{Config, Sender};
 
 /// Creates a controller for each connection.
@@ -37,6 +38,7 @@ pub struct Flow {
     /// What QUIC reads before each packet.
     window: AtomicU64,
     is_paced: AtomicBool,
+    is_closing: AtomicBool,
     /// The pacer may have something to do.
     pub(super) changed: Notify,
 }
@@ -48,6 +50,7 @@ impl Flow {
             sender: Mutex::new(Sender::new(config)),
             window: AtomicU64::new(config.floor),
             is_paced: AtomicBool::new(false),
+            is_closing: AtomicBool::new(false),
             changed: Notify::new(),
         })
     }
@@ -71,12 +74,7 @@ impl Flow {
     pub fn with<R>(&self, f: impl FnOnce(&mut Sender) -> R) -> R {
         let mut sender = self.sender.lock();
         let result = f(&mut sender);
-        let window = if sender.is_blocked() {
-            1
-        } else {
-            sender.window()
-        };
-        self.window.store(window, Relaxed);
+        self.window.store(sender.allowance(), Relaxed);
         self.is_paced.store(sender.is_paced(), Relaxed);
         result
     }
@@ -93,6 +91,23 @@ impl Flow {
             self.changed.notify_one();
         }
         result
+    }
+
+    /// On a paced link: the congestion window, and the bytes of video that may wait beyond it.
+    pub fn paced(&self) -> Option<(u64, u64)> {
+        let read = || self.with(|sender| Some((sender.window(), sender.video_ahead()?)));
+        self.is_paced().then(read)?
+    }
+
+    /// Whether QUIC takes another datagram, if its buffer has this much space left. On a narrow link all of it would delay audio.
+    pub fn takes_datagram(&self, space: usize) -> bool {
+        let waiting = UNSENT_DATAGRAMS.saturating_sub(space) as u64;
+        self.paced().is_none_or(|(_, ahead)| waiting < ahead)
+    }
+
+    /// Lifts the congestion window for good. While data waits for a full one, quinn does not send a close either.
+    pub(crate) fn prepare_close(&self) {
+        self.is_closing.store(true, Relaxed);
     }
 
     /// As [`Sender::is_paced`].
@@ -131,7 +146,11 @@ impl Controller for Ours {
     fn on_mtu_update(&mut self, _mtu: u16) {}
 
     fn window(&self) -> u64 {
-        self.0.window.load(Relaxed)
+        match self.0.is_closing.load(Relaxed) {
+            // quinn does not pace a window of more than 32 bits.
+            true => 1 << 32,
+            false => self.0.window.load(Relaxed),
+        }
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {

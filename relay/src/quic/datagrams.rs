@@ -42,6 +42,13 @@ async fn write(shared: &Shared, peer: &Peer, writer: &Waker) -> SendDatagramErro
     // Most links never need it, and should not have its series.
     let parity_bytes = LazyLock::new(|| shared.link_bytes(peer, "parity"));
     loop {
+        // The pacer notifies it.
+        while !peer
+            .flow
+            .takes_datagram(peer.conn.datagram_send_buffer_space())
+        {
+            peer.repair.outgoing.notified().await;
+        }
         let (datagram, copy, due) = {
             let mut repair = peer.repair.lock();
             let waited = repair.waiting();

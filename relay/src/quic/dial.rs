@@ -14,11 +14,14 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    connect::{Target, connect},
+    connect::{Source, Target, connect},
     limits,
 };
 use crate::{
-    neighbours::{Protocol, Redial, RelayState, attachments, dials, handshake_timeout},
+    neighbours::{
+        PortChange, Protocol, Redial, RelayState, attachments, dials, handshake_timeout,
+        other_port_delay,
+    },
     peer::Peer,
     probe::Link,
     shared::Shared,
@@ -26,6 +29,10 @@ use crate::{
 
 /// How often a link that is down is checked for new probes.
 const PROBE_CHECK: Duration = Duration::from_millis(50);
+/// How often a working link is checked for a policer.
+const POLICER_CHECK: Duration = Duration::from_millis(250);
+/// After so many failed attempts a new source port is tried even if nothing shows that the neighbour is running.
+const OWN_PORT_ATTEMPTS: u32 = 2;
 
 /// Runs a task for each connection to dial, as tables, directories and connections change.
 pub(crate) async fn keep_neighbours(
@@ -150,6 +157,9 @@ async fn keep_connected(
             limits::TCP_DELAY
         };
         let mut failed = None;
+        let (mut port_change, mut failed_attempts) = (PortChange::default(), 0u32);
+        // An emulated network knows only the node's own socket.
+        let has_ports = is_udp && shared.config.hooks.socket.is_none();
         loop {
             let dial = async {
                 sleep(pause).await;
@@ -159,7 +169,12 @@ async fn keep_connected(
                 // The other end may have dialed, or a connection may be left from an earlier task.
                 match working(&shared, &target) {
                     Some(_) => Ok(()),
-                    None => attempt(&shared, &tasks, &target).await,
+                    None => {
+                        let is_running = shared.peers.to(node).iter().any(|peer| peer.works());
+                        let tries_ports =
+                            has_ports && (is_running || failed_attempts >= OWN_PORT_ATTEMPTS);
+                        attempt(&shared, &tasks, &target, tries_ports).await
+                    }
                 }
             };
             let dialed = tokio::select! {
@@ -173,11 +188,23 @@ async fn keep_connected(
                 let began = Instant::now();
                 shared.update_reachable(node);
                 last_error.clear();
-                tokio::select! {
-                    _ = peer.conn.closed() => {}
+                failed_attempts = 0;
+                let is_policed = tokio::select! {
+                    _ = peer.conn.closed() => false,
                     // The old connection is kept, as its link may heal. QUIC's timers on it have backed off, so a new
                     // one beside it works sooner.
-                    () = peer.link.down() => {}
+                    () = peer.link.down() => false,
+                    () = policed(&shared, &peer, &mut port_change), if has_ports && is_first => true,
+                };
+                if is_policed {
+                    let patience = patience(Some(&peer));
+                    if let Err(error) =
+                        connect(&shared, &tasks, &target, Source::New, patience).await
+                    {
+                        tracing::debug!(peer = %node, net = %target.net, "cannot connect from another port: {error}");
+                    }
+                    pause = Duration::ZERO;
+                    continue;
                 }
                 // An edge looks for another relay at once, not after the next attempt.
                 shared.update_reachable(node);
@@ -185,6 +212,7 @@ async fn keep_connected(
                 last_connected = Instant::now();
                 failed = Some((peer.link.clone(), peer.link.last_probe()));
             } else if let Err(error) = dialed {
+                failed_attempts = failed_attempts.saturating_add(1);
                 shared.update_reachable(node);
                 let net = &target.net;
                 // Logged when the reason changes, not for each attempt.
@@ -269,16 +297,47 @@ async fn route_changed(
     }
 }
 
-/// One attempt. If it takes long it continues, but the neighbour counts as unreachable.
-async fn attempt(shared: &Arc<Shared>, tasks: &TaskTracker, target: &Target) -> Result<(), String> {
-    let old = existing(shared, target);
+/// Waits until a policed link should change its source port.
+async fn policed(shared: &Shared, peer: &Peer, port_change: &mut PortChange) {
+    loop {
+        sleep(POLICER_CHECK).await;
+        let state = *peer.state.lock();
+        if port_change.is_due(
+            shared.engine.clock().now(),
+            [Some(state.outgoing), state.incoming],
+        ) {
+            return tracing::info!(peer = %peer.node, net = %peer.worker.net, "the link is policed; trying another source port");
+        }
+    }
+}
+
+/// How long an attempt may take beside this connection.
+fn patience(old: Option<&Peer>) -> Duration {
     // TCP, TLS, QUIC and the hellos take a round trip each.
-    let needed = old
-        .as_ref()
-        .map(|old| 5 * old.conn.rtt())
-        .unwrap_or_default();
-    let patience = handshake_timeout(old.is_some()).max(needed.min(limits::HANDSHAKE));
-    let mut dialing = pin!(connect(shared, tasks, target, patience));
+    let needed = old.map(|old| 5 * old.conn.rtt()).unwrap_or_default();
+    handshake_timeout(old.is_some()).max(needed.min(limits::HANDSHAKE))
+}
+
+/// One attempt. If it takes long it continues, but the neighbour counts as unreachable.
+async fn attempt(
+    shared: &Arc<Shared>,
+    tasks: &TaskTracker,
+    target: &Target,
+    tries_ports: bool,
+) -> Result<(), String> {
+    let rtts = shared
+        .peers
+        .to(&target.node)
+        .into_iter()
+        .map(|peer| peer.conn.rtt());
+    let source = match tries_ports {
+        true => Source::Both(other_port_delay(
+            rtts.min().unwrap_or(limits::DIAL_PATIENCE),
+        )),
+        false => Source::Own,
+    };
+    let patience = patience(existing(shared, target).as_deref());
+    let mut dialing = pin!(connect(shared, tasks, target, source, patience));
     tokio::select! {
         outcome = &mut dialing => outcome,
         () = sleep(limits::DIAL_PATIENCE) => {
@@ -309,8 +368,7 @@ fn close_unwanted(shared: &Arc<Shared>, tasks: &TaskTracker, target: Target) {
             () = sleep(limits::UNWANTED) => {}
         }
         if !wanted(&shared).contains(&target) {
-            peer.conn
-                .close(limits::close::DONE.into(), b"no longer a neighbour");
+            peer.close(limits::close::DONE, b"no longer a neighbour");
         }
     });
 }

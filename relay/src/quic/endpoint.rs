@@ -109,11 +109,11 @@ impl Endpoint {
         }))
     }
 
-    /// An endpoint on a port of its own, which dials one lane. Its socket sends until `broken` is cancelled.
-    pub fn for_lane(&self, port: &Port, thread: &Thread) -> io::Result<Arc<Worker>> {
+    /// An endpoint on a port of its own, which dials one connection. Its socket sends until `broken` is cancelled.
+    pub fn on_new_port(&self, port: &Port, thread: &Thread) -> io::Result<Arc<Worker>> {
         let at = sockets::Binding {
             address: SocketAddr::new(port.config.listen.ip(), 0),
-            device: None,
+            device: port.config.device.as_deref(),
             is_free: false,
         };
         let broken = CancellationToken::new();

@@ -71,7 +71,7 @@ async fn open(
 ) -> Result<(), String> {
     let mut last = String::new();
     for _ in 0..ATTEMPTS {
-        let worker = shared.endpoint.for_lane(port, &free.thread);
+        let worker = shared.endpoint.on_new_port(port, &free.thread);
         let worker = worker.map_err(|error| error.to_string())?;
         match timeout(limits::HANDSHAKE, dial(shared, tasks, worker, primary)).await {
             Ok(Ok(())) => return Ok(()),
@@ -103,10 +103,7 @@ async fn dial(
         .await?;
     let greeted =
         hello::dialer(&conn, &shared.config, &primary.node, Some(primary.clone())).await?;
-    peer::begin(shared, tasks, &worker, conn, greeted, true)?;
-    worker.thread.runtime.clone().spawn(async move {
-        worker.quic.wait_idle().await;
-        drop(sending);
-    });
+    peer::begin(shared, tasks, &worker, conn, greeted, true, None)?;
+    worker.send_until_idle(sending);
     Ok(())
 }

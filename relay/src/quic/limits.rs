@@ -75,6 +75,8 @@ pub const REDIAL_RESET: Duration = Duration::from_secs(10);
 pub const DIAL_BACK: Duration = Duration::from_secs(3);
 /// The next address of a neighbour is dialed after this, beside the earlier ones (RFC 8305 §5).
 pub const NEXT_ADDRESS: Duration = Duration::from_millis(250);
+/// The first and the longest pause before a policed link changes its source port again. It grows fourfold.
+pub const PORT_CHANGE: (Duration, Duration) = (Duration::from_secs(8), Duration::from_secs(600));
 /// TCP is dialed this long after UDP, so that it is not used merely because it connected first.
 pub const TCP_DELAY: Duration = Duration::from_millis(500);
 /// The pause before a closed TCP port is dialed again while UDP works.
@@ -107,6 +109,8 @@ pub mod close {
     pub const DUPLICATE: u32 = 4;
     /// The peer is no neighbour, or a limit is reached.
     pub const REFUSED: u32 = 5;
+    /// The path from the closing end drops large packets.
+    pub const LARGE_PACKETS: u32 = 7;
 }
 
 /// Codes of RESET_STREAM and STOP_SENDING (WIRE.md, "Streams").

@@ -38,6 +38,7 @@ pub(super) async fn run(shared: Arc<Shared>, peer: Arc<Peer>, writer: Waker) {
             }
             if !is_blocked {
                 writer.wake_by_ref();
+                peer.repair.outgoing.notify_one();
             }
             if padding > 0 {
                 let bytes = pad(&peer, padding);

@@ -50,7 +50,8 @@ use crate::{
 /// How long the end of a connection may follow that of its control stream.
 const CLOSE_DELAY: Duration = Duration::from_millis(200);
 
-/// Admits the connection and starts its tasks.
+/// Admits the connection and starts its tasks. `replaced`: the connection before, if this node has dialed beside one. The
+/// other end may have closed that already.
 pub(super) fn begin(
     shared: &Arc<Shared>,
     tasks: &TaskTracker,
@@ -58,6 +59,7 @@ pub(super) fn begin(
     conn: Connection,
     greeted: Greeted,
     dialed: bool,
+    replaced: Option<Arc<Peer>>,
 ) -> Result<Arc<Peer>, Refusal> {
     let closing = || Refusal::Limit("this node is shutting down".into());
     let writers = shared.endpoint.writers[worker.thread.index]
@@ -122,6 +124,11 @@ pub(super) fn begin(
         half_frames: AtomicUsize::new(0),
         packets: PacketQueue::default(),
     });
+    if let Some(before) =
+        replaced.or_else(|| shared.peers.on(&peer.node, &worker.net, worker.protocol))
+    {
+        peer.inherit(&before);
+    }
     // First, as a new connection may replace the one of the machine that has the name rightfully.
     check_revoked(shared, &peer)?;
     // The core must know the connection before it is told of a change of transport.
@@ -143,6 +150,9 @@ pub(super) fn begin(
         return Err(refusal);
     }
     let (address, net) = (peer.shown_address(), &worker.net);
+    if !is_tcp {
+        (shared.drop_large_packets.lock()).remove(&(peer.node.clone(), net.clone()));
+    }
     match is_tcp {
         false if peer.is_lane() => {
             tracing::info!(peer = %peer.node, %address, %net, "opened a lane for the busy link")
@@ -241,11 +251,16 @@ async fn run(shared: Arc<Shared>, tasks: TaskTracker, peer: Arc<Peer>, streams: 
         _ = work => {}
         Some(reason) = kicked.recv() => peer.disconnect(&reason),
         () = peer.worker.broken.cancelled() => peer.conn.close(close::DONE.into(), b"the TCP connection has ended"),
-        () = lanes::not_needed(&shared, &peer) => peer.conn.close(close::DONE.into(), b"the lane is not needed"),
+        () = lanes::not_needed(&shared, &peer) => peer.close(close::DONE, b"the lane is not needed"),
         _ = peer.conn.closed() => {}
     }
 
     let why = peer.conn.closed().await;
+    if matches!(&why, ConnectionError::ApplicationClosed(closed) if closed.error_code == close::LARGE_PACKETS.into())
+        && !peer.is_lane()
+    {
+        (shared.drop_large_packets.lock()).insert((peer.node.clone(), peer.worker.net.clone()));
+    }
     if peer.is_lane() {
         tracing::info!(peer = %peer.node, net = %peer.worker.net, "closed a lane: {why}");
     } else if peer.is_standby() {
@@ -417,6 +432,6 @@ pub(crate) fn announce_close(shared: &Shared) {
 /// Closes all connections in order.
 pub(crate) fn close_all(shared: &Shared, reason: &[u8]) {
     for peer in shared.peers.all() {
-        peer.conn.close(close::DONE.into(), reason);
+        peer.close(close::DONE, reason);
     }
 }

@@ -61,8 +61,8 @@ pub fn config(transport: &Transport, calls: u32) -> TransportConfig {
         .receive_window(limits::RECEIVE_WINDOW.into())
         .stream_receive_window(limits::STREAM_RECEIVE_WINDOW.into())
         .send_window(limits::SEND_WINDOW)
-        // Among streams of one priority the older group goes first.
-        .send_fairness(false)
+        // Without it QUIC sends all that a stream has before any other, even a more urgent one: audio waits for key frames.
+        .send_fairness(true)
         .max_idle_timeout(IdleTimeout::try_from(limits::IDLE).ok())
         .keep_alive_interval(Some(limits::KEEP_ALIVE))
         .initial_mtu(limits::INITIAL_MTU)

@@ -4,7 +4,7 @@ use std::{sync::Arc, thread::ThreadId};
 
 use longspan_proto::ids::Net;
 use tokio::runtime::Handle;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{neighbours::Protocol, probe};
 
@@ -15,8 +15,19 @@ pub(crate) struct Worker {
     pub thread: Thread,
     pub quic: quinn::Endpoint,
     pub probes: Arc<probe::Socket>,
-    /// Cancelled when its TCP connection or its lane has ended.
+    /// Cancelled when its TCP connection has ended, or the only connection of its port.
     pub broken: CancellationToken,
+}
+
+impl Worker {
+    /// For an endpoint on a port of its own: keeps the guard of `broken` for as long as it has a connection.
+    pub fn send_until_idle(&self, sending: DropGuard) {
+        let quic = self.quic.clone();
+        self.thread.runtime.spawn(async move {
+            quic.wait_idle().await;
+            drop(sending);
+        });
+    }
 }
 
 /// A forwarding thread.

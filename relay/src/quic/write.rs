@@ -64,13 +64,6 @@ impl Writer {
         }
     }
 
-    /// On a paced link: the congestion window, and the bytes of video that may wait beyond it.
-    fn paced(&self) -> Option<(u64, u64)> {
-        let flow = &self.peer.flow;
-        let read = || flow.with(|sender| Some((sender.window(), sender.video_ahead()?)));
-        flow.is_paced().then(read)?
-    }
-
     /// Bytes that may be taken from the core now: of any priority, and of audio and messages.
     fn room(&self) -> (usize, usize) {
         if !self.taken.is_empty() {
@@ -82,7 +75,7 @@ impl Writer {
             .if_used()
             .map_or(0, |repair| repair.waiting());
         let waiting = self.streams.waiting().max(in_fragments);
-        let limits = match self.paced() {
+        let limits = match self.peer.flow.paced() {
             None => [limits::IN_HAND; 2],
             // A key frame takes long on a narrow link.
             Some((_, ahead)) => [ahead as usize, MAX_FRAME + 2 * limits::IN_HAND],
@@ -166,7 +159,7 @@ impl Writer {
                 Transmit::Reset { stream } => self.streams.reset(stream),
             }
         }
-        let video_window = self.paced().map(|(window, ahead)| window + ahead);
+        let video_window = self.peer.flow.paced().map(|(window, ahead)| window + ahead);
         self.streams.hand_over(cx, video_window)?;
         // Without room, QUIC, the pacer or the sender of datagrams wakes it.
         if self.has_more && self.room().0 > 0 {

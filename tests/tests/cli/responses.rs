@@ -445,6 +445,7 @@ fn link_states_and_node_warnings_are_shown() {
                     json!({"net": "line", "state": "ok", "loss": 0.03}),
                 ),
                 link("b", "a", json!({"state": "ok", "transport": "tcp"})),
+                link("b", "d", json!({"state": "small_mtu", "transport": "tcp"})),
             ];
             (200, json!(links))
         }
@@ -452,11 +453,12 @@ fn link_states_and_node_warnings_are_shown() {
         _ => error(404, "not_found", "no such route"),
     });
     let expected = [
-        "Links: 3 of 3 up, 2 degraded",
+        "Links: 4 of 4 up, 3 degraded",
         "warning node a no UDP",
         "warning node c cannot reach the controllers, but still forwards",
         "warning link a → b policed: 0.0 of 1 Mbit/s; overloaded, so paths avoid it",
         "warning link b → a uses TCP: UDP is blocked or performs worse",
+        "warning link b → d drops large UDP packets; check its MTU and filters; uses TCP: UDP is blocked or performs worse",
     ];
     assert_lines(&controller.output("status"), &expected);
     let list = controller.output("link ls");

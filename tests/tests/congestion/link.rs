@@ -17,11 +17,16 @@ use longspan_proto::{
     },
 };
 use longspan_relay::{
-    congestion::health::{Counts, Health, Observed},
+    congestion::{
+        direction::{Direction, Probed, Verdict},
+        health::{Counts, Observed},
+    },
     forward::{self, Forwarder, Input, PeerKey, StreamKey, Transmit},
     quic::{limits, transport::Controller},
     repair::{self, Event, Measured, Repair, Taken, policy::Mode},
 };
+use longspan_sim::quic::flow_of;
+use longspan_topology::link::LinkState;
 use quinn_proto::{Connection, StreamId, VarInt};
 
 use super::net::{self, Net};
@@ -41,14 +46,13 @@ pub struct Link {
     core: Forwarder,
     /// The sender's and the receiver's.
     pub repair: [Repair; 2],
-    health: Health,
+    direction: Direction,
     pub status: LinkStatus,
     /// When each lesson begins, and its next video and audio frame.
     lessons: Vec<(Time, [u64; 2])>,
     streams: BTreeMap<StreamKey, Outgoing>,
     pub frames: Vec<Published>,
     arrivals: usize,
-    limit: u64,
     ticks: u64,
 }
 
@@ -109,13 +113,12 @@ impl Link {
             net,
             core,
             repair: [config; 2].map(Repair::new),
-            health: Health::default(),
+            direction: Direction::default(),
             status: LinkStatus::default(),
             lessons: Vec::new(),
             streams: BTreeMap::new(),
             frames: Vec::new(),
             arrivals: 0,
-            limit: limits::LINK_CAPACITY,
             ticks: 0,
         }
     }
@@ -187,13 +190,17 @@ impl Link {
             self.net.connection(0).stats(),
             self.net.flow(0),
         );
-        let estimate = flow.with(|sender| sender.estimate());
-        if !estimate.is_testing {
-            self.limit = estimate.pace.unwrap_or(limits::LINK_CAPACITY);
-        }
         // A probe with each measurement, lost as often as any packet.
         let (counts, packets) = (self.net.counts(), (self.ticks / 50) as f64);
         let lost = packets * counts.lost as f64 / counts.packets as f64;
+        let link = Probed {
+            life: LinkState::Up,
+            loss: lost / packets,
+            bound: limits::LINK_CAPACITY,
+            is_paced: false,
+        };
+        flow.with(|sender| self.direction.steer(now, &link, sender, flow_now));
+        let estimate = self.direction.estimate;
         let observed = Observed {
             estimate,
             probes: Counts {
@@ -205,7 +212,7 @@ impl Link {
             demand: self.core.demand(PEER),
             ..Observed::default()
         };
-        let (status, proof) = self.health.update(now, &observed);
+        let Verdict { status, proof, .. } = self.direction.judge(now, &observed);
         if let Some(proof) = proof {
             flow.with(|sender| sender.prove(flow_now, proof.rate, proof.duration));
         }
@@ -215,7 +222,7 @@ impl Link {
             packets: stats.path.sent_packets,
             lost: stats.path.lost_packets,
             bytes: stats.udp_tx.bytes.saturating_sub(self.net.padding()),
-            limit_bps: self.limit,
+            limit_bps: self.direction.limit,
             random_loss: estimate.loss_for_fec(),
             ..Measured::default()
         };
@@ -419,7 +426,9 @@ fn number(frame: &Frame) -> usize {
 }
 
 fn send_datagrams(now: Time, repair: &mut Repair, connection: &mut Connection) {
-    while connection.datagrams().send_buffer_space() > 2_000
+    let flow = flow_of(connection).expect("the controller is ours");
+    while let space @ 2_000.. = connection.datagrams().send_buffer_space()
+        && flow.takes_datagram(space)
         && let Some(datagram) = repair.poll_datagram(now)
     {
         connection

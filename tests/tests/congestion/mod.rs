@@ -205,10 +205,15 @@ fn a_brownout_costs_what_it_takes_and_no_more() {
 
 #[test]
 fn a_longer_route_is_not_taken_for_a_queue() {
-    let mut net = Net::new(Controller::Ours, ONE_WAY, &Profile::internet(), seed());
+    // Packet loss would make frames late by itself.
+    let lossless = Profile {
+        loss: Loss::None,
+        ..Profile::internet()
+    };
+    let mut net = Net::new(Controller::Ours, ONE_WAY, &lossless, seed());
     let mut lessons = Lessons::new(&mut net, 10);
     lessons.run(&mut net, secs(5));
-    net.change(ONE_WAY + Duration::from_millis(40), &Profile::internet());
+    net.change(ONE_WAY + Duration::from_millis(40), &lossless);
     let changed = net.now;
     lessons.run(&mut net, secs(8));
     assert!(lessons.finish(&mut net, secs(5)), "frames are missing");
@@ -220,8 +225,7 @@ fn a_longer_route_is_not_taken_for_a_queue() {
     );
     let later = lessons.later_than(longer, changed + secs(2), net.now);
     println!("{at_first} {later}");
-    assert!(at_first <= 0.01, "{at_first}");
-    assert!(later <= 0.02, "{later}");
+    assert_eq!((at_first, later), (0.0, 0.0));
 }
 
 /// A lesson runs, then nineteen more begin while all cores are busy: packets wait for them as in a queue.

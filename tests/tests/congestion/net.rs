@@ -4,32 +4,25 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BinaryHeap},
-    net::{Ipv4Addr, SocketAddr},
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use longspan_lab::wan::{Direction, Profile, Reason, Verdict};
-use longspan_proto::{time::Time, wire::datagram::PADDING};
+use longspan_proto::time::Time;
 use longspan_relay::quic::{
-    limits::{UNI_STREAMS_OF_RELAYS, UNSENT_DATAGRAMS},
-    transport::{self, Controller, Flow, Transport},
+    limits::UNI_STREAMS_OF_RELAYS,
+    transport::{Controller, Flow, Transport},
+};
+use longspan_sim::{
+    Policer,
+    quic::{self, CLIENT, IP_AND_UDP, Quic, SERVER, flow_of},
 };
 use quinn_proto::{
-    ClientConfig, Connection, ConnectionHandle, DatagramEvent, Dir, Endpoint, EndpointConfig,
-    Event, ServerConfig, StreamEvent, StreamId,
+    ClientConfig, Connection, ConnectionHandle, DatagramEvent, Dir, Endpoint, Event, StreamEvent,
+    StreamId,
 };
-use rustls::pki_types::PrivateKeyDer;
-
-const CLIENT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
-const SERVER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 2);
-/// Calls are not used here.
-const CALLS: u32 = 1;
-/// Packets that QUIC sends together.
-const SEGMENTS: usize = 10;
-/// Bytes of the IPv4 and UDP headers.
-const HEADERS: usize = 28;
 
 /// The link and both ends. The client sends.
 pub struct Net {
@@ -82,24 +75,6 @@ struct Lane {
     counts: Counts,
 }
 
-/// A token bucket that drops what exceeds its rate, without a queue.
-struct Policer {
-    bytes_per_s: f64,
-    burst: f64,
-    tokens: f64,
-    at: Time,
-}
-
-impl Policer {
-    fn admits(&mut self, now: Time, bytes: usize) -> bool {
-        let elapsed = now.saturating_since(std::mem::replace(&mut self.at, now));
-        self.tokens = (self.tokens + self.bytes_per_s * elapsed.as_secs_f64()).min(self.burst);
-        let admits = self.tokens >= bytes as f64;
-        self.tokens -= f64::from(admits) * bytes as f64;
-        admits
-    }
-}
-
 /// What became of the packets towards the server.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Counts {
@@ -135,20 +110,12 @@ impl Counts {
 impl Net {
     /// A link of `one_way` under `profile` in both directions.
     pub fn new(controller: Controller, one_way: Duration, profile: &Profile, seed: u64) -> Net {
-        let transport = Arc::new(transport::config(
-            &Transport {
-                controller,
-                ..Transport::default()
-            },
-            CALLS,
-        ));
-        let (server_config, client_config) = configs(&transport);
-        let endpoint = |server, salt: u8| {
-            let mut bytes = [salt; 32];
-            bytes[..8].copy_from_slice(&seed.to_le_bytes());
-            let config = Arc::new(EndpointConfig::default());
-            Endpoint::new(config, server, true, Some(bytes))
+        let transport = Transport {
+            controller,
+            ..Transport::default()
         };
+        let quic = Quic::new(Instant::now(), &transport);
+        let [client, server] = quic.endpoints(seed).map(Host::new);
         let lane = |salt| Lane {
             direction: Direction::new(one_way, profile.clone(), seed ^ salt),
             profile: profile.clone(),
@@ -159,13 +126,13 @@ impl Net {
         Net {
             began: Instant::now(),
             now: Time::ZERO,
-            client: Host::new(endpoint(None, 1)),
-            server: Host::new(endpoint(Some(Arc::new(server_config)), 2)),
+            client,
+            server,
             lanes: [lane(0), lane(u64::MAX)],
             under_way: BinaryHeap::new(),
             contents: BTreeMap::new(),
             numbers: 0,
-            client_config,
+            client_config: quic.client(),
             tardy: Duration::ZERO,
             arrivals: Vec::new(),
         }
@@ -181,12 +148,8 @@ impl Net {
 
     /// Polices the direction towards the server to a rate in bit/s with a burst in bytes, or no longer.
     pub fn police(&mut self, limit: Option<(f64, f64)>) {
-        self.lanes[Toward::Server as usize].policer = limit.map(|(rate, burst)| Policer {
-            bytes_per_s: rate / 8.0,
-            burst,
-            tokens: burst,
-            at: self.now,
-        });
+        let policer = limit.map(|(rate, burst)| Policer::new(self.now, rate, burst));
+        self.lanes[Toward::Server as usize].policer = policer;
     }
 
     /// The congestion control of a connection of the sender's, and the time by its clock.
@@ -334,7 +297,7 @@ impl Net {
         host.drain(now, &mut packets);
         let lane = &mut self.lanes[toward as usize];
         for packet in packets {
-            let Some(at) = lane.send(self.now, packet.len() + HEADERS) else {
+            let Some(at) = lane.send(self.now, packet.len() + IP_AND_UDP) else {
                 continue;
             };
             self.under_way.push(Reverse((at, self.numbers)));
@@ -447,7 +410,7 @@ impl Host {
     }
 
     fn drain(&mut self, now: Instant, packets: &mut Vec<BytesMut>) {
-        let (mut buffer, mut wakes) = (Vec::new(), Vec::new());
+        let mut wakes = Vec::new();
         for (&number, connection) in &mut self.connections {
             loop {
                 let mut events = Vec::new();
@@ -464,65 +427,10 @@ impl Host {
                     }
                 }
             }
-            let flow = flow_of(connection);
-            loop {
-                if let Some(flow) = &flow {
-                    wakes.extend(pace(connection, flow, now, packets, &mut self.padding));
-                }
-                let Some(transmit) = connection.poll_transmit(now, SEGMENTS, &mut buffer) else {
-                    break;
-                };
-                for packet in buffer.chunks(transmit.segment_size.unwrap_or(transmit.size)) {
-                    match flow.as_ref().filter(|flow| flow.is_paced()) {
-                        Some(flow) => flow
-                            .with(|it| it.enqueue(flow.time(now), Bytes::copy_from_slice(packet))),
-                        None => packets.push(packet.into()),
-                    }
-                }
-                buffer.clear();
-            }
-            wakes.extend(connection.poll_timeout());
+            wakes.extend(quic::transmit(connection, now, packets, &mut self.padding));
         }
         self.wakes = wakes.into_iter().min();
     }
-}
-
-fn flow_of(connection: &Connection) -> Option<Arc<Flow>> {
-    Flow::of(connection.congestion_state().clone_box())
-}
-
-/// As `relay/src/quic/pace.rs`. Returns when it is due again; timers have whole milliseconds.
-fn pace(
-    connection: &mut Connection,
-    flow: &Flow,
-    now: Instant,
-    packets: &mut Vec<BytesMut>,
-    padded: &mut u64,
-) -> Option<Instant> {
-    let time = flow.time(now);
-    let (padding, due) = flow.with(|sender| {
-        sender.update(time);
-        sender.poll_packets(time, |packet| {
-            packets.push(packet[..].into());
-            true
-        });
-        (
-            sender.poll_padding(time) as usize,
-            sender.poll_timeout(time),
-        )
-    });
-    let mut datagrams = connection.datagrams();
-    let size = datagrams.max_size().unwrap_or(0).min(PADDING.len());
-    if padding > 0 && datagrams.send_buffer_space() + size >= UNSENT_DATAGRAMS {
-        for _ in 0..padding.div_ceil(size).min(UNSENT_DATAGRAMS / 2 / size) {
-            datagrams
-                .send(Bytes::from_static(&PADDING[..size]), false)
-                .expect("room");
-            *padded += size as u64;
-        }
-    }
-    let ms = due?.saturating_since(time).as_millis() as u64;
-    Some(now + Duration::from_millis(ms + 1))
 }
 
 /// Streams of the sender's that carry bytes and nothing else.
@@ -540,21 +448,4 @@ pub fn open(connection: &mut Connection, priority: i32) -> StreamId {
 
 fn since(time: Time) -> Duration {
     time.saturating_since(Time::ZERO)
-}
-
-/// Keys whose signatures have one length, so that a seed repeats a run.
-fn configs(transport: &Arc<quinn_proto::TransportConfig>) -> (ServerConfig, ClientConfig) {
-    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).expect("a key");
-    let certificate = rcgen::CertificateParams::new(vec!["localhost".to_owned()])
-        .and_then(|params| params.self_signed(&key))
-        .expect("a certificate");
-    let chain = vec![certificate.der().clone()];
-    let private = PrivateKeyDer::Pkcs8(key.serialize_der().into());
-    let mut server = ServerConfig::with_single_cert(chain, private).expect("they fit");
-    server.transport_config(transport.clone());
-    let mut roots = rustls::RootCertStore::empty();
-    roots.add(certificate.der().clone()).expect("a certificate");
-    let mut client = ClientConfig::with_root_certificates(Arc::new(roots)).expect("a provider");
-    client.transport_config(transport.clone());
-    (server, client)
 }

@@ -1,11 +1,18 @@
-//! Neighbours that cannot use the usual path: several nets, TCP, dialing in reverse, and tunnels to a controller.
+//! Neighbours that cannot use the usual path: several nets, other ports, TCP, dialing in reverse, and tunnels to a controller.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    net::SocketAddr,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use longspan_proto::{ids::Net, wire::Start};
 use longspan_relay::{
     forward::LocalEvent,
-    node::{Fixed, NetConfig, NetInfo, Publisher, Subscription},
+    node::{Fixed, NetConfig, NetInfo, Publisher, Sampler, Subscription},
     tls::Identity,
 };
 use longspan_tests::eventually;
@@ -74,11 +81,17 @@ impl Video {
     }
 }
 
-/// Forwards datagrams between `server` and the last other sender.
-async fn forward_udp(socket: Arc<UdpSocket>, server: SocketAddr) {
+/// Forwards the datagrams that `passes` by their sender and length, between `server` and the last other sender.
+async fn forward_udp(
+    socket: Arc<UdpSocket>,
+    server: SocketAddr,
+    passes: impl Fn(SocketAddr, usize) -> bool,
+) {
     let (mut buffer, mut client) = (vec![0; 1 << 16], server);
     while let Ok((len, from)) = socket.recv_from(&mut buffer).await {
-        if from != server {
+        if !passes(from, len) {
+            continue;
+        } else if from != server {
             client = from;
         }
         let to = if from == server { client } else { server };
@@ -102,7 +115,11 @@ async fn a_track_moves_to_another_net_when_its_own_is_cut() {
         world.handle("b"),
         Arc::new(UdpSocket::bind(free()).await.unwrap()),
     );
-    let forwarding = tokio::spawn(forward_udp(cable.clone(), b.address_on(&line).unwrap()));
+    let forwarding = tokio::spawn(forward_udp(
+        cable.clone(),
+        b.address_on(&line).unwrap(),
+        |_, _| true,
+    ));
     tell(
         &world,
         "b",
@@ -136,6 +153,66 @@ async fn a_track_moves_to_another_net_when_its_own_is_cut() {
     forwarding.await.unwrap_err();
     video.deliver(1).await;
     video.deliver(2).await;
+}
+
+/// `a` and `b`, connected only through a filter that applies from when the returned flag is set. It is given whether a
+/// datagram is from the port on which `a` listens, and its length.
+async fn behind_filter(passes: fn(bool, usize) -> bool) -> (World, Arc<AtomicBool>) {
+    let world = World::unconnected(&PAIR, |config| config).await;
+    let cable = Arc::new(UdpSocket::bind(free()).await.unwrap());
+    tell(
+        &world,
+        "b",
+        &[(Net::internet(), cable.local_addr().unwrap())],
+    );
+    let [a, b] = PAIR.map(|name| world.handle(name).address());
+    let is_filtered = Arc::new(AtomicBool::new(false));
+    let flag = is_filtered.clone();
+    tokio::spawn(forward_udp(cable, b, move |from, len| {
+        !flag.load(Relaxed) || passes(from == a, len)
+    }));
+    world.connected("a", "b").await;
+    (world, is_filtered)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_link_whose_port_pair_is_blocked_connects_from_another_port() {
+    let (world, is_filtered) = behind_filter(|is_own_port, _| !is_own_port).await;
+    let life = || world.nodes["b"].peer("a").map(|peer| peer["life"].clone());
+    is_filtered.store(true, Relaxed);
+    for state in ["down", "up"] {
+        let what = format!("the link is {state}");
+        eventually(&what, PATIENCE, async || {
+            life().is_some_and(|life| life == state)
+        })
+        .await;
+    }
+    Video::start(&world).deliver(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_link_that_drops_large_packets_is_reported_until_they_pass_again() {
+    let (world, is_filtered) = behind_filter(|_, len| len <= 1_000).await;
+    let sampler = Mutex::new(Sampler::new(world.handle("b").clone()));
+    let is_reported = || {
+        let links = sampler.lock().unwrap().links();
+        links
+            .iter()
+            .any(|link| link.state == "small_mtu" && !link.up)
+    };
+    let mut video = Video::start(&world);
+    video.deliver(0).await;
+    is_filtered.store(true, Relaxed);
+    let sent = AtomicU64::new(1);
+    eventually("the cause is reported", PATIENCE, async || {
+        video
+            .publisher
+            .frame(frame(0, sent.fetch_add(1, Relaxed), 20_000));
+        is_reported()
+    })
+    .await;
+    is_filtered.store(false, Relaxed);
+    eventually("the link is back", PATIENCE, async || !is_reported()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

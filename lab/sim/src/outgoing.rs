@@ -1,0 +1,138 @@
+//! Passes the measurements of a QUIC connection between congestion control, FEC, the core and the peer. It replaces
+//! `relay/src/probe/outgoing.rs`.
+
+use longspan_proto::wire::Message;
+use longspan_relay::{
+    congestion::{
+        direction::{Probed, Verdict, load},
+        health::Observed,
+    },
+    forward::Input,
+    probe::monitor::UPDATE_INTERVAL,
+    quic::limits::LINK_CAPACITY,
+    repair::{Measured, policy::SecondPath},
+};
+
+use crate::{
+    World,
+    pipe::{Item, Lane, SMALL},
+};
+
+impl World {
+    /// One end of a new connection takes over from that of the one before.
+    pub(crate) fn inherit(&mut self, id: u32, side: usize) -> Option<()> {
+        let (now, conn) = (self.now, self.conns[id as usize].as_deref_mut()?);
+        let legacy = self.links[conn.link].legacy[side];
+        let end = &mut conn.quic.as_mut()?[side];
+        let sender_now = end.flow.time(end.instant(now));
+        (end.flow).with(|sender| end.direction.inherit(legacy, sender, sender_now));
+        Some(())
+    }
+
+    pub(crate) fn update_outgoing(&mut self, id: u32, side: usize) -> Option<()> {
+        let now = self.now;
+        let next_update = &mut self.conn(id)?.quic.as_mut()?[side].next_update;
+        if *next_update <= now {
+            *next_update = now + UPDATE_INTERVAL / 2;
+            self.update_status(id, side);
+        }
+        let conn = self.conns[id as usize].as_deref_mut()?;
+        let far = self.layout.name(conn.halves[1 - side].node);
+        let (half, end) = (&mut conn.halves[side], &conn.quic.as_ref()?[side]);
+        let (node, stats) = (&self.nodes[half.node], end.connection.stats());
+        let measured = Measured {
+            rtt: stats.path.rtt,
+            packets: stats.path.sent_packets,
+            lost: stats.path.lost_packets,
+            bytes: stats.udp_tx.bytes.saturating_sub(end.padding),
+            probe_loss: half.monitor.as_ref()?.outgoing_loss(),
+            limit_bps: end.direction.limit,
+            random_loss: end.direction.estimate.loss_for_fec(),
+            second_path: SecondPath::find(&node.table, far).map(|(path, _)| path),
+        };
+        half.repair.measure(node.clock.local_time(now), measured);
+        self.wake_quic(id, side);
+        Some(())
+    }
+
+    fn update_status(&mut self, id: u32, side: usize) -> Option<()> {
+        let now = self.now;
+        let conn = self.conns[id as usize].as_deref_mut()?;
+        let (half, end) = (&conn.halves[side], &mut conn.quic.as_mut()?[side]);
+        let (monitor, node, peer) = (half.monitor.as_ref()?, half.node, half.peer);
+        let sender_now = end.flow.time(end.instant(now));
+        let direction = &mut end.direction;
+        if let Some(cpu) = &self.nodes[node].cpu {
+            direction.timer_was_late(now, cpu.backlog(now));
+        }
+        let link = Probed {
+            life: monitor.life(),
+            loss: monitor.outgoing_loss(),
+            bound: LINK_CAPACITY,
+            is_paced: false,
+        };
+        (end.flow).with(|sender| direction.steer(now, &link, sender, sender_now));
+        let observed = Observed {
+            estimate: direction.estimate,
+            probes: monitor.outgoing_counts(),
+            reordered: half.repair.reordered(),
+            demand: self.nodes[node].core.as_ref()?.demand(peer),
+            ..Observed::default()
+        };
+        let Verdict {
+            status,
+            proof,
+            loss,
+            drops_large_packets,
+            is_load_due,
+        } = direction.judge(now, &observed);
+        if let Some(proof) = proof {
+            (end.flow).with(|sender| sender.prove(sender_now, proof.rate, proof.duration));
+        }
+        end.sent_loss = Some(loss);
+        let is_reported = direction.report(now, status);
+        let stats = end.connection.stats();
+        let bytes = [
+            stats.udp_rx.bytes,
+            stats.udp_tx.bytes.saturating_sub(end.padding),
+        ];
+        let rates = is_load_due.then(|| end.rates.take(now, bytes));
+        end.received_bps = rates.map_or(end.received_bps, |[received, _]| received);
+        let (link, far, fec) = (conn.link, conn.halves[1 - side].node, half.repair.stats());
+        let changes_port = side == conn.dialer
+            && (self.links[link].port_change).is_due(now, [Some(status), half.incoming]);
+        self.links[link].legacy[side] = end.direction.legacy();
+        if observed.demand > 0 {
+            let (estimate, path) = (observed.estimate, stats.path);
+            self.log(format_args!(
+                "{} → {}: {:?}, capacity {:?}, pace {:?}, testing {}, loss {:.3}, demand {}, RTT {:.0?}, {} of {} lost, FEC {} + {}",
+                self.layout.name(node), self.layout.name(far), status.condition, estimate.capacity, estimate.pace, estimate.is_testing,
+                estimate.random_loss, observed.demand, path.rtt, path.lost_packets, path.sent_packets, fec.record_bytes, fec.repair_bytes,
+            ));
+        }
+        if drops_large_packets {
+            self.links[link].legacy = Default::default();
+            self.close(id, side, true);
+            return None;
+        }
+        if changes_port {
+            self.dial_from(link, self.conns.len() as u32);
+        }
+        if is_reported {
+            let item = Item::Control(Message::LinkStatus(status));
+            self.send(node, peer, Lane::Control, SMALL, item);
+        }
+        if let Some([_, sent]) = rates {
+            let (sent_bps, capacity_bps) = load(&status, sent, LINK_CAPACITY);
+            self.input(
+                node,
+                Input::Load {
+                    peer,
+                    sent_bps,
+                    capacity_bps,
+                },
+            );
+        }
+        Some(())
+    }
+}
