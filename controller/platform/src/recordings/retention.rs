@@ -16,11 +16,13 @@ use crate::{Error, jobs::WORKING};
 /// How often retention is applied to the store. The database has its turn every twelfth time.
 const SWEEP: Duration = Duration::from_secs(5);
 const DATABASE_TURN: u32 = 12;
-/// Archived recordings are deleted this many at a time, and none while that many more have jobs.
+/// Archived recordings are deleted this many at a time.
 const DELETED: usize = 500;
+/// No expired recording in the database is deleted while this many recordings have jobs.
 const MAX_WORKING: usize = 10_000;
 /// One tenant's part of that. Deletions keep their jobs for as long as their store refuses them.
-const TENANT_WORKING: usize = MAX_WORKING / 5 * 4;
+// limit: recordings with jobs, for retention | tenant | Its expired recordings stay until a later sweep
+const TENANT_WORKING: usize = 8_000;
 /// Above this number of policies, those of rooms that are over are deleted.
 const CROWDED: usize = Policy::LIMIT.total / 2;
 /// A policy that was set or used within this time stays, in ms.

@@ -28,7 +28,8 @@ const ERASED_ROWS: usize = 10 * BULK;
 /// deleted them.
 const MAX_LIVE: usize = 10_000;
 /// The same for its own tenant, so that one whose recordings cannot be deleted pauses no other's erasures.
-const TENANT_LIVE: usize = MAX_LIVE / 5 * 4;
+// limit: live recordings, for an erasure | tenant | Its erasures pause until edges have deleted some
+const TENANT_LIVE: usize = 8_000;
 
 /// A [`Shelf`], whatever its kind.
 pub(super) trait Upkeep: Send + Sync {
