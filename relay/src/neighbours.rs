@@ -100,21 +100,41 @@ impl Redial {
     }
 }
 
-/// When the dialer of a policed link replaces its connection by one from another port: carriers limit single flows, too.
+/// When the dialer of a link replaces its connection by one from another port. Carriers police single flows, and ECMP routers
+/// choose one of several paths by the ports.
 #[derive(Debug, Clone, Default)]
 pub struct PortChange {
     pause: Duration,
     next: Time,
+    /// Since when the link has been in use and sound.
+    sound_since: Option<Time>,
+    /// So many more ports are tried because of packet loss. A link that was never sound gets none: all its paths are lossy.
+    attempts: u32,
 }
 
 impl PortChange {
-    /// Whether to do that now. `directions`: what is known of the link.
-    pub fn is_due(&mut self, now: Time, directions: [Option<LinkStatus>; 2]) -> bool {
-        let mut conditions = directions.iter().flatten().map(|status| status.condition);
-        let is_due =
-            self.next <= now && conditions.any(|condition| condition == LinkCondition::Policed);
+    /// Whether to do that now. `directions`: what is known of the link. `is_used`: frames cross it, so loss shows at once.
+    pub fn is_due(
+        &mut self,
+        now: Time,
+        directions: [Option<LinkStatus>; 2],
+        is_used: bool,
+    ) -> bool {
+        let has = |condition, least_loss_ppm| {
+            let mut known = directions.iter().flatten();
+            known.any(|status| status.condition == condition && status.loss_ppm >= least_loss_ppm)
+        };
+        let (first, longest) = limits::PORT_CHANGE;
+        let (loss_ppm, attempts) = limits::BAD_PATH;
+        if !is_used || has(LinkCondition::Lossy, 0) {
+            self.sound_since = None;
+        } else if *self.sound_since.get_or_insert(now) + first <= now {
+            self.attempts = attempts;
+        }
+        let is_bad_path = self.attempts > 0 && has(LinkCondition::Lossy, loss_ppm);
+        let is_due = self.next <= now && (is_bad_path || has(LinkCondition::Policed, 0));
         if is_due {
-            let (first, longest) = limits::PORT_CHANGE;
+            self.attempts = self.attempts.saturating_sub(1);
             self.pause = match now < self.next + longest {
                 true => (4 * self.pause).clamp(first, longest),
                 false => first,
@@ -294,6 +314,26 @@ mod tests {
         assert!(redial.pause(true, 999) > limits::REDIAL_FIRST);
         redial.disconnected(limits::REDIAL_RESET);
         assert!(redial.pause(true, 999) <= limits::REDIAL_FIRST);
+    }
+
+    #[test]
+    fn two_other_ports_are_tried_if_a_sound_link_has_become_lossy() {
+        let changes = |sound_for: u64, loss_ppm| {
+            let mut change = PortChange::default();
+            let is_due = |second: &u64| {
+                let lossy = LinkStatus {
+                    condition: LinkCondition::Lossy,
+                    loss_ppm,
+                    ..LinkStatus::default()
+                };
+                let now = Time::ZERO + Duration::from_secs(*second);
+                change.is_due(now, [(*second >= sound_for).then_some(lossy), None], true)
+            };
+            Vec::from_iter((0..1_000).filter(is_due))
+        };
+        assert_eq!(changes(20, 50_000), [20, 28]);
+        assert_eq!(changes(20, 49_999), [0; 0]);
+        assert_eq!(changes(5, 150_000), [0; 0]);
     }
 
     #[test]

@@ -102,7 +102,7 @@ pub(crate) struct PeerState {
     pub capacity: u64,
     /// The bitrate of the tracks that the peer subscribes to.
     pub demand: u64,
-    /// Its part of a configured uplink.
+    /// Its part of an uplink.
     pub share: Option<Share>,
     /// For the connection that replaces it; at first that of the one before.
     pub legacy: Legacy,

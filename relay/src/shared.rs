@@ -81,6 +81,8 @@ pub(crate) struct Shared {
     pub special_queries: Mutex<Vec<(Wanted, mpsc::Sender<IncomingQuery>)>>,
     /// An edge's load, as it was measured last.
     pub load: Mutex<Option<control::EdgeLoad>>,
+    /// How its streams have arrived.
+    pub delivery: Mutex<Option<control::Delivery>>,
     /// The CPU use that is reported, once it is measured.
     pub cpu_percent: Mutex<Option<u32>>,
     /// The limits that tenants share.

@@ -21,6 +21,7 @@ mod lab;
 mod links;
 mod messages;
 mod nodes;
+mod on_time;
 mod overrides;
 mod pages;
 mod participants;

@@ -68,6 +68,7 @@ fn show(why: Diagnosis) -> String {
     if !why.evidence.is_empty() {
         text += "\n";
         text += &table! { it in &why.evidence;
+            "FROM" => output::utc_time(it.from_ms),
             "UNTIL" => output::utc_time(it.to_ms),
             "NODE" => it.node,
             "EVIDENCE" => it.text,

@@ -22,7 +22,9 @@ use serde_json::json;
 
 use super::{
     cost::tenths,
-    erasures, links, nodes, overrides,
+    erasures, links, nodes,
+    on_time::OnTime,
+    overrides,
     printable::escaped,
     versions::{Versions, listed},
 };
@@ -36,8 +38,8 @@ const MAX_PROBLEMS: usize = 15;
 
 /// Show the health of the backbone and what needs attention
 ///
-/// Summarizes controllers, nodes, links and rooms, and checks versions and signing keys. Packet loss covers the last
-/// 60 s. Exits with 1 if no leader responds.
+/// Summarizes controllers, nodes, links and rooms, and checks versions and signing keys. Packet loss, and the share of
+/// audio and video that reached edges on time, cover the last 60 s. Exits with 1 if no leader responds.
 #[derive(Debug, clap::Args)]
 pub struct Options {
     #[command(flatten)]
@@ -54,6 +56,8 @@ struct Status {
     nodes: Option<NodeCounts>,
     links: Option<LinkCounts>,
     rooms: Option<RoomCounts>,
+    /// Null while no edge has reported a stream in the last minute.
+    on_time: Option<OnTime>,
     /// The newest first. Empty without a leader.
     versions: Versions,
     /// The worst first.
@@ -179,6 +183,7 @@ impl Status {
                 api.read("/groups")
             )?;
         nodes.iter().for_each(|node| self.check_node(node));
+        self.on_time = OnTime::of(&nodes);
         self.check_nets(&nodes);
         let lacks = nodes.iter().map(|it| (it.info.id.as_str(), &it.info.lacks));
         self.check_features("node", lacks);
@@ -239,6 +244,10 @@ impl Status {
         }
         for warning in nodes::warnings(node) {
             self.report(Severity::Warning, &object, warning.clone());
+        }
+        if let Some(share) = OnTime::of(std::slice::from_ref(node)).filter(OnTime::is_low) {
+            let message = format!("streams arrive late or not at all; on time: {share}");
+            self.report(Severity::Warning, &object, message);
         }
         if let Some(warning) = &node.certificate {
             self.report(Severity::Warning, &object, format!("certificate {warning}"));
@@ -467,6 +476,7 @@ impl Status {
             "Versions" => escaped(&self.versions.summary()),
             "Links" => links,
             "Rooms" => rooms,
+            "On time" => self.on_time.as_ref().map(OnTime::to_string),
         };
         let problems = table! { problem in self.problems.iter().take(MAX_PROBLEMS);
             "SEVERITY" => problem.severity,

@@ -81,6 +81,7 @@ pub async fn bind(
     telemetry.sources.push(Box::new(move |at_ms, span_ms| {
         let streams = recorded.streams();
         let mut all = streams.quality.take_rows(at_ms, span_ms, full_addresses);
+        recorded.node().set_delivery(streams.quality.delivery());
         all.extend(streams.rooms.take_rows(at_ms, span_ms));
         all
     }));

@@ -55,6 +55,8 @@ string_enum! {
         Failover = "failover",
         /// An overloaded edge or relay.
         Overload = "overload",
+        /// An edge or relay whose process did not run: it was stopped, or its machine was paused or busy.
+        Stopped = "stopped",
         /// The viewer's own connection or device.
         Viewer = "viewer",
         /// Playback was interrupted, but the records show no cause.

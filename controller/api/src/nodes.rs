@@ -178,9 +178,24 @@ pub struct NodeStatus {
     pub load: Option<EdgeLoad>,
     /// The process's share of the cores that it may use, in percent. Null for a node before 0.3.0.
     pub cpu_percent: Option<u32>,
+    /// How its streams arrived in the last minute. Null for a relay, and for an older edge.
+    pub delivery: Option<Playtimes>,
     /// The use of its shared limits, which `GET /limits` shows.
     #[serde(skip)]
     pub limits: Vec<crate::LimitUsage>,
+}
+
+/// The playing time of the streams that are watched at an edge.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Playtimes {
+    /// The audio that was due.
+    pub audio_ms: u64,
+    /// The part that arrived within its room's deadline.
+    pub audio_on_time_ms: u64,
+    /// The video that was due.
+    pub video_ms: u64,
+    /// The part that arrived within its room's deadline.
+    pub video_on_time_ms: u64,
 }
 
 /// The load from an edge's users, by which new users are steered.

@@ -153,6 +153,7 @@ pub struct Change {
 /// The result of a request for an override. A dry run returns a preview or, for a drain, a plan.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(untagged)]
+#[allow(clippy::large_enum_variant, reason = "a response has only one")]
 pub enum OverrideResult {
     /// The request was applied.
     Applied(Change),

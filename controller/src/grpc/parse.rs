@@ -186,6 +186,7 @@ pub fn message(message: FromNode, max_links: usize) -> Parsed<NodeMessage> {
                     .collect(),
                 load: status.load.map(edge_load),
                 cpu_percent: status.cpu_percent,
+                delivery: status.delivery.map(delivery),
                 limits: Vec::from_iter(status.limits.into_iter().take(MAX_LIMITS).map(limit_use)),
             };
             NodeMessage::Status(status, groups, moves, policies)
@@ -202,6 +203,15 @@ fn limit_use(mut usage: control::LimitUse) -> longspan_api::LimitUsage {
     usage.name = printable(&usage.name, MAX_TEXT);
     usage.largest_tenant = printable(&usage.largest_tenant, MAX_TEXT);
     longspan_api::LimitUsage::shared(usage, None)
+}
+
+fn delivery(times: control::Delivery) -> longspan_api::Playtimes {
+    longspan_api::Playtimes {
+        audio_ms: times.audio_ms,
+        audio_on_time_ms: times.audio_on_time_ms.min(times.audio_ms),
+        video_ms: times.video_ms,
+        video_on_time_ms: times.video_on_time_ms.min(times.video_ms),
+    }
 }
 
 fn edge_load(load: control::EdgeLoad) -> EdgeLoad {

@@ -42,6 +42,11 @@ pub(crate) fn describe() {
         "Frames not delivered, by reason (late: no longer waited for; undecodable: other frames of the group are missing; viewer_lag: a viewer fell behind; webrtc_overload: a queue was full; payload: unreadable)"
     );
     describe_counter!(
+        "longspan_delivery_seconds_total",
+        Unit::Seconds,
+        "Playing time of the streams that are watched at this edge, by kind (audio, video) and result (on_time: within the room's deadline; late; lost: dropped, refused or unreachable)"
+    );
+    describe_counter!(
         "longspan_video_pauses_total",
         "Times that a slow viewer's video was paused to keep its audio, by protocol"
     );

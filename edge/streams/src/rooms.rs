@@ -20,10 +20,12 @@ use longspan_clock::unix_ms;
 use longspan_proto::{
     control::RoomState,
     ids::{Generation, NodeId, RoomName, Stream},
+    wire::ticket::Terms,
 };
 use longspan_relay::{
     node::{Handle, RoomWatch},
     pools::{Pool, Slot},
+    repair::policy::DEADLINE,
 };
 use longspan_telemetry::{INTERVAL, Row};
 use parking_lot::Mutex;
@@ -134,6 +136,19 @@ pub struct Origin {
     pub hls_base: u64,
     /// The ticket that a subscription to its tracks needs.
     pub ticket: Bytes,
+}
+
+impl Origin {
+    /// The latency budget of the room's mode; `None` in an interactive room.
+    pub(crate) fn mode_budget(&self) -> Option<Duration> {
+        let deadline_ms = Terms::read(&self.ticket).map_or(0, |terms| terms.deadline_ms);
+        (deadline_ms > 0).then(|| Duration::from_millis(deadline_ms.into()))
+    }
+
+    /// The age up to which the stream's frames are on time.
+    pub(crate) fn deadline(&self) -> Duration {
+        self.mode_budget().unwrap_or(DEADLINE)
+    }
 }
 
 impl Rooms {

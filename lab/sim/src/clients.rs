@@ -9,7 +9,10 @@ use longspan_proto::{
     time::Time,
     wire::{Flags, Frame, Priority, Start},
 };
-use longspan_relay::forward::{Input, LocalEvent, LocalKey};
+use longspan_relay::{
+    forward::{Input, LocalEvent, LocalKey, Punctuality},
+    repair::policy::DEADLINE,
+};
 
 use crate::{
     consumer::{Consumer, payload},
@@ -80,6 +83,8 @@ pub struct Viewer {
     pub moves: u64,
     /// When each frame of a stream with a shape was published, and when it arrived.
     pub(crate) arrivals: Vec<[Time; 2]>,
+    /// What its edge measures of such a stream.
+    pub(crate) punctuality: Punctuality,
 }
 
 impl World {
@@ -309,6 +314,7 @@ impl World {
             since: self.now,
             moves: 0,
             arrivals: Vec::new(),
+            punctuality: Punctuality::new(DEADLINE),
         });
         let viewer = self.viewers.len() - 1;
         match self.streams[stream].is_static {
@@ -446,12 +452,11 @@ impl World {
             viewer.moves += u64::from(!viewer.seen.path.is_empty() && viewer.seen.path != *path);
             self.checker.path(path);
         }
-        if let LocalEvent::Frame { frame, .. } = &event
-            && self.streams[viewer.stream].shape.is_some()
-        {
-            viewer
-                .arrivals
-                .push([Time::from_micros(frame.timestamp), self.now]);
+        if self.streams[viewer.stream].shape.is_some() {
+            viewer.punctuality.handle(self.now, &event);
+            if let LocalEvent::Frame { frame, .. } = &event {
+                (viewer.arrivals).push([Time::from_micros(frame.timestamp), self.now]);
+            }
         }
         let published = self.published.get(&viewer.seen.track);
         let len = |group| published.and_then(|t| t.get(&group)).copied().unwrap_or(0);

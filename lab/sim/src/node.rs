@@ -17,6 +17,7 @@ use longspan_proto::{
     wire::{Message, Role},
 };
 use longspan_relay::{
+    congestion::common_bottleneck::CommonBottleneck,
     forward::{Config, Forwarder, Input, Output, PeerKey, RoomTickets, Stats},
     neighbours::{RelayState, attached, attachments},
     node::{Directory, Limits, NodeInfo},
@@ -52,6 +53,8 @@ pub(crate) struct Node {
     pub clock: Clock,
     /// A bottleneck that all its packets to other relays share.
     pub uplink: Option<Direction>,
+    /// What it knows of that, and when it looks again.
+    pub bottleneck: (CommonBottleneck, Time),
     /// A limit on the packets that it handles.
     pub cpu: Option<Cpu>,
     pub next_peer: u64,
@@ -106,6 +109,7 @@ impl Node {
             deferred: Vec::new(),
             clock,
             uplink: None,
+            bottleneck: Default::default(),
             cpu: None,
             next_peer: 0,
             peers: BTreeMap::new(),

@@ -4,11 +4,13 @@
 use longspan_proto::wire::Message;
 use longspan_relay::{
     congestion::{
+        Sender,
+        common_bottleneck::{INTERVAL, Link},
         direction::{Probed, Verdict, load},
         health::Observed,
     },
     forward::Input,
-    probe::monitor::UPDATE_INTERVAL,
+    probe::monitor::{UPDATE_INTERVAL, is_active},
     quic::limits::LINK_CAPACITY,
     repair::{Measured, policy::SecondPath},
 };
@@ -31,6 +33,8 @@ impl World {
 
     pub(crate) fn update_outgoing(&mut self, id: u32, side: usize) -> Option<()> {
         let now = self.now;
+        let node = self.conn(id)?.halves[side].node;
+        self.divide_uplink(node);
         let next_update = &mut self.conn(id)?.quic.as_mut()?[side].next_update;
         if *next_update <= now {
             *next_update = now + UPDATE_INTERVAL / 2;
@@ -48,10 +52,34 @@ impl World {
             probe_loss: half.monitor.as_ref()?.outgoing_loss(),
             limit_bps: end.direction.limit,
             random_loss: end.direction.estimate.loss_for_fec(),
+            is_saturated: end.direction.is_saturated(),
             second_path: SecondPath::find(&node.table, far).map(|(path, _)| path),
         };
         half.repair.measure(node.clock.local_time(now), measured);
         self.wake_quic(id, side);
+        Some(())
+    }
+
+    /// As `relay/src/probe/uplink.rs`. Connections have no timer in common here, so an interval is up to a probe longer.
+    fn divide_uplink(&mut self, node: usize) -> Option<()> {
+        let state = &mut self.nodes[node];
+        let (bottleneck, due) = &mut state.bottleneck;
+        (*due <= self.now).then(|| *due = (*due + INTERVAL).max(self.now + INTERVAL / 2))?;
+        let (mut links, mut ends) = (Vec::new(), Vec::new());
+        for (peer, &(id, side)) in &state.peers {
+            let conn = self.conns[id as usize].as_deref();
+            if let Some(quic) = conn.and_then(|conn| conn.quic.as_ref()) {
+                links.push(Link {
+                    key: peer.0,
+                    demand: state.core.as_ref()?.demand(*peer),
+                    passage: quic[usize::from(side)].flow.with(Sender::take_passage),
+                });
+                ends.push((id, usize::from(side)));
+            }
+        }
+        for ((id, side), share) in ends.into_iter().zip(bottleneck.update(self.now, &links)) {
+            self.conn(id)?.quic.as_mut()?[side].share = share;
+        }
         Some(())
     }
 
@@ -70,13 +98,17 @@ impl World {
             loss: monitor.outgoing_loss(),
             bound: LINK_CAPACITY,
             is_paced: false,
+            share: end.share,
         };
         (end.flow).with(|sender| direction.steer(now, &link, sender, sender_now));
+        let state = &self.nodes[node];
         let observed = Observed {
             estimate: direction.estimate,
             probes: monitor.outgoing_counts(),
             reordered: half.repair.reordered(),
-            demand: self.nodes[node].core.as_ref()?.demand(peer),
+            bound: end.share.map(|share| share.room),
+            demand: state.core.as_ref()?.demand(peer),
+            has_refused: (state.core.as_ref()?).has_refused(state.clock.local_time(now), peer),
             ..Observed::default()
         };
         let Verdict {
@@ -99,8 +131,9 @@ impl World {
         let rates = is_load_due.then(|| end.rates.take(now, bytes));
         end.received_bps = rates.map_or(end.received_bps, |[received, _]| received);
         let (link, far, fec) = (conn.link, conn.halves[1 - side].node, half.repair.stats());
+        let is_used = is_active(now, half.frame_sent.max(half.frame_received));
         let changes_port = side == conn.dialer
-            && (self.links[link].port_change).is_due(now, [Some(status), half.incoming]);
+            && (self.links[link].port_change).is_due(now, [Some(status), half.incoming], is_used);
         self.links[link].legacy[side] = end.direction.legacy();
         if observed.demand > 0 {
             let (estimate, path) = (observed.estimate, stats.path);

@@ -33,7 +33,7 @@ pub use row::{
     Body, Failover, Feed, Kind, Link, Lost, Node, Player, Room, Row, Session, Stored, Traffic,
 };
 pub use sink::{Observer, Sink};
-pub use stalls::{STALL_MS, Stalls};
+pub use stalls::{STALL_MS, STILL_STALL_MS, Stalls};
 
 /// How often a node produces rows.
 pub const INTERVAL: Duration = Duration::from_secs(10);

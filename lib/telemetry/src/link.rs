@@ -9,6 +9,10 @@ impl Link {
     pub fn sample(&mut self, report: &LinkReport, span_ms: u64) {
         self.from.clone_from(&report.from);
         self.net.clone_from(&report.net);
+        let has_reason = report.up || report.state == "small_mtu";
+        if has_reason && (self.state.is_empty() || report.state != "ok") {
+            self.state.clone_from(&report.state);
+        }
         if !report.up {
             self.down_ms = self.down_ms.saturating_add(span_ms as u32);
             return;
@@ -19,9 +23,6 @@ impl Link {
         self.bps += report.rate_bps.saturating_mul(span_ms) / 1_000;
         self.capacity_bps = report.estimated_bps;
         self.transport.clone_from(&report.transport);
-        if self.state.is_empty() || report.state != "ok" {
-            self.state.clone_from(&report.state);
-        }
     }
 
     /// The row of samples that cover `span_ms`.

@@ -172,9 +172,30 @@ pub struct Session {
     /// Why it ended; empty while it continues.
     #[prost(string, tag = "17")]
     pub end: String,
+    /// How long a publisher's audio had stopped, whether or not its video continued.
+    #[prost(uint32, tag = "18")]
+    #[serde(skip_serializing_if = "is_zero")]
+    pub audio_stalled_ms: u32,
+    /// The same for its video, unless that is a screen, which may stand still.
+    #[prost(uint32, tag = "19")]
+    #[serde(skip_serializing_if = "is_zero")]
+    pub video_stalled_ms: u32,
+    /// How far an RTMP, FLV or MP4 viewer has fallen behind the stream, at the end of the span.
+    #[prost(uint32, tag = "20")]
+    #[serde(skip_serializing_if = "is_zero")]
+    pub behind_ms: u32,
+}
+
+fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
 
 impl Session {
+    /// Whether a viewer has fallen further behind than a key frame explains.
+    pub fn is_behind(&self) -> bool {
+        u64::from(self.behind_ms) > 2 * STALL_MS
+    }
+
     /// Whether its connection did not keep up with the stream.
     pub fn is_slow(&self) -> bool {
         /// WebRTC repairs less packet loss by retransmission.
@@ -242,9 +263,70 @@ pub struct Feed {
     /// Its sessions at this edge.
     #[prost(uint32, tag = "8")]
     pub viewers: u32,
-    /// Those of them that were [slow](Session::is_slow).
+    /// Those of them that were [slow](Session::is_slow) or [behind](Session::is_behind).
     #[prost(uint32, tag = "9")]
     pub slow_viewers: u32,
+    /// The playing time of the audio that arrived within the room's deadline.
+    #[prost(uint32, tag = "10")]
+    #[serde(skip_serializing_if = "is_zero")]
+    pub audio_on_time_ms: u32,
+    /// That of the audio that arrived later.
+    #[prost(uint32, tag = "11")]
+    #[serde(skip_serializing_if = "is_zero")]
+    pub audio_late_ms: u32,
+    /// That of the audio that was dropped, refused or unreachable.
+    #[prost(uint32, tag = "12")]
+    #[serde(skip_serializing_if = "is_zero")]
+    pub audio_lost_ms: u32,
+    /// The same for video.
+    #[prost(uint32, tag = "13")]
+    #[serde(skip_serializing_if = "is_zero")]
+    pub video_on_time_ms: u32,
+    /// The same for video.
+    #[prost(uint32, tag = "14")]
+    #[serde(skip_serializing_if = "is_zero")]
+    pub video_late_ms: u32,
+    /// The same for video.
+    #[prost(uint32, tag = "15")]
+    #[serde(skip_serializing_if = "is_zero")]
+    pub video_lost_ms: u32,
+}
+
+impl Feed {
+    /// Of audio and of video: on time, late and lost.
+    pub fn playtimes(&self) -> [[u32; 3]; 2] {
+        [
+            [
+                self.audio_on_time_ms,
+                self.audio_late_ms,
+                self.audio_lost_ms,
+            ],
+            [
+                self.video_on_time_ms,
+                self.video_late_ms,
+                self.video_lost_ms,
+            ],
+        ]
+    }
+
+    /// Adds the playing time of one track: on time, late and lost. Of several of one kind the highest figures count.
+    pub fn add_playtime(&mut self, is_video: bool, times: [std::time::Duration; 3]) {
+        let fields = match is_video {
+            false => [
+                &mut self.audio_on_time_ms,
+                &mut self.audio_late_ms,
+                &mut self.audio_lost_ms,
+            ],
+            true => [
+                &mut self.video_on_time_ms,
+                &mut self.video_late_ms,
+                &mut self.video_lost_ms,
+            ],
+        };
+        for (ms, time) in fields.into_iter().zip(times) {
+            *ms = (*ms).max(time.as_millis() as u32);
+        }
+    }
 }
 
 /// The users of a room at an edge, summed.
@@ -312,7 +394,7 @@ pub struct Link {
     /// The sender's estimate; 0: it found no bottleneck.
     #[prost(uint64, tag = "8")]
     pub capacity_bps: u64,
-    /// `ok`, or the last other state: `lossy`, `congested` or `policed`.
+    /// `ok`, or the last other state: `lossy`, `congested`, `policed` or `small_mtu`.
     #[prost(string, tag = "9")]
     pub state: String,
     /// `udp` or `tcp`.
@@ -355,14 +437,21 @@ pub struct Node {
     /// The sum of such waits that were stalls.
     #[prost(uint32, tag = "5")]
     pub stalled_ms: u32,
+    /// The part of them in which the process hardly ran.
+    #[prost(uint32, tag = "6")]
+    #[serde(skip_serializing_if = "is_zero")]
+    pub stopped_ms: u32,
 }
 
 impl Node {
-    /// Adds a task's wait for a thread.
-    pub fn sample(&mut self, lag_ms: u64) {
+    /// Adds a task's wait for a thread, and the CPU time that the process has used meanwhile.
+    pub fn sample(&mut self, lag_ms: u64, cpu_ms: u64) {
         self.lag_ms = self.lag_ms.max(lag_ms as u32);
         if lag_ms > STALL_MS {
             self.stalled_ms = self.stalled_ms.saturating_add(lag_ms as u32);
+            if 4 * cpu_ms < lag_ms {
+                self.stopped_ms = self.stopped_ms.saturating_add(lag_ms as u32);
+            }
         }
     }
 }

@@ -2,6 +2,8 @@
 
 /// A longer wait is a stall: players' buffers hide shorter ones.
 pub const STALL_MS: u64 = 500;
+/// The same for one track alone, in ms: an unchanged screen is sent about once a second.
+pub const STILL_STALL_MS: u64 = 2_500;
 
 /// Counts waits that take too long. One that spans several rows is counted in the first, and its length is divided
 /// among them.

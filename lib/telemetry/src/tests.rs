@@ -60,7 +60,7 @@ fn read(dir: &Path, filter: &Filter) -> (Vec<Row>, Vec<RecordsPage>) {
     }
 }
 
-/// Each kind with all its fields, and enough sessions for a compressed block.
+/// Each kind with all the fields of the fixture, and enough sessions for a compressed block.
 fn samples() -> Vec<Row> {
     let text = String::from;
     let path = vec![text("edge-1"), text("relay"), text("edge-2")];
@@ -82,6 +82,7 @@ fn samples() -> Vec<Row> {
         rendition: text("low"),
         path: path.clone(),
         end: text("closed"),
+        ..Session::default()
     };
     let bodies = [
         Body::Publisher(session),
@@ -106,6 +107,7 @@ fn samples() -> Vec<Row> {
             age_ms: 5,
             viewers: 6,
             slow_viewers: 7,
+            ..Feed::default()
         }),
         Body::Room(Room {
             participant_ms: 1,
@@ -144,6 +146,7 @@ fn samples() -> Vec<Row> {
             cpu_percent: 2,
             lag_ms: 3,
             stalled_ms: 4,
+            ..Node::default()
         }),
         Body::Stored(Stored {
             what: text("messages"),

@@ -162,13 +162,26 @@ groups:
           description: Tracks are rerouted. Add capacity, or set the link's actual capacity in `links.capacities`.
           runbook: docs/operator/troubleshooting.md#a-link-is-down-or-degraded
 
+      - alert: LongspanDeliveryLate
+        expr: >-
+          sum without (result) (rate(longspan_delivery_seconds_total{kind="audio",result="on_time"}[5m]))
+          / sum without (result) (rate(longspan_delivery_seconds_total{kind="audio"}[5m])) < 0.99
+          or sum without (result) (rate(longspan_delivery_seconds_total{kind="video",result="on_time"}[5m]))
+          / sum without (result) (rate(longspan_delivery_seconds_total{kind="video"}[5m])) < 0.95
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: Only {{ $value | humanizePercentage }} of the {{ $labels.kind }} reaches {{ or $labels.node $labels.instance }} on time
+          description: Run `longspan status` for degraded links and overloaded nodes, and `longspan room why` for one class.
+          runbook: docs/operator/troubleshooting.md#streams-arrive-late
+
       - alert: LongspanFramesDropped
         expr: sum by (instance, node, reason) (rate(longspan_frames_dropped_total{reason!="duplicate"}[5m])) > 1
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: Node {{ or $labels.node $labels.instance }} is dropping frames ({{ $labels.reason }})
-          description: For `cache_full`, raise the node's `cache.size_mb`. Otherwise check the links on the path.
+          description: For `cache_full`, raise the node's `cache.size_mb`. `viewer_lag` means that viewers' own connections are slow.
           runbook: docs/operator/troubleshooting.md#a-viewer-sees-nothing
 
       - alert: LongspanLimitNear

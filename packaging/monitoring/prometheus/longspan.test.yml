@@ -24,6 +24,10 @@ tests:
       - { series: 'longspan_log_disk_up{instance="relay:9090"}', values: '1x480' }
       - { series: 'longspan_tracks_shed_total{instance="relay:9090"}', values: '7x480' }
       - { series: 'longspan_overloaded{instance="edge:9090"}', values: '0x470 1x1 0x8' }
+      # Video that is a little late, and no audio at all.
+      - { series: 'longspan_delivery_seconds_total{instance="edge:9090",kind="video",result="on_time"}', values: '0+97x480' }
+      - { series: 'longspan_delivery_seconds_total{instance="edge:9090",kind="video",result="late"}', values: '0+3x480' }
+      - { series: 'longspan_delivery_seconds_total{instance="edge:9090",kind="audio",result="on_time"}', values: '0x480' }
       # Invalid tokens and duplicate frames.
       - { series: 'longspan_rejected_total{instance="edge:9090",reason="token_invalid"}', values: '0+9x480' }
       - { series: 'longspan_frames_dropped_total{instance="edge:9090",reason="duplicate"}', values: '0+900x480' }
@@ -111,11 +115,14 @@ tests:
       - { series: 'longspan_tracks_shed_total{instance="r"}', values: '0+1x200' }
       - { series: 'longspan_rejected_total{instance="e",reason="too_many_publishers"}', values: '0+1x200' }
       - { series: 'longspan_frames_dropped_total{instance="e",reason="viewer_lag"}', values: '0+60x200' }
+      - { series: 'longspan_delivery_seconds_total{instance="e",kind="audio",result="on_time"}', values: '0+97x200' }
+      - { series: 'longspan_delivery_seconds_total{instance="e",kind="audio",result="lost"}', values: '0+3x200' }
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 40m
         exp_samples:
           - { labels: '{alertname="LongspanCertificateExpiresSoon"}', value: 1 }
+          - { labels: '{alertname="LongspanDeliveryLate"}', value: 1 }
           - { labels: '{alertname="LongspanDiskFailing"}', value: 1 }
           - { labels: '{alertname="LongspanEdgeRejecting"}', value: 1 }
           - { labels: '{alertname="LongspanFramesDropped"}', value: 1 }

@@ -10,6 +10,7 @@ use super::{
     Estimate, Path, Sender,
     current_loss::CurrentLoss,
     health::{Counts, Failure, Health, Observed, Proof},
+    uplink::Share,
 };
 
 /// The load of a link is averaged over this: a group of frames with its key frame. An unchanged condition is reported no
@@ -17,6 +18,8 @@ use super::{
 pub const LOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// A node whose timer is this late counts as short of CPU time for this long.
 const STARVED: (Duration, Duration) = (Duration::from_millis(30), Duration::from_secs(3));
+/// A node whose timers are this late on average, over about so many of them, cannot keep up with its work.
+const SATURATED: (Duration, u32) = (Duration::from_millis(100), 16);
 /// A link drops large packets if they are missing at so many updates in which probes have arrived.
 const PROBED_UPDATES: u32 = 3;
 
@@ -31,6 +34,8 @@ pub struct Probed {
     pub bound: u64,
     /// Whether packets are paced at that even if no bottleneck is known.
     pub is_paced: bool,
+    /// Its part of a capacity that other links share.
+    pub share: Option<Share>,
 }
 
 /// The result of an update.
@@ -66,10 +71,13 @@ pub struct Direction {
     /// The highest sending rate outside of tests, in bit/s.
     pub limit: u64,
     path: Path,
-    demand: u64,
+    demand: (u64, bool),
+    /// [`Share::reductions`].
+    reductions: u32,
     /// The link was not up at the last update.
     is_doubtful: bool,
     starved_until: Time,
+    lateness: Duration,
     probes: Counts,
     /// Updates at which probes have arrived while large packets are missing.
     probed_updates: u32,
@@ -107,6 +115,18 @@ impl Direction {
         if by > STARVED.0 {
             self.starved_until = now + STARVED.1;
         }
+        if by > SATURATED.0 {
+            // Acknowledgements may be waiting to be read.
+            self.probed_updates = 0;
+        }
+        // One long stall is over when it is noticed.
+        let (late, timers) = SATURATED;
+        self.lateness = ((timers - 1) * self.lateness + by.min(2 * late)) / timers;
+    }
+
+    /// Whether this node has been too busy for a while. It then loses packets itself, and FEC would add to its work.
+    pub fn is_saturated(&self) -> bool {
+        self.lateness > SATURATED.0
     }
 
     /// The first half of an update. `sender_now`: the time by the sender's clock.
@@ -116,17 +136,25 @@ impl Direction {
         {
             sender.handle_suspicion();
         }
+        sender.set_starved(now < self.starved_until);
         if link.life == LinkState::Down {
             sender.handle_outage(sender_now);
         }
-        sender.set_starved(now < self.starved_until);
         sender.set_probe_loss(link.loss);
-        sender.set_bound(link.bound, link.is_paced);
-        sender.set_demand(self.demand);
+        if let Some(share) = link.share
+            && std::mem::replace(&mut self.reductions, share.reductions) != share.reductions
+        {
+            sender.start_over();
+        }
+        let bound = link
+            .share
+            .map_or(link.bound, |share| share.rate.min(link.bound));
+        sender.set_bound(bound, link.is_paced || link.share.is_some());
+        sender.set_demand(self.demand.0, self.demand.1);
         sender.update(sender_now);
         (self.estimate, self.path) = (sender.estimate(), sender.path());
         if !self.estimate.is_testing {
-            self.limit = self.estimate.pace.unwrap_or(link.bound);
+            self.limit = self.estimate.pace.unwrap_or(bound);
         }
     }
 
@@ -137,7 +165,7 @@ impl Direction {
 
     /// The second half.
     pub fn judge(&mut self, now: Time, seen: &Observed) -> Verdict {
-        self.demand = seen.demand;
+        self.demand = (seen.demand, seen.has_refused);
         let (status, proof) = self.health.update(now, seen);
         let mut loss = self.loss.update(now, seen.estimate.counts.and(seen.probes));
         loss.share = (loss.share - seen.reordered).max(0.0);
@@ -203,4 +231,22 @@ fn differs(a: &LinkStatus, b: &LinkStatus) -> bool {
     let figures = |it: &LinkStatus| [it.loss_ppm.into(), it.estimate, it.limit, it.demand];
     let mut pairs = figures(a).into_iter().zip(figures(b));
     pairs.any(|(a, b): (u64, u64)| a.abs_diff(b) > a / 32)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_timers_that_stay_late_show_a_saturated_node() {
+        let mut direction = Direction::new(Time::ZERO);
+        let mut after = |timers, late_ms| {
+            (0..timers)
+                .for_each(|_| direction.timer_was_late(Time::ZERO, Duration::from_millis(late_ms)));
+            direction.is_saturated()
+        };
+        assert!(!after(1, 10_000) && !after(100, 90));
+        assert!(after(16, 150));
+        assert!(!after(8, 1));
+    }
 }

@@ -86,6 +86,8 @@ pub(super) struct Estimator {
     pub probe_loss: Option<f64>,
     /// The bitrate of the tracks; 0: unknown.
     pub demand: f64,
+    /// Further tracks are waiting for room.
+    pub has_refused: bool,
     base: Base,
     loss: RandomLoss,
     limit: Limit,
@@ -254,7 +256,9 @@ impl Estimator {
 
     /// A link of unknown capacity has been shown to carry only its earlier rate. More is tested with the backlog.
     pub fn expect_backlog(&mut self, now: Time) {
-        if self.bottleneck().is_none() && CATCH_UP.0 * self.peak.0 > FIRST_TEST {
+        // A node that is short of CPU time sees outages that are its own, and tests would add to its load.
+        if self.bottleneck().is_none() && CATCH_UP.0 * self.peak.0 > FIRST_TEST && !self.is_starved
+        {
             self.limit = Limit::AtLeast(CATCH_UP.0 * self.peak.0);
             self.catching_up = Some(now + CATCH_UP.1);
         }
@@ -270,7 +274,8 @@ impl Estimator {
 
     /// A policer saves up enough for any glance.
     fn glances(&self, found: Bottleneck) -> bool {
-        CRUISE * found.capacity < self.demand.min(CRUISE * self.bound)
+        (self.has_refused || CRUISE * found.capacity < self.demand)
+            && found.capacity < self.bound
             && !found.is_policer
             && !self.is_reliable
     }
@@ -299,6 +304,11 @@ impl Estimator {
         }
     }
 
+    pub fn start_over(&mut self) {
+        (self.loss, self.limit) = Default::default();
+        (self.test, self.plenty, self.catching_up) = (None, None, None);
+    }
+
     pub fn handle_rtt(&mut self, now: Time, rtt: Duration) {
         self.base.add(now, rtt);
     }
@@ -310,10 +320,10 @@ impl Estimator {
         }
         match (self.test, self.limit) {
             (None, Limit::AtLeast(rate)) if let Some(until) = self.catching_up => {
-                if backlog > BACKLOG / 4 {
-                    self.start(now, Kind::Search, rate, None);
-                } else if until <= now {
+                if until <= now || self.is_starved {
                     (self.limit, self.catching_up) = (Limit::None, None);
+                } else if backlog > BACKLOG / 4 {
+                    self.start(now, Kind::Search, rate, None);
                 }
             }
             (None, Limit::Found(found)) if self.next_test <= now => {
@@ -576,7 +586,7 @@ impl Estimator {
                     && queue.is_some_and(|queue| queue < Duration::from_millis(3))
             }
         };
-        let is_crowding = self.is_busy && high.stretch > CROWDING && self.bottleneck().is_some();
+        let is_crowding = self.is_busy && high.stretch > CROWDING && self.is_confirmed();
         match kind {
             Kind::Trouble if has_passed && high.loss <= random_loss => self.loss.settle(true),
             Kind::Trouble if has_passed => self.found(now, carried.max(self.needed()), is_policer),
@@ -597,13 +607,19 @@ impl Estimator {
     }
 
     fn passed(&mut self, now: Time, kind: Kind, sample: &Sample, rate: f64) {
-        // A delay that a faster rate does not raise is no queue of ours: the route has changed.
+        // A delay that a faster rate does not raise is no queue of ours: the route may have changed.
         let queue = self.queue_of(sample, Some(rate), 6);
+        let mut next_rate = 2.0 * rate;
         if let Some(rtt) = sample
             .rtt
             .filter(|_| sample.sent >= PASSED * rate && queue.is_some_and(|it| self.has_queue(it)))
         {
             self.base.set(now, rtt);
+            // Or others fill it. A first estimate was then the share that the slow start of their connections has left.
+            if self.bottleneck().is_some_and(|found| !found.is_confirmed) {
+                self.limit = Limit::AtLeast(rate);
+                next_rate = next_rate.max(HEADROOM * self.demand.min(self.peak.0));
+            }
         }
         if let Limit::Found(found) = &mut self.limit {
             found.capacity = found.capacity.max(sample.sent);
@@ -624,7 +640,7 @@ impl Estimator {
             // The padding of the test is no backlog.
             self.next_test = now + TEST_TIME.0;
         } else {
-            self.start(now, Kind::Search, enough.min(2.0 * rate), None);
+            self.start(now, Kind::Search, enough.min(next_rate), None);
         }
     }
 

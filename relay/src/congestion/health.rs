@@ -77,6 +77,8 @@ pub struct Observed {
     pub bound: Option<u64>,
     /// The bitrate of the tracks that the peer subscribes to.
     pub demand: u64,
+    /// Further ones were refused lately for lack of capacity.
+    pub has_refused: bool,
     /// The estimate of the TCP connection on the same net, if that is up.
     pub fallback: Option<Estimate>,
 }

@@ -10,11 +10,13 @@
 //! * `pacer`: spaces packets; `silence`: notices outages, and a path that drops large packets.
 //! * [`direction`]: what a sender is told of its link, and what others are told of its findings.
 //! * [`current_loss`]: the packet loss that routing counts on.
-//! * [`health`]: the state of a link for its receiver and for operators; [`uplink`]: links that share a capacity.
+//! * [`health`]: the state of a link for its receiver and for operators; [`uplink`]: links that share a capacity;
+//!   [`common_bottleneck`] finds one.
 //!
 //! Rates are in bit/s.
 
 mod base;
+pub mod common_bottleneck;
 pub mod current_loss;
 pub mod direction;
 mod estimator;
@@ -30,6 +32,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use longspan_proto::time::Time;
 
+use common_bottleneck::Passage;
 use estimator::{Estimator, Path};
 use pacer::Pacer;
 use samples::Samples;
@@ -102,6 +105,7 @@ pub struct Sender {
     estimator: Estimator,
     pacer: Pacer,
     silence: Silence,
+    passage: Passage,
     /// The time of the last update.
     updated: Time,
 }
@@ -116,6 +120,7 @@ impl Sender {
             estimator: Estimator::new(config.capacity),
             pacer: Pacer::default(),
             silence: Silence::default(),
+            passage: Passage::default(),
             updated: Time::ZERO,
         }
     }
@@ -135,9 +140,20 @@ impl Sender {
         self.estimator.probe_loss = Some(share);
     }
 
-    /// The bitrate of the tracks that the peer subscribes to.
-    pub fn set_demand(&mut self, demand: u64) {
-        self.estimator.demand = demand as f64;
+    /// The bitrate of the tracks that the peer subscribes to, and whether further ones were refused lately.
+    pub fn set_demand(&mut self, demand: u64, has_refused: bool) {
+        (self.estimator.demand, self.estimator.has_refused) = (demand as f64, has_refused);
+    }
+
+    /// What became of the packets since the last call.
+    pub fn take_passage(&mut self) -> Passage {
+        std::mem::take(&mut self.passage)
+    }
+
+    /// The link's loss so far was caused by others of this node, which are slower now.
+    fn start_over(&mut self) {
+        self.samples.clear();
+        self.estimator.start_over();
     }
 
     /// The packets travel inside a transport that holds the sender back instead of losing them.
@@ -205,6 +221,9 @@ impl Sender {
         self.estimator.handle_rtt(now, least);
         let on_link = least.saturating_sub(self.pacer.extra_wait());
         self.samples.acknowledged(now, sent, bytes, [on_link, rtt]);
+        let queue = on_link.saturating_sub(self.estimator.base_rtt().unwrap_or(on_link));
+        self.passage.delivered += bytes;
+        self.passage.queue = Some(self.passage.queue.map_or(queue, |least| least.min(queue)));
     }
 
     /// So many bytes are in flight after an acknowledgement.
@@ -217,6 +236,7 @@ impl Sender {
     pub fn handle_loss(&mut self, sent: Time, bytes: u64) {
         self.in_flight = self.in_flight.saturating_sub(bytes);
         self.samples.lost(sent, bytes);
+        self.passage.lost += bytes;
     }
 
     /// Probes are missing, too.
@@ -300,8 +320,7 @@ impl Sender {
         let patience = self.samples.smoothed_rtt() * 9 / 8 + ACK_PATIENCE;
         Estimate {
             has_sudden_loss: self.samples.has_sudden_loss(),
-            lacks_large_packets: !self.estimator.is_starved
-                && self.silence.lacks_large(self.updated, patience),
+            lacks_large_packets: self.silence.lacks_large(self.updated, patience),
             ..self.estimator.estimate()
         }
     }

@@ -7,6 +7,8 @@ pub struct Share {
     pub rate: u64,
     /// What it could have without taking from the others: the bound for new subscriptions.
     pub room: u64,
+    /// How often a capacity that was found has been lowered. What the link lost until then was no random loss.
+    pub reductions: u32,
 }
 
 /// An idle link may send at this share of the uplink, until its first subscription is noticed.
@@ -29,6 +31,7 @@ pub fn divide(uplink: u64, demands: &[u64]) -> Vec<Share> {
             _ => granted + spare / order.len() as u64,
         },
         room: (granted + spare).max(1),
+        reductions: 0,
     };
     granted.into_iter().map(share).collect()
 }

@@ -31,6 +31,7 @@ pub(super) fn status(shared: &Shared) -> NodeStatus {
         warnings: shared.warnings(),
         load: shared.load.lock().clone(),
         cpu_percent: *shared.cpu_percent.lock(),
+        delivery: *shared.delivery.lock(),
         limits: shared.pools.report(),
     }
 }

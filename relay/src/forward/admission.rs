@@ -18,6 +18,8 @@ const MAX_AUDIO_RATE: u64 = 512_000;
 /// Video is thinned out once a link has had too much load for this long. Until then its receiver may move tracks to other
 /// paths, and they lose nothing.
 const OVERLOAD_FOR: Duration = Duration::from_secs(1);
+/// A subscriber that was refused and still wants its track asks again within this time.
+const ASKS_AGAIN: Duration = Duration::from_secs(3);
 
 /// A subscription that may cross its link.
 pub(super) struct Admitted {
@@ -69,6 +71,18 @@ impl Forwarder {
             return admitted(rate, priority.is_none());
         }
         Err((EndReason::OverCapacity, self.over_capacity(key, rate)))
+    }
+
+    pub(super) fn note_refusal(&mut self, now: Time, peer: PeerKey) {
+        if let Some(peer) = self.peers.get_mut(&peer) {
+            peer.load.refused_at = Some(now);
+        }
+    }
+
+    /// Whether a peer is waiting for a track that its link has no room for.
+    pub fn has_refused(&self, now: Time, peer: PeerKey) -> bool {
+        let refused_at = self.peers.get(&peer).and_then(|peer| peer.load.refused_at);
+        refused_at.is_some_and(|at| now < at + ASKS_AGAIN)
     }
 
     /// Why the link to a peer takes no track of this rate.

@@ -69,7 +69,13 @@ impl Forwarder {
             return Err((EndReason::Limit, message));
         }
         let known = self.by_id.get(&subscribe.track).copied();
-        let admitted = self.admission(key, subscribe)?;
+        let admitted = match self.admission(key, subscribe) {
+            Ok(admitted) => admitted,
+            Err(refusal) => {
+                self.note_refusal(now, key);
+                return Err(refusal);
+            }
+        };
         let twice = path.iter().find(|node| crossed.contains(node));
         let back = [&me]
             .into_iter()

@@ -56,6 +56,7 @@ impl Forwarder {
             let open_sends = self.config.limits.open_sends;
             if entry.is_provisional && track.cache.priority() >= Some(Priority::VideoKey) {
                 let message = self.over_capacity(key, track.rate());
+                self.note_refusal(now, key);
                 self.end_receiver(now, receiver, EndReason::OverCapacity, &message);
                 continue;
             }

@@ -259,6 +259,11 @@ impl Handle {
         *self.shared.load.lock() = Some(load);
     }
 
+    /// Sets how an edge's streams have arrived, for the controller.
+    pub fn set_delivery(&self, delivery: longspan_proto::control::Delivery) {
+        *self.shared.delivery.lock() = Some(delivery);
+    }
+
     /// Sets the CPU use that the node reports to the controller. Each change costs a status message, so noise is ignored.
     pub fn set_cpu_percent(&self, percent: u32) {
         const NOISE: u32 = 2;

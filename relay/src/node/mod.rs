@@ -125,6 +125,7 @@ impl Node {
             queries: OnceLock::new(),
             special_queries: Mutex::default(),
             load: Mutex::default(),
+            delivery: Mutex::default(),
             cpu_percent: Mutex::default(),
             pools: Default::default(),
             is_overloaded: false.into(),

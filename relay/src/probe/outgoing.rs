@@ -99,6 +99,7 @@ impl Outgoing {
             probe_loss: peer.link.outgoing_loss(),
             limit_bps: self.direction.limit,
             random_loss: self.direction.estimate.loss_for_fec(),
+            is_saturated: self.direction.is_saturated(),
             second_path: other_net.or(self.second_path),
         };
         peer.repair.measure(now, measured);
@@ -106,22 +107,21 @@ impl Outgoing {
 
     fn update_status(&mut self, shared: &Shared, peer: &Peer, now: Time) {
         let state = *peer.state.lock();
-        let is_paced = state.capacity <= PACED_UP_TO || state.share.is_some();
-        let [rate, room] = (state.share).map_or([u64::MAX; 2], |share| [share.rate, share.room]);
-        let [rate, room] = [rate, room].map(|it| it.min(state.capacity));
-        let rate = self.lane_capacity.map_or(rate, |share| share.min(rate));
+        let room = (state.share).map_or(state.capacity, |share| share.room.min(state.capacity));
         let link = Probed {
             life: peer.link.life(),
             loss: peer.link.outgoing_loss(),
-            bound: rate,
-            is_paced,
+            bound: (self.lane_capacity).map_or(state.capacity, |share| share.min(state.capacity)),
+            is_paced: state.capacity <= PACED_UP_TO,
+            share: state.share,
         };
         let direction = &mut self.direction;
         (peer.flow).change(|sender, sender_now| direction.steer(now, &link, sender, sender_now));
 
-        let demand = match direction.needs_demand(now) {
-            true => shared.engine.view(|core| core.demand(peer.key)),
-            false => state.demand,
+        let (demand, has_refused) = match direction.needs_demand(now) {
+            true => (shared.engine)
+                .view(|core| (core.demand(peer.key), core.has_refused(now, peer.key))),
+            false => (state.demand, false),
         };
         let has_fallback =
             peer.worker.protocol == Protocol::Udp && direction.estimate.pace.is_some();
@@ -132,8 +132,9 @@ impl Outgoing {
             estimate: direction.estimate,
             probes: peer.link.outgoing_counts(),
             reordered: peer.repair.lock().reordered(),
-            bound: is_paced.then_some(room),
+            bound: (link.is_paced || state.share.is_some()).then_some(room),
             demand,
+            has_refused,
             fallback: tcp
                 .as_ref()
                 .map(|tcp| tcp.flow.with(|sender| sender.estimate())),

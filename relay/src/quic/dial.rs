@@ -10,6 +10,7 @@ use std::{
 
 use longspan_proto::{ids::NodeId, time::Time, wire::Role};
 use longspan_task::essential;
+use longspan_topology::link::LinkUse;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -29,8 +30,8 @@ use crate::{
 
 /// How often a link that is down is checked for new probes.
 const PROBE_CHECK: Duration = Duration::from_millis(50);
-/// How often a working link is checked for a policer.
-const POLICER_CHECK: Duration = Duration::from_millis(250);
+/// How often a working link is checked for a policer or a bad path.
+const PORT_CHECK: Duration = Duration::from_millis(250);
 /// After so many failed attempts a new source port is tried even if nothing shows that the neighbour is running.
 const OWN_PORT_ATTEMPTS: u32 = 2;
 
@@ -189,14 +190,14 @@ async fn keep_connected(
                 shared.update_reachable(node);
                 last_error.clear();
                 failed_attempts = 0;
-                let is_policed = tokio::select! {
+                let needs_port = tokio::select! {
                     _ = peer.conn.closed() => false,
                     // The old connection is kept, as its link may heal. QUIC's timers on it have backed off, so a new
                     // one beside it works sooner.
                     () = peer.link.down() => false,
-                    () = policed(&shared, &peer, &mut port_change), if has_ports && is_first => true,
+                    () = port_is_bad(&shared, &peer, &mut port_change), if has_ports && is_first => true,
                 };
-                if is_policed {
+                if needs_port {
                     let patience = patience(Some(&peer));
                     if let Err(error) =
                         connect(&shared, &tasks, &target, Source::New, patience).await
@@ -297,16 +298,14 @@ async fn route_changed(
     }
 }
 
-/// Waits until a policed link should change its source port.
-async fn policed(shared: &Shared, peer: &Peer, port_change: &mut PortChange) {
+/// Waits until a link should change its source port.
+async fn port_is_bad(shared: &Shared, peer: &Peer, port_change: &mut PortChange) {
     loop {
-        sleep(POLICER_CHECK).await;
-        let state = *peer.state.lock();
-        if port_change.is_due(
-            shared.engine.clock().now(),
-            [Some(state.outgoing), state.incoming],
-        ) {
-            return tracing::info!(peer = %peer.node, net = %peer.worker.net, "the link is policed; trying another source port");
+        sleep(PORT_CHECK).await;
+        let (now, state) = (shared.engine.clock().now(), *peer.state.lock());
+        let is_used = peer.need(now) > LinkUse::Backup;
+        if port_change.is_due(now, [Some(state.outgoing), state.incoming], is_used) {
+            return tracing::info!(peer = %peer.node, net = %peer.worker.net, "the link is policed or lossy; trying another source port");
         }
     }
 }

@@ -45,6 +45,8 @@ pub struct Measured {
     pub limit_bps: u64,
     /// The share that is lost at any rate, on a link that is paced. Further loss is congestion, which FEC would add to.
     pub random_loss: Option<f64>,
+    /// This node has no CPU time for the parity of video.
+    pub is_saturated: bool,
     /// Another path to the peer.
     pub second_path: Option<SecondPath>,
 }
@@ -181,7 +183,10 @@ impl Estimate {
             reordered: self.reordered(),
             rtt: self.last.rtt,
             packets_per_s: self.packet_rate.or(0.0, 0.1),
-            room: (USABLE * limit_bps as f64 / payload_bps.max(1.0) - 1.0).max(0.0),
+            room: match self.last.is_saturated {
+                true => 0.0,
+                false => (USABLE * limit_bps as f64 / payload_bps.max(1.0) - 1.0).max(0.0),
+            },
             small_room: (SMALL_SHARE * limit_bps as f64 / small_bps.max(1.0) - 1.0).max(0.0),
             second_path: self.last.second_path,
             copy_loss: 1.0 - self.copies.or(0.0, 1.0).min(1.0),

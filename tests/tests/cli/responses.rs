@@ -329,6 +329,7 @@ Nodes:        2 of 3 up (2 relays, 1 edge)
 Versions:     0.1.0 (3 nodes), unknown (3 controllers)
 Links:        2 of 4 up, 1 degraded
 Rooms:        0 (0 streams, 0 viewers, 0 members)
+On time:      -
 
 SEVERITY  OBJECT               PROBLEM
 critical  node c               down since 1970-01-01T00:00:00Z

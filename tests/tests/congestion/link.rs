@@ -194,6 +194,7 @@ impl Link {
         let (counts, packets) = (self.net.counts(), (self.ticks / 50) as f64);
         let lost = packets * counts.lost as f64 / counts.packets as f64;
         let link = Probed {
+            share: None,
             life: LinkState::Up,
             loss: lost / packets,
             bound: limits::LINK_CAPACITY,

@@ -62,6 +62,12 @@ fn audio_passes_video_on_a_narrowed_link_and_video_returns() {
         on_time(&outcome, VIDEO, 16..18) >= AIMS[VIDEO],
         "{outcome:?}"
     );
+    // What edges report as the service level.
+    for media in [AUDIO, VIDEO] {
+        // They also have the last second, which is on time.
+        let error = outcome.measured[media] - (18.0 * on_time(&outcome, media, 0..18) + 1.0) / 19.0;
+        assert!(error.abs() < 0.03, "{outcome:?}");
+    }
 }
 
 #[test]
@@ -73,6 +79,16 @@ fn lessons_keep_their_share_beside_two_uploads() {
             "{outcome:?}"
         );
     }
+}
+
+#[test]
+fn links_that_share_a_narrow_uplink_leave_room_for_audio() {
+    let outcome = small(Kind::Uplink, 6);
+    assert!(on_time(&outcome, AUDIO, 3..12) > 0.9, "{outcome:?}");
+    assert!(
+        on_time(&outcome, VIDEO, 17..18) >= AIMS[VIDEO],
+        "{outcome:?}"
+    );
 }
 
 #[test]

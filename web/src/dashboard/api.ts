@@ -73,7 +73,7 @@ export interface Preview {
 }
 
 export interface MissingRecords { node: string; reason: string }
-export type Cause = "none" | "publisher" | "link" | "failover" | "overload" | "viewer" | "unknown" | "no_records";
+export type Cause = "none" | "publisher" | "link" | "failover" | "overload" | "stopped" | "viewer" | "unknown" | "no_records";
 export interface LaneSpan { from_ms: number; to_ms: number; level: "ok" | "degraded" | "failed"; text: string }
 export interface Lane { kind: string; name: string; spans: LaneSpan[] }
 export interface Diagnosis {

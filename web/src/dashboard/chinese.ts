@@ -91,7 +91,7 @@ export const chinese: Record<Key, string> = {
   diagnosis: "故障诊断", diagnose: "诊断", whyRoom: "房间，或 租户/房间", whyMember: "成员（可选）", whyAt: "时间（默认：现在）",
   whyHint: "根据各节点的记录说明播放中断的原因，也适用于已结束的房间。",
   "cause.none": "未发现异常", "cause.publisher": "发布者上行", "cause.link": "链路", "cause.failover": "故障切换", "cause.overload": "节点过载",
-  "cause.viewer": "观众网络", "cause.unknown": "原因不明", "cause.no_records": "没有记录",
+  "cause.stopped": "节点暂停", "cause.viewer": "观众网络", "cause.unknown": "原因不明", "cause.no_records": "没有记录",
   "lane.publisher": "发布者", "lane.node": "节点", "lane.link": "链路", "lane.stream": "到达边缘节点的流", "lane.viewer": "观众网络", "lane.player": "播放器",
   "level.ok": "正常", "level.degraded": "质量下降", "level.failed": "中断", "level.none": "无记录",
   evidence: "依据", member: "成员", anonymous: "匿名", watched: "观看时长", interrupted: "中断时长", cause: "原因", seconds: "{0} 秒",

@@ -89,7 +89,7 @@ export const english = {
   diagnosis: "Diagnosis", diagnose: "Diagnose", whyRoom: "Room, or tenant/room", whyMember: "Member (optional)", whyAt: "Around (default: now)",
   whyHint: "Shows why playback was interrupted, from the nodes' records. It also works for rooms that have ended.",
   "cause.none": "Nothing wrong seen", "cause.publisher": "Publisher's uplink", "cause.link": "Link", "cause.failover": "Failover", "cause.overload": "Overloaded node",
-  "cause.viewer": "Viewer's connection", "cause.unknown": "Cause unknown", "cause.no_records": "No records",
+  "cause.stopped": "Stopped node", "cause.viewer": "Viewer's connection", "cause.unknown": "Cause unknown", "cause.no_records": "No records",
   "lane.publisher": "Publisher", "lane.node": "Node", "lane.link": "Link", "lane.stream": "Stream at the edge", "lane.viewer": "Viewer's connection", "lane.player": "Player",
   "level.ok": "healthy", "level.degraded": "degraded", "level.failed": "interrupted", "level.none": "no record",
   evidence: "Evidence", member: "Member", anonymous: "anonymous", watched: "Watched", interrupted: "Interrupted", cause: "Cause", seconds: "{0} s",

@@ -1,7 +1,7 @@
 //! What one record shows, as a level and in words.
 
 use longspan_api::{Evidence, Level};
-use longspan_telemetry::{Failover, Feed, Link, Node, Player, Session};
+use longspan_telemetry::{Failover, Feed, Link, Node, Player, STALL_MS, Session};
 
 use super::index::Seen;
 
@@ -66,11 +66,23 @@ fn unless_zero(count: u32, text: impl FnOnce(u32) -> String) -> Option<String> {
     (count > 0).then(|| text(count))
 }
 
+/// How long a publisher sent nothing, or nothing on one track. A browser also stops a track when its user turns that off.
+pub(super) fn gap_ms(publisher: &Session) -> u32 {
+    let of_track = publisher.audio_stalled_ms.max(publisher.video_stalled_ms);
+    match &*publisher.protocol {
+        "whip" => publisher.stalled_ms,
+        _ => publisher.stalled_ms.max(of_track),
+    }
+}
+
 impl Describe for Session {
     fn level(&self) -> Level {
         level(
-            self.is_slow(),
-            self.loss >= Some(USER_LOSS) || self.rtt_ms >= Some(USER_RTT_MS),
+            self.is_slow() || gap_ms(self) > 0,
+            self.audio_stalled_ms.max(self.video_stalled_ms) > 0
+                || self.is_behind()
+                || self.loss >= Some(USER_LOSS)
+                || self.rtt_ms >= Some(USER_RTT_MS),
         )
     }
 
@@ -82,6 +94,14 @@ impl Describe for Session {
             )),
             unless_zero(self.frames, |it| format!("{it} video frames")),
             unless_zero(self.stalled_ms, |it| format!("stalled for {}", seconds(it))),
+            unless_zero(self.audio_stalled_ms, |ms| {
+                format!("no audio for {}", seconds(ms))
+            }),
+            unless_zero(self.video_stalled_ms, |ms| {
+                format!("no video for {}", seconds(ms))
+            }),
+            self.is_behind()
+                .then(|| format!("{} behind", seconds(self.behind_ms))),
             unless_zero(self.dropped_frames, |it| format!("{it} frames dropped")),
             self.loss.map(loss),
             self.rtt_ms.map(|it| format!("round trip {it} ms")),
@@ -122,9 +142,23 @@ impl Describe for Player {
     }
 }
 
+/// The playing time that did not arrive, of the track that lacks more.
+pub(super) fn lost_ms(feed: &Feed) -> u32 {
+    feed.audio_lost_ms.max(feed.video_lost_ms)
+}
+
+/// Whether any frame was late or missing.
+pub(super) fn is_noticed(feed: &Feed) -> bool {
+    let mut tracks = feed.playtimes().into_iter();
+    feed.dropped_groups > 0 || tracks.any(|[_, late_ms, lost_ms]| late_ms > 0 || lost_ms > 0)
+}
+
 impl Describe for Feed {
     fn level(&self) -> Level {
-        level(self.stalled_ms > 0, self.dropped_groups > 0)
+        level(
+            self.stalled_ms > 0 || u64::from(lost_ms(self)) > STALL_MS,
+            is_noticed(self),
+        )
     }
 
     fn text(&self) -> String {
@@ -132,6 +166,18 @@ impl Describe for Feed {
             Some(format!("frames up to {} ms old", self.age_ms)),
             unless_zero(self.stalled_ms, |it| {
                 format!("nothing arrived for {}", seconds(it))
+            }),
+            unless_zero(self.audio_lost_ms, |ms| {
+                format!("{} of audio lost", seconds(ms))
+            }),
+            unless_zero(self.audio_late_ms, |ms| {
+                format!("{} of audio late", seconds(ms))
+            }),
+            unless_zero(self.video_lost_ms, |ms| {
+                format!("{} of video lost", seconds(ms))
+            }),
+            unless_zero(self.video_late_ms, |ms| {
+                format!("{} of video late", seconds(ms))
             }),
             unless_zero(self.dropped_groups, |it| format!("{it} groups incomplete")),
             unless_zero(self.slow_viewers, |it| {
@@ -155,9 +201,16 @@ pub(super) fn link_state(link: &Link) -> String {
     match link.down_ms {
         0 => list([
             is_full(link).then(|| link.state.clone()),
+            (link.state == "small_mtu").then(|| "drops large packets".to_owned()),
             Some(loss(link.loss)),
             Some(format!("round trip {:.0} ms", link.rtt_ms)),
         ]),
+        down_ms if link.state == "small_mtu" => {
+            format!(
+                "down for {}, because it drops large packets",
+                seconds(down_ms)
+            )
+        }
         down_ms => format!("down for {}", seconds(down_ms)),
     }
 }
@@ -180,16 +233,24 @@ impl Describe for Link {
     }
 }
 
+/// Whether its tasks waited because the process did not run, rather than because it was busy.
+pub(super) fn is_stopped(node: &Node) -> bool {
+    node.stopped_ms > node.stalled_ms / 2
+}
+
 impl Describe for Node {
     fn level(&self) -> Level {
         level(self.stalled_ms > 0, self.cpu_percent >= BUSY_PERCENT)
     }
 
     fn text(&self) -> String {
-        format!(
-            "CPU at {} %, tasks waited up to {} ms",
-            self.cpu_percent, self.lag_ms
-        )
+        match is_stopped(self) {
+            true => format!("the process did not run for {}", seconds(self.stopped_ms)),
+            false => format!(
+                "CPU at {} %, tasks waited up to {} ms",
+                self.cpu_percent, self.lag_ms
+            ),
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! One fault leaves traces in many records: a frozen edge sees its links go down, and a silent publisher stalls every
 //! path. So each of the stream's records gets one explanation, the first of: an edge at either end, the publisher, a
-//! failover, a relay, a link.
+//! failover, a relay, a link. What began after that record is not its cause.
 
 use std::{collections::BTreeSet, ops::Range};
 
@@ -11,7 +11,9 @@ use longspan_telemetry::{Failover, Feed, Link, Node, STALL_MS};
 
 use super::{
     Finding,
-    describe::{Describe, is_full, link_state, name, seconds},
+    describe::{
+        Describe, gap_ms, is_full, is_noticed, is_stopped, link_state, lost_ms, name, seconds,
+    },
     index::{Index, Pair, Seen, hops, is_near, rows},
 };
 
@@ -38,7 +40,11 @@ pub(super) fn findings<'a>(index: &Index<'a>, key: Pair<'a>) -> Vec<Finding> {
         let waited_ms = feeds[..at].last().map_or(0, |it| it.stalled_ms);
         let expected_ms = usual_age_ms.saturating_add(waited_ms);
         let late_ms = Some(feed.age_ms.saturating_sub(expected_ms)).filter(|it| *it > LATE_MS);
-        let dropped_ms = if feed.dropped_groups > 0 { STALL_MS } else { 0 };
+        let dropped_ms = match u64::from(lost_ms(feed)) {
+            // An older edge counts only groups.
+            0 if feed.dropped_groups > 0 && feed.playtimes() == [[0; 3]; 2] => STALL_MS,
+            lost_ms => lost_ms.min(feed.span.end - feed.span.start),
+        };
         let paths = feeds[at.saturating_sub(1)..=at]
             .iter()
             .map(|it| &it.body().path[..]);
@@ -48,7 +54,21 @@ pub(super) fn findings<'a>(index: &Index<'a>, key: Pair<'a>) -> Vec<Finding> {
             paths: paths.collect(),
             lost_ms: u64::from(feed.stalled_ms.max(late_ms.unwrap_or(0))).max(dropped_ms),
         };
-        all.extend(span.explain());
+        let findings = span.explain();
+        // A sender needs seconds to find that its link is full, so an interruption that continues is explained late.
+        let link =
+            (findings.first()).filter(|first| first.cause == Cause::Link && first.lost_ms > 0);
+        let mut before = all
+            .iter_mut()
+            .rev()
+            .take_while(|before| before.span.end + STALL_MS > feed.span.start);
+        if let Some(link) = link
+            && let Some(before) = before.find(|before| before.cause == Cause::Unknown)
+        {
+            (before.cause, before.culprit) = (Cause::Link, link.culprit.clone());
+            before.phrase.clone_from(&link.phrase);
+        }
+        all.extend(findings);
     }
     all
 }
@@ -102,17 +122,20 @@ impl<'i, 'a> Span<'i, 'a> {
             .or_else(|| self.failover())
             .or_else(|| self.overload(self.nodes()).filter(|_| self.lost_ms > 0))
             .or_else(|| self.bad_link())
+            .or_else(|| self.busy_node())
             .or_else(|| self.unknown());
         cause.into_iter().chain(self.suspects()).collect()
     }
 
+    /// Whether a record of this span may hold the cause. Of the next interval's, only a clock's error precedes the effect.
     fn is_near(&self, span: &Range<u64>) -> bool {
         let slack_ms = if self.lost_ms > 0 {
             AFTERMATH_MS
         } else {
             -SKEW_MS
         };
-        is_near(span, &self.feed.span, slack_ms)
+        let skew_ms = SKEW_MS.unsigned_abs().min((span.end - span.start) / 2);
+        is_near(span, &self.feed.span, slack_ms) && span.start + skew_ms < self.feed.span.end
     }
 
     fn nodes(&self) -> impl Iterator<Item = &'a str> + use<'a> {
@@ -160,8 +183,21 @@ impl<'i, 'a> Span<'i, 'a> {
     }
 
     fn overloaded(&self, load: &Seen<Node>, lost_ms: u64) -> Finding {
-        let phrase = format!("{} was overloaded ({})", load.node, load.text());
-        self.finding(Cause::Overload, load.node, lost_ms, phrase, load.evidence())
+        let (node, text) = (load.node, load.text());
+        let (cause, phrase) = match is_stopped(load) {
+            true => (
+                Cause::Stopped,
+                format!("{node} was stopped, or its machine was paused or busy ({text})"),
+            ),
+            false => (Cause::Overload, format!("{node} was overloaded ({text})")),
+        };
+        self.finding(cause, node, lost_ms, phrase, load.evidence())
+    }
+
+    /// A node that is short of CPU refuses and ends subscriptions.
+    fn busy_node(&self) -> Option<Finding> {
+        let load = self.loads(self.nodes(), Level::Degraded)?;
+        (self.lost_ms > 0).then(|| self.overloaded(load, self.lost_ms))
     }
 
     fn overload(&self, nodes: impl Iterator<Item = &'a str>) -> Option<Finding> {
@@ -185,17 +221,31 @@ impl<'i, 'a> Span<'i, 'a> {
     fn publisher(&self) -> Option<Finding> {
         let all = rows(&self.index.publishers, &*self.feed.body().stream).iter();
         let near: Vec<_> = all
-            .filter(|it| self.is_near(&it.span) && it.stalled_ms > 0)
+            .filter(|it| self.is_near(&it.span) && gap_ms(it) > 0)
             .collect();
-        let worst = near.iter().max_by_key(|it| it.stalled_ms)?;
-        let stalled_ms: u64 = near.iter().map(|it| u64::from(it.stalled_ms)).sum();
+        let worst = near.iter().max_by_key(|it| gap_ms(it))?;
+        let stalled_ms: u64 = near.iter().map(|it| u64::from(gap_ms(it))).sum();
         self.is_explained_by(stalled_ms).then(|| {
             let (who, edge) = (name(&worst.member), worst.node);
-            let phrase =
-                format!("nothing arrived at {edge} from the publisher, {who} (uplink or encoder)");
+            let phrase = match (
+                worst.video_stalled_ms >= worst.audio_stalled_ms,
+                gap_ms(worst),
+            ) {
+                (_, gap_ms) if gap_ms / 2 < worst.stalled_ms => {
+                    format!(
+                        "nothing arrived at {edge} from the publisher, {who} (uplink or encoder)"
+                    )
+                }
+                (true, _) => {
+                    format!("the publisher, {who}, sent audio but no video (camera or encoder)")
+                }
+                (false, _) => {
+                    format!("the publisher, {who}, sent video but no audio (microphone or encoder)")
+                }
+            };
             let lost_ms = near
                 .iter()
-                .map(|it| self.lost_by(&it.span, it.stalled_ms))
+                .map(|it| self.lost_by(&it.span, gap_ms(it)))
                 .max();
             self.finding(
                 Cause::Publisher,
@@ -245,19 +295,37 @@ impl<'i, 'a> Span<'i, 'a> {
         let link = self.worst_link_near(|span| is_near(span, &moved.span, AFTERMATH_MS));
         let link = link.or_else(|| self.link_left(moved));
         let lost_ms = self.lost_ms.max(moved.took_ms.into()).max(1);
+        // A path that still delivers is left make before break.
+        let has_failed = matches!(&*moved.cause, "silence" | "one_way")
+            && link.is_some_and(|link| !self.is_only_degraded(link));
+        if !has_failed && self.lost_ms == 0 && !is_noticed(self.feed) {
+            return None;
+        }
+        let stalled = self.loads([from].into_iter(), Level::Failed);
         let mut finding = match link {
+            _ if let Some(load) = stalled => self.overloaded(load, lost_ms),
+            _ if moved.cause == "leaving" => {
+                let phrase = format!("{from} was shut down, and the stream moved to another path");
+                self.finding(Cause::Failover, from, lost_ms, phrase, moved.evidence())
+            }
             Some(link) if self.is_only_degraded(link) || moved.cause == "degraded" => {
                 self.link(link, lost_ms)
             }
             // A link that was only suspected, or another path that is a little better.
-            None if self.lost_ms == 0 && !matches!(&*moved.cause, "closed" | "leaving") => {
-                return None;
-            }
+            None if self.lost_ms == 0 && moved.cause != "closed" => return None,
             _ => {
                 let (from, to) = link.map_or((from, moved.node), |it| (&*it.body().from, it.node));
                 let culprit = format!("{from} → {to}");
+                let last_ms = |node| rows(&self.index.nodes, node).last().map(|row| row.span.end);
+                let is_gone = last_ms(from).unwrap_or(0) + AFTERMATH_MS.unsigned_abs()
+                    < last_ms(to).unwrap_or(0);
+                let node = if is_gone {
+                    format!(" or the node {from}")
+                } else {
+                    String::new()
+                };
                 let phrase = format!(
-                    "the link {culprit} failed, and the stream failed over to another path"
+                    "the link {culprit}{node} failed, and the stream failed over to another path"
                 );
                 let seen = link.map_or_else(|| moved.evidence(), Seen::evidence);
                 self.finding(Cause::Failover, &culprit, lost_ms, phrase, seen)
@@ -304,6 +372,8 @@ impl<'i, 'a> Span<'i, 'a> {
                 let slower_ms = link.rtt_ms - rtt_ms;
                 let score = (
                     link.down_ms,
+                    // A queue raises the round trip of both directions, but is a bottleneck for only one.
+                    link.capacity_bps > 0,
                     (slower_ms + (2.0 * link.loss - loss) * 1e3) as u32,
                 );
                 let is_bad = link.level() != Level::Ok || slower_ms >= SLOWER_MS;
@@ -327,14 +397,21 @@ impl<'i, 'a> Span<'i, 'a> {
     }
 
     fn unknown(&self) -> Option<Finding> {
-        let stalled = seconds(self.feed.stalled_ms);
-        (self.feed.stalled_ms > 0).then(|| Finding {
+        let (what, for_ms) = [
+            ("no audio", self.feed.audio_lost_ms),
+            ("no video", self.feed.video_lost_ms),
+            ("nothing", self.feed.stalled_ms),
+        ]
+        .into_iter()
+        .max_by_key(|(_, for_ms)| *for_ms)?;
+        let stalled = seconds(for_ms);
+        (for_ms > 0).then(|| Finding {
             cause: Cause::Unknown,
             culprit: None,
             span: self.feed.span.clone(),
             lost_ms: self.lost_ms,
             phrase: format!(
-                "nothing arrived at {} for {stalled}, and no record shows why",
+                "{what} arrived at {} for {stalled}, and no record shows why",
                 self.feed.node
             ),
             evidence: vec![self.feed.evidence()],
@@ -346,12 +423,15 @@ impl<'i, 'a> Span<'i, 'a> {
         let busy = self.loads([self.feed.node].into_iter(), Level::Degraded);
         let mut publishers = rows(&self.index.publishers, &*self.feed.body().stream).iter();
         let lossy = publishers
-            .find(|it| self.is_near(&it.span) && it.stalled_ms == 0 && it.level() != Level::Ok);
+            .find(|it| self.is_near(&it.span) && gap_ms(it) == 0 && it.level() != Level::Ok);
         let lossy = lossy.map(|it| {
-            let phrase = format!(
-                "the uplink of the publisher, {}, was degraded",
-                name(&it.member)
-            );
+            let who = name(&it.member);
+            let phrase = match it.audio_stalled_ms.max(it.video_stalled_ms) {
+                0 => format!("the uplink of the publisher, {who}, was degraded"),
+                _ => format!(
+                    "the camera or microphone of the publisher, {who}, was off or had failed"
+                ),
+            };
             self.finding(Cause::Publisher, &it.member, 0, phrase, it.evidence())
         });
         busy.map(|it| self.overloaded(it, 0))

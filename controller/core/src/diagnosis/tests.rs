@@ -1,12 +1,21 @@
 //! What the simulation (`lab/sim/src/diagnosis.rs`) does not inject.
 
 use longspan_api::{Cause, Diagnosis, LaneKind, Level};
-use longspan_telemetry::{Body, Feed, Link, Lost, Node, Player, Row, Session, Traffic};
+use longspan_telemetry::{Body, Failover, Feed, Link, Lost, Node, Player, Row, Session, Traffic};
 
 use super::{diagnose, link_history::Points};
 
 /// 30 s of a stream over `origin → relay → edge` to anna and ben. `change` edits the records of the middle 10 s.
 fn lesson(member: Option<&str>, change: impl Fn(&str, &mut Body)) -> Diagnosis {
+    lesson_with(member, |at_ms, node, body| {
+        if at_ms == 20_000 {
+            change(node, body);
+        }
+    })
+}
+
+/// `change` edits each record, by its end and its node.
+fn lesson_with(member: Option<&str>, change: impl Fn(u64, &str, &mut Body)) -> Diagnosis {
     let session = |member: &str| Session {
         member: member.into(),
         stream: "camera".into(),
@@ -58,9 +67,7 @@ fn lesson(member: Option<&str>, change: impl Fn(&str, &mut Body)) -> Diagnosis {
     let mut records = Vec::new();
     for at_ms in [10_000, 20_000, 30_000] {
         for (node, mut body) in bodies.clone() {
-            if at_ms == 20_000 {
-                change(node, &mut body);
-            }
+            change(at_ms, node, &mut body);
             let record = Row {
                 room: "math".into(),
                 ..Row::new(at_ms, 10_000, None, body)
@@ -105,6 +112,84 @@ fn only_the_net_that_carried_the_room_is_blamed() {
         });
         assert_eq!(why.cause, cause, "{}", why.summary);
     }
+}
+
+#[test]
+fn a_link_that_fails_later_is_not_blamed() {
+    for (down_at_ms, cause) in [
+        (10_000, Cause::Link),
+        (20_000, Cause::Link),
+        (30_000, Cause::Unknown),
+    ] {
+        let why = lesson_with(Some("anna"), |at_ms, _, body| match body {
+            Body::Link(link) if at_ms == down_at_ms => link.down_ms = 4_000,
+            Body::Feed(feed) if at_ms == 20_000 => feed.video_lost_ms = 4_000,
+            _ => {}
+        });
+        let found = (why.cause, why.members[0].interrupted_ms);
+        assert_eq!(found, (cause, 4_000), "{}", why.summary);
+    }
+}
+
+#[test]
+fn a_link_that_is_found_full_explains_the_start_of_the_interruption_too() {
+    let why = lesson_with(Some("anna"), |at_ms, _, body| match body {
+        Body::Link(link) if at_ms == 30_000 => link.state = "policed".into(),
+        Body::Feed(feed) if at_ms == 20_000 => feed.video_lost_ms = 4_000,
+        Body::Feed(feed) if at_ms == 30_000 => feed.video_lost_ms = 1_000,
+        _ => {}
+    });
+    assert!(
+        why.summary.contains("for 5.0 s") && why.summary.contains("policed"),
+        "{}",
+        why.summary
+    );
+}
+
+#[test]
+fn a_restart_is_blamed_only_for_late_frames() {
+    for (audio_late_ms, cause) in [(0, Cause::None), (40, Cause::Failover)] {
+        let why = lesson(Some("anna"), |_, body| match body {
+            Body::Feed(feed) => feed.audio_late_ms = audio_late_ms,
+            Body::Player(_) => {
+                *body = Body::Failover(Failover {
+                    stream: "camera".into(),
+                    cause: "leaving".into(),
+                    to: "other".into(),
+                    took_ms: 120,
+                })
+            }
+            _ => {}
+        });
+        assert_eq!(why.cause, cause, "{}", why.summary);
+    }
+}
+
+#[test]
+fn a_camera_that_stops_is_a_fault_unless_a_browser_may_have_turned_it_off() {
+    for (protocol, cause) in [("rtmp", Cause::Publisher), ("whip", Cause::None)] {
+        let why = lesson(Some("anna"), |_, body| {
+            if let Body::Publisher(session) = body {
+                (session.protocol, session.video_stalled_ms) = (protocol.into(), 8_000);
+            }
+        });
+        assert_eq!(why.cause, cause, "{}", why.summary);
+        assert!(
+            why.evidence[0].text.contains("no video for 8.0 s"),
+            "{why:?}"
+        );
+    }
+}
+
+#[test]
+fn a_viewer_who_stays_behind_after_a_stall_is_not_blamed_for_it() {
+    let why = lesson_with(Some("anna"), |at_ms, _, body| match body {
+        Body::Publisher(session) if at_ms == 20_000 => session.stalled_ms = 3_000,
+        Body::Session(session) if at_ms >= 20_000 => session.behind_ms = 3_200,
+        _ => {}
+    });
+    let found = (why.cause, why.members[0].interrupted_ms);
+    assert_eq!(found, (Cause::Publisher, 3_000), "{}", why.summary);
 }
 
 #[test]

@@ -65,7 +65,7 @@ impl<'a> Viewer<'a> {
             }
             let connections: Vec<_> = sessions
                 .iter()
-                .filter_map(|it| connection(index, it, &own))
+                .filter_map(|it| connection(index, it, fallen_behind(it, &sessions, &own), &own))
                 .collect();
             own.extend(connections);
             own.extend(
@@ -106,19 +106,43 @@ impl<'a> Viewer<'a> {
     }
 }
 
+/// By how much a viewer fell behind in one record, in ms. A player that reads at its own pace stays behind after a stall of
+/// the stream, which does not count.
+fn fallen_behind(session: &Seen<Session>, sessions: &[&Seen<Session>], path: &[Finding]) -> u64 {
+    let is_before = |other: &&&Seen<Session>| {
+        (other.node, other.id) == (session.node, session.id) && other.span.end < session.span.end
+    };
+    if !session.is_behind() {
+        return 0;
+    }
+    let before = sessions
+        .iter()
+        .rfind(is_before)
+        .filter(|before| before.is_behind());
+    let grown_ms = (session.behind_ms).saturating_sub(before.map_or(0, |before| before.behind_ms));
+    let stalls = path
+        .iter()
+        .filter(|finding| is_near(&finding.span, &session.span, SEAM_MS as i64));
+    let earlier = stalls.filter(|finding| finding.span.start + SEAM_MS < session.span.end);
+    u64::from(grown_ms).saturating_sub(earlier.map(|finding| finding.lost_ms).sum())
+}
+
 /// `None` if the connection worked, or only seemed slow because its edge did not run.
 fn connection<'a>(
     index: &Index<'a>,
     session: &Seen<'a, Session>,
+    behind_ms: u64,
     path: &[Finding],
 ) -> Option<Finding> {
     let is_now = |span: &Range<u64>| span.contains(&session.span.end.saturating_sub(1));
-    let is_overload =
-        |it: &Finding| it.cause == Cause::Overload && it.lost_ms > 0 && is_now(&it.span);
+    let is_overload = |it: &Finding| {
+        matches!(it.cause, Cause::Overload | Cause::Stopped) && it.lost_ms > 0 && is_now(&it.span)
+    };
     let lost_ms = match session.level() {
         Level::Failed if !path.iter().any(is_overload) => {
-            u64::from(session.stalled_ms).max(STALL_MS)
+            u64::from(session.stalled_ms).max(behind_ms).max(STALL_MS)
         }
+        Level::Degraded if behind_ms > STALL_MS => behind_ms,
         Level::Degraded => 0,
         _ => return None,
     };

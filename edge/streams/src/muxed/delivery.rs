@@ -37,6 +37,9 @@ pub(super) struct Delivery {
     without_video: Option<Box<WithoutVideo>>,
     /// Older frames are not sent.
     starts_at: Time,
+    /// How long its last frames had waited in the ring, and the least such time.
+    lag: Duration,
+    least_lag: Duration,
 }
 
 impl Delivery {
@@ -60,7 +63,14 @@ impl Delivery {
             without_video: is_off
                 .then(|| Box::new(WithoutVideo::new(format, Replacement::Nothing))),
             starts_at: Time::from_micros(if is_off { preroll_start } else { 0 }),
+            lag: Duration::ZERO,
+            least_lag: Duration::MAX,
         }
+    }
+
+    /// How far the viewer has fallen behind. A new one starts with the age of the newest key frame, which does not count.
+    pub(super) fn behind(&self) -> Duration {
+        self.lag.saturating_sub(self.least_lag)
     }
 
     /// Whether the viewer gets video now.
@@ -79,6 +89,7 @@ impl Delivery {
             };
             let frames = batch.frames();
             let lag = now.saturating_since(frames[0].muxed_at);
+            (self.lag, self.least_lag) = (lag, lag.min(self.least_lag));
             let key_frame = batch.key_frame();
             let admits = match &mut self.gate {
                 Some(gate) => gate.admits(now, lag, skipped > 0, key_frame.is_some()),

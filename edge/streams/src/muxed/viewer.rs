@@ -214,10 +214,9 @@ impl Viewer {
             self.seat.session.skipped(skipped);
             self.skipped += skipped;
             let now_ms = (now.as_micros() / 1_000).wrapping_add(self.log_offset_ms);
-            self.seat
-                .session
-                .log()
-                .progress(now_ms, self.batch.is_some());
+            let log = self.seat.session.log();
+            log.progress(now_ms, self.batch.is_some());
+            log.set_behind(self.delivery.behind());
         }
     }
 }

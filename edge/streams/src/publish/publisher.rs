@@ -6,7 +6,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use longspan_clock::unix_micros;
 use longspan_media::{Content, Ingest, Ingested, Kind, Packet, VideoSource};
 use longspan_proto::ids::Generation;
-use longspan_telemetry::STALL_MS;
+use longspan_telemetry::{STALL_MS, STILL_STALL_MS};
 use tokio::{
     sync::Notify,
     time::{Instant, Sleep, sleep},
@@ -21,7 +21,6 @@ use crate::{
     clock::sleep_until_some,
     metrics::{Session, dropped},
     permit::{Permit, RightsWatch},
-    quality::STILL_STALL_MS,
     rooms::OnAir,
     stream_key,
     streams::Streams,
@@ -150,9 +149,9 @@ impl Publisher {
             } else {
                 STILL_STALL_MS
             };
-            self.session
-                .log()
-                .published(is_video && packet.track == 0, limit_ms);
+            let may_stand_still = is_video && self.source == VideoSource::Screen;
+            let track = (!may_stand_still).then(|| packet.codec.kind());
+            (self.session.log()).published(is_video && packet.track == 0, track, limit_ms);
         }
         let written = self.write_allowed(packet);
         written.inspect_err(|_| self.session.log().set_end("media"))

@@ -1,6 +1,13 @@
 //! How a stream arrives at one reader.
 
-use longspan_proto::ids::{NodeId, RoomName, Stream};
+use std::{sync::Arc, time::Duration};
+
+use longspan_media::Kind;
+use longspan_proto::{
+    ids::{NodeId, RoomName, Stream},
+    time::Time,
+};
+use longspan_relay::forward::{LocalEvent, Punctuality};
 use longspan_telemetry::{Feed, Stalls};
 use parking_lot::Mutex;
 
@@ -10,16 +17,43 @@ pub(crate) struct FeedLog {
     pub(super) room: RoomName,
     pub(super) stream: Stream,
     state: Mutex<(Feed, Stalls)>,
+    tracks: Mutex<Vec<(Kind, Arc<Mutex<Punctuality>>)>>,
+}
+
+/// How one of a reader's tracks arrives, until it is dropped.
+pub(crate) struct TrackLog(Arc<Mutex<Punctuality>>);
+
+fn now() -> Time {
+    Time::from_micros(1_000 * now_ms())
+}
+
+impl TrackLog {
+    pub fn handle(&self, event: &LocalEvent) {
+        self.0.lock().handle(now(), event);
+    }
+}
+
+impl Drop for TrackLog {
+    fn drop(&mut self) {
+        self.0.lock().stop(now());
+    }
 }
 
 impl FeedLog {
     pub(super) fn new(room: RoomName, stream: Stream) -> FeedLog {
-        let state = Mutex::default();
         FeedLog {
             room,
             stream,
-            state,
+            state: Mutex::default(),
+            tracks: Mutex::default(),
         }
+    }
+
+    /// A log for a track whose frames are on time up to this age.
+    pub fn track(&self, kind: Kind, deadline: Duration) -> TrackLog {
+        let track = Arc::new(Mutex::new(Punctuality::new(deadline)));
+        self.tracks.lock().push((kind, track.clone()));
+        TrackLog(track)
     }
 
     /// A frame has arrived. The next one is due within `limit_ms`.
@@ -46,6 +80,12 @@ impl FeedLog {
 
     /// Takes its counts. A stream has a reader for each format, and its row has their highest counts.
     pub(super) fn add_to(&self, all: &mut Feed) {
+        self.tracks.lock().retain(|(kind, track)| {
+            let is_read = Arc::strong_count(track) > 1;
+            let time = track.lock().take(now());
+            all.add_playtime(*kind == Kind::Video, [time.on_time, time.late, time.lost]);
+            is_read
+        });
         let (feed, stalls) = &mut *self.state.lock();
         let (count, stalled_ms) = stalls.take(now_ms());
         all.stream = self.stream.to_string();

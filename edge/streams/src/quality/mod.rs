@@ -2,6 +2,7 @@
 //!
 //! A session or a reader only counts, in a log of its own. [`Quality::take_rows`] collects the logs.
 
+mod delivery;
 mod feed;
 mod player;
 mod session;
@@ -15,21 +16,24 @@ use std::{
     },
 };
 
-use longspan_proto::ids::{RoomName, Stream};
+use longspan_proto::{
+    control::Delivery,
+    ids::{RoomName, Stream},
+};
 use longspan_telemetry::{Body, Feed, Row};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use self::session::Subject;
-pub(crate) use self::{feed::FeedLog, session::Open};
+use self::{delivery::Deliveries, session::Subject};
+pub(crate) use self::{
+    feed::{FeedLog, TrackLog},
+    session::Open,
+};
 pub use self::{player::PlayerReport, session::SessionLog};
 use crate::{auth::Verb, permit::Permit};
 
 /// The most logs of sessions, and of readers. Further ones are not recorded.
 const MAX_LOGS: usize = 200_000;
-
-/// Without audio, a longer gap is a stall, in ms: an unchanged screen is sent about once a second.
-pub(crate) const STILL_STALL_MS: u64 = 2_500;
 
 /// The logs of one edge.
 #[derive(Default)]
@@ -38,6 +42,7 @@ pub struct Quality {
     sessions: Mutex<HashMap<Key, Arc<SessionLog>>>,
     feeds: Mutex<Vec<Arc<FeedLog>>>,
     players: Mutex<player::Reports>,
+    deliveries: Mutex<Deliveries>,
 }
 
 #[derive(PartialEq, Eq, Hash)]
@@ -123,6 +128,11 @@ impl Quality {
         log
     }
 
+    /// How streams have arrived in the last minute of rows.
+    pub fn delivery(&self) -> Delivery {
+        self.deliveries.lock().recent()
+    }
+
     /// The rows of the `span_ms` before the Unix time `at_ms`, which is the time since the last call.
     pub fn take_rows(&self, at_ms: u64, span_ms: u64, full_addresses: bool) -> Vec<Row> {
         let mut feeds: BTreeMap<(RoomName, Stream), Feed> = BTreeMap::new();
@@ -135,6 +145,7 @@ impl Quality {
             );
             is_read
         });
+        self.deliveries.lock().add(feeds.values());
         // Not under the lock, which each HLS request needs.
         let logs: Vec<_> = self.sessions.lock().values().cloned().collect();
         let mut rows = Vec::with_capacity(logs.len() + feeds.len());

@@ -5,13 +5,14 @@ use std::{
     ops::Deref,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicU32, AtomicU64, Ordering},
     },
     time::Duration,
 };
 
+use longspan_media::Kind;
 use longspan_proto::ids::{RoomName, Stream};
-use longspan_telemetry::{Body, Feed, Row, STALL_MS, Session, Stalls};
+use longspan_telemetry::{Body, Feed, Row, STALL_MS, STILL_STALL_MS, Session, Stalls};
 use parking_lot::Mutex;
 
 use super::now_ms;
@@ -36,6 +37,7 @@ pub struct SessionLog {
     subject: Subject,
     /// When a viewer got the frames that it is sending.
     sending_since_ms: AtomicU64,
+    behind_ms: AtomicU32,
     state: Mutex<State>,
 }
 
@@ -43,6 +45,8 @@ pub struct SessionLog {
 struct State {
     counts: Session,
     stalls: Stalls,
+    /// Those of a publisher's single tracks, by [`Kind`].
+    track_stalls: [Stalls; 2],
     /// When a viewer's last stall began.
     stalled_since_ms: Option<u64>,
     rendition: String,
@@ -90,6 +94,7 @@ impl Drop for Open {
         let (mut state, now_ms) = (self.state.lock(), now_ms());
         (state.open, state.closed_ms) = (state.open - 1, now_ms);
         state.stalls.stop(now_ms);
+        (state.track_stalls.iter_mut()).for_each(|stalls| stalls.stop(now_ms));
     }
 }
 
@@ -99,6 +104,7 @@ impl SessionLog {
             id,
             subject,
             sending_since_ms: AtomicU64::new(IDLE),
+            behind_ms: AtomicU32::new(0),
             state: Mutex::new(State {
                 recorded_ms: now_ms(),
                 ..State::default()
@@ -112,11 +118,19 @@ impl SessionLog {
         counts.received_bytes += received as u64;
     }
 
-    /// A publisher has sent a frame. The next one is due within `limit_ms`.
-    pub(crate) fn published(&self, is_video: bool, limit_ms: u64) {
-        let mut state = self.state.lock();
+    /// A publisher has sent a frame. The next one is due within `limit_ms`. `track`: its track is expected to continue, too.
+    pub(crate) fn published(&self, is_video: bool, track: Option<Kind>, limit_ms: u64) {
+        let (mut state, now_ms) = (self.state.lock(), now_ms());
         state.counts.frames = state.counts.frames.saturating_add(is_video.into());
-        state.stalls.wait(now_ms(), limit_ms);
+        state.stalls.wait(now_ms, limit_ms);
+        if let Some(kind) = track {
+            state.track_stalls[kind as usize].wait(now_ms, STILL_STALL_MS);
+        }
+    }
+
+    /// Sets how far a viewer has fallen behind.
+    pub(crate) fn set_behind(&self, behind: Duration) {
+        (self.behind_ms).store(behind.as_millis() as u32, Ordering::Relaxed);
     }
 
     /// A viewer's connection has accepted all frames, and got further ones if `is_sending`. Only a stall takes the lock.
@@ -212,6 +226,9 @@ impl SessionLog {
                 .unwrap_or_default(),
             stalls,
             stalled_ms,
+            audio_stalled_ms: state.track_stalls[Kind::Audio as usize].take(now_ms).1,
+            video_stalled_ms: state.track_stalls[Kind::Video as usize].take(now_ms).1,
+            behind_ms: self.behind_ms.load(Ordering::Relaxed),
             rendition: state.rendition.clone(),
             end: if has_ended {
                 state.end.unwrap_or("closed")
@@ -224,7 +241,7 @@ impl SessionLog {
         if let Some(feed) = feed {
             (session.path, session.age_ms) = (feed.path.clone(), feed.age_ms);
             feed.viewers += 1;
-            feed.slow_viewers += u32::from(session.is_slow());
+            feed.slow_viewers += u32::from(session.is_slow() || session.is_behind());
         }
         let body = match self.subject.is_publisher {
             true => Body::Publisher(session),

@@ -10,7 +10,11 @@ use longspan_proto::{
 use longspan_relay::{forward::LocalEvent, node::Handle};
 
 use super::{lateness::Lateness, subscription::TrackSubscription};
-use crate::{metrics::dropped, rooms::Origin};
+use crate::{
+    metrics::dropped,
+    quality::{FeedLog, TrackLog},
+    rooms::Origin,
+};
 
 /// The most unfinished groups that are remembered. When full, the oldest is forgotten.
 const MAX_OPEN: usize = 64;
@@ -33,9 +37,11 @@ pub(super) struct MediaTrack {
     pub(super) is_refused: bool,
     /// The least time that a frame took on the current path.
     pub(super) transit: Option<Duration>,
-    /// The age of the last live frame, until it is taken.
+    /// The age of the last frame, until it is taken. The cached frames with which a subscription begins have none.
     pub(super) age_us: u64,
+    is_live: bool,
     kind: Kind,
+    log: TrackLog,
     /// Groups that have begun and not ended.
     open: BTreeSet<u64>,
     reassembler: Reassembler,
@@ -50,6 +56,7 @@ impl MediaTrack {
         origin: &Origin,
         start: Option<Position>,
         budget: Duration,
+        log: &FeedLog,
     ) -> MediaTrack {
         MediaTrack {
             subscription: TrackSubscription::new(node, track, origin, start, budget),
@@ -57,7 +64,9 @@ impl MediaTrack {
             is_refused: false,
             transit: None,
             age_us: 0,
+            is_live: false,
             kind,
+            log: log.track(kind, origin.deadline()),
             open: BTreeSet::new(),
             reassembler: Reassembler::new(kind),
         }
@@ -81,6 +90,8 @@ impl MediaTrack {
 
     /// Follows how the backbone delivers the track.
     fn observe(&mut self, event: &LocalEvent) {
+        self.log.handle(event);
+        self.is_live &= !matches!(event, LocalEvent::End { .. });
         match event {
             LocalEvent::Path(_) => self.transit = None,
             LocalEvent::Group(header) => {
@@ -92,10 +103,12 @@ impl MediaTrack {
             }
             LocalEvent::Frame { frame, age_us, .. } if !frame.flags.replay => {
                 self.lateness.frame(*age_us);
-                self.age_us = *age_us;
+                (self.age_us, self.is_live) = (*age_us, true);
                 let age = Duration::from_micros(*age_us);
                 self.transit = Some(self.transit.map_or(age, |it| it.min(age)));
             }
+            // Another upstream sends what was missed.
+            LocalEvent::Frame { age_us, .. } if self.is_live => self.age_us = *age_us,
             LocalEvent::GroupEnd { group } => {
                 self.open.remove(group);
                 self.lateness.complete();

@@ -6,10 +6,9 @@ use longspan_media::{Catalog, Kind, MAX_WAIT, TrackEvent};
 use longspan_proto::{
     control::RoomState,
     ids::{Generation, NodeId, Track},
-    wire::ticket::Terms,
 };
-use longspan_relay::{node::Handle, repair};
-use longspan_telemetry::STALL_MS;
+use longspan_relay::node::Handle;
+use longspan_telemetry::{STALL_MS, STILL_STALL_MS};
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 
@@ -21,7 +20,7 @@ use super::{
 use crate::{
     clock::sleep_until_some,
     key_frame,
-    quality::{FeedLog, STILL_STALL_MS},
+    quality::FeedLog,
     rooms::{Arrivals, Origin, Room, origin},
 };
 
@@ -264,6 +263,7 @@ impl Reader {
                 self.selection.clone(),
                 self.start_at,
                 self.budget,
+                self.log.clone(),
             ));
         }
         self.drop_lost_sources();
@@ -410,11 +410,7 @@ impl Reader {
             catalog,
         });
         self.ready.append(&mut self.held);
-        let deadline_ms = Terms::read(&next.origin().ticket).map_or(0, |terms| terms.deadline_ms);
-        self.mode_budget = (deadline_ms > 0).then(|| Duration::from_millis(deadline_ms.into()));
-        self.deadline = self
-            .mode_budget
-            .unwrap_or(repair::Config::default().deadline);
+        (self.mode_budget, self.deadline) = (next.origin().mode_budget(), next.origin().deadline());
         self.arrivals = Some(self.room.arrivals(&self.selection.stream, next.origin()));
         self.current = Some(next);
         self.begun = true;

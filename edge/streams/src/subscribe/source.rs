@@ -15,7 +15,7 @@ use super::{
     selection::{Layers, Selection, StartAt},
     subscription::TrackSubscription,
 };
-use crate::rooms::Origin;
+use crate::{quality::FeedLog, rooms::Origin};
 
 /// A cache answers with the oldest group that it has.
 const OLDEST: Position = Position { group: 0, frame: 0 };
@@ -44,6 +44,7 @@ pub(super) struct Source {
     origin: Origin,
     budget: Duration,
     selection: Selection,
+    log: Arc<FeedLog>,
     catalog_track: TrackSubscription,
     catalog: Option<Arc<Catalog>>,
     /// Indexed by [`Kind`]. Only the catalog's tracks remain once it is here.
@@ -64,6 +65,7 @@ impl Source {
         selection: Selection,
         start_at: StartAt,
         budget: Duration,
+        log: Arc<FeedLog>,
     ) -> Source {
         let id = |track| track_id(&selection, &origin, track);
         let start = (start_at == StartAt::Oldest).then_some(OLDEST);
@@ -73,7 +75,7 @@ impl Source {
                 // Only the catalog tells the publisher's own codec.
                 Kind::Audio => selection.audio?.track(),
             });
-            let mut track = MediaTrack::new(kind, &node, id, &origin, start, budget);
+            let mut track = MediaTrack::new(kind, &node, id, &origin, start, budget, &log);
             track.subscription.subscribe();
             Some(track)
         });
@@ -86,6 +88,7 @@ impl Source {
             origin,
             budget,
             selection,
+            log,
             catalog: None,
             media,
             layers: Vec::new(),
@@ -234,7 +237,15 @@ impl Source {
     /// From its newest group on, unless no frame is too old.
     fn media_track(&self, kind: Kind, id: TrackId) -> MediaTrack {
         let start = self.budget.is_zero().then_some(OLDEST);
-        MediaTrack::new(kind, &self.node, id, &self.origin, start, self.budget)
+        MediaTrack::new(
+            kind,
+            &self.node,
+            id,
+            &self.origin,
+            start,
+            self.budget,
+            &self.log,
+        )
     }
 
     /// A subscription ended: that of the catalog if `kind` is `None`.

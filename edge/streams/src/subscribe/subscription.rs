@@ -19,8 +19,8 @@ use crate::rooms::Origin;
 /// number of attempts while the room has the generation.
 const RETRY: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(2);
 
-/// The same after a full link has refused a video track. Each attempt may delay everything else on that link.
-const RETRY_VIDEO: RangeInclusive<Duration> = Duration::from_secs(4)..=Duration::from_secs(10);
+/// The same after a full link has refused a video track. The node has then tried for 2 s already.
+const RETRY_VIDEO: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(2);
 
 /// One track of a generation.
 pub(super) struct TrackSubscription {

@@ -81,6 +81,8 @@ pub struct Outcome {
     pub shares: [Share; 2],
     /// All frames, by the second from the first change.
     pub seconds: Vec<[Share; 2]>,
+    /// The share of all that was on time, as the viewers' edges measure it.
+    pub measured: [f64; 2],
 }
 
 /// Plays a scenario.
@@ -95,6 +97,7 @@ pub fn play(scenario: &Scenario, quic: &Quic) -> Outcome {
     begin_lessons(&mut world, scenario);
     world.run(WARM_UP);
     let (began, mut counted) = (world.now, Vec::new());
+    measured(&mut world);
     for pair in scenario.phases.windows(2) {
         let (faults, duration) = &pair[1];
         change(&mut world, scenario, &pair[0].0, faults);
@@ -106,7 +109,10 @@ pub fn play(scenario: &Scenario, quic: &Quic) -> Outcome {
         ));
         world.run(*duration);
     }
-    let mut outcome = Outcome::default();
+    let mut outcome = Outcome {
+        measured: measured(&mut world),
+        ..Outcome::default()
+    };
     for (room, from, until) in counted {
         for media in (0..2).filter(|media| room[*media]) {
             outcome.shares[media] += on_time(&world, media, from + GRACE[media], until);
@@ -117,6 +123,20 @@ pub fn play(scenario: &Scenario, quic: &Quic) -> Outcome {
         (outcome.seconds).push([0, 1].map(|media| on_time(&world, media, from, until)));
     }
     outcome
+}
+
+/// Since the last call.
+fn measured(world: &mut World) -> [f64; 2] {
+    let mut times = [[Duration::ZERO; 2]; 2];
+    for viewer in &mut world.viewers {
+        let (time, [on_time, all]) = (
+            viewer.punctuality.take(world.now),
+            &mut times[viewer.stream % 2],
+        );
+        *on_time += time.on_time;
+        *all += time.on_time + time.late + time.lost;
+    }
+    times.map(|[on_time, all]| on_time.div_duration_f64(all))
 }
 
 /// Of the audio (0) or video (1) that was published in this time.
@@ -161,7 +181,7 @@ fn profile(scenario: &Scenario, bits_per_s: u64) -> Profile {
 }
 
 /// A relay and an edge at each site.
-fn layout(scenario: &Scenario) -> Layout {
+pub(crate) fn layout(scenario: &Scenario) -> Layout {
     let sites = 2 + usize::from(scenario.detour.is_some());
     let mut layout = Layout::plain(sites, sites);
     for (at, node) in layout.nodes.iter_mut().enumerate() {

@@ -15,7 +15,7 @@ use longspan_proto::{
     wire::{MAX_FRAME, Priority},
 };
 use longspan_relay::{
-    congestion::direction::Direction,
+    congestion::{direction::Direction, uplink::Share},
     forward::urgency,
     probe::Rates,
     quic::{limits, transport::Flow},
@@ -57,6 +57,7 @@ pub(crate) struct End {
     pub direction: Direction,
     pub next_update: Time,
     pub sent_loss: Option<Loss>,
+    pub share: Option<Share>,
     /// Of the bytes received and sent.
     pub rates: Rates<2>,
     pub received_bps: u64,
@@ -99,6 +100,7 @@ impl End {
             direction: Direction::new(now),
             next_update: now,
             sent_loss: None,
+            share: None,
             rates: Rates::new(now, [0; 2]),
             received_bps: 0,
         }

@@ -12,7 +12,9 @@ use longspan_telemetry::{Body, Failover, Link, Node, Row, Traffic, cores, cpu_se
 pub struct Backbone {
     sampler: Sampler,
     node: Node,
+    /// At the last row, and at the last sample.
     cpu_time: Duration,
+    sampled_cpu_time: Duration,
     sampled_ms: Option<u64>,
     /// By sender and net. `bps` holds bits until the row is taken.
     links: BTreeMap<(String, String), Link>,
@@ -32,6 +34,7 @@ impl Backbone {
             sampler: Sampler::new(handle),
             node,
             cpu_time: cpu_time(),
+            sampled_cpu_time: cpu_time(),
             sampled_ms: None,
             links: BTreeMap::new(),
             failovers: BTreeMap::new(),
@@ -41,7 +44,9 @@ impl Backbone {
 
     /// `lag`: how late this call is.
     pub fn sample(&mut self, at_ms: u64, lag: Duration) {
-        self.node.sample(lag.as_millis() as u64);
+        let before = std::mem::replace(&mut self.sampled_cpu_time, cpu_time());
+        let used = self.sampled_cpu_time.saturating_sub(before);
+        (self.node).sample(lag.as_millis() as u64, used.as_millis() as u64);
         let span_ms = at_ms.saturating_sub(self.sampled_ms.replace(at_ms).unwrap_or(at_ms));
         for report in self.sampler.links().iter() {
             let key = (report.from.clone(), report.net.clone());
@@ -82,6 +87,7 @@ impl Backbone {
             cpu_percent: (cpu_ms * 100.0 / span_ms.max(1) as f64 / cores()) as u32,
             lag_ms: std::mem::take(&mut self.node.lag_ms),
             stalled_ms: std::mem::take(&mut self.node.stalled_ms),
+            stopped_ms: std::mem::take(&mut self.node.stopped_ms),
             ..self.node.clone()
         };
         let links = std::mem::take(&mut self.links).into_values();

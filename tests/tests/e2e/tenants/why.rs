@@ -122,14 +122,14 @@ impl Lesson {
         };
         match cause {
             "publisher" => stop(self.teacher.id()).await,
-            "overload" => stop(self.backbone.child(&edge)).await,
+            "stopped" => stop(self.backbone.child(&edge)).await,
             "failover" => lab("cut", &["sg"]).await,
             // The detour is no better.
             _ => lab("degrade --rate 0.15", &["jp-tokyo", "sg"]).await,
         }
         let culprit = match cause {
             "publisher" => "lee",
-            "overload" => &edge,
+            "stopped" => &edge,
             _ => "hk-",
         };
         self.plays().await;
@@ -188,6 +188,12 @@ async fn a_fault_is_named_to_its_tenant_and_its_records_are_exported() {
         report.starts_with("Video was interrupted for 1 of 1 viewers"),
         "{report}"
     );
+    eventually("the service level", BOUND, async || {
+        let status: Value = serde_json::from_str(&lesson.run("status -o json")).unwrap();
+        let is_measured = |kind: &str| status["on_time"][kind].as_f64() > Some(0.0);
+        (is_measured("audio") && is_measured("video")).then_some(())
+    })
+    .await;
     let admin = Api::admin(&lesson.backbone);
     let foreign = School::create(&admin, "south").await.api;
     assert_eq!(foreign.get("/rooms/math/why").await["cause"], "no_records");
