@@ -106,9 +106,9 @@ impl Redial {
 pub struct PortChange {
     pause: Duration,
     next: Time,
-    /// Since when the link has been in use and sound.
-    sound_since: Option<Time>,
-    /// So many more ports are tried because of packet loss. A link that was never sound gets none: all its paths are lossy.
+    /// Since when the link has been in use and healthy.
+    healthy_since: Option<Time>,
+    /// So many more ports are tried because of packet loss. A link that was never healthy gets none: all its paths are lossy.
     attempts: u32,
 }
 
@@ -127,8 +127,8 @@ impl PortChange {
         let (first, longest) = limits::PORT_CHANGE;
         let (loss_ppm, attempts) = limits::BAD_PATH;
         if !is_used || has(LinkCondition::Lossy, 0) {
-            self.sound_since = None;
-        } else if *self.sound_since.get_or_insert(now) + first <= now {
+            self.healthy_since = None;
+        } else if *self.healthy_since.get_or_insert(now) + first <= now {
             self.attempts = attempts;
         }
         let is_bad_path = self.attempts > 0 && has(LinkCondition::Lossy, loss_ppm);
@@ -317,8 +317,8 @@ mod tests {
     }
 
     #[test]
-    fn two_other_ports_are_tried_if_a_sound_link_has_become_lossy() {
-        let changes = |sound_for: u64, loss_ppm| {
+    fn two_other_ports_are_tried_if_a_healthy_link_has_become_lossy() {
+        let changes = |healthy_for: u64, loss_ppm| {
             let mut change = PortChange::default();
             let is_due = |second: &u64| {
                 let lossy = LinkStatus {
@@ -327,7 +327,7 @@ mod tests {
                     ..LinkStatus::default()
                 };
                 let now = Time::ZERO + Duration::from_secs(*second);
-                change.is_due(now, [(*second >= sound_for).then_some(lossy), None], true)
+                change.is_due(now, [(*second >= healthy_for).then_some(lossy), None], true)
             };
             Vec::from_iter((0..1_000).filter(is_due))
         };

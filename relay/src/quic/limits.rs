@@ -77,7 +77,7 @@ pub const DIAL_BACK: Duration = Duration::from_secs(3);
 pub const NEXT_ADDRESS: Duration = Duration::from_millis(250);
 /// The first and the longest pause before a link changes its source port again. It grows fourfold.
 pub const PORT_CHANGE: (Duration, Duration) = (Duration::from_secs(8), Duration::from_secs(600));
-/// A link that was sound and loses this many packets of a million tries so many other source ports.
+/// A link that was healthy and loses this many packets of a million tries so many other source ports.
 pub const BAD_PATH: (u32, u32) = (50_000, 2);
 /// TCP is dialed this long after UDP, so that it is not used merely because it connected first.
 pub const TCP_DELAY: Duration = Duration::from_millis(500);
