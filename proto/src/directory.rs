@@ -1,7 +1,7 @@
 //! Versions of the directory, and the changes between them (WIRE.md, "Directory").
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeSet, HashSet},
     sync::{Arc, Mutex, OnceLock, PoisonError},
 };
 
@@ -22,7 +22,7 @@ impl Entry {
     /// The entry of this node.
     pub fn new(node: Node) -> Entry {
         Entry {
-            hash: prefix(digest(&SHA256, &node.encode_to_vec()).as_ref()),
+            hash: hash_of(&node),
             node: Arc::new(node),
         }
     }
@@ -30,6 +30,11 @@ impl Entry {
     /// The node's name.
     pub fn id(&self) -> &str {
         &self.node.id
+    }
+
+    /// The node.
+    pub fn node(&self) -> &Node {
+        &self.node
     }
 
     /// A copy with a change.
@@ -46,6 +51,8 @@ pub struct Snapshot {
     entries: Vec<Entry>,
     /// All fields but the nodes.
     rest: Directory,
+    /// Many nodes get it, so its encodings are kept.
+    is_shared: bool,
     encoded: OnceLock<Bytes>,
     /// Encoded changes, by the digests of their bases.
     changes: Mutex<Vec<(u64, Bytes)>>,
@@ -62,9 +69,45 @@ impl Snapshot {
         Snapshot {
             entries,
             rest,
+            is_shared: true,
             encoded: OnceLock::new(),
             changes: Mutex::default(),
         }
+    }
+
+    /// The nodes, ordered by name.
+    pub fn entries(&self) -> &[Entry] {
+        &self.entries
+    }
+
+    /// The directory of one edge: the entries at these places, in ascending order.
+    pub fn subset(&self, places: &[usize]) -> Snapshot {
+        let entries = places.iter().map(|at| self.entries[*at].clone());
+        let rest = Directory {
+            digest: 0,
+            ..self.rest.clone()
+        };
+        Snapshot {
+            is_shared: false,
+            ..Snapshot::new(entries.collect(), rest)
+        }
+    }
+
+    /// Whether it is that [`subset`](Self::subset) of `whole`.
+    pub fn is_subset(&self, whole: &Snapshot, places: &[usize]) -> bool {
+        let (own, other) = (&self.rest, &whole.rest);
+        let hashes = places.iter().map(|at| whole.entries[*at].hash);
+        hashes.eq(self.entries.iter().map(|it| it.hash))
+            && *own
+                == Directory {
+                    digest: own.digest,
+                    ..other.clone()
+                }
+    }
+
+    /// Whether it has this node.
+    pub fn contains(&self, id: &str) -> bool {
+        self.entries.binary_search_by(|it| it.id().cmp(id)).is_ok()
     }
 
     /// Identifies its content, at any controller.
@@ -83,8 +126,20 @@ impl Snapshot {
 
     /// [`whole`](Self::whole), encoded only once: with thousands of nodes that takes milliseconds.
     pub fn encoded(&self) -> Bytes {
-        let encode = || self.whole().encode_to_vec().into();
-        self.encoded.get_or_init(encode).clone()
+        /// Field 1, of a length that follows.
+        const NODE_KEY: u8 = 1 << 3 | 2;
+        let encode = || {
+            let mut bytes = self.rest.encode_to_vec();
+            for entry in &self.entries {
+                bytes.push(NODE_KEY);
+                bytes.extend(entry.node.encode_length_delimited_to_vec());
+            }
+            Bytes::from(bytes)
+        };
+        match self.is_shared {
+            true => self.encoded.get_or_init(encode).clone(),
+            false => encode(),
+        }
     }
 
     /// The encoded message that changes `base` into this version. Most nodes hold the same base, and share it.
@@ -95,9 +150,27 @@ impl Snapshot {
             return known.clone();
         }
         let change = encode_change(&self.change_from(base));
-        changes.truncate(KEPT - 1);
-        changes.push((base.digest(), change.clone()));
+        if self.is_shared && base.is_shared {
+            changes.truncate(KEPT - 1);
+            changes.push((base.digest(), change.clone()));
+        }
         change
+    }
+
+    /// The same for a base of which only the digest and the hashes of its nodes are known.
+    pub fn encoded_change_of_hashes(&self, base: u64, hashes: &[u64]) -> Bytes {
+        let mut gone: HashSet<u64> = hashes.iter().copied().collect();
+        let new = self.entries.iter().filter(|it| !gone.remove(&it.hash));
+        let changed = Directory {
+            nodes: new.map(|it| Node::clone(&it.node)).collect(),
+            ..self.rest.clone()
+        };
+        encode_change(&DirectoryChange {
+            base,
+            changed: Some(changed),
+            gone: Vec::new(),
+            gone_entries: Vec::from_iter(hashes.iter().copied().filter(|it| gone.contains(it))),
+        })
     }
 
     fn change_from(&self, base: &Snapshot) -> DirectoryChange {
@@ -118,8 +191,19 @@ impl Snapshot {
             base: base.digest(),
             changed: Some(changed),
             gone,
+            gone_entries: Vec::new(),
         }
     }
+}
+
+/// The first 8 bytes of the SHA-256 of an encoded message.
+pub fn hash(encoded: &[u8]) -> u64 {
+    prefix(digest(&SHA256, encoded).as_ref())
+}
+
+/// The [`hash`] of a message.
+pub fn hash_of(message: &impl Message) -> u64 {
+    hash(&message.encode_to_vec())
 }
 
 fn prefix(hash: &[u8]) -> u64 {
@@ -161,6 +245,10 @@ pub fn apply(held: Directory, change: DirectoryChange) -> Result<Directory, Othe
     let outdated: BTreeSet<&String> = changed.chain(&change.gone).collect();
     let mut kept = held.nodes;
     kept.retain(|it| !outdated.contains(&it.id));
+    if !change.gone_entries.is_empty() {
+        let gone: HashSet<u64> = change.gone_entries.into_iter().collect();
+        kept.retain(|it| !gone.contains(&hash_of(it)));
+    }
     directory.nodes.append(&mut kept);
     directory.nodes.sort_by(|a, b| a.id.cmp(&b.id));
     Ok(directory)
@@ -215,6 +303,10 @@ mod tests {
                 prop_assert!(changed.map(|it| &it.id).eq(differing.map(|it| it.0)));
                 prop_assert!(change.gone.iter().eq(old.0.keys().filter(|id| !new.0.contains_key(*id))));
                 prop_assert_eq!(apply(next.whole(), change.clone()).is_ok(), old == new);
+                let hashes = Vec::from_iter(held.nodes.iter().map(hash_of));
+                let of_hashes = decode_change(next.encoded_change_of_hashes(held.digest, &hashes)).unwrap();
+                prop_assert_eq!(&of_hashes.changed, &change.changed);
+                prop_assert_eq!(&apply(held.clone(), of_hashes).unwrap(), &next.whole());
                 held = apply(held, change).unwrap();
                 prop_assert_eq!(&held, &next.whole());
             }

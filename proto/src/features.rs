@@ -158,6 +158,13 @@ pub const SLIDES: Feature = Feature {
     concerns_relays: true,
 };
 
+/// An edge of a large backbone gets only the nodes and routes that it needs, and its paths may have five hops.
+pub const SUBSETS: Feature = Feature {
+    bit: 1 << 21,
+    name: "subsets",
+    concerns_relays: true,
+};
+
 /// The features of this release.
 pub const SUPPORTED: &[Feature] = &[
     ROOM_CONTROL,
@@ -181,6 +188,7 @@ pub const SUPPORTED: &[Feature] = &[
     TRANSCODING,
     LIVEKIT,
     SLIDES,
+    SUBSETS,
 ];
 
 /// The bits that this release announces.
@@ -198,6 +206,11 @@ pub fn missing(bits: u64, is_relay: bool) -> Vec<String> {
 }
 
 impl Feature {
+    /// What a node announces that supports only this.
+    pub fn bit(self) -> u64 {
+        self.bit
+    }
+
     /// Whether a node that announces these bits supports it.
     pub fn is_in(self, bits: u64) -> bool {
         bits & self.bit != 0

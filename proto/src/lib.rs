@@ -9,6 +9,7 @@
 //! * [`directory`]: versions of the directory, and the changes between them.
 //! * [`features`]: what nodes announce that they support.
 //! * [`hash`]: hashes that are the same in every version.
+//! * [`pace`]: the intervals and timeouts that the leader sets for nodes.
 //! * [`share`]: a tenant's share of a limit.
 //! * [`erasure`]: what an erasure covers; [`own_stream`]: the streams that are named for a participant.
 //! * [`text`]: decoding of text files that people write.
@@ -29,6 +30,7 @@ pub mod ids;
 pub mod join_token;
 pub mod livekit;
 pub mod own_stream;
+pub mod pace;
 pub mod share;
 pub mod stream_key;
 pub mod text;
@@ -37,6 +39,10 @@ pub mod wire;
 
 /// gRPC metadata key of the leading controller's URL. Other controllers send it with UNAVAILABLE.
 pub const LEADER_METADATA: &str = "longspan-leader";
+
+/// gRPC metadata key of the time in ms after which a node shall ask again, on the same connection. A leader sends it
+/// with UNAVAILABLE while it admits other nodes.
+pub const RETRY_METADATA: &str = "longspan-retry-ms";
 
 /// The gRPC services between nodes and controllers (generated from `proto/*.proto`).
 #[allow(

@@ -24,7 +24,7 @@ pub type RoomView = watch::Receiver<Option<Arc<control::RoomState>>>;
 struct Entry {
     state: watch::Sender<Option<Arc<control::RoomState>>>,
     /// Signed tickets, each with the unsigned one whose place it takes.
-    tickets: Vec<(Bytes, Bytes)>,
+    tickets: Vec<control::RoomTicket>,
     /// (viewers, members) by watch.
     counts: HashMap<u64, (u32, u32)>,
 }
@@ -140,6 +140,7 @@ impl Rooms {
             self.update(control::RoomState {
                 revision: confirm.revision,
                 control: confirm.control,
+                digest: 0,
                 ..control::RoomState::clone(&held)
             });
         }
@@ -161,6 +162,7 @@ impl Rooms {
             *held = Some(Arc::new(control::RoomState {
                 group: moved.group,
                 moved: moved.transfer_id,
+                digest: 0,
                 members: moved.nodes.iter().map(ToString::to_string).collect(),
                 ..control::RoomState::clone(known)
             }));
@@ -178,10 +180,10 @@ impl Rooms {
             let version = |ticket: &Bytes| Terms::read(ticket).map_or(0, |terms| terms.version);
             let held = entry.state.borrow().clone();
             let oldest = held.map_or(0, |held| version(&held.messages_ticket));
-            entry.tickets.retain(|(terms, _)| {
+            entry.tickets.retain(|control::RoomTicket { terms, .. }| {
                 *terms != given.terms && !(1..oldest).contains(&version(terms))
             });
-            entry.tickets.push((given.terms, given.ticket));
+            entry.tickets.push(given);
         }
     }
 
@@ -192,8 +194,8 @@ impl Rooms {
             .rooms
             .get(room)
             .map_or(&[][..], |entry| &entry.tickets);
-        let signed = given.iter().find(|(terms, _)| *terms == unsigned);
-        signed.map_or(unsigned, |(_, signed)| signed.clone())
+        let signed = given.iter().find(|it| it.terms == unsigned);
+        signed.map_or(unsigned, |it| it.ticket.clone())
     }
 
     /// The tickets of a room's current policy; none: this node knows of no policy that applies to running tracks.
@@ -223,6 +225,15 @@ impl Rooms {
         let hosted = state.hosted.iter();
         let changed = hosted.filter(|(room, ticket)| before.get(*room) != Some(*ticket));
         changed.map(|(room, _)| room.clone()).collect()
+    }
+
+    /// The digest of a room's state, and when the first of its tickets expires.
+    pub fn held(&self, room: &RoomName) -> Option<(u64, u64)> {
+        let state = self.lock();
+        let entry = state.rooms.get(room)?;
+        let digest = entry.state.borrow().as_ref()?.digest;
+        let expires = entry.tickets.iter().map(|it| it.expires).min();
+        Some((digest, expires.unwrap_or(0)))
     }
 
     /// The highest generation and the highest revision of all rooms.

@@ -98,6 +98,7 @@ pub enum Error {
 }
 
 /// An identity that has been read.
+#[derive(PartialEq)]
 pub(crate) struct Loaded {
     pub ca: Vec<u8>,
     pub cert: Vec<u8>,

@@ -250,6 +250,8 @@ pub struct ControllerNode {
     pub outbound_allow: Option<Vec<String>>,
     /// How long a step of the clock must last before retention follows it.
     pub retention_hold_hours: Option<f64>,
+    /// The number of nodes from which edges get subsets.
+    pub large_backbone: Option<f64>,
 }
 
 /// `[store]`

@@ -111,9 +111,16 @@ pub fn convert(config: config::Controller) -> Outcome<controller::Config> {
         clear_leases,
         limits: Limits {
             capacities,
+            large_backbone: large_backbone(config.controller.large_backbone)?,
             ..Limits::default()
         },
     })
+}
+
+fn large_backbone(nodes: Option<f64>) -> Outcome<usize> {
+    let nodes = nodes.unwrap_or(Limits::default().large_backbone as f64);
+    super::range::check_range("controller.large_backbone", nodes, &(0.0..=1e6))?;
+    Ok(nodes as usize)
 }
 
 /// The keys that the controllers share, as far as this one sets them.

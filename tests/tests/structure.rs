@@ -378,6 +378,7 @@ const PURE: &[&str] = &[
     "edge/streams/src/steering/choice.rs",
     "edge/streams/src/steering/credential.rs",
     "edge/streams/src/steering/proxies.rs",
+    "edge/streams/src/steering/remote_users.rs",
     "edge/rtmp/src/chunk.rs",
     "edge/rtmp/src/client.rs",
     "edge/rtmp/src/handshake.rs",

@@ -60,7 +60,7 @@ pub enum Refusal {
         destination: NodeId,
         /// Its number of hops.
         hops: usize,
-        /// [`MAX_INTERMEDIATES`] and the destination.
+        /// [`MAX_INTERMEDIATES`] and the destination; for an edge also its own relay.
         limit: usize,
     },
     /// A link has the capacity 0.
@@ -100,10 +100,11 @@ pub fn check(
         let (to, net) = (to.clone(), net.clone());
         return Err(Refusal::NoCapacity { to, net });
     }
+    let limit = MAX_INTERMEDIATES + 1 + usize::from(role(me) == Some(Role::Edge));
     let classes = std::iter::once(&routes.paths).chain(routes.classes.values());
     for (destination, paths) in classes.flatten() {
         for path in paths {
-            check_path(me, destination, path, &known)?;
+            check_path(me, destination, path, limit, &known)?;
         }
     }
     Ok(())
@@ -113,10 +114,11 @@ fn check_path(
     me: &NodeId,
     to: &NodeId,
     path: &Path,
+    limit: usize,
     known: &impl Fn(&dyn Fn() -> String, &NodeId) -> Result<Role, Refusal>,
 ) -> Result<(), Refusal> {
     let destination = || to.clone();
-    let (hops, limit) = (path.hops.len(), MAX_INTERMEDIATES + 1);
+    let hops = path.hops.len();
     if path.hops.last().map(|hop| &hop.node) != Some(to) {
         let destination = destination();
         return Err(Refusal::WrongEnd { destination });
@@ -212,6 +214,9 @@ mod tests {
         ] {
             assert_eq!(refused(&table(to, paths)), reason);
         }
+        let of_edge = |paths| check(&node("e-1"), None, &table("c", paths), role);
+        assert_eq!(of_edge("b d f g c"), Ok(()));
+        assert!(of_edge("a b d f g c").is_err());
         let stranger = Routes {
             neighbours: vec![node("x")],
             ..Default::default()

@@ -215,6 +215,9 @@ pub struct EdgeLoad {
     pub busy_percent: u32,
     /// Why its public URL does not answer. Users are steered to it only while this is null.
     pub url_error: Option<String>,
+    /// It sends many users to other regions, so it knows all edges even in a large backbone.
+    #[serde(default)]
+    pub steers_afar: bool,
 }
 
 /// The validity of a certificate.

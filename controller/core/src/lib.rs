@@ -3,6 +3,7 @@
 //! * [`state`]: nodes, rooms, streams, overrides and placement groups; `placement`: chooses the relays of groups.
 //! * [`diagnosis`]: explains interrupted playback from the nodes' telemetry.
 
+pub mod admission;
 pub mod diagnosis;
 pub mod limits;
 mod placement;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use longspan_proto::wire::Role;
 use longspan_routing::Capacities;
 
 /// All limits of a controller.
@@ -9,7 +10,7 @@ use longspan_routing::Capacities;
 pub struct Limits {
     /// The capacities of links. One that is used above 80 % gets no new tracks unless there is no other path.
     pub capacities: Capacities,
-    /// How long a node's resources outlive its last heartbeat.
+    /// How long a node's resources outlive its last heartbeat; see [`Limits::lease_ttl_of`].
     pub lease_ttl: Duration,
     /// How long a controller leads after it last renewed its election, which it does every third of this.
     /// When the leader dies, another one leads within 5 s: this, and the time until etcd notices that the
@@ -49,15 +50,29 @@ pub struct Limits {
     pub traces: usize,
     /// Route tables are computed at most this often.
     pub recompute_every: Duration,
-    /// Routes are computed in the controller's loop up to this product of nodes and relays, which takes about 20 ms.
+    /// Routes are computed in the controller's loop up to this product of nodes, relays and policy classes, which takes
+    /// a few ms.
     /// Above it they are computed on another thread.
     pub inline_pairs: usize,
+    /// From this number of nodes on, an edge gets only the nodes and routes that it needs.
+    pub large_backbone: usize,
     /// How long one call on the store may take. Afterwards its result is unknown, and the store counts as
     /// lost.
     pub store_timeout: Duration,
     /// How much of etcd's history is kept at least; at most it is twice that. Without compaction etcd keeps
     /// all of it until its disk quota is used up. Readers and watchers lag by seconds only.
     pub store_history: Duration,
+}
+
+impl Limits {
+    /// The TTL of a new lease in a backbone of so many nodes. That of edges grows with it, which bounds the store's
+    /// renewals per second. Relays are few, and their placement groups must be repaired soon.
+    pub fn lease_ttl_of(&self, role: Role, nodes: usize) -> Duration {
+        const NODES_PER_TTL: u32 = 1_024;
+        let nodes = if role == Role::Edge { nodes as u32 } else { 0 };
+        let seconds = self.lease_ttl.as_secs() * u64::from(nodes) / u64::from(NODES_PER_TTL);
+        self.lease_ttl.max(Duration::from_secs(seconds))
+    }
 }
 
 impl Default for Limits {
@@ -69,7 +84,7 @@ impl Default for Limits {
             // limit: messages to a node | connection | The node is disconnected, and reconnects
             session_queue: 1_024,
             // limit: nodes | backbone: operator | A further node is refused
-            sessions: 4_096,
+            sessions: 16_384,
             // limit: rooms per node | node: share | The node is not sent the room, whose users cannot join there
             rooms_per_node: 16_384,
             // limit: open rooms | backbone: share | A further room cannot be used. A room is open until an hour after its last use
@@ -94,8 +109,9 @@ impl Default for Limits {
             // limit: traces of rooms at once | backbone: none | The paths of the route tables are shown instead
             traces: 64,
             recompute_every: Duration::from_millis(250),
-            // limit: nodes times relays routed in the main loop | backbone: operator | Routes are computed on another thread
-            inline_pairs: 10_000,
+            // limit: pairs of nodes routed in the main loop | backbone: operator | Routes are computed on another thread
+            inline_pairs: 1_000,
+            large_backbone: 256,
             store_timeout: Duration::from_secs(3),
             store_history: Duration::from_secs(300),
         }

@@ -25,10 +25,15 @@ const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
 /// Receives a node's reply to a query, or why there is none.
 pub type Replier = oneshot::Sender<Result<Reply, String>>;
 
+/// Reads the state.
+pub type View = Box<dyn FnOnce(&State) + Send>;
+
 /// A request to the loop. It is dropped if this controller does not lead.
 pub enum Request {
     /// Reads the state.
-    Inspect(Box<dyn FnOnce(&State) + Send>),
+    Inspect(View),
+    /// The same, once no computation of routes is running.
+    InspectRoutes(View),
     /// A request to a node.
     Query(NodeId, Box<query::Request>, Replier),
     /// The keys of users' tokens, for edges.
@@ -69,14 +74,30 @@ impl Backbone {
         }
     }
 
-    /// Reads the leader's state. This waits for a route computation in progress.
+    /// Reads the leader's state.
     pub async fn inspect<T: Send + 'static>(
         &self,
         read: impl FnOnce(&State) -> T + Send + 'static,
     ) -> Result<T, Error> {
+        self.read(Request::Inspect, read).await
+    }
+
+    /// The same for explanations and previews of routes, which wait for a computation in progress.
+    pub async fn inspect_routes<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&State) -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        self.read(Request::InspectRoutes, read).await
+    }
+
+    async fn read<T: Send + 'static>(
+        &self,
+        request: fn(View) -> Request,
+        read: impl FnOnce(&State) -> T + Send + 'static,
+    ) -> Result<T, Error> {
         let (reply, answer) = oneshot::channel();
         let read = Box::new(move |state: &State| drop(reply.send(read(state))));
-        self.send(Request::Inspect(read)).await;
+        self.send(request(read)).await;
         answer.await.map_err(|_| store::Error::Deposed.into())
     }
 

@@ -52,7 +52,7 @@ impl Router {
         self.explain_in(0, at, origin, attached)
     }
 
-    /// The same for any policy class.
+    /// The same for any policy class. It names no excluded paths while a computation runs.
     pub fn explain_in(
         &self,
         class: u8,
@@ -74,8 +74,15 @@ fn explain(
     let policy = router.classes.get(class).cloned().unwrap_or_default();
     let mut ruled_out: Vec<RuledOut> = Vec::new();
     let mut passed_over_pins = Vec::new();
+    // The derived paths of an edge are explained by those of its best relay.
+    let uplink = router.tables.best_uplink(at);
+    let start = uplink.map_or(at, |it| &it.hop.node);
     for relay in targets(origin, attached) {
-        for found in ruled_out_between(router, class, &policy, at, relay) {
+        for mut found in ruled_out_between(router, class, &policy, start, relay) {
+            if let Some(uplink) = uplink {
+                found.nodes.insert(0, start.clone());
+                found.cost_ms += ms(uplink.cost_us as i64);
+            }
             if !ruled_out.contains(&found) {
                 ruled_out.push(found);
             }
@@ -86,7 +93,7 @@ fn explain(
             .extend(pin.and_then(|nodes| pin_passed_over(router, class, at, relay, nodes)));
     }
     let is_between = |s: &&Switch| {
-        s.class == class && s.from == *at && (s.to == *origin || attached.contains(&s.to))
+        s.class == class && s.from == *start && (s.to == *origin || attached.contains(&s.to))
     };
     let moves = router
         .switches()
@@ -141,7 +148,8 @@ fn candidates(
     if at == origin {
         candidates.push((0, local()));
     }
-    let paths_to = |relay| router.table(at)?.paths_of_class(class)?.get(relay);
+    let table = router.table_to(at, targets(origin, attached));
+    let paths_to = |relay| table.as_ref()?.paths_of_class(class)?.get(relay);
     let best = attached
         .first()
         .and_then(paths_to)
@@ -217,8 +225,8 @@ fn ruled_out_between(
     at: &NodeId,
     to: &NodeId,
 ) -> Vec<RuledOut> {
-    let graph = &router.network.graph;
-    let selection = router.selections.get(&number);
+    let graph = &router.network.mesh.graph;
+    let selection = router.selection(number);
     let (Some(from), Some(end), Some(selection)) = (graph.number(at), graph.number(to), selection)
     else {
         return Vec::new();
@@ -308,7 +316,7 @@ fn obstacles(
     to: usize,
     path: &IndexedPath,
 ) -> Vec<String> {
-    let graph = &router.network.graph;
+    let graph = &router.network.mesh.graph;
     let name = |node: usize| &graph.names()[node];
     let mut found = Vec::new();
     let ends = [from, to]
@@ -373,9 +381,9 @@ fn pin_passed_over(
     if let Err(why) = pins::check(&router.network, at, nodes) {
         return Some(format!("pinned path {path} is ignored: {why}"));
     }
-    let selection = router.selections.get(&class)?;
-    let resolved = pins::resolve(&router.network, &selection.paths);
-    let graph = &router.network.graph;
+    let selection = router.selection(class)?;
+    let graph = &router.network.mesh.graph;
+    let resolved = pins::resolve(&pins::usable(&router.network), graph, &selection.paths);
     let ends = (graph.number(at)?, graph.number(to)?);
     let forbidden = format!("pinned path {path} is ignored: it violates the room's residency");
     (!resolved.contains_key(&ends)).then_some(forbidden)

@@ -10,8 +10,9 @@
 //!
 //! * `links`: reported links. `capacity`: configured capacities. `overrides`, `pins`: operators'
 //!   settings. `member`: nodes.
-//! * `network`: the graph built from these. `selection`: the paths in use for a policy class.
-//!   `net_choice`: the net in use between two nodes.
+//! * `network`: builds the `mesh` and its graph from these. `net_choice`: the net in use between two nodes.
+//! * `computation`: one search for paths. `selection`: the paths in use for a policy class. `derived`: those of edges in a
+//!   large backbone.
 //! * With prices: `link_plan`: a link's predicted quality. `tariffs`: what nets cost. `branches`: neighbours whose paths are
 //!   paid for. `path_forecasts`: what explanations say of these.
 //! * `table`: a node's route table. `explain`, `link_costs`: why a path is used. `usual_rtt`: what a link's round
@@ -19,11 +20,14 @@
 
 mod branches;
 mod capacity;
+mod computation;
+mod derived;
 mod explain;
 mod link_costs;
 mod link_plan;
 mod links;
 mod member;
+mod mesh;
 mod net_choice;
 mod network;
 mod overrides;
@@ -35,21 +39,17 @@ mod tariffs;
 mod usual_rtt;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    borrow::Cow,
+    collections::{BTreeSet, VecDeque},
     time::Duration,
 };
 
 use longspan_api::{LinkMetrics, Switch};
 use longspan_proto::{ids::NodeId, time::Time};
-use longspan_topology::{
-    graph::Graph,
-    hysteresis::Verdict,
-    paths::IndexedPath,
-    policy::{Class, Classes, Media, TooManyClasses},
-    routes::Extra,
-};
+use longspan_topology::policy::{Class, Classes, TooManyClasses};
 
 pub use capacity::{BadCapacity, Capacities};
+pub use computation::Computation;
 pub use links::{Condition, Report};
 pub use member::Member;
 pub use overrides::{CostOverride, LinkOverride, NodeOverride, Overrides};
@@ -58,8 +58,10 @@ pub use selection::HOLD;
 pub use table::Table;
 pub use tariffs::Tariff;
 
+use computation::Search;
+use derived::Tables;
 use network::Network;
-use selection::{LostPath, PathMove, Selection};
+use selection::Selection;
 
 /// The time by both clocks.
 #[derive(Debug, Clone, Copy, Default)]
@@ -70,18 +72,10 @@ pub struct Now {
     pub unix_ms: u64,
 }
 
-/// Most path changes that one computation reports individually; the rest is only counted. When a
-/// large relay fails, tens of thousands of pairs change.
-const MAX_REPORTED_SWITCHES: usize = 256;
-/// How soon paths are computed again while a cheaper one waits for the hold time.
-const HELD_RETRY: Duration = Duration::from_secs(2);
-/// The relays whose branches one computation updates, unless their tables change anyway.
-const BRANCH_TABLES: usize = 32;
-
 /// The result of a computation.
 #[derive(Debug, Default)]
 pub struct Routed {
-    /// The nodes whose tables must be sent.
+    /// The nodes whose tables must be sent. A derived one may be as before.
     pub push: Vec<NodeId>,
     /// Changed primary paths.
     pub switches: Vec<Switch>,
@@ -94,18 +88,18 @@ pub struct Routed {
 pub struct Router {
     network: Network,
     classes: Classes,
-    /// Since the last computation.
-    classes_changed: bool,
-    /// By the number of their paths in tables.
-    selections: BTreeMap<u8, Selection>,
-    tables: BTreeMap<NodeId, Table>,
+    /// Since the last computation began.
+    changed_classes: BTreeSet<u8>,
+    /// None while a computation has it.
+    search: Option<Search>,
+    tables: Tables,
+    /// Nodes that were removed since the last computation began.
+    forgotten: BTreeSet<NodeId>,
     /// Nodes that have not been sent their present table.
     unsent: BTreeSet<NodeId>,
     /// Nodes whose table another controller computed. The next computation takes over its paths.
     adopted: BTreeSet<NodeId>,
     switches: VecDeque<Switch>,
-    /// With prices: the relays whose branches are still to be updated, in turn.
-    outdated_branches: VecDeque<usize>,
     max_switches: usize,
     every: Duration,
     last: Option<Time>,
@@ -116,23 +110,21 @@ pub struct Router {
 impl Router {
     /// A router that remembers `max_switches` path changes and computes at most once per `every`.
     pub fn new(max_switches: usize, every: Duration) -> Router {
-        let mut router = Router {
-            selections: BTreeMap::new(),
+        Router {
             network: Network::default(),
             classes: Classes::default(),
-            classes_changed: false,
-            tables: BTreeMap::new(),
+            changed_classes: BTreeSet::new(),
+            search: Some(Search::default()),
+            tables: Tables::default(),
+            forgotten: BTreeSet::new(),
             unsent: BTreeSet::new(),
             adopted: BTreeSet::new(),
             switches: VecDeque::new(),
-            outdated_branches: VecDeque::new(),
             max_switches,
             every,
             last: None,
             dirty: None,
-        };
-        router.update_selections();
-        router
+        }
     }
 
     /// Sets the configured capacities, which apply from the next report on.
@@ -152,7 +144,6 @@ impl Router {
     /// Replaces all operators' settings. They take effect at the next computation.
     pub fn set_overrides(&mut self, now: Time, overrides: Overrides) {
         if self.network.set_overrides(overrides) {
-            self.update_selections();
             self.changed(now);
         }
     }
@@ -196,33 +187,8 @@ impl Router {
     }
 
     fn class_changed(&mut self, now: Time, number: u8) {
-        self.selections.retain(|_, it| it.class != number);
-        self.update_selections();
-        self.classes_changed = true;
+        self.changed_classes.insert(number);
         self.changed(now);
-    }
-
-    /// Makes a selection for each class, and with prices another for its audio and messages.
-    fn update_selections(&mut self) {
-        // A free number below one that is in use has no paths, as no relay is in this country.
-        let free = Class {
-            residency: [*b"--"].into(),
-            ..Class::default()
-        };
-        let last = self.classes.iter().last().map_or(0, |(last, _)| last);
-        let video = (0..=last).map(|number| (number, number, Media::Video));
-        let priced = self.classes.iter().filter(|_| self.network.is_priced);
-        let audio = priced.map(|(number, _)| (Extra::Audio.of(number), number, Media::Audio));
-        let mut known = std::mem::take(&mut self.selections);
-        for (key, number, media) in video.chain(audio) {
-            let selection = known.remove(&key).unwrap_or_else(|| {
-                self.classes_changed = true;
-                let class = self.classes.get(number).unwrap_or(&free);
-                Selection::new(&self.network.graph, number, class, media)
-            });
-            self.selections.insert(key, selection);
-        }
-        self.classes_changed |= !known.is_empty();
     }
 
     /// All policy classes.
@@ -237,7 +203,12 @@ impl Router {
 
     /// Sends all tables after the next computation.
     pub fn push_all(&mut self, now: Time) {
-        self.unsent.extend(self.tables.keys().cloned());
+        let nodes = self
+            .tables
+            .computed
+            .keys()
+            .chain(self.tables.uplinks.keys());
+        self.unsent.extend(nodes.cloned());
         self.changed(now);
     }
 
@@ -245,8 +216,8 @@ impl Router {
     /// computed it. Its paths are kept for the hold time, and afterwards left only for better ones,
     /// like own paths.
     pub fn adopt(&mut self, now: Time, node: &NodeId, table: Table) {
-        if !self.tables.contains_key(node) {
-            self.tables.insert(node.clone(), table);
+        if !self.tables.computed.contains_key(node) && !self.tables.uplinks.contains_key(node) {
+            self.tables.computed.insert(node.clone(), table.into());
             self.adopted.insert(node.clone());
             self.changed(now);
         }
@@ -261,14 +232,15 @@ impl Router {
     /// Removes a node and its links.
     pub fn forget(&mut self, node: &NodeId) {
         self.network.forget(node);
-        self.tables.remove(node);
+        self.tables.forget(node);
+        self.forgotten.insert(node.clone());
         self.unsent.remove(node);
         self.adopted.remove(node);
     }
 
-    /// When to call [`recompute`](Router::recompute); `None` if nothing changed.
+    /// When to call [`recompute`](Router::recompute); `None` if nothing changed, or while a computation runs.
     pub fn due(&self) -> Option<Time> {
-        let dirty = self.dirty?;
+        let dirty = self.dirty.filter(|_| !self.is_computing())?;
         Some(match self.last {
             Some(last) => dirty.max(last + self.every),
             None => dirty,
@@ -276,8 +248,21 @@ impl Router {
     }
 
     /// A node's table.
-    pub fn table(&self, node: &NodeId) -> Option<&Table> {
-        self.tables.get(node)
+    pub fn table(&self, node: &NodeId) -> Option<Cow<'_, Table>> {
+        let graph = &self.network.mesh.graph;
+        self.table_to(node, &graph.names()[..graph.relay_count()])
+    }
+
+    /// The same, with derived paths only to these relays.
+    pub fn table_to(&self, node: &NodeId, relays: &[NodeId]) -> Option<Cow<'_, Table>> {
+        let derived = self.derived_table(node, relays).map(Cow::Owned);
+        derived.or_else(|| Some(Cow::Borrowed(&**self.tables.computed.get(node)?)))
+    }
+
+    /// An edge's table with the paths to these relays; none: its paths are not derived, or it has not reported yet.
+    pub fn derived_table(&self, edge: &NodeId, relays: &[NodeId]) -> Option<Table> {
+        let basis = (&*self.network.mesh, &self.classes);
+        self.tables.derive(basis, edge, relays)
     }
 
     /// The shortest measured round trip between two nodes over any net, in µs.
@@ -294,6 +279,11 @@ impl Router {
         self.network.links.lost(node)
     }
 
+    /// Whether `other` is among the nodes that a node has [`lost`](Router::lost).
+    pub fn has_lost(&self, node: &NodeId, other: &NodeId) -> bool {
+        self.network.links.has_lost(node, other)
+    }
+
     /// Sets pairs of relays that must always be neighbours, because they are in one placement
     /// group.
     pub fn set_required_links(&mut self, now: Time, pairs: BTreeSet<(NodeId, NodeId)>) {
@@ -302,9 +292,9 @@ impl Router {
         }
     }
 
-    /// All tables.
+    /// All tables but derived ones.
     pub fn tables(&self) -> impl Iterator<Item = (&NodeId, &Table)> {
-        self.tables.iter()
+        self.tables.computed.iter().map(|(node, it)| (node, &**it))
     }
 
     /// All links in a fixed order.
@@ -319,218 +309,89 @@ impl Router {
 
     /// Computes all tables for these nodes.
     pub fn recompute(&mut self, now: Now, members: &[Member]) -> Routed {
-        self.dirty = None;
-        self.last = Some(now.time);
+        let Some(mut computation) = self.begin(now, members) else {
+            return Routed::default();
+        };
+        computation.run();
+        self.finish(computation)
+    }
+
+    /// Whether a computation has begun and is not finished.
+    pub fn is_computing(&self) -> bool {
+        self.search.is_none()
+    }
+
+    /// Begins a computation for these nodes, which may run on another thread; none: one is running. Meanwhile the router
+    /// takes all changes, and has the tables of the last one.
+    pub fn begin(&mut self, now: Now, members: &[Member]) -> Option<Computation> {
+        let search = self.search.take()?;
+        (self.dirty, self.last) = (None, Some(now.time));
+        self.forgotten.clear();
         let before = self.network.set_members(members);
         if before.is_some() || self.network.required_links_changed() {
-            let default_class = self.selections.get(&0);
-            let old_graph = before.as_ref().unwrap_or(&self.network.graph);
-            let used = default_class.map(|class| class.used_steps(old_graph.relay_count()));
-            let used: BTreeSet<(usize, usize)> = used.into_iter().flatten().collect();
+            let used = search.used_steps(before.as_ref().unwrap_or(&self.network.mesh.graph));
             self.network.set_neighbours(before.as_ref(), &used);
         }
-        let changes = self.network.update_graph(now.time);
-        let mut routed = Routed::default();
-        for class in self.selections.keys().copied().collect::<Vec<u8>>() {
-            let Some(selection) = self.selections.get_mut(&class) else {
-                continue;
-            };
-            let mut lost = Vec::new();
-            match &before {
-                Some(before) => {
-                    (*selection, lost) = selection.for_graph(before, &self.network.graph)
-                }
-                None => selection.update(&self.network.graph, &changes.steps, &changes.renumbered),
-            }
-            for node in &self.adopted {
-                let table = self
-                    .tables
-                    .get(node)
-                    .and_then(|table| table.paths_of_class(class));
-                if let (Some(from), Some(paths)) = (self.network.graph.number(node), table) {
-                    selection.adopt(now.time, &self.network.graph, from, paths);
-                }
-            }
-            self.select_paths(now, class, &mut routed);
-            if let Some(before) = &before {
-                for lost in lost {
-                    self.report_lost_path(now, class, before, &lost, &mut routed);
-                }
+        let mut changes = self.network.update_graph(now.time);
+        let (network, graph) = (&self.network, &self.network.mesh.graph);
+        let is_derived = |node: &NodeId| network.member(node).is_some_and(|it| it.is_derived);
+        self.tables.computed.retain(|node, _| !is_derived(node));
+        self.tables.uplinks.retain(|node, _| is_derived(node));
+        for (edge, relay, weights) in changes.uplinks.drain(..) {
+            let best = network.member(&edge).and_then(|it| it.best.as_ref());
+            let is_standby = best.is_some_and(|best| *best != relay);
+            if self
+                .tables
+                .set_uplink(&edge, (&relay, is_standby), &weights)
+            {
+                self.unsent.insert(edge);
             }
         }
-        let graph = &self.network.graph;
-        self.adopted.retain(|node| graph.number(node).is_none());
-        let rebuild_all = std::mem::take(&mut self.classes_changed) || changes.affects_all_tables;
-        let is_settled = self.selections.values().all(|it| it.paths.is_settled());
-        let has_changed = !changes.steps.is_empty() || !routed.switches.is_empty();
-        let branches = self.due_branches(has_changed);
-        for from in 0..self.network.graph.names().len() {
-            self.update_table(from, rebuild_all || branches.contains(&from), &mut routed);
+        let is_member = |node: &NodeId| network.member(node).is_some();
+        let names = graph.names().iter();
+        Some(Computation {
+            now,
+            search,
+            mesh: network.mesh.clone(),
+            before,
+            changes,
+            classes: self.classes.clone(),
+            changed_classes: std::mem::take(&mut self.changed_classes),
+            pins: pins::usable(network),
+            has_reported: names.map(|it| network.links.has_reported(it)).collect(),
+            adopted: self.adopted.extract_if(.., is_member).collect(),
+            unsent: self.unsent.extract_if(.., is_member).collect(),
+            tables: self.tables.clone(),
+            routed: Routed::default(),
+            again: None,
+        })
+    }
+
+    /// Takes the results of a computation that has run.
+    pub fn finish(&mut self, computation: Computation) -> Routed {
+        let Computation {
+            search,
+            tables,
+            routed,
+            again,
+            ..
+        } = computation;
+        self.search = Some(search);
+        let mut computed = tables.computed;
+        computed.retain(|node, _| !self.forgotten.contains(node));
+        self.tables.computed.extend(computed);
+        if let Some(again) = again {
+            self.changed(again);
         }
-        if !is_settled || !self.outdated_branches.is_empty() {
-            self.changed(now.time);
-        }
-        for switch in &routed.switches {
-            if self.switches.len() >= self.max_switches {
-                self.switches.pop_front();
-            }
-            self.switches.push_back(switch.clone());
-        }
+        self.switches.extend(routed.switches.iter().cloned());
+        let excess = self.switches.len().saturating_sub(self.max_switches.max(1));
+        self.switches.drain(..excess);
         routed
     }
 
-    /// The relays whose branches are updated now. They depend on the paths of other relays.
-    fn due_branches(&mut self, has_changed: bool) -> Vec<usize> {
-        let (outdated, count) = (
-            &mut self.outdated_branches,
-            self.network.graph.relay_count(),
-        );
-        if has_changed && self.network.is_priced {
-            let next = outdated.front().copied().unwrap_or(0);
-            *outdated = (0..count).map(|it| (next + it) % count).collect();
-        }
-        outdated
-            .drain(..BRANCH_TABLES.min(outdated.len()))
-            .collect()
-    }
-
-    fn select_paths(&mut self, now: Now, class: u8, routed: &mut Routed) {
-        let Router {
-            selections,
-            network,
-            ..
-        } = self;
-        let Some(selection) = selections.get_mut(&class) else {
-            return;
-        };
-        let graph = &network.graph;
-        let pins = pins::resolve(network, &selection.paths);
-        let pinned = |from, to| pins.get(&(from, to)).copied();
-        let (class, media) = (selection.class, selection.paths.traffic().media);
-        let is_held = selection.select(now.time, graph, pinned, |moved| {
-            // An adopted path has not failed: its links are not known yet.
-            if moved.after.is_none() && !network.links.has_reported(&graph.names()[moved.from]) {
-                return;
-            }
-            if routed.switches.len() < MAX_REPORTED_SWITCHES {
-                routed
-                    .switches
-                    .push(switch(now, (class, media), graph, &moved));
-            } else {
-                routed.more_moves += 1;
-            }
-        });
-        if is_held {
-            self.changed(now.time + HELD_RETRY);
-        }
-    }
-
-    /// Updates a node's table, and adds the node to those that must be sent one if necessary.
-    fn update_table(&mut self, from: usize, rebuild: bool, routed: &mut Routed) {
-        let graph = &self.network.graph;
-        let id = &graph.names()[from];
-        let known = self.tables.get(id);
-        let is_due = rebuild
-            || known.is_none_or(|known| {
-                let of_paths = known
-                    .classes
-                    .keys()
-                    .filter(|it| **it < Extra::VideoBranches.of(0));
-                !of_paths.eq(self.selections.keys().skip(1))
-            })
-            || self.selections.values().any(|it| it.is_due(graph, from));
-        let mut differs = false;
-        if is_due {
-            let mut table = self.network.table(from, &self.selections);
-            if let Some(known) = known {
-                table.keep_similar(known);
-            }
-            differs = known != Some(&table);
-            if differs {
-                self.tables.insert(id.clone(), table);
-                for selection in self.selections.values_mut() {
-                    selection.set_published(graph, from);
-                }
-            }
-        }
-        if self.unsent.remove(id) || differs {
-            routed.push.push(id.clone());
-        }
-    }
-
-    /// Reports the change of a path that crossed a node which no longer exists.
-    fn report_lost_path(
-        &self,
-        now: Now,
-        class: u8,
-        before: &Graph,
-        lost: &LostPath,
-        routed: &mut Routed,
-    ) {
-        if routed.switches.len() >= MAX_REPORTED_SWITCHES {
-            routed.more_moves += 1;
-            return;
-        }
-        let graph = &self.network.graph;
-        let old = selection::nodes(before, &lost.before, lost.from, lost.to);
-        let gone = old.iter().find(|node| graph.number(node).is_none());
-        let Some(selection) = self.selections.get(&class) else {
-            return;
-        };
-        let after = lost
-            .now
-            .and_then(|(from, to)| Some((selection.primary(graph, from, to)?, from, to)));
-        routed.switches.push(Switch {
-            at_ms: now.unix_ms,
-            class: selection.class,
-            is_audio: selection.paths.traffic().media == Media::Audio,
-            from: before.names()[lost.from].clone(),
-            to: before.names()[lost.to].clone(),
-            reason: gone.map_or_else(String::new, |node| format!("{node} was removed")),
-            before: old,
-            before_nets: selection::nets(before, &lost.before, lost.from, lost.to),
-            after: after.map_or_else(Vec::new, |(path, from, to)| {
-                selection::nodes(graph, &path, from, to)
-            }),
-            after_nets: after
-                .map(|(path, from, to)| selection::nets(graph, &path, from, to))
-                .unwrap_or_default(),
-        });
-    }
-}
-
-fn switch(now: Now, (class, media): (u8, Media), graph: &Graph, moved: &PathMove) -> Switch {
-    let (from, to) = (moved.from, moved.to);
-    let nodes = |path: &IndexedPath| selection::nodes(graph, path, from, to);
-    let nets = |path: &IndexedPath| selection::nets(graph, path, from, to);
-    let reason = match moved.verdict {
-        Verdict::Failed if moved.after.is_none() => "no path is available".to_owned(),
-        Verdict::Failed => "a link on the old path is down".to_owned(),
-        Verdict::Better { gain_us } => {
-            format!("the new path is {:.1} ms faster", gain_us as f64 / 1_000.0)
-        }
-        Verdict::Cheaper { saved } => {
-            format!("the new path is {} per GB cheaper", f64::from(saved) / 1e6)
-        }
-        Verdict::Unqualified => "too many frames would be late on the old path".to_owned(),
-        Verdict::OverBudget => "the budget of a net on the old path is too low".to_owned(),
-        Verdict::Standby => "the edge's best relay has a path again".to_owned(),
-        Verdict::Drained => "a node on the old path is draining".to_owned(),
-        Verdict::Overloaded => "a link on the old path is overloaded".to_owned(),
-        Verdict::Pinned => "an operator pinned the new path".to_owned(),
-        Verdict::SmallGain { .. } | Verdict::Held => "kept".to_owned(),
-    };
-    Switch {
-        at_ms: now.unix_ms,
-        class,
-        is_audio: media == Media::Audio,
-        before_nets: nets(&moved.before),
-        after_nets: moved.after.as_ref().map(nets).unwrap_or_default(),
-        from: graph.names()[from].clone(),
-        to: graph.names()[to].clone(),
-        before: nodes(&moved.before),
-        after: moved.after.as_ref().map(nodes).unwrap_or_default(),
-        reason,
+    /// The paths in use for a policy class; none while a computation runs.
+    fn selection(&self, class: u8) -> Option<&Selection> {
+        self.search.as_ref()?.selections.get(&class)
     }
 }
 

@@ -90,8 +90,8 @@ struct Entry {
 /// All reported links.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Links {
-    /// By receiving end, sending end and net.
-    entries: BTreeMap<NodeId, BTreeMap<NodeId, BTreeMap<Net, Entry>>>,
+    /// By receiving end, sending end and net. Boxed, because a map has room for eleven values even if it holds one.
+    entries: BTreeMap<NodeId, BTreeMap<NodeId, BTreeMap<Net, Box<Entry>>>>,
     /// Pairs (from, to) whose weights may have changed since the last computation.
     changed: BTreeSet<(NodeId, NodeId)>,
     /// For pairs (from, to) that have several nets.
@@ -114,20 +114,23 @@ impl Links {
         let mut differing = Vec::new();
         for report in reports {
             let nets = entries.entry(report.from.clone()).or_default();
-            let entry = nets.entry(report.link.net.clone()).or_insert(Entry {
-                up: false,
-                since: now,
-                is_reported: true,
-                usual_rtt: None,
-                metrics: None,
-                rate_bps: 0,
-                sends: None,
-                condition: Condition::default(),
-                full: false,
-                spare_bps: 0,
-                computed: None,
-                used_metrics: None,
-                plan: None,
+            let entry = nets.entry(report.link.net.clone());
+            let entry = entry.or_insert_with(|| {
+                Box::new(Entry {
+                    up: false,
+                    since: now,
+                    is_reported: true,
+                    usual_rtt: None,
+                    metrics: None,
+                    rate_bps: 0,
+                    sends: None,
+                    condition: Condition::default(),
+                    full: false,
+                    spare_bps: 0,
+                    computed: None,
+                    used_metrics: None,
+                    plan: None,
+                })
             });
             let load = (entry.full, entry.condition.overloaded);
             entry.update(now, report, capacity_bps(&report.from, &report.link.net));
@@ -244,6 +247,14 @@ impl Links {
         let others: BTreeSet<NodeId> = into.chain(out.map(|(to, _)| to)).cloned().collect();
         for other in others {
             self.mark_changed(node, &other);
+        }
+    }
+
+    /// Marks the links that a node has reported as changed, and their opposite directions.
+    pub fn mark_reported_changed(&mut self, node: &NodeId) {
+        let senders = self.entries.get(node).into_iter().flat_map(BTreeMap::keys);
+        for sender in Vec::from_iter(senders.cloned()) {
+            self.mark_changed(node, &sender);
         }
     }
 
@@ -374,11 +385,11 @@ impl Links {
     }
 
     fn entry(&self, from: &NodeId, to: &NodeId, net: &Net) -> Option<&Entry> {
-        self.entries.get(to)?.get(from)?.get(net)
+        Some(self.entries.get(to)?.get(from)?.get(net)?)
     }
 
     fn entry_mut(&mut self, from: &NodeId, to: &NodeId, net: &Net) -> Option<&mut Entry> {
-        self.entries.get_mut(to)?.get_mut(from)?.get_mut(net)
+        Some(self.entries.get_mut(to)?.get_mut(from)?.get_mut(net)?)
     }
 
     /// The nets over which packets pass in both directions by the last reports.
@@ -396,6 +407,12 @@ impl Links {
         let entries = self.entries.get(to).into_iter().flatten();
         let lost = entries.filter(|(_, nets)| nets.values().all(|entry| !entry.up));
         lost.map(|(from, _)| from)
+    }
+
+    /// Whether `from` is among the nodes that `to` has [`lost`](Links::lost).
+    pub fn has_lost(&self, to: &NodeId, from: &NodeId) -> bool {
+        let nets = self.entries.get(to).and_then(|entries| entries.get(from));
+        nets.is_some_and(|nets| nets.values().all(|entry| !entry.up))
     }
 
     /// The shortest round trip over any net that is up, measured at the receiving end.

@@ -19,6 +19,8 @@ pub struct Member {
     pub country: Option<Country>,
     /// For an edge, the best of the relays that it is attached to. The others are standbys.
     pub best: Option<NodeId>,
+    /// An edge whose paths derive from those of its relays, so that it is not in the graph.
+    pub is_derived: bool,
     /// Its region.
     pub region: Region,
     /// Degrees north.

@@ -3,7 +3,10 @@
 //! Links here have the direction of frames, from sender to receiver, as in reports and settings. In
 //! the graph they are steps of paths, which have the opposite direction ([`Graph::set_link`]).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
+};
 
 use longspan_api::LinkMetrics;
 use longspan_proto::{
@@ -14,18 +17,14 @@ use longspan_proto::{
 use longspan_topology::{
     cost::STANDBY_US,
     delivery::Forecast,
-    graph::{Graph, Node, Quote, Tier, Transit},
+    graph::{Graph, Node, Quote, Tier, Transit, Weight},
     neighbours::{self, FULL_MESH, Site},
     policy::Traffic,
-    routes::{Extra, Path},
 };
 
 use super::{
-    Capacities, Member, NodeOverride, Overrides, Report, Table, branches,
-    links::Links,
-    selection::{Renumbered, Selection},
-    table,
-    tariffs::Commitments,
+    Capacities, Member, NodeOverride, Overrides, Report, links::Links, mesh::Mesh,
+    selection::Renumbered, tariffs::Commitments,
 };
 
 /// The present state of the backbone.
@@ -34,24 +33,16 @@ pub(super) struct Network {
     pub links: Links,
     pub overrides: Overrides,
     pub capacities: Capacities,
-    pub graph: Graph,
+    /// A running computation shares it, and it changes only between two of them.
+    pub mesh: Arc<Mesh>,
     /// As [`Overrides::has_prices`].
     pub is_priced: bool,
     commitments: Commitments,
-    /// In the order of their numbers in the graph.
-    members: Vec<Member>,
-    /// The neighbours of each relay, by number; empty for a full mesh.
-    neighbours: Vec<Vec<usize>>,
+    members: HashMap<NodeId, Member>,
     /// Pairs of relays that are always neighbours.
     required_links: BTreeSet<(NodeId, NodeId)>,
     /// `required_links` changed since the neighbours were chosen.
     required_links_changed: bool,
-    /// Pairs (sender, receiver) in the graph whose usable nets are all full.
-    full: BTreeSet<(NodeId, NodeId)>,
-    /// Configured capacities in bit/s, by sender, then by receiver and net.
-    configured_bps: BTreeMap<NodeId, BTreeMap<(NodeId, Net), u64>>,
-    /// Cordoned links by receiver, then by sender and net.
-    cordoned: BTreeMap<NodeId, BTreeSet<(NodeId, Net)>>,
     /// The graph or the neighbours changed since the last [`update_graph`](Network::update_graph).
     rebuilt: bool,
 }
@@ -64,6 +55,8 @@ pub(super) struct Changes {
     /// between two nodes, or which links are full.
     pub affects_all_tables: bool,
     pub renumbered: Renumbered,
+    /// The usable links to an edge that is not in the graph, from one of its relays.
+    pub uplinks: Vec<(NodeId, NodeId, Vec<Weight>)>,
 }
 
 impl Network {
@@ -129,19 +122,18 @@ impl Network {
     fn configured(&self, from: &NodeId, to: &NodeId, net: &Net) -> Option<u64> {
         let by_operator = self.overrides.link(from, to, net).capacity_bps;
         by_operator.or_else(|| {
-            let member = |node| self.members.get(self.graph.number(node)?);
-            let regions = [from, to].map(|node| member(node).map(|member| &member.region));
+            let regions = [from, to].map(|node| Some(&self.members.get(node)?.region));
             self.capacities.of(from, to, net, regions)
         })
     }
 
     /// Updates the configured capacities of the links from one node to another. Returns whether
     /// they changed.
-    fn update_capacity(&mut self, from: &NodeId, to: &NodeId) -> bool {
+    fn update_capacity(&self, mesh: &mut Mesh, from: &NodeId, to: &NodeId) -> bool {
         // This is called often, and usually nothing is configured.
         if !self.capacities.has_rules()
             && self.overrides.links.is_empty()
-            && self.configured_bps.is_empty()
+            && mesh.configured_bps.is_empty()
         {
             return false;
         }
@@ -151,10 +143,10 @@ impl Network {
             let link = (to.clone(), net);
             let before = match now {
                 Some(bps) => {
-                    let configured = self.configured_bps.entry(from.clone()).or_default();
+                    let configured = mesh.configured_bps.entry(from.clone()).or_default();
                     configured.insert(link, bps)
                 }
-                None => self
+                None => mesh
                     .configured_bps
                     .get_mut(from)
                     .and_then(|configured| configured.remove(&link)),
@@ -165,11 +157,11 @@ impl Network {
     }
 
     /// Updates which links from one node to another are cordoned. Returns whether that changed.
-    fn update_cordons(&mut self, from: &NodeId, to: &NodeId) -> bool {
-        if self.overrides.links.is_empty() && self.cordoned.is_empty() {
+    fn update_cordons(&self, mesh: &mut Mesh, from: &NodeId, to: &NodeId) -> bool {
+        if self.overrides.links.is_empty() && mesh.cordoned.is_empty() {
             return false;
         }
-        let cordoned = self.cordoned.entry(to.clone()).or_default();
+        let cordoned = mesh.cordoned.entry(to.clone()).or_default();
         let mut is_changed = false;
         for net in self.links.nets(from, to) {
             is_changed |= match self.overrides.link(from, to, &net).cordoned {
@@ -186,10 +178,14 @@ impl Network {
             return false;
         }
         let before = &self.overrides;
-        let has_same_tariffs = before.tariffs == overrides.tariffs
-            && (overrides.tariffs.is_empty() || before.regions == overrides.regions);
-        if before.links != overrides.links || !has_same_tariffs {
+        if before.links != overrides.links || before.tariffs != overrides.tariffs {
             self.links.mark_all_changed();
+        } else if !overrides.tariffs.is_empty() {
+            for (node, region) in &overrides.regions {
+                if before.regions.get(node) != Some(region) {
+                    self.links.mark_changed_at(node);
+                }
+            }
         }
         self.is_priced = overrides.has_prices();
         self.overrides = overrides;
@@ -202,7 +198,48 @@ impl Network {
 
     /// Sets the members. Returns the old graph if this needs a new one.
     pub fn set_members(&mut self, members: &[Member]) -> Option<Graph> {
-        let node = |member: &Member| Node {
+        // Only the graph has pinned paths.
+        let pinned: BTreeSet<&NodeId> = self.overrides.pins.keys().map(|it| &it.0).collect();
+        let mut before = std::mem::take(&mut self.members);
+        self.members.reserve(members.len());
+        let (mut nodes, mut is_same) = (Vec::new(), true);
+        for member in members {
+            let member = Member {
+                is_derived: member.is_derived && !pinned.contains(&member.id),
+                ..member.clone()
+            };
+            let known = before.remove(&member.id);
+            if member.is_derived {
+                if known.as_ref() != Some(&member) {
+                    self.links.mark_reported_changed(&member.id);
+                }
+            } else {
+                let (graph, node) = (&self.mesh.graph, self.graph_node(&member));
+                is_same &= graph.number(&member.id).map(|it| *graph.node(it)) == Some(node)
+                    && known.as_ref().is_some_and(|it| it.has_same_node(&member));
+                if is_same && known.as_ref() != Some(&member) {
+                    self.links.mark_changed_at(&member.id);
+                }
+                nodes.push((member.id.clone(), node));
+            }
+            self.members.insert(member.id.clone(), member);
+        }
+        let mesh = Arc::make_mut(&mut self.mesh);
+        if !before.is_empty() {
+            mesh.forget(|node| before.contains_key(node));
+        }
+        if is_same && nodes.len() == mesh.graph.names().len() {
+            return None;
+        }
+        self.links.mark_all_changed();
+        mesh.configured_bps.clear();
+        mesh.cordoned.clear();
+        self.rebuilt = true;
+        Some(std::mem::replace(&mut mesh.graph, Graph::new(nodes)))
+    }
+
+    fn graph_node(&self, member: &Member) -> Node {
+        Node {
             role: member.role,
             country: member.country,
             transit: match self.overrides.nodes.get(&member.id) {
@@ -210,43 +247,12 @@ impl Network {
                 Some(NodeOverride::Draining) => Transit::Draining,
                 Some(NodeOverride::Cordoned) => Transit::Closed,
             },
-        };
-        let is_same = members.len() == self.members.len()
-            && members.iter().all(|member| {
-                let number = self.graph.number(&member.id);
-                number.is_some_and(|number| {
-                    self.members[number].has_same_node(member)
-                        && *self.graph.node(number) == node(member)
-                })
-            });
-        if is_same {
-            for member in members {
-                let number = self.graph.number(&member.id);
-                let known = number.and_then(|number| self.members.get_mut(number));
-                if let Some(known) = known
-                    && (known.has_session, &known.best) != (member.has_session, &member.best)
-                {
-                    known.has_session = member.has_session;
-                    known.best.clone_from(&member.best);
-                    self.links.mark_changed_at(&member.id);
-                }
-            }
-            return None;
         }
-        let nodes = members
-            .iter()
-            .map(|member| (member.id.clone(), node(member)));
-        let graph = Graph::new(nodes);
-        let mut sorted: Vec<Member> = members.to_vec();
-        sorted.retain(|member| graph.number(&member.id).is_some());
-        sorted.sort_by_key(|member| graph.number(&member.id));
-        sorted.dedup_by(|a, b| a.id == b.id);
-        self.members = sorted;
-        self.links.mark_all_changed();
-        self.configured_bps.clear();
-        self.cordoned.clear();
-        self.rebuilt = true;
-        Some(std::mem::replace(&mut self.graph, graph))
+    }
+
+    /// A node of the last computation.
+    pub fn member(&self, node: &NodeId) -> Option<&Member> {
+        self.members.get(node)
     }
 
     /// Returns whether anything changed.
@@ -265,13 +271,17 @@ impl Network {
     /// Chooses the neighbours of each relay. `used` are the steps in use. Their numbers are those
     /// of `before` if the graph was replaced.
     pub fn set_neighbours(&mut self, before: Option<&Graph>, used: &BTreeSet<(usize, usize)>) {
-        let old_neighbours = std::mem::take(&mut self.neighbours);
+        let mesh = Arc::make_mut(&mut self.mesh);
+        let old_neighbours = std::mem::take(&mut mesh.neighbours);
         self.required_links_changed = false;
-        let relays = self.graph.relay_count();
+        let relays = mesh.graph.relay_count();
         if relays <= FULL_MESH {
             return;
         }
-        let sites = self.members[..relays].iter().map(|member| Site {
+        let members = mesh.graph.names()[..relays]
+            .iter()
+            .map(|it| &self.members[it]);
+        let sites = members.map(|member| Site {
             id: member.id.clone(),
             region: member.region.clone(),
             lat: member.lat,
@@ -279,52 +289,29 @@ impl Network {
         });
         let now = |number: usize| {
             let number = match before {
-                Some(before) => self.graph.number(before.names().get(number)?)?,
+                Some(before) => mesh.graph.number(before.names().get(number)?)?,
                 None => number,
             };
             (number < relays).then_some(number)
         };
         let used = used.iter().filter_map(|&(a, b)| Some((now(a)?, now(b)?)));
-        self.neighbours = neighbours::choose(&sites.collect::<Vec<_>>(), used);
-        let number = |node| self.graph.number(node).filter(|number| *number < relays);
+        mesh.neighbours = neighbours::choose(&sites.collect::<Vec<_>>(), used);
+        let number = |node| mesh.graph.number(node).filter(|number| *number < relays);
         for (a, b) in &self.required_links {
             let (Some(a), Some(b)) = (number(a), number(b)) else {
                 continue;
             };
             for (of, other) in [(a, b), (b, a)] {
-                let set = &mut self.neighbours[of];
+                let set = &mut mesh.neighbours[of];
                 if let Err(place) = set.binary_search(&other) {
                     set.insert(place, other);
                 }
             }
         }
-        if before.is_none() && self.neighbours != old_neighbours {
+        if before.is_none() && mesh.neighbours != old_neighbours {
             self.links.mark_all_changed();
             self.rebuilt = true;
         }
-    }
-
-    /// The neighbours in a node's table.
-    fn neighbours_of(&self, node: usize) -> Vec<NodeId> {
-        let names = self.graph.names();
-        let relays = self.graph.relay_count();
-        // An edge chooses its relays itself, from the directory and by which of them respond.
-        if node >= relays {
-            return Vec::new();
-        }
-        match self.neighbours.get(node) {
-            Some(set) => set.iter().map(|other| names[*other].clone()).collect(),
-            None => {
-                let others = (0..relays).filter(|other| *other != node);
-                others.map(|other| names[other].clone()).collect()
-            }
-        }
-    }
-
-    /// Whether paths may have a step from a node to a relay. Edges choose their relays themselves.
-    fn are_neighbours(&self, node: usize, relay: usize) -> bool {
-        let set = self.neighbours.get(node);
-        set.is_none_or(|set| set.binary_search(&relay).is_ok())
     }
 
     /// Applies the changed links to the graph.
@@ -333,129 +320,92 @@ impl Network {
             steps: Vec::new(),
             affects_all_tables: std::mem::take(&mut self.rebuilt),
             renumbered: BTreeMap::new(),
+            uplinks: Vec::new(),
         };
+        let mut mesh = Arc::unwrap_or_clone(std::mem::take(&mut self.mesh));
+        mesh.is_priced = self.is_priced;
         for (from, to) in self.links.take_changed() {
-            let number = |node| self.graph.number(node);
-            let (Some(sender), Some(receiver)) = (number(&from), number(&to)) else {
-                continue;
-            };
-            changes.affects_all_tables |= self.update_capacity(&from, &to);
-            changes.affects_all_tables |= self.update_cordons(&from, &to);
-            if sender >= self.graph.relay_count() {
-                continue;
-            }
-            let mut links = std::mem::take(&mut self.links);
-            let has_session = |node: &NodeId| {
-                let number = self.graph.number(node);
-                number.is_some_and(|number| self.members[number].has_session)
-            };
-            let quote =
-                |net: &Net, traffic, forecast| self.quote(&from, &to, net, traffic, forecast);
-            let quote = self.is_priced.then_some(quote);
-            let mut weights = links.weights(now, &from, &to, has_session, &self.overrides, quote);
-            self.links = links;
-            if !self.are_neighbours(receiver, sender) {
-                weights.clear();
-            }
-            let member = self.members.get(receiver);
-            let best = member.and_then(|member| member.best.as_ref());
-            if best.is_some_and(|best| *best != from) {
-                for weight in &mut weights {
-                    weight.cost_us = weight.cost_us.saturating_add(STANDBY_US.into());
-                    let quotes = weight.quotes.iter_mut().flat_map(|it| it.iter_mut());
-                    for quote in quotes.filter(|it| it.price > 0) {
-                        quote.tier = quote.tier.max(Tier::Standby);
-                    }
-                }
-            }
-            let mut open = weights.iter().filter(|weight| !weight.cordoned).peekable();
-            let is_full = open.peek().is_some() && open.all(|weight| weight.full);
-            changes.affects_all_tables |= match is_full {
-                true => self.full.insert((from, to)),
-                false => !self.full.is_empty() && self.full.remove(&(from, to)),
-            };
-            let known = self.graph.weights(receiver, sender);
-            let places = known
-                .iter()
-                .map(|old| weights.iter().position(|it| it.net == old.net));
-            let places: Vec<Option<usize>> = places.collect();
-            // Paths refer to nets by their position, which may now be another net's.
-            let is_same = places.iter().copied().eq((0..weights.len()).map(Some));
-            if !known.is_empty() && !weights.is_empty() && !is_same {
-                changes.affects_all_tables = true;
-                changes.renumbered.insert((receiver, sender), places);
-            }
-            if self.graph.set_link(sender, receiver, weights) {
-                changes.steps.push((receiver, sender));
+            if self.members.contains_key(&from) && self.members.contains_key(&to) {
+                self.update_link(now, &mut mesh, (from, to), &mut changes);
             }
         }
-        self.graph.update_clocks();
+        mesh.graph.update_clocks();
+        self.mesh = Arc::new(mesh);
         changes
     }
 
-    /// A node's table with the paths of all classes.
-    pub fn table(&self, node: usize, selections: &BTreeMap<u8, Selection>) -> Table {
-        let (graph, me) = (&self.graph, &self.graph.names()[node]);
-        let all = selections
-            .iter()
-            .map(|(number, it)| (*number, paths(graph, node, it)));
-        let mut classes: BTreeMap<u8, table::Paths> = all.collect();
-        let has_branches = self.is_priced && node < graph.relay_count();
-        for selection in selections.values().filter(|_| has_branches) {
-            let branches = branches::of(graph, node, selection);
-            if !branches.is_empty() {
-                let media = selection.paths.traffic().media;
-                classes.insert(Extra::branches(media).of(selection.class), branches);
-            }
-        }
-        let mut table = Table {
-            neighbours: self.neighbours_of(node),
-            paths: classes.remove(&0).unwrap_or_default(),
-            classes,
-            full: BTreeSet::new(),
-            capacities: self.configured_bps.get(me).cloned().unwrap_or_default(),
-            cordoned: self.cordoned.get(me).cloned().unwrap_or_default(),
+    fn update_link(
+        &mut self,
+        now: Time,
+        mesh: &mut Mesh,
+        (from, to): (NodeId, NodeId),
+        changes: &mut Changes,
+    ) {
+        changes.affects_all_tables |= self.update_capacity(mesh, &from, &to);
+        changes.affects_all_tables |= self.update_cordons(mesh, &from, &to);
+        let graph = &mesh.graph;
+        let Some(sender) = graph.number(&from).filter(|it| *it < graph.relay_count()) else {
+            return;
         };
-        table.full = self.full_among(me, &table);
-        table
+        let receiver = graph.number(&to);
+        let is_usable = receiver.is_none_or(|receiver| mesh.are_neighbours(receiver, sender));
+        let weights = self.weights(now, &from, &to, is_usable);
+        let mut open = weights.iter().filter(|weight| !weight.cordoned).peekable();
+        let is_full = open.peek().is_some() && open.all(|weight| weight.full);
+        let link = (from, to);
+        changes.affects_all_tables |= match is_full {
+            true => mesh.full.insert(link.clone()),
+            false => mesh.full.remove(&link),
+        };
+        let Some(receiver) = receiver else {
+            // Until an edge has reported, it keeps the table of the last leader.
+            if self.links.has_reported(&link.1) {
+                changes.uplinks.push((link.1, link.0, weights));
+            }
+            return;
+        };
+        let known = graph.weights(receiver, sender);
+        let places = known
+            .iter()
+            .map(|old| weights.iter().position(|it| it.net == old.net));
+        let places: Vec<Option<usize>> = places.collect();
+        // Paths refer to nets by their position, which may now be another net's.
+        let is_same = places.iter().copied().eq((0..weights.len()).map(Some));
+        if !known.is_empty() && !weights.is_empty() && !is_same {
+            changes.affects_all_tables = true;
+            changes.renumbered.insert((receiver, sender), places);
+        }
+        if mesh.graph.set_link(sender, receiver, weights) {
+            changes.steps.push((receiver, sender));
+        }
     }
 
-    /// The full links (sender, receiver) on the paths of a node's table.
-    fn full_among(&self, me: &NodeId, table: &Table) -> BTreeSet<(NodeId, NodeId)> {
-        let mut found = BTreeSet::new();
-        if self.full.is_empty() {
-            return found;
+    /// The weights of the links from a relay to a member; none unless paths may use them.
+    fn weights(&mut self, now: Time, from: &NodeId, to: &NodeId, is_usable: bool) -> Vec<Weight> {
+        let mut links = std::mem::take(&mut self.links);
+        let has_session = |node: &NodeId| self.members[node].has_session;
+        let quote = |net: &Net, traffic, forecast| self.quote(from, to, net, traffic, forecast);
+        let quote = (self.is_priced && is_usable).then_some(quote);
+        let mut weights = links.weights(now, from, to, has_session, &self.overrides, quote);
+        self.links = links;
+        if !is_usable {
+            weights.clear();
         }
-        let classes = std::iter::once(&table.paths).chain(table.classes.values());
-        for path in classes.flat_map(|paths| paths.values().flatten()) {
-            let receivers = std::iter::once(me).chain(path.hops.iter().map(|hop| &hop.node));
-            for (receiver, hop) in receivers.zip(path.hops.iter()) {
-                let link = (hop.node.clone(), receiver.clone());
-                if self.full.contains(&link) {
-                    found.insert(link);
+        if self.members[to].best.as_ref().is_some_and(|it| it != from) {
+            for weight in &mut weights {
+                weight.cost_us = weight.cost_us.saturating_add(STANDBY_US.into());
+                let quotes = weight.quotes.iter_mut().flat_map(|it| it.iter_mut());
+                for quote in quotes.filter(|it| it.price > 0) {
+                    quote.tier = quote.tier.max(Tier::Standby);
                 }
             }
         }
-        found
+        weights
     }
 
     /// Whether a node is an edge. False if it is unknown.
     pub fn is_edge(&self, node: &NodeId) -> bool {
-        let number = self.graph.number(node);
-        let member = number.and_then(|number| self.members.get(number));
-        member.is_some_and(|member| member.role == Role::Edge)
+        self.member(node)
+            .is_some_and(|member| member.role == Role::Edge)
     }
-}
-
-/// The paths of one class for a node's table.
-fn paths(graph: &Graph, from: usize, selection: &Selection) -> table::Paths {
-    let entries = selection.entries(graph, from).iter().enumerate();
-    let paths = entries.filter_map(|(to, entry)| {
-        let paths = entry.paths.iter().flatten();
-        let paths: Vec<Path> = paths
-            .map(|(path, cost_us)| path.to_route(graph, from, to, *cost_us))
-            .collect();
-        (!paths.is_empty()).then(|| (graph.names()[to].clone(), paths))
-    });
-    paths.collect()
 }

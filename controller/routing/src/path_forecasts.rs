@@ -17,7 +17,8 @@ const AUDIO_MBPS: f64 = 0.1;
 
 /// For video and then for audio: the paths to the first of these relays that has one, and the primary over its other nets.
 pub(super) fn of(router: &Router, class: u8, at: &NodeId, relays: &[NodeId]) -> Vec<PathForecast> {
-    let (Some(table), Some(policy)) = (router.table(at), router.classes.get(class)) else {
+    let (Some(table), Some(policy)) = (router.table_to(at, relays), router.classes.get(class))
+    else {
         return Vec::new();
     };
     let of_media = |media: Media| {

@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_proto::ids::NodeId;
-use longspan_topology::paths::{IndexedPath, MAX_INTERMEDIATES, Paths};
+use longspan_topology::{
+    graph::Graph,
+    paths::{IndexedPath, MAX_INTERMEDIATES, Paths},
+};
 
 use super::{NodeOverride, network::Network};
 
@@ -105,20 +108,32 @@ pub(super) fn check(network: &Network, from: &NodeId, nodes: &[NodeId]) -> Resul
     Ok(())
 }
 
-/// The pinned paths that are usable for a class, by the numbers of their ends.
-pub(super) fn resolve(network: &Network, paths: &Paths) -> BTreeMap<(usize, usize), IndexedPath> {
+/// The pinned paths that are usable by the present reports: the relays between their ends, by the numbers of those.
+pub(super) type Pins = BTreeMap<(usize, usize), Vec<u16>>;
+
+pub(super) fn usable(network: &Network) -> Pins {
+    let graph = &network.mesh.graph;
     let pins = network.overrides.pins.iter();
-    let resolved = pins.filter_map(|((from, to), nodes)| {
-        let ends = (network.graph.number(from)?, network.graph.number(to)?);
+    let usable = pins.filter_map(|((from, to), nodes)| {
+        let ends = (graph.number(from)?, graph.number(to)?);
         check(network, from, nodes).ok()?;
         let (last, crossed) = nodes.split_last()?;
         let relays = crossed
             .iter()
-            .map(|node| u16::try_from(network.graph.number(node)?).ok());
-        let relays: Vec<u16> = relays.collect::<Option<_>>()?;
-        // This fails if the class forbids one of the relays.
-        let path = paths.over(&network.graph, ends.0, ends.1, &relays)?;
-        (last == to).then_some((ends, path))
+            .map(|node| u16::try_from(graph.number(node)?).ok());
+        (last == to).then_some((ends, relays.collect::<Option<_>>()?))
     });
-    resolved.collect()
+    usable.collect()
+}
+
+/// Those whose relays a class allows.
+pub(super) fn resolve(
+    pins: &Pins,
+    graph: &Graph,
+    paths: &Paths,
+) -> BTreeMap<(usize, usize), IndexedPath> {
+    let path = |(&(from, to), relays): (&(usize, usize), &Vec<u16>)| {
+        Some(((from, to), paths.over(graph, from, to, relays)?))
+    };
+    pins.iter().filter_map(path).collect()
 }

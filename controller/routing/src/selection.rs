@@ -22,7 +22,7 @@ const SAVING_PART: u32 = 20;
 const BUDGET_MARGIN_US: i32 = 3_000;
 /// A backup that is more expensive than its primary path, or of a worse tier, counts as so much slower, in µs, so that nodes take it only for a
 /// link that is failing.
-const DEARER_BACKUP_US: u64 = 50_000;
+pub(super) const DEARER_BACKUP_US: u64 = 50_000;
 
 /// The entry of a route table for one pair of nodes: the primary path and its backup, each with its
 /// cost in µs.
@@ -232,24 +232,21 @@ impl Selection {
         self.entry(graph, from, to).paths[0].map(|(path, _)| path)
     }
 
-    /// Whether a node's table is out of date: its paths differ, or their costs differ clearly.
-    pub fn is_due(&self, graph: &Graph, from: usize) -> bool {
+    /// The destinations for which a node's table is out of date: its paths differ, or their costs differ clearly.
+    pub fn due(&self, graph: &Graph, from: usize) -> impl Iterator<Item = usize> {
         let row = from * graph.relay_count()..(from + 1) * graph.relay_count();
         let pairs = self.entries[row.clone()].iter().zip(&self.published[row]);
-        pairs
-            .into_iter()
-            .any(|(now, published)| now.differs(published))
+        (pairs.enumerate())
+            .filter_map(|(to, (now, published))| now.differs(published).then_some(to))
     }
 
-    /// The entries for a node's table, by destination.
-    pub fn entries(&self, graph: &Graph, from: usize) -> &[TableEntry] {
-        &self.entries[from * graph.relay_count()..(from + 1) * graph.relay_count()]
-    }
-
-    /// Records that a node's table has the present entries.
-    pub fn set_published(&mut self, graph: &Graph, from: usize) {
-        let row = from * graph.relay_count()..(from + 1) * graph.relay_count();
-        self.published[row.clone()].copy_from_slice(&self.entries[row]);
+    /// Records that a node's table has the present entries: all, or those that were [`due`](Selection::due).
+    pub fn set_published(&mut self, graph: &Graph, from: usize, is_whole: bool) {
+        for at in from * graph.relay_count()..(from + 1) * graph.relay_count() {
+            if is_whole || self.entries[at].differs(&self.published[at]) {
+                self.published[at] = self.entries[at];
+            }
+        }
     }
 
     /// The present entry of a pair.

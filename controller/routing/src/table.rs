@@ -8,7 +8,7 @@ use longspan_topology::routes::{Path, Routes, Version};
 /// A changed cost is only sent if it differs by more than this share and by more than [`COST_US`].
 const COST_SHARE: f64 = 0.03;
 /// See [`COST_SHARE`]. It is the least gain for which a path moves.
-const COST_US: u64 = 3_000;
+pub(super) const COST_US: u64 = 3_000;
 
 /// A node's neighbours and its paths to every relay.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -58,15 +58,15 @@ impl Table {
     }
 
     /// The table with a version, as it is sent.
-    pub fn routes(&self, version: Version) -> Routes {
+    pub fn into_routes(self, version: Version) -> Routes {
         Routes {
             version,
-            neighbours: self.neighbours.clone(),
-            paths: self.paths.clone(),
-            classes: self.classes.clone(),
-            full: self.full.clone(),
-            capacities: self.capacities.clone(),
-            cordoned: self.cordoned.clone(),
+            neighbours: self.neighbours,
+            paths: self.paths,
+            classes: self.classes,
+            full: self.full,
+            capacities: self.capacities,
+            cordoned: self.cordoned,
             ..Routes::default()
         }
     }

@@ -119,7 +119,13 @@ pub async fn campaign(
                         if clear {
                             clear_leases(store).await?;
                         }
-                        read_all(store, |nodes| extend_leases(shared, nodes)).await
+                        let with_nodes = |nodes: &[Entry]| {
+                            if nodes.len() > MANY_NODES {
+                                leadership.send_replace(Leadership::taking_over());
+                                extend_leases(shared, nodes);
+                            }
+                        };
+                        read_all(store, with_nodes).await
                     };
                     return renew_while_reading(shared, won, ttl, reading).await;
                 }
@@ -321,9 +327,6 @@ async fn renew_while_reading(
 }
 
 fn extend_leases(store: &Arc<dyn Store>, nodes: &[Entry]) {
-    if nodes.len() <= MANY_NODES {
-        return;
-    }
     let leases: Vec<LeaseId> = nodes.iter().filter_map(|it| it.lease).collect();
     let store = store.clone();
     let renew = move |lease| {

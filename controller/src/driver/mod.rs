@@ -64,6 +64,13 @@ pub enum Leadership {
     Own,
 }
 
+impl Leadership {
+    /// This controller was elected, and reads the store of a large backbone.
+    pub fn taking_over() -> Leadership {
+        Leadership::Unknown("this controller was elected and is reading the store".into())
+    }
+}
+
 /// How the loop reaches a node's session.
 #[derive(Debug)]
 pub struct Session {

@@ -1,14 +1,14 @@
 //! The queue of messages to one node.
 //!
 //! Messages keep their order. Of directories only the newest is sent, as a change of the one that the node holds if it
-//! understands that. All sessions share one directory, which is compared and encoded when a session sends it, not in the
-//! loop.
+//! understands that. A directory is compared and encoded when a session sends it, not in the loop.
 
 use std::{
     sync::Arc,
     task::{Context, Poll, ready},
 };
 
+use bytes::Bytes;
 use longspan_proto::{
     control::{ToNode, to_node},
     directory::Snapshot,
@@ -16,20 +16,40 @@ use longspan_proto::{
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-/// A queue that holds up to `limit` messages. `held`: the digest of the node's directory; none: it gets only whole
-/// ones.
-pub fn channel(limit: usize, held: Option<u64>) -> (Sender, Receiver) {
+/// The bytes of a directory in one message. A session's buffer keeps the size of its largest message.
+pub const PART: usize = 6 << 10;
+
+/// What a node says of its directory when it joins.
+#[derive(Debug, Default)]
+pub struct Held {
+    pub digest: u64,
+    /// The hashes of its nodes; empty: not told.
+    pub entries: Vec<u64>,
+    /// It accepts a directory in parts.
+    pub joins_parts: bool,
+}
+
+/// A queue that holds up to `limit` messages. `held` is none for a node that gets only whole directories.
+pub fn channel(limit: usize, held: Option<Held>) -> (Sender, Receiver) {
     let (send, queue) = mpsc::channel(limit);
-    let directories = Arc::<Mutex<Directories>>::default();
+    let (sends_changes, joins_parts) = (
+        held.is_some(),
+        held.as_ref().is_some_and(|it| it.joins_parts),
+    );
+    let directories = Arc::new(Mutex::new(Directories {
+        told: held,
+        ..Directories::default()
+    }));
     let sender = Sender {
         queue: send,
         directories: directories.clone(),
-        held,
     };
     let receiver = Receiver {
         queue,
         directories,
-        sends_changes: held.is_some(),
+        sends_changes,
+        part: if joins_parts { PART } else { usize::MAX },
+        rest: None,
     };
     (sender, receiver)
 }
@@ -39,7 +59,6 @@ pub fn channel(limit: usize, held: Option<u64>) -> (Sender, Receiver) {
 pub struct Sender {
     queue: mpsc::Sender<Queued>,
     directories: Arc<Mutex<Directories>>,
-    held: Option<u64>,
 }
 
 /// The session's end.
@@ -48,7 +67,12 @@ pub struct Receiver {
     queue: mpsc::Receiver<Queued>,
     directories: Arc<Mutex<Directories>>,
     sends_changes: bool,
+    part: usize,
+    /// The unsent bytes of a directory, and the message for the last of them.
+    rest: Option<Encoded>,
 }
+
+type Encoded = (Bytes, fn(Bytes) -> to_node::Message);
 
 /// None: the directory that waits when this is read.
 type Queued = Option<ToNode>;
@@ -59,12 +83,15 @@ struct Directories {
     waiting: Option<Arc<Snapshot>>,
     /// The base of the next change.
     held: Option<Arc<Snapshot>>,
+    /// The base of the first one, if it is not known here.
+    told: Option<Held>,
 }
 
 impl Sender {
     /// Looks up the directory that the node holds from an earlier session.
     pub fn resume(&self, find: impl FnOnce(u64) -> Option<Arc<Snapshot>>) {
-        self.directories.lock().held = self.held.and_then(find);
+        let mut directories = self.directories.lock();
+        directories.held = directories.told.as_ref().and_then(|it| find(it.digest));
     }
 
     /// Returns false if the queue is full.
@@ -78,7 +105,9 @@ impl Sender {
     pub fn push_directory(&self, directory: Arc<Snapshot>) -> bool {
         let mut directories = self.directories.lock();
         let held = directories.held.as_ref().map(|it| it.digest());
+        let held = held.or(directories.told.as_ref().map(|it| it.digest));
         if directories.waiting.is_none() && held == Some(directory.digest()) {
+            (directories.held, directories.told) = (Some(directory), None);
             return true;
         }
         let is_queued = directories.waiting.replace(directory).is_some();
@@ -90,11 +119,14 @@ impl Sender {
 impl Receiver {
     /// The next message; none: the loop has ended the session.
     pub fn poll_recv(&mut self, cx: &mut Context<'_>) -> Poll<Option<ToNode>> {
-        let queued = ready!(self.queue.poll_recv(cx));
-        let directory = || ToNode {
-            message: self.directory(),
+        let message = match self.rest.take() {
+            Some(rest) => Some(self.next_part(rest)),
+            None => match ready!(self.queue.poll_recv(cx)) {
+                Some(None) => self.directory(),
+                other => return Poll::Ready(other.flatten()),
+            },
         };
-        Poll::Ready(queued.map(|queued| queued.unwrap_or_else(directory)))
+        Poll::Ready(Some(ToNode { message }))
     }
 
     /// Accepts no further messages.
@@ -102,18 +134,34 @@ impl Receiver {
         self.queue.close();
     }
 
-    fn directory(&self) -> Option<to_node::Message> {
+    fn directory(&mut self) -> Option<to_node::Message> {
+        use to_node::Message::{Directory, DirectoryChange, EncodedDirectory};
         let mut directories = self.directories.lock();
         let next = directories.waiting.take()?;
-        let held = self
-            .sends_changes
-            .then(|| directories.held.replace(next.clone()));
+        if !self.sends_changes {
+            drop(directories);
+            return Some(Directory(next.whole()));
+        }
+        let held = directories.held.replace(next.clone());
+        let told = directories.told.take().filter(|it| !it.entries.is_empty());
         drop(directories);
-        Some(match held {
-            Some(None) => to_node::Message::EncodedDirectory(next.encoded()),
-            Some(Some(held)) => to_node::Message::DirectoryChange(next.encoded_change(&held)),
-            None => to_node::Message::Directory(next.whole()),
-        })
+        Some(self.next_part(match (held, told) {
+            (Some(held), _) => (next.encoded_change(&held), DirectoryChange),
+            (None, Some(told)) => (
+                next.encoded_change_of_hashes(told.digest, &told.entries),
+                DirectoryChange,
+            ),
+            (None, None) => (next.encoded(), EncodedDirectory),
+        }))
+    }
+
+    fn next_part(&mut self, (mut bytes, last): Encoded) -> to_node::Message {
+        if bytes.len() <= self.part {
+            return last(bytes);
+        }
+        let part = bytes.split_to(self.part);
+        self.rest = Some((bytes, last));
+        to_node::Message::DirectoryPart(part)
     }
 }
 
@@ -123,7 +171,7 @@ mod tests {
 
     use longspan_proto::{
         control::{Directory, Node, Welcome},
-        directory::{Entry, decode, decode_change},
+        directory::{Entry, decode, decode_change, hash_of},
     };
 
     use super::*;
@@ -177,9 +225,54 @@ mod tests {
     }
 
     #[test]
+    fn a_node_with_an_unknown_directory_gets_what_differs_from_its_hashes() {
+        let held = Held {
+            digest: directory(500).digest(),
+            entries: directory(500).whole().nodes.iter().map(hash_of).collect(),
+            joins_parts: true,
+        };
+        let (sender, mut receiver) = channel(3, Some(held));
+        sender.resume(|_| None);
+        assert!(sender.push_directory(directory(503)));
+        assert_eq!(read(&mut receiver), [Some(3)]);
+    }
+
+    #[test]
+    fn a_large_directory_is_sent_in_parts_before_later_messages() {
+        let held = Held {
+            joins_parts: true,
+            ..Held::default()
+        };
+        let (sender, mut receiver) = channel(3, Some(held));
+        assert!(sender.push_directory(directory(999)) && sender.push(welcome()));
+        let mut next = || match receiver.poll_recv(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(message) => message?.message,
+            Poll::Pending => None,
+        };
+        let (
+            Some(to_node::Message::DirectoryPart(first)),
+            Some(to_node::Message::EncodedDirectory(last)),
+        ) = (next(), next())
+        else {
+            panic!("two parts");
+        };
+        assert_eq!(
+            decode([first, last].concat().into()),
+            Ok(directory(999).whole())
+        );
+        assert_eq!(next(), welcome().message);
+    }
+
+    #[test]
     fn a_node_gets_the_changes_to_the_directory_that_it_holds() {
         for (held, first) in [(directory(7), 2), (directory(8), 9)] {
-            let (sender, mut receiver) = channel(3, Some(held.digest()));
+            let (sender, mut receiver) = channel(
+                3,
+                Some(Held {
+                    digest: held.digest(),
+                    ..Held::default()
+                }),
+            );
             sender.resume(|digest| Some(directory(7)).filter(|it| it.digest() == digest));
             let mut sent = |versions: &[usize]| {
                 assert!(

@@ -11,7 +11,7 @@ use std::{
 use futures_util::future::BoxFuture;
 use longspan_platform::{
     Services,
-    backbone::{Replier, Request},
+    backbone::{Replier, Request, View},
 };
 use longspan_proto::backoff::Backoff;
 use longspan_proto::time::Time;
@@ -40,13 +40,8 @@ use longspan_store::{Error, LeaseId, Revision, Store, Watch};
 /// Calls on the store at once; further ones wait. etcd commits some hundreds together.
 // limit: calls to the store at once | backbone: none | Further ones wait
 const MAX_CALLS: usize = 128;
-/// Inputs that wait for a computation of routes: some seconds of 4,096 nodes. Then no more messages are read.
-const MAX_POSTPONED: usize = 32_768;
 /// How often gauges are set.
 const GAUGES_EVERY: Duration = Duration::from_secs(1);
-
-/// Reads the state.
-type View = Box<dyn FnOnce(&State) + Send>;
 
 /// Requests that wait for their answer.
 type Requests<T> = HashMap<RequestId, oneshot::Sender<T>>;
@@ -71,7 +66,7 @@ pub(super) struct Term<'a> {
     /// Queries that nodes have not answered yet.
     pub(super) queries: HashMap<RequestId, (Conn, Replier)>,
 
-    /// The computation of routes, while the router is lent.
+    /// The computation of routes, while one runs.
     pub(super) computing: JoinSet<Box<Computation>>,
     /// Views that wait for it.
     views: Vec<View>,
@@ -189,14 +184,12 @@ impl Term<'_> {
         let mut gauges = tokio::time::interval(GAUGES_EVERY);
         loop {
             self.carry_out_outputs();
-            let has_router = !self.state.is_computing();
-            let has_room = self.state.postponed() + self.views.len() < MAX_POSTPONED;
             let timeout = self.state.poll_timeout();
             let timeout = timeout.map(|at| self.started + at.saturating_since(Time::ZERO));
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return,
-                recovered = optional(self.recovery.as_mut()), if has_router => {
+                recovered = optional(self.recovery.as_mut()) => {
                     self.recovery = None;
                     match recovered {
                         Some(elected) => {
@@ -233,7 +226,7 @@ impl Term<'_> {
                     }
                     Err(why) => tracing::warn!(%why, "cannot write audit record; dropping it"),
                 },
-                batch = optional(self.watch.as_mut().map(Watch::next)), if has_router => match batch {
+                batch = optional(self.watch.as_mut().map(Watch::next)) => match batch {
                     Ok(batch) => {
                         let revision = batch.revision;
                         self.input(Input::StoreChanged(batch));
@@ -242,7 +235,7 @@ impl Term<'_> {
                     // The watch is too far behind, or closed: everything is read again.
                     Err(why) => self.recover(&why),
                 },
-                message = self.driver.messages.recv(), if has_room => match message {
+                message = self.driver.messages.recv() => match message {
                     Some(message) => self.message(message),
                     None => return,
                 },
@@ -450,10 +443,10 @@ impl Term<'_> {
                 self.query(&node, *request, reply)
             }
             Message::Platform(Request::UserKeys(keys)) => self.input(Input::UserKeys(keys)),
-            Message::Platform(Request::Inspect(read)) if self.state.is_computing() => {
+            Message::Platform(Request::InspectRoutes(read)) if self.state.is_computing() => {
                 self.views.push(read)
             }
-            Message::Platform(Request::Inspect(read)) => {
+            Message::Platform(Request::Inspect(read) | Request::InspectRoutes(read)) => {
                 self.input(Input::Time);
                 read(&self.state);
             }

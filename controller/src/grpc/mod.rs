@@ -3,6 +3,7 @@
 //! Only the leader serves. Other controllers answer UNAVAILABLE and name the leader, to which nodes connect
 //! at once. Nodes also have a list of all controllers.
 
+mod admission;
 mod api;
 mod certificate;
 mod confinement;
@@ -21,7 +22,7 @@ use std::{
 
 use futures_util::{FutureExt, Stream};
 use longspan_proto::{
-    LEADER_METADATA,
+    LEADER_METADATA, RETRY_METADATA,
     control::{
         ClaimReply, ClaimRequest, ControlRequest, DecksReply, DecksRequest, FindRecordingsRequest,
         FoundRecordings, FromNode, HttpReply, HttpRequest, Keyring, PingReply, PingRequest,
@@ -29,22 +30,28 @@ use longspan_proto::{
         StreamKeyReply, StreamKeyRequest, ToNode, TranscodesReply, TranscodesRequest,
         VerifyTokenReply, VerifyTokenRequest, from_node, nodes_server::Nodes,
     },
-    features::DIRECTORY_CHANGES,
+    features::{DIRECTORY_CHANGES, SUBSETS},
+    ids::NodeId,
 };
+use prost::Message as _;
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::driver::{Handle, Leadership, Message, Session, SessionEnd, pushes};
+use admission::Gate;
 use longspan_clock::unix_ms;
 use longspan_core::{
     limits::Limits,
-    state::{Caller, ClaimError, CloseReason, Conn, State},
+    state::{Caller, ClaimError, CloseReason, Conn, NodeMessage, State},
 };
 use longspan_platform::Services;
 pub use serve::{client_config, serve, server_config};
 
 /// How long a new session may take to send its join.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How soon a node asks a controller again that is about to lead.
+const TAKEOVER_RETRY: Duration = Duration::from_secs(1);
 
 /// The services of the leader.
 fn services(handle: &Handle) -> Result<Arc<Services>, Status> {
@@ -56,12 +63,21 @@ fn deposed() -> Status {
     Status::unavailable("this controller is no longer the leader")
 }
 
+/// The node shall ask again after this time.
+fn retry_after(wait: Duration, why: &str) -> Status {
+    let mut status = Status::unavailable(why);
+    let ms = wait.as_millis() as u64;
+    status.metadata_mut().insert(RETRY_METADATA, ms.into());
+    status
+}
+
 /// The service.
 pub struct Service {
     handle: Handle,
     limits: Limits,
     /// The operator API.
     api: axum::Router,
+    gate: Gate,
 }
 
 impl Service {
@@ -70,6 +86,7 @@ impl Service {
             handle,
             limits,
             api,
+            gate: Gate::new(),
         }
     }
 
@@ -106,6 +123,9 @@ fn check_leading(handle: &Handle) -> Result<(), Status> {
             }
             Err(status)
         }
+        own @ Leadership::Unknown(why) if *own == Leadership::taking_over() => {
+            Err(retry_after(TAKEOVER_RETRY, why))
+        }
         Leadership::Unknown(why) => Err(Status::unavailable(format!(
             "no controller is the leader: {why}"
         ))),
@@ -128,13 +148,16 @@ impl Nodes for Service {
         let first = tokio::time::timeout(JOIN_TIMEOUT, messages.message())
             .await
             .map_err(|_| Status::deadline_exceeded("no join message received within 10 s"))??;
-        let Some(from_node::Message::Join(join)) = first.and_then(|m| m.message) else {
+        let Some(from_node::Message::Join(mut join)) = first.and_then(|m| m.message) else {
             return Err(rejected("not_joined", "the first message must be join"));
         };
-        let directory = join.directory;
+        let (digest, entries) = (join.directory, std::mem::take(&mut join.directory_entries));
         let mut join = parse::join(join).map_err(|why| rejected("bad_join", &why))?;
         let certificates = certificates.as_deref().map(Vec::as_slice);
         let peer = certificate::identify(certificates, &join.node.id, Some(join.node.role))?;
+        let node = join.node.id.clone();
+        (self.gate.begin(&node, join.node.role))
+            .map_err(|wait| retry_after(wait, "the leader is admitting other nodes"))?;
         let scope = peer.as_ref().and_then(|peer| peer.scope.clone());
         if let Some(scope) = &scope {
             if let Some(why) = self.inspect(State::lacks_tenant_edges).await? {
@@ -149,7 +172,14 @@ impl Nodes for Service {
         };
 
         // A tenant's edge begins with a whole directory, from which its filter learns what it may see.
-        let held = if tenant.is_none() { directory } else { 0 };
+        let held = match tenant {
+            Some(_) => pushes::Held::default(),
+            None => pushes::Held {
+                digest,
+                entries,
+                joins_parts: SUBSETS.is_in(join.node.features),
+            },
+        };
         let held = DIRECTORY_CHANGES.is_in(join.node.features).then_some(held);
         let (pushes, queue) = pushes::channel(self.limits.session_queue, held);
         let (close, closed) = oneshot::channel();
@@ -168,10 +198,12 @@ impl Nodes for Service {
             conn,
             max_links: self.limits.links_per_report,
             tenant: tenant.clone(),
+            joining: Some((self.gate.clone(), node)),
         };
         let reading = tokio::spawn(reader.run(messages, refuse));
         Ok(Response::new(Pushes {
             queue,
+            unflushed: 0,
             filter: tenant.map(confinement::Outgoing::new),
             closed: Some(closed),
             refused: Some(refused),
@@ -309,10 +341,12 @@ struct Reader {
     max_links: usize,
     /// The tenant to which the node is confined.
     tenant: Option<String>,
+    /// Until the node's first heartbeat.
+    joining: Option<(Gate, NodeId)>,
 }
 
 impl Reader {
-    async fn run(self, mut messages: Streaming<FromNode>, refuse: oneshot::Sender<Status>) {
+    async fn run(mut self, mut messages: Streaming<FromNode>, refuse: oneshot::Sender<Status>) {
         while let Ok(Some(message)) = messages.message().await {
             match parse::message(message, self.max_links) {
                 Ok(message) => {
@@ -323,9 +357,15 @@ impl Reader {
                     let Some(message) = message else {
                         continue;
                     };
+                    let joined = self.joining.take_if(|_| message == NodeMessage::Heartbeat);
                     let message = Message::Received(self.conn, message);
                     if self.handle.messages.send(message).await.is_err() {
                         return;
+                    }
+                    if let Some((gate, node)) = joined {
+                        // The loop has handled the node's rooms when it answers this.
+                        self.handle.inspect(|_| ()).await;
+                        gate.end(&node);
                     }
                 }
                 Err(why) => {
@@ -356,6 +396,8 @@ impl Drop for Disconnect {
 /// slow node would not read as far as its end.
 pub struct Pushes {
     queue: pushes::Receiver,
+    /// The bytes of the messages since the stream was last pending.
+    unflushed: usize,
     /// Set for a tenant's edge.
     filter: Option<confinement::Outgoing>,
     closed: Option<oneshot::Receiver<SessionEnd>>,
@@ -396,13 +438,20 @@ impl Stream for Pushes {
             };
             return Poll::Ready(Some(Err(status)));
         }
+        // tonic gathers messages until the stream is pending, in a buffer that never shrinks.
+        let unflushed = std::mem::take(&mut this.unflushed);
+        if unflushed >= pushes::PART {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         while let Some(message) = ready!(this.queue.poll_recv(cx)) {
             let message = match &mut this.filter {
                 Some(filter) => filter.pass(message),
                 None => Some(message),
             };
-            if message.is_some() {
-                return Poll::Ready(message.map(Ok));
+            if let Some(message) = message {
+                this.unflushed = unflushed + message.encoded_len();
+                return Poll::Ready(Some(Ok(message)));
             }
         }
         // The loop drops a session's queue and its `close` one after the other, and the node needs the reason.

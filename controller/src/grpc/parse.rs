@@ -1,6 +1,6 @@
 //! Parses and checks the messages of nodes. Errors name the field.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, time::Duration};
 
 use longspan_api::{EdgeLoad, NodeNet};
 use longspan_platform::transcodes::Demand;
@@ -18,9 +18,9 @@ use longspan_topology::{
 };
 
 use longspan_core::state::{
-    Caller, CertificateTimes, Claim, GroupStatus, HeldGroup, HeldStream, Join, MoveProgress,
-    MoveReport, MoveStage, NodeMessage, NodeStatus, PolicyReport, RetentionLimits, TracedTrack,
-    resource,
+    Caller, CertificateTimes, Claim, GroupStatus, HeldGroup, HeldRoom, HeldStream, Join,
+    MoveProgress, MoveReport, MoveStage, NodeMessage, NodeStatus, PolicyReport, RetentionLimits,
+    TracedTrack, resource,
 };
 
 /// The longest free text of a node (city, URL, version), in bytes.
@@ -130,6 +130,7 @@ pub fn join(join: control::Join) -> Parsed<Join> {
         groups: list("join.groups", join.groups, MAX_GROUPS, held_group)?,
         caller: Caller::default(),
         session: join.session,
+        ttl: Duration::from_millis(join.ttl_ms.into()),
         highest: Generation(join.highest_generation),
         revision: join.highest_revision,
         table: join
@@ -160,6 +161,10 @@ pub fn message(message: FromNode, max_links: usize) -> Parsed<NodeMessage> {
             room: room("watch_room", &watch.tenant, &watch.room)?,
             viewers: watch.viewers,
             members: watch.members,
+            held: (watch.digest != 0).then_some(HeldRoom {
+                digest: watch.digest,
+                tickets_expire: watch.tickets_expire,
+            }),
         },
         M::UnwatchRoom(watch) => {
             NodeMessage::Unwatch(room("unwatch_room", &watch.tenant, &watch.room)?)
@@ -223,6 +228,7 @@ fn edge_load(load: control::EdgeLoad) -> EdgeLoad {
         bps: load.bps,
         cpu_percent: load.cpu_percent,
         busy_percent: load.busy_percent,
+        steers_afar: load.steers_afar,
         url_error: (!load.url_error.is_empty()).then(|| printable(&load.url_error, MAX_TEXT)),
     }
 }
@@ -503,7 +509,7 @@ pub fn transcode_demands(demands: Vec<control::TranscodeDemand>) -> Parsed<Vec<D
                 .then(|| name("demands.edge", &demand.edge))
                 .transpose()?,
             is_needed: demand.is_needed,
-            silence: std::time::Duration::from_millis(demand.silent_ms),
+            silence: Duration::from_millis(demand.silent_ms),
             task,
         })
     };

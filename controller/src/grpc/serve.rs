@@ -7,7 +7,7 @@ use longspan_proto::control::{enrolment_server::EnrolmentServer, nodes_server::N
 use longspan_tls::{Certificate, Listener};
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
-    crypto::aws_lc_rs::default_provider,
+    crypto::aws_lc_rs::{Ticketer, default_provider},
     pki_types::{CertificateDer, pem::PemObject},
     server::WebPkiClientVerifier,
     version::{TLS12, TLS13},
@@ -82,6 +82,8 @@ pub fn server_config(tls: &Tls, own: Arc<Certificate>) -> Result<Arc<ServerConfi
         .map_err(|error| error.to_string())?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(own);
+    // A node that waits for a new leader connects to each controller several times.
+    config.ticketer = Ticketer::new().map_err(|error| error.to_string())?;
     // gRPC is HTTP/2.
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(Arc::new(config))

@@ -131,6 +131,15 @@ impl App {
         value.ok_or_else(|| self.not_leading())
     }
 
+    /// Reads the state once no computation of routes is running.
+    async fn inspect_routes<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&state::State) -> T + Send + 'static,
+    ) -> Result<T, Failure> {
+        let value = self.handle.backbone.inspect_routes(read).await;
+        value.map_err(|_| self.not_leading())
+    }
+
     /// Sends a request to the loop.
     async fn request<T>(
         &self,

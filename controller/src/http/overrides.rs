@@ -80,7 +80,7 @@ pub async fn uncordon_node(app: Call, id: Path<ScopePath>, body: Body<NodeReques
     request_body = NodeRequest, responses((status = OK, body = OverrideResult)))]
 pub async fn drain_node(app: Call, id: Path<ScopePath>, body: Body<NodeRequest>) -> Outcome {
     if let (true, Scope::Node(id)) = (body.0.dry_run, parsed(&id.id)?) {
-        let plan = app.inspect(move |state| match state.is_edge(&id) {
+        let plan = app.inspect_routes(move |state| match state.is_edge(&id) {
             true => state.view_edge_drain(&id).map(OverrideResult::EdgeDrain),
             false => state.view_drain(&id).map(OverrideResult::RelayDrain),
         });
@@ -285,7 +285,7 @@ fn request(
 
 async fn submit(app: &Call, request: OverrideRequest, dry_run: bool) -> Outcome {
     if dry_run {
-        let preview = app.inspect(move |state| state.preview_override(&request));
+        let preview = app.inspect_routes(move |state| state.preview_override(&request));
         return Ok(Json(OverrideResult::Preview(preview.await??)));
     }
     let target = request.subject();

@@ -65,7 +65,7 @@ pub async fn explain_route(
 ) -> Reply<RoomExplanation> {
     let name = app.room(&room, tenant.as_deref())?;
     let id: NodeId = parsed(&from)?;
-    let explained = app.inspect(move |state| {
+    let explained = app.inspect_routes(move |state| {
         let edge_in_region = || state.edge_in(&Region::new(&from).ok()?);
         let Some(node) = state.knows(&id).then_some(id).or_else(edge_in_region) else {
             return Err(RequestError::NotFound {
@@ -96,8 +96,8 @@ pub async fn explain_route(
 #[utoipa::path(get, path = "/topology", responses((status = OK, body = Topology)))]
 pub async fn get_topology(app: Call) -> Reply<Topology> {
     let topology = app.inspect(|state| {
-        let routes = state.router().tables().map(|(from, table)| {
-            let paths = table.paths.iter();
+        let routes = state.view_paths().map(|(from, paths)| {
+            let paths = paths.iter();
             let primary = paths.filter_map(|(to, paths)| Some((to.clone(), nodes(paths.first()?))));
             (from.clone(), primary.collect())
         });

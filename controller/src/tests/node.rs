@@ -155,6 +155,8 @@ impl Node {
 
     pub async fn watch(&self, room: &str) {
         self.send(FromNodeMessage::WatchRoom(control::WatchRoom {
+            digest: 0,
+            tickets_expire: 0,
             tenant: "default".into(),
             room: room.into(),
             viewers: 1,
@@ -197,7 +199,10 @@ impl Node {
                 self.draining = draining.map(|n| n.id.clone()).collect();
                 self.directory = directory.nodes.into_iter().map(|n| n.id).collect();
             }
-            ToNodeMessage::DirectoryChange(_) | ToNodeMessage::EncodedDirectory(_) => {
+            ToNodeMessage::DirectoryChange(_)
+            | ToNodeMessage::EncodedDirectory(_)
+            | ToNodeMessage::DirectoryPart(_)
+            | ToNodeMessage::Pace(_) => {
                 panic!("it has not announced the feature")
             }
             ToNodeMessage::Table(table) => {

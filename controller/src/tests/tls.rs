@@ -1,7 +1,15 @@
 //! Mutual TLS between nodes and controllers.
 
+use std::{
+    io::{self, Read},
+    net::TcpStream,
+    sync::Arc,
+    time::Duration,
+};
+
 use longspan_proto::control::{Role, nodes_client::NodesClient};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use rustls::{ClientConfig, ClientConnection, HandshakeKind, StreamOwned};
 use tonic::{
     Code,
     transport::{Certificate, Channel, ClientTlsConfig, Identity},
@@ -89,4 +97,47 @@ async fn node_name_must_match_its_certificate() {
             assert_ne!(result.code(), Code::Ok);
         }
     }
+}
+
+/// Connects, and reads the controller's first bytes, which follow its tickets.
+fn handshake(config: &Arc<ClientConfig>, address: &str) -> io::Result<Option<HandshakeKind>> {
+    let session = ClientConnection::new(config.clone(), "controller-1".try_into().unwrap());
+    let mut stream = StreamOwned::new(session.unwrap(), TcpStream::connect(address)?);
+    stream.read_exact(&mut [0])?;
+    Ok(stream.conn.handshake_kind())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tls_session_is_resumed_until_the_nodes_certificate_expires() {
+    let ca = authority();
+    let tls = |(cert, key): (String, String)| Tls {
+        ca: ca.pem().into(),
+        cert: cert.into(),
+        key: key.into(),
+    };
+    let own = tls(issue(&ca, "controller-1"));
+    let controller = Running::embedded_with(|config| config.tls = Some(own)).await;
+    let address = controller.grpc.rsplit('/').next().unwrap();
+
+    let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+    let expires = longspan_clock::unix_time() + Duration::from_secs(8);
+    params.not_after = rcgen::date_time_ymd(1970, 1, 1) + expires;
+    let node = tls((
+        params.signed_by(&key, &ca).unwrap().pem(),
+        key.serialize_pem(),
+    ));
+    let certificate = longspan_tls::Certificate::new(&node.cert, &node.key).unwrap();
+    let config = crate::grpc::client_config(&node, certificate).unwrap();
+    assert_eq!(
+        handshake(&config, address).unwrap(),
+        Some(HandshakeKind::Full)
+    );
+    assert_eq!(
+        handshake(&config, address).unwrap(),
+        Some(HandshakeKind::Resumed)
+    );
+    longspan_tests::eventually("it is refused", Duration::from_secs(60), async || {
+        handshake(&config, address).is_err()
+    })
+    .await;
 }

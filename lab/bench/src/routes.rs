@@ -52,7 +52,7 @@ pub fn run(args: &Args) -> Value {
     let sparse = relays.graph(|a, b| sets[a].binary_search(&b).is_ok());
     let (sparse_full, sparse_change) = measure(&relays, &sparse, &classes, args);
     let degrees = sets.iter().map(Vec::len);
-    let (tables_full, tables_change, tables_rounds) = tables(&relays, &classes, args);
+    let (tables_full, tables_change, tables_rounds, settled) = tables(&relays, &classes, args);
     let links = |graph: &Graph| -> usize {
         let pairs = (0..relays.len()).flat_map(|a| (0..relays.len()).map(move |b| (a, b)));
         pairs.map(|(a, b)| graph.weights(a, b).len()).sum()
@@ -80,6 +80,7 @@ pub fn run(args: &Args) -> Value {
             "tables_full_ms": tables_full.json(),
             // With prices, the computations until all paths are the best. Each counts as a change.
             "tables_rounds": tables_rounds,
+            "tables_settled_s": report::round(settled.as_secs_f64(), 2),
             "tables_change_ms": tables_change.json(),
         }),
     )
@@ -119,7 +120,11 @@ fn measure(
 }
 
 /// The same with the router of the controller, including route tables.
-fn tables(relays: &Relays, classes: &[Class], args: &Args) -> (Distribution, Distribution, u32) {
+fn tables(
+    relays: &Relays,
+    classes: &[Class],
+    args: &Args,
+) -> (Distribution, Distribution, u32, Duration) {
     let (mut full, mut change) = (Distribution::new(), Distribution::new());
     let mut rng = SplitMix(args.seed ^ 0x7ab1e);
     let mut at_ms = 0;
@@ -131,6 +136,7 @@ fn tables(relays: &Relays, classes: &[Class], args: &Args) -> (Distribution, Dis
         }
     };
     let mut router = Router::new(0, Duration::ZERO);
+    let mut began = Instant::now();
     for _ in 0..args.rounds.min(3) {
         router = Router::new(0, Duration::ZERO);
         if args.prices {
@@ -155,9 +161,9 @@ fn tables(relays: &Relays, classes: &[Class], args: &Args) -> (Distribution, Dis
         for to in 0..relays.len() {
             router.report(Time::ZERO, &relays.sites[to].id, &relays.reports(to, None));
         }
-        let start = Instant::now();
+        began = Instant::now();
         router.recompute(now(), &relays.members());
-        full.record_us(us(start));
+        full.record_us(us(began));
     }
     let (members, mut rounds) = (relays.members(), 1);
     while router.due().is_some() {
@@ -166,6 +172,7 @@ fn tables(relays: &Relays, classes: &[Class], args: &Args) -> (Distribution, Dis
         change.record_us(us(start));
         rounds += 1;
     }
+    let settled = began.elapsed();
     for _ in 0..args.changes {
         let (from, to) = (rng.below(relays.len()), rng.below(relays.len()));
         let weights = relays.changed_link(from, to, &mut rng);
@@ -175,7 +182,7 @@ fn tables(relays: &Relays, classes: &[Class], args: &Args) -> (Distribution, Dis
         router.recompute(now(), &members);
         change.record_us(us(start));
     }
-    (full, change, rounds)
+    (full, change, rounds, settled)
 }
 
 fn stretch(mesh: &Graph, sparse: &Graph) -> Value {
@@ -378,6 +385,7 @@ impl Relays {
         let members = self.sites.iter().zip(&self.countries);
         let member = |(site, country): (&Site, &[u8; 2])| Member {
             best: None,
+            is_derived: false,
             id: site.id.clone(),
             role: Role::Relay,
             has_session: true,

@@ -183,6 +183,7 @@ impl ControlPlane {
             next_ticket: 0,
             limits: Limits {
                 recompute_every: setup.recompute_every,
+                large_backbone: if setup.has_subsets { 0 } else { usize::MAX },
                 ..Limits::default()
             },
             expire_due: false,

@@ -9,6 +9,7 @@
 //!   plan that fails.
 //! * [`failover`]: measures single faults; [`stability`]: counts changes of paths while nothing fails;
 //!   [`diagnosis`]: checks that `room why` names a fault; [`degraded`]: counts late frames on links that are degraded.
+//! * [`storm`]: thousands of nodes reconnect to a new leader that is short of CPU time.
 //!
 //! Not run but modelled: QUIC (`pipe`: streams over packets; `connection`: the handshake), the drivers' loops (`session`,
 //! `probing`, `datagrams`, `node`, `packets`, `outgoing`), the election (`control_plane`) and room logs (`logs`).
@@ -46,6 +47,7 @@ mod session;
 mod stability;
 mod static_tables;
 mod store;
+pub mod storm;
 mod upload;
 mod world;
 

@@ -344,6 +344,7 @@ fn backbone_world(seed: u64, [relays, edges, rooms]: [usize; 3], traffic: Traffi
     setup.recompute_every = Duration::from_secs(2);
     // The slowest probing that still detects a failure within 250 ms; probes are most of the events.
     setup.cadence.active = Duration::from_millis(50);
+    setup.has_subsets = seed % 4 == 3;
     let mut world = World::new(layout, setup);
     // One policy class for all these rooms, in every third world: it costs as much as the default one.
     let binds = seed.is_multiple_of(3);
@@ -387,7 +388,7 @@ fn residency_world(seed: u64) -> World {
     let layout = Layout::drawn_with(edges, relays, &Profile::internet(), &mut rng);
     let mut setup = Setup::new(rng.any(), Tables::Controllers(2));
     setup.cadence.active = Duration::from_millis(50);
-    setup.has_logs = true;
+    (setup.has_logs, setup.has_subsets) = (true, seed % 4 == 3);
     let mut world = World::new(layout, setup);
     for room in 0..rooms {
         let stream = world.add_stream(relays + rng.below(edges as u64) as usize, false);

@@ -7,6 +7,7 @@ use longspan_lab::wan::{Direction, Profile, Verdict};
 use longspan_proto::{
     control::{self, to_node},
     ids::{BootId, Generation, Net, NodeId, RoomName},
+    pace::Pace,
     time::Time,
     wire::Role,
 };
@@ -108,6 +109,7 @@ impl World {
             version: String::new(),
             features: match self.setup.has_logs {
                 true => longspan_proto::features::announced(),
+                false if self.setup.has_subsets => longspan_proto::features::SUBSETS.bit(),
                 false => 0,
             },
             tenant_edge: None,
@@ -122,6 +124,7 @@ impl World {
         let join = state::Join {
             node: info,
             session: state.session.id,
+            ttl: Duration::ZERO,
             highest: state.highest,
             revision: state.session.revisions.values().copied().max().unwrap_or(0),
             table: state.table_version,
@@ -210,7 +213,9 @@ impl World {
         let session = &mut self.nodes[node].session;
         session.controller = None;
         let was_welcomed = std::mem::take(&mut session.welcomed);
-        let pause = session.rotation.ended(was_welcomed, leader, random);
+        let pause = session
+            .rotation
+            .ended(was_welcomed, leader, Pace::default(), random);
         for stream in 0..self.streams.len() {
             if self.streams[stream].edge == node
                 && std::mem::take(&mut self.streams[stream].claiming)
@@ -280,6 +285,7 @@ impl World {
                             room,
                             viewers,
                             members: 0,
+                            held: None,
                         },
                     );
                 }
@@ -304,6 +310,8 @@ impl World {
             to_node::Message::Trace(_)
             | to_node::Message::DirectoryChange(_)
             | to_node::Message::EncodedDirectory(_)
+            | to_node::Message::DirectoryPart(_)
+            | to_node::Message::Pace(_)
             | to_node::Message::Ticket(_)
             | to_node::Message::Keyring(_)
             | to_node::Message::Query(_)
@@ -449,6 +457,7 @@ impl World {
                     room,
                     viewers,
                     members: 0,
+                    held: None,
                 },
             );
         }

@@ -63,6 +63,8 @@ pub enum Tables {
 pub struct Setup {
     /// Relays keep room logs, and all nodes announce the features of this release.
     pub has_logs: bool,
+    /// Edges get subsets of the nodes and routes, as in a large backbone.
+    pub has_subsets: bool,
     /// The seed of all randomness.
     pub seed: u64,
     /// Where tables come from.
@@ -88,6 +90,7 @@ impl Setup {
     pub fn new(seed: u64, tables: Tables) -> Setup {
         Setup {
             has_logs: false,
+            has_subsets: false,
             seed,
             tables,
             config: Config::new,

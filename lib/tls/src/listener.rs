@@ -1,21 +1,31 @@
-//! A TCP listener behind TLS: slow handshakes hold up nobody.
+//! A TCP listener behind TLS. It finishes the handshakes that it has begun before it begins others, and slow ones hold up
+//! nobody.
 
-use std::{sync::Arc, time::Duration};
+use std::{io, num::NonZero, pin::pin, sync::Arc, thread::available_parallelism, time::Duration};
 
+use longspan_clock::unix_time;
 use longspan_task::essential;
-use rustls::ServerConfig;
+use rustls::{HandshakeKind, ServerConfig};
 use tokio::{
-    net::TcpListener,
+    io::Interest,
+    net::{TcpListener, TcpStream},
     sync::{Semaphore, mpsc},
     task::AbortHandle,
     time::{sleep, timeout},
 };
 use tokio_rustls::TlsAcceptor;
 
-use crate::acceptor::{HANDSHAKE, Stream};
+use crate::{
+    acceptor::{HANDSHAKE, Stream},
+    check_time,
+};
 
-/// Handshakes at once; further connections wait in the kernel.
+/// Connections without a finished handshake; further ones wait in the kernel.
 const HANDSHAKES: usize = 1_024;
+/// Those of them whose handshakes run at once, per core. The others wait in the order of their first bytes.
+const RUNNING_PER_CORE: usize = 64;
+/// A handshake that takes longer waits for its client, and makes room for the next.
+const SLOW: Duration = Duration::from_millis(250);
 /// After an error of the listener itself, such as too many open files.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -51,6 +61,8 @@ impl Drop for Listener {
 
 async fn accept(listener: TcpListener, acceptor: TlsAcceptor, done: mpsc::Sender<Stream>) {
     let slots = Arc::new(Semaphore::new(HANDSHAKES));
+    let cores = available_parallelism().map_or(1, NonZero::get);
+    let running = Arc::new(Semaphore::new(RUNNING_PER_CORE * cores));
     loop {
         let Ok(slot) = slots.clone().acquire_owned().await else {
             return;
@@ -64,9 +76,9 @@ async fn accept(listener: TcpListener, acceptor: TlsAcceptor, done: mpsc::Sender
             }
         };
         let _ = stream.set_nodelay(true);
-        let (acceptor, done) = (acceptor.clone(), done.clone());
+        let (acceptor, done, running) = (acceptor.clone(), done.clone(), running.clone());
         tokio::spawn(async move {
-            match timeout(HANDSHAKE, acceptor.accept(stream)).await {
+            match timeout(HANDSHAKE, handshake(&acceptor, stream, &running)).await {
                 Ok(Ok(stream)) => {
                     let _ = done.send(stream).await;
                 }
@@ -76,4 +88,31 @@ async fn accept(listener: TcpListener, acceptor: TlsAcceptor, done: mpsc::Sender
             drop(slot);
         });
     }
+}
+
+async fn handshake(
+    acceptor: &TlsAcceptor,
+    tcp: TcpStream,
+    running: &Semaphore,
+) -> io::Result<Stream> {
+    tcp.readable().await?;
+    let turn = running.acquire().await;
+    if tcp.ready(Interest::READABLE).await?.is_read_closed() {
+        return Err(io::Error::other("the client has given up"));
+    }
+    let mut accepting = pin!(acceptor.accept(tcp));
+    let quick = timeout(SLOW, &mut accepting).await;
+    drop(turn);
+    let stream = match quick {
+        Ok(accepted) => accepted?,
+        Err(_) => accepting.await?,
+    };
+    // Resumption verifies no certificate, and each resumed session gets new tickets.
+    let session = stream.get_ref().1;
+    if session.handshake_kind() == Some(HandshakeKind::Resumed)
+        && let Some([own, ..]) = session.peer_certificates()
+    {
+        check_time(own, unix_time()).map_err(io::Error::other)?;
+    }
+    Ok(stream)
 }

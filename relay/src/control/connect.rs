@@ -1,22 +1,25 @@
 //! TCP, TLS and HTTP/2 to the controllers.
 
-use std::{io, time::Duration};
+use std::{collections::HashMap, io, time::Duration};
 
 use hyper_util::rt::TokioIo;
+use longspan_proto::pace::Pace;
 use longspan_tls::explain;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tonic::transport::{self, Certificate, Channel, ClientTlsConfig, Endpoint, Uri};
 use tower::service_fn;
 
-use super::rotation::{PING_INTERVAL, PING_TIMEOUT};
+use super::rotation::CONNECT_TIMEOUT;
 use crate::{
     config::{BindError, Config, Io, WrapStream},
-    tls::Identity,
+    tls::{Identity, Loaded},
 };
 
-/// A controller that does not accept a connection within this counts as not reached. TCP and TLS take two round trips.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
+/// Closes a silent connection that nothing else watches any more. It is longer than any interval of pings.
+const KEEP_ALIVE: Duration = Duration::from_secs(90);
+/// URLs whose TLS sessions are kept. At the limit all are dropped.
+const RESUMABLE: usize = 64;
 
 /// The controllers in the order of the operator's list.
 pub(crate) struct Controllers {
@@ -25,6 +28,10 @@ pub(crate) struct Controllers {
     told: Mutex<Vec<String>>,
     /// Read again for each connection, because the certificate may have been renewed.
     identity: Option<Identity>,
+    /// The identity that was read last, and its endpoints by URL. Each resumes its TLS sessions.
+    endpoints: Mutex<(Option<Loaded>, HashMap<String, Endpoint>)>,
+    /// What the last leader has set.
+    pace: Mutex<Pace>,
     wrap: Option<WrapStream>,
 }
 
@@ -34,6 +41,8 @@ impl Controllers {
             urls: config.controllers.clone(),
             told: Mutex::default(),
             identity: config.controller_tls.clone(),
+            endpoints: Mutex::default(),
+            pace: Mutex::default(),
             wrap: config.hooks.connect.clone(),
         };
         if let Some(identity) = &controllers.identity {
@@ -51,6 +60,14 @@ impl Controllers {
 
     pub fn is_empty(&self) -> bool {
         self.urls.is_empty()
+    }
+
+    pub fn pace(&self) -> Pace {
+        *self.pace.lock()
+    }
+
+    pub fn set_pace(&self, pace: Pace) {
+        *self.pace.lock() = pace;
     }
 
     /// A controller says where all of them are: the operator's list may name none that still runs.
@@ -113,12 +130,22 @@ impl Controllers {
 
     fn endpoint(&self, url: &str) -> Result<Endpoint, String> {
         let loaded = self.identity.as_ref().map(Identity::load).transpose();
-        let tls = loaded.map_err(|error| error.to_string())?.map(|loaded| {
-            ClientTlsConfig::new()
-                .ca_certificate(Certificate::from_pem(loaded.ca))
-                .identity(transport::Identity::from_pem(loaded.cert, loaded.key))
-        });
-        endpoint(url, tls)
+        let loaded = loaded.map_err(|error| error.to_string())?;
+        let (known, endpoints) = &mut *self.endpoints.lock();
+        // A resumed session would show the old certificate.
+        if *known != loaded || endpoints.len() >= RESUMABLE {
+            (*known, *endpoints) = (loaded, HashMap::new());
+        }
+        if !endpoints.contains_key(url) {
+            let tls = known.as_ref().map(|loaded| {
+                ClientTlsConfig::new()
+                    .ca_certificate(Certificate::from_pem(&loaded.ca))
+                    .identity(transport::Identity::from_pem(&loaded.cert, &loaded.key))
+            });
+            endpoints.insert(url.to_owned(), endpoint(url, tls)?);
+        }
+        let timeout = self.pace().timeout(CONNECT_TIMEOUT);
+        Ok(endpoints[url].clone().connect_timeout(timeout))
     }
 }
 
@@ -128,9 +155,7 @@ fn endpoint(url: &str, tls: Option<ClientTlsConfig>) -> Result<Endpoint, String>
         return Err("it has no host".into());
     }
     let endpoint = Endpoint::from(uri.clone())
-        .connect_timeout(CONNECT_TIMEOUT)
-        .http2_keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(PING_TIMEOUT)
+        .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_while_idle(true);
     match (uri.scheme_str(), tls) {
         (Some("http"), _) => Ok(endpoint),

@@ -36,7 +36,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         return;
     }
     let mut rotation = Rotation::<String>::default();
-    let mut lease = 0;
+    let mut lease = session::Lease::default();
     let mut answer_timeout = AnswerTimeout::default();
     let mut is_known_lost = false;
     loop {
@@ -46,12 +46,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             Ok(connection) => {
                 hold_session(&shared, &url, connection, &mut lease, &mut answer_timeout).await
             }
-            Err(why) => session::Ended {
-                was_welcomed: false,
-                why,
-                leader: None,
-                name_in_use: false,
-            },
+            Err(why) => why.into(),
         };
         client.current.send_replace(None);
         // Neighbours would take this node for the one that has the name.
@@ -67,33 +62,42 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             tracing::debug!("no controller session: {why}");
         }
         client.error.send_replace(why);
-        let pause = rotation.ended(ended.was_welcomed, ended.leader, rand::random());
+        let pace = client.controllers.pace();
+        let pause = rotation.ended(ended.was_welcomed, ended.leader, pace, rand::random());
         tokio::time::sleep(pause).await;
     }
 }
 
 /// Holds a session with one controller. It moves to a new connection when its own falls silent, or is a tunnel and a direct
-/// one works again. When the node's addresses change, it joins again with the new ones.
+/// one works again. When the node's addresses change, it joins again with the new ones. A controller that is busy says when
+/// to ask again.
 async fn hold_session(
     shared: &Arc<Shared>,
     url: &str,
     mut connection: Connection,
-    lease: &mut i64,
+    lease: &mut session::Lease,
     answer_timeout: &mut AnswerTimeout,
 ) -> session::Ended {
     let client = &shared.control;
     let mut was_welcomed = false;
-    loop {
+    let ended: session::Ended = loop {
         let Connection { channel, via } = connection.clone();
         client.set_via(via.clone());
         let addresses = advertise::advertised(shared).await;
         let replaced = takeover::replacement(shared, url, channel.clone(), answer_timeout);
         connection = tokio::select! {
-            ended = session::hold(shared, channel, addresses.clone(), lease) => return session::Ended {
-                was_welcomed: ended.was_welcomed || was_welcomed,
-                ..ended
-            },
+            ended = session::hold(shared, channel, addresses.clone(), lease) => {
+                let Some(told) = ended.retry_after else {
+                    break ended;
+                };
+                client.error.send_replace(format!("{url}: {}", ended.why));
+                tokio::time::sleep(rotation::retry_pause(told, rand::random())).await;
+                connection
+            }
             replacement = replaced => {
+                let Some(replacement) = replacement else {
+                    break "the controller does not answer pings".into();
+                };
                 metrics::counter!("longspan_control_reconnects_total").increment(1);
                 tracing::info!(
                     controller = url,
@@ -105,5 +109,9 @@ async fn hold_session(
             () = advertise::changed(shared, &addresses) => connection,
         };
         was_welcomed |= client.current.send_replace(None).is_some();
+    };
+    session::Ended {
+        was_welcomed: was_welcomed || client.current.borrow().is_some(),
+        ..ended
     }
 }

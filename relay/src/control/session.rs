@@ -6,11 +6,13 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use longspan_proto::{
-    LEADER_METADATA,
+    LEADER_METADATA, RETRY_METADATA,
     control::{
-        self, Attached, FromNode, Heartbeat, Join, LinkReports, NodeStatus, TableAck, TableNack,
-        ToNode, Traced, UnwatchRoom, WatchRoom, from_node, nodes_client::NodesClient, to_node,
+        self, Attached, FromNode, Heartbeat, Join, LinkReport, LinkReports, NodeStatus, TableAck,
+        TableNack, ToNode, Traced, UnwatchRoom, WatchRoom, from_node, nodes_client::NodesClient,
+        to_node,
     },
     directory,
     ids::RoomName,
@@ -33,7 +35,7 @@ use super::{
 };
 use crate::{
     directory::{Directory, NodeInfo},
-    quic,
+    probe, quic,
     rooms::Change,
     shared::Shared,
     tables,
@@ -51,42 +53,44 @@ const MAX_STREAMS: usize = 4_096;
 /// The largest message received: a directory of some thousand nodes.
 const MAX_MESSAGE: usize = 16 << 20;
 
+/// The node's lease; the next session goes on with it.
+#[derive(Default)]
+pub(super) struct Lease {
+    id: i64,
+    ttl_ms: u32,
+}
+
 /// How a session ended.
+#[derive(Default)]
 pub(super) struct Ended {
     /// The controller had sent a Welcome.
     pub was_welcomed: bool,
     pub why: String,
     /// The URL of the leading controller, if this one does not lead and knows who does.
     pub leader: Option<String>,
+    /// The controller is busy, and shall be asked again after this time.
+    pub retry_after: Option<Duration>,
     /// Another node has this node's name.
     pub name_in_use: bool,
 }
 
-/// Why a session ended.
-#[derive(Default)]
-struct SessionError {
-    why: String,
-    leader: Option<String>,
-    name_in_use: bool,
-}
-
-impl From<String> for SessionError {
-    fn from(why: String) -> SessionError {
-        SessionError {
+impl From<String> for Ended {
+    fn from(why: String) -> Ended {
+        Ended {
             why,
-            ..SessionError::default()
+            ..Ended::default()
         }
     }
 }
 
-impl From<&str> for SessionError {
-    fn from(why: &str) -> SessionError {
+impl From<&str> for Ended {
+    fn from(why: &str) -> Ended {
         why.to_owned().into()
     }
 }
 
-impl From<tonic::Status> for SessionError {
-    fn from(status: tonic::Status) -> SessionError {
+impl From<tonic::Status> for Ended {
+    fn from(status: tonic::Status) -> Ended {
         let leader = status.metadata().get(LEADER_METADATA);
         let leader = leader.and_then(|url| url.to_str().ok()).map(str::to_owned);
         // An error that the controller did not send has a cause, and a message that hides it.
@@ -95,10 +99,14 @@ impl From<tonic::Status> for SessionError {
             None if status.message().is_empty() => status.to_string(),
             None => status.message().to_owned(),
         };
-        SessionError {
+        Ended {
             why,
             leader,
+            retry_after: (status.metadata().get(RETRY_METADATA))
+                .and_then(|ms| ms.to_str().ok()?.parse().ok())
+                .map(Duration::from_millis),
             name_in_use: status.code() == Code::AlreadyExists,
+            was_welcomed: false,
         }
     }
 }
@@ -111,35 +119,29 @@ struct Session<'a> {
     counts_sent: HashMap<RoomName, Instant>,
     attached: Option<Vec<String>>,
     status: Option<NodeStatus>,
+    status_sent: Option<Instant>,
+    links: Option<(Instant, Arc<Vec<LinkReport>>)>,
+    /// The parts of a directory that have arrived.
+    parts: Vec<u8>,
 }
 
-/// Holds a session until it breaks. `lease` is the node's; the next session goes on with it.
+/// Holds a session until it breaks.
 pub(super) async fn hold(
     shared: &Arc<Shared>,
     channel: Channel,
     addresses: Advertised,
-    lease: &mut i64,
+    lease: &mut Lease,
 ) -> Ended {
-    let mut was_welcomed = false;
-    let error = match run(shared, channel, addresses, lease, &mut was_welcomed).await {
-        Ok(()) => "the controller closed the session".into(),
-        Err(error) => error,
-    };
-    Ended {
-        was_welcomed,
-        why: error.why,
-        leader: error.leader,
-        name_in_use: error.name_in_use,
-    }
+    let ended = run(shared, channel, addresses, lease).await;
+    (ended.err()).unwrap_or_else(|| "the controller closed the session".into())
 }
 
 async fn run(
     shared: &Arc<Shared>,
     channel: Channel,
     addresses: Advertised,
-    lease: &mut i64,
-    was_welcomed: &mut bool,
-) -> Result<(), SessionError> {
+    lease: &mut Lease,
+) -> Result<(), Ended> {
     let mut client = NodesClient::new(channel)
         .max_decoding_message_size(MAX_MESSAGE)
         .max_encoding_message_size(MAX_MESSAGE);
@@ -150,6 +152,9 @@ async fn run(
         counts_sent: HashMap::new(),
         attached: None,
         status: None,
+        status_sent: None,
+        links: None,
+        parts: Vec::new(),
     };
     let node = NodeInfo {
         quic: addresses.quic,
@@ -166,11 +171,19 @@ async fn run(
     let has_table = routes.version != Version::default();
     let streams = shared.control.held_streams(MAX_STREAMS);
     let room_log = shared.room_log.get();
-    let directory = shared.control.directory.lock().digest;
+    let (directory, directory_entries) = {
+        let held = shared.control.directory.lock();
+        (
+            held.digest,
+            held.nodes.iter().map(directory::hash_of).collect(),
+        )
+    };
     session
         .send(from_node::Message::Join(Join {
             node: Some(node.to_control()),
-            session: *lease,
+            session: lease.id,
+            ttl_ms: lease.ttl_ms,
+            directory_entries,
             highest_generation,
             highest_revision,
             table: table_version.map(encoding::encode_version),
@@ -183,9 +196,10 @@ async fn run(
         }))
         .await?;
     let opened = client.session(ReceiverStream::new(outgoing));
-    let mut incoming = tokio::time::timeout(WELCOME_TIMEOUT, opened)
+    let limit = shared.control.controllers.pace().timeout(WELCOME_TIMEOUT);
+    let mut incoming = tokio::time::timeout(limit, opened)
         .await
-        .map_err(|_| format!("no response within {WELCOME_TIMEOUT:?}"))??
+        .map_err(|_| format!("no response within {limit:?}"))??
         .into_inner();
     let first = tokio::time::timeout(ADMISSION_TIMEOUT, incoming.message())
         .await
@@ -193,9 +207,10 @@ async fn run(
     let Some(to_node::Message::Welcome(welcome)) = first.and_then(|first| first.message) else {
         return Err("its first message is not a welcome".into());
     };
-    *was_welcomed = true;
     shared.name_in_use.send_replace(false);
-    *lease = welcome.session;
+    (lease.id, lease.ttl_ms) = (welcome.session, welcome.ttl_ms);
+    let pace = welcome.pace.unwrap_or_default();
+    shared.control.controllers.set_pace(pace.into());
     // Through a tunnel the controller sees a relay.
     if shared.config.detect_address && shared.control.via().is_none() {
         shared.control.own_address.set_seen(&welcome.address);
@@ -212,9 +227,12 @@ async fn run(
     let mut counts = ticks(COUNTS_INTERVAL);
     let mut status = ticks(STATUS_INTERVAL);
     let mut reports = shared.reports.subscribe();
-    reports.mark_changed();
     let mut peers = shared.peers.changes();
     session.send_attached().await?;
+    // A new leader ends its grace period with the last relay's links, and must know by then who leads its groups.
+    session.send_status().await?;
+    let links = reports.borrow_and_update().clone();
+    session.send_links(links).await?;
     for change in shared.rooms.all() {
         session.send_room(change).await?;
     }
@@ -228,8 +246,8 @@ async fn run(
                 session.send(from_node::Message::Heartbeat(Heartbeat {})).await?;
             }
             Ok(()) = reports.changed() => {
-                let links = reports.borrow_and_update().to_vec();
-                session.send(from_node::Message::Links(LinkReports { links })).await?;
+                let links = reports.borrow_and_update().clone();
+                session.send_links(links).await?;
             }
             Ok(()) = peers.changed() => session.send_attached().await?,
             () = shared.rooms.changed.notified() => session.send_rooms().await?,
@@ -266,11 +284,22 @@ impl Session<'_> {
             None => {}
             Some(to_node::Message::Welcome(_)) => return Err("duplicate welcome message".into()),
             Some(to_node::Message::Directory(directory)) => self.take_directory(directory).await?,
-            Some(to_node::Message::EncodedDirectory(encoded)) => {
+            Some(to_node::Message::Pace(pace)) => {
+                self.shared.control.controllers.set_pace(pace.into())
+            }
+            Some(to_node::Message::DirectoryPart(part)) => {
+                if self.parts.len() + part.len() > MAX_MESSAGE {
+                    return Err(format!("a directory exceeds {MAX_MESSAGE} bytes"));
+                }
+                self.parts.extend_from_slice(&part);
+            }
+            Some(to_node::Message::EncodedDirectory(last)) => {
+                let encoded = self.with_parts(&last);
                 let directory = directory::decode(encoded).map_err(|why| why.to_string())?;
                 self.take_directory(directory).await?;
             }
-            Some(to_node::Message::DirectoryChange(change)) => {
+            Some(to_node::Message::DirectoryChange(last)) => {
+                let change = self.with_parts(&last);
                 let change = directory::decode_change(change).map_err(|why| why.to_string())?;
                 // After an error the node holds none, so its next session begins with a whole one.
                 let held = std::mem::take(&mut *self.shared.control.directory.lock());
@@ -278,7 +307,11 @@ impl Session<'_> {
                 self.take_directory(directory).await?;
             }
             Some(to_node::Message::Table(table)) => self.take_table(table).await?,
-            Some(to_node::Message::Room(room)) => self.shared.set_room(room),
+            Some(to_node::Message::Room(room)) => {
+                // The paths to its origins may have come just before.
+                self.shared.update_routes();
+                self.shared.set_room(room);
+            }
             Some(to_node::Message::Ticket(ticket)) => self.shared.rooms.give(ticket),
             Some(to_node::Message::Groups(groups)) => self.shared.set_groups(groups),
             Some(to_node::Message::Tenancy(tenancy)) => self.shared.pools.set_tenancy(tenancy),
@@ -318,6 +351,11 @@ impl Session<'_> {
             }
         }
         Ok(())
+    }
+
+    fn with_parts(&mut self, last: &[u8]) -> Bytes {
+        self.parts.extend_from_slice(last);
+        std::mem::take(&mut self.parts).into()
     }
 
     async fn take_directory(&mut self, directory: control::Directory) -> Result<(), String> {
@@ -369,13 +407,40 @@ impl Session<'_> {
         }
     }
 
+    /// Whether the leader's pace holds back a routine report, of which the last was sent then.
+    fn is_too_soon(&self, sent: Instant) -> bool {
+        sent.elapsed()
+            < self
+                .shared
+                .control
+                .controllers
+                .pace()
+                .interval(Duration::ZERO)
+    }
+
+    async fn send_links(&mut self, links: Arc<Vec<LinkReport>>) -> Result<(), String> {
+        if let Some((sent, before)) = &self.links
+            && self.is_too_soon(*sent)
+            && !probe::is_large(before, &links)
+        {
+            return Ok(());
+        }
+        self.links = Some((Instant::now(), links.clone()));
+        let links = links.to_vec();
+        self.send(from_node::Message::Links(LinkReports { links }))
+            .await
+    }
+
     /// Sends the node's load if it changed.
     async fn send_status(&mut self) -> Result<(), String> {
+        if self.status_sent.is_some_and(|sent| self.is_too_soon(sent)) {
+            return Ok(());
+        }
         let status = status::status(self.shared);
         if self.status.as_ref() == Some(&status) {
             return Ok(());
         }
-        self.status = Some(status.clone());
+        (self.status, self.status_sent) = (Some(status.clone()), Some(Instant::now()));
         self.send(from_node::Message::Status(status)).await
     }
 
@@ -415,12 +480,19 @@ impl Session<'_> {
                 viewers,
                 members,
             } => {
-                self.counts_sent.insert(room.clone(), Instant::now());
+                let is_first = self
+                    .counts_sent
+                    .insert(room.clone(), Instant::now())
+                    .is_none();
+                let held = is_first.then(|| self.shared.rooms.held(&room)).flatten();
+                let (digest, tickets_expire) = held.unwrap_or_default();
                 from_node::Message::WatchRoom(WatchRoom {
                     tenant: room.tenant.to_string(),
                     room: room.room.to_string(),
                     viewers,
                     members,
+                    digest,
+                    tickets_expire,
                 })
             }
             Change::Unwatch(room) => {

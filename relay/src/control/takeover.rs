@@ -4,25 +4,24 @@
 //! before each retransmission (RFC 6298 §5.5), in the end for seconds after the network works again; the node would
 //! learn late that a publisher came back at another edge. So the node pings over the connection again and again. While an
 //! answer is late it opens new connections, and the first one that answers takes the session over. If the controller
-//! itself is busy or gone, none answers, and the old connection stays.
+//! itself is busy or gone, none answers, and the old connection stays until its ping times out.
 
 use std::{future::pending, pin::pin, sync::Arc, time::Duration};
 
 use longspan_proto::control::{PingRequest, nodes_client::NodesClient};
 use tokio::{
     task::JoinSet,
-    time::{Instant, MissedTickBehavior, interval, sleep, timeout},
+    time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout},
 };
 use tonic::{Code, transport::Channel};
 
 use super::{
     connect::Controllers,
+    rotation::{PING_INTERVAL, PING_TIMEOUT},
     tunnel::{Connection, connect},
 };
 use crate::shared::Shared;
 
-/// The pause between an answer and the next ping.
-const PING_PAUSE: Duration = Duration::from_millis(500);
 /// Between two attempts to connect: their first packets may be lost as well.
 const CONNECT_INTERVAL: Duration = Duration::from_millis(250);
 /// Attempts to connect that run at once.
@@ -80,19 +79,20 @@ impl AnswerTimeout {
     }
 }
 
-/// Waits until `channel` is silent and a new connection to the controller at `url` answers; returns that one.
+/// Waits until `channel` is silent and a new connection to the controller at `url` answers; returns that one. None: no
+/// connection answers in time.
 pub(super) async fn replacement(
     shared: &Arc<Shared>,
     url: &str,
     channel: Channel,
     answer_timeout: &mut AnswerTimeout,
-) -> Connection {
+) -> Option<Connection> {
     loop {
-        let sent = Instant::now();
+        let (sent, pace) = (Instant::now(), shared.control.controllers.pace());
         let mut answer = pin!(ping(channel.clone(), |offset_ms| report_clock(
             shared, offset_ms
         )));
-        let took = match timeout(answer_timeout.get(), &mut answer).await {
+        let took = match timeout(pace.timeout(answer_timeout.get()), &mut answer).await {
             Ok(true) => sent.elapsed(),
             // The connection broke, which ends the session.
             Ok(false) => pending().await,
@@ -103,12 +103,13 @@ pub(super) async fn replacement(
                 },
                 first = first_that_answers(shared, url) => {
                     answer_timeout.taken_over();
-                    return first;
+                    return Some(first);
                 }
+                () = sleep_until(sent + pace.timeout(PING_TIMEOUT)) => return None,
             },
         };
         answer_timeout.answered(took);
-        sleep(PING_PAUSE).await;
+        sleep(pace.interval(PING_INTERVAL)).await;
     }
 }
 
@@ -117,7 +118,7 @@ pub(super) async fn direct(controllers: &Controllers, url: &str) -> Connection {
     loop {
         sleep(DIRECT_INTERVAL).await;
         if let Ok(channel) = controllers.connect(url).await
-            && ping(channel.clone(), drop).await
+            && timeout(PING_TIMEOUT, ping(channel.clone(), drop)).await == Ok(true)
         {
             return Connection { channel, via: None };
         }
@@ -126,7 +127,7 @@ pub(super) async fn direct(controllers: &Controllers, url: &str) -> Connection {
 
 async fn first_that_answers(shared: &Arc<Shared>, url: &str) -> Connection {
     let mut attempts = JoinSet::new();
-    let mut ticks = interval(CONNECT_INTERVAL);
+    let mut ticks = interval(shared.control.controllers.pace().timeout(CONNECT_INTERVAL));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {

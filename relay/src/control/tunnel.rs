@@ -56,7 +56,7 @@ pub(crate) async fn connect(shared: &Arc<Shared>, url: &str) -> Result<Connectio
         Ok::<_, String>(Connection { channel, via: None })
     });
     let head_start = match client.via() {
-        None => HEAD_START,
+        None => client.controllers.pace().timeout(HEAD_START),
         Some(_) => Duration::ZERO,
     };
     let mut tunnelled = pin!(through_mesh(shared, url));

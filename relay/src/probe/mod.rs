@@ -24,6 +24,6 @@ pub(crate) use drive::drive;
 pub(crate) use link::{Link, Measured};
 pub(crate) use outgoing::other_net;
 pub use rate::Rates;
-pub(crate) use report::report;
+pub(crate) use report::{is_large, report};
 pub(crate) use socket::Socket;
 pub(crate) use uplink::divide_uplinks;

@@ -240,7 +240,7 @@ fn set_state(shared: &Shared, report: &LinkReport, value: impl Fn(&str) -> f64) 
 }
 
 /// Whether something changed so much that the controller should know at once.
-fn is_large(old: &[LinkReport], new: &[LinkReport]) -> bool {
+pub(crate) fn is_large(old: &[LinkReport], new: &[LinkReport]) -> bool {
     let differs = |a: u64, b: u64| {
         let by = a.abs_diff(b);
         by > MIN_LARGE_US && by as f64 > LARGE_SHARE * a as f64

@@ -39,7 +39,7 @@ impl Controller {
         }
     }
 
-    fn start(&self, folder: &Path, etcd: &str) -> Process {
+    fn start(&self, folder: &Path, etcd: &str, env: &[(&str, &str)]) -> Process {
         std::fs::write(folder.join("token"), TOKEN).expect("written");
         let file = folder.join(format!("{}.toml", self.id));
         let Controller {
@@ -57,6 +57,7 @@ impl Controller {
         let mut command = Command::new(binary());
         command.args(["controller", "--config"]).arg(&file);
         command.stdin(Stdio::null()).stdout(Stdio::null());
+        command.envs(env.iter().copied());
         Process::spawn(id, &mut command)
     }
 
@@ -75,6 +76,17 @@ pub fn start(
     others: &[Controller],
     regions: &str,
 ) -> (Backbone, Vec<Process>) {
+    start_with(etcd, folder, others, regions, &[])
+}
+
+/// The same with further settings for all.
+pub fn start_with(
+    etcd: &Etcd,
+    folder: &Path,
+    others: &[Controller],
+    regions: &str,
+    env: &[(&str, &str)],
+) -> (Backbone, Vec<Process>) {
     let urls: Vec<_> = others
         .iter()
         .map(|it| format!("http://{}", it.grpc))
@@ -88,13 +100,13 @@ pub fn start(
             }
             others
                 .iter()
-                .map(|it| it.start(folder, &etcd.client))
+                .map(|it| it.start(folder, &etcd.client, env))
                 .collect()
         });
         let args = ["--no-sample", "--profile", "clean", "--regions", regions];
         let backbone = Backbone::start_with(
             &[&args[..], &["--etcd", &etcd.client]].concat(),
-            &[("LONGSPAN_CONTROLLER_URLS", &urls.join(","))],
+            &[env, &[("LONGSPAN_CONTROLLER_URLS", &urls.join(","))]].concat(),
         );
         (backbone, begun.join().expect("controllers start"))
     })

@@ -29,6 +29,7 @@ mod drain_edge;
 mod full_disk;
 mod full_store;
 mod generated_client;
+mod large_backbone;
 mod layers;
 mod lesson;
 mod low_latency_hls;

@@ -3,7 +3,9 @@
 use std::{net::SocketAddr, time::Duration};
 
 use longspan_proto::{
+    RETRY_METADATA,
     control::{self, from_node, nodes_server, to_node},
+    directory::{Entry, Snapshot, hash_of},
     ids::Net,
     wire::Start,
 };
@@ -348,6 +350,7 @@ async fn a_node_applies_changes_of_the_directory_or_joins_again_without_one() {
     let change = |base| {
         to_node::Message::DirectoryChange(longspan_proto::directory::encode_change(
             &control::DirectoryChange {
+                gone_entries: Vec::new(),
                 base,
                 changed: Some(version(2, vec![format!("{url}/")])),
                 gone: Vec::new(),
@@ -368,6 +371,46 @@ async fn a_node_applies_changes_of_the_directory_or_joins_again_without_one() {
     assert_eq!(seen.welcome(7).await.directory, 2);
     seen.say(change(1)).await;
     assert_eq!(controller.session().await.welcome(7).await.directory, 0);
+    soon("the end", running.stop()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_is_not_admitted_asks_again_on_the_same_connection_with_what_it_holds() {
+    let mut controller = Controller::start(free()).await;
+    let running = Running::start(node(controller.address)).await;
+    let _watch = running.handle.watch_room(room());
+    let mut seen = controller.session().await;
+    seen.welcome(7).await;
+    let to_node::Message::Directory(whole) = directory(&["a", "b", "c"]) else {
+        unreachable!();
+    };
+    let entries = whole.nodes.iter().cloned().map(Entry::new).collect();
+    let mut encoded = Snapshot::new(entries, Default::default()).encoded();
+    seen.say(to_node::Message::DirectoryPart(encoded.split_to(20)))
+        .await;
+    seen.say(to_node::Message::EncodedDirectory(encoded)).await;
+    seen.say(to_node::Message::Room(control::RoomState {
+        tenant: room().tenant.to_string(),
+        room: room().room.to_string(),
+        digest: 99,
+        ..Default::default()
+    }))
+    .await;
+    seen.say(table(2, &["b", "c"])).await;
+    while !matches!(seen.word().await, from_node::Message::TableAck(_)) {}
+
+    let (first, mut busy) = (seen.from, tonic::Status::unavailable("busy"));
+    busy.metadata_mut().insert(RETRY_METADATA, 50.into());
+    seen.refuse(busy).await;
+    let mut seen = controller.session().await;
+    assert!(first.is_some() && seen.from == first);
+    let join = seen.welcome(7).await;
+    assert_eq!((join.session, join.ttl_ms), (7, 600));
+    assert_eq!(
+        join.directory_entries,
+        Vec::from_iter(whole.nodes.iter().map(hash_of))
+    );
+    assert!(matches!(seen.word().await, from_node::Message::WatchRoom(it) if it.digest == 99));
     soon("the end", running.stop()).await;
 }
 

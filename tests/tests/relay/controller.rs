@@ -21,6 +21,7 @@ use super::world::soon;
 /// One session of the controller.
 pub struct Seen {
     pub words: Streaming<FromNode>,
+    pub from: Option<SocketAddr>,
     say: mpsc::Sender<Result<ToNode, Status>>,
 }
 
@@ -43,6 +44,11 @@ impl Seen {
             message: Some(message),
         };
         self.say.send(Ok(word)).await.unwrap();
+    }
+
+    /// Ends the session with an error.
+    pub async fn refuse(self, status: Status) {
+        self.say.send(Err(status)).await.unwrap();
     }
 
     pub async fn welcome(&mut self, session: i64) -> control::Join {
@@ -74,8 +80,8 @@ impl nodes_server::Nodes for Service {
         request: Request<Streaming<FromNode>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
         let (say, said) = mpsc::channel(16);
-        let words = request.into_inner();
-        let seen = Seen { words, say };
+        let (from, words) = (request.remote_addr(), request.into_inner());
+        let seen = Seen { words, from, say };
         self.sessions
             .send(seen)
             .await

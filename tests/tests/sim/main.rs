@@ -13,3 +13,4 @@ mod random;
 mod scenarios;
 mod share;
 mod stability;
+mod storm;

@@ -52,7 +52,7 @@ impl Backups<'_> {
                 let search = self
                     .searches
                     .entry(to)
-                    .or_insert_with(|| SearchTo::new(graph, &paths.matrix, to, demand));
+                    .or_insert_with(|| SearchTo::new(&paths.matrix, to, demand));
                 let disjoint_from = Some(primary);
                 let criteria = Criteria {
                     disjoint_from,

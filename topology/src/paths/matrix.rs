@@ -14,7 +14,7 @@ use super::{
     jitter::{self, PathJitter},
 };
 use crate::{
-    graph::{Graph, Transit, Weight},
+    graph::{Graph, Quote, Transit, Weight},
     policy::{Media, Traffic},
 };
 
@@ -62,6 +62,17 @@ impl<const N: usize> Cheapest<N> {
 /// [`NO_NODE`], and those over one relay.
 type Halves = Cheapest<{ HALVES + 1 }>;
 
+/// A link that paths may use.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) struct Link {
+    pub to: u16,
+    /// Its index among the links between the same two nodes.
+    pub net: u8,
+    pub bound: i32,
+    pub jitter: i32,
+    pub quote: Quote,
+}
+
 /// Costs between all nodes. Unless stated otherwise, entries are at (from, to): rows are nodes,
 /// columns relays. The matrices whose names end in `_to` are transposed, and include the penalty of
 /// the relay `from`.
@@ -79,6 +90,8 @@ pub(super) struct Matrix {
     net: Vec<u8>,
     /// Jitter of the cheapest link in µs.
     jitter: Vec<i32>,
+    /// The links of each node, ordered by their ends and nets.
+    links: Vec<Vec<Link>>,
     halves: Vec<Halves>,
     /// Least sum of bounds over at most two links.
     two_links: Vec<i32>,
@@ -110,6 +123,7 @@ impl Matrix {
             direct_to: vec![UNREACHABLE; relay_count * stride],
             net: vec![0; node_count * stride],
             jitter: vec![0; node_count * stride],
+            links: vec![Vec::new(); node_count],
             halves: vec![Halves::NONE; node_count * stride],
             two_links: vec![UNREACHABLE; node_count * stride],
             two_links_to: vec![UNREACHABLE; relay_count * stride],
@@ -158,21 +172,30 @@ impl Matrix {
         let is_allowed = self.allowed[to] && self.allowed.get(from).is_none_or(|allowed| *allowed);
         let weights = graph.weights(from, to).iter().enumerate();
         let usable = weights.filter(|(_, w)| is_allowed && !w.cordoned);
+        let mut links = std::mem::take(&mut self.links[from]);
+        let start = links.partition_point(|it| usize::from(it.to) < to);
+        let end = links.partition_point(|it| usize::from(it.to) <= to);
+        let usable = usable.map(|(net, w)| {
+            let (cost, jitter) = graph.cost(from, to, w);
+            Link {
+                to: to as u16,
+                net: net as u8,
+                bound: cost + jitter::bound(jitter) + if self.is_full(w) { PENALTY } else { 0 },
+                jitter,
+                quote: w.quote(self.traffic),
+            }
+        });
+        links.splice(start..end, usable);
         // Of several nets the one that is the cheapest by itself.
-        let best = usable
-            .map(|(net, w)| {
-                let (cost, jitter) = graph.cost(from, to, w);
-                (
-                    cost + jitter + if self.is_full(w) { PENALTY } else { 0 },
-                    net,
-                    jitter,
-                )
-            })
-            .min();
-        let (cost, net, jitter) = best.unwrap_or((UNREACHABLE, 0, 0));
-        let cost = cost - jitter + jitter::bound(jitter);
+        let nets = links[start..]
+            .iter()
+            .take_while(|it| usize::from(it.to) == to);
+        let best = nets.min_by_key(|it| it.bound - jitter::bound(it.jitter) + it.jitter);
+        let (cost, net, jitter) =
+            best.map_or((UNREACHABLE, 0, 0), |it| (it.bound, it.net, it.jitter));
+        self.links[from] = links;
         let at = from * self.stride + to;
-        (self.direct[at], self.net[at], self.jitter[at]) = (cost, net as u8, jitter);
+        (self.direct[at], self.net[at], self.jitter[at]) = (cost, net, jitter);
         if from < self.relay_count {
             let with_penalty = UNREACHABLE.min(cost + self.penalty[from]);
             self.direct_to[to * self.stride + from] = with_penalty;
@@ -223,6 +246,24 @@ impl Matrix {
     pub fn link(&self, from: usize, to: usize) -> (i32, u8) {
         let at = from * self.stride + to;
         (self.direct[at], self.net[at])
+    }
+
+    /// The links from a node.
+    pub fn links(&self, from: usize) -> &[Link] {
+        &self.links[from]
+    }
+
+    /// The links between two nodes.
+    pub fn links_to(&self, from: usize, to: usize) -> &[Link] {
+        if self.link(from, to).0 > MAX_COST {
+            return &[];
+        }
+        let links = self.links(from);
+        let links = &links[links.partition_point(|it| usize::from(it.to) < to)..];
+        &links[..links
+            .iter()
+            .take_while(|it| usize::from(it.to) == to)
+            .count()]
     }
 
     /// The jitter of the cheapest link, in µs.

@@ -250,7 +250,7 @@ impl Paths {
         }
         to_search.sort_unstable();
         for group in to_search.chunk_by(|a, b| a.0 == b.0) {
-            let search = SearchTo::new(graph, &self.matrix, group[0].0, None);
+            let search = SearchTo::new(&self.matrix, group[0].0, None);
             for &(to, from) in group {
                 let pair = self.pairs[from * relay_count + to];
                 self.pairs[from * relay_count + to] =

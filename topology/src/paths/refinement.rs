@@ -6,8 +6,9 @@
 use super::{Pair, Paths, search::SearchTo};
 use crate::graph::Graph;
 
-/// The links that one update tries for each of the two kinds of pairs, in about 10 ms. That is all of a backbone of 20 relays.
-const WORK: usize = 150_000;
+/// The links that one update tries for pairs that have only their fastest paths, in about 100 ms, and for the others. The
+/// latter is all of a backbone of 20 relays.
+const WORK: [usize; 2] = [4_000_000, 150_000];
 
 /// The pairs that are still to be searched.
 #[derive(Debug, Clone, Default)]
@@ -46,7 +47,7 @@ impl Paths {
                 let to = self.refinement.next[turn];
                 work += self.search_to(graph, to, only_provisional);
                 self.refinement.next[turn] = (to + 1) % relay_count;
-                if work > WORK {
+                if work > WORK[turn] {
                     break;
                 }
             }
@@ -67,7 +68,7 @@ impl Paths {
         if due.is_empty() {
             return 0;
         }
-        let search = SearchTo::new(graph, &self.matrix, to, self.demand(&Pair::NONE));
+        let search = SearchTo::new(&self.matrix, to, self.demand(&Pair::NONE));
         for at in due {
             let fastest = self.scan_pair(graph, at / relay_count, to, &mut sums);
             self.pairs[at] = match fastest.best.is_some() {

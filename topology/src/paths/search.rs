@@ -8,10 +8,10 @@ use super::{
     MAX_INTERMEDIATES,
     grade::{Demand, Grade},
     indexed_path::{IndexedPath, MAX_COST, PENALTY, penalties},
-    jitter::{self, PathJitter},
-    matrix::{Matrix, least_sum},
+    jitter::PathJitter,
+    matrix::{Link, Matrix, least_sum},
 };
-use crate::graph::{Graph, Quote, Tier};
+use crate::graph::{Quote, Tier};
 
 /// What paths are compared by, in this order; less is better. The last three make the order total.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +46,6 @@ pub(super) struct Criteria<'a> {
 
 /// The search for paths to one relay, with lower bounds of what remains from any node.
 pub(super) struct SearchTo<'a> {
-    graph: &'a Graph,
     matrix: &'a Matrix,
     to: usize,
     /// Bounds from each relay over at most three links, with the relay's penalty.
@@ -59,24 +58,18 @@ pub(super) struct SearchTo<'a> {
 }
 
 impl<'a> SearchTo<'a> {
-    pub fn new(
-        graph: &'a Graph,
-        matrix: &'a Matrix,
-        to: usize,
-        demand: Option<Demand>,
-    ) -> SearchTo<'a> {
+    pub fn new(matrix: &'a Matrix, to: usize, demand: Option<Demand>) -> SearchTo<'a> {
         let two_links = matrix.two_links_to(to);
         let three_links = (0..matrix.relay_count).map(|at| {
             let over_another = least_sum(matrix.direct(at), two_links);
             two_links[at].min(over_another.saturating_add(matrix.penalty(at)))
         });
         let mut search = SearchTo {
-            graph,
             matrix,
             to,
             three_links: three_links.collect(),
             quotes: None,
-            work: Cell::new(matrix.relay_count.pow(2)),
+            work: Cell::new(0),
         };
         search.quotes = demand.map(|demand| search.best_quotes(demand));
         search
@@ -89,28 +82,25 @@ impl<'a> SearchTo<'a> {
 
     fn best_quotes(&self, demand: Demand) -> [Vec<Quote>; 3] {
         let relays = 0..self.matrix.relay_count;
-        let link = |from: usize, to: usize| {
-            let usable = self.graph.weights(from, to).iter().filter(|w| !w.cordoned);
-            let usable = usable.filter(|_| self.matrix.link(from, to).0 <= MAX_COST);
-            let quotes = usable
-                .map(|w| w.quote(self.matrix.traffic))
-                .map(|quote| Quote {
-                    price: if demand.admits(quote) {
-                        quote.price.min(NO_LINK.price - 1)
-                    } else {
-                        NO_LINK.price
-                    },
-                    ..quote
-                });
-            quotes.fold(NO_LINK, best_parts)
+        let quote = |link: &Link| Quote {
+            price: match demand.admits(link.quote) {
+                true => link.quote.price.min(NO_LINK.price - 1),
+                false => NO_LINK.price,
+            },
+            ..link.quote
         };
-        let one: Vec<Quote> = relays.clone().map(|at| link(at, self.to)).collect();
+        let direct = |at| self.matrix.links_to(at, self.to).iter().map(quote);
+        let one: Vec<Quote> = relays
+            .clone()
+            .map(|at| direct(at).fold(NO_LINK, best_parts))
+            .collect();
         let with_one_more = |shorter: &[Quote]| -> Vec<Quote> {
             let best = |at: usize| {
-                let may_help =
-                    |next: &usize| best_parts(shorter[*next], shorter[at]) != shorter[at];
-                let nexts = relays.clone().filter(may_help);
-                let quotes = nexts.map(|next| link(at, next).then(shorter[next]));
+                let links = self.matrix.links(at);
+                self.work.update(|it| it + links.len());
+                let quotes = links
+                    .iter()
+                    .map(|link| quote(link).then(shorter[usize::from(link.to)]));
                 quotes.fold(shorter[at], best_parts)
             };
             relays.clone().map(best).collect()
@@ -192,14 +182,6 @@ impl Partial {
     }
 }
 
-/// A usable link.
-struct Link {
-    bound: i32,
-    jitter: i32,
-    quote: Quote,
-    net: u8,
-}
-
 struct Search<'a> {
     target: &'a SearchTo<'a>,
     from: usize,
@@ -261,31 +243,30 @@ impl Search<'_> {
         let left = MAX_INTERMEDIATES - crossed;
         let mut continuations = Vec::new();
         let matrix = self.target.matrix;
-        let links = matrix.direct(at)[..matrix.relay_count].iter().enumerate();
-        for (next, _) in links.filter(|(_, bound)| **bound <= MAX_COST) {
-            self.target.work.update(|it| it + 1);
+        self.target.work.update(|it| it + matrix.links(at).len());
+        for link in matrix.links(at) {
+            let next = usize::from(link.to);
             let is_end = next == self.from || next == self.target.to;
-            if is_end || path.relays().contains(&(next as u16)) {
+            if is_end || path.relays().contains(&link.to) || !self.counts(at, link) {
                 continue;
             }
-            let mut shared = partial.shared;
-            shared.0 += u8::from(self.criteria.shares_node(next));
-            shared.1 += u8::from(
-                self.criteria
-                    .shares_link(self.from, self.target.to, at, next),
-            );
-            self.for_each_link(at, next, |link| {
-                let mut longer = partial.with(&link);
-                longer.shared = shared;
-                longer.path.relays[crossed] = next as u16;
-                longer.path.len += 1;
-                if let Some(bound) = self.bound(next, left, &longer) {
-                    // The relay's penalty is part of the remaining cost up to here, and of the
-                    // path's own cost from here on.
-                    longer.path.cost += self.target.matrix.penalty(next);
-                    continuations.push((bound, longer));
-                }
-            });
+            let mut longer = partial.with(link);
+            if self.criteria.shares_node(next) {
+                longer.shared.0 += 1;
+                longer.shared.1 +=
+                    u8::from(
+                        self.criteria
+                            .shares_link(self.from, self.target.to, at, next),
+                    );
+            }
+            longer.path.relays[crossed] = link.to;
+            longer.path.len += 1;
+            if let Some(bound) = self.bound(next, left, &longer) {
+                // The relay's penalty is part of the remaining cost up to here, and of the
+                // path's own cost from here on.
+                longer.path.cost += matrix.penalty(next);
+                continuations.push((bound, longer));
+            }
         }
         continuations
             .sort_unstable_by_key(|(bound, longer)| (*bound, longer.path.relays, longer.path.nets));
@@ -310,51 +291,24 @@ impl Search<'_> {
         {
             return;
         }
-        let mut best = (self.rank, self.best);
-        self.for_each_link(at, to, |link| {
+        for link in self.target.matrix.links_to(at, to) {
             let Partial {
                 mut path, jitter, ..
-            } = partial.with(&link);
-            if path.cost > MAX_COST {
-                return;
+            } = partial.with(link);
+            if path.cost > MAX_COST || !self.counts(at, link) {
+                continue;
             }
             path.cost += jitter.excess_us();
             let rank = self.rank(path.cost, path.quote, shared, &path);
-            if best.0.is_none_or(|best| rank < best) {
-                best = (Some(rank), path);
+            if self.rank.is_none_or(|best| rank < best) {
+                (self.rank, self.best) = (Some(rank), path);
             }
-        });
-        (self.rank, self.best) = best;
+        }
     }
 
-    /// Calls `each` with the usable links between two nodes. If prices do not count, that is only
-    /// the cheapest one by cost.
-    fn for_each_link(&self, from: usize, to: usize, mut each: impl FnMut(Link)) {
-        let (graph, matrix) = (self.target.graph, self.target.matrix);
-        let (bound, net) = matrix.link(from, to);
-        if bound > MAX_COST {
-            return;
-        }
-        if self.criteria.demand.is_none() {
-            let jitter = matrix.jitter(from, to);
-            return each(Link {
-                bound,
-                jitter,
-                quote: Quote::default(),
-                net,
-            });
-        }
-        for (net, weight) in graph.weights(from, to).iter().enumerate() {
-            if !weight.cordoned {
-                let (cost, jitter) = graph.cost(from, to, weight);
-                let penalty = if matrix.is_full(weight) { PENALTY } else { 0 };
-                each(Link {
-                    bound: cost + jitter::bound(jitter) + penalty,
-                    jitter,
-                    quote: weight.quote(matrix.traffic),
-                    net: net as u8,
-                });
-            }
-        }
+    /// If prices do not count, of several links between two nodes only the cheapest one by cost does.
+    fn counts(&self, from: usize, link: &Link) -> bool {
+        self.criteria.demand.is_some()
+            || self.target.matrix.link(from, link.to.into()).1 == link.net
     }
 }

@@ -8,14 +8,15 @@ use std::{
 
 use longspan_api::EdgeLoad;
 use longspan_proto::{
-    control,
+    control::{self, to_node},
     directory::{Entry, Snapshot},
-    features::STEERING,
+    features::{STEERING, SUBSETS},
     ids::NodeId,
+    pace::Pace,
     wire::Role,
 };
 
-use super::{Conn, Now, Output, State, edge_drain, resource};
+use super::{Conn, Now, State, edge_drain, resource, subsets::Index};
 
 /// Changes of the directory are gathered for this long before it is sent to all nodes.
 const DIRECTORY_DELAY: Duration = Duration::from_millis(100);
@@ -33,11 +34,34 @@ pub(super) struct Directories {
     entries: Vec<Entry>,
     /// The versions that all nodes were sent, the newest last.
     recent: VecDeque<Arc<Snapshot>>,
+    /// That of the version from which the last subset was taken.
+    index: Option<Index>,
+}
+
+impl Directories {
+    pub fn index_of(&mut self, whole: &Arc<Snapshot>) -> &Index {
+        self.index.take_if(|it| it.whole.digest() != whole.digest());
+        self.index.get_or_insert_with(|| Index::new(whole.clone()))
+    }
+}
+
+/// An edge that has a session and reports its load.
+#[derive(Debug, Clone)]
+pub struct LoadedEdge {
+    /// Its name.
+    pub id: NodeId,
+    /// Its session's connection.
+    pub conn: Conn,
+    /// Its last report.
+    pub load: EdgeLoad,
+    /// The nodes that it knows; none: all.
+    pub subset: Option<Arc<Snapshot>>,
 }
 
 impl State {
     pub(super) fn directory_changed(&mut self, now: Now) {
         self.directories.entries.clear();
+        self.is_large |= self.nodes.len() >= self.limits.large_backbone;
         let delay = DIRECTORY_DELAY * (1 + self.nodes.len() / NODES_PER_DELAY) as u32;
         self.directory_due.get_or_insert(now.time + delay);
     }
@@ -107,22 +131,47 @@ impl State {
         relays.map(|relay| to_control(&relay.info, &[])).collect()
     }
 
-    /// Sends the directory to all nodes.
+    /// Whether the directory that nodes were sent last has all relays. In a small backbone it is sent anyway.
+    pub(super) fn are_relays_known(&self) -> bool {
+        let sent = self.directories.recent.back().filter(|_| self.is_large);
+        let mut relays = self.nodes.values().filter(|it| it.is_relay());
+        sent.is_some_and(|sent| relays.all(|it| sent.contains(&it.info.id)))
+    }
+
+    /// The pace of a node of this role.
+    pub(super) fn pace(&self, role: Role) -> Pace {
+        Pace::of(role, self.relay_count, self.nodes.len())
+    }
+
+    /// Sends the directory to all nodes, and their pace if it has changed.
     pub(super) fn push_directory(&mut self) {
         self.directory_due = None;
         let directory = self.keep_directory();
-        let conns = self.conns.keys();
-        let outputs = conns.map(|conn| Output::Directory(*conn, directory.clone()));
-        self.outputs.extend(outputs);
+        self.relay_count = self.nodes.values().filter(|it| it.is_relay()).count();
+        let [of_relays, of_edges] = [Role::Relay, Role::Edge].map(|role| self.pace(role));
+        for (conn, id) in self.conns.clone() {
+            self.push_directory_to(&id, &directory);
+            if let Some(node) = self.nodes.get_mut(&id) {
+                let pace = if node.is_relay() { of_relays } else { of_edges };
+                let is_changed = std::mem::replace(&mut node.pace, pace) != pace;
+                if is_changed && SUBSETS.is_in(node.info.features) {
+                    self.push(conn, to_node::Message::Pace(pace.into()));
+                }
+            }
+        }
     }
 
     /// The edges that have a session and report their load.
-    pub fn edge_loads(&self) -> Vec<(NodeId, Conn, EdgeLoad)> {
+    pub fn edge_loads(&self) -> Vec<LoadedEdge> {
         let edges = self.nodes.values();
         let edges = edges.filter(|node| !node.is_relay() && STEERING.is_in(node.info.features));
         let loads = edges.filter_map(|edge| {
-            let load = edge.status.as_ref()?.load.clone()?;
-            Some((edge.info.id.clone(), edge.conn?, load))
+            Some(LoadedEdge {
+                id: edge.info.id.clone(),
+                conn: edge.conn?,
+                load: edge.status.as_ref()?.load.clone()?,
+                subset: edge.subset.directory.clone(),
+            })
         });
         loads.collect()
     }
@@ -142,7 +191,7 @@ impl State {
         let named = self.nodes.get(edge).map_or(&[][..], |n| &n.info.attached);
         let is_attached = |relay: &&NodeId| {
             let reports = self.nodes.get(*relay).is_some_and(|n| n.conn.is_some());
-            !reports || self.router.lost(relay).all(|lost| lost != edge)
+            !reports || !self.router.has_lost(relay, edge)
         };
         named.iter().filter(is_attached).cloned().collect()
     }

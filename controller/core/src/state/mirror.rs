@@ -92,6 +92,7 @@ impl State {
         }
         self.revoke_stale_leases();
         self.apply_all(now);
+        self.relay_count = self.nodes.values().filter(|it| it.is_relay()).count();
         self.resume_moves(now);
         if is_first {
             self.begin_grace(now);
@@ -162,8 +163,8 @@ impl State {
                 {
                     let mut node = Node::new(info, lease, now.time);
                     node.has_lease = true;
-                    self.nodes.insert(id, node);
-                    self.membership_changed(now);
+                    self.nodes.insert(id.clone(), node);
+                    self.node_changed(now, &id);
                 }
             }
             (Key::Override(target), _) => {
@@ -352,7 +353,8 @@ impl State {
         let has_expired = |node: &&Node| {
             node.conn.is_none()
                 && !self.mirror.contains_key(&Key::Node(node.info.id.clone()))
-                && now.time.saturating_since(node.last_seen) >= self.limits.lease_ttl
+                && now.time.saturating_since(node.last_seen)
+                    >= node.lease_ttl(self.limits.lease_ttl)
         };
         let expired: Vec<NodeId> = self
             .nodes

@@ -47,6 +47,7 @@ mod resource_views;
 mod room_quota;
 mod rooms;
 mod shares;
+mod subsets;
 mod tables;
 mod takeover_grace;
 mod tenant_edges;
@@ -78,6 +79,7 @@ use self::{
 };
 use crate::limits::Limits;
 pub use computation::Computation;
+pub use directory::LoadedEdge;
 pub use io::*;
 use longspan_store::Revision;
 pub use membership::CONTROLLER_KEPT;
@@ -119,6 +121,10 @@ pub struct State {
     nodes: BTreeMap<NodeId, Node>,
     conns: BTreeMap<Conn, NodeId>,
     directories: directory::Directories,
+    /// The backbone has had [`Limits::large_backbone`] nodes during this term.
+    is_large: bool,
+    /// The number of relays when the directory was last sent, or the store read.
+    relay_count: usize,
     /// When the directory is sent to all nodes.
     directory_due: Option<Time>,
 
@@ -137,10 +143,7 @@ pub struct State {
     /// Signs room tickets; none: none are given, and relays demand none.
     ticket_signer: Option<Arc<Signer>>,
 
-    /// An empty one while it is lent.
     router: Router,
-    /// The inputs that wait while the router is lent; none: it is not.
-    postponed: Option<Vec<Input>>,
     /// No computation begins before this.
     next_computation: Time,
     /// Numbers the route tables of one election.
@@ -193,7 +196,8 @@ impl State {
             claims: claims::Claims::default(),
             ticket_signer: None,
             router,
-            postponed: None,
+            is_large: false,
+            relay_count: 0,
             next_computation: Time::ZERO,
             table_n: 0,
             overrides: overrides::Overrides::default(),
@@ -211,9 +215,6 @@ impl State {
     /// Processes an input.
     pub fn handle(&mut self, now: Now, input: Input) {
         self.now = now;
-        if self.is_computing() && !self.is_independent_of_routing(&input) {
-            return self.postponed.get_or_insert_default().push(input);
-        }
         match input {
             Input::Computed(computation) => self.computed(now, *computation),
             Input::Leading {
@@ -256,7 +257,7 @@ impl State {
 
     /// When [`handle_timeout`](State::handle_timeout) is to be called.
     pub fn poll_timeout(&self) -> Option<Time> {
-        if self.election == 0 || self.is_computing() {
+        if self.election == 0 {
             return None;
         }
         let grace_ends = self.grace.until();
@@ -283,9 +284,6 @@ impl State {
 
     /// Does everything that is due.
     pub fn handle_timeout(&mut self, now: Now) {
-        if self.is_computing() {
-            return;
-        }
         self.now = now;
         self.expire_overrides(now);
         self.end_traces(now);

@@ -20,7 +20,7 @@ impl State {
         }
         let lease = node.lease;
         let (purpose, call) = if !node.has_lease {
-            let ttl = self.limits.lease_ttl;
+            let ttl = node.lease_ttl(self.limits.lease_ttl);
             let call = StoreCall::Grant(lease, ttl);
             (Purpose::CreateLease(id.clone(), lease), call)
         } else if node.renew_lease {

@@ -1,22 +1,27 @@
 //! Nodes: their sessions and messages.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use longspan_proto::{
     control::{self, ToNode, to_node},
     directory::Entry,
     features::ROOM_CONTROL,
     ids::{Net, NodeId, Region, RoomName},
+    pace::Pace,
     time::Time,
     wire::Role,
 };
 use longspan_routing::Report;
 
 use super::{
-    CallId, Caller, CloseReason, Conn, Event, GroupStatus, Join, NodeMessage, NodeStatus, Now,
-    Output, RetentionLimits, State, directory,
+    CallId, Caller, CloseReason, Conn, Event, GroupStatus, HeldRoom, Join, NodeMessage, NodeStatus,
+    Now, Output, RetentionLimits, State, directory,
     key::{GroupId, Key},
     resource,
+    subsets::Subset,
     tables::TableState,
     tickets::GivenTickets,
     update_pacing::UpdatePacing,
@@ -31,6 +36,9 @@ pub(super) struct Node {
     pub entry: Entry,
     /// The session.
     pub lease: LeaseId,
+    /// The lease's TTL; zero: the default.
+    ttl: Duration,
+    pub pace: Pace,
     /// The session's connection, while there is one.
     pub conn: Option<Conn>,
     pub last_seen: Time,
@@ -54,11 +62,14 @@ pub(super) struct Node {
     pub dirty: BTreeSet<Key>,
 
     pub table: TableState,
+    pub subset: Subset,
 
     /// The rooms it serves.
     pub rooms: BTreeSet<RoomName>,
     /// Those that it has named on its present connection, where it was sent them.
     pub rooms_confirmed: BTreeSet<RoomName>,
+    /// What it has of those that have neither been sent nor changed since.
+    pub rooms_held: BTreeMap<RoomName, HeldRoom>,
     pub pacing: UpdatePacing,
     pub tickets: GivenTickets,
 
@@ -107,6 +118,10 @@ impl Node {
             entry: directory::entry(&info),
             info,
             lease,
+            ttl: Duration::ZERO,
+            pace: Pace::default(),
+            subset: Subset::default(),
+            rooms_held: BTreeMap::new(),
             conn: None,
             last_seen: now,
             status: None,
@@ -136,6 +151,10 @@ impl Node {
 
     pub(super) fn is_relay(&self) -> bool {
         self.info.role == Role::Relay
+    }
+
+    pub(super) fn lease_ttl(&self, default: Duration) -> Duration {
+        self.ttl.max(default)
     }
 
     pub(super) fn is_tenant_edge(&self) -> bool {
@@ -171,7 +190,7 @@ impl Node {
 impl State {
     pub(super) fn joined(&mut self, now: Now, conn: Conn, mut join: Join, fresh: LeaseId) {
         let (info, mut session) = (join.node.clone(), join.session);
-        let id = info.id.clone();
+        let (id, role) = (info.id.clone(), info.role);
         if let Some(known) = self.nodes.get(&id) {
             if let Some(old) = known.conn {
                 self.conns.remove(&old);
@@ -184,14 +203,18 @@ impl State {
             }
         }
         let disk = self.accept_disk(&info, join.disk);
-        let is_taken = self
-            .nodes
-            .values()
-            .any(|n| n.lease == session && n.info.id != id);
+        let is_own = self.nodes.get(&id).is_some_and(|it| it.lease == session);
+        let is_taken = session > 0 && !is_own && self.nodes.values().any(|n| n.lease == session);
         let lease = match session > 0 && !is_taken {
             true => session,
             false => fresh,
         };
+        let (pace, longest) = (
+            self.pace(info.role),
+            self.limits.lease_ttl_of(info.role, self.limits.sessions),
+        );
+        let new_ttl = self.limits.lease_ttl_of(info.role, self.nodes.len());
+        let is_new = !self.nodes.contains_key(&id);
         let node = self
             .nodes
             .entry(id.clone())
@@ -199,10 +222,19 @@ impl State {
         node.connect(conn, info, disk, now.time);
         node.caller = join.caller.clone();
         let lease = node.lease;
+        // A lease that exists keeps its TTL, which only its node knows.
+        node.ttl = match lease == session {
+            true => join.ttl.min(longest),
+            false if is_new => new_ttl,
+            false => Duration::ZERO,
+        };
+        node.pace = pace;
+        let ttl = node.lease_ttl(self.limits.lease_ttl);
         self.conns.insert(conn, id.clone());
         let welcome = control::Welcome {
             session: lease,
-            ttl_ms: self.limits.lease_ttl.as_millis() as u32,
+            ttl_ms: ttl.as_millis() as u32,
+            pace: Some(pace.into()),
             connection: conn,
             address: join.caller.address.clone(),
         };
@@ -215,14 +247,16 @@ impl State {
         self.restore_from_join(now, join, lease);
         self.restore_groups(now, &id, held_groups);
         self.sync(&id);
-        self.membership_changed(now);
+        self.node_changed(now, &id);
         if !has_routes || self.grace.until().is_none() {
             let directory = self.first_directory();
-            self.outputs.push_back(Output::Directory(conn, directory));
+            self.push_directory_to(&id, &directory);
         }
         self.push_user_keys_to(&id);
-        self.push_groups_to(&id);
-        self.push_moves();
+        if role == Role::Relay {
+            self.push_groups_to(&id);
+            self.push_moves();
+        }
         self.push_policies_soon(now);
         self.router.push_to(now.time, &id);
         self.place_waiting_rooms(now);
@@ -279,7 +313,7 @@ impl State {
         self.event(Event::NodeLeft {
             node: id.to_string(),
         });
-        self.membership_changed(now);
+        self.node_changed(now, &id);
         self.admit_newcomer(now, &id);
     }
 
@@ -336,7 +370,7 @@ impl State {
                 for event in node.link_events(&id, &links) {
                     self.event(event);
                 }
-                // Ignores unknown nodes. One that joins is reported again within a second.
+                // Ignores unknown nodes. One that joins is in the next report.
                 links.retain(|link| self.nodes.contains_key(&link.from));
                 let lost = self.lost_edges(&id);
                 self.router.report(now.time, &id, &links);
@@ -366,10 +400,19 @@ impl State {
                 room,
                 viewers,
                 members,
-            } => self.watch(now, &id, room, viewers, members),
+                held,
+            } => self.watch(now, &id, room, (viewers, members), held),
             NodeMessage::Unwatch(room) => self.unwatch(now, &id, &room),
             NodeMessage::Status(status, groups, moves, policies) => {
+                let steers_afar =
+                    |it: &NodeStatus| it.load.as_ref().is_some_and(|it| it.steers_afar);
+                let is_changed =
+                    steers_afar(&status) != node.status.as_ref().is_some_and(steers_afar);
                 node.status = Some(status);
+                if is_changed && node.subset.directory.is_some() {
+                    let directory = self.first_directory();
+                    self.push_directory_to(&id, &directory);
+                }
                 self.groups_reported(now, &id, groups);
                 self.moves_reported(now, &id, moves);
                 self.policies_reported(&id, policies);
@@ -395,7 +438,7 @@ impl State {
         for (id, node) in &mut self.nodes {
             let is_reached =
                 || heard.contains(id) || node.info.attached.iter().any(|it| heard.contains(it));
-            let is_due = now.time >= node.reported + self.limits.lease_ttl / 3;
+            let is_due = now.time >= node.reported + node.lease_ttl(self.limits.lease_ttl) / 3;
             if node.conn.is_none() && node.has_lease && is_due && is_reached() {
                 (node.renew_lease, node.reported) = (true, now.time);
                 renewed.push(id.clone());
@@ -431,6 +474,22 @@ impl State {
         self.nodes
             .values()
             .filter(move |node| node.info.region == *region)
+    }
+
+    /// [`membership_changed`](State::membership_changed) for one node, which need not look at all others.
+    pub(super) fn node_changed(&mut self, now: Now, id: &NodeId) {
+        let Some(node) = self.nodes.get(id) else {
+            return;
+        };
+        let is_relay = node.is_relay();
+        if !self.overrides.has_region(id, &node.info.region) {
+            self.apply_region_overrides(now);
+        }
+        if is_relay {
+            self.check_groups_soon(now);
+        }
+        self.router.changed(now.time);
+        self.directory_changed(now);
     }
 
     pub(super) fn membership_changed(&mut self, now: Now) {

@@ -70,6 +70,11 @@ impl Overrides {
         both.min_by_key(|set| set.kind == OverrideKind::Cordon)
     }
 
+    /// Whether the overrides of regions were last extended to this node in this region.
+    pub fn has_region(&self, node: &NodeId, region: &Region) -> bool {
+        self.regions.get(node) == Some(region)
+    }
+
     fn of_region(&self, node: &NodeId) -> Option<(&Target, &resource::Override)> {
         let region = self.regions.get(node)?.clone();
         self.in_force.get_key_value(&Target::Region(region))

@@ -86,10 +86,9 @@ impl State {
 fn path_changes(before: &Router, after: &Router) -> Vec<PathChange> {
     let mut changes = Vec::new();
     for (from, table) in before.tables() {
+        let after = after.table(from);
         for (to, paths) in &table.paths {
-            let then = after
-                .table(from)
-                .and_then(|then| then.paths.get(to)?.first());
+            let then = after.as_ref().and_then(|it| it.paths.get(to)?.first());
             if let Some(path) = paths.first()
                 && then.is_none_or(|then| then.hops != path.hops)
             {

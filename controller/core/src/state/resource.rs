@@ -66,11 +66,12 @@ pub struct Node {
 
 impl Node {
     /// The node as the router takes it.
-    pub(super) fn member(&self, has_session: bool) -> routing::Member {
+    pub(super) fn member(&self, has_session: bool, is_derived: bool) -> routing::Member {
         routing::Member {
             id: self.id.clone(),
             role: self.role,
             has_session,
+            is_derived,
             country: self.known_country(),
             best: self.attached.first().cloned(),
             region: self.region.clone(),

@@ -6,14 +6,14 @@ use std::{
 };
 
 use longspan_proto::{
-    control::{self, ToNode, to_node},
+    control, directory,
     ids::{NodeId, RoomName, Stream},
     time::Time,
     wire::Role,
 };
 
 use super::{
-    MoveStage, Now, State,
+    HeldRoom, MoveStage, Now, State,
     calls::Initiator,
     key::{GroupId, Key},
     mirror::SWEEP_INTERVAL,
@@ -107,8 +107,8 @@ impl State {
         now: Now,
         id: &NodeId,
         name: RoomName,
-        viewers: u32,
-        members: u32,
+        (viewers, members): (u32, u32),
+        held: Option<HeldRoom>,
     ) {
         // A refused room stays unknown to the node, which names it again when its users change.
         let is_admitted = |node| self.admits_room_at(node, &name) && self.admits_room(&name);
@@ -120,8 +120,11 @@ impl State {
             self.room_tally.add(&name.tenant, 1);
         }
         let is_new = node.rooms.insert(name.clone());
-        // On a new connection the room is sent again: it may have changed in between.
+        // On a new connection the room is sent again, unless the node holds its present state.
         let is_first_on_conn = node.rooms_confirmed.insert(name.clone());
+        if let Some(held) = held.filter(|_| is_first_on_conn) {
+            node.rooms_held.insert(name.clone(), held);
+        }
         let room = self.rooms.entry(name.clone()).or_default();
         room.idle_since = None;
         let mut is_new_edge = false;
@@ -162,6 +165,7 @@ impl State {
             return;
         };
         node.rooms_confirmed.remove(name);
+        node.rooms_held.remove(name);
         node.pacing.cancel(name);
         node.tickets.forget(name);
         if node.rooms.remove(name) {
@@ -188,7 +192,7 @@ impl State {
     }
 
     /// The room as nodes are sent it.
-    pub(super) fn room_message(&self, name: &RoomName) -> Option<ToNode> {
+    pub(super) fn room_message(&self, name: &RoomName) -> Option<control::RoomState> {
         let room = self.rooms.get(name)?;
         let terms = self.room_terms(name);
         let streams = room.streams.iter().map(|(stream, published)| {
@@ -202,10 +206,16 @@ impl State {
                 ticket: terms.of(resource).ticket(),
             }
         });
-        let state = control::RoomState {
+        let mut state = control::RoomState {
             tenant: name.tenant.to_string(),
             room: name.room.to_string(),
-            revision: self.wire_revision(),
+            // Until the digest is taken: nodes may have ignored what they were sent in an earlier era, and their tickets
+            // are only good for the key that signed them.
+            revision: self.era.into(),
+            digest: self
+                .ticket_keys()
+                .first()
+                .map_or(0, |key| directory::hash(key)),
             streams: streams.collect(),
             edges: room.edges.keys().map(ToString::to_string).collect(),
             group: room.group.map_or(0, |group| group.0),
@@ -221,9 +231,8 @@ impl State {
             media_ticket: terms.media.ticket(),
             messages_ticket: terms.messages.ticket(),
         };
-        Some(ToNode {
-            message: Some(to_node::Message::Room(state)),
-        })
+        (state.digest, state.revision) = (directory::hash_of(&state), self.wire_revision());
+        Some(state)
     }
 
     /// The revision that nodes compare: the era in the upper 16 bits, the store's revision below. It never
@@ -245,6 +254,11 @@ impl State {
         self.unplaced.clear();
         self.place_rooms(now);
         self.renew_tickets(now);
+        for edge in self.edges() {
+            if self.reset_peers(&edge) {
+                self.directory_changed(now);
+            }
+        }
         self.vacate_empty_rooms();
         self.delete_reset_policies();
         self.expire_settings();

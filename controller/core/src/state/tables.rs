@@ -2,25 +2,37 @@
 
 use std::{sync::Arc, time::Duration};
 
-use longspan_proto::{control::to_node, ids::NodeId, time::Time};
-use longspan_routing::{Member, Router};
-use longspan_topology::routes::{Routes, Version};
+use longspan_proto::{
+    control::{self, to_node},
+    ids::NodeId,
+    time::Time,
+};
+use longspan_routing::Member;
+use longspan_topology::{
+    encoding,
+    routes::{Routes, Version},
+};
 
-use super::{Computation, Event, Now, Output, State};
+use super::{Computation, Event, Node, Now, Output, State};
 
 /// After a computation on another thread the router rests for as long as that took, but at most for this. So links that
-/// change all the time do not keep nodes from joining.
+/// change all the time take half a core.
 const MAX_REST: Duration = Duration::from_secs(1);
 
 /// A refused route table is pushed again after this, or with the next change: the reason may have passed,
 /// such as a node that was not in the directory yet.
 const REFUSED_RETRY: Duration = Duration::from_secs(1);
 
+/// A node's new routes, and the message that brings it them.
+pub(super) type Push = (Arc<Routes>, control::Table);
+
 /// Which route tables a node has.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct TableState {
     /// The routes it has if it accepts all that was pushed. The next push is the difference to them.
     pub routes: Option<Arc<Routes>>,
+    /// The relays that an edge needs paths to; none: it gets no subsets.
+    pub destinations: Option<Arc<[NodeId]>>,
     /// Pushed last.
     pub sent: Option<Version>,
     /// Accepted last.
@@ -29,11 +41,47 @@ pub(super) struct TableState {
     pub nacked: Option<(Version, String)>,
 }
 
+impl TableState {
+    /// The relays to which an edge with derived paths needs one.
+    pub fn destinations(&self) -> &[NodeId] {
+        self.destinations.as_deref().unwrap_or_default()
+    }
+
+    /// The message that brings the node these routes; none: they are derived, and it was sent the same in this term.
+    pub fn change_to(&self, routes: Routes) -> Option<Push> {
+        let Some(before) = &self.routes else {
+            let message = encoding::encode(&routes);
+            return Some((routes.into(), message));
+        };
+        let is_same = self.destinations.is_some()
+            && self.sent.is_some_and(|it| {
+                (it.era, it.election) == (routes.version.era, routes.version.election)
+            })
+            && (&before.paths, &before.classes) == (&routes.paths, &routes.classes)
+            && (&before.full, &before.cordoned) == (&routes.full, &routes.cordoned)
+            && before.capacities == routes.capacities;
+        let message = (!is_same).then(|| encoding::encode_change(before, &routes))?;
+        Some((routes.into(), message))
+    }
+
+    /// Whether the next table is the same change for both.
+    fn has_same_base(&self, other: &TableState) -> bool {
+        let routes = |it: &TableState| it.routes.as_ref().map(Arc::as_ptr);
+        (routes(self), self.sent) == (routes(other), other.sent)
+            && self.destinations == other.destinations
+    }
+}
+
 impl State {
     /// All nodes as the router takes them.
     pub(super) fn routing_nodes(&self) -> Vec<Member> {
-        let nodes = self.nodes.values();
-        nodes.map(|n| n.info.member(n.conn.is_some())).collect()
+        let member = |n: &Node| n.info.member(n.conn.is_some(), self.gets_subsets(n));
+        self.nodes.values().map(member).collect()
+    }
+
+    /// Whether a computation runs on another thread. Explanations and previews of routes must wait for it.
+    pub fn is_computing(&self) -> bool {
+        self.router.is_computing()
     }
 
     pub(super) fn routing_due(&self) -> Option<Time> {
@@ -47,24 +95,24 @@ impl State {
         if self.routing_paused || !is_due || self.grace.until().is_some() {
             return;
         }
-        let connected = self.nodes.iter_mut().filter(|(_, it)| it.conn.is_some());
-        let held = connected.map(|(id, node)| (id.clone(), node.table.routes.take()));
-        let mut computation = Computation {
-            held: held.collect(),
-            router: std::mem::replace(&mut self.router, Router::new(0, Duration::ZERO)),
-            now,
-            members: self.routing_nodes(),
-            version: Version {
-                n: self.table_n + 1,
-                ..self.version()
-            },
-            switches: Vec::new(),
-            due: 0,
-            messages: Vec::new(),
+        let members = self.routing_nodes();
+        let Some(search) = self.router.begin(now, &members) else {
+            return;
         };
-        let relays = self.nodes.values().filter(|it| it.is_relay()).count();
-        if relays * self.nodes.len() > self.limits.inline_pairs {
-            self.postponed = Some(Vec::new());
+        // When the backbone becomes large, an edge keeps its table until it is known which paths it needs.
+        let is_ready = |it: &Node| it.table.destinations.is_some() || !self.gets_subsets(it);
+        let connected = self
+            .nodes
+            .iter()
+            .filter(|(_, it)| it.conn.is_some() && is_ready(it));
+        let mut computation = Computation {
+            search,
+            began: now,
+            version: self.next_version(),
+            held: (connected.map(|(id, it)| (id.clone(), it.table.clone()))).collect(),
+            tables: Vec::new(),
+        };
+        if computation.search.pairs() > self.limits.inline_pairs {
             self.outputs
                 .push_back(Output::Compute(Box::new(computation)));
         } else {
@@ -73,40 +121,71 @@ impl State {
         }
     }
 
-    /// Takes the router back, pushes the tables, and handles the inputs that have waited.
-    pub(super) fn computed(&mut self, now: Now, computation: Computation) {
-        self.router = computation.router;
-        let took = now.time.saturating_since(computation.now.time);
-        self.next_computation = now.time + took.min(MAX_REST);
-        for (id, routes) in computation.held {
-            if let Some(node) = self.nodes.get_mut(&id) {
-                node.table.routes = routes;
-            }
+    fn next_version(&self) -> Version {
+        Version {
+            n: self.table_n + 1,
+            ..self.version()
         }
-        for switch in computation.switches {
+    }
+
+    /// Pushes the tables of a computation.
+    pub(super) fn computed(&mut self, now: Now, computation: Computation) {
+        let routed = self.router.finish(computation.search);
+        let took = now.time.saturating_since(computation.began.time);
+        self.next_computation = now.time + took.min(MAX_REST);
+        for switch in routed.switches {
             self.event(Event::RouteSwitched(switch));
         }
-        if computation.due > 0 {
-            // Tables name nodes, which their receivers have to know first.
-            if self.directory_due.is_some() {
+        let unchanged = computation.tables.iter().filter(|it| it.1.is_none());
+        let nodes = routed.push.len() - unchanged.count();
+        if nodes > 0 {
+            // Tables name relays, which their receivers have to know first.
+            if self.directory_due.is_some() && !self.are_relays_known() {
                 self.push_directory();
             }
-            self.table_n = computation.version.n;
+            self.table_n = self.table_n.max(computation.version.n);
             self.event(Event::TablesPushed {
                 version: format_version(computation.version),
-                nodes: computation.due,
+                nodes,
             });
         }
-        for (id, message) in computation.messages {
-            if let Some(node) = self.nodes.get_mut(&id)
-                && let Some(conn) = node.conn
-            {
-                node.table.sent = Some(computation.version);
-                self.push(conn, to_node::Message::Table(message));
+        for (id, table) in computation.tables {
+            let now_held = self.nodes.get(&id).map(|node| &node.table);
+            match (now_held, table) {
+                (Some(held), _) if !held.has_same_base(&computation.held[&id]) => {
+                    // It has reconnected, refused a table or needs other destinations.
+                    if !self.push_derived_table(&id) {
+                        self.router.push_to(now.time, &id);
+                    }
+                }
+                (_, Some(table)) => self.push_table(&id, table),
+                (_, None) => {}
             }
         }
-        for input in self.postponed.take().into_iter().flatten() {
-            self.handle(now, input);
+    }
+
+    /// Pushes an edge's paths at once, as they follow from the last computation. False: they are not derived.
+    pub(super) fn push_derived_table(&mut self, id: &NodeId) -> bool {
+        let may_push = self.now.time < self.lead_until && self.grace.until().is_none();
+        let held = self.nodes.get(id).filter(|_| may_push).map(|it| &it.table);
+        let table =
+            held.and_then(|held| self.router.derived_table(id, held.destinations.as_ref()?));
+        let Some((held, table)) = held.zip(table) else {
+            return false;
+        };
+        if let Some(table) = held.change_to(table.into_routes(self.next_version())) {
+            self.table_n += 1;
+            self.push_table(id, table);
+        }
+        true
+    }
+
+    fn push_table(&mut self, id: &NodeId, (routes, message): Push) {
+        if let Some(node) = self.nodes.get_mut(id)
+            && let Some(conn) = node.conn
+        {
+            (node.table.sent, node.table.routes) = (Some(routes.version), Some(routes));
+            self.push(conn, to_node::Message::Table(message));
         }
     }
 

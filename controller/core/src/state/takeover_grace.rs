@@ -7,21 +7,21 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use longspan_proto::{ids::NodeId, time::Time};
+use longspan_proto::{ids::NodeId, time::Time, wire::Role};
 
 use super::{Join, Now, PublishedStream, State, resource};
 use longspan_store::LeaseId;
 
-/// A node notices after 5 s that its controller has stopped (a ping every 2 s, answered within 3 s), may try
-/// it once more (2 s for a welcome), and tries another one at least every 2 s.
+/// A node notices after 5 s that its controller has stopped, may try it once more (2 s for a welcome), and tries another
+/// one at least every 2 s. In a large backbone its pace lengthens each of these.
 const GRACE: Duration = Duration::from_secs(10);
-/// Withheld rooms that are sent between two inputs. Each needs a signed ticket, so 100,000 take seconds.
+/// Withheld rooms that are sent between two inputs. 100,000 take seconds if each needs a signed ticket.
 const ROOMS_AT_ONCE: usize = 1_024;
 
 #[derive(Debug, Default)]
 pub(super) struct TakeoverGrace {
-    /// When this controller was elected.
-    began: Option<Time>,
+    /// When the full period ends.
+    ends: Option<Time>,
     until: Option<Time>,
     /// Relays that have not reported yet.
     awaited: BTreeSet<NodeId>,
@@ -46,9 +46,11 @@ impl State {
     pub(super) fn begin_grace(&mut self, now: Now) {
         let relays = self.nodes.values().filter(|n| n.is_relay());
         let awaited: BTreeSet<NodeId> = relays.map(|n| n.info.id.clone()).collect();
+        let pace = self.pace(Role::Relay);
+        let ends = now.time + GRACE + 2 * pace.timeout(pace.interval(Duration::ZERO));
         self.grace = TakeoverGrace {
-            began: Some(now.time),
-            until: (!awaited.is_empty()).then(|| now.time + GRACE),
+            ends: Some(ends),
+            until: (!awaited.is_empty()).then_some(ends),
             awaited,
             is_incomplete: false,
         };
@@ -70,7 +72,7 @@ impl State {
             let mut named = held.paths.keys();
             let is_unknown = |node: &NodeId| node != id && !self.nodes.contains_key(node);
             let is_incomplete = join.carries && named.any(is_unknown);
-            let ends = self.grace.began.map(|began| began + GRACE);
+            let ends = self.grace.ends;
             if is_incomplete && ends.is_some_and(|ends| now.time < ends) {
                 self.grace.until = ends;
                 self.grace.is_incomplete = true;
@@ -115,6 +117,7 @@ impl State {
         self.grace.awaited.clear();
         // First the directory: rooms and tables name nodes.
         self.push_directory();
+        self.take_member_changes();
         self.withheld = self.rooms.keys().cloned().collect();
         self.send_withheld_rooms();
         self.place_rooms(now);
@@ -125,7 +128,18 @@ impl State {
         if self.grace.until().is_none() {
             let count = self.withheld.len().min(ROOMS_AT_ONCE);
             for room in self.withheld.drain(..count).collect::<Vec<_>>() {
-                self.notify_room(&room);
+                // The others are sent it when they name it.
+                let has_named = |id: &&NodeId| {
+                    self.nodes
+                        .get(*id)
+                        .is_some_and(|it| it.rooms_confirmed.contains(&room))
+                };
+                let nodes = self
+                    .rooms
+                    .get(&room)
+                    .into_iter()
+                    .flat_map(|it| it.edges.keys().chain(&it.relays));
+                self.notify_nodes(&room, nodes.filter(has_named).cloned().collect());
             }
         }
     }

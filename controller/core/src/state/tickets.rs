@@ -51,7 +51,8 @@ impl State {
     }
 
     /// Gives an edge the tickets that it lacks for a room that it serves. To be called before the room's state is sent.
-    pub(super) fn give_tickets(&mut self, conn: Conn, name: &RoomName) {
+    /// `held_until`: it has those of the room's present state from an earlier session, which expire then.
+    pub(super) fn give_tickets(&mut self, conn: Conn, name: &RoomName, held_until: Option<u64>) {
         let (Some(id), Some(room)) = (self.conns.get(&conn), self.rooms.get(name)) else {
             return;
         };
@@ -73,11 +74,18 @@ impl State {
             given.retain(|it| it.terms.version == 0 || wanted.contains(&it.terms));
         }
         for terms in wanted {
-            self.give_ticket(conn, &id, name, terms);
+            self.give_ticket(conn, &id, name, terms, held_until);
         }
     }
 
-    fn give_ticket(&mut self, conn: Conn, id: &NodeId, name: &RoomName, terms: Terms) {
+    fn give_ticket(
+        &mut self,
+        conn: Conn,
+        id: &NodeId,
+        name: &RoomName,
+        terms: Terms,
+        held_until: Option<u64>,
+    ) {
         let (Some(signer), Some(node)) = (&self.ticket_signer, self.nodes.get_mut(id)) else {
             return;
         };
@@ -89,6 +97,14 @@ impl State {
             return;
         }
         let expires = self.now.unix_ms / 1_000 + LIFETIME_S;
+        // Most rooms have one ticket.
+        given.reserve_exact(1);
+        // A sweep renews it in time.
+        if let Some(expires) =
+            held_until.filter(|held| (expires - LIFETIME_S * 3 / 4..=expires).contains(held))
+        {
+            return given.push(Given { terms, expires });
+        }
         let unsigned = terms.ticket();
         given.push(Given {
             terms: terms.clone(),
@@ -106,6 +122,7 @@ impl State {
             room: name.room.to_string(),
             terms: unsigned,
             ticket: ticket.sign(signer),
+            expires,
         };
         self.push(conn, to_node::Message::Ticket(message));
     }
@@ -125,7 +142,7 @@ impl State {
             due.extend(old.take(left).map(|(room, _)| (conn, room)));
         }
         for (conn, room) in due {
-            self.give_tickets(conn, &room);
+            self.give_tickets(conn, &room, None);
         }
     }
 }

@@ -10,11 +10,12 @@ use std::{
 };
 
 use longspan_proto::{
+    control::to_node,
     ids::{NodeId, RoomName},
     time::Time,
 };
 
-use super::{Conn, Output, State};
+use super::State;
 
 /// Rooms that a node is sent at once per interval, and as many deferred ones again. A node that reads its
 /// messages within two intervals is never disconnected.
@@ -53,13 +54,18 @@ impl UpdatePacing {
 }
 
 impl State {
-    /// Sends a room to all nodes that serve it.
+    /// Sends a room that has changed to all nodes that serve it.
     pub(super) fn notify_room(&mut self, name: &RoomName) {
         let Some(room) = self.rooms.get(name) else {
             return;
         };
         let nodes = room.edges.keys().chain(&room.relays);
         let nodes: Vec<NodeId> = nodes.cloned().collect();
+        for id in &nodes {
+            if let Some(node) = self.nodes.get_mut(id) {
+                node.rooms_held.remove(name);
+            }
+        }
         self.notify_nodes(name, nodes);
     }
 
@@ -69,21 +75,18 @@ impl State {
             return;
         }
         let now = self.now.time;
-        let mut conns = Vec::new();
-        for id in &nodes {
-            let Some(node) = self.nodes.get_mut(id) else {
-                continue;
-            };
-            let Some(conn) = node.conn else {
+        let mut due = Vec::new();
+        for id in nodes {
+            let Some(node) = self.nodes.get_mut(&id).filter(|it| it.conn.is_some()) else {
                 continue;
             };
             if node.pacing.try_send(now, name) {
-                conns.push(conn);
+                due.push(id);
             } else {
                 self.deferred_due.get_or_insert(now + INTERVAL);
             }
         }
-        self.push_room(name, conns);
+        self.push_room(name, due);
     }
 
     /// Sends rooms that were deferred.
@@ -92,35 +95,40 @@ impl State {
             return;
         }
         self.deferred_due = None;
-        let mut rooms: BTreeMap<RoomName, Vec<Conn>> = BTreeMap::new();
-        for node in self.nodes.values_mut() {
-            // A node that reconnects names its rooms again and is sent them then.
-            let Some(conn) = node.conn else {
-                continue;
-            };
+        let mut rooms: BTreeMap<RoomName, Vec<NodeId>> = BTreeMap::new();
+        // A node that reconnects names its rooms again and is sent them then.
+        for node in self.nodes.values_mut().filter(|it| it.conn.is_some()) {
             let deferred = &mut node.pacing.deferred;
             for name in std::iter::from_fn(|| deferred.pop_first()).take(MAX_PER_INTERVAL) {
-                rooms.entry(name).or_default().push(conn);
+                rooms.entry(name).or_default().push(node.info.id.clone());
             }
             if !deferred.is_empty() {
                 self.deferred_due = Some(now + INTERVAL);
             }
         }
-        for (name, conns) in rooms {
-            self.push_room(&name, conns);
+        for (name, nodes) in rooms {
+            self.push_room(&name, nodes);
         }
     }
 
-    fn push_room(&mut self, name: &RoomName, conns: Vec<Conn>) {
-        if conns.is_empty() {
-            return;
-        }
-        let Some(message) = self.room_message(name) else {
+    fn push_room(&mut self, name: &RoomName, nodes: Vec<NodeId>) {
+        let state = (!nodes.is_empty()).then(|| self.room_message(name));
+        let Some(state) = state.flatten() else {
             return;
         };
-        for conn in conns {
-            self.give_tickets(conn, name);
-            self.outputs.push_back(Output::Push(conn, message.clone()));
+        for id in nodes {
+            self.prepare_for_room(&id, name);
+            let Some(node) = self.nodes.get_mut(&id) else {
+                continue;
+            };
+            let held = node.rooms_held.remove(name);
+            let held = held.filter(|held| held.digest == state.digest);
+            if let Some(conn) = node.conn {
+                self.give_tickets(conn, name, held.map(|it| it.tickets_expire));
+                if held.is_none() {
+                    self.push(conn, to_node::Message::Room(state.clone()));
+                }
+            }
         }
     }
 }

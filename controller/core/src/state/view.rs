@@ -214,8 +214,8 @@ impl State {
                 let Some(before) = paths.first().filter(|path| crosses(path, relay)) else {
                     continue;
                 };
-                let after = router.table(from).and_then(|table| table.paths.get(to));
-                let after = after.and_then(|paths| paths.first());
+                let then = router.table_to(from, std::slice::from_ref(to));
+                let after = then.as_ref().and_then(|it| it.paths.get(to)?.first());
                 let after = after.filter(|after| !crosses(after, relay));
                 let list = match after {
                     Some(_) => &mut plan.paths,
@@ -225,6 +225,13 @@ impl State {
             }
         }
         Ok(plan)
+    }
+
+    /// The paths of each node in the default policy class. Of derived ones, those that the edge was sent.
+    pub fn view_paths(&self) -> impl Iterator<Item = (&NodeId, &BTreeMap<NodeId, Vec<Path>>)> {
+        let derived = self.nodes.iter().filter(|(_, it)| self.gets_subsets(it));
+        let derived = derived.filter_map(|(id, it)| Some((id, &it.table.routes.as_ref()?.paths)));
+        derived.chain(self.router.tables().map(|(id, table)| (id, &table.paths)))
     }
 
     /// All links with their overrides.

@@ -74,7 +74,7 @@ fn messages_keep_classes_apart() {
     world.router.class(time, &within(&[b"CN"])).unwrap();
     world.compute();
     let table = world.router.table(&node("a")).unwrap();
-    let routes = table.routes(Version::default());
+    let routes = table.into_owned().into_routes(Version::default());
     let message = encoding::encode(&routes);
     let classes = message.classes.iter().map(|c| (c.class, c.routes.len()));
     assert_eq!(classes.collect::<Vec<_>>(), [(0, 3), (1, 2)]);

@@ -71,7 +71,8 @@ impl World {
             .router
             .table(&node("a"))
             .unwrap()
-            .routes(Default::default());
+            .into_owned()
+            .into_routes(Default::default());
         let net = |it: Traffic| match table
             .first_net(table.class_for(it.mode as u8, it.media), &[node("b")])
         {
@@ -213,7 +214,8 @@ fn one_relay_of_a_region_joins_the_branch_of_the_other() {
             .router
             .table(&node(at))
             .unwrap()
-            .routes(Default::default());
+            .into_owned()
+            .into_routes(Default::default());
         table
             .branches(0, Media::Video, &node("b"))
             .map(|it| it.to_string())

@@ -2,16 +2,22 @@
 
 mod capacities;
 mod classes;
+mod derived;
 mod economy;
 mod nets;
 mod operators;
 mod scale;
 
+use std::collections::BTreeMap;
+
 use longspan_proto::{
     ids::{Net, NodeId, Region},
     wire::Role,
 };
-use longspan_topology::graph::{Link, Metrics};
+use longspan_topology::{
+    graph::{Link, Metrics},
+    policy::Media,
+};
 
 use super::*;
 
@@ -40,6 +46,7 @@ impl World {
                 .split(' ')
                 .map(|name| Member {
                     best: None,
+                    is_derived: false,
                     id: node(name),
                     role: role(name),
                     has_session: true,
@@ -121,7 +128,9 @@ impl World {
     /// The same for any policy class.
     fn paths_of(&self, class: u8, from: &str, to: &str) -> String {
         let table = self.router.table(&node(from));
-        let paths = table.and_then(|t| t.paths_of_class(class)?.get(&node(to)));
+        let paths = table
+            .as_ref()
+            .and_then(|t| t.paths_of_class(class)?.get(&node(to)));
         let shown = paths.into_iter().flatten().map(|path| {
             let nodes: Vec<&str> = path.hops.iter().map(|h| h.node.as_str()).collect();
             nodes.join(" ")

@@ -65,7 +65,7 @@ impl World {
     }
 
     fn table_of_a(&self) -> &Table {
-        self.router.table(&node("a")).unwrap()
+        &self.router.tables.computed[&node("a")]
     }
 
     /// The net over which a receives from b.

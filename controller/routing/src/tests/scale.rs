@@ -1,6 +1,6 @@
 //! Many nodes and many changes: updates match a new computation, and reports stay limited.
 
-use super::*;
+use super::{computation::MAX_REPORTED_SWITCHES, *};
 
 /// SplitMix64.
 struct Dice(u64);
@@ -60,7 +60,7 @@ fn updates_match_a_new_computation() {
             for (from, table) in world.router.tables() {
                 let other = fresh.router.table(from).unwrap();
                 let ends = |table: &Table| table.paths.keys().cloned().collect::<Vec<_>>();
-                assert_eq!(ends(table), ends(other), "seed {seed}, step {step}");
+                assert_eq!(ends(table), ends(&other), "seed {seed}, step {step}");
                 for (to, paths) in &table.paths {
                     let (mine, best) = (paths[0].cost_us, other.paths[to][0].cost_us);
                     assert!(

@@ -37,6 +37,7 @@ pub fn join(scope: &TenantScope, join: Join) -> Join {
             ..join.node
         },
         session: join.session,
+        ttl: join.ttl,
         highest: Generation(0),
         revision: 0,
         table: None,

@@ -39,6 +39,7 @@ impl Outgoing {
     pub fn pass(&mut self, message: ToNode) -> Option<ToNode> {
         let message = match message.message? {
             Message::Welcome(it) => Message::Welcome(it),
+            Message::Pace(it) => Message::Pace(it),
             Message::Directory(it) => {
                 self.visible.clear();
                 Message::Directory(self.directory(it))
@@ -96,6 +97,7 @@ impl Outgoing {
             base: 0,
             changed,
             gone,
+            gone_entries: Vec::new(),
         })
     }
 
@@ -163,7 +165,7 @@ fn room(mut room: RoomState) -> RoomState {
     room.control = room.control.map(control);
     only!(RoomState {
         tenant, room, revision, streams, edges, group, members, moved, keep, control, residency, media_ticket,
-        messages_ticket
+        messages_ticket, digest
     } of room)
 }
 

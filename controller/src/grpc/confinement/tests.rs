@@ -122,6 +122,7 @@ fn changes_of_the_directory_name_only_what_it_may_see() {
     let mut private = edge("a", "north");
     private.admin_url = "secret".into();
     let change = DirectoryChange {
+        gone_entries: Vec::new(),
         base: 1,
         changed: with!(Directory {
             nodes: [private, edge("b", "south"), edge("y", "south")],
@@ -161,6 +162,7 @@ fn what_it_reports_of_another_tenant_is_dropped() {
         );
     }
     let watch = |room| NodeMessage::Watch {
+        held: None,
         room,
         viewers: 1,
         members: 0,

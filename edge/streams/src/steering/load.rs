@@ -71,6 +71,11 @@ impl Streams {
             cpu_percent,
             busy_percent: percents.into_iter().fold(cpu_percent, u32::max),
             url_error: String::new(),
+            steers_afar: self
+                .steering
+                .remote_users
+                .lock()
+                .are_many(self.steering.clock.now()),
         }
     }
 }

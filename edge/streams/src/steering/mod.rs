@@ -8,6 +8,7 @@ mod credential;
 mod load;
 mod locator;
 mod proxies;
+mod remote_users;
 mod request;
 mod state;
 

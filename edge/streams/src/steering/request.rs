@@ -173,6 +173,10 @@ impl Choice<'_> {
             .rank(clock.now(), &directory, asked, &user)
             .into_iter();
         let wanted = ranked.filter(|(availability, edge)| is_wanted(*availability, edge));
-        wanted.take(count).map(|(_, edge)| edge.clone()).collect()
+        let best = Vec::from_iter(wanted.take(count).map(|(_, edge)| edge.clone()));
+        if best.first().is_some_and(|it| it.region != asked.region) {
+            self.steering.remote_users.lock().count(clock.now());
+        }
+        best
     }
 }

@@ -13,6 +13,7 @@ use super::{
     credential::{Content, Credentials, is_redirect_credential},
     locator::Locator,
     proxies::Proxies,
+    remote_users::RemoteUsers,
 };
 use crate::{auth::Denied, cdn_signature, clock::Clock};
 
@@ -45,6 +46,7 @@ pub struct Steering {
     pub(super) node: Handle,
     pub(super) clock: Clock,
     pub(super) edges: Mutex<Edges>,
+    pub(super) remote_users: Mutex<RemoteUsers>,
     pub(super) credentials: Mutex<Credentials>,
     cdn_key: Mutex<Option<cdn_signature::Key>>,
     updated: Notify,
@@ -60,6 +62,7 @@ impl Steering {
             node,
             clock: Clock::default(),
             edges: Mutex::default(),
+            remote_users: Mutex::default(),
             credentials: Mutex::default(),
             cdn_key: Mutex::default(),
             updated: Notify::new(),

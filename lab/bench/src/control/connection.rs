@@ -3,17 +3,14 @@
 use std::{sync::Arc, time::Duration};
 
 use longspan_proto::{
-    LEADER_METADATA,
+    LEADER_METADATA, RETRY_METADATA,
     control::{PingRequest, nodes_client::NodesClient},
 };
-use longspan_relay::control::rotation::Rotation;
-use tokio::time::sleep;
+use longspan_relay::control::rotation::{PING_INTERVAL, PING_TIMEOUT, Rotation, retry_pause};
+use tokio::time::{sleep, timeout};
 use tonic::{Status, transport::Channel};
 
 use super::{Backbone, node::Node, session::Session};
-
-/// As in a real node.
-const PING_PAUSE: Duration = Duration::from_millis(500);
 
 /// Keeps a session with one of the controllers.
 pub async fn run(node: Arc<Node>, backbone: Arc<Backbone>) {
@@ -24,9 +21,16 @@ pub async fn run(node: Arc<Node>, backbone: Arc<Backbone>) {
         let leader = rotation.take_leader();
         let url = leader.unwrap_or_else(|| urls[rotation.next_listed() % urls.len()].clone());
         let ended = match node.connect(url).await {
-            Ok(channel) => tokio::select! {
-                ended = ping(channel.clone(), PING_PAUSE * backbone.stretch) => ended,
-                Err(ended) = session.hold(channel) => ended,
+            Ok(channel) => loop {
+                let ended = tokio::select! {
+                    ended = ping(channel.clone(), &node, backbone.stretch) => ended,
+                    Err(ended) = session.hold(channel.clone()) => ended,
+                };
+                let told = ended.metadata().get(RETRY_METADATA);
+                let Some(ms) = told.and_then(|ms| ms.to_str().ok()?.parse().ok()) else {
+                    break ended;
+                };
+                sleep(retry_pause(Duration::from_millis(ms), rand::random())).await;
             },
             Err(why) => Status::from_error(why.into()),
         };
@@ -37,17 +41,19 @@ pub async fn run(node: Arc<Node>, backbone: Arc<Backbone>) {
             state.error = ended.message().to_owned();
             state.connection.take().is_some()
         };
-        sleep(rotation.ended(was_welcomed, leader, rand::random())).await;
+        sleep(rotation.ended(was_welcomed, leader, node.pace(), rand::random())).await;
     }
 }
 
 /// Returns when the connection breaks.
-async fn ping(channel: Channel, pause: Duration) -> Status {
+async fn ping(channel: Channel, node: &Node, stretch: u32) -> Status {
     let mut client = NodesClient::new(channel);
     loop {
-        if let Err(why) = client.ping(PingRequest::default()).await {
-            return why;
+        let answer = client.ping(PingRequest::default());
+        match timeout(node.pace().timeout(PING_TIMEOUT), answer).await {
+            Ok(Ok(_)) => sleep(node.pace().interval(PING_INTERVAL) * stretch).await,
+            Ok(Err(why)) => return why,
+            Err(_) => return Status::deadline_exceeded("no answer to a ping in time"),
         }
-        sleep(pause).await;
     }
 }

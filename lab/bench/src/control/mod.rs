@@ -3,9 +3,10 @@
 //! The phases of a run: the nodes join; rooms are filled in; nothing happens; classes start; the leader is killed.
 //!
 //! * `meter`: what a phase has cost etcd and the controllers.
-//! * `node`, `session`: a light node. `layout`: where nodes are.
+//! * `node`, `session`, `directory`: a light node. `layout`: where nodes are.
 
 mod connection;
+mod directory;
 mod layout;
 mod meter;
 mod node;
@@ -20,6 +21,7 @@ use std::{
 use clap::value_parser;
 use futures_util::{StreamExt, stream};
 use longspan_command::{Failure, Outcome, local::pki::Authority, open_files};
+use longspan_proto::hash::mix64;
 use serde_json::{Value, json};
 use tokio::{
     task::JoinSet,
@@ -29,7 +31,7 @@ use tokio::{
 use self::{
     layout::Layout,
     meter::Reading,
-    node::{Connection, Node, State, Until},
+    node::{Connection, Node, Until},
 };
 use crate::{
     cluster::{self, Cluster, wait_until},
@@ -40,6 +42,8 @@ use crate::{
 const JOIN_PAUSE: Duration = Duration::from_millis(5);
 /// Rooms that are being filled in at once.
 const FILLING: usize = 256;
+/// A failover is over when no room has been sent for this long.
+const QUIET: Duration = Duration::from_secs(3);
 /// An edge refuses a publisher after this.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -54,6 +58,9 @@ pub struct Args {
     /// Number of rooms, each served by one edge
     #[arg(long, default_value_t = 100_000)]
     rooms: u32,
+    /// Percentage of the rooms without a publisher that a second, random edge serves too
+    #[arg(long, default_value_t = 0, value_parser = value_parser!(u32).range(..=100))]
+    shared_percent: u32,
     /// Number of those rooms that open with a publisher during the measurement
     #[arg(long, default_value_t = 10_000)]
     publishers: u32,
@@ -137,6 +144,7 @@ pub async fn run(args: &Args) -> Outcome<Value> {
         "relays": args.relays,
         "edges": args.edges,
         "rooms": args.rooms,
+        "shortcuts": { "stretch": args.stretch, "no_fsync": args.no_fsync },
         "join": joined.since(&began),
         "fill": filled.since(&joined),
         "idle": rested.since(&filled),
@@ -208,11 +216,11 @@ impl Run<'_> {
     }
 
     /// When the last node reached a stage; none: some have not.
-    fn reached(&self, stage: impl Fn(&State, &Connection) -> Option<Instant>) -> Option<Instant> {
-        let times = self.nodes.iter().map(|node| {
-            let state = node.state.lock();
-            stage(&state, state.connection.as_ref()?)
-        });
+    fn reached(&self, stage: impl Fn(&Connection) -> Option<Instant>) -> Option<Instant> {
+        let times = self
+            .nodes
+            .iter()
+            .map(|node| stage(node.state.lock().connection.as_ref()?));
         times.collect::<Option<Vec<_>>>()?.into_iter().max()
     }
 
@@ -233,7 +241,7 @@ impl Run<'_> {
             self.tasks
                 .spawn(connection::run(node.clone(), self.backbone.clone()));
         }
-        let is_routed = async || self.reached(|_, it| it.routed).is_some();
+        let is_routed = async || self.reached(|it| it.routed).is_some();
         let routed = wait_until(self.limit(), is_routed).await.then_some(());
         routed.ok_or_else(|| self.late("all nodes have routes"))
     }
@@ -244,6 +252,10 @@ impl Run<'_> {
         let filled = rooms.for_each_concurrent(FILLING, async |n| {
             let (room, edge) = self.room(n);
             edge.open(&room, Until::Placed).await;
+            let (_, second) = self.room(mix64(n.into()) as u32);
+            if n % 100 < self.args.shared_percent && second.number != edge.number {
+                second.open(&room, Until::Placed).await;
+            }
         });
         let filled = timeout(self.limit(), filled).await;
         filled.map_err(|_| self.late("all rooms are open"))
@@ -283,15 +295,20 @@ impl Run<'_> {
         self.cluster.kill(0).await?;
         let stages = || {
             let stages = [
-                self.reached(|_, it| Some(it.welcomed).filter(|at| *at > killed)),
-                self.reached(|_, it| it.routed.filter(|at| *at > killed)),
-                self.reached(|state, it| {
-                    (state.missing.is_empty() && it.welcomed > killed).then_some(it.rooms_complete)
-                }),
+                self.reached(|it| Some(it.welcomed).filter(|at| *at > killed)),
+                self.reached(|it| it.routed.filter(|at| *at > killed)),
+                self.reached(|it| Some(it.rooms_complete).filter(|at| *at > killed)),
             ];
             stages.map(|at| Some(report::round((at? - killed).as_secs_f64(), 1)))
         };
         wait_until(self.limit(), async || stages().iter().all(Option::is_some)).await;
+        // A room that a node holds is not sent again, so the last one is known only when none has come for a while.
+        let is_quiet = async || {
+            self.reached(|it| Some(it.rooms_complete))
+                .is_none_or(|at| at.elapsed() > QUIET)
+        };
+        sleep(QUIET).await;
+        wait_until(self.limit(), is_quiet).await;
         let [sessions, routes, rooms] = stages();
         let leader = self.cluster.leader().await;
         let leader = leader.ok_or_else(|| self.late("another controller leads"))?;

@@ -1,16 +1,16 @@
 //! A light node: it keeps a session with the controllers as a real one does, and carries nothing.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, HashMap};
 
 use longspan_command::local::pki::Pair;
-use longspan_proto::control::{
-    self, ClaimRequest, HeldStream, RoomState, WatchRoom, from_node::Message,
-    nodes_client::NodesClient,
+use longspan_proto::{
+    control::{
+        self, ClaimRequest, HeldStream, RoomState, WatchRoom, from_node::Message,
+        nodes_client::NodesClient,
+    },
+    pace::Pace,
 };
-use longspan_relay::control::rotation::{PING_INTERVAL, PING_TIMEOUT};
+use longspan_relay::control::rotation::CONNECT_TIMEOUT;
 use parking_lot::Mutex;
 use tokio::{
     sync::{mpsc, oneshot},
@@ -20,13 +20,13 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity
 
 const TENANT: &str = "default";
 const STREAM: &str = "teacher";
-/// As in a real node.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 pub struct Node {
     pub number: usize,
     pub info: control::Node,
     tls: ClientTlsConfig,
+    /// By URL. Each resumes its TLS sessions.
+    endpoints: Mutex<HashMap<String, Endpoint>>,
     pub state: Mutex<State>,
 }
 
@@ -35,9 +35,9 @@ pub struct Node {
 pub struct State {
     pub connection: Option<Connection>,
     pub streams: Vec<HeldStream>,
-    pub rooms: Vec<String>,
-    /// Its rooms that this session has not brought with their placement group yet.
-    pub missing: BTreeSet<String>,
+    /// The digest of each room's state, and when its ticket expires.
+    pub rooms: BTreeMap<String, (u64, u64)>,
+    pub pace: Pace,
     waiting: BTreeMap<String, (Until, oneshot::Sender<()>)>,
     /// Why its last session ended.
     pub error: String,
@@ -49,9 +49,9 @@ pub struct Connection {
     pub sender: mpsc::UnboundedSender<Message>,
     pub welcome: control::Welcome,
     pub welcomed: Instant,
-    /// Since when it has a table of this session with paths to all relays.
+    /// Since when it has a table of this session with the paths that it needs.
     pub routed: Option<Instant>,
-    /// When the last missing room came.
+    /// When it last got a room's state.
     pub rooms_complete: Instant,
 }
 
@@ -73,17 +73,24 @@ impl Node {
             number,
             info,
             tls,
+            endpoints: Mutex::default(),
             state: Mutex::default(),
         }
     }
 
     pub async fn connect(&self, url: String) -> Result<Channel, tonic::transport::Error> {
-        let endpoint = Endpoint::from_shared(url)?
-            .connect_timeout(CONNECT_TIMEOUT)
-            .http2_keep_alive_interval(PING_INTERVAL)
-            .keep_alive_timeout(PING_TIMEOUT)
-            .keep_alive_while_idle(true);
-        endpoint.tls_config(self.tls.clone())?.connect().await
+        let known = self.endpoints.lock().get(&url).cloned();
+        let endpoint = match known {
+            Some(known) => known,
+            None => Endpoint::from_shared(url.clone())?.tls_config(self.tls.clone())?,
+        };
+        self.endpoints.lock().insert(url, endpoint.clone());
+        let limit = self.pace().timeout(CONNECT_TIMEOUT);
+        endpoint.connect_timeout(limit).connect().await
+    }
+
+    pub fn pace(&self) -> Pace {
+        self.state.lock().pace
     }
 
     /// Begins to serve a room.
@@ -91,12 +98,11 @@ impl Node {
         let (done, opened) = oneshot::channel();
         {
             let mut state = self.state.lock();
-            state.rooms.push(room.to_owned());
-            state.missing.insert(room.to_owned());
+            state.rooms.insert(room.to_owned(), (0, 0));
             state.waiting.insert(room.to_owned(), (until, done));
             if let Some(connection) = &state.connection {
                 // The next session names all rooms again.
-                let _ = connection.sender.send(watch(room));
+                let _ = connection.sender.send(watch(room, (0, 0)));
             }
         }
         let _ = opened.await;
@@ -140,20 +146,20 @@ impl State {
         {
             let _ = done.send(());
         }
-        if is_placed
-            && self.missing.remove(&room.room)
-            && let Some(connection) = &mut self.connection
-        {
+        self.rooms.entry(room.room.clone()).or_default().0 = room.digest;
+        if let Some(connection) = &mut self.connection {
             connection.rooms_complete = Instant::now();
         }
     }
 }
 
-pub fn watch(room: &str) -> Message {
+pub fn watch(room: &str, (digest, tickets_expire): (u64, u64)) -> Message {
     Message::WatchRoom(WatchRoom {
         tenant: TENANT.into(),
         room: room.into(),
         viewers: 10,
         members: 10,
+        digest,
+        tickets_expire,
     })
 }

@@ -7,8 +7,8 @@ use futures_util::stream;
 use hyper::http::uri::PathAndQuery;
 use longspan_proto::control::{
     Answer, Done, EdgeLoad, FromNode, GroupStatus, Groups, Heartbeat, Join, LinkReport,
-    LinkReports, NodeStatus, PlacementGroup, Query, RoomState, Table, TableAck, Welcome,
-    answer::Reply, from_node::Message, nodes_client::NodesClient, query::Request,
+    LinkReports, NodeStatus, Pace, PlacementGroup, Query, RoomState, RoomTicket, Table, TableAck,
+    Welcome, answer::Reply, from_node::Message, nodes_client::NodesClient, query::Request,
 };
 use longspan_relay::control::rotation::{ADMISSION_TIMEOUT, WELCOME_TIMEOUT, heartbeat_interval};
 use longspan_topology::{encoding, routes::Routes};
@@ -22,6 +22,7 @@ use tonic_prost::ProstCodec;
 
 use super::{
     Backbone,
+    directory::Directory,
     layout::Layout,
     node::{Connection, Node, watch},
 };
@@ -30,7 +31,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// A link that changes becomes slower by this, or as fast as before.
 const CHANGE_US: u64 = 5_000;
 
-/// `ToNode` with its directories undecoded: thousands of nodes could not decode them on one machine.
+/// `ToNode` with its directories undecoded.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Received {
     #[prost(message, optional, tag = "1")]
@@ -41,38 +42,27 @@ struct Received {
     table: Option<Table>,
     #[prost(message, optional, tag = "7")]
     groups: Option<Groups>,
-    #[prost(bytes = "bytes", optional, tag = "11")]
-    ticket: Option<Bytes>,
+    #[prost(message, optional, tag = "11")]
+    ticket: Option<RoomTicket>,
     #[prost(message, optional, tag = "13")]
     query: Option<Query>,
     #[prost(bytes = "bytes", optional, tag = "14")]
     directory_change: Option<Bytes>,
     #[prost(bytes = "bytes", optional, tag = "15")]
     directory: Option<Bytes>,
-}
-
-/// Of a `Directory`.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Digest {
-    #[prost(fixed64, tag = "5")]
-    digest: u64,
-}
-
-/// Of a `DirectoryChange`.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Digests {
-    #[prost(fixed64, tag = "1")]
-    base: u64,
-    #[prost(message, required, tag = "2")]
-    changed: Digest,
+    #[prost(bytes = "bytes", optional, tag = "16")]
+    directory_part: Option<Bytes>,
+    #[prost(message, optional, tag = "17")]
+    pace: Option<Pace>,
 }
 
 /// What a node keeps from one session to the next.
 pub struct Session<'a> {
     node: &'a Node,
     backbone: &'a Backbone,
-    lease: i64,
-    directory: u64,
+    /// The last session's.
+    welcome: Welcome,
+    directory: Directory,
     routes: Option<Routes>,
     groups: Vec<PlacementGroup>,
     attachments: Vec<LinkReport>,
@@ -86,8 +76,8 @@ impl<'a> Session<'a> {
         Session {
             node,
             backbone,
-            lease: 0,
-            directory: 0,
+            welcome: Welcome::default(),
+            directory: Directory::default(),
             routes: None,
             groups: Vec::new(),
             attachments: attachments.collect(),
@@ -111,7 +101,7 @@ impl<'a> Session<'a> {
         let path = PathAndQuery::from_static("/longspan.control.v1.Nodes/Session");
         let codec = ProstCodec::<FromNode, Received>::default();
         let opened = grpc.streaming(tonic::Request::new(outgoing), path, codec);
-        let opened = timeout(WELCOME_TIMEOUT, opened).await;
+        let opened = timeout(self.node.pace().timeout(WELCOME_TIMEOUT), opened).await;
         let opened = opened.map_err(|_| Status::deadline_exceeded("no response in time"))?;
         let mut incoming = opened?.into_inner();
         let late = |_| Status::deadline_exceeded("no welcome message in time");
@@ -119,17 +109,21 @@ impl<'a> Session<'a> {
         let welcome = first.map_err(late)??.and_then(|it| it.welcome);
         let welcome = welcome.ok_or_else(|| Status::aborted("no welcome message"))?;
 
-        self.lease = welcome.session;
+        self.welcome = welcome.clone();
+        self.directory.parts.clear();
         self.backbone.sessions.fetch_add(1, Relaxed);
         let ttl = Duration::from_millis(welcome.ttl_ms.into());
-        let (mut heartbeats, mut reports) = (
-            ticks(heartbeat_interval(ttl)),
-            ticks(REPORT_INTERVAL * self.backbone.stretch),
-        );
+        let (mut heartbeats, mut reports) =
+            (ticks(heartbeat_interval(ttl)), ticks(REPORT_INTERVAL));
+        send(self.status());
+        send(self.links());
         {
             let mut state = self.node.state.lock();
-            state.rooms.iter().for_each(|room| send(watch(room)));
-            state.missing = state.rooms.iter().cloned().collect();
+            state.pace = welcome.pace.unwrap_or_default().into();
+            state
+                .rooms
+                .iter()
+                .for_each(|(room, held)| send(watch(room, *held)));
             state.connection = Some(Connection {
                 client: NodesClient::new(channel),
                 sender: sender.clone(),
@@ -139,7 +133,7 @@ impl<'a> Session<'a> {
                 rooms_complete: Instant::now(),
             });
         }
-        send(self.status());
+        reports.reset();
         loop {
             tokio::select! {
                 received = incoming.message() => {
@@ -152,7 +146,10 @@ impl<'a> Session<'a> {
                     }
                 }
                 _ = heartbeats.tick() => send(Message::Heartbeat(Heartbeat {})),
-                _ = reports.tick() => send(self.links()),
+                _ = reports.tick() => {
+                    send(self.links());
+                    reports.reset_after(self.node.pace().interval(REPORT_INTERVAL) * self.backbone.stretch);
+                }
             }
         }
     }
@@ -165,14 +162,16 @@ impl<'a> Session<'a> {
         let routes = self.routes.as_ref();
         Join {
             node: Some(self.node.info.clone()),
-            session: self.lease,
+            session: self.welcome.session,
+            ttl_ms: self.welcome.ttl_ms,
             table: routes.map(|it| encoding::encode_version(it.version)),
             held: routes.map(encoding::encode),
             streams: self.node.state.lock().streams.clone(),
             carries: routes.is_some(),
             disk: u64::from(self.is_relay()) * self.node.info.boot_id,
             groups: self.groups.clone(),
-            directory: self.directory,
+            directory: self.directory.digest,
+            directory_entries: self.directory.entries.values().copied().collect(),
             ..Join::default()
         }
     }
@@ -181,20 +180,32 @@ impl<'a> Session<'a> {
     fn receive(&mut self, received: Received) -> Result<Option<Message>, String> {
         let [directories, tables, others] = &self.backbone.bytes;
         let counter = match &received {
-            it if it.directory.is_some() || it.directory_change.is_some() => directories,
+            it if [&it.directory, &it.directory_change, &it.directory_part]
+                .iter()
+                .any(|it| it.is_some()) =>
+            {
+                directories
+            }
             it if it.table.is_some() => tables,
             _ => others,
         };
         counter.fetch_add(received.encoded_len() as u64, Relaxed);
-        let malformed = |why: prost::DecodeError| why.to_string();
-        if let Some(directory) = received.directory {
-            self.directory = Digest::decode(directory).map_err(malformed)?.digest;
-        } else if let Some(change) = received.directory_change {
-            let Digests { base, changed } = Digests::decode(change).map_err(malformed)?;
-            if base != std::mem::take(&mut self.directory) {
-                return Err("a change of another directory".into());
-            }
-            self.directory = changed.digest;
+        if let Some(part) = received.directory_part {
+            self.directory.parts.extend_from_slice(&part);
+        } else if let Some(last) = received.directory {
+            self.directory.take(&last, true)?;
+        } else if let Some(last) = received.directory_change {
+            self.directory.take(&last, false)?;
+        } else if let Some(pace) = received.pace {
+            self.node.state.lock().pace = pace.into();
+        } else if let Some(ticket) = received.ticket {
+            self.node
+                .state
+                .lock()
+                .rooms
+                .entry(ticket.room)
+                .or_default()
+                .1 = ticket.expires;
         } else if let Some(room) = received.room {
             self.node.state.lock().room_received(&room);
         } else if let Some(table) = received.table {
@@ -222,7 +233,12 @@ impl<'a> Session<'a> {
             let links = numbers.map(|from| self.backbone.layout.link(from, self.node.number));
             self.neighbours = links.collect();
         }
-        let is_complete = routes.paths.len() + 1 >= self.backbone.layout.relays;
+        let is_complete = match self.is_relay() {
+            true => routes.paths.len() + 1 >= self.backbone.layout.relays,
+            false => {
+                (self.attachments.iter()).all(|it| routes.paths.contains_key(it.from.as_str()))
+            }
+        };
         if let Some(connection) = &mut self.node.state.lock().connection {
             let since = connection.routed.unwrap_or_else(Instant::now);
             connection.routed = is_complete.then_some(since);

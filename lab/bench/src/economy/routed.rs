@@ -61,6 +61,7 @@ impl Routed {
             has_session: true,
             country: None,
             best: None,
+            is_derived: false,
             region: Region::new(name).expect("a slug"),
             lat: 0.0,
             lon: 0.0,
@@ -148,9 +149,9 @@ impl Routed {
                 Media::Video => traffic.mode as u8,
                 Media::Audio => Extra::Audio.of(traffic.mode as u8),
             };
-            let paths = self
-                .router
-                .table(&receiver.id)
+            let table = self.router.table(&receiver.id);
+            let paths = table
+                .as_ref()
                 .and_then(|it| it.paths_of_class(class)?.get(&sender.id));
             self.takes_line[traffic.index()] =
                 paths.is_some_and(|it| it[0].hops[0].net == self.nets[LINE]);

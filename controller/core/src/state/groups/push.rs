@@ -79,7 +79,8 @@ impl State {
             has_residency,
         };
         // The resources name nodes, which the relay has to know first.
-        if self.directory_due.is_some() && self.grace.until().is_none() {
+        if self.directory_due.is_some() && self.grace.until().is_none() && !self.are_relays_known()
+        {
             self.push_directory();
         }
         let message = Some(to_node::Message::Groups(groups));
@@ -101,6 +102,20 @@ impl State {
 
     /// Sends rooms again whose group has changed its members or its leader.
     pub(super) fn notify_member_changes(&mut self) {
+        let changed = self.take_member_changes();
+        if changed.is_empty() {
+            return;
+        }
+        let rooms = self.rooms.iter();
+        let concerned = rooms.filter(|(_, room)| room.group.is_some_and(|g| changed.contains(&g)));
+        let names: Vec<RoomName> = concerned.map(|(name, _)| name.clone()).collect();
+        for name in names {
+            self.notify_room(&name);
+        }
+    }
+
+    /// The groups whose members or leader have changed since the last call.
+    pub(in super::super) fn take_member_changes(&mut self) -> BTreeSet<GroupId> {
         let mut changed: BTreeSet<GroupId> = BTreeSet::new();
         for id in self.group_ids() {
             let members = self.group_members(id);
@@ -111,15 +126,7 @@ impl State {
                 changed.insert(id);
             }
         }
-        if changed.is_empty() {
-            return;
-        }
-        let rooms = self.rooms.iter();
-        let concerned = rooms.filter(|(_, room)| room.group.is_some_and(|g| changed.contains(&g)));
-        let names: Vec<RoomName> = concerned.map(|(name, _)| name.clone()).collect();
-        for name in names {
-            self.notify_room(&name);
-        }
+        changed
     }
 
     /// The relays of a group's members: the leader first, those that leave last and only while they vote.

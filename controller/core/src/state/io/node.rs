@@ -1,5 +1,7 @@
 //! What nodes report.
 
+use std::time::Duration;
+
 use longspan_api::{MoveStage, NodeStatus, RetentionLimits};
 use longspan_proto::ids::{Generation, NodeId, RoomName, Stream, Track};
 use longspan_routing::Report;
@@ -18,6 +20,8 @@ pub struct Join {
     pub node: resource::Node,
     /// The session it had, or 0.
     pub session: LeaseId,
+    /// The TTL of that session's lease, as it was told; zero: the default.
+    pub ttl: Duration,
     /// The highest generation it has seen.
     pub highest: Generation,
     /// The highest revision of a room that it was sent.
@@ -79,6 +83,15 @@ pub struct HeldStream {
     pub identity: String,
 }
 
+/// What a node has of a room from an earlier session.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct HeldRoom {
+    /// The digest of the room's state.
+    pub digest: u64,
+    /// When the first of its tickets expires, in Unix seconds.
+    pub tickets_expire: u64,
+}
+
 /// A node's message after joining.
 #[derive(Debug, Clone, PartialEq)]
 pub enum NodeMessage {
@@ -107,6 +120,8 @@ pub enum NodeMessage {
         viewers: u32,
         /// Members at the edge.
         members: u32,
+        /// What it has of the room from an earlier session.
+        held: Option<HeldRoom>,
     },
     /// It no longer serves the room.
     Unwatch(RoomName),

@@ -75,6 +75,7 @@ const CHANGED: Result<bool, RequestError> = Ok(true);
 
 fn watches(room_name: &str, viewers: u32, members: u32) -> NodeMessage {
     NodeMessage::Watch {
+        held: None,
         room: room(room_name),
         viewers,
         members,

@@ -13,6 +13,7 @@ mod policies;
 mod residency;
 mod scale;
 mod shares;
+mod subsets;
 mod takeover;
 mod tenants;
 mod tickets;
@@ -116,6 +117,7 @@ pub fn join(id: &str, boot: u64, session: LeaseId) -> Join {
     Join {
         node: info(id, boot),
         session,
+        ttl: Duration::ZERO,
         highest: Generation(0),
         revision: 0,
         table: None,
@@ -306,6 +308,7 @@ impl World {
             room,
             viewers,
             members,
+            held: None,
         };
         self.receive(conn, watch);
     }

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn publishers_are_accepted_while_routes_are_computed_and_joins_wait() {
+fn nothing_waits_for_a_computation_of_routes() {
     let mut world = World::new();
     let relay = world.join("hk-relay-1", 1, 0);
     let edge = world.join("hk-edge-1", 1, 0);
@@ -13,11 +13,13 @@ fn publishers_are_accepted_while_routes_are_computed_and_joins_wait() {
     world.receive(edge, NodeMessage::Links(vec![report("hk-relay-1", 1)]));
     world.advance(Duration::from_millis(300));
     assert!(world.state().is_computing());
+    let edge = world.join("hk-edge-1", 1, 0);
 
     let watch = NodeMessage::Watch {
         room: room("class"),
         viewers: 1,
         members: 0,
+        held: None,
     };
     world.receive(edge, watch);
     assert!(
@@ -27,9 +29,8 @@ fn publishers_are_accepted_while_routes_are_computed_and_joins_wait() {
     );
     assert_eq!(world.room_sent(edge, "class").unwrap().streams.len(), 1);
     let late = world.join("sg-relay-1", 1, 0);
-    world.receive(late, NodeMessage::Heartbeat);
-    assert!(!world.state().nodes.contains_key(&node("sg-relay-1")));
-    assert!(world.table(edge).unwrap().paths.is_empty());
+    assert!(world.state().is_connected(&node("sg-relay-1")));
+    assert_eq!(world.table(edge), None);
 
     let finish = |world: &mut World| {
         let mut computation = world.controllers[0].computation.take().unwrap();
@@ -38,8 +39,11 @@ fn publishers_are_accepted_while_routes_are_computed_and_joins_wait() {
         world.settle();
     };
     finish(&mut world);
-    assert_eq!(world.table(edge).unwrap().paths.len(), 1);
-    assert!(world.state().nodes.contains_key(&node("sg-relay-1")));
+    assert_eq!(
+        world.table(edge),
+        None,
+        "the change was for its old session"
+    );
     world.advance(Duration::from_millis(300));
     finish(&mut world);
     assert_eq!(world.table(late).unwrap().neighbours, [node("hk-relay-1")]);

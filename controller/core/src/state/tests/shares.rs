@@ -25,6 +25,7 @@ fn open(world: &mut World, edge: Conn, tenant: &str, number: usize) -> bool {
         room: number.to_string().parse().unwrap(),
     };
     let watch = NodeMessage::Watch {
+        held: None,
         room: room.clone(),
         viewers: 0,
         members: 1,

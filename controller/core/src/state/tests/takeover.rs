@@ -130,6 +130,7 @@ fn resources_that_expired_while_no_controller_ran_are_restored() {
     }];
     let edge = world.join_with(second, joins);
     let watch = NodeMessage::Watch {
+        held: None,
         room: room("class"),
         viewers: 1,
         members: 0,
@@ -199,6 +200,7 @@ fn leases_that_expire_in_the_grace_period_remove_no_streams() {
     }
     world.settle();
     let watch = NodeMessage::Watch {
+        held: None,
         room: room("class"),
         viewers: 1,
         members: 0,
@@ -284,6 +286,7 @@ fn many_changed_rooms_are_sent_in_batches_in_their_newest_state() {
     let watch = |world: &mut World, index: usize, conn: Conn| {
         for n in 0..ROOMS {
             let watch = NodeMessage::Watch {
+                held: None,
                 room: room(&format!("room-{n:03}")),
                 viewers: 1,
                 members: 0,

@@ -63,6 +63,7 @@ fn a_room_beyond_the_quota_opens_when_another_falls_out_of_use() {
         world.receive(
             edge,
             NodeMessage::Watch {
+                held: None,
                 room,
                 viewers,
                 members,
