@@ -4,7 +4,7 @@
 use std::{
     error::Error,
     fs, io,
-    net::SocketAddr,
+    net::{SocketAddr, UdpSocket},
     path::Path,
     sync::Arc,
     time::{Duration, Instant},
@@ -12,8 +12,9 @@ use std::{
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use longspan_command::{Failure, Outcome, local::pki::Authority};
+use longspan_relay::quic::limits::SOCKET_BUFFER;
 use quinn::{
-    ClientConfig, Connection, Endpoint, ServerConfig,
+    ClientConfig, Connection, Endpoint, EndpointConfig, ServerConfig, TokioRuntime,
     rustls::{
         RootCertStore,
         pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
@@ -21,17 +22,20 @@ use quinn::{
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tokio::{sync::broadcast, task::JoinSet};
+use socket2::SockRef;
+use tokio::{runtime::Builder, sync::broadcast, task::JoinSet};
 
 use super::{
     load::Load,
     node_process::NodeProcess,
     node_spec::LISTENING,
+    plain_trunk,
     relay_chain::{ANY_PORT, free_addresses},
     report::{self, Distribution},
+    usage::Usage,
 };
 
-type Fallible<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
+pub type Fallible<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
 const NAME: &str = "broadcast";
 /// Frames that a receiver may lag behind.
@@ -45,26 +49,40 @@ struct Spec {
     listen: SocketAddr,
     certificate: String,
     key: String,
-    size: usize,
-    group: u32,
+    work: Work,
 }
 
-pub async fn run(subscribers: u32, load: &Load) -> Outcome<Value> {
+/// What the server does with the streams of its first connection.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub enum Work {
+    /// Sends frames of `size` bytes to all other connections, `group` of them on each stream.
+    Broadcast { size: usize, group: u32 },
+    /// Copies each stream to the second connection.
+    Trunk,
+}
+
+/// Starts the server. Returns it with its usage while it had no connection, and with so many connections.
+pub async fn start(work: Work, count: u32) -> Outcome<(NodeProcess, Usage, Vec<Connection>)> {
     let authority = Authority::new()?;
     let pair = authority.issue(NAME)?;
     let spec = Spec {
         listen: free_addresses(1)?[0],
         certificate: pair.certificate,
         key: pair.key,
-        size: load.size as usize,
-        group: load.group,
+        work,
     };
     let file = tempfile::NamedTempFile::new().map_err(Failure::failed)?;
     serde_json::to_writer(&file, &spec).map_err(Failure::failed)?;
     let server = NodeProcess::start(NAME, "broadcast", file.path())?;
     let empty = server.usage()?;
-    let connections = connect(&authority.pem(), spec.listen, 1 + subscribers).await;
-    let connections = connections.map_err(Failure::failed)?;
+    let connections = connect(&authority.pem(), spec.listen, count).await;
+    Ok((server, empty, connections.map_err(Failure::failed)?))
+}
+
+pub async fn run(subscribers: u32, load: &Load) -> Outcome<Value> {
+    let (size, group) = (load.size as usize, load.group);
+    let (server, empty, connections) =
+        start(Work::Broadcast { size, group }, 1 + subscribers).await?;
     let before = server.usage()?;
     let latency = measure(&connections, load).await.map_err(Failure::failed)?;
     let after = server.usage()?;
@@ -89,7 +107,7 @@ async fn connect(ca: &str, server: SocketAddr, count: u32) -> Fallible<Vec<Conne
     let config = ClientConfig::with_root_certificates(Arc::new(roots))?;
     let mut connections = Vec::new();
     for _ in 0..count {
-        let endpoint = Endpoint::client(ANY_PORT)?;
+        let endpoint = endpoint(None, ANY_PORT)?;
         connections.push(endpoint.connect_with(config.clone(), server, NAME)?.await?);
     }
     Ok(connections)
@@ -142,9 +160,14 @@ pub fn serve(spec: &Path) -> Outcome {
             vec![CertificateDer::from_pem_slice(spec.certificate.as_bytes())?],
             PrivateKeyDer::from_pem_slice(spec.key.as_bytes())?,
         )?;
-        let runtime = tokio::runtime::Runtime::new()?;
+        let mut runtime = Builder::new_multi_thread();
+        // A second thread would only add wake-ups between the two connections.
+        if matches!(spec.work, Work::Trunk) {
+            runtime.worker_threads(1);
+        }
+        let runtime = runtime.enable_all().build()?;
         let _inside = runtime.enter();
-        runtime.spawn(accept(Endpoint::server(config, spec.listen)?, spec));
+        runtime.spawn(accept(endpoint(Some(config), spec.listen)?, spec.work));
         println!("{LISTENING}");
         io::copy(&mut io::stdin(), &mut io::sink())?;
         Ok(())
@@ -152,13 +175,29 @@ pub fn serve(spec: &Path) -> Outcome {
     listen().map_err(Failure::failed)
 }
 
-async fn accept(endpoint: Endpoint, spec: Spec) -> Fallible {
-    let frames = broadcast::Sender::new(BACKLOG);
+/// Its socket has a relay's buffers: the default ones drop parts of key frames.
+fn endpoint(server: Option<ServerConfig>, address: SocketAddr) -> io::Result<Endpoint> {
+    let socket = UdpSocket::bind(address)?;
+    SockRef::from(&socket).set_recv_buffer_size(SOCKET_BUFFER)?;
+    Endpoint::new(
+        EndpointConfig::default(),
+        server,
+        socket,
+        Arc::new(TokioRuntime),
+    )
+}
+
+async fn accept(endpoint: Endpoint, work: Work) -> Fallible {
     let publisher = endpoint.accept().await.ok_or("no publisher")?.await?;
-    tokio::spawn(read(publisher, spec.size, frames.clone()));
+    let Work::Broadcast { size, group } = work else {
+        let receiver = endpoint.accept().await.ok_or("no receiver")?.await?;
+        return plain_trunk::forward(publisher, receiver).await;
+    };
+    let frames = broadcast::Sender::new(BACKLOG);
+    tokio::spawn(read(publisher, size, frames.clone()));
     while let Some(incoming) = endpoint.accept().await {
         let frames = frames.subscribe();
-        tokio::spawn(write(incoming.await?, spec.group, frames));
+        tokio::spawn(write(incoming.await?, group, frames));
     }
     Ok(())
 }

@@ -91,6 +91,7 @@ pub async fn run(args: &Args) -> Outcome<Value> {
     }
     let layout = Layout {
         regions: &REGIONS,
+        has_delays: true,
         ..Layout::default()
     };
     // The nodes inherit it, and so have the priority of the members. Otherwise their many threads starve the load on a

@@ -16,7 +16,7 @@ use rustix::{
 };
 use serde_json::{Value, json};
 
-use super::{broadcast, load::Load, report, usage::Usage};
+use super::{broadcast, load::Load, plain_trunk, report, usage::Usage};
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct Args {
@@ -41,6 +41,9 @@ pub struct Args {
     /// Frames per group (with --quic)
     #[arg(long, default_value_t = 50, requires = "quic", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     group: u32,
+    /// Forward this many lessons from one connection to another instead, the load of `trunk` (with --quic)
+    #[arg(long, requires = "quic", conflicts_with_all = ["subscribers", "size", "fps", "group"], value_parser = clap::value_parser!(u32).range(1..=2_000))]
+    lessons: Option<u32>,
 }
 
 /// Datagrams per system call.
@@ -62,6 +65,9 @@ pub fn us_per_write(subscribers: u32, size: u32, seconds: u64) -> Outcome<f64> {
 }
 
 pub async fn quic(args: &Args) -> Outcome<Value> {
+    if let Some(lessons) = args.lessons {
+        return plain_trunk::run(lessons, args.seconds).await;
+    }
     let &Args {
         fps,
         size,

@@ -10,7 +10,7 @@
 //!   `rtmp_publisher` publishes as an encoder does.
 //! * `viewers`: light RTMP, FLV and HLS viewers; `viewer_fanout` measures them at an edge or a `peer_server`.
 //! * `audience`: viewers that retry and stall as players do.
-//! * `broadcast`: the server of `floor --quic`, and its load.
+//! * `broadcast`: the server of `floor --quic`, and its load; `plain_trunk`: the same for `--lessons`.
 //! * `report`, `usage`, `disk`: figures, CPU time and memory, disk writes.
 //! * `assertion`: the option `--assert`.
 
@@ -40,6 +40,7 @@ mod overlay;
 mod overload;
 #[cfg(feature = "peers")]
 mod peer_server;
+mod plain_trunk;
 mod record;
 mod relay_chain;
 mod report;

@@ -1,10 +1,18 @@
 //! A minimal RTMP connection (Adobe, "RTMP 1.0"), for publishers and viewers.
 
+use std::{
+    io::{ErrorKind, Read},
+    time::Duration,
+};
+
 use bytes::{Bytes, BytesMut};
 use longspan_command::{Failure, Outcome};
 use longspan_media::flv::amf0::{self, Value};
 use longspan_rtmp::chunk::{self, Message};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    time::sleep,
+};
 
 use crate::viewers::{Server, Socket};
 
@@ -15,8 +23,9 @@ const COMMAND: u8 = 20;
 const MESSAGE_STREAM: u32 = 1;
 /// C1, S1, C2, S2 (§5.2.3).
 const HANDSHAKE: usize = 1_536;
-/// Large enough for a video frame in one chunk.
-const CHUNK: usize = 1 << 20;
+/// The chunk size of OBS.
+const CHUNK: usize = 4_096;
+const CLOSED: &str = "the server closed the RTMP connection";
 
 /// A connection to the application `live`, with one message stream.
 pub struct Connection {
@@ -74,20 +83,40 @@ impl Connection {
     /// The next message. Fails when the server has closed the connection.
     pub async fn next(&mut self) -> Outcome<Message> {
         loop {
-            if let Some(message) = self.reader.next_message().map_err(Failure::failed)? {
-                if message.kind == SET_CHUNK_SIZE {
-                    let size = message.payload.first_chunk().copied();
-                    let size = size.map_or(0, u32::from_be_bytes);
-                    self.reader.set_chunk_size(size).map_err(Failure::failed)?;
-                }
+            if let Some(message) = next_message(&mut self.reader)? {
                 return Ok(message);
             }
             self.input.clear();
             let read = self.socket.read_buf(&mut self.input).await;
             if read.map_err(Failure::failed)? == 0 {
-                return Err(Failure::failed("the server closed the RTMP connection"));
+                return Err(Failure::failed(CLOSED));
             }
             self.reader.push(&self.input);
+        }
+    }
+
+    /// Reads what has arrived once per `interval`, until the server closes the connection. No thread waits on the socket,
+    /// so the server's writes wake nobody.
+    pub async fn poll_every(
+        mut self,
+        interval: Duration,
+        mut received: impl FnMut(Message),
+    ) -> Outcome {
+        let Socket::Left(socket) = self.socket else {
+            return Err(Failure::usage("--read-every does not support TLS"));
+        };
+        let mut socket = socket.into_std().map_err(Failure::failed)?;
+        self.input.resize(self.input.capacity(), 0);
+        loop {
+            while let Some(message) = next_message(&mut self.reader)? {
+                received(message);
+            }
+            match socket.read(&mut self.input) {
+                Ok(0) => return Err(Failure::failed(CLOSED)),
+                Ok(len) => self.reader.push(&self.input[..len]),
+                Err(error) if error.kind() == ErrorKind::WouldBlock => sleep(interval).await,
+                Err(error) => return Err(Failure::failed(error)),
+            }
         }
     }
 
@@ -153,4 +182,15 @@ impl Connection {
         written.map_err(Failure::failed)?;
         self.socket.flush().await.map_err(Failure::failed)
     }
+}
+
+/// The next complete message. Applies a new chunk size.
+fn next_message(reader: &mut chunk::Reader) -> Outcome<Option<Message>> {
+    let message = reader.next_message().map_err(Failure::failed)?;
+    if let Some(message) = message.as_ref().filter(|it| it.kind == SET_CHUNK_SIZE) {
+        let size = message.payload.first_chunk().copied();
+        let size = size.map_or(0, u32::from_be_bytes);
+        reader.set_chunk_size(size).map_err(Failure::failed)?;
+    }
+    Ok(message)
 }

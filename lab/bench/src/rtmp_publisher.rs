@@ -1,6 +1,6 @@
 //! Publishes the sample lesson over RTMP, as an encoder does.
 
-use std::time::Duration;
+use std::{thread, time::Duration};
 
 use bytes::{BufMut, Bytes};
 use longspan_clock::unix_micros;
@@ -10,7 +10,11 @@ use longspan_media::flv::{
     amf0::{self, Value},
     tag_type,
 };
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::{
+    runtime::Builder,
+    sync::oneshot,
+    time::{Instant, sleep_until, timeout},
+};
 
 use crate::{
     rtmp_client::Connection,
@@ -27,7 +31,7 @@ const NAL_UNITS: u8 = 1;
 const AAC_RAW: u8 = 1;
 
 /// The published media, the same as in `longspan up`: 25 frames a second and AAC, 94 kbit/s in all.
-const LESSON: &[u8] = include_bytes!("../../sample/sample-lesson.flv");
+pub const LESSON: &[u8] = include_bytes!("../../sample/sample-lesson.flv");
 
 /// Publishes the sample lesson in a loop.
 pub struct Publisher {
@@ -58,11 +62,17 @@ impl Publisher {
 
     /// Raises the bitrate to this many bit/s with filler data, which ends each video frame with a [`Stamp`].
     pub fn pad_to(&mut self, bps: f64) -> Outcome {
-        let mut lesson = flv::Loop::new(LESSON, None).map_err(Failure::failed)?;
+        self.pad_clip_to(LESSON, bps)
+    }
+
+    /// The same for an FLV file with H.264 video, which replaces the sample lesson.
+    pub fn pad_clip_to(&mut self, clip: &[u8], bps: f64) -> Outcome {
+        self.lesson = flv::Loop::new(clip, None).map_err(Failure::failed)?;
+        let mut lesson = flv::Loop::new(clip, None).map_err(Failure::failed)?;
         let period = lesson.period();
         let tags = std::iter::repeat_with(|| lesson.next_tag()).take_while(|it| it.0 < period);
         let frames = tags.filter(|it| it.1.tag_type == tag_type::VIDEO).count();
-        let missing = bps / 8.0 * period.as_secs_f64() - LESSON.len() as f64;
+        let missing = bps / 8.0 * period.as_secs_f64() - clip.len() as f64;
         let bytes = (missing / frames.max(1) as f64) as usize;
         self.filler = Some(bytes.saturating_sub(Stamp::SIZE));
         Ok(())
@@ -71,6 +81,26 @@ impl Publisher {
     /// Also ends each audio frame with a [`Stamp`], whose number is that of the next video frame.
     pub fn stamp_audio(&mut self) {
         self.stamps_audio = true;
+    }
+
+    /// Publishes after `delay` on a thread of its own, like an encoder's process. The timers of a shared runtime would
+    /// send the frames of all publishers together, once a millisecond.
+    pub async fn publish_on_thread(mut self, delay: Duration) -> Outcome {
+        let (mut ended, outcome) = oneshot::channel();
+        thread::spawn(move || {
+            thread::sleep(delay);
+            let runtime = Builder::new_current_thread().enable_time().build();
+            let outcome = runtime.map_err(Failure::failed).and_then(|runtime| {
+                runtime.block_on(async {
+                    tokio::select! {
+                        outcome = self.publish(|| {}) => outcome,
+                        () = ended.closed() => Ok(()),
+                    }
+                })
+            });
+            let _ = ended.send(outcome);
+        });
+        outcome.await.map_err(Failure::failed)?
     }
 
     /// Publishes in real time until the connection breaks or this is dropped; `first_key` is

@@ -69,11 +69,11 @@ const SPREAD: Duration = Duration::from_secs(2);
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A frame of one of the lessons.
-struct Scheduled {
-    at: Duration,
+pub struct Scheduled {
+    pub at: Duration,
     /// Index of the publishers.
-    track: usize,
-    planned: Planned,
+    pub track: usize,
+    pub planned: Planned,
 }
 
 /// What arrived of the measured frames.
@@ -111,7 +111,7 @@ pub async fn run(args: &Args) -> Outcome<Value> {
         relays.set_first_link(profile)?;
     }
 
-    let schedule = schedule(args);
+    let schedule = schedule(args.lessons, args.seconds);
     let end = WARM_UP + Duration::from_secs(args.seconds);
     let first_measured = schedule.partition_point(|frame| frame.at < WARM_UP);
     let measured = (schedule.len() - first_measured) as u64;
@@ -202,20 +202,24 @@ fn start(args: &Args) -> Outcome<(RelayChain, Option<Profile>)> {
     Ok((relays, profile))
 }
 
-/// The frames of all lessons in the order of their times. Multiples of the golden ratio keep the lessons out of step.
-fn schedule(args: &Args) -> Vec<Scheduled> {
-    let mut plan = lesson::plan(args.seconds);
+/// When a lesson begins. Multiples of the golden ratio keep the lessons out of step.
+pub fn offset(lesson: u32) -> Duration {
+    SPREAD.mul_f64((f64::from(lesson) * 0.618_033_988_75).fract())
+}
+
+/// The frames of all lessons in the order of their times.
+pub fn schedule(lessons: u32, seconds: u64) -> Vec<Scheduled> {
+    let mut plan = lesson::plan(seconds);
     plan.retain(|planned| planned.kind != MESSAGES);
     let mut frames = Vec::new();
-    for n in 0..args.lessons {
-        let offset = SPREAD.mul_f64((f64::from(n) * 0.618_033_988_75).fract());
+    for n in 0..lessons {
         frames.extend(plan.iter().map(|planned| Scheduled {
-            at: planned.at + offset,
+            at: planned.at + offset(n),
             track: 2 * n as usize + planned.kind,
             planned: *planned,
         }));
     }
-    frames.retain(|frame| frame.at < WARM_UP + Duration::from_secs(args.seconds));
+    frames.retain(|frame| frame.at < WARM_UP + Duration::from_secs(seconds));
     frames.sort_by_key(|frame| frame.at);
     frames
 }

@@ -1,6 +1,7 @@
-//! `fanout --via rtmp|flv|hls`: lessons and their viewers at one edge, or at another RTMP server.
+//! `fanout --via rtmp|flv|hls`: lessons and their viewers at one edge, at two with relays between them, or at another
+//! RTMP server.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{fs, path::PathBuf, sync::Arc, time::Duration};
 
 use longspan_clock::unix_micros;
 use longspan_command::{Failure, Outcome, open_files};
@@ -16,8 +17,9 @@ use tokio::{
 use crate::peer_server::{Peer, PeerServer};
 use crate::{
     report::{self, Distribution},
-    room_log::backbone::{LocalBackbone, Options},
-    rtmp_publisher::Publisher,
+    room_log::backbone::{Layout, LocalBackbone, Options},
+    rtmp_publisher::{LESSON, Publisher},
+    trunk,
     usage::Usage,
     viewers::{self, Arrival, Server},
 };
@@ -26,10 +28,12 @@ use crate::{
 const MAX_CONNECTING: u32 = 400;
 /// Time limit for a viewer's first frame.
 const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(60);
-/// Until the server knows a new stream, and until new viewers have caught up.
+/// Until the server knows a new stream.
 const SETTLE: Duration = Duration::from_secs(1);
 /// MediaMTX refuses viewers while it analyzes a new stream.
 const MEDIAMTX_ANALYSIS: Duration = Duration::from_secs(2);
+/// An edge prefers the relay of its own region.
+const REGIONS: [&str; 2] = ["cn-beijing", "sg"];
 
 /// The options for viewers of an edge.
 #[derive(Debug, Clone, clap::Args)]
@@ -47,6 +51,18 @@ pub struct Args {
     /// Latency mode of the rooms (rtmp, flv, hls)
     #[arg(long, default_value = "interactive", value_parser = ["interactive", "lecture", "broadcast"])]
     mode: String,
+    /// Publish at a second edge, behind this many relays in a row, and report each node (rtmp, flv, hls)
+    #[arg(long, conflicts_with = "peer", value_parser = clap::value_parser!(u32).range(1..=2))]
+    relays: Option<u32>,
+    /// FLV file with H.264 and AAC to publish instead of the sample lesson; padded to --kbps (rtmp, flv, hls)
+    #[arg(long, value_name = "FILE")]
+    clip: Option<PathBuf>,
+    /// Subscribers read at this interval, in ms, instead of when data arrives (rtmp)
+    #[arg(long, value_name = "MS", conflicts_with = "tls", value_parser = clap::value_parser!(u64).range(1..=1_000))]
+    read_every: Option<u64>,
+    /// Time from the last subscriber's first frame to the measurement, in seconds; caches are full after 10 (rtmp, flv, hls)
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=600))]
+    settle: u64,
     /// Another RTMP server in place of the edge
     #[arg(long, hide = true, value_enum)]
     peer: Option<PeerName>,
@@ -98,6 +114,13 @@ impl Received {
 
 /// Measures what `viewers` viewers cost their server.
 pub async fn run(protocol: Protocol, viewers: u32, seconds: u64, args: &Args) -> Outcome<Value> {
+    if args.read_every.is_some() && protocol != Protocol::Rtmp {
+        return Err(Failure::usage("--read-every needs --via rtmp"));
+    }
+    let clip = args.clip.as_ref().map(|path| {
+        fs::read(path).map_err(|why| Failure::failed(format!("{}: {why}", path.display())))
+    });
+    let clip = clip.transpose()?;
     open_files::raise();
     let (host, ingest, server) = Host::start(protocol, args).await?;
     let mut tasks = JoinSet::new();
@@ -106,15 +129,25 @@ pub async fn run(protocol: Protocol, viewers: u32, seconds: u64, args: &Args) ->
         // A stream keeps the mode that its room had when it began.
         host.set_mode(&format!("class-{n}"), &args.mode).await?;
         let mut publisher = Publisher::start(&ingest, &stream(n)).await?;
-        publisher.pad_to(f64::from(args.kbps) * 1e3)?;
-        tasks.spawn(async move { publisher.publish(|| {}).await });
+        publisher.pad_clip_to(
+            clip.as_deref().unwrap_or(LESSON),
+            f64::from(args.kbps) * 1e3,
+        )?;
+        tasks.spawn(publisher.publish_on_thread(trunk::offset(n)));
     }
+    sleep(
+        (0..args.streams)
+            .map(trunk::offset)
+            .max()
+            .unwrap_or_default(),
+    )
+    .await;
     sleep(match args.peer {
         Some(PeerName::Mediamtx) => MEDIAMTX_ANALYSIS + SETTLE,
         _ => SETTLE,
     })
     .await;
-    let empty = host.usage()?.rss_bytes;
+    let empty = host.usage()?[0].1.rss_bytes;
 
     eprintln!("connecting {viewers} viewers");
     let received = Arc::new(Mutex::new(Received::default()));
@@ -133,16 +166,20 @@ pub async fn run(protocol: Protocol, viewers: u32, seconds: u64, args: &Args) ->
             turn.take_if(|_| arrival.stamp.is_some());
             received.lock().add(arrival, &mut next);
         };
+        let read_every = args.read_every.map(Duration::from_millis);
         tasks.spawn(async move {
             match protocol {
-                Protocol::Rtmp => viewers::rtmp(&server, &stream, arrived).await,
+                Protocol::Rtmp => match read_every {
+                    Some(every) => viewers::rtmp_polling(&server, &stream, every, arrived).await,
+                    None => viewers::rtmp(&server, &stream, arrived).await,
+                },
                 Protocol::Flv => viewers::flv(&server, &stream, arrived).await,
                 Protocol::Hls => viewers::hls(&server, &stream, arrived).await,
             }
         });
     }
     drop(unless_ended(&mut tasks, turn(MAX_CONNECTING)).await??);
-    sleep(SETTLE).await;
+    sleep(Duration::from_secs(args.settle)).await;
 
     let duration = Duration::from_secs(seconds);
     eprintln!("measuring for {duration:?}");
@@ -160,18 +197,30 @@ pub async fn run(protocol: Protocol, viewers: u32, seconds: u64, args: &Args) ->
     let (after, own_after, took) = (host.usage()?, own_usage(), began.elapsed().as_secs_f64());
 
     let per_frame = |cpu_us: u64| report::round(cpu_us as f64 / received.frames.max(1) as f64, 2);
-    let cpu_us = after.cpu_us - before.cpu_us;
     let gbit = received.bytes as f64 * 8.0 / 1e9;
+    let per_gbit = |cpu_us: u64| report::round(cpu_us as f64 / 1e6 / gbit, 3);
+    let nodes = before
+        .iter()
+        .zip(&after)
+        .map(|((role, before), (_, after))| {
+            let cpu = per_gbit(after.cpu_us - before.cpu_us);
+            let figures = json!({ "cpu_s_per_gbit": cpu, "rss_bytes": after.rss_bytes });
+            ((*role).to_owned(), figures)
+        });
+    let nodes = Value::Object(nodes.collect());
+    let (before, after) = (before[0].1, after[0].1);
+    let cpu_us = after.cpu_us - before.cpu_us;
     Ok(report::report(
         0,
         json!({
             "delivered_per_s": report::round(received.frames as f64 / took, 1),
             "bytes_per_s": report::round(received.bytes as f64 / took, 0),
             "cpu_us_per_frame": per_frame(cpu_us),
-            "cpu_s_per_gbit": report::round(cpu_us as f64 / 1e6 / gbit, 3),
+            "cpu_s_per_gbit": per_gbit(cpu_us),
             "latency_ms": received.latency.json(),
             "rss_bytes_per_receiver": after.rss_bytes.saturating_sub(empty) / u64::from(viewers),
             "rss_bytes": after.rss_bytes,
+            "nodes": nodes,
             "lost": received.lost,
             "repeated": received.repeated,
             // The load uses CPU time that the server cannot have.
@@ -195,9 +244,10 @@ async fn unless_ended<T>(
     }
 }
 
-/// The measured process.
+/// The measured processes.
 enum Host {
-    Edge(Box<LocalBackbone>),
+    /// With the number of relays between publishers and viewers.
+    Edge(Box<LocalBackbone>, usize),
     #[cfg(feature = "peers")]
     Peer(Box<PeerServer>),
 }
@@ -215,15 +265,28 @@ impl Host {
             tls: args.tls,
             binary: args.binary.clone(),
         };
-        let backbone = LocalBackbone::start_with(1, &std::env::temp_dir(), &options).await?;
+        let relays = args.relays.unwrap_or(0) as usize;
+        let (layout, edges) = match relays {
+            0 => (Layout::default(), 1),
+            _ => (
+                Layout {
+                    regions: &REGIONS,
+                    relays,
+                    ..Layout::default()
+                },
+                2,
+            ),
+        };
+        let backbone =
+            LocalBackbone::start_in(&layout, edges, &std::env::temp_dir(), &options).await?;
         let server = match (protocol, &backbone.tls) {
             (Protocol::Rtmp, Some(tls)) => tls.rtmp.clone(),
             (Protocol::Rtmp, None) => Server::plain(&backbone.rtmp[0]),
             (_, Some(tls)) => tls.http.clone(),
             (_, None) => Server::plain(&backbone.edges[0]),
         };
-        let ingest = backbone.rtmp[0].clone();
-        Ok((Host::Edge(Box::new(backbone)), ingest, server))
+        let ingest = backbone.rtmp[edges - 1].clone();
+        Ok((Host::Edge(Box::new(backbone), relays), ingest, server))
     }
 
     #[cfg(not(feature = "peers"))]
@@ -248,17 +311,36 @@ impl Host {
 
     async fn set_mode(&self, room: &str, mode: &str) -> Outcome {
         match self {
-            Host::Edge(backbone) => backbone.set_mode(room, mode).await,
+            Host::Edge(backbone, _) => backbone.set_mode(room, mode).await,
             #[cfg(feature = "peers")]
             Host::Peer(_) => Ok(()),
         }
     }
 
-    fn usage(&self) -> Outcome<Usage> {
+    /// Each process on the path with its role, from the viewers to the publishers.
+    fn usage(&self) -> Outcome<Vec<(&'static str, Usage)>> {
         match self {
-            Host::Edge(backbone) => backbone.edge_usage(0),
+            Host::Edge(backbone, relays) => {
+                let mut path = vec![("viewer_edge", backbone.edge_usage(0)?)];
+                for (role, id) in [("relay_1", "relay-1"), ("relay_2", "relay-2")]
+                    .into_iter()
+                    .take(*relays)
+                {
+                    let usage = Usage::of(backbone.pid(id)?);
+                    path.push((
+                        role,
+                        usage.ok_or_else(|| {
+                            Failure::failed(format!("{id} exited during the run"))
+                        })?,
+                    ));
+                }
+                if *relays > 0 {
+                    path.push(("publisher_edge", backbone.edge_usage(1)?));
+                }
+                Ok(path)
+            }
             #[cfg(feature = "peers")]
-            Host::Peer(peer) => peer.usage(),
+            Host::Peer(peer) => Ok(vec![("peer", peer.usage()?)]),
         }
     }
 }

@@ -57,8 +57,10 @@ pub struct Options {
 
 /// Where the nodes are, and how they are configured.
 pub struct Layout<'a> {
-    /// Relays and edges take these in turn. Between several the nodes emulate the delays.
+    /// Relays and edges take these in turn.
     pub regions: &'a [&'a str],
+    /// The nodes emulate the delays between regions, which takes CPU time.
+    pub has_delays: bool,
     pub relays: usize,
     /// TOML sections to add to the configuration of each relay and edge.
     pub config: &'a str,
@@ -68,6 +70,7 @@ impl Default for Layout<'_> {
     fn default() -> Self {
         Layout {
             regions: &[REGION],
+            has_delays: false,
             relays: RELAYS,
             config: "",
         }
@@ -127,7 +130,9 @@ impl LocalBackbone {
         let matrix = Matrix::bundled();
         let mut ports = Ports::auto()?;
         let plan = plan(layout, edges, &matrix, &mut ports)?;
-        let delays = (layout.regions.len() > 1).then(|| Everywhere::Same(Profile::clean()));
+        let delays = layout
+            .has_delays
+            .then(|| Everywhere::Same(Profile::clean()));
         let credentials = files::write(
             &dir,
             &BackboneOptions {

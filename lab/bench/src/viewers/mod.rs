@@ -21,7 +21,11 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tokio_util::either::Either;
 
-pub use self::{flv::flv, hls::hls, rtmp::rtmp};
+pub use self::{
+    flv::flv,
+    hls::hls,
+    rtmp::{rtmp, rtmp_polling},
+};
 
 /// The name in the certificate of a server with TLS.
 pub const TLS_NAME: &str = "localhost";

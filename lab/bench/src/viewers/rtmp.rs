@@ -1,5 +1,7 @@
 //! An RTMP viewer.
 
+use std::time::Duration;
+
 use longspan_command::Outcome;
 
 use super::{Arrival, Server};
@@ -15,4 +17,21 @@ pub async fn rtmp(server: &Server, stream: &str, mut arrived: impl FnMut(Arrival
             arrived(arrival);
         }
     }
+}
+
+/// The same for a player that reads only once per `interval`.
+pub async fn rtmp_polling(
+    server: &Server,
+    stream: &str,
+    interval: Duration,
+    mut arrived: impl FnMut(Arrival),
+) -> Outcome {
+    let mut connection = Connection::open(server).await?;
+    connection.play(stream).await?;
+    let polling = connection.poll_every(interval, |message| {
+        if let Some(arrival) = Arrival::of_tag(message.kind, &message.payload) {
+            arrived(arrival);
+        }
+    });
+    polling.await
 }
