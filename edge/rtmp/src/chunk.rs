@@ -271,6 +271,11 @@ impl Reader {
             if self.partial > limit {
                 return Err(Error::Partial(limit));
             }
+            // The further chunks have usually arrived, too. The declared length alone takes no memory.
+            let missing = incoming.len - incoming.payload.len();
+            incoming
+                .payload
+                .reserve(missing.min(chunk.len() + self.buffer.len()));
             incoming.payload.extend_from_slice(&chunk);
             if incoming.payload.len() < incoming.len {
                 return Ok(None);
