@@ -8,7 +8,8 @@ use std::time::Duration;
 use longspan_media::Kind;
 use longspan_proto::time::Time;
 
-/// With fewer viewers nothing waits: their writes take less than 1 % of a core.
+/// With fewer viewers nothing waits: their writes take less than 1 % of a core. They are those of the stream in an
+/// interactive room, and otherwise those of the whole edge.
 const LARGE_AUDIENCE: usize = 16;
 
 /// How long audio waits for video: the frame interval at 25 frames a second.

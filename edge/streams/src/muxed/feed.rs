@@ -81,7 +81,12 @@ impl MuxedFeed {
                 if kind == Kind::Audio && interleaver.is_video_interrupted() {
                     muxing.hold_video(now, timestamp);
                 }
-                coalescing.add(now, kind, muxing.viewers(), budget);
+                // Many small classes take as many writes as a large one.
+                let viewers = match budget {
+                    Some(_) => self.streams.viewers.used(),
+                    None => muxing.viewers(),
+                };
+                coalescing.add(now, kind, viewers, budget);
             });
         }
         if coalescing.poll(now) {
