@@ -9,7 +9,7 @@ use super::{
     batch::Batch,
     format::{Format, Frame},
     ring::Cursor,
-    shared_ring::SharedRing,
+    shared_ring::{Lease, SharedRing},
     video_gate::VideoGate,
     without_video::{Replacement, WithoutVideo},
 };
@@ -33,6 +33,7 @@ pub enum Video {
 pub(super) struct Delivery {
     format: Format,
     cursor: Cursor,
+    _lease: Lease,
     gate: Option<VideoGate>,
     without_video: Option<Box<WithoutVideo>>,
     /// Older frames are not sent.
@@ -53,12 +54,15 @@ impl Delivery {
     ) -> Delivery {
         let is_off = video == Video::Off;
         let preroll_start = now.as_micros().saturating_sub(PREROLL.as_micros() as u64);
+        let lease = ring.lease(&ring.newcomer());
         Delivery {
             format,
+            // After the lease, so that its first frame is not dropped in between.
             cursor: match video {
                 Video::Always => ring.newcomer(),
                 Video::Adaptive | Video::Off => ring.newcomer().without_skipping(),
             },
+            _lease: lease,
             gate: (video == Video::Adaptive).then(|| VideoGate::new(max_lag)),
             without_video: is_off
                 .then(|| Box::new(WithoutVideo::new(format, Replacement::Nothing))),
@@ -96,6 +100,7 @@ impl Delivery {
                 None => self.without_video.is_none(),
             };
             if admits && self.has_video() {
+                self.renew_lease(ring, key_frame);
                 return (Some(batch), lost);
             }
             let filter = self.without_video.get_or_insert_with(|| {
@@ -115,6 +120,7 @@ impl Delivery {
                 true => filter.flush(),
                 false => filter.poll(),
             };
+            self.renew_lease(ring, key_frame);
             // Another header begins with a key frame, so the cursor is at one in either case.
             if admits {
                 self.without_video = None;
@@ -122,6 +128,13 @@ impl Delivery {
             if let Some(batch) = Batch::new(output) {
                 return (Some(Arc::new(batch)), lost);
             }
+        }
+    }
+
+    /// Releases the earlier groups of pictures once a key frame was read.
+    fn renew_lease(&mut self, ring: &SharedRing, key_frame: Option<usize>) {
+        if key_frame.is_some() {
+            self._lease = ring.lease(&self.cursor);
         }
     }
 }

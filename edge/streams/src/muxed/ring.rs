@@ -64,6 +64,11 @@ impl Cursor {
         }
     }
 
+    /// The number of the next frame to read.
+    pub(super) fn position(&self) -> u64 {
+        self.next
+    }
+
     /// Puts back the last frames that were read.
     pub(super) fn unread(&mut self, frames: usize) {
         self.next -= frames as u64;
@@ -108,6 +113,13 @@ impl Ring {
         self.total += frame.size() as u64;
         self.frames.push_back(frame);
         while self.is_over_limits(now) {
+            self.drop_first();
+        }
+    }
+
+    /// Drops the frames before this one.
+    pub(super) fn drop_before(&mut self, number: u64) {
+        for _ in self.first..number {
             self.drop_first();
         }
     }

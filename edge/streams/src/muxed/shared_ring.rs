@@ -44,7 +44,14 @@ struct State {
     ring: Ring,
     /// Since the last frame was pushed.
     reads: VecDeque<Read>,
+    /// One for each group of pictures in the ring, the oldest first. Never empty.
+    leases: VecDeque<Lease>,
 }
+
+/// Keeps the frames from this number on in the ring, within its limits. Without one, only the newest group of pictures
+/// is kept.
+#[derive(Debug, Clone)]
+pub(super) struct Lease(Arc<u64>);
 
 /// What a viewer at the position `from` has read.
 #[derive(Debug)]
@@ -64,6 +71,7 @@ impl SharedRing {
             state: Mutex::new(State {
                 ring: Ring::new(limits),
                 reads: VecDeque::new(),
+                leases: [Lease(Arc::new(0))].into(),
             }),
             tail,
         }
@@ -71,8 +79,29 @@ impl SharedRing {
 
     pub(super) fn push(&self, frame: Frame) {
         let mut state = self.state.lock();
-        state.ring.push(frame);
-        state.reads.clear();
+        let State {
+            ring,
+            reads,
+            leases,
+        } = &mut *state;
+        if frame.key {
+            leases.push_back(Lease(Arc::new(ring.end())));
+        }
+        ring.push(frame);
+        reads.clear();
+        while let Some(next) = leases.get(1).map(|lease| *lease.0)
+            && (Arc::strong_count(&leases[0].0) == 1 || next <= ring.newcomer().position())
+        {
+            leases.pop_front();
+            ring.drop_before(next);
+        }
+    }
+
+    /// A lease for the frames that a viewer has yet to read.
+    pub(super) fn lease(&self, cursor: &Cursor) -> Lease {
+        let leases = &self.state.lock().leases;
+        let begun = leases.partition_point(|lease| *lease.0 <= cursor.position());
+        leases[begun.saturating_sub(1)].clone()
     }
 
     /// Wakes the viewers if frames were pushed since the last call.
@@ -197,6 +226,36 @@ mod tests {
         }
         assert_eq!(numbers(read(&ring, &mut cursor)), [0, 1]);
         assert_eq!(numbers(read(&ring, &mut cursor)), [2]);
+    }
+
+    #[test]
+    fn a_group_of_pictures_stays_until_its_last_viewer_has_left_it_or_the_ring_is_full() {
+        let limits = Limits {
+            bytes: 10 * Frame::OVERHEAD,
+            ..Limits::default()
+        };
+        let (ring, header) = (SharedRing::new(limits), header());
+        let push = |numbers: std::ops::Range<u64>| {
+            for number in numbers {
+                let key = number.is_multiple_of(3);
+                ring.push(Frame {
+                    key,
+                    ..frame(&header, number, 0)
+                });
+            }
+            ring.state.lock().ring.bytes() / Frame::OVERHEAD
+        };
+        assert_eq!(push(0..4), 1);
+        let mut slow = ring.newcomer();
+        let lease = ring.lease(&slow);
+        assert_eq!(numbers(read(&ring, &mut slow)), [3]);
+        assert_eq!(push(4..11), 8);
+        assert_eq!(numbers(read(&ring, &mut slow)), Vec::from_iter(4..11));
+        let _stalled = ring.lease(&slow);
+        drop(lease);
+        assert_eq!(push(11..12), 3);
+        assert_eq!(push(12..100), 1);
+        assert_eq!(ring.state.lock().leases.len(), 1);
     }
 
     #[test]

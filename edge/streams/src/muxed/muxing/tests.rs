@@ -5,7 +5,7 @@ use longspan_media::{
 };
 
 use super::*;
-use crate::muxed::ring::Cursor;
+use crate::muxed::{ring::Cursor, shared_ring::Lease};
 
 const LESSON: &[u8] = include_bytes!("../../../../../lab/sample/sample-lesson.flv");
 
@@ -83,6 +83,7 @@ struct Watched {
     muxing: Muxing,
     ring: Arc<SharedRing>,
     cursor: Cursor,
+    _lease: Lease,
     /// What the viewer received.
     frames: Vec<Frame>,
 }
@@ -94,6 +95,7 @@ impl Watched {
         let ring = muxing.subscribe(Time::ZERO, format);
         Watched {
             cursor: ring.newcomer(),
+            _lease: ring.lease(&ring.newcomer()),
             muxing,
             ring,
             frames: vec![],
