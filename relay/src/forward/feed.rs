@@ -5,7 +5,7 @@ use std::time::Duration;
 use longspan_proto::{
     ids::Position,
     time::Time,
-    wire::{Frame, GroupDropped, GroupHeader, MAX_FRAME, Priority},
+    wire::{Frame, GroupDropped, GroupHeader, MAX_FRAME, Priority, Role},
 };
 
 use super::{
@@ -13,6 +13,7 @@ use super::{
     backfill::BACKFILL_FOR,
     cache::{Appended, Cache, GROUP_OVERHEAD, Group, Opened, State},
     peer::Incoming,
+    receiver,
     track::{self, Track},
     upstreams::Purpose,
 };
@@ -26,6 +27,9 @@ const NUMBER_LIMIT: u64 = 1 << 62;
 /// themselves. The wait begins once an upstream has begun to serve: on a slow link, the group may be queued behind more
 /// urgent ones.
 const UNFED_FOR: Duration = BACKFILL_FOR.saturating_add(Duration::from_secs(1));
+
+/// How long a relay keeps a group of video after the next one began, however small its subscribers' budgets are.
+const MIN_STALE_AGE: Duration = Duration::from_secs(4);
 
 impl Forwarder {
     pub(super) fn group_opened(
@@ -539,6 +543,7 @@ impl Forwarder {
         frame: Frame,
         age_us: u64,
     ) -> Appended {
+        self.evict_stale(now, key, number);
         if !self.make_room(now, key, number, Cache::cost(&frame)) {
             self.stats.frames_cache_full += 1;
             self.close_group(now, key, number, State::Broken);
@@ -598,6 +603,21 @@ impl Forwarder {
             && at + self.config.cache.max_age <= now
         {
             self.evict_to(now, key, group);
+        }
+    }
+
+    /// Evicts a relay's oldest group of video if it precedes `number` and no subscriber would accept it any longer.
+    /// Edges keep it: the origin for backfills, the others for HLS playlists.
+    fn evict_stale(&mut self, now: Time, key: track::Key, number: u64) {
+        let is_stale = |track: &Track| {
+            let oldest = track.cache.oldest().filter(|group| group.number < number)?;
+            let budget = receiver::budget(track.request.budget_ms)?;
+            let is_old = oldest.superseded? + budget.max(MIN_STALE_AGE) <= now;
+            Some(is_old && !track.is_own() && track.cache.priority() >= Some(Priority::VideoKey))
+        };
+        if self.config.role == Role::Relay && self.tracks.get(key).and_then(is_stale) == Some(true)
+        {
+            self.evict(now, key);
         }
     }
 

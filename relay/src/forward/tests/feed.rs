@@ -583,3 +583,34 @@ fn a_jump_beyond_the_cache_drops_nothing() {
     // 4, 5, 6, 7 and the far one.
     assert_eq!(core.forwarder.stats().cache_groups, 5);
 }
+
+#[test]
+fn a_relay_keeps_video_only_while_a_subscriber_would_accept_it() {
+    for (priority, budget_ms, groups) in [
+        (Priority::VideoKey, 100, 5),
+        (Priority::VideoKey, 4_000, 5),
+        (Priority::VideoKey, 4_001, 6),
+        (Priority::VideoKey, 0, 11),
+        (Priority::Realtime, 4_000, 11),
+    ] {
+        let mut core = TestCore::new();
+        let (up, a) = (core.peer(1, "up"), core.peer(2, "a"));
+        core.peer_subscribes_from(a, 0, &["up"], &["a"], Start::Latest, budget_ms);
+        core.ok(up, 0, &["up"]);
+        for group in 0..20 {
+            core.advance(Duration::from_secs(1));
+            core.open(up, group, 0, group, 0);
+            core.input(Input::Frame {
+                peer: up,
+                stream: StreamKey(group),
+                frame: super::frame(priority, 10),
+                age_us: 0,
+            });
+            core.finish(up, group);
+            core.transmitted(a);
+        }
+        let stats = core.forwarder.stats();
+        let kept = (stats.cache_groups, stats.groups_evicted);
+        assert_eq!(kept, (groups, 0), "{priority:?} {budget_ms}");
+    }
+}
