@@ -157,24 +157,25 @@ impl Cache {
 
     /// Groups from this number on, oldest first.
     pub(super) fn from(&self, number: u64) -> impl DoubleEndedIterator<Item = &Group> {
-        let at = self.groups.partition_point(|g| g.number < number);
-        self.groups.range(at..)
+        self.groups.range(self.index(number)..)
     }
 
     pub(super) fn get(&self, number: u64) -> Option<&Group> {
-        let at = self
-            .groups
-            .binary_search_by_key(&number, |g| g.number)
-            .ok()?;
-        self.groups.get(at)
+        let group = self.groups.get(self.index(number));
+        group.filter(|g| g.number == number)
     }
 
     pub(super) fn get_mut(&mut self, number: u64) -> Option<&mut Group> {
-        let at = self
-            .groups
-            .binary_search_by_key(&number, |g| g.number)
-            .ok()?;
-        self.groups.get_mut(at)
+        let at = self.index(number);
+        self.groups.get_mut(at).filter(|g| g.number == number)
+    }
+
+    /// Where a group is or would be. Nearly every frame is of the newest, and each step of a search misses the CPU's cache.
+    fn index(&self, number: u64) -> usize {
+        match self.newest() {
+            Some(newest) if newest.number == number => self.groups.len() - 1,
+            _ => self.groups.partition_point(|g| g.number < number),
+        }
     }
 
     pub(super) fn oldest(&self) -> Option<&Group> {
