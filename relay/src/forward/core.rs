@@ -28,6 +28,7 @@ use longspan_topology::routes::Routes;
 use super::{
     Config, FailoverCause, Gate, Input, LocalKey, Numbered, Output, PeerKey, Stats, StreamKey,
     TrackView,
+    batching::Batching,
     cache::Group,
     failover::{Failover, Failovers},
     load_shedding::LoadShedding,
@@ -69,6 +70,7 @@ pub struct Forwarder {
     pub(super) rescues: usize,
     pub(super) failovers: Failovers,
     pub(super) load_shedding: LoadShedding,
+    pub(super) batching: Batching,
     pub(super) gate: Gate<receiver::Key>,
     /// While new work is limited: hashes of the flows that are served (see `overload`).
     pub(super) flows: HashSet<u64>,
@@ -107,6 +109,7 @@ impl Forwarder {
             rescues: 0,
             failovers: Failovers::default(),
             load_shedding: LoadShedding::default(),
+            batching: Batching::default(),
             gate: Gate::default(),
             flows: HashSet::new(),
             late_resets: VecDeque::new(),
@@ -210,7 +213,13 @@ impl Forwarder {
         let oldest = self.evictable.first().map(|(at, ..)| *at);
         let reset = self.late_resets.front().map(|(at, ..)| *at);
         let evict = oldest.map(|at| at + self.config.cache.max_age);
-        let times = [track, evict, reset, self.load_shedding.next];
+        let times = [
+            track,
+            evict,
+            reset,
+            self.load_shedding.next,
+            self.batching.due,
+        ];
         times.into_iter().flatten().min()
     }
 
@@ -219,6 +228,7 @@ impl Forwarder {
         self.evict_old(now);
         self.reset_late(now);
         self.shed_due(now);
+        self.release_batch(now);
         while let Some((at, key)) = self.timers.first().copied()
             && at <= now
         {

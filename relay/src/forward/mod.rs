@@ -24,6 +24,7 @@ use rustc_hash::FxBuildHasher;
 
 mod admission;
 mod backfill;
+mod batching;
 mod branches;
 mod cache;
 mod candidates;

@@ -66,6 +66,8 @@ pub(super) struct Peer {
     queues: [VecDeque<receiver::Key>; 4],
     /// `Ready` was output, and the queues were not found empty since.
     pub(super) ready_signalled: bool,
+    /// Frames that were added to its [batch](super::batching) since the last one was due.
+    pub(super) batched: u32,
 }
 
 impl Peer {
@@ -92,6 +94,7 @@ impl Peer {
             resets: VecDeque::new(),
             queues: Default::default(),
             ready_signalled: false,
+            batched: 0,
         }
     }
 
@@ -111,16 +114,20 @@ impl Peer {
         key
     }
 
-    /// Queues a receiver; whether `Ready` has to be output.
+    /// Queues a receiver.
     pub(super) fn enqueue(
         &mut self,
         key: receiver::Key,
         queued: &mut receiver::Queued,
         class: Priority,
-    ) -> bool {
+    ) {
         if queued.enter(class) {
             self.queues[class as usize].push_back(key);
         }
+    }
+
+    /// There is something to send: whether `Ready` has to be output.
+    pub(super) fn signal(&mut self) -> bool {
         !std::mem::replace(&mut self.ready_signalled, true)
     }
 

@@ -70,6 +70,7 @@ impl Forwarder {
             let next = entry.next_class(&track.cache, open_sends);
             if let Some(next) = next.or(ended.then_some(Priority::Realtime)) {
                 peer.enqueue(receiver, &mut entry.queued, next);
+                peer.ready_signalled = true;
             }
             match step {
                 Some(Step::Open(header, class)) => {
@@ -211,7 +212,7 @@ impl Forwarder {
             return;
         };
         peer.resets.push_back(stream);
-        if !std::mem::replace(&mut peer.ready_signalled, true) {
+        if peer.signal() {
             self.output(Output::Ready { peer: key });
         }
     }
@@ -225,6 +226,8 @@ impl Forwarder {
         if !track.is_confirmed() && track.ended.is_none() {
             return;
         }
+        // The terms of interactive rooms and of messages have no deadline.
+        let is_delayed = track.request.terms.deadline_ms > 0 && self.batching.delays(now);
         let mut locals = Vec::new();
         for key in &track.receivers.attached {
             let Some(receiver) = self.receivers.get_mut(*key) else {
@@ -237,7 +240,9 @@ impl Forwarder {
                     let Some(entry) = self.peers.get_mut(&peer) else {
                         continue;
                     };
-                    if entry.enqueue(*key, &mut receiver.queued, class) {
+                    entry.enqueue(*key, &mut receiver.queued, class);
+                    let is_due = !is_delayed || self.batching.add(now, peer, entry, track.is_own());
+                    if is_due && entry.signal() {
                         self.outputs.push_back(Output::Ready { peer });
                     }
                 }
@@ -271,10 +276,10 @@ impl Forwarder {
         };
         let ready = match self.peers.get_mut(&peer) {
             Some(entry) => {
-                let ready = entry.enqueue(key, &mut receiver.queued, class);
+                entry.enqueue(key, &mut receiver.queued, class);
                 let receivers = &self.receivers;
                 entry.sweep(|key| receivers.get(key).is_some());
-                ready
+                entry.signal()
             }
             None => false,
         };

@@ -190,7 +190,13 @@ impl Node {
             });
         };
         let engine = shared.engine.clone();
-        run(Box::pin(async move { engine.run_timers().await }));
+        let timers = essential(
+            "forwarding timers",
+            async move { engine.run_timers().await },
+        );
+        // A batch that is due then wakes no other thread.
+        let forwarding = &shared.endpoint.ports[0].workers[0].thread.runtime;
+        work.spawn_on(stop.clone().run_until_cancelled_owned(timers), forwarding);
         run(Box::pin(quic::accept(shared.clone(), tasks.clone())));
         run(Box::pin(quic::keep_neighbours(
             shared.clone(),

@@ -1,5 +1,6 @@
 //! Tests of one core, whose neighbours are played by the test.
 
+mod batching;
 mod branches;
 mod downstream;
 mod feed;
