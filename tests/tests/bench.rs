@@ -96,6 +96,12 @@ fn floor_on_quic_delivers_every_frame() {
 }
 
 #[test]
+fn floor_on_quic_forwards_lessons() {
+    let report = bench("floor --quic --lessons 2 --seconds 2");
+    assert!(number(&report, "/mbit_per_s") > 0.0, "{report}");
+}
+
+#[test]
 fn border_delivers_every_frame_once_and_in_order() {
     let report = bench("border --modes auto --loss 0.05 --seconds 1");
     for figure in [
@@ -141,7 +147,12 @@ fn fanout_delivers_every_frame_once() {
 /// Enough viewers for an edge to send them frames in batches.
 #[test]
 fn fanout_delivers_every_frame_to_players_once() {
-    for via in ["rtmp --tls", "flv --mode lecture", "hls"] {
+    for via in [
+        "rtmp --tls",
+        "rtmp --read-every 50",
+        "flv --mode lecture",
+        "hls",
+    ] {
         let report = bench(&format!(
             "fanout --subscribers 16 --kbps 200 --seconds 1 --via {via}"
         ));
@@ -150,6 +161,19 @@ fn fanout_delivers_every_frame_to_players_once() {
         assert_eq!(number(&report, "/repeated"), 0.0, "{report}");
         number(&report, "/cpu_s_per_gbit");
         number(&report, "/rss_bytes_per_receiver");
+    }
+}
+
+/// Enough lectures for the nodes to send them in batches.
+#[test]
+fn fanout_delivers_small_classes_over_relays() {
+    let load = "--subscribers 16 --streams 16 --kbps 200 --mode lecture --seconds 1";
+    let report = bench(&format!("fanout --via rtmp --relays 2 {load}"));
+    assert!(number(&report, "/latency_ms/n") > 0.0, "{report}");
+    assert_eq!(number(&report, "/lost"), 0.0, "{report}");
+    assert_eq!(number(&report, "/repeated"), 0.0, "{report}");
+    for node in ["publisher_edge", "relay_1", "relay_2", "viewer_edge"] {
+        number(&report, &format!("/nodes/{node}/cpu_s_per_gbit"));
     }
 }
 
