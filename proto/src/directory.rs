@@ -14,32 +14,34 @@ use crate::control::{Directory, DirectoryChange, Node};
 /// A node in the directory. Versions share the entries that have not changed, which makes comparing them cheap.
 #[derive(Debug, Clone)]
 pub struct Entry {
-    node: Arc<Node>,
+    /// With its encoding.
+    node: Arc<(Node, Vec<u8>)>,
     hash: u64,
 }
 
 impl Entry {
     /// The entry of this node.
     pub fn new(node: Node) -> Entry {
+        let encoded = node.encode_to_vec();
         Entry {
-            hash: hash_of(&node),
-            node: Arc::new(node),
+            hash: hash(&encoded),
+            node: Arc::new((node, encoded)),
         }
     }
 
     /// The node's name.
     pub fn id(&self) -> &str {
-        &self.node.id
+        &self.node().id
     }
 
     /// The node.
     pub fn node(&self) -> &Node {
-        &self.node
+        &self.node.0
     }
 
     /// A copy with a change.
     pub fn with(&self, change: impl FnOnce(&mut Node)) -> Entry {
-        let mut node = Node::clone(&self.node);
+        let mut node = self.node().clone();
         change(&mut node);
         Entry::new(node)
     }
@@ -117,7 +119,7 @@ impl Snapshot {
 
     /// The message with all nodes.
     pub fn whole(&self) -> Directory {
-        let nodes = self.entries.iter().map(|it| Node::clone(&it.node));
+        let nodes = self.entries.iter().map(|it| it.node().clone());
         Directory {
             nodes: nodes.collect(),
             ..self.rest.clone()
@@ -126,16 +128,7 @@ impl Snapshot {
 
     /// [`whole`](Self::whole), encoded only once: with thousands of nodes that takes milliseconds.
     pub fn encoded(&self) -> Bytes {
-        /// Field 1, of a length that follows.
-        const NODE_KEY: u8 = 1 << 3 | 2;
-        let encode = || {
-            let mut bytes = self.rest.encode_to_vec();
-            for entry in &self.entries {
-                bytes.push(NODE_KEY);
-                bytes.extend(entry.node.encode_length_delimited_to_vec());
-            }
-            Bytes::from(bytes)
-        };
+        let encode = || self.encode_with(self.entries.iter()).into();
         match self.is_shared {
             true => self.encoded.get_or_init(encode).clone(),
             false => encode(),
@@ -149,7 +142,7 @@ impl Snapshot {
         if let Some((_, known)) = changes.iter().find(|it| it.0 == base.digest()) {
             return known.clone();
         }
-        let change = encode_change(&self.change_from(base));
+        let change = self.change_from(base);
         if self.is_shared && base.is_shared {
             changes.truncate(KEPT - 1);
             changes.push((base.digest(), change.clone()));
@@ -161,39 +154,57 @@ impl Snapshot {
     pub fn encoded_change_of_hashes(&self, base: u64, hashes: &[u64]) -> Bytes {
         let mut gone: HashSet<u64> = hashes.iter().copied().collect();
         let new = self.entries.iter().filter(|it| !gone.remove(&it.hash));
-        let changed = Directory {
-            nodes: new.map(|it| Node::clone(&it.node)).collect(),
-            ..self.rest.clone()
-        };
-        encode_change(&DirectoryChange {
+        let changed = self.encode_with(new);
+        let change = DirectoryChange {
             base,
-            changed: Some(changed),
-            gone: Vec::new(),
             gone_entries: Vec::from_iter(hashes.iter().copied().filter(|it| gone.contains(it))),
-        })
+            ..DirectoryChange::default()
+        };
+        with_changed(&change, &changed)
     }
 
-    fn change_from(&self, base: &Snapshot) -> DirectoryChange {
-        let (mut changed, mut gone) = (self.rest.clone(), Vec::new());
+    fn change_from(&self, base: &Snapshot) -> Bytes {
+        let (mut new, mut gone) = (Vec::new(), Vec::new());
         let mut old = base.entries.iter().peekable();
-        for Entry { node, hash } in &self.entries {
-            let is_gone = |it: &&Entry| it.hash != *hash && it.node.id < node.id;
+        for entry in &self.entries {
+            let is_gone = |it: &&Entry| it.hash != entry.hash && it.id() < entry.id();
             while let Some(entry) = old.next_if(is_gone) {
-                gone.push(entry.node.id.clone());
+                gone.push(entry.id().to_owned());
             }
-            let before = old.next_if(|it| it.hash == *hash || it.node.id == node.id);
-            if before.is_none_or(|it| it.hash != *hash) {
-                changed.nodes.push(Node::clone(node));
+            let before = old.next_if(|it| it.hash == entry.hash || it.id() == entry.id());
+            if before.is_none_or(|it| it.hash != entry.hash) {
+                new.push(entry);
             }
         }
-        gone.extend(old.map(|it| it.node.id.clone()));
-        DirectoryChange {
+        gone.extend(old.map(|it| it.id().to_owned()));
+        let change = DirectoryChange {
             base: base.digest(),
-            changed: Some(changed),
             gone,
-            gone_entries: Vec::new(),
-        }
+            ..DirectoryChange::default()
+        };
+        with_changed(&change, &self.encode_with(new.into_iter()))
     }
+
+    /// This directory with only these nodes.
+    fn encode_with<'a>(&self, entries: impl Iterator<Item = &'a Entry>) -> Vec<u8> {
+        let mut bytes = self.rest.encode_to_vec();
+        entries.for_each(|entry| append_field(&mut bytes, 1, &entry.node.1));
+        bytes
+    }
+}
+
+fn with_changed(change: &DirectoryChange, changed: &[u8]) -> Bytes {
+    let mut bytes = change.encode_to_vec();
+    append_field(&mut bytes, 2, changed);
+    bytes.into()
+}
+
+/// Appends a message that is encoded already, as a field with a number below 16.
+fn append_field(bytes: &mut Vec<u8>, number: u8, message: &[u8]) {
+    const LENGTH_DELIMITED: u8 = 2;
+    bytes.push(number << 3 | LENGTH_DELIMITED);
+    prost::encode_length_delimiter(message.len(), bytes).expect("a vector grows");
+    bytes.extend_from_slice(message);
 }
 
 /// The first 8 bytes of the SHA-256 of an encoded message.
@@ -296,7 +307,7 @@ mod tests {
             for (old, new) in versions.iter().zip(&versions[1..]) {
                 let (base, next) = (snapshot(old), snapshot(new));
                 prop_assert_eq!(base.digest() == next.digest(), old == new);
-                prop_assert_eq!(next.encoded_change(&next), encode_change(&next.change_from(&next)));
+                prop_assert_eq!(next.encoded_change(&next), next.change_from(&next));
                 let change = decode_change(next.encoded_change(&base)).unwrap();
                 let differing = new.0.iter().filter(|(id, boot)| old.0.get(*id) != Some(*boot));
                 let changed = change.changed.iter().flat_map(|it| &it.nodes);

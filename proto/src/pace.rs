@@ -6,6 +6,8 @@ use crate::{control, wire::Role};
 
 /// For every so many nodes, the interval grows by [`INTERVAL_STEP`]: 512 messages of a kind per second in total.
 const NODES_PER_STEP: usize = 256;
+/// The same for relays, whose reports are longer.
+const RELAYS_PER_STEP: usize = 64;
 const INTERVAL_STEP: Duration = Duration::from_millis(500);
 /// About twice the CPU time that the TLS handshakes of [`NODES_PER_STEP`] nodes take.
 const TIMEOUT_STEP: Duration = Duration::from_millis(250);
@@ -23,14 +25,17 @@ impl Pace {
     /// For a node of this role, in a backbone of so many relays and nodes in all. Routes depend on the reports of relays,
     /// so only their own number slows them.
     pub fn of(role: Role, relays: usize, nodes: usize) -> Pace {
-        let steps = |count: usize| (count.saturating_sub(1) / NODES_PER_STEP) as u32;
-        let peers = if role == Role::Relay { relays } else { nodes };
+        let steps = |count: usize, per_step: usize| (count.saturating_sub(1) / per_step) as u32;
+        let own_steps = match role {
+            Role::Relay => steps(relays, RELAYS_PER_STEP),
+            Role::Edge => steps(nodes, NODES_PER_STEP),
+        };
         Pace {
-            interval: match steps(peers) {
+            interval: match own_steps {
                 0 => Duration::ZERO,
                 steps => INTERVAL_STEP * (steps + 1),
             },
-            extra_timeout: TIMEOUT_STEP * steps(nodes),
+            extra_timeout: TIMEOUT_STEP * steps(nodes, NODES_PER_STEP),
         }
     }
 
@@ -78,7 +83,7 @@ mod tests {
             let per_second = nodes as f64 / pace.interval(PING).as_secs_f64();
             assert!((256.0..=512.0).contains(&per_second), "{per_second}");
             let relay = Pace::of(Role::Relay, 200, nodes);
-            assert_eq!(relay.interval(PING), PING);
+            assert_eq!(relay.interval(PING), 4 * PING);
             assert_eq!(relay.timeout(PING), pace.timeout(PING));
         }
     }

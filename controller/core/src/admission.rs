@@ -13,8 +13,10 @@ const JOINS_PER_CORE: usize = 64;
 const USEFUL_CORES: usize = 4;
 /// A join that has not ended after this counts no more.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
-/// The assumed duration of a join before any was measured.
-const FIRST_DURATION: Duration = Duration::from_millis(250);
+/// The shortest wait of a node that is refused: about the duration of a join.
+const SHORTEST_WAIT: Duration = Duration::from_millis(250);
+/// Refused edges come back this far apart, which bounds the cost of refusing them again.
+const SPACING: Duration = Duration::from_millis(2);
 /// No node is told to wait longer.
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
 
@@ -24,8 +26,6 @@ pub struct Admission {
     limit: usize,
     /// When each began. A node has one at most.
     joining: BTreeMap<NodeId, Time>,
-    /// The moving average of a join's duration.
-    duration: Duration,
     /// When the edge that was refused last comes back.
     booked_until: Time,
 }
@@ -36,35 +36,40 @@ impl Admission {
         Admission {
             limit: JOINS_PER_CORE * cores.clamp(1, USEFUL_CORES),
             joining: BTreeMap::new(),
-            duration: FIRST_DURATION,
             booked_until: Time::ZERO,
         }
     }
 
     /// Begins a node's join, or returns how long it shall wait. Routes and leases depend on relays, so they come first.
-    pub fn begin(&mut self, now: Time, node: &NodeId, role: Role) -> Result<(), Duration> {
+    /// `is_behind`: the leader has a backlog of messages.
+    pub fn begin(
+        &mut self,
+        now: Time,
+        node: &NodeId,
+        role: Role,
+        is_behind: bool,
+    ) -> Result<(), Duration> {
         (self.joining).retain(|other, began| other != node && now < *began + JOIN_TIMEOUT);
-        match (role, self.joining.len() / self.limit) {
+        match (
+            role,
+            (self.joining.len() / self.limit).max(is_behind.into()),
+        ) {
             (_, 0) | (Role::Relay, 1) => {
                 self.joining.insert(node.clone(), now);
                 Ok(())
             }
-            (Role::Relay, _) => Err(self.duration),
+            (Role::Relay, _) => Err(SHORTEST_WAIT),
             (Role::Edge, _) => {
-                // Edges come back at the rate at which joins end.
-                let next = self.booked_until + self.duration / self.limit as u32;
-                self.booked_until = next.clamp(now + self.duration, now + LONGEST_WAIT);
+                let next = self.booked_until + SPACING;
+                self.booked_until = next.clamp(now + SHORTEST_WAIT, now + LONGEST_WAIT);
                 Err(self.booked_until.saturating_since(now))
             }
         }
     }
 
     /// The node has sent its first heartbeat.
-    pub fn end(&mut self, now: Time, node: &NodeId) {
-        if let Some(began) = self.joining.remove(node) {
-            let took = now.saturating_since(began).min(JOIN_TIMEOUT);
-            self.duration = (self.duration * 31 + took) / 32;
-        }
+    pub fn end(&mut self, node: &NodeId) {
+        self.joining.remove(node);
     }
 }
 
@@ -79,7 +84,10 @@ mod tests {
     fn full() -> Admission {
         let mut admission = Admission::new(1);
         for n in 0..JOINS_PER_CORE {
-            assert_eq!(admission.begin(Time::ZERO, &node(n), Role::Edge), Ok(()));
+            assert_eq!(
+                admission.begin(Time::ZERO, &node(n), Role::Edge, false),
+                Ok(())
+            );
         }
         admission
     }
@@ -87,22 +95,32 @@ mod tests {
     #[test]
     fn refused_edges_come_back_one_after_another_and_relays_pass_them() {
         let mut admission = full();
-        let waits = (100..1_100).map(|n| admission.begin(Time::ZERO, &node(n), Role::Edge));
+        let waits = (100..1_100).map(|n| admission.begin(Time::ZERO, &node(n), Role::Edge, false));
         let waits = Vec::from_iter(waits.map(Result::unwrap_err));
         assert!(waits.is_sorted_by(|a, b| a < b));
-        let rounds = 1_000 / JOINS_PER_CORE as u32;
-        assert!((FIRST_DURATION * rounds..FIRST_DURATION * (rounds + 2)).contains(&waits[999]));
-        assert_eq!(admission.begin(Time::ZERO, &node(99), Role::Relay), Ok(()));
+        assert_eq!(waits[999], SHORTEST_WAIT + 999 * SPACING);
+        assert_eq!(
+            admission.begin(Time::ZERO, &node(99), Role::Relay, true),
+            Ok(())
+        );
     }
 
     #[test]
     fn a_place_is_free_after_a_heartbeat_or_the_timeout_and_one_node_takes_only_one() {
         let mut admission = full();
-        let mut begin = |at, n| admission.begin(at, &node(n), Role::Edge).is_ok();
+        let mut begin = |at, n| admission.begin(at, &node(n), Role::Edge, false).is_ok();
         assert!(begin(Time::ZERO, 0) && !begin(Time::ZERO, 100));
         assert!(begin(Time::ZERO + JOIN_TIMEOUT, 100));
         let mut admission = full();
-        admission.end(Time::ZERO, &node(5));
-        assert_eq!(admission.begin(Time::ZERO, &node(100), Role::Edge), Ok(()));
+        admission.end(&node(5));
+        assert!(
+            admission
+                .begin(Time::ZERO, &node(100), Role::Edge, true)
+                .is_err()
+        );
+        assert_eq!(
+            admission.begin(Time::ZERO, &node(100), Role::Edge, false),
+            Ok(())
+        );
     }
 }

@@ -28,7 +28,7 @@ use super::{
 /// Most path changes that one computation reports individually; the rest is only counted. When a
 /// large relay fails, tens of thousands of pairs change.
 pub(super) const MAX_REPORTED_SWITCHES: usize = 256;
-/// How soon paths are computed again while a cheaper one waits for the hold time.
+/// How soon paths are computed again while a better one waits for the hold time.
 const HELD_RETRY: Duration = Duration::from_secs(2);
 /// The relays whose branches one computation updates, unless their tables change anyway.
 const BRANCH_TABLES: usize = 32;

@@ -345,6 +345,10 @@ impl Network {
         changes.affects_all_tables |= self.update_cordons(mesh, &from, &to);
         let graph = &mesh.graph;
         let Some(sender) = graph.number(&from).filter(|it| *it < graph.relay_count()) else {
+            // No path uses it. This notes its state, or each report of it would count as a change.
+            if self.members[&from].is_derived {
+                self.weights(now, &from, &to, false);
+            }
             return;
         };
         let receiver = graph.number(&to);

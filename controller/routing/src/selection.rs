@@ -205,9 +205,7 @@ impl Selection {
                     a.same_nodes(b)
                 }
             };
-            is_held |= is_priced
-                && verdict == Verdict::Held
-                && path.is_some_and(|it| !it.same_links(&pair.best));
+            is_held |= verdict == Verdict::Held && path.is_some_and(|it| !is_same(&it, &pair.best));
             if let Some(before) = primary.path
                 && path.is_none_or(|path| !is_same(&path, &before))
             {

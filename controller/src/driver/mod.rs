@@ -3,6 +3,7 @@
 
 pub mod announce;
 
+mod commits;
 mod election;
 
 mod events;
@@ -174,6 +175,11 @@ impl Handle {
         read: impl FnOnce(&State) -> T + Send + 'static,
     ) -> Option<T> {
         self.backbone.inspect(read).await.ok()
+    }
+
+    /// Whether a quarter of the loop's queue is taken, so that a join would wait long in it.
+    pub fn is_behind(&self) -> bool {
+        QUEUE - self.messages.capacity() > QUEUE / 4
     }
 
     /// The services of the present term. `None`: this controller does not lead.

@@ -3,7 +3,9 @@
 use tokio::sync::oneshot;
 
 use super::{
-    SessionEnd, events, pushes,
+    SessionEnd,
+    commits::Batch,
+    events, pushes,
     term::{PendingCall, Term},
 };
 use longspan_core::state::{
@@ -15,6 +17,9 @@ use longspan_store::{Compare, Error, Store, Transaction, Txn, Write, era};
 /// Audit records of observations that wait for the store. At the limit the oldest is lost, and that is logged.
 // limit: observations waiting for the audit log | backbone: operator | The oldest is lost, which is logged
 const AUDIT_QUEUE: usize = 256;
+
+/// Further transactions wait, and are joined.
+const COMMITS_AT_ONCE: usize = 3;
 
 impl Term<'_> {
     pub(super) fn carry_out_outputs(&mut self) {
@@ -52,6 +57,13 @@ impl Term<'_> {
             }
         }
         self.write_audit();
+        while self.committing.len() < COMMITS_AT_ONCE
+            && let Some(batch) = Batch::take(&mut self.commits)
+        {
+            let store = self.driver.store.clone();
+            self.committing
+                .spawn(async move { batch.commit(&*store).await });
+        }
     }
 
     pub(super) fn push(&mut self, conn: Conn, push: impl FnOnce(&pushes::Sender) -> bool) {
@@ -92,7 +104,13 @@ impl Term<'_> {
     }
 
     fn call(&mut self, id: CallId, call: StoreCall) {
+        let is_put = |write: &Write| matches!(write, Write::Put { .. });
         let call = match call {
+            StoreCall::Commit(txn) => {
+                let puts = txn.writes.iter().any(is_put);
+                return self.commits.push_back((PendingCall { id, puts }, txn));
+            }
+            // An operator's change does not wait behind those of nodes.
             StoreCall::Audited(mut txn, actor, event) => {
                 let actor = actor.unwrap_or_else(|| self.actor());
                 txn.writes.push(self.leader.audit_record(actor, &event));
@@ -101,8 +119,7 @@ impl Term<'_> {
             call => call,
         };
         let (store, permits) = (self.driver.store.clone(), self.permits.clone());
-        let is_put = |write: &Write| matches!(write, Write::Put { .. });
-        let puts = matches!(&call, StoreCall::Commit(txn) if txn.writes.iter().any(is_put));
+        let puts = matches!(&call, StoreCall::Commit(_));
         self.calls.spawn(async move {
             let _permit = permits.acquire_owned().await;
             (PendingCall { id, puts }, make(&*store, call).await)

@@ -35,13 +35,15 @@ use longspan_core::state::{
     CallId, ClaimError, Computation, Conn, Granted, Input, MoveStarted, NodeMessage, Now,
     RequestError, RequestId, RoomPolicy, RoomTrace, State, StoreReply, key::Key,
 };
-use longspan_store::{Error, LeaseId, Revision, Store, Watch};
+use longspan_store::{Error, LeaseId, Revision, Store, Txn, Watch};
 
 /// Calls on the store at once; further ones wait. etcd commits some hundreds together.
 // limit: calls to the store at once | backbone: none | Further ones wait
 const MAX_CALLS: usize = 128;
 /// How often gauges are set.
 const GAUGES_EVERY: Duration = Duration::from_secs(1);
+
+type Committed = (PendingCall, Result<Revision, Error>);
 
 /// Requests that wait for their answer.
 type Requests<T> = HashMap<RequestId, oneshot::Sender<T>>;
@@ -76,6 +78,9 @@ pub(super) struct Term<'a> {
     /// None while the store is lost.
     pub(super) renewals: Option<Renewals>,
     pub(super) calls: JoinSet<(PendingCall, Result<StoreReply, Error>)>,
+    /// Transactions that wait for one of `committing` to end.
+    pub(super) commits: VecDeque<(PendingCall, Txn)>,
+    pub(super) committing: JoinSet<Vec<Committed>>,
     pub(super) permits: Arc<Semaphore>,
     /// Attempts to raise the store's era.
     pub(super) eras: JoinSet<Result<u16, Error>>,
@@ -134,6 +139,8 @@ pub async fn lead(driver: &mut Driver, elected: Elected, shutdown: &Cancellation
         watch: None,
         renewals: None,
         calls: JoinSet::new(),
+        commits: VecDeque::new(),
+        committing: JoinSet::new(),
         permits: Arc::new(Semaphore::new(MAX_CALLS)),
         eras: JoinSet::new(),
         recovery: None,
@@ -209,10 +216,10 @@ impl Term<'_> {
                     Err(_) => return,
                 },
                 why = self.leader.restored() => self.recover(&why),
-                Some(Ok((call, result))) = self.calls.join_next() => {
-                    self.check_store(&call, &result);
-                    self.input(Input::StoreReplied(call.id, result));
-                }
+                Some(Ok((call, result))) = self.calls.join_next() => self.replied(call, result),
+                Some(Ok(results)) = self.committing.join_next() => for (call, result) in results {
+                    self.replied(call, result.map(StoreReply::Committed));
+                },
                 Some(Ok(result)) = self.eras.join_next() => match result {
                     Ok(era) => self.input(Input::EraRaised(era)),
                     // Requested again when the next node joins.
@@ -277,7 +284,8 @@ impl Term<'_> {
     /// Begins to lead, or continues after the store was lost.
     fn begin(&mut self, elected: Elected) {
         // The snapshot shows what earlier calls did. Their late timeouts would look like another loss.
-        self.calls = JoinSet::new();
+        (self.calls, self.committing) = (JoinSet::new(), JoinSet::new());
+        self.commits.clear();
         self.election = (elected.lease, elected.revision);
         self.renewals = Some(elected.renewals);
         let contents = elected.contents;
@@ -305,9 +313,9 @@ impl Term<'_> {
         }
     }
 
-    /// Notices by a call's result whether the store is available.
-    fn check_store(&mut self, call: &PendingCall, result: &Result<StoreReply, Error>) {
-        match result {
+    /// Passes a call's result on, and notices by it whether the store is available.
+    fn replied(&mut self, call: PendingCall, result: Result<StoreReply, Error>) {
+        match &result {
             Err(why @ Error::Unavailable(_)) => self.recover(why),
             Ok(_) if call.puts => {
                 self.backoff.reset();
@@ -315,6 +323,7 @@ impl Term<'_> {
             }
             _ => {}
         }
+        self.input(Input::StoreReplied(call.id, result));
     }
 
     fn store_accepts_writes(&self) {

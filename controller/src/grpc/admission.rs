@@ -23,8 +23,11 @@ impl Gate {
     }
 
     /// See [`Admission::begin`].
-    pub fn begin(&self, node: &NodeId, role: Role) -> Result<(), Duration> {
-        let begun = self.admission.lock().begin(self.now(), node, role);
+    pub fn begin(&self, node: &NodeId, role: Role, is_behind: bool) -> Result<(), Duration> {
+        let begun = self
+            .admission
+            .lock()
+            .begin(self.now(), node, role, is_behind);
         begun.inspect_err(|_| {
             metrics::counter!("longspan_rejected_total", "reason" => "admission").increment(1)
         })
@@ -32,7 +35,7 @@ impl Gate {
 
     /// See [`Admission::end`].
     pub fn end(&self, node: &NodeId) {
-        self.admission.lock().end(self.now(), node);
+        self.admission.lock().end(node);
     }
 
     fn now(&self) -> Time {

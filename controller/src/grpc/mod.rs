@@ -156,8 +156,10 @@ impl Nodes for Service {
         let certificates = certificates.as_deref().map(Vec::as_slice);
         let peer = certificate::identify(certificates, &join.node.id, Some(join.node.role))?;
         let node = join.node.id.clone();
-        (self.gate.begin(&node, join.node.role))
-            .map_err(|wait| retry_after(wait, "the leader is admitting other nodes"))?;
+        (self
+            .gate
+            .begin(&node, join.node.role, self.handle.is_behind()))
+        .map_err(|wait| retry_after(wait, "the leader is admitting other nodes"))?;
         let scope = peer.as_ref().and_then(|peer| peer.scope.clone());
         if let Some(scope) = &scope {
             if let Some(why) = self.inspect(State::lacks_tenant_edges).await? {

@@ -25,6 +25,9 @@ const ROOM: Duration = Duration::from_micros(40);
 const MESSAGE: Duration = Duration::from_micros(100);
 const RELAY_REPORT: Duration = Duration::from_micros(400);
 
+/// The work in a queue with which the controller is behind.
+const BACKLOG: Duration = Duration::from_millis(200);
+
 /// When the standby is elected, and when it has read the store.
 const ELECTED: Duration = Duration::from_millis(3_500);
 const READY: Duration = Duration::from_secs(8);
@@ -243,7 +246,7 @@ impl Run {
             }
             Step::Joined => {
                 let (elapsed, state) = (self.elapsed(), &mut self.nodes[node]);
-                self.admission.end(self.now, &state.id);
+                self.admission.end(&state.id);
                 state.first_session.get_or_insert(elapsed);
                 state.has_session = true;
                 self.sessions += 1;
@@ -283,7 +286,10 @@ impl Run {
                 return self.end(node, Some(()));
             }
             (at, _) if at < READY => Err(Duration::from_secs(1)),
-            (_, true) => self.admission.begin(self.now, id, *role),
+            (_, true) => {
+                self.admission
+                    .begin(self.now, id, *role, self.busy_until > self.now + BACKLOG)
+            }
             (_, false) => Ok(()),
         };
         let (cost, next) = match admitted {

@@ -69,8 +69,12 @@ impl State {
     /// The directory for a node that has just joined. Building one takes milliseconds in a large backbone, so there the node
     /// gets the one that all others hold, and the next change with them.
     pub(super) fn first_directory(&mut self) -> Arc<Snapshot> {
-        let is_shared = self.nodes.len() >= NODES_PER_DELAY && self.grace.until().is_none();
-        let shared = self.directories.recent.back().filter(|_| is_shared);
+        // In the grace period that is the store's, which may have lost the nodes.
+        let is_shared = |last: &&Arc<Snapshot>| match self.grace.until() {
+            None => self.nodes.len() >= NODES_PER_DELAY,
+            Some(_) => last.entries().len() >= NODES_PER_DELAY,
+        };
+        let shared = self.directories.recent.back().filter(is_shared);
         shared.cloned().unwrap_or_else(|| self.current_directory())
     }
 
@@ -134,20 +138,22 @@ impl State {
     /// Whether the directory that nodes were sent last has all relays. In a small backbone it is sent anyway.
     pub(super) fn are_relays_known(&self) -> bool {
         let sent = self.directories.recent.back().filter(|_| self.is_large);
-        let mut relays = self.nodes.values().filter(|it| it.is_relay());
-        sent.is_some_and(|sent| relays.all(|it| sent.contains(&it.info.id)))
+        sent.is_some_and(|sent| self.relays.values().flatten().all(|it| sent.contains(it)))
     }
 
     /// The pace of a node of this role.
     pub(super) fn pace(&self, role: Role) -> Pace {
-        Pace::of(role, self.relay_count, self.nodes.len())
+        Pace::of(
+            role,
+            self.relays.values().map(Vec::len).sum(),
+            self.nodes.len(),
+        )
     }
 
     /// Sends the directory to all nodes, and their pace if it has changed.
     pub(super) fn push_directory(&mut self) {
         self.directory_due = None;
         let directory = self.keep_directory();
-        self.relay_count = self.nodes.values().filter(|it| it.is_relay()).count();
         let [of_relays, of_edges] = [Role::Relay, Role::Edge].map(|role| self.pace(role));
         for (conn, id) in self.conns.clone() {
             self.push_directory_to(&id, &directory);

@@ -92,7 +92,6 @@ impl State {
         }
         self.revoke_stale_leases();
         self.apply_all(now);
-        self.relay_count = self.nodes.values().filter(|it| it.is_relay()).count();
         self.resume_moves(now);
         if is_first {
             self.begin_grace(now);

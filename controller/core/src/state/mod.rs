@@ -65,7 +65,7 @@ use std::{
 };
 
 use longspan_proto::{
-    ids::{NodeId, RoomName},
+    ids::{NodeId, Region, RoomName},
     time::Time,
     wire::ticket::Signer,
 };
@@ -119,12 +119,12 @@ pub struct State {
     next_call: CallId,
 
     nodes: BTreeMap<NodeId, Node>,
+    /// The relays among them, by region.
+    relays: BTreeMap<Region, Vec<NodeId>>,
     conns: BTreeMap<Conn, NodeId>,
     directories: directory::Directories,
     /// The backbone has had [`Limits::large_backbone`] nodes during this term.
     is_large: bool,
-    /// The number of relays when the directory was last sent, or the store read.
-    relay_count: usize,
     /// When the directory is sent to all nodes.
     directory_due: Option<Time>,
 
@@ -197,7 +197,7 @@ impl State {
             ticket_signer: None,
             router,
             is_large: false,
-            relay_count: 0,
+            relays: BTreeMap::new(),
             next_computation: Time::ZERO,
             table_n: 0,
             overrides: overrides::Overrides::default(),

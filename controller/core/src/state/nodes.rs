@@ -88,10 +88,25 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Notes which of the links to this node, `id`, went down or came back.
+    /// Notes which of the links to this node, `id`, went down or came back, and whom it hears.
     fn link_events(&mut self, id: &NodeId, reports: &[Report]) -> Vec<Event> {
         /// A link that is being connected again is in no report. At most this many are remembered as down.
         const MAX_DOWN: usize = 1_024;
+        let known = self
+            .links_up
+            .iter()
+            .map(|((from, net), up)| (from, net, *up));
+        if known.eq(reports
+            .iter()
+            .map(|it| (&it.from, &it.link.net, it.link.up)))
+        {
+            return Vec::new();
+        }
+        // The word of a tenant's edge keeps no other node's lease alive.
+        let up = reports
+            .iter()
+            .filter(|it| it.link.up && !self.is_tenant_edge());
+        self.hears = up.map(|report| report.from.clone()).collect();
         let (before, mut events) = (std::mem::take(&mut self.links_up), Vec::new());
         let down = before.iter().filter(|(_, is_up)| !**is_up).take(MAX_DOWN);
         self.links_up
@@ -363,10 +378,6 @@ impl State {
                 self.sync(&id);
             }
             NodeMessage::Links(mut links) => {
-                // The word of a tenant's edge keeps no other node's lease alive.
-                let is_trusted = !node.is_tenant_edge();
-                let up = links.iter().filter(|report| report.link.up && is_trusted);
-                node.hears = up.map(|report| report.from.clone()).collect();
                 for event in node.link_events(&id, &links) {
                     self.event(event);
                 }
@@ -431,19 +442,22 @@ impl State {
         let is_cut_off = |id: &&NodeId| self.nodes.get(*id).is_some_and(|n| n.conn.is_none());
         let heard = self.nodes.get(reporter).into_iter().flat_map(|n| &n.hears);
         let heard: BTreeSet<NodeId> = heard.filter(is_cut_off).cloned().collect();
-        if heard.is_empty() {
-            return;
-        }
-        let mut renewed = Vec::new();
-        for (id, node) in &mut self.nodes {
-            let is_reached =
-                || heard.contains(id) || node.info.attached.iter().any(|it| heard.contains(it));
+        // Only a relay that is cut off has edges that the reporter does not hear itself.
+        let has_relay = heard.iter().any(|id| self.nodes[id].is_relay());
+        let behind = self.nodes.values().take_while(|_| has_relay);
+        let behind = behind.filter(|it| it.info.attached.iter().any(|it| heard.contains(it)));
+        let mut renewed = Vec::from_iter(behind.map(|it| &it.info.id).chain(&heard).cloned());
+        renewed.retain(|id| {
+            let Some(node) = self.nodes.get_mut(id) else {
+                return false;
+            };
             let is_due = now.time >= node.reported + node.lease_ttl(self.limits.lease_ttl) / 3;
-            if node.conn.is_none() && node.has_lease && is_due && is_reached() {
+            let is_renewed = node.conn.is_none() && node.has_lease && is_due;
+            if is_renewed {
                 (node.renew_lease, node.reported) = (true, now.time);
-                renewed.push(id.clone());
             }
-        }
+            is_renewed
+        });
         renewed.iter().for_each(|id| self.sync(id));
     }
 
@@ -486,13 +500,30 @@ impl State {
             self.apply_region_overrides(now);
         }
         if is_relay {
+            self.index_relays();
             self.check_groups_soon(now);
         }
         self.router.changed(now.time);
         self.directory_changed(now);
     }
 
+    fn index_relays(&mut self) {
+        self.relays.clear();
+        for Node { info, .. } in self.nodes.values().filter(|it| it.is_relay()) {
+            self.relays
+                .entry(info.region.clone())
+                .or_default()
+                .push(info.id.clone());
+        }
+    }
+
+    pub(super) fn relays_in(&self, region: &Region) -> impl Iterator<Item = &Node> {
+        let relays = self.relays.get(region).into_iter().flatten();
+        relays.filter_map(|id| self.nodes.get(id))
+    }
+
     pub(super) fn membership_changed(&mut self, now: Now) {
+        self.index_relays();
         self.apply_region_overrides(now);
         self.check_groups_soon(now);
         self.router.changed(now.time);

@@ -23,6 +23,8 @@ use crate::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// For every so many groups the interval grows by as much again, which bounds the polls per second.
+const GROUPS_PER_INTERVAL: usize = 64;
 /// Events per commit of a cursor: at most this many are delivered again after a failover.
 const PAGE: u32 = 64;
 /// A room that opened by itself ends when it has been empty for this long, in ms.
@@ -61,8 +63,9 @@ impl RoomLogs {
     async fn poll_journals(&self) -> Vec<Backlog> {
         sleep(POLL_INTERVAL).await;
         let groups = self.backbone.inspect(State::groups_with_journals).await;
-        let mut polls = Vec::new();
-        for group in groups.unwrap_or_default() {
+        let (groups, mut polls) = (groups.unwrap_or_default(), Vec::new());
+        sleep(POLL_INTERVAL * (groups.len().saturating_sub(1) / GROUPS_PER_INTERVAL) as u32).await;
+        for group in groups {
             polls.push(self.poll_group(group));
         }
         let polled = join_all(polls).await;

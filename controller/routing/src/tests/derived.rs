@@ -42,6 +42,7 @@ fn paths_lead_over_the_best_relay_and_backups_over_the_standby() {
 #[test]
 fn an_edge_is_due_when_the_table_or_the_link_of_one_of_its_relays_changes() {
     let mut world = with_edge();
+    assert!(!world.wait(1_000).report("c: a 15, d 15, e-1 2").is_due());
     let mut is_due = |report| {
         world
             .wait(10_000)

@@ -256,7 +256,8 @@ impl<'a> Session<'a> {
             let is_usual = link.raw_delay_us == usual_us as i64;
             link.raw_delay_us = (usual_us + u64::from(is_usual) * CHANGE_US) as i64;
         }
-        let links = [&self.neighbours[..], &self.attachments[..]].concat();
+        let mut links = [&self.neighbours[..], &self.attachments[..]].concat();
+        links.sort_by(|a, b| a.from.cmp(&b.from));
         Message::Links(LinkReports { links })
     }
 

@@ -163,12 +163,9 @@ impl State {
 
     /// How many groups a pool lacks. It is to have as many as its region has relays that can be members.
     pub(super) fn groups_missing(&self, pool: &Pool, tenant: &Tenant) -> usize {
-        let is_usable = |n: &&Node| {
-            n.info.region == pool.region
-                && is_allowed(&pool.residency, &n.info)
-                && self.usable_disk(n).is_some()
-        };
-        let relays = self.nodes.values().filter(is_usable).count();
+        let is_usable =
+            |n: &&Node| is_allowed(&pool.residency, &n.info) && self.usable_disk(n).is_some();
+        let relays = self.relays_in(&pool.region).filter(is_usable).count();
         let known = &self.groups.known;
         let existing = known.values().filter(|k| pool.has(&k.resource));
         let missing = relays

@@ -152,7 +152,7 @@ impl State {
         let likely = || self.likely_node(name, relays.clone());
         let at = first_edge.or(publisher).or_else(leader).or_else(likely)?;
         let at = &self.nodes.get(at)?.info;
-        if relays.clone().any(|relay| relay.region == at.region) {
+        if self.relays_in(&at.region).any(|relay| is_usable(&relay)) {
             let region = at.region.clone();
             return Some(Pool { region, residency });
         }
