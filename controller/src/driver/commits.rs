@@ -71,7 +71,7 @@ fn key(compare: &Compare) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use longspan_store::Embedded;
+    use longspan_store::embedded::Embedded;
 
     use super::*;
 
