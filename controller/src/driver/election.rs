@@ -1,7 +1,7 @@
 //! The election: a controller leads while its resource is at `election` in the store, under a lease that it
 //! renews.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{future::ready, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use longspan_proto::ids::NodeId;
@@ -74,11 +74,13 @@ pub struct Contents {
 /// revisions, and its watch reports nothing until they exceed those seen before.
 const CHECK_LEADER_EVERY: Duration = Duration::from_secs(2);
 
-/// With more nodes than this, a new leader renews their leases once. Until the last of thousands has reconnected, more
-/// time may pass than its lease has left.
+/// With more nodes than this, a new leader renews their leases itself. Until it has read the store and the relays are back, more
+/// time passes than the leases have left.
 const MANY_NODES: usize = 256;
 /// Such renewals at once.
-const RENEWALS: usize = 32;
+const RENEWALS: usize = 128;
+/// Between the starts of two rounds of them: well within the shortest TTL.
+const RENEW_EVERY: Duration = Duration::from_secs(8);
 
 /// Waits until nobody leads, then leads. An earlier run of this controller is replaced at once.
 pub async fn campaign(
@@ -119,10 +121,10 @@ pub async fn campaign(
                         if clear {
                             clear_leases(store).await?;
                         }
-                        let with_nodes = |nodes: &[Entry]| {
-                            if nodes.len() > MANY_NODES {
+                        let with_nodes = |leases: Vec<LeaseId>| async move {
+                            if leases.len() > MANY_NODES {
                                 leadership.send_replace(Leadership::taking_over());
-                                extend_leases(shared, nodes);
+                                extend_leases(shared, leases, leadership.subscribe()).await;
                             }
                         };
                         read_all(store, with_nodes).await
@@ -166,7 +168,7 @@ pub async fn resume(
                     revision,
                     renewed,
                 };
-                return renew_while_reading(shared, held, ttl, read_all(store, |_| {}))
+                return renew_while_reading(shared, held, ttl, read_all(store, |_| ready(())))
                     .await
                     .map(Some);
             }
@@ -185,7 +187,7 @@ pub async fn resume(
             Err(Error::Conflict)
         }
         (_, None) => match stand(store, candidate, ttl).await {
-            Ok(won) => renew_while_reading(shared, won, ttl, read_all(store, |_| {}))
+            Ok(won) => renew_while_reading(shared, won, ttl, read_all(store, |_| ready(())))
                 .await
                 .map(Some),
             Err(Error::Conflict) => Ok(None),
@@ -326,19 +328,41 @@ async fn renew_while_reading(
     }
 }
 
-fn extend_leases(store: &Arc<dyn Store>, nodes: &[Entry]) {
-    let leases: Vec<LeaseId> = nodes.iter().filter_map(|it| it.lease).collect();
+/// Renews the leases, and returns. It repeats that until this controller has taken over, and once more.
+async fn extend_leases(
+    store: &Arc<dyn Store>,
+    leases: Vec<LeaseId>,
+    leadership: watch::Receiver<Leadership>,
+) {
     let store = store.clone();
-    let renew = move |lease| {
+    let round = move || {
         let store = store.clone();
-        // A lease that has ended is created again when its node joins.
-        async move { store.keep_alive(lease).await.unwrap_or_default() }
+        stream::iter(leases.clone()).for_each_concurrent(RENEWALS, move |lease| {
+            let store = store.clone();
+            // A lease that has ended is created again when its node joins.
+            async move { store.keep_alive(lease).await.unwrap_or_default() }
+        })
     };
-    tokio::spawn(stream::iter(leases).for_each_concurrent(RENEWALS, renew));
+    let mut next = Instant::now() + RENEW_EVERY;
+    round().await;
+    tokio::spawn(async move {
+        loop {
+            tokio::time::sleep_until(next).await;
+            next = Instant::now() + RENEW_EVERY;
+            let is_last = leadership.has_changed().unwrap_or(true);
+            round().await;
+            if is_last {
+                return;
+            }
+        }
+    });
 }
 
-/// `with_nodes` gets the resources of nodes before the rooms are read, which takes longest.
-async fn read_all(store: &dyn Store, with_nodes: impl Fn(&[Entry])) -> Result<Contents, Error> {
+/// `with_nodes` gets the leases of nodes before the rooms are read, which takes longest.
+async fn read_all<F: Future<Output = ()>>(
+    store: &dyn Store,
+    with_nodes: impl Fn(Vec<LeaseId>) -> F,
+) -> Result<Contents, Error> {
     let read = async |below: &str, at| {
         // Lets renewals be processed between two reads even if the store answers at once.
         tokio::task::yield_now().await;
@@ -351,7 +375,7 @@ async fn read_all(store: &dyn Store, with_nodes: impl Fn(&[Entry])) -> Result<Co
     for below in rest {
         let part = read(below, Some(snapshot.revision)).await?;
         if below == "nodes/" {
-            with_nodes(&part.entries);
+            with_nodes(part.entries.iter().filter_map(|it| it.lease).collect()).await;
         }
         snapshot.entries.extend(part.entries);
     }

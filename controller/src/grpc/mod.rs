@@ -14,6 +14,7 @@ mod stream_keys;
 mod user_tokens;
 
 use std::{
+    ops::Range,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -26,9 +27,9 @@ use longspan_proto::{
     control::{
         ClaimReply, ClaimRequest, ControlRequest, DecksReply, DecksRequest, FindRecordingsRequest,
         FoundRecordings, FromNode, HttpReply, HttpRequest, Keyring, PingReply, PingRequest,
-        RefreshKeysRequest, ReleaseReply, ReleaseRequest, RoomServiceReply, RoomServiceRequest,
-        StreamKeyReply, StreamKeyRequest, ToNode, TranscodesReply, TranscodesRequest,
-        VerifyTokenReply, VerifyTokenRequest, from_node, nodes_server::Nodes,
+        RefreshKeysRequest, ReleaseReply, ReleaseRequest, Role, RoomServiceReply,
+        RoomServiceRequest, StreamKeyReply, StreamKeyRequest, ToNode, TranscodesReply,
+        TranscodesRequest, VerifyTokenReply, VerifyTokenRequest, from_node, nodes_server::Nodes,
     },
     features::{DIRECTORY_CHANGES, SUBSETS},
     ids::NodeId,
@@ -50,8 +51,9 @@ pub use serve::{client_config, serve, server_config};
 /// How long a new session may take to send its join.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How soon a node asks a controller again that is about to lead.
+/// How soon a relay asks a controller again that is about to lead, and within what range an edge does.
 const TAKEOVER_RETRY: Duration = Duration::from_secs(1);
+const EDGES_TAKEOVER_RETRY: Range<Duration> = Duration::from_secs(4)..Duration::from_secs(10);
 
 /// The services of the leader.
 fn services(handle: &Handle) -> Result<Arc<Services>, Status> {
@@ -123,9 +125,6 @@ fn check_leading(handle: &Handle) -> Result<(), Status> {
             }
             Err(status)
         }
-        own @ Leadership::Unknown(why) if *own == Leadership::taking_over() => {
-            Err(retry_after(TAKEOVER_RETRY, why))
-        }
         Leadership::Unknown(why) => Err(Status::unavailable(format!(
             "no controller is the leader: {why}"
         ))),
@@ -141,7 +140,10 @@ impl Nodes for Service {
         &self,
         request: Request<Streaming<FromNode>>,
     ) -> Result<Response<Pushes>, Status> {
-        check_leading(&self.handle)?;
+        let is_taking_over = *self.handle.leadership.borrow() == Leadership::taking_over();
+        if !is_taking_over {
+            check_leading(&self.handle)?;
+        }
         let certificates = request.peer_certs();
         let address = request.remote_addr().map(|addr| addr.ip().to_canonical());
         let mut messages = request.into_inner();
@@ -151,6 +153,13 @@ impl Nodes for Service {
         let Some(from_node::Message::Join(mut join)) = first.and_then(|m| m.message) else {
             return Err(rejected("not_joined", "the first message must be join"));
         };
+        if is_taking_over {
+            let wait = match join.node.is_some_and(|it| it.role() == Role::Relay) {
+                true => TAKEOVER_RETRY,
+                false => rand::random_range(EDGES_TAKEOVER_RETRY),
+            };
+            return Err(retry_after(wait, "the leader is reading the store"));
+        }
         let (digest, entries) = (join.directory, std::mem::take(&mut join.directory_entries));
         let mut join = parse::join(join).map_err(|why| rejected("bad_join", &why))?;
         let certificates = certificates.as_deref().map(Vec::as_slice);

@@ -177,9 +177,20 @@ impl State {
             return;
         };
         node.has_lease = false;
-        node.dirty = node.resource_keys();
-        let lease = Some(node.lease);
-        self.mirror.retain(|_, stored| stored.lease != lease);
+        let own = node.resource_keys();
+        let before = std::mem::replace(&mut node.dirty, own);
+        let streams = self.claims.held_by(id).into_iter();
+        let streams = streams.map(|(room, stream)| Key::Stream(room, stream));
+        // The watch reports any others. A search of all resources would stall the leader when many leases end.
+        for key in node.dirty.iter().cloned().chain(before).chain(streams) {
+            if self
+                .mirror
+                .get(&key)
+                .is_some_and(|it| it.lease == Some(node.lease))
+            {
+                self.mirror.remove(&key);
+            }
+        }
     }
 
     /// Writes again the resources of streams that a node publishes and the store has lost. Each keeps its
