@@ -2,17 +2,18 @@
 
 mod policy;
 
-use std::time::Duration;
+use std::{
+    sync::mpsc,
+    thread::{self, sleep},
+    time::{Duration, Instant},
+};
 
 use longspan_proto::wire::Role;
 use longspan_relay::{forward::Headroom, node::Handle};
-use longspan_task::essential;
+use longspan_task::ExitOnPanic;
 use longspan_telemetry::{cores, cpu_seconds};
 use metrics::{describe_gauge, gauge};
-use tokio::{
-    task::spawn_blocking,
-    time::{Instant, sleep},
-};
+use tokio::{runtime, task::yield_now};
 use tokio_util::sync::CancellationToken;
 
 pub use self::policy::Load;
@@ -51,22 +52,29 @@ impl Monitor {
             "longspan_overloaded",
             "1 while a relay or edge limits new work because it is short of CPU, otherwise 0"
         );
-        let run = essential("overload monitor", self.run(node, apply));
-        tokio::spawn(shutdown.clone().run_until_cancelled_owned(run));
+        // A task would wait with the work that it measures, and take a sample only every few seconds when it matters.
+        let (runtime, shutdown) = (runtime::Handle::current(), shutdown.clone());
+        thread::spawn(move || {
+            let _guards = (ExitOnPanic("overload monitor"), runtime.enter());
+            self.run(&shutdown, &node, apply);
+        });
     }
 
-    async fn run(mut self, node: Handle, apply: impl Fn(Headroom)) {
+    fn run(mut self, shutdown: &CancellationToken, node: &Handle, apply: impl Fn(Headroom)) {
         let mut before = (Instant::now(), cpu_seconds());
         let mut was_overloaded = false;
         loop {
             let needs_delay = self.policy.as_ref().is_some_and(Policy::needs_delay);
             let delay = if needs_delay && self.role == Role::Edge {
-                task_delay().await
+                task_delay()
             } else {
-                sleep(INTERVAL).await;
-                let relay = needs_delay.then_some(&node);
+                sleep(INTERVAL);
+                let relay = needs_delay.then_some(node);
                 relay.map_or(Duration::ZERO, Handle::packet_delay)
             };
+            if shutdown.is_cancelled() {
+                return;
+            }
             // A container's quota can change while it runs.
             let (now, cores) = ((Instant::now(), cpu_seconds()), cores());
             let cpu = (now.1 - before.1) / (now.0 - before.0).as_secs_f64() / cores;
@@ -97,15 +105,18 @@ impl Monitor {
 }
 
 /// Measures for an interval how long a task waits to run.
-async fn task_delay() -> Duration {
+fn task_delay() -> Duration {
     let (start, pause) = (Instant::now(), INTERVAL / PROBES);
     let mut probes = 0;
     while start.elapsed() < INTERVAL {
-        sleep(pause).await;
-        // From another thread a task joins the end of the runtime's shared queue. One from here would run next.
-        if let Ok(probe) = spawn_blocking(|| tokio::spawn(async {})).await {
-            let _ = probe.await;
-        }
+        sleep(pause);
+        // The probe passes the runtime's shared queue, and then that of a worker.
+        let (probe, ended) = mpsc::channel::<()>();
+        tokio::spawn(async move {
+            yield_now().await;
+            drop(probe);
+        });
+        let _ = ended.recv_timeout(INTERVAL.saturating_sub(start.elapsed()).max(pause));
         probes += 1;
     }
     (start.elapsed() / probes.max(1)).saturating_sub(pause)
