@@ -97,7 +97,10 @@ impl Term<'_> {
                 SessionEnd::Closed(CloseReason::Replaced(_)) => {
                     tracing::info!(%why, "session closed");
                 }
-                _ => tracing::warn!(%why, "session closed"),
+                _ => {
+                    let node = self.state.node_of(conn).map(tracing::field::display);
+                    tracing::warn!(node, %why, "session closed");
+                }
             }
             let _ = session.close.send(why);
         }

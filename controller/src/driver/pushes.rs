@@ -74,8 +74,8 @@ pub struct Receiver {
 
 type Encoded = (Bytes, fn(Bytes) -> to_node::Message);
 
-/// None: the directory that waits when this is read.
-type Queued = Option<ToNode>;
+/// None: the directory that waits when this is read. Boxed, because even an idle queue has 64 slots.
+type Queued = Option<Box<ToNode>>;
 
 #[derive(Debug, Default)]
 struct Directories {
@@ -96,7 +96,7 @@ impl Sender {
 
     /// Returns false if the queue is full.
     pub fn push(&self, message: ToNode) -> bool {
-        self.queue.try_send(Some(message)).is_ok()
+        self.queue.try_send(Some(Box::new(message))).is_ok()
     }
 
     /// Returns false if the queue is full. A directory that waits is replaced at its place, so messages
@@ -123,7 +123,7 @@ impl Receiver {
             Some(rest) => Some(self.next_part(rest)),
             None => match ready!(self.queue.poll_recv(cx)) {
                 Some(None) => self.directory(),
-                other => return Poll::Ready(other.flatten()),
+                other => return Poll::Ready(other.flatten().map(|it| *it)),
             },
         };
         Poll::Ready(Some(ToNode { message }))

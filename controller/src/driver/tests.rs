@@ -278,7 +278,7 @@ fn new_node(id: &str, role: Role) -> Join {
         tenant_edge: None,
     };
     Join {
-        ttl: std::time::Duration::ZERO,
+        ttl: Duration::ZERO,
         node,
         session: if role == Role::Edge { SESSION } else { 0 },
         highest: Generation(0),

@@ -234,12 +234,12 @@ impl State {
         if stored.group.is_some() {
             room.group = stored.group;
         }
-        if room.moving != stored.moving {
+        if room.moving.as_deref() != stored.moving.as_ref() {
             room.stage = MoveStage::default();
         }
         room.moved = stored.moved;
-        room.moving = stored.moving;
-        room.last_move = stored.last_move;
+        room.moving = stored.moving.map(Box::new);
+        room.last_move = stored.last_move.map(Box::new);
         match room.moving.is_some() {
             true => self.moves.under_way.insert(name),
             false => self.moves.under_way.remove(&name),

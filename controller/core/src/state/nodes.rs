@@ -461,6 +461,11 @@ impl State {
         renewed.iter().for_each(|id| self.sync(id));
     }
 
+    /// The node that has this connection.
+    pub fn node_of(&self, conn: Conn) -> Option<&NodeId> {
+        self.conns.get(&conn)
+    }
+
     /// The connection over which a node can be queried, or why there is none.
     pub fn conn_for_queries(&self, id: &NodeId) -> Result<Conn, &'static str> {
         match self.nodes.get(id) {

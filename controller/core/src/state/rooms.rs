@@ -33,10 +33,10 @@ pub(super) struct Room {
     pub group: Option<GroupId>,
     /// The move that brought it there.
     pub moved: Option<TransferId>,
-    pub moving: Option<PendingMove>,
+    pub moving: Option<Box<PendingMove>>,
     /// The stage of `moving`, as the group's leader reported last.
     pub stage: MoveStage,
-    pub last_move: Option<LastMove>,
+    pub last_move: Option<Box<LastMove>>,
     /// A change of its resource is under way.
     pub commit_pending: bool,
     /// The deletion of its resource is under way.

@@ -352,7 +352,7 @@ impl State {
                 since_ms: pending.since_ms,
                 stage: room.stage.clone(),
             }),
-            last_move: room.last_move.as_ref().map(Into::into),
+            last_move: room.last_move.as_deref().map(Into::into),
             placement: group.and_then(|group| self.view_group(group)),
             streams: streams.collect(),
             edges: edges.collect(),

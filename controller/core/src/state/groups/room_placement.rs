@@ -24,8 +24,8 @@ impl Room {
             created_ms: self.created_ms,
             group: self.group,
             moved: self.moved,
-            moving: self.moving.clone(),
-            last_move: self.last_move.clone(),
+            moving: self.moving.as_deref().cloned(),
+            last_move: self.last_move.as_deref().cloned(),
         }
     }
 }

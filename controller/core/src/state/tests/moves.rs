@@ -292,7 +292,7 @@ fn impossible_moves_are_refused_with_the_reason() {
 #[test]
 fn move_waits_for_groups_of_a_new_region() {
     let (mut world, _, _, _) = led_groups();
-    let region: longspan_proto::ids::Region = "sg".parse().unwrap();
+    let region: Region = "sg".parse().unwrap();
     let relay = world.join_with(0, relay_with_disk("sg-relay-1", 1, 9));
     world.settle();
     let request = ask(&mut world, "class", MoveTarget::Region(region.clone()));
