@@ -119,8 +119,7 @@ pub fn convert(config: config::Controller) -> Outcome<controller::Config> {
 
 fn large_backbone(nodes: Option<f64>) -> Outcome<usize> {
     let nodes = nodes.unwrap_or(Limits::default().large_backbone as f64);
-    super::range::check_range("controller.large_backbone", nodes, &(0.0..=1e6))?;
-    Ok(nodes as usize)
+    Ok(super::range::check_count("controller.large_backbone", nodes, &(0.0..=1e6))? as usize)
 }
 
 /// The keys that the controllers share, as far as this one sets them.

@@ -5,7 +5,7 @@ use std::{ops::RangeInclusive, time::Duration};
 use longspan_command::{Failure, Outcome};
 use longspan_edge::Limits;
 
-use super::range::check_range;
+use super::range::{check_count, check_range};
 use crate::config;
 
 /// Of keys that count something.
@@ -31,15 +31,7 @@ pub fn limits(config: &config::Edge) -> Outcome<Limits> {
 fn set(limits: &mut Limits, name: &str, value: f64) -> Outcome {
     let key = format!("limits.{name}");
     let seconds = || check_range(&key, value, &SECONDS).map(|()| Duration::from_secs_f64(value));
-    let count = || {
-        check_range(&key, value, &COUNTS)?;
-        match value.fract() == 0.0 {
-            true => Ok(value as u32),
-            false => Err(Failure::usage(format!(
-                "{key} = {value} must be a whole number"
-            ))),
-        }
-    };
+    let count = || check_count(&key, value, &COUNTS);
     match name {
         "viewers" => limits.streams.viewers = count()? as usize,
         "streams" => limits.streams.streams = count()? as usize,

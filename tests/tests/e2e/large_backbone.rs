@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{
     controllers::{Controller, runs_on, start_with},
     flv::Viewer,
-    media,
+    http, media,
     messages::Member,
     process::signal,
     store::Etcd,
@@ -24,8 +24,10 @@ async fn an_edge_gets_the_paths_of_its_rooms_also_from_a_new_leader() {
     let (backbone, _standby) =
         start_with(&etcd, folder.path(), &standby, "cn-shanghai,hk,sg", &env);
     let student = backbone.region("sg");
-    let has_path = |topology: Value, region: &str| {
-        topology["routes"][&student.edge][backbone.region(region).relay].is_array()
+    let has_path = async |region: &str| {
+        let state = http::get(&format!("{}/debug/state", student.edge_admin)).await;
+        let state = state.expect("the edge answers").json();
+        state["table"]["paths"][backbone.region(region).relay].is_array()
     };
     let lesson = async |region: &str| {
         let teacher = backbone.region(region);
@@ -44,11 +46,7 @@ async fn an_edge_gets_the_paths_of_its_rooms_also_from_a_new_leader() {
 
     let mut first = lesson("cn-shanghai").await;
     runs_on(&mut first.0, 2_000).await;
-    assert!(has_path(
-        backbone.api("/api/v1/topology").await,
-        "cn-shanghai"
-    ));
-    assert!(!has_path(backbone.api("/api/v1/topology").await, "hk"));
+    assert!(has_path("cn-shanghai").await && !has_path("hk").await);
     assert!(
         !backbone
             .path("sg", "cn-shanghai", "teacher")
@@ -66,11 +64,5 @@ async fn an_edge_gets_the_paths_of_its_rooms_also_from_a_new_leader() {
     .await;
     let mut second = lesson("hk").await;
     runs_on(&mut second.0, 2_000).await;
-    assert!(has_path(
-        standby[0]
-            .leads("/api/v1/topology")
-            .await
-            .expect("it leads"),
-        "hk"
-    ));
+    assert!(has_path("hk").await);
 }

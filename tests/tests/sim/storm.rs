@@ -22,9 +22,9 @@ fn all_nodes_come_back_and_no_lease_expires() {
     for seed in 1..=3 {
         let outcome = storm(seed, true);
         let (relays, all) = (outcome.relays_back.unwrap(), outcome.all_back.unwrap());
-        assert!(relays < Duration::from_secs(18) && all < Duration::from_secs(150));
+        assert!(relays < Duration::from_secs(18) && all < Duration::from_secs(60));
         assert_eq!((outcome.timeouts, outcome.expired_leases), (0, 0));
-        assert!(outcome.handshakes < 20_000);
+        assert!(outcome.handshakes < 11_000);
     }
 }
 

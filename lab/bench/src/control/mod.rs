@@ -126,11 +126,9 @@ pub async fn run(args: &Args) -> Outcome<Value> {
     eprintln!("starting the nodes");
     run.join().await?;
     let joined = run.reading(0).await?;
-    eprintln!("{}", joined.since(&began));
     eprintln!("opening the rooms without a publisher");
     run.fill().await?;
     let filled = run.reading(0).await?;
-    eprintln!("{}", filled.since(&joined));
     sleep(Duration::from_secs(args.seconds.into())).await;
     let rested = run.reading(0).await?;
     eprintln!("opening the rooms with a publisher");
