@@ -1,5 +1,7 @@
 //! Cordoned and draining edges: their clients, and the edges that take them.
 
+use std::collections::HashMap;
+
 use longspan_api::{ClientCounts, EdgeDrainPlan};
 use longspan_proto::{
     control,
@@ -28,6 +30,21 @@ impl State {
         }
         counts.publishers = self.claims.count_held(id);
         counts
+    }
+
+    /// The same for all nodes. One pass over the rooms is much faster than a search for each.
+    pub(super) fn all_client_counts(&self) -> HashMap<&NodeId, ClientCounts> {
+        let mut all = HashMap::<_, ClientCounts>::new();
+        let edges = self.rooms.values().flat_map(|room| &room.edges);
+        for (id, edge) in edges.filter(|(_, it)| it.members > 0 || it.viewers > 0) {
+            let counts = all.entry(id).or_default();
+            counts.members += u64::from(edge.members);
+            counts.viewers += u64::from(edge.viewers);
+        }
+        for id in self.nodes.keys() {
+            all.entry(id).or_default().publishers = self.claims.count_held(id);
+        }
+        all
     }
 
     /// Whether an edge has no clients.

@@ -135,6 +135,8 @@ pub struct State {
     room_tally: longspan_proto::share::Tally,
     /// Rooms that were withheld during the grace period and are still to be sent.
     withheld: VecDeque<RoomName>,
+    /// Edges whose subsets the last sweep has left to be pruned.
+    unpruned: Vec<NodeId>,
     /// When deferred updates of rooms are sent.
     deferred_due: Option<Time>,
     sweep_due: Time,
@@ -191,6 +193,7 @@ impl State {
             unplaced: BTreeSet::new(),
             room_tally: Default::default(),
             withheld: VecDeque::new(),
+            unpruned: Vec::new(),
             deferred_due: None,
             sweep_due: Time::ZERO,
             claims: claims::Claims::default(),
@@ -272,6 +275,7 @@ impl State {
             self.directory_due.map(after_grace),
             self.deferred_due.map(after_grace),
             (!self.withheld.is_empty()).then(|| after_grace(self.now.time)),
+            (!self.unpruned.is_empty()).then_some(self.now.time),
             router_due.map(after_grace),
             self.groups.due().map(after_grace),
             self.moves.due().map(after_grace),
@@ -300,6 +304,7 @@ impl State {
         if self.sweep_due <= now.time {
             self.sweep(now);
         }
+        self.prune_subsets(now);
         self.reconcile_groups(now);
         self.reconcile_moves(now);
         self.reconcile_policies(now);

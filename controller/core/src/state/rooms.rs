@@ -254,10 +254,8 @@ impl State {
         self.unplaced.clear();
         self.place_rooms(now);
         self.renew_tickets(now);
-        for edge in self.edges() {
-            if self.reset_peers(&edge) {
-                self.directory_changed(now);
-            }
+        if self.is_large {
+            self.unpruned = self.edges();
         }
         self.vacate_empty_rooms();
         self.delete_reset_policies();

@@ -88,7 +88,7 @@ impl State {
     /// All nodes with a session or a lease, ordered by name.
     pub fn view_nodes(&self) -> Vec<api::Node> {
         let mut memberships = self.group_memberships();
-        let heard = self.heard_nodes();
+        let (heard, mut clients) = (self.heard_nodes(), self.all_client_counts());
         let mut edges = BTreeMap::<&NodeId, usize>::new();
         let connected = self.nodes.values().filter(|it| it.conn.is_some());
         for relay in connected.filter_map(|it| it.info.attached.first()) {
@@ -121,7 +121,7 @@ impl State {
                 groups,
                 edges: edges.get(&node.info.id).copied().unwrap_or(0),
                 rooms: node.rooms.len(),
-                load: self.client_counts(node),
+                load: clients.remove(&node.info.id).unwrap_or_default(),
                 table_sent: sent.map(format_version),
                 table_acked: acked.map(format_version),
                 table_refused: nacked

@@ -33,9 +33,16 @@ impl Room {
 impl State {
     /// Places all rooms that have no resource or no group.
     pub(in super::super) fn place_rooms(&mut self, now: Now) {
-        let is_stored = |name: &RoomName| self.mirror.contains_key(&Key::Room(name.clone()));
-        let rooms = self.rooms.iter();
-        let unplaced = rooms.filter(|(name, room)| room.group.is_none() || !is_stored(name));
+        // Both are sorted, and one pass is much faster than a search for each room.
+        let stored = self.mirror.keys().filter_map(|key| match key {
+            Key::Room(name) => Some(name),
+            _ => None,
+        });
+        let mut stored = stored.peekable();
+        let unplaced = self.rooms.iter().filter(|(name, room)| {
+            while stored.next_if(|it| it < name).is_some() {}
+            room.group.is_none() || stored.peek() != Some(name)
+        });
         let names: Vec<RoomName> = unplaced.map(|(name, _)| name.clone()).collect();
         for name in names {
             self.place_room(now, &name);

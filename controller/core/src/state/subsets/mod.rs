@@ -12,11 +12,14 @@ use longspan_proto::{
     ids::{NodeId, RoomName},
 };
 
-use super::{Node, Output, State};
+use super::{Node, Now, Output, State};
 pub(super) use index::Index;
 
 /// An edge with more peers, as in a broadcast, gets the whole directory and the paths to all relays.
 const MOST_PEERS: usize = 256;
+
+/// Subsets that are pruned between two inputs. All at once would hold up the leader for a third of a second.
+const PRUNED_AT_ONCE: usize = 16;
 
 /// What an edge needs, and was sent.
 #[derive(Debug, Default)]
@@ -55,7 +58,7 @@ impl State {
     }
 
     /// Takes an edge's peers from all its rooms, which drops those of rooms that it has left. Returns whether they changed.
-    pub(super) fn reset_peers(&mut self, id: &NodeId) -> bool {
+    fn reset_peers(&mut self, id: &NodeId) -> bool {
         let mut peers = BTreeSet::new();
         let node = self.nodes.get(id).filter(|node| self.gets_subsets(node));
         for room in node.iter().flat_map(|node| &node.rooms) {
@@ -63,6 +66,16 @@ impl State {
         }
         let subset = self.nodes.get_mut(id).map(|node| &mut node.subset);
         subset.is_some_and(|it| std::mem::replace(&mut it.peers, peers) != it.peers)
+    }
+
+    /// Drops what the next edges no longer need.
+    pub(super) fn prune_subsets(&mut self, now: Now) {
+        let rest = self.unpruned.len().saturating_sub(PRUNED_AT_ONCE);
+        for edge in self.unpruned.split_off(rest) {
+            if self.reset_peers(&edge) {
+                self.directory_changed(now);
+            }
+        }
     }
 
     /// Sends an edge what it lacks for a room.
