@@ -111,6 +111,7 @@ impl Default for Limits {
             recompute_every: Duration::from_millis(250),
             // limit: pairs of nodes routed in the main loop | backbone: operator | Routes are computed on another thread
             inline_pairs: 1_000,
+            // limit: nodes that every edge knows | backbone: operator | An edge gets only the nodes and routes that it needs
             large_backbone: 256,
             store_timeout: Duration::from_secs(3),
             store_history: Duration::from_secs(300),

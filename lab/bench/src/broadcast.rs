@@ -12,9 +12,10 @@ use std::{
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use longspan_command::{Failure, Outcome, local::pki::Authority};
-use longspan_relay::quic::limits::SOCKET_BUFFER;
+use longspan_relay::quic::limits::{SOCKET_BUFFER, UNI_STREAMS_OF_RELAYS};
 use quinn::{
-    ClientConfig, Connection, Endpoint, EndpointConfig, ServerConfig, TokioRuntime,
+    ClientConfig, Connection, Endpoint, EndpointConfig, RecvStream, SendStream, ServerConfig,
+    TokioRuntime,
     rustls::{
         RootCertStore,
         pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
@@ -29,7 +30,6 @@ use super::{
     load::Load,
     node_process::NodeProcess,
     node_spec::LISTENING,
-    plain_trunk,
     relay_chain::{ANY_PORT, free_addresses},
     report::{self, Distribution},
     usage::Usage,
@@ -187,11 +187,26 @@ fn endpoint(server: Option<ServerConfig>, address: SocketAddr) -> io::Result<End
     )
 }
 
+async fn copy(mut from: RecvStream, mut to: SendStream) -> Fallible {
+    // As many as a relay reads at once.
+    let mut chunks = [const { Bytes::new() }; 32];
+    while let Some(count) = from.read_chunks(&mut chunks).await? {
+        to.write_all_chunks(&mut chunks[..count]).await?;
+    }
+    Ok(())
+}
+
 async fn accept(endpoint: Endpoint, work: Work) -> Fallible {
     let publisher = endpoint.accept().await.ok_or("no publisher")?.await?;
     let Work::Broadcast { size, group } = work else {
         let receiver = endpoint.accept().await.ok_or("no receiver")?.await?;
-        return plain_trunk::forward(publisher, receiver).await;
+        publisher.set_max_concurrent_uni_streams(UNI_STREAMS_OF_RELAYS.into());
+        loop {
+            tokio::spawn(copy(
+                publisher.accept_uni().await?,
+                receiver.open_uni().await?,
+            ));
+        }
     };
     let frames = broadcast::Sender::new(BACKLOG);
     tokio::spawn(read(publisher, size, frames.clone()));

@@ -11,10 +11,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bytes::Bytes;
 use longspan_command::{Failure, Outcome};
 use longspan_relay::quic::limits::UNI_STREAMS_OF_RELAYS;
-use quinn::{Connection, RecvStream, SendStream};
+use quinn::Connection;
 use serde_json::{Value, json};
 use tokio::{runtime::Handle, time::sleep_until};
 
@@ -23,9 +22,6 @@ use crate::{
     broadcast::{self, Fallible, Work},
     report, trunk,
 };
-
-/// Chunks read at once, as in a relay.
-const CHUNKS: usize = 32;
 
 pub async fn run(lessons: u32, seconds: u64) -> Outcome<Value> {
     let (server, _, connections) = broadcast::start(Work::Trunk, 2).await?;
@@ -81,20 +77,4 @@ async fn receive(conn: Connection, bytes: Arc<AtomicU64>) -> Fallible {
             }
         });
     }
-}
-
-/// The server's work.
-pub async fn forward(from: Connection, to: Connection) -> Fallible {
-    from.set_max_concurrent_uni_streams(UNI_STREAMS_OF_RELAYS.into());
-    loop {
-        tokio::spawn(copy(from.accept_uni().await?, to.open_uni().await?));
-    }
-}
-
-async fn copy(mut from: RecvStream, mut to: SendStream) -> Fallible {
-    let mut chunks = [const { Bytes::new() }; CHUNKS];
-    while let Some(count) = from.read_chunks(&mut chunks).await? {
-        to.write_all_chunks(&mut chunks[..count]).await?;
-    }
-    Ok(())
 }

@@ -1,14 +1,14 @@
 //! Lets a busy node send the frames of rooms that are not interactive in batches. A wake-up, its system calls and an
 //! acknowledgement cost more than the frame that causes them, at both ends of a link.
 //!
-//! Such a frame is queued like any other, and only [`Output::Ready`] is delayed. So a frame of an interactive room
+//! Such a frame is queued like any other, and only [`Output::Ready`](super::Output::Ready) is delayed. So a frame of an interactive room
 //! never waits, and takes along what is queued for its peer.
 
 use std::time::Duration;
 
 use longspan_proto::time::Time;
 
-use super::{Forwarder, Output, PeerKey, peer::Peer};
+use super::{PeerKey, peer::Peer};
 
 /// Batches leave a track's origin at multiples of this: a twentieth of a lecture's latency budget.
 pub(super) const ORIGIN_INTERVAL: Duration = Duration::from_millis(20);
@@ -67,20 +67,10 @@ impl Batching {
         peer.batched += 1;
         peer.batched.is_multiple_of(FULL)
     }
-}
 
-impl Forwarder {
-    pub(super) fn release_batch(&mut self, now: Time) {
-        if self.batching.due.take_if(|due| *due <= now).is_none() {
-            return;
-        }
-        for key in self.batching.peers.drain(..) {
-            if let Some(peer) = self.peers.get_mut(&key) {
-                peer.batched = 0;
-                if peer.signal() {
-                    self.outputs.push_back(Output::Ready { peer: key });
-                }
-            }
-        }
+    /// The peers of the batch, if it is due.
+    pub(super) fn take_due(&mut self, now: Time) -> impl Iterator<Item = PeerKey> {
+        let due = self.due.take_if(|due| *due <= now);
+        due.map(|_| self.peers.drain(..)).into_iter().flatten()
     }
 }

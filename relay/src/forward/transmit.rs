@@ -254,6 +254,17 @@ impl Forwarder {
         }
     }
 
+    pub(super) fn release_batch(&mut self, now: Time) {
+        for key in self.batching.take_due(now) {
+            if let Some(peer) = self.peers.get_mut(&key) {
+                peer.batched = 0;
+                if peer.signal() {
+                    self.outputs.push_back(Output::Ready { peer: key });
+                }
+            }
+        }
+    }
+
     /// Everything in a track's cache may be new to its receivers.
     pub(super) fn notify_all(&mut self, now: Time, key: track::Key) {
         self.notify(now, key, Priority::Realtime);

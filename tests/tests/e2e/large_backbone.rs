@@ -15,19 +15,30 @@ use super::{
 };
 
 const PATIENCE: Duration = Duration::from_secs(60);
+/// A path that costs this much is in no table.
+const LAST_RESORT_US: u64 = 1_000_000;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_edge_gets_the_paths_of_its_rooms_also_from_a_new_leader() {
     let (etcd, folder) = (Etcd::start(), tempfile::tempdir().expect("a folder"));
     let standby = [Controller::plan("controller-8")];
     let env = [("LONGSPAN_CONTROLLER_LARGE_BACKBONE", "0")];
-    let (backbone, _standby) =
-        start_with(&etcd, folder.path(), &standby, "cn-shanghai,hk,sg", &env);
+    let regions = "cn-shanghai,hk,sg,de-frankfurt";
+    let (backbone, _standby) = start_with(&etcd, folder.path(), &standby, regions, &env);
     let student = backbone.region("sg");
-    let has_path = async |region: &str| {
-        let state = http::get(&format!("{}/debug/state", student.edge_admin)).await;
-        let state = state.expect("the edge answers").json();
-        state["table"]["paths"][backbone.region(region).relay].is_array()
+    let has_path = async |admin: &str, region: &str| {
+        let state = http::get(&format!("{admin}/debug/state")).await;
+        let state = state.expect("the node answers").json();
+        let best = &state["state"]["table"]["paths"][backbone.region(region).relay][0];
+        best["cost_us"]
+            .as_u64()
+            .is_some_and(|it| it < LAST_RESORT_US)
+    };
+    let gets_path = async |region: &str| {
+        eventually("the edge has the path", PATIENCE, async || {
+            has_path(&student.edge_admin, region).await.then_some(())
+        })
+        .await;
     };
     let lesson = async |region: &str| {
         let teacher = backbone.region(region);
@@ -44,9 +55,14 @@ async fn an_edge_gets_the_paths_of_its_rooms_also_from_a_new_leader() {
         (viewer, publisher, member)
     };
 
+    eventually("only the relay has far paths", PATIENCE, async || {
+        let has = async |admin| has_path(admin, "de-frankfurt").await;
+        (has(&student.relay_admin).await && !has(&student.edge_admin).await).then_some(())
+    })
+    .await;
     let mut first = lesson("cn-shanghai").await;
     runs_on(&mut first.0, 2_000).await;
-    assert!(has_path("cn-shanghai").await && !has_path("hk").await);
+    gets_path("cn-shanghai").await;
     assert!(
         !backbone
             .path("sg", "cn-shanghai", "teacher")
@@ -62,7 +78,7 @@ async fn an_edge_gets_the_paths_of_its_rooms_also_from_a_new_leader() {
         nodes.as_array()?.iter().all(is_back).then_some(())
     })
     .await;
-    let mut second = lesson("hk").await;
+    let mut second = lesson("de-frankfurt").await;
     runs_on(&mut second.0, 2_000).await;
-    assert!(has_path("hk").await);
+    gets_path("de-frankfurt").await;
 }

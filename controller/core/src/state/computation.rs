@@ -10,7 +10,7 @@ use longspan_topology::routes::Version;
 
 use super::{
     Now,
-    tables::{Push, TableState},
+    table_state::{Push, TableState},
 };
 
 /// A search for paths, and the nodes that get its results.

@@ -48,6 +48,7 @@ mod room_quota;
 mod rooms;
 mod shares;
 mod subsets;
+mod table_state;
 mod tables;
 mod takeover_grace;
 mod tenant_edges;

@@ -22,7 +22,7 @@ use super::{
     key::{GroupId, Key},
     resource,
     subsets::Subset,
-    tables::TableState,
+    table_state::TableState,
     tickets::GivenTickets,
     update_pacing::UpdatePacing,
 };

@@ -18,7 +18,8 @@ use super::{
     key::Target,
     preview::path_change,
     resource::{self, OverrideKind},
-    tables::{TableState, format_version},
+    table_state::TableState,
+    tables::format_version,
 };
 
 /// Numbers for gauges.

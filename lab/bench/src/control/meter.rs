@@ -18,6 +18,7 @@ pub struct Reading {
     sessions: u64,
     /// Transactions that have changed something.
     revision: f64,
+    pub expired_leases: u64,
 }
 
 impl Reading {
@@ -27,9 +28,11 @@ impl Reading {
         backbone: &Backbone,
     ) -> Outcome<Reading> {
         let revisions = cluster.etcd_metric("etcd_debugging_mvcc_current_revision");
+        let expired = cluster.etcd_metric("etcd_debugging_server_lease_expired_total");
         let own = Usage::of(std::process::id());
         Ok(Reading {
             revision: revisions.await?.into_iter().fold(0.0, f64::max),
+            expired_leases: expired.await?.iter().sum::<f64>() as u64,
             at: Instant::now(),
             usage: [
                 cluster.controller_usage(controller)?,
@@ -58,6 +61,7 @@ impl Reading {
             "etcd_writes_per_s": round((self.revision - before.revision) / seconds, 1),
             "sent_mb": { "directories": sent(0), "tables": sent(1), "other": sent(2) },
             "new_sessions": self.sessions - before.sessions,
+            "expired_leases": self.expired_leases.saturating_sub(before.expired_leases),
         })
     }
 }

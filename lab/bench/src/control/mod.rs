@@ -137,9 +137,6 @@ pub async fn run(args: &Args) -> Outcome<Value> {
     eprintln!("killing the leader");
     let failover = run.fail_over().await?;
     let [db_bytes, ..] = (run.cluster.etcd_metric("etcd_mvcc_db_total_size_in_bytes")).await?;
-    let expired = run
-        .cluster
-        .etcd_metric("etcd_debugging_server_lease_expired_total");
     let figures = json!({
         "relays": args.relays,
         "edges": args.edges,
@@ -153,8 +150,7 @@ pub async fn run(args: &Args) -> Outcome<Value> {
         "accept_ms": accepted.json(),
         "refused": u64::from(args.publishers) - accepted.count(),
         "failover": failover,
-        // Without that of the killed leader's election.
-        "expired_leases": (expired.await?.iter().sum::<f64>() as u64).saturating_sub(1),
+        "expired_leases": opened.expired_leases + failover["expired_leases"].as_u64().unwrap_or(0),
         "etcd_db_mb": (db_bytes / 1e6).round(),
     });
     Ok(report::report(0, figures))
@@ -312,7 +308,10 @@ impl Run<'_> {
         let [sessions, routes, rooms] = stages();
         let leader = self.cluster.leader().await;
         let leader = leader.ok_or_else(|| self.late("another controller leads"))?;
-        let mut figures = self.reading(leader).await?.since(&before[leader - 1]);
+        let mut after = self.reading(leader).await?;
+        // Without that of the killed leader's election.
+        after.expired_leases = after.expired_leases.saturating_sub(1);
+        let mut figures = after.since(&before[leader - 1]);
         figures["sessions_s"] = sessions.into();
         figures["routes_s"] = routes.into();
         figures["rooms_s"] = rooms.into();

@@ -143,7 +143,11 @@ impl Lesson {
         self.viewers.iter().any(|viewer| {
             let arrivals = self.world.viewers[*viewer].arrivals.windows(2);
             let mut since = arrivals.filter(|pair| pair[0][0].as_micros() >= 1_000 * since_ms);
-            since.any(|pair| pair[1].iter().any(|at| *at > pair[0][0] + STEP + DEADLINE))
+            since.any(|pair| {
+                // The rest of a group can arrive after the start of the next one.
+                let due = pair[1][0].min(pair[0][0] + STEP);
+                pair[1][1] > due + DEADLINE
+            })
         })
     }
 
