@@ -144,8 +144,7 @@ impl Encoder {
         }
     }
 
-    /// Changes what it does, with the next picture or sound; the size and the mark with the next key
-    /// frame.
+    /// Changes what it does, with the next picture or sound; its video with the next key frame.
     pub fn change(&self, change: impl FnOnce(&mut Scene)) {
         assert!(!self.task.is_finished(), "the edge sent the encoder away");
         change(&mut self.scene.lock().expect("nobody panics with it"));
@@ -233,7 +232,8 @@ impl Sending {
     }
 
     async fn picture(&mut self, at: usize, timestamp: u32, scene: &Scene) -> Result<(), String> {
-        if !scene.camera || scene.paused {
+        // Video stops right after a key frame, which is the worst moment for mpegts.js.
+        if (!scene.camera || scene.paused) && (at == 1 || self.second.is_none()) {
             self.second = None;
         } else if at == 0 {
             self.second = Some((scene.size, scene.mark));
@@ -251,7 +251,7 @@ impl Sending {
     }
 
     async fn sound(&mut self, at: usize, timestamp: u32, scene: &Scene) -> Result<(), String> {
-        if !scene.microphone || scene.paused {
+        if !scene.microphone || (scene.paused && self.second.is_none()) {
             return Ok(());
         }
         if !std::mem::replace(&mut self.is_sound_described, true) {

@@ -19,6 +19,9 @@ use crate::metrics::dropped;
 /// The pauses that are [bridged](Muxing::bridge), in µs. A camera turns black within them.
 const BRIDGED: Range<u64> = 200_000..10_000_000;
 
+/// The time between [copies](Muxing::self_contained_copies) of a key frame, in µs.
+const COPY_STEP: u64 = 1_000;
+
 /// The state of a stream, through all its generations.
 #[derive(Debug)]
 pub(super) struct Muxing {
@@ -130,8 +133,11 @@ impl Muxing {
     fn push_video(&mut self, now: Time, frame: Sample) {
         let timestamp = frame.timestamp;
         self.last_video = now;
-        if let Some(bridge) = self.bridge(&frame) {
-            self.mux(now, bridge);
+        if self.changes_config(&frame) {
+            let copies = self.self_contained_copies(timestamp).into_iter().flatten();
+            for inserted in copies.chain(self.bridge(&frame)) {
+                self.mux(now, inserted);
+            }
         }
         self.mux(now, frame);
         if self.started {
@@ -141,13 +147,39 @@ impl Muxing {
         }
     }
 
+    fn changes_config(&self, frame: &Sample) -> bool {
+        let viewed = self.viewed.as_ref().and_then(|it| it.video());
+        let configs = frame.config.as_ref().filter(|_| frame.key).zip(viewed);
+        configs.is_some_and(|(config, viewed)| *config != viewed.config)
+    }
+
+    /// Two copies of the last key frame with its parameter sets, for the time before `next`. mpegts.js decodes up to two frames
+    /// before a change of the decoder config with the new one, and fails for good if one is a key frame without them.
+    fn self_contained_copies(&self, next: u64) -> Option<[Sample; 2]> {
+        let last = self.gap_filler.last_video()?;
+        let mut frames = self.gop.samples.iter().filter(|it| it.kind == Kind::Video);
+        let key = frames.next().filter(|_| frames.nth(1).is_none())?;
+        let track = self.viewed.as_ref()?.video()?;
+        let config = track.codec().parse_config(&track.config).ok()?;
+        let (before, after) = key.data.split_at(config.parameter_sets_offset(&key.data)?);
+        let sets = &config.parameter_sets()[..];
+        let is_needed = !after.starts_with(sets) && last + 2 * COPY_STEP < next;
+        is_needed.then(|| {
+            [1, 2].map(|n| Sample {
+                timestamp: last + n * COPY_STEP,
+                group_start: None,
+                data: [before, sets, after].concat().into(),
+                ..key.clone()
+            })
+        })
+    }
+
     /// A copy of a key frame that changes the decoder config after a pause, for the beginning of the pause. mpegts.js
     /// loses the last frame before such a change, and stalls for good if that one is long.
     fn bridge(&self, frame: &Sample) -> Option<Sample> {
         let last = self.gap_filler.last_video()?;
-        let is_new = *frame.config.as_ref()? != self.viewed.as_ref()?.video()?.config;
         let follows_pause = BRIDGED.contains(&frame.timestamp.saturating_sub(last));
-        (is_new && frame.key && follows_pause).then(|| Sample {
+        follows_pause.then(|| Sample {
             timestamp: last + SPLICE_GAP,
             group_start: None,
             ..frame.clone()

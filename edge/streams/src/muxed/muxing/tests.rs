@@ -489,9 +489,29 @@ fn a_catalog_that_is_ahead_of_black_frames_does_not_change_their_decoder_config(
         .frames
         .iter()
         .filter(|frame| frame.kind == Kind::Video);
-    let configs: Vec<_> = video
-        .map(|frame| &frame.header.catalog.video().unwrap().config)
-        .collect();
     let black = black.config.as_ref().unwrap();
-    assert_eq!(configs, [black, black, &camera.video().unwrap().config]);
+    let is_black = |frame: &&Frame| frame.header.catalog.video().unwrap().config == *black;
+    let (black, others): (Vec<_>, Vec<_>) = video.partition(is_black);
+    assert!(black.iter().any(|frame| frame.timestamp == 40_000));
+    assert_eq!((others.len(), others[0].timestamp), (1, 80_000));
+    assert_eq!(others[0].header.catalog.video(), camera.video());
+}
+
+#[test]
+fn a_key_frame_just_before_another_decoder_config_is_repeated_with_its_parameter_sets() {
+    let (catalog, samples) = lesson();
+    let config = VideoCodec::H264.parse_config(&catalog.video().unwrap().config);
+    let sets = config.unwrap().parameter_sets().clone();
+    let has_sets = |frame: &&Frame| frame.bytes.windows(sets.len()).any(|it| sets == it);
+    for (count, copies) in [(1, 2), (2, 2), (3, 0)] {
+        let mut watched = Watched::new(&catalog, Format::Flv);
+        let video = samples[keys(&samples)[1]..].iter();
+        let video = video.filter(|it| it.kind == Kind::Video).take(count);
+        video.for_each(|frame| watched.push(frame));
+        watched._lease = watched.ring.lease(&watched.cursor);
+        let (seen, last) = (watched.frames.len(), watched.muxing.gap_filler.last_video());
+        watched.push(&black_frame(VideoCodec::H264, last.unwrap() + 40_000));
+        let added = watched.frames[seen..].iter();
+        assert_eq!(added.filter(has_sets).count(), copies, "{count} frames");
+    }
 }
