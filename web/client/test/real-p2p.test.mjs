@@ -65,6 +65,10 @@ test("pages in a swarm share segments, and play on when peers lie or cannot be r
   // The stream is new, so they first fall back to their distance from it.
   await all("all play", swarm, "document.querySelector('video.front')?.currentTime > 0");
   await play("starting", swarm, PEERS >= 6 ? 30 : 3);
+  for (let rounds = 0; (await each(swarm, "document.querySelector('video.front').playbackRate < 1")).some(Boolean); rounds++) {
+    assert.ok(rounds < 20, "they have not fallen back after 200 segments");
+    await play("falling back", swarm, 10);
+  }
   const share = await play("sharing", swarm, MEASURED_SEGMENTS);
   assert.ok(share >= LEAST_SHARE, `${share} of the bytes came from peers`);
 
