@@ -224,17 +224,19 @@ async fn a_move_to_a_group_without_a_leader_is_cancelled_unnoticed() {
     logs.move_room(1, GROUP, OTHER);
     // The room stays open while the other group is contacted.
     let mut n = 1;
-    let why = loop {
-        // A follower may report the cancellation first, but only the leader knows why.
-        let mut moves = logs.moves().into_iter();
-        if let Some(status) = moves.find(|it| it.stage() == Stage::Back && !it.why.is_empty()) {
-            break status.why;
-        }
+    let why = eventually("the leader says why it cancelled", PATIENCE, async || {
         n += 1;
         member.publish(n, "log").await;
         assert_eq!(member.answer().await["seq"], n);
-        tokio::time::sleep(super::backbone::POLL).await;
-    };
+        // A follower may report the cancellation first, without a reason.
+        let mut moves = logs.moves().into_iter();
+        Some(
+            moves
+                .find(|it| it.stage() == Stage::Back && !it.why.is_empty())?
+                .why,
+        )
+    })
+    .await;
     assert!(why.contains("is not a member of group 10"), "{why}");
     member.publish(n + 1, "log").await;
     assert_eq!(member.answer().await["seq"], n + 1);

@@ -144,7 +144,7 @@ impl Encoder {
         }
     }
 
-    /// Changes what it does, with the next picture or sound; its video with the next key frame.
+    /// Changes what it does, with the next frame; its video with the next key frame.
     pub fn change(&self, change: impl FnOnce(&mut Scene)) {
         assert!(!self.task.is_finished(), "the edge sent the encoder away");
         change(&mut self.scene.lock().expect("nobody panics with it"));
