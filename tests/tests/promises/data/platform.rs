@@ -222,8 +222,13 @@ async fn stored_resources_can_be_changed_and_deleted() {
         backbone.api("/api/v1/recording-stores").await == json!([])
     })
     .await;
-    // A new tenant of that name inherits no resource.
-    run(&backbone, "tenant create north");
+    eventually("the groups have erased the tenant", TIMEOUT, async || {
+        let (code, _, errors) = backbone.run(&["tenant", "create", "north"]);
+        assert!(code == 0 || errors.contains("being erased"), "{errors}");
+        code == 0
+    })
+    .await;
+    // The new tenant of that name inherits no resource.
     for path in [
         "api-tokens",
         "cdns?tenant=north",
