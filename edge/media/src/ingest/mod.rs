@@ -203,10 +203,9 @@ impl Ingest {
         self.changed |= is_black != was_black;
         let mut ingested = Vec::new();
         for mut frame in frames {
-            frame.data = match is_black {
-                true => with_parameter_sets(codec, &frame),
-                false => config.spliced(frame.data),
-            };
+            if !is_black {
+                frame.data = config.spliced(frame.data);
+            }
             let layers = is_black.then(|| self.renditions.black_layers(&frame));
             ingested.extend(self.output(Sample {
                 config: None,
@@ -424,19 +423,6 @@ impl Ingest {
             is_screen: self.repeater.source == VideoSource::Screen,
             ..Catalog::default()
         }
-    }
-}
-
-/// The data of a key frame after the parameter sets of its decoder config. So it is decodable also where the catalog,
-/// which comes on another track, names the camera's config.
-fn with_parameter_sets(codec: VideoCodec, frame: &Sample) -> Bytes {
-    let config = frame
-        .config
-        .as_ref()
-        .and_then(|it| codec.parse_config(it).ok());
-    match config.filter(|it| it.parameter_sets_offset(&frame.data).is_some()) {
-        Some(config) => [&config.parameter_sets()[..], &frame.data].concat().into(),
-        None => frame.data.clone(),
     }
 }
 

@@ -296,7 +296,7 @@ fn black_replaces_a_camera_that_is_off() {
         media(&mut ingest, Kind::Audio, ms, audio_frame());
         let ingested = ingest.repeat_video(WALL + u64::from(ms) * 1_000);
         if let Some(Ingested::Sample(frame)) = ingested.last() {
-            assert!(frame.key && frame.data.ends_with(&black.data));
+            assert!(frame.key && frame.data == black.data);
         }
         repeated.extend(summary(ingested));
     }

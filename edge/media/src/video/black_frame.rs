@@ -118,12 +118,18 @@ fn config(codec: VideoCodec) -> Bytes {
     }
 }
 
-/// A black key frame at this time, in µs, with its decoder config.
+/// A black key frame at this time, in µs, with its decoder config. It also contains its parameter sets, because it may be
+/// decoded with the camera's config: the catalog comes on another track, and mpegts.js applies a new config two frames early.
 pub fn black_frame(codec: VideoCodec, timestamp: u64) -> Sample {
-    let unit = |slice: &[u8]| [&(slice.len() as u32).to_be_bytes(), slice].concat();
+    let config = config(codec);
+    let with_parameter_sets = |slice: &[u8]| {
+        let config = codec.parse_config(&config).expect("a valid constant");
+        let length = (slice.len() as u32).to_be_bytes();
+        [&config.parameter_sets()[..], &length, slice].concat()
+    };
     let data = match codec {
-        VideoCodec::H264 => unit(&h264::SLICE),
-        VideoCodec::Hevc => unit(&hevc::SLICE),
+        VideoCodec::H264 => with_parameter_sets(&h264::SLICE),
+        VideoCodec::Hevc => with_parameter_sets(&hevc::SLICE),
         VideoCodec::Av1 => [&av1::SEQUENCE_HEADER[..], &av1::FRAME].concat(),
         VideoCodec::Vp8 => [
             &vp8::START[..],
@@ -138,7 +144,7 @@ pub fn black_frame(codec: VideoCodec, timestamp: u64) -> Sample {
         composition: 0,
         key: true,
         discardable: false,
-        config: Some(config(codec)),
+        config: Some(config),
         group_start: None,
         data: data.into(),
     }
@@ -158,6 +164,7 @@ mod tests {
             assert!(!config.b_frames());
             let frame = black_frame(codec, 0);
             assert!(config.has_picture(&frame.data));
+            assert!(frame.data.starts_with(config.parameter_sets()));
             assert_eq!(frame.config, Some(track.config));
         }
     }

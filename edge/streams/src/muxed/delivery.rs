@@ -54,15 +54,14 @@ impl Delivery {
     ) -> Delivery {
         let is_off = video == Video::Off;
         let preroll_start = now.as_micros().saturating_sub(PREROLL.as_micros() as u64);
-        let lease = ring.lease(&ring.newcomer());
+        let cursor = ring.newcomer();
         Delivery {
             format,
-            // After the lease, so that its first frame is not dropped in between.
             cursor: match video {
-                Video::Always => ring.newcomer(),
-                Video::Adaptive | Video::Off => ring.newcomer().without_skipping(),
+                Video::Always => cursor,
+                Video::Adaptive | Video::Off => cursor.without_skipping(),
             },
-            _lease: lease,
+            _lease: ring.lease(&cursor),
             gate: (video == Video::Adaptive).then(|| VideoGate::new(max_lag)),
             without_video: is_off
                 .then(|| Box::new(WithoutVideo::new(format, Replacement::Nothing))),
@@ -99,13 +98,21 @@ impl Delivery {
                 Some(gate) => gate.admits(now, lag, skipped > 0, key_frame.is_some()),
                 None => self.without_video.is_none(),
             };
-            if admits && self.has_video() {
-                self.renew_lease(ring, key_frame);
-                return (Some(batch), lost);
-            }
-            let filter = self.without_video.get_or_insert_with(|| {
-                Box::new(WithoutVideo::new(self.format, Replacement::Black))
-            });
+            let Some(filter) = &mut self.without_video else {
+                let mut refused = frames.iter().filter(|it| !admits && it.kind == Kind::Video);
+                let Some(refused) = refused.next() else {
+                    self.renew_lease(ring, key_frame);
+                    return (Some(batch), lost);
+                };
+                self.cursor.unread(frames.len());
+                let mut filter = Box::new(WithoutVideo::new(self.format, Replacement::Black));
+                let lead_in = filter.lead_in(refused);
+                self.without_video = Some(filter);
+                match Batch::new(lead_in) {
+                    Some(batch) => return (Some(Arc::new(batch)), lost),
+                    None => continue,
+                }
+            };
             let taken = match filter.continues_with(batch.header()) {
                 true => key_frame.filter(|_| admits).unwrap_or(frames.len()),
                 false => 0,
@@ -225,6 +232,31 @@ mod tests {
         for pair in video.windows(2) {
             assert!((1..600_000).contains(&(pair[1].timestamp - pair[0].timestamp)));
             assert!(pair[1].key || Arc::ptr_eq(&pair[0].header, &pair[1].header));
+        }
+        // mpegts.js needs frames with parameter sets before another header.
+        for frames in video.windows(3) {
+            let is_same_header = Arc::ptr_eq(&frames[1].header, &frames[2].header);
+            assert!(is_same_header || frames[..2].iter().all(|frame| is_black(frame)));
+        }
+    }
+
+    #[test]
+    fn a_first_viewer_gets_video_although_a_burst_has_dropped_frames() {
+        for span in [Limits::default().span, Duration::ZERO] {
+            let limits = Limits {
+                span,
+                ..Limits::default()
+            };
+            let (ring, format) = (SharedRing::new(limits), Format::Flv);
+            let mut muxer = Muxer::new(format, &Arc::new(with_both_tracks(&Catalog::default())));
+            let mut viewer = Delivery::new(Time::ZERO, &ring, format, Video::Adaptive, limits.lag);
+            for micros in [0, 1_000] {
+                let key_frame = black_frame(VideoCodec::H264, micros);
+                ring.push(muxer.mux(Time::from_micros(micros), &key_frame));
+            }
+            let (batch, lost) = viewer.read(Time::from_micros(1_000), &ring);
+            assert_eq!(batch.unwrap().frames()[0].timestamp, 1_000);
+            assert!(lost == 0 && viewer.has_video());
         }
     }
 }

@@ -144,7 +144,10 @@ impl Ring {
     ) -> u64 {
         let mut skipped = 0;
         if cursor.next < self.first {
-            skipped += self.first - cursor.next;
+            // A viewer that waits for a key frame had no use for them.
+            if !cursor.needs_key {
+                skipped += self.first - cursor.next;
+            }
             cursor.next = self.first;
             cursor.needs_key = true;
         }

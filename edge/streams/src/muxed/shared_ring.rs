@@ -84,7 +84,8 @@ impl SharedRing {
             reads,
             leases,
         } = &mut *state;
-        if frame.key {
+        // The first group has its lease already, and viewers may hold it.
+        if frame.key && ring.end() > 0 {
             leases.push_back(Lease(Arc::new(ring.end())));
         }
         ring.push(frame);

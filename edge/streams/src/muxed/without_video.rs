@@ -51,6 +51,26 @@ impl WithoutVideo {
         }
     }
 
+    /// What to send first when black frames replace the video from `frame` on. For FLV these are two of them with the
+    /// camera's header: mpegts.js decodes up to two frames before a new header with its decoder config, and fails for good
+    /// if one is a key frame of the camera.
+    pub(super) fn lead_in(&mut self, frame: &Frame) -> Vec<Frame> {
+        if self.format != Format::Flv {
+            return Vec::new();
+        }
+        self.last_black = Some(frame.timestamp);
+        let catalog = &frame.header.catalog;
+        let mut muxer = Muxer::new(self.format, catalog);
+        let black = |timestamp| Frame {
+            header: frame.header.clone(),
+            ..muxer.mux(
+                frame.muxed_at,
+                &black_frame(catalog.video_codec(), timestamp),
+            )
+        };
+        [frame.timestamp, frame.timestamp + 1_000].map(black).into()
+    }
+
     /// Whether these frames can join those that wait: a batch has one header.
     pub(super) fn continues_with(&self, header: &Arc<Header>) -> bool {
         let is_same = |(known, _): &(Arc<Header>, Muxer)| Arc::ptr_eq(known, header);
