@@ -5,6 +5,9 @@ use crate::{Sample, VideoCodec, black_frame};
 /// The time between two replacement frames, in µs.
 const PERIOD: u64 = 1_000_000;
 
+/// The least time between [copies](VideoHold::black_copy) of a black frame, in µs.
+const COPY_PERIOD: u64 = 100_000;
+
 /// How long the last key frame is shown, in µs: the longest usual key frame interval. Then the video turns black, as the
 /// camera may have been switched off.
 const MAX_HOLD: u64 = 10_000_000;
@@ -38,6 +41,19 @@ impl VideoHold {
     /// Viewers have got a frame that is not the publisher's.
     pub fn replaced_at(&mut self, timestamp: u64) {
         (self.last, self.is_ahead) = (timestamp, true);
+    }
+
+    /// A copy of the black frame that precedes the publisher's video, if one is due. It begins no group of pictures.
+    pub fn black_copy(&mut self, timestamp: u64, codec: VideoCodec) -> Option<Sample> {
+        let is_black = self.is_ahead && self.key.is_none();
+        (is_black && timestamp.saturating_sub(self.last) >= COPY_PERIOD).then(|| {
+            self.replaced_at(timestamp);
+            Sample {
+                key: false,
+                config: None,
+                ..black_frame(codec, timestamp)
+            }
+        })
     }
 
     /// A replacement frame if one is due, now that the audio is at `timestamp`. A key frame must follow it.

@@ -76,6 +76,15 @@ async fn they_play_on_whatever_the_encoder_does() {
         .step("a microphone joins", |it| it.microphone = true)
         .await;
     failures.extend(class.end());
+
+    let unseen = Scene {
+        camera: false,
+        ..LESSON
+    };
+    let mut class = Class::start(&backbone, &pages, &material, "unseen", unseen).await;
+    class.step("a start without a camera", |_| ()).await;
+    class.step("a camera joins", |it| it.camera = true).await;
+    failures.extend(class.end());
     assert!(failures.is_empty(), "\n{}", failures.join("\n"));
 }
 

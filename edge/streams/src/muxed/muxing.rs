@@ -111,12 +111,28 @@ impl Muxing {
                     self.video_hold.replaced_at(black.timestamp);
                     self.mux(now, black);
                 }
+                self.repeat_black(now, sample.timestamp);
                 let gap = self.gap_filler.silence_before(&sample);
                 if self.gap_filler.accepts_audio(&sample) {
                     gap.into_iter().for_each(|silence| self.mux(now, silence));
                     self.mux(now, sample);
                 } else {
                     dropped("late", 1);
+                }
+            }
+        }
+    }
+
+    /// Gives FLV and RTMP more black frames while the publisher has no video. ffmpeg reads 40 before it plays anything.
+    fn repeat_black(&mut self, now: Time, timestamp: u64) {
+        if let (Some(published), Some(viewed)) = (&self.published, &self.viewed)
+            && !published.has(Kind::Video)
+            && let Some(mut copy) = self.video_hold.black_copy(timestamp, viewed.video_codec())
+        {
+            copy.timestamp = self.timeline.map(timestamp);
+            for output in &mut self.outputs {
+                if matches!(output.format, Format::Flv | Format::Rtmp) {
+                    output.push(now, viewed, &copy);
                 }
             }
         }

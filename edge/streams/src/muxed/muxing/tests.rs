@@ -273,7 +273,8 @@ fn audio_without_video_gets_black_frames() {
     let (catalog, samples) = only(Kind::Audio);
     let seen = Watched::play(&catalog, &samples, Format::Flv);
     let (video, step) = times(&seen, Kind::Video);
-    assert!(video.len() > 1 && step < 3_000_000, "{video:?}");
+    assert!(video.len() > 1 && step < 125_000, "{video:?}");
+    assert!(video.is_sorted_by(|one, next| one < next));
     assert_eq!(times(&seen, Kind::Audio).0.len(), samples.len());
     assert_eq!(seen[0].kind, Kind::Video);
 }
