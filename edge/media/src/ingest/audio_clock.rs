@@ -19,6 +19,8 @@ pub(super) struct AudioClock {
     next: u64,
     /// Frames since the clock was set.
     frames: u32,
+    /// The publisher's last timestamp.
+    last_ms: u64,
 }
 
 impl AudioClock {
@@ -41,12 +43,16 @@ impl AudioClock {
             self.next.clamp(first, last)
         } else if behind <= frame / 2 && ahead <= 2 * frame {
             self.next
+        } else if ahead > 0 && ms > self.last_ms {
+            // The publisher's frames overlap. Its timestamps increase, so this frame begins 1 ms after the last.
+            self.next - frame + rate
         } else {
             // Frames are missing, or the publisher's clock has changed.
             self.frames = 0;
             first
         };
         self.next = begin + frame;
+        self.last_ms = ms;
         self.frames = self.frames.saturating_add(1);
         let micros = begin * 1_000 / rate;
         // A difference of less than an audio sample is a rounding error.
@@ -119,6 +125,14 @@ mod tests {
             near(2, 64) && near(3, 85) && near(4, 106) && near(5, 128),
             "{begins:?}"
         );
+    }
+
+    #[test]
+    fn overlapping_frames_keep_their_order_and_do_not_drift() {
+        let time = |n: u64| n * 64 - n / 30 * 63;
+        let begins = samples(16_000, (0..2_000).map(time));
+        assert!(begins.is_sorted_by(|one, next| one < next));
+        assert!((begins[1_999] / 16).abs_diff(time(1_999)) <= 2 * 64 + 1);
     }
 
     #[test]
