@@ -17,6 +17,7 @@ use crate::{
 
 /// The identity and the stream of a key.
 pub(crate) async fn look_up(node: &Handle, key: &StreamKey) -> Result<(Access, Stream), Denied> {
+    node.await_failover().await;
     match check_stream_key(node, &key.to_string()).await {
         Ok(reply) => parse(reply).map_err(|error| Denied::KeyUnchecked(error.to_string())),
         Err(ClaimError::Unavailable(why)) => Err(Denied::KeyUnchecked(why)),

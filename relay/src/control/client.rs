@@ -19,6 +19,8 @@ use crate::{
 
 /// A request takes this long at most; half of it may be spent waiting for a session.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// How much longer a publisher waits for a session: an election, and the node's pause before it finds the new leader.
+const FAILOVER_WAIT: Duration = Duration::from_secs(5);
 
 /// An open session with a controller.
 #[derive(Clone)]
@@ -131,6 +133,12 @@ impl Client {
             .ok_or_else(|| ClaimError::Unavailable(self.error.borrow().clone()))
     }
 
+    /// Returns when there is a session, or after [`FAILOVER_WAIT`].
+    pub async fn await_failover(&self) {
+        let mut current = self.current.subscribe();
+        let _ = tokio::time::timeout(FAILOVER_WAIT, current.wait_for(Option::is_some)).await;
+    }
+
     /// Sends a request, and again over the next connection if that takes over the session from a silent one. A
     /// request that arrives twice does no harm: a claim names its connection, a release its generation.
     pub async fn request<T, A>(&self, send: impl Fn(Session) -> A) -> Result<T, ClaimError>
@@ -169,6 +177,7 @@ impl Client {
             };
             async move { session.client.claim(request).await }
         };
+        self.await_failover().await;
         let reply = self.request(claim).await?;
         let held = HeldStream {
             tenant: room.tenant.to_string(),

@@ -238,6 +238,11 @@ impl Handle {
         Ok(control::connect(&self.shared, url).await?.channel)
     }
 
+    /// Waits for a controller session as long as a failover takes. Precedes the requests of clients that do not retry.
+    pub async fn await_failover(&self) {
+        self.shared.control.await_failover().await;
+    }
+
     /// Sends a request over the controller session. It is sent again if the session moves to another connection, so
     /// it must be idempotent.
     pub async fn request<T, A>(&self, send: impl Fn(Session) -> A) -> Result<T, ClaimError>

@@ -307,6 +307,20 @@ async fn claims_are_granted_held_refused_or_unavailable() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_claim_waits_longer_for_a_leader_than_other_requests() {
+    let mut controller = Controller::start(free()).await;
+    let running = Running::start(node(controller.address)).await;
+    let mut seen = controller.session().await;
+    let (room, stream) = (room(), longspan_proto::ids::Stream::new("screen").unwrap());
+    let (claimed, ()) = tokio::join!(biased; running.handle.claim(&room, &stream, "teacher"), async {
+        let other = running.handle.request(async |_| Ok(tonic::Response::new(())));
+        assert!(matches!(other.await, Err(ClaimError::Unavailable(_))));
+        seen.welcome(7).await;
+    });
+    assert_eq!(claimed.unwrap().generation.0, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_finds_controllers_that_replaced_all_it_knew() {
     let data = tempfile::tempdir().unwrap();
     let mut first = Controller::start(free()).await;
