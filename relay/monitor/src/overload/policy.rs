@@ -15,8 +15,9 @@ const RECOVERED: u32 = 30;
 /// The share of its work that a saturated node ends after each sample: half of it in five.
 const SHED: f64 = 0.125;
 /// The share of its work that a node keeps even if it stays saturated. The cause is then something else, such as the
-/// retries of those who were disconnected, and shedding would end all work.
-const MIN_KEPT: f64 = 0.4;
+/// retries of those who were disconnected, and shedding would end all work. It is well below half: at twice its peak load
+/// a node also needs time for its backlog and for refusals.
+const MIN_KEPT: f64 = 0.25;
 /// A node is saturated at this multiple of its delay limit. Samples of a node that is on time reach twice the limit.
 const SATURATED_DELAYS: u32 = 3;
 /// The growth after each sample of a node that is on time at its CPU limit. It can be, because a busy node handles
@@ -125,7 +126,7 @@ mod tests {
         let mut policy = overloaded();
         assert_eq!(policy.sample(load(0.94, 500)), Grow(0.0));
         assert_eq!(policy.sample(load(1.0, 149)), Grow(0.0));
-        for _ in 0..6 {
+        for _ in 0..10 {
             assert_eq!(policy.sample(load(0.96, 150)), Shed(SHED));
         }
         assert_eq!(policy.sample(load(1.0, 500)), Shed(0.0));
