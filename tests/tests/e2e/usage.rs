@@ -156,15 +156,13 @@ async fn usage_is_within_one_percent_across_a_failover_and_restarts() {
             INTERVAL_MS - now_ms % INTERVAL_MS + 125,
         ))
         .await;
-        let mut in_lab = of_ended;
-        for admin in [
-            &hk.edge_admin,
-            &hk.relay_admin,
-            &sg.relay_admin,
-            &sg.edge_admin,
-        ] {
-            in_lab += lab_bytes(admin).await?;
-        }
+        let sent = [
+            (&hk.edge, lab_bytes(&hk.edge_admin).await?),
+            (&hk.relay, lab_bytes(&hk.relay_admin).await?),
+            (&sg.relay, lab_bytes(&sg.relay_admin).await?),
+            (&sg.edge, lab_bytes(&sg.edge_admin).await? + of_ended),
+        ];
+        let in_lab = sent.iter().map(|(_, bytes)| bytes).sum();
         sleep(Duration::from_secs(2)).await;
         let (tenants, links) = (rows("tenant").await?, rows("link").await?);
         let (to_users, on_links) = (sum(&tenants, &["user_bytes"]), sum(&links, LINK_BYTES));
@@ -172,6 +170,10 @@ async fn usage_is_within_one_percent_across_a_failover_and_restarts() {
         println!(
             "to users: {to_users}, received {received}; on links: {on_links}, in the lab {in_lab}"
         );
+        for (node, bytes) in sent {
+            let counted = sum(links.iter().filter(|row| row["from"] == *node), LINK_BYTES);
+            println!("  {node}: {bytes} {:+}", counted - bytes);
+        }
         (is_close(to_users, received) && is_close(on_links, in_lab)).then_some(links)
     })
     .await;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use longspan_proto::ids::{Net, NodeId, RoomName, Stream};
+use longspan_proto::ids::{RoomName, Stream};
 use longspan_relay::{
     forward::{FailoverCause, Sent},
     node::{Handle, Sampler, Wire},
@@ -20,8 +20,6 @@ pub struct Backbone {
     links: BTreeMap<(String, String), Link>,
     /// The slowest track of each stream.
     failovers: BTreeMap<(RoomName, Stream), Row>,
-    /// Bytes that were counted for rooms before they reached the wire.
-    ahead: BTreeMap<(NodeId, Net), u64>,
 }
 
 fn cpu_time() -> Duration {
@@ -38,7 +36,6 @@ impl Backbone {
             sampled_ms: None,
             links: BTreeMap::new(),
             failovers: BTreeMap::new(),
-            ahead: BTreeMap::new(),
         }
     }
 
@@ -94,7 +91,7 @@ impl Backbone {
         let links = links.map(|it| Body::Link(it.finish(span_ms)));
         let own = links.chain([Body::Node(node)]).map(|body| (None, body));
         let (frames, wire) = self.sampler.sent();
-        let traffic = traffic(frames, wire, &mut self.ahead).into_iter();
+        let traffic = traffic(frames, wire).into_iter();
         own.chain(traffic.map(|(room, it)| (room, Body::Traffic(it))))
             .map(|(room, body)| Row::new(at_ms, span_ms, room.as_ref(), body))
             .chain(std::mem::take(&mut self.failovers).into_values())
@@ -103,11 +100,7 @@ impl Backbone {
 }
 
 /// Divides what each link sent among its rooms. The rest has no room.
-fn traffic(
-    frames: Vec<Sent>,
-    wire: Vec<Wire>,
-    ahead: &mut BTreeMap<(NodeId, Net), u64>,
-) -> Vec<(Option<RoomName>, Traffic)> {
+fn traffic(frames: Vec<Sent>, wire: Vec<Wire>) -> Vec<(Option<RoomName>, Traffic)> {
     let mut links: BTreeMap<_, (Traffic, BTreeMap<RoomName, Traffic>)> = BTreeMap::new();
     for it in wire {
         let (rest, _) = links.entry((it.to, it.net)).or_default();
@@ -122,20 +115,23 @@ fn traffic(
         room.bytes += it.bytes;
         room.message_bytes += if is_log { it.bytes } else { 0 };
     }
-    let (before, mut all) = (std::mem::take(ahead), Vec::new());
+    let mut all = Vec::new();
     for (link, (mut rest, mut rooms)) in links {
-        let (payload, fec) = (
-            rooms.values().map(|it| it.bytes).sum::<u64>(),
-            rest.fec_bytes,
-        );
+        // Frames and parity are counted when QUIC gets them, and it discards them if their stream or connection ends first.
+        let queued: u64 = rooms.values().map(|room| room.bytes).sum();
+        let fec = rest.fec_bytes.min(rest.bytes);
+        (rest.bytes, rest.fec_bytes) = (rest.bytes - fec, fec);
+        let payload = queued.min(rest.bytes);
+        let share = |total: u64, bytes: u64| {
+            (u128::from(total) * u128::from(bytes) / u128::from(queued.max(1))) as u64
+        };
         for room in rooms.values_mut() {
-            let share = u128::from(fec) * u128::from(room.bytes) / u128::from(payload.max(1));
-            room.fec_bytes = share as u64;
+            room.fec_bytes = share(fec, room.bytes);
+            room.bytes = share(payload, room.bytes);
+            room.message_bytes = share(payload, room.message_bytes);
             rest.fec_bytes -= room.fec_bytes;
+            rest.bytes -= room.bytes;
         }
-        let counted = payload + fec + before.get(&link).unwrap_or(&0);
-        ahead.insert(link.clone(), counted.saturating_sub(rest.bytes));
-        rest.bytes = rest.bytes.saturating_sub(counted);
         let rooms = rooms.into_iter().map(|(room, it)| (Some(room), it));
         for (room, it) in rooms.chain((rest.packets > 0).then_some((None, rest))) {
             let (to, net) = (link.0.to_string(), link.1.to_string());
@@ -143,4 +139,46 @@ fn traffic(
         }
     }
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use longspan_proto::ids::{Generation, Net, NodeId, Room, Tenant, Track, TrackId};
+
+    use super::*;
+
+    #[test]
+    fn a_link_counts_only_what_it_has_sent() {
+        let (to, net) = (NodeId::new("edge").unwrap(), Net::new("internet").unwrap());
+        let frames = |room, bytes| Sent {
+            track: TrackId {
+                room: RoomName {
+                    tenant: Tenant::new("school").unwrap(),
+                    room: Room::new(room).unwrap(),
+                },
+                stream: Stream::new("teacher").unwrap(),
+                track: Track::new("video").unwrap(),
+                generation: Generation(1),
+            },
+            to: to.clone(),
+            net: net.clone(),
+            bytes,
+        };
+        for (bytes, expected) in [
+            (500, [(300, 30), (100, 10), (60, 0)]),
+            (240, [(150, 30), (50, 10), (0, 0)]),
+            (20, [(0, 15), (0, 5), (0, 0)]),
+        ] {
+            let wire = Wire {
+                to: to.clone(),
+                net: net.clone(),
+                bytes,
+                fec_bytes: 40,
+                packets: 1,
+            };
+            let rows = traffic(vec![frames("art", 300), frames("math", 100)], vec![wire]);
+            let counted = rows.iter().map(|(_, row)| (row.bytes, row.fec_bytes));
+            assert_eq!(Vec::from_iter(counted), expected);
+        }
+    }
 }
