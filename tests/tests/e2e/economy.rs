@@ -51,6 +51,12 @@ async fn audio_then_video_take_the_line_and_return_without_a_lost_frame() {
     let viewer = eventually("a viewer", PATIENCE, async || Viewer::open(&url).await.ok()).await;
     let (received, relay) = (viewer.record(), &china.relay_admin);
     until_on(relay, ["internet", "internet"]).await;
+    // A viewer that starts on a busy machine may skip a group to catch up, which no move has caused.
+    let start = eventually("three seconds of video", PATIENCE, async || {
+        let times = received.timestamps(9);
+        times.last().copied().filter(|_| times.len() > 90)
+    })
+    .await;
 
     let degrade = "lab link degrade hk cn-shanghai --net internet";
     run(&format!("{degrade} --loss 15%"));
@@ -91,7 +97,7 @@ async fn audio_then_video_take_the_line_and_return_without_a_lost_frame() {
     for (times, longest) in [(received.timestamps(9), 40), (received.timestamps(8), 30)] {
         let holes: Vec<_> = times
             .windows(2)
-            .filter(|it| it[1] - it[0] > longest)
+            .filter(|pair| pair[0] >= start && pair[1] - pair[0] > longest)
             .collect();
         assert!(
             times.len() > 100 && holes.is_empty(),

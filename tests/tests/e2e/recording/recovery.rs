@@ -58,15 +58,20 @@ async fn what_is_published_while_the_only_recorder_is_dead_is_a_gap_everywhere()
         Some(manifest(&link).await).filter(|it| it["has_ended"] == true)
     })
     .await;
-    let mut gaps = Vec::from_iter(items(&manifest["gaps"]).iter().map(|gap| {
-        (
-            gap["stream"].as_str(),
-            gap["end_ms"] == manifest["ended_ms"],
-        )
-    }));
-    gaps.sort_unstable();
-    gaps.retain(|gap| gap.0 != Some("anna"));
-    assert_eq!(gaps, [(None, true), (Some("teacher"), true)], "{manifest}");
+    let time = |stream: Option<&str>, key: &str| {
+        let mut gaps = items(&manifest["gaps"]).iter();
+        let gap = gaps.find(|gap| gap["stream"].as_str() == stream);
+        gap.and_then(|gap| gap[key].as_u64())
+            .unwrap_or_else(|| panic!("no gap of {stream:?}: {manifest}"))
+    };
+    let ended_ms = time(None, "end_ms");
+    assert_eq!(manifest["ended_ms"], ended_ms, "{manifest}");
+    // The teacher's gap ends with her last frame, which may precede the end of the recording.
+    let after_anna_began = time(Some("anna"), "start_ms") + 1..=ended_ms;
+    assert!(
+        after_anna_began.contains(&time(Some("teacher"), "end_ms")),
+        "{manifest}"
+    );
     assert_eq!(
         (items(&manifest["gaps"]).len(), &manifest["is_complete"]),
         (3, &json!(false))
