@@ -5,8 +5,8 @@ shares=20
 export SIM_SHARE=${SIM_SHARE:-$(($(rotation) % shares + 1))/$shares}
 # Property tests try the same cases in every run. Plain `cargo test` draws new ones.
 export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
-# Most tests wait for real clocks and processes.
-export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$(($(nproc) * 3))}
+# Most tests wait for real clocks and processes. With three per core, a slow machine stalls nodes for over a second.
+export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$(($(nproc) * 2))}
 
 # locate VARIABLE COMMAND…: exports the path that the command prints, unless the variable is set.
 locate() {
@@ -58,6 +58,8 @@ test_typescript() {
   step "test: TypeScript" node --test --test-concurrency=$(($(nproc) * 2)) "${others[@]}"
   step "test: TypeScript, in browsers" dev/browser-tests --test-concurrency=$((($(nproc) + 1) / 2)) "${media[@]}"
   step "test: TypeScript, P2P" node --test "$p2p"
+  # These clients need the whole CPU, as do those of the last mile. An edge pauses the video of one that falls behind.
+  await_steps
   step "test: LiveKit's SDKs" dev/browser-tests --test-concurrency=1 tests/livekit/*.test.mjs
 }
 
