@@ -43,9 +43,9 @@ async fn a_class_takes_few_requests_and_no_download_and_its_viewers_share_theirs
         let working = backbone.api("/api/v1/recordings?in_progress=true").await;
         // The stop keeps the policy from starting another one, which is work too.
         let is_settled = |it: &Value| {
-            items(&it["recorders"])
-                .iter()
-                .all(|it| it["is_done"] == true)
+            let mut recorders = items(&it["recorders"]).iter();
+            // A recorder that is done late has the recording read again.
+            recorders.all(|it| it["is_done"] == true) && it["is_verifying"] == false
         };
         items(&working["recordings"]).iter().all(is_settled)
             && proxy.state.lock().requests.contains_key("DELETE")
