@@ -7,16 +7,12 @@ use std::{
     thread::available_parallelism,
 };
 
-/// The CPU time of this process; 0 where there is no `/proc`.
+use rustix::time::{ClockId, clock_gettime};
+
+/// The CPU time of this process. `/proc` rounds it to 10 ms, which is a tenth of a second's work under a small quota.
 pub fn cpu_seconds() -> f64 {
-    let stat = read_to_string("/proc/self/stat").unwrap_or_default();
-    // proc_pid_stat(5): `utime` and `stime` in 1/100 s, fields 14 and 15. The second, in brackets, may hold spaces.
-    let fields = stat.rsplit(") ").next().unwrap_or_default().split(' ');
-    let ticks = fields
-        .skip(11)
-        .take(2)
-        .filter_map(|it| it.parse::<f64>().ok());
-    ticks.sum::<f64>() / 100.0
+    let time = clock_gettime(ClockId::ProcessCPUTime);
+    time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
 }
 
 /// The cores that this process may use, by its affinity and its cgroup's quota. It may be a fraction.

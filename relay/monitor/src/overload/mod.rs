@@ -62,7 +62,7 @@ impl Monitor {
 
     fn run(mut self, shutdown: &CancellationToken, node: &Handle, apply: impl Fn(Headroom)) {
         let mut before = (Instant::now(), cpu_seconds());
-        let (mut was_overloaded, mut last_cpu) = (false, 0.0);
+        let mut was_overloaded = false;
         loop {
             let needs_delay = self.policy.as_ref().is_some_and(Policy::needs_delay);
             let delay = if needs_delay && self.role == Role::Edge {
@@ -79,14 +79,8 @@ impl Monitor {
             let (now, cores) = ((Instant::now(), cpu_seconds()), cores());
             let cpu = (now.1 - before.1) / (now.0 - before.0).as_secs_f64() / cores;
             before = now;
-            // CPU time is counted in ticks of 10 ms. With a small quota, one that fell into the last sample looks like headroom.
-            let load = Load {
-                cpu: cpu.max(cpu.midpoint(last_cpu)),
-                delay,
-            };
-            last_cpu = cpu;
             let policy = self.policy.as_mut();
-            let headroom = policy.map_or(Headroom::Unlimited, |it| it.sample(load));
+            let headroom = policy.map_or(Headroom::Unlimited, |it| it.sample(Load { cpu, delay }));
             apply(headroom);
             let is_overloaded = headroom != Headroom::Unlimited;
             node.set_overloaded(is_overloaded);
