@@ -83,12 +83,12 @@ impl<K> Gate<K> {
         self.recent.push_back((now, work));
     }
 
-    /// The work to end next. It may have ended already.
-    pub fn newest(&self) -> Option<&K> {
-        self.recent.back().map(|(_, work)| work)
+    /// The work that may be ended, the newest first. Some may have ended already.
+    pub fn recent(&self) -> impl Iterator<Item = &K> {
+        self.recent.iter().rev().map(|(_, work)| work)
     }
 
-    /// Forgets and returns that work.
+    /// Forgets and returns the newest of it.
     pub fn take_newest(&mut self) -> Option<K> {
         self.recent.pop_back().map(|(_, work)| work)
     }

@@ -4,7 +4,7 @@
 //! because a frame of audio costs about as much as one of video. A room's messages are always admitted.
 
 use std::{
-    collections::HashSet,
+    collections::HashMap,
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
 };
 
@@ -21,31 +21,29 @@ type Flow = u64;
 impl Forwarder {
     /// Takes a measurement of the CPU. The subscribers of flows that it ends look for another path.
     pub(super) fn set_headroom(&mut self, now: Time, headroom: Headroom) {
-        let mut flows = HashSet::new();
+        let mut flows = HashMap::<Flow, Vec<receiver::Key>>::new();
         if headroom != Headroom::Unlimited {
-            flows.extend(
-                self.receivers
-                    .iter()
-                    .filter_map(|(key, _)| self.flow_of(key)),
-            );
+            for (key, _) in self.receivers.iter() {
+                if let Some(flow) = self.flow_of(key) {
+                    flows.entry(flow).or_default().push(key);
+                }
+            }
         }
         let excess = self.gate.set(now, headroom, || flows.len());
-        let mut ended = HashSet::new();
-        while excess > 0
-            && let Some(&key) = self.gate.newest()
-        {
-            if let Some(flow) = self.flow_of(key) {
-                if ended.len() == excess && !ended.contains(&flow) {
-                    break;
-                }
-                ended.insert(flow);
-                flows.remove(&flow);
-                let message = self.overloaded();
-                self.end_receiver(now, key, EndReason::OverCapacity, &message);
+        // A flow is as old as its first subscription. One that kept a track would be admitted again with its next request.
+        let mut seen = HashMap::<Flow, usize>::new();
+        let recent = self.gate.recent().filter_map(|key| self.flow_of(*key));
+        let newest = recent.filter(|flow| {
+            let count = seen.entry(*flow).or_default();
+            *count += 1;
+            flows.get(flow).is_some_and(|keys| keys.len() == *count)
+        });
+        for flow in newest.take(excess).collect::<Vec<_>>() {
+            for key in flows.remove(&flow).unwrap_or_default() {
+                self.end_receiver(now, key, EndReason::OverCapacity, &self.overloaded());
             }
-            self.gate.take_newest();
         }
-        self.flows = flows;
+        self.flows = flows.into_keys().collect();
     }
 
     /// Counts a peer's subscription, unless it begins a flow beyond the headroom.

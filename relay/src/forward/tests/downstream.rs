@@ -361,9 +361,12 @@ fn a_relay_that_is_short_of_cpu_refuses_new_streams_and_ends_the_newest() {
     subscribe(&mut core, 3, "second", "audio");
     subscribe(&mut core, 4, "third", "audio");
     subscribe(&mut core, 5, "@room", "log");
+    // Later tracks do not make their streams newer.
+    subscribe(&mut core, 10, "first", "audio");
+    subscribe(&mut core, 11, "old", "audio");
     assert_eq!(ended(&mut core), [4]);
 
-    for expected in [&[3, 2][..], &[1], &[]] {
+    for expected in [&[2, 3][..], &[1, 10], &[]] {
         core.input(Input::Headroom(Headroom::Shed(0.1)));
         assert_eq!(ended(&mut core), expected);
     }
