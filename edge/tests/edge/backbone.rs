@@ -13,9 +13,9 @@ use longspan_proto::{
     control::{
         self, ClaimReply, ClaimRequest, ControlRequest, Directory, FromNode, HttpReply,
         HttpRequest, Keyring, Node, PingReply, PingRequest, RefreshKeysRequest, ReleaseReply,
-        ReleaseRequest, RoomServiceReply, RoomServiceRequest, RoomState, StreamKeyReply,
-        StreamKeyRequest, StreamState, ToNode, VerifyTokenReply, VerifyTokenRequest, Welcome,
-        from_node,
+        ReleaseRequest, RoomControl, RoomServiceReply, RoomServiceRequest, RoomState,
+        StreamKeyReply, StreamKeyRequest, StreamState, ToNode, VerifyTokenReply,
+        VerifyTokenRequest, Welcome, from_node,
         nodes_server::{Nodes, NodesServer},
         to_node,
     },
@@ -45,6 +45,8 @@ struct State {
     sessions: Vec<mpsc::Sender<Result<ToNode, Status>>>,
     generation: u64,
     revision: u64,
+    withholds_rooms: bool,
+    control: Option<RoomControl>,
     /// While claims fail: how many did.
     failed_claims: Option<usize>,
     /// Streams by room and name, with their publishers' identities.
@@ -55,6 +57,9 @@ struct State {
 
 impl State {
     fn send_room(&mut self, room: &str) {
+        if self.withholds_rooms {
+            return;
+        }
         self.revision += 1;
         let streams = self.streams.iter();
         let state = RoomState {
@@ -65,6 +70,7 @@ impl State {
                 .filter(|((of, _), _)| of == room)
                 .map(|(_, (stream, _))| stream.clone())
                 .collect(),
+            control: self.control.clone(),
             ..RoomState::default()
         };
         self.send(to_node::Message::Room(state));
@@ -88,6 +94,18 @@ impl Controller {
         let (stream, _) = state.streams.get_mut(&key).expect("a stream");
         stream.generation = Generation::new(0, 1).0;
         state.send_room(room);
+    }
+
+    /// Sends no room's state, like a leader that is taking over.
+    pub fn withhold_rooms(&self) {
+        self.0.lock().unwrap().withholds_rooms = true;
+    }
+
+    /// Sends the state of the room `math`, with this control.
+    pub fn send_control(&self, control: RoomControl) {
+        let mut state = self.0.lock().unwrap();
+        (state.withholds_rooms, state.control) = (false, Some(control));
+        state.send_room("math");
     }
 
     /// Loses the streams of the room `math`, and fails claims as during an outage until [`recover`](Self::recover).

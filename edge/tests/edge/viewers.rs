@@ -6,6 +6,7 @@ use bytes::Bytes;
 use longspan_edge::{Handle, Limits, sample};
 use longspan_media::{Catalog, Kind, Sample, TrackInfo, VideoTrack};
 use longspan_proto::{
+    control::RoomControl,
     ids::{Room, RoomName, Stream, Tenant, Track, TrackId},
     wire::Frame,
 };
@@ -248,4 +249,18 @@ async fn flood(edge: Handle, (room, stream): (RoomName, Stream)) {
         video.group(group, sample.timestamp, 0);
         video.frame(sample.to_frame().unwrap());
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_viewer_waits_for_a_new_leader_and_is_checked_against_its_state() {
+    let edge = Backbone::open().await;
+    edge.controller.withhold_rooms();
+    let (viewer, ()) = tokio::join!(biased; get(&edge, "/live/math/teacher.flv"), async {
+        assert_eq!(get(&edge, "/rooms/math").await.status, 503);
+        edge.controller.send_control(RoomControl {
+            closed_until_ms: u64::MAX,
+            ..RoomControl::default()
+        });
+    });
+    assert_eq!(viewer.json()["error"], "room_ended");
 }

@@ -1,8 +1,9 @@
 //! One viewer of a stream: a cursor into the frames that its feed shares.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
 use longspan_media::{VideoCodec, hls::AUDIO_ONLY};
 use longspan_proto::ids::Track;
 use tokio::{
@@ -21,6 +22,10 @@ use crate::{
     clock::Clock, permit::Permit, quality, registry::FeedRef, streams::Streams,
     subscribe::WatchError, watch::Seat,
 };
+
+/// How much longer than other requests a viewer waits for its room's state. That covers a controller failover, because
+/// players of RTMP, FLV and MP4 rarely retry.
+const FAILOVER_WAIT: Duration = Duration::from_millis(5_500);
 
 /// One viewer, counted until dropped.
 pub struct Viewer {
@@ -60,6 +65,11 @@ impl Streams {
             selection.audio = None;
         }
         let seat = self.admit_viewer(permit)?;
+        self.rooms.get(&selection.room)?.known(FAILOVER_WAIT).await;
+        // The state may have arrived after the viewer was authorized.
+        if let Some(denied) = permit.ended().now_or_never() {
+            return Err(denied.into());
+        }
         let published = self.check_published(&selection).await;
         published.inspect_err(|error| permit.set_end(error.slug()))?;
         let (feed, ring) = loop {

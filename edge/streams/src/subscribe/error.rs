@@ -26,7 +26,9 @@ pub enum WatchError {
         known: String,
     },
     /// No controller has sent the room's state yet.
-    #[error("the state of the room {room:?} is unknown: no controller responded in time")]
+    #[error(
+        "the state of the room {room:?} is unknown: no controller is reachable, or a new leader is still taking over"
+    )]
     Unavailable {
         /// The room.
         room: String,
