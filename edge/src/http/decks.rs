@@ -198,6 +198,8 @@ fn parts(body: Lingering, boundary: String) -> Multipart<'static> {
     let chunks = body
         .timeout(STALL)
         .map(|chunk| chunk.map_err(axum::Error::new)?);
+    // The parser rejects a body whose end arrives together with its first boundary.
+    let chunks = chunks.chain(tokio_stream::once(Ok(Bytes::new())));
     // The parser takes all that has arrived, so it gets one chunk at a time.
     let chunks = chunks.then(async |chunk| {
         tokio::task::yield_now().await;
@@ -317,5 +319,19 @@ impl From<DeckError> for ApiError {
             DeckError::Unavailable(_) => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
         };
         ApiError::new(status, slug, error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_body_that_has_arrived_in_one_piece_is_read() {
+        let body = "--b\r\nContent-Disposition: form-data; name=page\r\n\r\nimage\r\n--b--\r\n";
+        let parts = parts(Lingering::new(body.into()), "b".into());
+        let (image, rest) = next_image(parts).await.unwrap().unwrap();
+        assert_eq!(image, "image");
+        assert!(next_image(rest).await.unwrap().is_none());
     }
 }
