@@ -44,8 +44,10 @@ test("rooms", async (t) => {
     await refused(world.token("list", "eve", {}, { roomConfig: { agents: [{ agentName: "a" }] } }), /agent dispatch/);
     assert.equal(await status(`/rtc/v1/validate?access_token=${world.token("list", "eve", {}, { tenant: "other" })}`), 403);
     assert.equal(await status(`/rtc/validate?access_token=${world.token("list", "eve")}&join_request=!`), 400);
-    const regions = await (await fetch(`${world.backbone.edge("hk").http}/settings/regions`, { headers: { authorization: `Bearer ${world.token("list", "eve")}` } })).json();
-    assert.ok(regions.regions.some(({ url }) => url.startsWith("http://")), json(regions));
+    const headers = { authorization: `Bearer ${world.token("list", "eve")}` };
+    // The list is empty until the edges have reported their loads.
+    const regions = await within("an edge is listed", async () => (await (await fetch(`${world.backbone.edge("hk").http}/settings/regions`, { headers })).json()).regions);
+    assert.ok(regions.some(({ url }) => url.startsWith("http://")), json(regions));
   });
 
   await t.test("data reaches only its destinations, and carries RPC and files", async (t) => {
