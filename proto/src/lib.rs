@@ -2,7 +2,7 @@
 //!
 //! * [`ids`]: identifiers of nodes, rooms, tracks and positions.
 //! * [`join_token`]: with which a machine joins a backbone.
-//! * [`stream_key`]: with which an encoder publishes.
+//! * [`stream_key`]: with which an encoder publishes; [`user_token`]: the times in a user's token.
 //! * [`wire`]: the binary format between nodes; `proto/WIRE.md` is normative.
 //! * [`allow_list`]: where nodes may connect for tenants; [`destination`]: where a stream is restreamed to.
 //! * [`backoff`]: pauses between retries.
@@ -35,6 +35,7 @@ pub mod share;
 pub mod stream_key;
 pub mod text;
 pub mod time;
+pub mod user_token;
 pub mod wire;
 
 /// gRPC metadata key of the leading controller's URL. Other controllers send it with UNAVAILABLE.

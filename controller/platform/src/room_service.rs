@@ -9,9 +9,11 @@ use longspan_core::state::controls::resource::Control;
 use longspan_proto::{
     control::{ListedRoom, RoomServiceReply, RoomServiceRequest},
     ids::{RoomName, Tenant},
+    user_token::issued_ms,
 };
 use longspan_store::{Author, Resource};
 use serde::Deserialize;
+use serde_json::Value;
 
 use crate::{
     Error, Services,
@@ -24,6 +26,9 @@ const MAX_CALLS: u32 = 50;
 
 /// Keeps a reply below gRPC's limit for a message.
 const MAX_LISTED_BYTES: usize = 3 << 20;
+
+/// How much of a token's subject is audited. No participant has a longer identity.
+const AUDITED_BYTES: usize = 256;
 
 /// Edges report their counts every second, so for this long a room that has ended may still seem to be in use, in ms.
 const COUNT_LAG_MS: u64 = 3_000;
@@ -46,6 +51,10 @@ impl From<Error> for Refusal {
 #[derive(Deserialize)]
 struct Claims {
     iss: String,
+    #[serde(default)]
+    sub: Value,
+    iat: Option<Value>,
+    nbf: Option<f64>,
     #[serde(default)]
     video: Grants,
 }
@@ -80,6 +89,33 @@ impl Grants {
     }
 }
 
+/// Who makes a call.
+struct Caller {
+    /// The ID of the token's key.
+    key: String,
+    tenant: Tenant,
+    /// The token's subject. A server's token has none.
+    user: String,
+    issued_ms: u64,
+}
+
+impl Caller {
+    fn author(&self, method: &str) -> Author {
+        let Caller { key, user, .. } = self;
+        let reason = format!("LiveKit's {}", method.escape_debug());
+        match user.is_empty() {
+            true => Author {
+                owner: format!("key:{key}"),
+                reason,
+            },
+            false => Author {
+                owner: format!("user:{}", user.escape_debug()),
+                reason: format!("{reason}, with the key {key}"),
+            },
+        }
+    }
+}
+
 impl Services {
     /// Serves a call. `confined`: the only tenant of the edge that has sent it.
     pub async fn room_service(
@@ -88,15 +124,14 @@ impl Services {
         confined: Option<&str>,
     ) -> RoomServiceReply {
         let served = async {
-            let (key, tenant) = self.authorize_call(request, confined).await?;
-            let author = Author {
-                owner: format!("key:{key}"),
-                reason: format!("LiveKit's {}", request.method.escape_debug()),
-            };
+            let caller = self.authorize_call(request, confined).await?;
+            self.check_user(request, &caller).await?;
+            let author = caller.author(&request.method);
             Ok(RoomServiceReply {
-                rooms: self.perform_call(request, &tenant, &author).await?,
-                key,
-                tenant: tenant.to_string(),
+                rooms: self.perform_call(request, &caller.tenant, &author).await?,
+                key: caller.key,
+                tenant: caller.tenant.to_string(),
+                user: caller.user,
                 ..RoomServiceReply::default()
             })
         };
@@ -109,17 +144,17 @@ impl Services {
             })
     }
 
-    /// Returns the key's ID and its tenant.
     async fn authorize_call(
         &self,
         request: &RoomServiceRequest,
         confined: Option<&str>,
-    ) -> Result<(String, Tenant), Refusal> {
+    ) -> Result<Caller, Refusal> {
         let invalid = |why: &dyn std::fmt::Display| {
             Refusal("unauthenticated", format!("the token is not valid: {why}"))
         };
         let unverified = dangerous::insecure_decode_claims::<Claims>(&request.token);
-        let Claims { iss: key, video } = unverified.map_err(|why| invalid(&why))?;
+        let claims = unverified.map_err(|why| invalid(&why))?;
+        let key = claims.iss;
         let secret = self.keys.secrets().get(&key).await?;
         let secret = secret.filter(|it| confined.is_none_or(|tenant| *it.tenant == *tenant));
         let secret =
@@ -140,7 +175,7 @@ impl Services {
             );
             return Err(Refusal("permission_denied", why));
         }
-        video.check(request)?;
+        claims.video.check(request)?;
         // No API token's name has a space.
         if !(self.api_tokens).admit(
             &format!("tenant {}", secret.tenant),
@@ -151,7 +186,41 @@ impl Services {
                 format!("the tenant has exceeded its rate limit of {MAX_CALLS} calls per second");
             return Err(Refusal("resource_exhausted", why));
         }
-        Ok((key, secret.tenant))
+        let iat = claims.iat.map(|iat| iat.as_f64().unwrap_or_default());
+        let user = claims.sub.as_str().unwrap_or_default();
+        Ok(Caller {
+            key,
+            tenant: secret.tenant,
+            user: user[..user.floor_char_boundary(AUDITED_BYTES)].to_owned(),
+            issued_ms: issued_ms(iat, claims.nbf, unix_ms() / 1_000),
+        })
+    }
+
+    /// Refuses a user who is banned from the call's room, or was removed from it, as edges do on their own routes.
+    async fn check_user(
+        &self,
+        request: &RoomServiceRequest,
+        caller: &Caller,
+    ) -> Result<(), Refusal> {
+        let room = request
+            .rooms
+            .first()
+            .filter(|_| request.method != "ListRooms");
+        let Some(Ok(room)) = room.map(|room| room.parse()) else {
+            return Ok(());
+        };
+        let tenant = caller.tenant.clone();
+        let restriction = self
+            .rooms
+            .restriction(RoomName { tenant, room }, &caller.user);
+        let why = match restriction.await? {
+            Some(found) if found.banned_until_ms > 0 => "the token's user is banned from this room",
+            Some(found) if caller.issued_ms < found.removed_ms => {
+                "the token's user was removed from this room, and needs a new token"
+            }
+            _ => return Ok(()),
+        };
+        Err(Refusal("permission_denied", why.into()))
     }
 
     async fn perform_call(

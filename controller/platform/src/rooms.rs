@@ -251,6 +251,47 @@ impl Rooms {
         moderated.await
     }
 
+    /// An identity's ban and removal, as far as they have not expired.
+    pub(crate) async fn restriction(
+        &self,
+        room: RoomName,
+        identity: &str,
+    ) -> Result<Option<Restriction>, Error> {
+        let all = self.restrictions.read().await?;
+        let stored = all.get(&(room, hashed(identity)));
+        Ok(stored.and_then(|stored| stored.in_effect(unix_ms(), u64::MAX)))
+    }
+
+    /// Resets the permissions that were set up to this time, for a class that has ended by itself. Bans and removals stay.
+    pub(crate) async fn end_permissions(
+        &self,
+        room: &RoomName,
+        until_ms: u64,
+    ) -> Result<(), Error> {
+        let is_due = |restriction: &Restriction| {
+            restriction.permissions != Permissions::default()
+                && restriction.permissions_ms <= until_ms
+        };
+        let due: Vec<_> = (self.restrictions.read().await?.find(&room.to_string()))
+            .filter(|(_, restriction)| is_due(restriction))
+            .map(|(id, _)| id.clone())
+            .collect();
+        for ids in due.chunks(BULK) {
+            let reset = self.cx.change_state(|tx| {
+                for id in ids {
+                    let stored = self.restrictions.get(tx, id)?;
+                    match stored.and_then(|stored| stored.in_effect(unix_ms(), until_ms)) {
+                        Some(rest) => self.restrictions.put(tx, id, &rest)?,
+                        None => drop(self.restrictions.delete(tx, id)?),
+                    }
+                }
+                Ok(())
+            });
+            reset.await?;
+        }
+        Ok(())
+    }
+
     /// Keeps the created rooms that are in use from expiring, until it is dropped.
     pub(crate) async fn record_use(&self) {
         loop {

@@ -21,6 +21,7 @@ use jsonwebtoken::{Algorithm, Validation, dangerous, errors::ErrorKind};
 use longspan_proto::{
     control::Keyring,
     ids::{Room, RoomName, Tenant},
+    user_token::{LEEWAY, issued_ms},
 };
 use parking_lot::RwLock;
 use serde::Deserialize;
@@ -39,9 +40,6 @@ pub const MAX_IDENTITY: usize = 256;
 
 /// A longer `name` is cut to this many bytes.
 const MAX_NAME: usize = 256;
-
-/// How far the clocks of this edge and of the issuer of tokens may differ, in seconds.
-pub const LEEWAY: u64 = 10;
 
 /// Whose tokens an edge accepts, and whether it requires one.
 #[derive(Clone, Default)]
@@ -462,12 +460,7 @@ impl Auth {
             .as_ref()
             .and_then(|it| it.as_str())
             .unwrap_or_default();
-        // A time in the future, such as one in ms, would be later than any removal.
-        let issued = match claims.iat {
-            Some(iat) => iat.as_f64().filter(|iat| *iat <= (now + LEEWAY) as f64),
-            // LiveKit's SDKs set only this.
-            None => claims.nbf.filter(|nbf| *nbf as u64 <= now),
-        };
+        let iat = claims.iat.map(|iat| iat.as_f64().unwrap_or_default());
         Ok(Access {
             room: RoomName {
                 tenant,
@@ -475,7 +468,7 @@ impl Auth {
             },
             identity,
             name: name[..name.floor_char_boundary(MAX_NAME)].to_owned(),
-            issued_ms: issued.map_or(0, |it| (it * 1e3) as u64),
+            issued_ms: issued_ms(iat, claims.nbf, now),
             can_publish: video.can_publish != Some(false),
             can_publish_data: video.can_publish_data != Some(false),
             is_admin,

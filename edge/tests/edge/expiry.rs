@@ -2,7 +2,8 @@
 
 use std::time::SystemTime;
 
-use longspan_edge::{Limits, auth::LEEWAY};
+use longspan_edge::Limits;
+use longspan_proto::user_token::LEEWAY;
 use serde_json::json;
 
 use super::{

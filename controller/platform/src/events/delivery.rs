@@ -102,7 +102,11 @@ impl RoomLogs {
         status: JournalStatus,
     ) -> Result<Vec<Backlog>, Error> {
         let control = self.rooms.control(&room).await?.unwrap_or_default();
-        if let Some(reason) = end_reason(&status, &control, unix_ms()) {
+        // The permissions go first, so that a leader that dies in between finds the room again.
+        if let Some(reason) = end_reason(&status, &control, unix_ms())
+            && let until_ms = permissions_end(&status, &control)
+            && self.rooms.end_permissions(&room, until_ms).await.is_ok()
+        {
             let end = RoomEnd {
                 last_seq: status.last_seq,
                 reason: reason.into(),
@@ -223,9 +227,41 @@ fn end_reason(status: &JournalStatus, control: &Control, now_ms: u64) -> Option<
     (now_ms.saturating_sub(status.changed_ms) >= limit).then_some("empty")
 }
 
+/// The permissions that were set up to this time end with the class. Later ones were set for the next class.
+fn permissions_end(status: &JournalStatus, control: &Control) -> u64 {
+    // `room end` has ended them itself, and a visit before the start time is not the class that they were set for.
+    match control.ended_ms > status.started_ms || control.is_before_start(status.changed_ms) {
+        true => 0,
+        false => status.changed_ms + EMPTY_MS,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn permissions_for_the_next_class_outlast_the_end_of_this_one() {
+        let status = JournalStatus {
+            started_ms: 100,
+            changed_ms: 200,
+            ..JournalStatus::default()
+        };
+        for (created_ms, ended_ms, starts_ms, until_ms) in [
+            (0, 0, None, 200 + EMPTY_MS),
+            (50, 40, Some(150), 200 + EMPTY_MS),
+            (50, 0, Some(300), 0),
+            (160, 150, None, 0),
+        ] {
+            let control = Control {
+                created_ms,
+                ended_ms,
+                starts_ms,
+                ..Control::default()
+            };
+            assert_eq!(permissions_end(&status, &control), until_ms, "{control:?}");
+        }
+    }
 
     #[test]
     fn an_empty_room_ends_when_it_was_ended_or_has_been_empty_for_long() {

@@ -74,7 +74,10 @@ impl Service {
         let mut visit = Visit {
             service: self,
             room: None,
-            actor: format!("key {}", reply.key),
+            actor: match reply.user.is_empty() {
+                true => format!("key {}", reply.key),
+                false => reply.user,
+            },
         };
         if let (Ok(tenant), Ok(room), false) =
             (reply.tenant.parse(), room.parse(), reply.rooms.is_empty())
