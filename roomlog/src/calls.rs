@@ -415,10 +415,11 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_call_waits_for_an_election_and_no_longer() {
         let (sender, mut receiver) = watch::channel(status(false, None));
-        wait_for_leader(&mut receiver, Duration::ZERO).await;
+        let (began, limit) = (tokio::time::Instant::now(), Duration::from_secs(5));
+        wait_for_leader(&mut receiver, limit).await;
         for new in [status(true, None), status(false, Some("relay-2"))] {
             sender.send_replace(status(false, None));
             let waiting = tokio::spawn({
@@ -433,6 +434,7 @@ mod tests {
         sender.send_replace(status(false, None));
         drop(sender);
         wait_for_leader(&mut receiver, Duration::from_secs(3_600)).await;
+        assert_eq!(began.elapsed(), limit, "only the first call has waited");
     }
 
     fn message(seq: u64, body: usize) -> Envelope {

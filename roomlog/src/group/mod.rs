@@ -62,6 +62,8 @@ const STAGGER_TICKS: usize = 3;
 /// A failed election is repeated after this many to twice as many ticks: time for six round trips. The other members
 /// have lost the leader as well, so a full election timeout is not needed.
 const RETRY_TICKS: usize = 6;
+/// Ticks after which the first member of a new group requests votes. The others are told of the group at about the same time.
+const FIRST_TICKS: usize = 2;
 /// Ticks between heartbeats of the leader. Five may be lost before a follower requests votes.
 const HEARTBEAT_TICKS: usize = 2;
 /// Most bytes of uncommitted proposals. Further ones are answered with [`RequestError::Busy`].
@@ -154,6 +156,9 @@ impl RaftMember {
             halted: false,
             outputs: VecDeque::new(),
         };
+        if member.first_turn() == Some(0) {
+            member.node.raft.election_elapsed = member.election_ticks() - FIRST_TICKS;
+        }
         member.process_ready(now);
         Ok(member)
     }
@@ -276,6 +281,9 @@ impl RaftMember {
     /// leader draws a timeout for each term and attempt.
     fn election_ticks(&self) -> usize {
         const LEAST: usize = ELECTION_TICKS + GRACE_TICKS;
+        if let Some(turn) = self.first_turn() {
+            return (LEAST + 1 + STAGGER_TICKS * turn).min(2 * ELECTION_TICKS - 1);
+        }
         let (id, leader) = (self.config.id, MemberId(self.node.raft.leader_id));
         let mut followers = self.joint_voters();
         followers.retain(|voter| *voter != leader);
@@ -287,6 +295,17 @@ impl RaftMember {
             }
             None => LEAST + self.draw() % (2 * ELECTION_TICKS - LEAST),
         }
+    }
+
+    /// This member's turn in the first election of a new group; the order differs between groups. Its members start together
+    /// and have measured no round trip, so timeouts that they drew would often split the vote between distant ones.
+    fn first_turn(&self) -> Option<usize> {
+        if self.node.raft.term != stored_log::FIRST_TERM {
+            return None;
+        }
+        let voters = self.joint_voters();
+        let position = voters.iter().position(|voter| *voter == self.config.id)?;
+        Some((position + self.config.group as usize % voters.len()) % voters.len())
     }
 
     /// Repeats a running election after [`RETRY_TICKS`] to twice as many ticks if it fails.

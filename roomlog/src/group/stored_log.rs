@@ -11,6 +11,9 @@ use super::{
     raft_codec::{put_hard, put_snapshot},
 };
 
+/// The term of a new group, which no member leads.
+pub(super) const FIRST_TERM: u64 = 1;
+
 /// An atomic change of a [`StoredLog`]. Changes are written in the order of their numbers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DiskWrite {
@@ -59,14 +62,14 @@ impl StoredLog {
         // Index 1 is above that of an empty log, so the leader sends this snapshot to members that join.
         let meta = snapshot.mut_metadata();
         meta.index = 1;
-        meta.term = 1;
+        meta.term = FIRST_TERM;
         meta.set_conf_state(ConfState {
             voters: ids,
             ..ConfState::default()
         });
         snapshot.data = StateMachine::new(limits).snapshot();
         let hard_state = HardState {
-            term: 1,
+            term: FIRST_TERM,
             commit: 1,
             ..HardState::default()
         };

@@ -587,3 +587,57 @@ proptest! {
         let _ = RaftMember::new(Time::ZERO, config, saved);
     }
 }
+
+/// The time in ms and the term in which a new group gets its first leader. Its members are 125 ms apart, and start one after
+/// the other.
+fn first_election(group: u64, voters: &[MemberId], start_step_ms: u64) -> (u64, u64) {
+    let at = |ms: u64| Time::from_micros(ms * 1_000);
+    let (mut members, mut packets) = (BTreeMap::new(), VecDeque::<(u64, Packet)>::new());
+    for ms in (0..30_000).step_by(5) {
+        for &id in voters.iter().filter(|id| (id.0 - 1) * start_step_ms == ms) {
+            let config = Config {
+                group,
+                era: 1,
+                id,
+                seed: group * 3 + id.0,
+                compaction: Compaction::default(),
+            };
+            let stored = StoredLog::bootstrap(voters, Limits::default());
+            members.insert(id, RaftMember::new(at(ms), config, stored).unwrap());
+        }
+        while let Some((_, packet)) = packets.pop_front_if(|(due, _)| *due <= ms) {
+            if let Some(member) = members.get_mut(&packet.to) {
+                member.handle(at(ms), Input::Packet(packet));
+            }
+        }
+        for member in members.values_mut() {
+            member.handle_timeout(at(ms));
+            while let Some(output) = member.poll_output() {
+                match output {
+                    Output::Write(write) => member.handle(at(ms), Input::Written(write.number)),
+                    Output::Send(packet) => packets.push_back((ms + 125, packet)),
+                    _ => {}
+                }
+            }
+            if member.is_leader() {
+                return (ms, member.node.raft.term);
+            }
+        }
+    }
+    panic!("group {group} has no leader");
+}
+
+#[test]
+fn a_new_group_of_distant_members_splits_no_vote() {
+    for voters in [&VOTERS[..2], &VOTERS] {
+        for group in 0..30 {
+            for (start_step_ms, latest_ms) in [(0, 700), (125, 950), (400, 1_800)] {
+                let (ms, term) = first_election(group, voters, start_step_ms);
+                assert!(
+                    term == 2 && ms <= latest_ms,
+                    "group {group}, {start_step_ms} ms: term {term} after {ms} ms"
+                );
+            }
+        }
+    }
+}

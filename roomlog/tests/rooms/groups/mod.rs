@@ -72,7 +72,7 @@ impl Scenario for Groups {
     fn fault(world: &mut World<Groups>, one: usize, kind: u32) -> Result<(), Violation> {
         match kind {
             0..18 => world.strike_down(one),
-            18..22 => world.fill(one),
+            18..22 | 92 => world.fill(one),
             22..36 => {
                 // The leader, which probably has unsynced writes.
                 if let Some(leader) = world.leader(GROUP) {
@@ -103,7 +103,13 @@ impl World<Groups> {
             let group = self.hosts[leader].group.as_ref();
             group.is_some_and(|group| self.is_whole(group))
         });
-        if !settled || self.hosts.len() >= MOST {
+        // A follower that has not learnt of the last change's end still needs a majority of the old voters, so a further lost disk
+        // would be the second of three (docs/decisions/room-log-raft.md).
+        let is_joint = self.wanted.iter().any(|member| {
+            let group = self.hosts[self.host_of(GROUP, *member)].group.as_ref();
+            group.is_some_and(|group| group.is_changing_voters())
+        });
+        if !settled || is_joint || self.hosts.len() >= MOST {
             return Ok(());
         }
         let gone = self.rng.random_range(0..self.wanted.len());
