@@ -1,6 +1,9 @@
 //! Starts a node that has just joined, and says whether it can do its work or what is in the way.
 
-use std::time::Duration;
+use std::{
+    net::{Ipv4Addr, TcpListener},
+    time::Duration,
+};
 
 use hyper::Method;
 use longspan_command::{Failure, Outcome, Role, http, local::child::Child};
@@ -29,10 +32,19 @@ pub fn run(node: &Node, folder: &Folder) -> Outcome {
         Role::Controller => document.parse::<config::Controller>()?.admin,
         Role::Relay | Role::Edge => document.parse::<config::Relay>()?.admin,
     };
-    let admin = format!("http://{}", admin.listen);
+    // Nobody must take this run for the node being ready. A port that is in use stays, so that the node reports it.
+    let private = TcpListener::bind(admin.listen)
+        .and_then(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr());
+    let listen = private.unwrap_or(admin.listen);
+    let (admin, setting) = (format!("http://{listen}"), format!("admin.listen={listen}"));
     let runtime = Runtime::new().map_err(Failure::failed)?;
     runtime.block_on(async {
-        let child = Child::spawn(node.id.clone(), node.role, folder.path())?;
+        let child = Child::spawn(
+            node.id.clone(),
+            node.role,
+            folder.path(),
+            &["--set", &setting],
+        )?;
         let outcome = works(node, &child, &admin).await;
         child.stop();
         child.ended().await;

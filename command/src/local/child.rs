@@ -77,9 +77,9 @@ impl State {
 }
 
 impl Child {
-    /// Starts the node with the configuration in `folder`.
-    pub fn spawn(id: NodeId, role: Role, folder: &Path) -> Outcome<Child> {
-        Child::spawn_binary(Path::new(PROGRAM), id, role, folder)
+    /// Starts the node with the configuration in `folder`, and these further arguments.
+    pub fn spawn(id: NodeId, role: Role, folder: &Path, args: &[&str]) -> Outcome<Child> {
+        Child::spawn_binary(Path::new(PROGRAM), id, role, folder, args)
     }
 
     pub(super) fn spawn_binary(
@@ -87,6 +87,7 @@ impl Child {
         id: NodeId,
         role: Role,
         folder: &Path,
+        args: &[&str],
     ) -> Outcome<Child> {
         let failed =
             |why: &dyn std::fmt::Display| Failure::failed(format!("cannot start {id}: {why}"));
@@ -99,6 +100,7 @@ impl Child {
             .arg("--config")
             .arg(folder.join("config.toml"))
             .arg("--with-parent")
+            .args(args)
             // The variable has the data directory of all nodes, but each node has its own.
             .env_remove("LONGSPAN_DATA_DIR")
             .stdin(Stdio::piped())

@@ -215,8 +215,8 @@ impl Nodes {
     fn spawn(&self, spec: &Spec) -> Outcome {
         let (id, binary) = (spec.id.clone(), self.lock().binary.clone());
         let child = match binary {
-            Some(binary) => Child::spawn_binary(&binary, id, spec.role, &spec.folder)?,
-            None => Child::spawn(id, spec.role, &spec.folder)?,
+            Some(binary) => Child::spawn_binary(&binary, id, spec.role, &spec.folder, &[])?,
+            None => Child::spawn(id, spec.role, &spec.folder, &[])?,
         };
         let mut inner = self.lock();
         inner.expected.remove(&spec.id);

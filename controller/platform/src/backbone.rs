@@ -17,8 +17,10 @@ use tokio::{
 
 use crate::{Error, feed::Feed};
 
-/// How long edges have to answer. The farthest needs half a second.
-const EDGE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long edges have to answer a poll, which is repeated. The farthest needs half a second.
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same for a user's request, whose response reports them. It allows for a retransmission, or a busy machine.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the state may take to learn of a change from the store's watch.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -134,13 +136,21 @@ impl Backbone {
         }
     }
 
-    /// Sends a request to all these edges at once. Returns their replies, and the edges that sent none.
+    /// Polls all these edges at once. Returns their replies, and the edges that sent none.
     pub(crate) async fn query_edges(
         &self,
         requests: Vec<(NodeId, query::Request)>,
     ) -> (Vec<(NodeId, Reply)>, Applied) {
+        self.query_all(requests, POLL_TIMEOUT).await
+    }
+
+    async fn query_all(
+        &self,
+        requests: Vec<(NodeId, query::Request)>,
+        wait: Duration,
+    ) -> (Vec<(NodeId, Reply)>, Applied) {
         let queries = requests.into_iter().map(async |(edge, request)| {
-            let reply = self.query(&edge, request, EDGE_TIMEOUT).await;
+            let reply = self.query(&edge, request, wait).await;
             (edge, reply)
         });
         let (mut replies, mut applied) = (Vec::new(), Applied::default());
@@ -156,13 +166,45 @@ impl Backbone {
         (replies, applied)
     }
 
-    /// The same with one request for all.
+    /// Sends a user's request to all these edges, and returns what [`query_edges`](Self::query_edges) does.
     pub(crate) async fn broadcast(
         &self,
         edges: Vec<NodeId>,
         request: query::Request,
     ) -> (Vec<(NodeId, Reply)>, Applied) {
         let requests = edges.into_iter().map(|edge| (edge, request.clone()));
-        self.query_edges(requests.collect()).await
+        self.query_all(requests.collect(), REQUEST_TIMEOUT).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_waits_longer_for_a_slow_edge_than_a_poll_and_names_a_silent_one() {
+        let ((inbox, mut requests), (_leads, watched)) =
+            (mpsc::channel(8), watch::channel(Some(1)));
+        tokio::spawn(async move {
+            while let Some(Request::Query(edge, _, reply)) = requests.recv().await {
+                tokio::spawn(async move {
+                    sleep(Duration::from_secs(if &*edge == "slow" { 2 } else { 60 })).await;
+                    reply.send(Ok(Reply::Connections(1))).is_ok()
+                });
+            }
+        });
+        let backbone = Backbone::new(inbox, watched, Feed::new(1));
+        let [slow, silent]: [NodeId; 2] = ["slow", "silent"].map(|id| id.parse().unwrap());
+        let (request, began) = (query::Request::Direct(Default::default()), Instant::now());
+
+        let (replies, applied) = backbone
+            .broadcast(vec![slow.clone(), silent], request.clone())
+            .await;
+        assert_eq!(replies, [(slow.clone(), Reply::Connections(1))]);
+        assert_eq!(applied.unreached[0].edge, "silent");
+        assert_eq!(backbone.query_edges(vec![(slow, request)]).await.0, []);
+        assert_eq!(began.elapsed(), REQUEST_TIMEOUT + POLL_TIMEOUT);
     }
 }

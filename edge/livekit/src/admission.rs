@@ -67,7 +67,7 @@ impl Service {
     pub async fn regions(&self, client: &Client) -> Result<RegionSettings, Refusal> {
         let application = self.read(client).await?;
         let choice = (self.streams)
-            .steer(application.credential(client), application.action())
+            .steer_when_known(application.credential(client), application.action())
             .await?;
         let region = |edge: NodeInfo| RegionInfo {
             region: edge.id.to_string(),

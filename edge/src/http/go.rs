@@ -186,6 +186,7 @@ pub(super) async fn ping(State(shared): App) -> Response {
 
 async fn media(shared: &Shared, target: &Target, caller: &Caller) -> Result<Response, ApiError> {
     let choice = target.steer(&shared.streams, caller).await?;
+    shared.streams.steering.wait_for_loads().await;
     Ok(redirect(match choice.send(false, target.is_hls) {
         Some(destination) => target.at(destination, caller, None),
         None => stay(&choice).map(|()| here(&target.path, caller))?,
@@ -199,7 +200,9 @@ async fn member<'a>(
 ) -> Result<Choice<'a>, ApiError> {
     let credential = caller.credential(Protocol::http("http"));
     let action = Action::Join(Room::new(&room)?);
-    Ok(shared.streams.steer(credential, action).await?)
+    let choice = shared.streams.steer(credential, action).await?;
+    shared.streams.steering.wait_for_loads().await;
+    Ok(choice)
 }
 
 /// Where no edge is known to be usable, this one serves the user, unless the room's residency forbids that.

@@ -137,29 +137,35 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
+    const LIMIT: Duration = Duration::from_secs(60);
+
+    #[tokio::test(start_paused = true)]
     async fn a_write_to_a_client_that_stopped_reading_fails() {
         let (ours, mut theirs) = duplex(4);
-        let mut connection = WriteTimeout::new(ours, Duration::from_millis(20));
+        let mut connection = WriteTimeout::new(ours, LIMIT);
         // The client stops after the first byte. The timeout starts again whenever it accepts a
         // byte.
         let written = tokio::spawn(async move {
             connection.write_all(b"12345").await?;
             connection.write_all(b"6789").await
         });
+        sleep(LIMIT / 2).await;
         assert_eq!(theirs.read_u8().await.unwrap(), b'1');
+        let last_read = Instant::now();
         let error = written.await.unwrap().unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+        assert_eq!(last_read.elapsed(), LIMIT);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_write_to_a_client_that_reads_succeeds() {
         let (ours, mut theirs) = duplex(4);
-        let mut connection = WriteTimeout::new(ours, Duration::from_secs(60));
+        let mut connection = WriteTimeout::new(ours, LIMIT);
         let written = tokio::spawn(async move { connection.write_all(b"123456789").await });
-        let mut read = [0; 9];
-        theirs.read_exact(&mut read).await.unwrap();
-        assert_eq!(&read, b"123456789");
+        for byte in b"123456789" {
+            sleep(LIMIT - Duration::from_millis(1)).await;
+            assert_eq!(theirs.read_u8().await.unwrap(), *byte);
+        }
         assert!(written.await.unwrap().is_ok());
     }
 }

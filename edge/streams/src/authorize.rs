@@ -24,6 +24,8 @@ use crate::{
 /// How long a user waits for the room's control, or for the keys of an edge that has just started. A session that
 /// begins without the control is checked when that arrives, and gets nothing of the room before.
 const CONTROLLER_WAIT: Duration = Duration::from_secs(1);
+/// How long an edge may take to reach a controller after either has started.
+pub(crate) const RECONNECT_WAIT: Duration = Duration::from_secs(5);
 
 /// What a client presents, and how it is connected.
 #[derive(Clone, Copy)]
@@ -188,7 +190,12 @@ impl Streams {
         permit.address = Some(credential.address);
         // Beyond the limit on rooms the session itself is refused.
         permit.room = self.rooms.get(&permit.access.room).ok();
-        if let Some(room) = permit.room.as_ref().filter(|_| self.node.has_controller()) {
+        if let Some(room) = permit.room.as_ref().filter(|_| verb == Verb::Administer) {
+            // Unlike a session, a request cannot be checked later, when the room's bans have arrived.
+            room.known(RECONNECT_WAIT)
+                .await
+                .ok_or(Denied::KeysUnavailable)?;
+        } else if let Some(room) = permit.room.as_ref().filter(|_| self.node.has_controller()) {
             room.known(CONTROLLER_WAIT).await;
         }
         self.check_control(&mut permit, false)?;
@@ -270,7 +277,19 @@ impl Streams {
             self.auth.admit(credential.secret, room, verb, now())
         };
         let token = credential.secret.unwrap_or_default();
-        match admit() {
+        let mut admitted = admit();
+        if matches!(admitted, Err(Denied::UnknownKey)) && self.keys.keyring.borrow().is_none() {
+            // An edge that has restarted is ready as soon as it has a relay, which may be before it has the keys.
+            let age = Duration::from_micros(self.clock.now().as_micros());
+            let mut sent = self.keys.keyring.clone();
+            let _ = timeout(
+                RECONNECT_WAIT.saturating_sub(age),
+                sent.wait_for(Option::is_some),
+            )
+            .await;
+            admitted = admit();
+        }
+        match admitted {
             Err(Denied::UnknownKey) if self.auth.needs_controller(token) => {
                 let access = (self.auth).admit_unverified(token, room, verb, now())?;
                 let ask = Box::pin(controller::verify_token(&self.node, token));

@@ -8,7 +8,7 @@ use longspan_proto::{
     ids::{BootId, Generation, NodeId, Region, RoomName, Stream},
 };
 
-use super::{Conn, RequestError, State, cdns::Cdn};
+use super::{Conn, RequestError, State, cdns::Cdn, nodes::Node};
 
 /// An edge that understands jobs.
 #[derive(Debug, Clone, PartialEq)]
@@ -93,9 +93,7 @@ impl RoomActivity {
 impl State {
     /// The edges that understand jobs, without those of tenants.
     pub fn job_edges(&self) -> Vec<JobEdge> {
-        let edges = self.nodes.values().filter(|it| !it.is_tenant_edge());
-        let edges = edges.filter(|it| !it.is_relay() && RECORDING.is_in(it.info.features));
-        let edges = edges.map(|edge| JobEdge {
+        let edges = self.job_nodes().map(|edge| JobEdge {
             id: edge.info.id.clone(),
             region: edge.info.region.clone(),
             country: edge.info.country.clone(),
@@ -107,6 +105,16 @@ impl State {
                 && !self.attached(&edge.info.id).is_empty(),
         });
         edges.collect()
+    }
+
+    /// The processes of the [`job_edges`](Self::job_edges).
+    pub fn job_processes(&self) -> impl Iterator<Item = (&NodeId, BootId)> {
+        self.job_nodes().map(|edge| (&edge.info.id, edge.info.boot))
+    }
+
+    fn job_nodes(&self) -> impl Iterator<Item = &Node> {
+        let edges = self.nodes.values().filter(|node| !node.is_tenant_edge());
+        edges.filter(|node| !node.is_relay() && RECORDING.is_in(node.info.features))
     }
 
     /// A controller or edge that does not know recordings of format 2, nor what came with them.

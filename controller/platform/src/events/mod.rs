@@ -34,7 +34,7 @@ use crate::{
 /// How long a group's leader has to answer. A message takes two commits.
 const GROUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// A request waits this many times this long for a group's leader: relays report a new one within seconds.
-const LEADER_CHECKS: usize = 30;
+const LEADER_CHECKS: usize = 45;
 const LEADER_CHECK: Duration = Duration::from_millis(100);
 
 /// The time that edges need to report what happened before a room's end, in ms: at least, and if one is lost.

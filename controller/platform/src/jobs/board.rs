@@ -9,10 +9,13 @@ use longspan_proto::{
     ids::NodeId,
 };
 use parking_lot::Mutex;
-use tokio::{sync::Notify, time::Instant};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep},
+};
 
 use super::placement::{Edge, Edges, MAX_JOBS};
-use crate::backbone::Backbone;
+use crate::{Error, backbone::Backbone};
 
 /// How often an edge is asked: while it has jobs, and without any.
 const POLL: Duration = Duration::from_secs(1);
@@ -21,6 +24,8 @@ const IDLE_POLL: Duration = Duration::from_secs(10);
 const EAGER: Duration = Duration::from_secs(5);
 /// An edge that does not answer for this long is lost. Caches keep 10 s, so its replacement misses nothing.
 const LOST_AFTER: Duration = Duration::from_secs(3);
+/// How often a request looks whether new edges have reported.
+const REPORT_CHECK: Duration = Duration::from_millis(50);
 
 /// Clones are the same board.
 #[derive(Clone, Default)]
@@ -45,6 +50,27 @@ impl Board {
     /// Reads what is known of the edges.
     pub fn edges<T>(&self, read: impl FnOnce(&Edges) -> T) -> T {
         read(&self.0.lock().edges)
+    }
+
+    /// Waits until every edge has reported or is lost, for at most [`LOST_AFTER`]. An edge that has just joined, or has a new
+    /// leader, can serve no request before. A round must not call this.
+    pub async fn await_reports(&self, backbone: &Backbone) -> Result<(), Error> {
+        let deadline = Instant::now() + LOST_AFTER;
+        loop {
+            let board = self.clone();
+            let is_complete = backbone.inspect(move |state| {
+                let edges = &board.0.lock().edges;
+                state.job_processes().all(|(id, boot)| {
+                    let known = edges.get(id).filter(|edge| edge.info.boot == boot);
+                    known.is_some_and(|edge| edge.report.is_some() || edge.is_lost)
+                })
+            });
+            if is_complete.await? || Instant::now() >= deadline {
+                return Ok(());
+            }
+            self.wake();
+            sleep(REPORT_CHECK).await;
+        }
     }
 
     /// Changes what is known, until the edges report again.

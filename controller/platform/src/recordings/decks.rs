@@ -144,7 +144,7 @@ impl Decks {
         let Some(deck) = found.filter(is_wanted) else {
             return Ok(DecksReply::default());
         };
-        let activity = self.0.activity(room).await?;
+        let activity = self.0.settled_activity(room).await?;
         // A backend that checks its upload does not show it.
         if activity.has_sessions && deck.is_listed() && deck.used_ms + DAY_MS < unix_ms() {
             let used = self.0.cx.change(|tx| match self.0.decks.get(tx, id)? {
@@ -211,7 +211,7 @@ impl Decks {
             .inspect(|state| state.check_slides("slides"))
             .await??;
         let (activity, max_bytes) = (
-            self.0.activity(room).await?,
+            self.0.settled_activity(room).await?,
             self.room_left(&room.tenant).await?,
         );
         let own = board.edges(|edges| edges.get(edge).cloned());

@@ -247,7 +247,7 @@ impl Recordings {
         if !is_due(&found) {
             return self.get(id, tenant).await;
         }
-        let room = self.activity(&found.name()).await?;
+        let room = self.settled_activity(&found.name()).await?;
         if let Some(why) = self.board.edges(|edges| found.lacks_exporter(&room, edges)) {
             return Err(Error::Unavailable(why));
         }

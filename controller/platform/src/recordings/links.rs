@@ -172,7 +172,11 @@ impl Recordings {
             )));
         }
         let (link, _) = self
-            .link(&recording, &self.activity(&recording.name()).await?, None)
+            .link(
+                &recording,
+                &self.settled_activity(&recording.name()).await?,
+                None,
+            )
             .await?;
         let audited = self.cx.change(|tx| {
             tx.concerns(&recording.tenant);
@@ -201,7 +205,8 @@ impl Recordings {
             id => Vec::from_iter(self.all.find(id, &room.tenant).await?),
         };
         recordings.retain(|recording| is_playable(recording) && recording.room == room.room);
-        let (mut activity, mut found, mut failure) = (self.activity(room).await?, Vec::new(), None);
+        let (mut activity, mut found, mut failure) =
+            (self.settled_activity(room).await?, Vec::new(), None);
         activity.cdn.take_if(|_| avoids_cdn);
         for recording in recordings {
             match self.link(&recording, &activity, Some(edge)).await {
@@ -263,7 +268,7 @@ impl Recordings {
             let author = self.cx.author(&format!("{edge} has found damage"));
             self.verify(id, None, &author).await?;
         }
-        let room = recording.confined(&self.activity(&recording.name()).await?);
+        let room = recording.confined(&self.settled_activity(&recording.name()).await?);
         self.board.edges(|edges| {
             let known = edges.get(edge).filter(|edge| edge.is_present());
             let known = known.ok_or_else(|| {

@@ -58,7 +58,7 @@ use crate::{
     webhooks::Webhooks,
 };
 
-/// A request waits this many times this long for a new leader to hear from edges.
+/// A request waits this many times this long for a new edge to attach to a relay.
 const CHECKS: usize = 30;
 const CHECK: Duration = Duration::from_millis(100);
 
@@ -146,6 +146,12 @@ impl Recordings {
             .backbone
             .inspect(move |state| state.room_activity(&name))
             .await
+    }
+
+    /// The same for a request that then chooses an edge: it waits for the reports of new ones.
+    async fn settled_activity(&self, room: &RoomName) -> Result<RoomActivity, Error> {
+        self.board.await_reports(&self.cx.backbone).await?;
+        self.activity(room).await
     }
 
     /// Fails while a node runs a release without format 2.
@@ -252,6 +258,7 @@ impl Recordings {
 
     /// Starts to record a room, unless it is being recorded.
     pub async fn start(&self, room: &RoomName, author: &Author) -> Result<api::Recording, Error> {
+        self.board.await_reports(&self.cx.backbone).await?;
         let mut checks = 0;
         let id = loop {
             match self.try_to_start(room, Some(author)).await {

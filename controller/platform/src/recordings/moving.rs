@@ -110,7 +110,7 @@ impl Recordings {
     ) -> Result<api::Recording, Error> {
         self.require_packs("moving recordings").await?;
         let found = self.find(id, None).await?;
-        let room = found.confined(&self.activity(&found.name()).await?);
+        let room = found.confined(&self.settled_activity(&found.name()).await?);
         let store = self.stores.read().await?.get(&to.to_owned()).cloned();
         let store = store.ok_or_else(|| Error::NotFound(format!("store {}", to.escape_debug())))?;
         let (tenant, country) = (&store.settings.tenant, &store.settings.country);

@@ -157,6 +157,7 @@ impl Recordings {
                 (bucket.map_err(Error::Unavailable)?, Some(store))
             }
         };
+        self.board.await_reports(&self.cx.backbone).await?;
         // Each place has an edge that can read it. A bucket is the one place without a name.
         let places: BTreeMap<String, (NodeId, String)> =
             self.board.edges(|edges| match &settings {

@@ -244,6 +244,7 @@ impl Recordings {
         store: &Store,
         secret_key: &str,
     ) -> Result<(Option<String>, Option<&'static str>), Error> {
+        self.board.await_reports(&self.cx.backbone).await?;
         let Some(edge) = self
             .board
             .edges(|edges| surveyor(edges, &store.settings.country))

@@ -86,7 +86,7 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_class_that_joins_at_once_costs_one_request_for_each_student() {
         let (verdicts, asked, open) = (Verdicts::new(), Cell::new(0), Cell::new(0));
         let ask = async || {

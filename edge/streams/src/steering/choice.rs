@@ -91,6 +91,11 @@ impl Edges {
         }
     }
 
+    /// Whether an edge's load is known.
+    pub fn contains(&self, edge: &str) -> bool {
+        self.0.contains_key(edge)
+    }
+
     /// Counts a viewer who is sent to an edge, because reports lag behind a burst.
     pub fn count_viewer(&mut self, now: Time, edge: &NodeInfo) {
         if let Some(known) = self.0.get_mut(edge.id.as_str()) {

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     auth::Denied,
-    authorize::{Action, Credential},
+    authorize::{Action, Credential, RECONNECT_WAIT},
     streams::Streams,
 };
 
@@ -68,6 +68,21 @@ impl Streams {
             secret: secret.filter(|_| opened.is_none()).map(str::to_owned),
             opened,
         })
+    }
+
+    /// The same for a list without a fallback: it waits a short time for the loads and for the room's residency.
+    pub async fn steer_when_known(
+        &self,
+        credential: Credential<'_>,
+        action: Action,
+    ) -> Result<Choice<'_>, Denied> {
+        let mut choice = self.steer(credential, action.clone()).await?;
+        if let (None, Ok(room)) = (&choice.residency, self.rooms.get(&choice.room)) {
+            room.known(RECONNECT_WAIT).await;
+            choice = self.steer(credential, action).await?;
+        }
+        self.steering.wait_for_loads().await;
+        Ok(choice)
     }
 }
 

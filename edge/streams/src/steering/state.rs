@@ -1,12 +1,15 @@
 //! What an edge knows for steering: its configuration, the other edges' load, and the key of credentials.
 
-use std::time::Duration;
+use std::{sync::OnceLock, time::Duration};
 
 use longspan_clock::unix_seconds;
 use longspan_proto::{control::Loads, ids::NodeId};
 use longspan_relay::node::Handle;
 use parking_lot::Mutex;
-use tokio::{sync::Notify, time::timeout};
+use tokio::{
+    sync::Notify,
+    time::{Instant, timeout_at},
+};
 
 use super::{
     choice::Edges,
@@ -17,7 +20,9 @@ use super::{
 };
 use crate::{auth::Denied, cdn_signature, clock::Clock};
 
-/// How long a credential waits for the key at an edge that has just started.
+/// How long the first loads may take. An edge's measurement, its report and the leader's message each come once a second.
+const FIRST_LOADS: Duration = Duration::from_secs(6);
+/// How long a credential waits for the key after that.
 const KEY_WAIT: Duration = Duration::from_secs(2);
 
 /// The scope of a session's credential. That of a redirect begins with an edge's name and a space.
@@ -50,6 +55,8 @@ pub struct Steering {
     pub(super) credentials: Mutex<Credentials>,
     cdn_key: Mutex<Option<cdn_signature::Key>>,
     updated: Notify,
+    /// Set by the first request or message, so that an edge that gets no loads delays requests only once.
+    loads_due: OnceLock<Instant>,
 }
 
 impl Steering {
@@ -66,6 +73,7 @@ impl Steering {
             credentials: Mutex::default(),
             cdn_key: Mutex::default(),
             updated: Notify::new(),
+            loads_due: OnceLock::new(),
         }
     }
 
@@ -76,14 +84,33 @@ impl Steering {
             *self.cdn_key.lock() = Some(key);
         }
         self.edges.lock().update(self.clock.now(), loads);
+        self.loads_due();
         self.updated.notify_waiters();
     }
 
     /// At an edge that has just started, waits a short time for the controller's first message.
     pub(crate) async fn wait_for_key(&self) {
-        let updated = self.updated.notified();
-        if !self.credentials.lock().has_key() {
-            let _ = timeout(KEY_WAIT, updated).await;
+        let deadline = self.loads_due().max(Instant::now() + KEY_WAIT);
+        self.wait_until(deadline, || self.credentials.lock().has_key())
+            .await;
+    }
+
+    /// At an edge that has just started, waits a short time until it is among the edges that users are sent to.
+    pub async fn wait_for_loads(&self) {
+        let is_listed = || self.edges.lock().contains(self.node.id());
+        self.wait_until(self.loads_due(), is_listed).await;
+    }
+
+    fn loads_due(&self) -> Instant {
+        *self.loads_due.get_or_init(|| Instant::now() + FIRST_LOADS)
+    }
+
+    async fn wait_until(&self, deadline: Instant, is_done: impl Fn() -> bool) {
+        loop {
+            let updated = self.updated.notified();
+            if is_done() || timeout_at(deadline, updated).await.is_err() {
+                return;
+            }
         }
     }
 
