@@ -1,6 +1,8 @@
 //! What a node or controller announces that it supports (`Node.features`), so that a feature is used only where it is
 //! understood.
 
+use crate::wire::{FEATURE_LANES, FEATURE_LINK_STATUS, datagram, tunnel};
+
 /// A capability that earlier releases lack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Feature {
@@ -191,6 +193,9 @@ pub const SUPPORTED: &[Feature] = &[
     SUBSETS,
 ];
 
+/// The bits that this release announces in a link's hello.
+pub const OF_LINKS: u64 = datagram::FEATURE | FEATURE_LINK_STATUS | tunnel::FEATURE | FEATURE_LANES;
+
 /// The bits that this release announces.
 pub fn announced() -> u64 {
     SUPPORTED.iter().fold(0, |bits, feature| bits | feature.bit)
@@ -214,5 +219,32 @@ impl Feature {
     /// Whether a node that announces these bits supports it.
     pub fn is_in(self, bits: u64) -> bool {
         bits & self.bit != 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The bits that each minor version announces to controllers, and on links. A row never changes (docs/contributor/releases.md).
+    const VERSIONS: &[(&str, u64, u64)] = &[("0.2", 0x1fff, 0xf), ("0.3", 0x3f_ffff, 0xf)];
+
+    #[test]
+    fn a_new_feature_needs_a_new_minor_version() {
+        let (minor, _) = env!("CARGO_PKG_VERSION").rsplit_once('.').unwrap();
+        assert_eq!(
+            VERSIONS.iter().find(|(version, ..)| *version == minor),
+            Some(&(minor, announced(), OF_LINKS)),
+            "raise the minor version in Cargo.toml, and add a row for it"
+        );
+    }
+
+    #[test]
+    fn no_bit_is_shared_or_withdrawn() {
+        assert_eq!(announced().count_ones() as usize, SUPPORTED.len());
+        for (version, bits, of_links) in VERSIONS {
+            assert_eq!(announced() & bits, *bits, "{version}");
+            assert_eq!(OF_LINKS & of_links, *of_links, "{version}");
+        }
     }
 }

@@ -4,11 +4,9 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use longspan_proto::{
+    features,
     ids::{BootId, NodeId, Region},
-    wire::{
-        FEATURE_LANES, FEATURE_LINK_STATUS, Hello, IS_LANE, MAX_MESSAGE, Message, Role,
-        call::MessageReader, datagram, tunnel,
-    },
+    wire::{FEATURE_LANES, Hello, IS_LANE, MAX_MESSAGE, Message, Role, call::MessageReader},
 };
 use longspan_tls::PeerCertificate;
 use quinn::{Connection, RecvStream, SendStream};
@@ -33,7 +31,7 @@ pub(crate) struct Greeted {
 }
 
 fn own_hello(config: &Config, is_lane: bool) -> Message {
-    let lanes = if config.hooks.socket.is_none() {
+    let unused = if config.hooks.socket.is_some() {
         FEATURE_LANES
     } else {
         0
@@ -42,7 +40,7 @@ fn own_hello(config: &Config, is_lane: bool) -> Message {
     Message::Hello(Hello {
         version: limits::VERSION,
         min_version: limits::MIN_VERSION,
-        features: datagram::FEATURE | FEATURE_LINK_STATUS | tunnel::FEATURE | lanes | lane,
+        features: (features::OF_LINKS & !unused) | lane,
         node: config.node.clone(),
         role: config.role,
         boot: config.boot,
