@@ -1,23 +1,29 @@
 # Sourced by .ci/run: decides which of the optional checks run (docs/contributor/testing.md, "Optional checks").
 # shellcheck shell=bash
+# shellcheck disable=SC2154 # dev/suites.sh sets shares
 
 # Without CI_BASE, a batch of commits is assumed to span at most this many hours.
 batch_hours=12
 
-optional_checks=(package playbooks benchmarks mutants features instructions oldest-release)
+mapfile -t optional_shares < <(printf '%s\n' "${shares[@]}" | grep -vx clients/class)
+optional_checks=(package playbooks features instructions "${optional_shares[@]}")
+# Each takes minutes. If the inputs of more have changed, the commit selects among them.
+max_shares=2
 
-# inputs CHECK: prints the paths whose change makes the check run. Other changes meet it in its turn of the rotation.
+# inputs CHECK: prints the paths whose change makes the check run.
 inputs() {
-  echo .ci
   case $1 in
     package) printf '%s\n' packaging dev/package ;;
-    playbooks) printf '%s\n' ansible packaging dev/{ansible,package,test-deploy} tests/deploy ;;
-    benchmarks) printf '%s\n' lab/{bench,network} {relay,roomlog,topology}/src tests/tests/bench.rs ;;
-    mutants) printf '%s\n' tests/mutants dev/mutants lab/sim roomlog/tests && sed -n 's/^file: //p' tests/mutants/* ;;
+    playbooks) printf '%s\n' ansible/* packaging dev/{ansible,package,test-deploy} tests/deploy | grep -vx ansible/examples ;;
     features) printf '%s\n' Cargo.toml lab/bench dev/lint && git grep -l 'feature = "' -- '*.rs' ;;
     instructions) printf '%s\n' {proto,relay,topology}/src relay/examples Cargo.toml dev/instructions tests/instructions.txt ;;
-    oldest-release) printf '%s\n' lib/tls roomlog/src dev/previous-release tests/tests/join/tenant_edge.rs ;;
+    clients/livekit) printf '%s\n' edge/livekit edge/webrtc controller/platform/src/room_service.rs ;;
+    clients/networks) printf '%s\n' edge/tracker controller/routing controller/src/grpc/confinement tests/last-mile ;;
+    clients/pages) printf '%s\n' web/src web/client/src ;;
+    clients/players) printf '%s\n' edge/{media,recording,rtmp} tests/players ;;
+    clients/webrtc) printf '%s\n' edge/{transcode,webrtc} ;;
   esac
+  [[ $1 != clients/* ]] || find tests web/client/test -type d -path "*/$1"
 }
 
 # Prints the commit with which the tree is compared, or nothing if there is none.
@@ -42,12 +48,10 @@ reason_to_run() {
     echo "its changes are unknown"
   elif [ -n "$changed" ]; then
     echo "${changed%%$'\n'*} changed"
-  elif [ "$1" = "${optional_checks[$(rotation) % ${#optional_checks[@]}]}" ]; then
-    echo "it is this commit's turn"
   fi
 }
 
-declare -A reasons=()
+declare -A reasons=() deferred=()
 
 # select_checks [REASON]: decides, and prints the decisions. With a reason, every check runs.
 select_checks() {
@@ -55,12 +59,25 @@ select_checks() {
   base=$(base_commit)
   [ -n "$base$all" ] || all="there is no commit to compare with"
   [ -n "$all" ] || say "Comparing with $(git log -1 --format='%h (%ci)' "$base"); .ci/run --all runs every check"
+  for check in "${optional_checks[@]}"; do reasons[$check]=${all:-$(reason_to_run "$check" "$base")}; done
+  [ -n "$all" ] || rotate_shares
   for check in "${optional_checks[@]}"; do
-    reasons[$check]=${all:-$(reason_to_run "$check" "$base")}
     if is_selected "$check"; then
-      printf '%-15s runs: %s\n' "$check" "${reasons[$check]}"
+      printf '%-17s runs: %s\n' "$check" "${reasons[$check]}"
     else
-      printf '%-15s skipped: its inputs have not changed, and it is not its turn\n' "$check"
+      printf '%-17s skipped: %s\n' "$check" "${deferred[$check]:-its inputs have not changed}"
+    fi
+  done
+}
+
+# Selects the share whose turn it is, and after it the changed ones up to max_shares.
+rotate_shares() {
+  local first=$(($(rotation) % ${#optional_shares[@]})) share count=0
+  : "${reasons[${optional_shares[first]}]:=the commit selects it}"
+  for share in "${optional_shares[@]:first}" "${optional_shares[@]:0:first}"; do
+    if is_selected "$share" && ((++count > max_shares)); then
+      deferred[$share]="its inputs have changed, but $max_shares shares run already; run dev/test --clients=${share#*/}"
+      reasons[$share]=''
     fi
   done
 }

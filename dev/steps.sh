@@ -25,12 +25,16 @@ finish_steps() {
     cat "$STEP_TABLE"
     printf '%7d  total\n' $SECONDS
   fi
-  rm -f "$STEP_TABLE"
+  [ ! -f "$STEP_TABLE.notes" ] || cat "$STEP_TABLE.notes"
+  rm -f "$STEP_TABLE" "$STEP_TABLE.notes"
 }
 trap finish_steps EXIT
 
 # record_step NAME START: adds a row to the table.
 record_step() { printf '%7d  %s\n' $((SECONDS - $2)) "$1" >>"$STEP_TABLE"; }
+
+# note TEXT: prints it now, and again in the last lines.
+note() { echo "$1" | tee -a "$STEP_TABLE.notes"; }
 
 # step NAME COMMAND…: runs the command.
 step() {

@@ -1,67 +1,120 @@
-# Sourced by dev/test and .ci/run, after packages.sh and steps.sh: builds the test suites and runs them.
+# Sourced by dev/test, after packages.sh: finds the tests of each suite, builds them and runs them.
+#
+# A suite is a tier (quick, system, soak) or a share of the clients' tier (clients/SHARE). A test belongs to the suite whose
+# directory it is in, and to `quick` if it is in none. The caller sets the arrays suites, filters and options.
 # shellcheck shell=bash
+# shellcheck disable=SC2034,SC2154 # variables that it shares with the caller
 
-shares=20
-export SIM_SHARE=${SIM_SHARE:-$(($(rotation) % shares + 1))/$shares}
+mapfile -t shares < <(printf '%s\n' {tests,tests/tests,web/client/test}/clients/*/ | grep -o 'clients/[^/]*' | sort -u)
+
+export SIM_SHARE=${SIM_SHARE:-$(($(rotation) % 20 + 1))/20}
 # Property tests try the same cases in every run. Plain `cargo test` draws new ones.
 export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
-# Most tests wait for real clocks and processes. With three per core, a slow machine stalls nodes for over a second.
+# Most tests wait for real clocks. .config/nextest.toml limits those that need a core.
 export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$(($(nproc) * 2))}
-
-# locate VARIABLE COMMAND…: exports the path that the command prints, unless the variable is set.
-locate() {
-  local path
-  [ ! -v "$1" ] || return 0
-  path=$("${@:2}")
-  export "$1=$path"
-}
 
 build_tests() {
   step "build: web" dev/web
-  step "build: Rust" cargo build --locked --workspace --all-targets
-  step "build: previous release" locate LONGSPAN_TEST_PREVIOUS_RELEASE dev/previous-release
-  step "build: oldest release" locate LONGSPAN_TEST_OLDEST_RELEASE dev/previous-release --oldest
-}
-
-# Call this after dev/test-tools has ended.
-locate_tools() {
+  step "build: Rust" cargo build --locked --workspace --bins --tests
   export LONGSPAN_BIN=${LONGSPAN_BIN:-$target/debug/longspan}
-  export LONGSPAN_TEST_ETCD=${LONGSPAN_TEST_ETCD:-/usr/bin/etcd}
-  locate LONGSPAN_TEST_ETCD_35 dev/etcd-3.5
-  locate LONGSPAN_TEST_PLAYERS dev/players
-  locate LONGSPAN_TEST_FFMPEG dev/ffmpeg
-  locate LONGSPAN_TEST_MINIO dev/minio
-  locate LONGSPAN_TEST_NGINX dev/nginx
-  locate LONGSPAN_TEST_NGINX_RTMP dev/nginx-rtmp
-  locate LONGSPAN_TEST_COTURN dev/coturn
-  locate LONGSPAN_TEST_MEDIAMTX dev/mediamtx
-  locate LONGSPAN_TEST_AIORTC dev/aiortc
-  locate LONGSPAN_TEST_LIVEKIT dev/livekit
-  locate LONGSPAN_TEST_OPENAPI_CLIENT dev/openapi-client
-  locate LONGSPAN_TEST_NEXTEST dev/nextest
+  LONGSPAN_TEST_NEXTEST=${LONGSPAN_TEST_NEXTEST:-$(dev/nextest)}
+  # With this list nextest does not call the compiler again.
+  "$LONGSPAN_TEST_NEXTEST" nextest list --locked --workspace --bins --tests --cargo-quiet \
+    --list-type binaries-only --message-format json >"$step_logs/binaries.json"
 }
 
-nextest() { "$LONGSPAN_TEST_NEXTEST" nextest "$@"; }
+nextest() { "$LONGSPAN_TEST_NEXTEST" nextest "$1" --binaries-metadata "$step_logs/binaries.json" "${@:2}"; }
 
-# test_rust ARGUMENT…: the arguments are those of `cargo nextest run`.
-test_rust() { step "test: Rust (SIM_SHARE=$SIM_SHARE)" nextest run "$@"; }
-
-test_docs() { step "test: doctests" dev/doctests; }
-
-# Browsers and ffmpeg play media in real time, so one of their files runs per two cores. The others run side by side.
-test_typescript() {
-  local files=(web/client/test/*.test.mjs web/test/*.test.mjs) media others
-  local p2p=web/client/test/real-p2p.test.mjs # its peers find each other only on loopback
-  local plays_media='chromium\.mjs|-page\.mjs|child_process'
-  mapfile -t media < <(grep -lE "$plays_media" "${files[@]}" | grep -vxF "$p2p")
-  mapfile -t others < <(grep -LE "$plays_media" "${files[@]}")
-  step "test: TypeScript" node --test --test-concurrency=$(($(nproc) * 2)) "${others[@]}"
-  step "test: TypeScript, in browsers" dev/browser-tests --test-concurrency=$((($(nproc) + 1) / 2)) "${media[@]}"
-  step "test: TypeScript, P2P" node --test "$p2p"
-  # These clients need the whole CPU, as do those of the last mile. An edge pauses the video of one that falls behind.
-  await_steps
-  step "test: LiveKit's SDKs" dev/browser-tests --test-concurrency=1 tests/livekit/*.test.mjs
+# filterset SUITE: prints nextest's expression for the suite.
+filterset() {
+  local IFS='|' negation='' names=("$1")
+  [ "$1" != quick ] || negation='not ' names=(system soak "${shares[@]}")
+  echo "${negation}test(/(^|::)(${names[*]/\//::})::/)"
 }
 
-# The limit is below the aim of 98 %, because this is a debug build on a machine that may be busy.
-test_last_mile() { step "test: last mile" dev/last-mile --binary "$LONGSPAN_BIN" --seconds 8 --min-heard 85 rtt-300 rate-500; }
+# rust_tests SUITE: prints the suite's tests that match the filters.
+rust_tests() { nextest list --message-format oneline --color never --filterset "$(filterset "$1")" "${filters[@]}"; }
+
+# node_files SUITE: the same for its TypeScript files.
+node_files() {
+  local suite=(-F "/$1/")
+  [ "$1" != quick ] || suite=(-vE '/(system|clients|soak)/')
+  find tests web/test web/client/test -name '*.test.mjs' | sort | grep "${suite[@]}" |
+    grep -Ff <(printf '%s\n' "${filters[@]}") || true
+}
+
+keep_matching_suites() {
+  local suite matching=()
+  for suite in "${suites[@]}"; do
+    [ -z "$(rust_tests "$suite")$(node_files "$suite")" ] || matching+=("$suite")
+  done
+  [ ${#matching[@]} -gt 0 ] || fail "no test matches: ${filters[*]}"
+  suites=("${matching[@]}")
+}
+
+locate_tools() {
+  local tools tool
+  tools=$(dev/test-tools "${suites[@]}")
+  while read -r tool; do export "${tool?}"; done <<<"$tools"
+}
+
+# Builds the earlier releases that the selected tests run.
+build_releases() {
+  local suite release tests=''
+  for suite in "${suites[@]}"; do tests+=$(rust_tests "$suite"); done
+  [[ $tests != *previous_release* ]] || step "build: previous release" dev/previous-release
+  [[ $tests == *soak::releases::* ]] || return 0
+  for release in 0.2.0 0.1.0 0.1.0-early; do step "build: release $release" dev/previous-release $release; done
+}
+
+# run_suite SUITE: runs all of it, and adds what has failed to failed_steps.
+run_suite() {
+  local files file
+  [ -z "$(rust_tests "$1" || echo unknown)" ] || run_rust "$1" || failed_steps+=("Rust tests of $1 (SIM_SHARE=$SIM_SHARE)")
+  mapfile -t files < <(node_files "$1")
+  if [ "$1" = quick ]; then
+    [ ${#filters[@]} -gt 0 ] || limited dev/doctests || failed_steps+=(doctests)
+    [ ${#files[@]} -eq 0 ] || run_node quick "${files[@]}" || failed_steps+=("TypeScript tests of $1")
+  else
+    for file in "${files[@]}"; do
+      run_node "$1" "$file" || retry_node "$1" "$file" || failed_steps+=("$file")
+    done
+  fi
+}
+
+# limited PROGRAM…: ends the program and its children after twenty minutes, or at Ctrl-C.
+limited() (
+  timeout --verbose --kill-after=10 20m "$@" &
+  trap 'kill $!; trap - INT; kill -INT $BASHPID' INT
+  wait $!
+)
+
+run_rust() {
+  local report=target/nextest/${NEXTEST_PROFILE:-default}/junit.xml tests test binary
+  rm -f "$report"
+  nextest run --filterset "$(filterset "$1")" "${filters[@]}" "${options[@]}" && return
+  may_retry "$1" && tests=$(dev/timed-out "$report") || return
+  while read -r -u 3 binary test; do
+    note "Retried after a timeout: $test"
+    nextest run --filterset "binary_id(=$binary) & test(=$test)" || return
+  done 3<<<"$tests"
+}
+
+# run_node SUITE FILE…
+run_node() {
+  local runner=(node --test --test-concurrency="$NEXTEST_TEST_THREADS")
+  # The tests of that share set up their networks themselves.
+  [[ $1 != clients/* || $1 == clients/networks ]] || runner=(dev/browser-tests)
+  rm -f "$step_logs/junit.xml"
+  limited "${runner[@]}" --test-reporter=spec --test-reporter-destination=stdout \
+    --test-reporter=junit --test-reporter-destination="$step_logs/junit.xml" "${@:2}"
+}
+
+retry_node() {
+  may_retry "$1" && dev/timed-out "$step_logs/junit.xml" >/dev/null || return
+  note "Retried after a timeout: $2"
+  run_node "$@"
+}
+
+# Only .ci/run allows it.
+may_retry() { [[ -n ${LONGSPAN_TEST_RETRY:-} && ($1 == system || $1 == clients/*) ]]; }

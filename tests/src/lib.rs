@@ -74,6 +74,7 @@ impl<T> Check for Option<T> {
 }
 
 /// Repeats `check` until it succeeds, and returns its value. Panics with `what` if it still fails after `timeout`.
+/// `dev/timed-out` recognises that message.
 pub async fn eventually<C: Check>(
     what: &str,
     timeout: Duration,
@@ -89,4 +90,10 @@ pub async fn eventually<C: Check>(
         let interval = started.elapsed() * INTERVAL_FACTOR;
         sleep_until(started + interval.clamp(MIN_INTERVAL, MAX_INTERVAL)).await;
     }
+}
+
+/// Whether tests on a real clock also assert that nothing is late. Only `dev/soak punctuality` asks for that, on a quiet machine:
+/// any process can be paused, and nodes then drop what has missed its deadline, as they should.
+pub fn asserts_punctuality() -> bool {
+    std::env::var_os("LONGSPAN_TEST_PUNCTUAL").is_some()
 }

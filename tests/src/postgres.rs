@@ -153,8 +153,8 @@ impl Drop for Postgres {
 
 /// Where Debian has the programs of its newest version.
 fn programs() -> PathBuf {
-    let versions =
-        fs::read_dir(Path::new("/usr/lib/postgresql")).expect("dev/test-tools installs PostgreSQL");
+    let versions = fs::read_dir(Path::new("/usr/lib/postgresql"))
+        .expect("dev/test --system installs PostgreSQL");
     let programs = versions.map(|version| version.unwrap().path().join("bin"));
     programs
         .filter(|dir| dir.join("initdb").exists())

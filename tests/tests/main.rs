@@ -1,29 +1,25 @@
-//! What no single crate can show, in real time. In virtual time: `lab/sim/`.
+//! What no single crate can show. The simulated backbone is a binary of its own: `sim/`.
 //!
-//! * `bench`: each verb of `longspan bench` once.
-//! * `lab`: unmodified programs between hosts of an emulated network; needs /dev/net/tun.
-//! * `join`: a backbone on separate machines is set up as docs/operator/install.md says; needs /dev/net/tun.
-//! * `structure`: the arrows between crates and the purity of cores, as ARCHITECTURE.md tells them.
-//! * `relay`: relays of one process over real sockets.
-//! * `congestion`: congestion controllers over an emulated link in virtual time.
+//! A directory named `system`, `clients` or `soak` puts its tests into that tier (docs/contributor/testing.md). All others run
+//! in every `dev/test`:
+//!
 //! * `cli`: the command line as scripts see it.
-//! * `e2e`: `longspan up` with real clients.
-//! * `monitoring`: the alerts and the dashboard, with a real Prometheus.
-//! * `promises`: what users rely on is still there: names, and what was stored.
+//! * `congestion`, `simulated_bench`: congestion controllers and benchmarks in virtual time.
+//! * `promises`: the names that users rely on are still there.
 //! * `reference`: the pages under docs/reference match the code that they are generated from.
-//! * `start`: a node refuses to start, or says that it is not ready, where it could not do its job.
-//! * `up`: a backbone of real processes is started, watched, stopped.
+//! * `relay`: relays of one process over real sockets.
+//! * `smoke`: the main job, with real processes.
+//! * `structure`: the dependencies between crates, the purity of cores, and the tiers of tests.
 
-mod bench;
 mod cli;
+mod clients;
 mod congestion;
-mod e2e;
-mod join;
-mod lab;
-mod monitoring;
+mod kit;
 mod promises;
 mod reference;
 mod relay;
-mod start;
+mod simulated_bench;
+mod smoke;
+mod soak;
 mod structure;
-mod up;
+mod system;

@@ -1,6 +1,7 @@
 //! ARCHITECTURE.md's arrows and absences, read off the workspace itself.
 
 mod imports;
+mod tiers;
 
 use std::{
     collections::BTreeSet,
@@ -521,7 +522,7 @@ pub fn sources(place: &Path, into: &mut Vec<PathBuf>) {
             .unwrap_or_default()
             .to_string_lossy()
             .into_owned();
-        if path.is_dir() && name != "tests" {
+        if path.is_dir() && name != "tests" && name != "system" {
             sources(&path, into);
         } else if name.ends_with(".rs") && !name.starts_with("test") {
             into.push(path);

@@ -9,12 +9,14 @@ mod groups;
 mod history;
 mod membership;
 mod node;
-mod outage;
 mod pages;
 mod platform;
 mod sessions;
 mod stream_keys;
-mod takeover;
+mod system {
+    mod outage;
+    mod takeover;
+}
 #[path = "../../store/src/test_etcd.rs"]
 #[expect(dead_code, reason = "the store's own tests use the rest")]
 pub mod test_etcd;

@@ -20,7 +20,9 @@ mod table;
 mod transaction;
 
 #[cfg(test)]
-mod conformance;
+mod system {
+    mod conformance;
+}
 #[cfg(test)]
 mod test_etcd;
 #[cfg(test)]

@@ -29,6 +29,9 @@ mod secure;
 mod skipping;
 mod stopped_video;
 mod stream_keys;
+mod system {
+    mod whip;
+}
 mod turn;
 mod viewers;
 mod webrtc;

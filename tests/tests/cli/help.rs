@@ -1,6 +1,6 @@
 //! Reads the `--help` of every command.
 
-use super::longspan;
+use crate::kit::command::longspan;
 
 /// The help of one command.
 #[derive(Default)]
@@ -44,7 +44,7 @@ fn walk(name: &str) -> Vec<Help> {
 impl Help {
     /// Reads clap's layout: sections under a heading, their entries indented by 2 (by 6 for an option without a short
     /// name), and descriptions indented further.
-    fn read(name: &str, text: &str) -> Help {
+    pub fn read(name: &str, text: &str) -> Help {
         let (about, rest) = text.split_once("Usage: ").expect("a usage");
         let (usage, rest) = rest.split_once("\n\n").expect("sections");
         let mut help = Help {

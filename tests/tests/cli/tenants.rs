@@ -6,10 +6,11 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 
 use super::{
-    longspan, refused,
+    refused,
     responses::{Controller, assert_lines, error, node},
     run, told,
 };
+use crate::kit::command::longspan;
 
 fn unreached() -> Value {
     json!([{"edge": "sg-edge-1", "reason": "not connected"}])

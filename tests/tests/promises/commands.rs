@@ -3,9 +3,9 @@
 use serde_json::Value;
 
 use super::list::{List, Names};
-use crate::cli::{
-    help::{self, Help},
-    longspan,
+use crate::{
+    cli::help::{self, Help},
+    kit::command::longspan,
 };
 
 #[test]

@@ -44,7 +44,7 @@ impl List {
         self.compare_or_add(found, env::var_os(ADD).is_some())
     }
 
-    fn compare_or_add(&self, found: &Names, adds: bool) -> Result<(), String> {
+    pub fn compare_or_add(&self, found: &Names, adds: bool) -> Result<(), String> {
         let path = self.path.display();
         let lines = |names: &Names| -> String { names.iter().flat_map(|it| [it, "\n"]).collect() };
         let missing = &self.names - found;

@@ -9,14 +9,13 @@
 //! LONGSPAN_TEST_ADD=1 dev/test promises
 //! ```
 //!
-//! `data` starts the current binary on the data directories of earlier releases.
+//! `system::stored_data` starts the current binary on the data directories of earlier releases.
 
 mod client;
 mod commands;
-mod data;
 mod fields;
 mod list;
-mod messages;
+pub mod messages;
 pub mod metrics;
 mod routes;
-mod running;
+mod system;

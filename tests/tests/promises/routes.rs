@@ -9,7 +9,7 @@ use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use serde_json::Value;
 
 use super::list::{List, Names};
-use crate::{e2e::backbone::Backbone, structure};
+use crate::{kit::backbone::Backbone, structure};
 
 /// What stands for the parameters of paths and queries: things that are there.
 pub struct Real {
@@ -160,7 +160,7 @@ fn is_missing(status: StatusCode) -> bool {
 }
 
 impl Real {
-    fn fill(&self, path: &str) -> String {
+    pub fn fill(&self, path: &str) -> String {
         let [from, to] = self.link;
         let path = path
             .replace("{room}", self.room)

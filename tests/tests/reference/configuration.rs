@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use serde_json::Value;
 
-use crate::cli::longspan;
+use crate::kit::command::longspan;
 
 const INTRODUCTION: &str = "\
 # Configuration reference

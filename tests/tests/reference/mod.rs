@@ -7,10 +7,10 @@
 mod cli;
 mod configuration;
 mod edge_api;
-pub mod http;
+mod http;
 pub mod limits;
 mod metrics;
-mod operator_api;
+mod system;
 
 use std::{env, fs};
 

@@ -117,6 +117,10 @@ async fn the_round_trip_of_a_slow_link_is_measured_at_both_ends() {
     })
     .await;
     let rtt = 2 * DELAY.as_micros() as i64;
+    let expected = match longspan_tests::asserts_punctuality() {
+        true => rtt..rtt + 40_000,
+        false => rtt..PATIENCE.as_micros() as i64,
+    };
     for (at, to) in [("a", "b"), ("b", "a")] {
         eventually("the round trip is known", PATIENCE, async || {
             micros(world.nodes[at].peer(to), "rtt_us").is_some()
@@ -124,10 +128,10 @@ async fn the_round_trip_of_a_slow_link_is_measured_at_both_ends() {
         .await;
         let measured = micros(world.nodes[at].peer(to), "rtt_us").unwrap();
         // At least the emulated delay; more only because this machine is late.
-        assert!((rtt..rtt + 40_000).contains(&measured), "{measured} µs");
+        assert!(expected.contains(&measured), "{measured} µs");
     }
     // The clocks' offset cancels: the sum of both raw delays is the round trip.
     let raw = |at: &str, to: &str| micros(world.nodes[at].peer(to), "raw_delay_us").unwrap();
     let sum = raw("a", "b") + raw("b", "a");
-    assert!((rtt..rtt + 40_000).contains(&sum), "{sum} µs");
+    assert!(expected.contains(&sum), "{sum} µs");
 }

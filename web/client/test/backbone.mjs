@@ -7,9 +7,11 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 
-const BINARY = process.env.LONGSPAN_BIN ?? fileURLToPath(new URL("../../../target/debug/longspan", import.meta.url));
+export const BINARY = process.env.LONGSPAN_BIN ?? fileURLToPath(new URL("../../../target/debug/longspan", import.meta.url));
 /** For anything that happens by itself, in a debug build on a busy machine. */
 const BOUND_MS = 60_000;
+/** Whether a test also asserts that nothing is late. Only `dev/soak` asks for that, on a quiet machine. */
+export const ASSERTS_PUNCTUALITY = "LONGSPAN_TEST_PUNCTUAL" in process.env;
 
 /** Waits for a promise, or until a condition holds. */
 export async function within(what, awaited) {

@@ -23,14 +23,8 @@ export async function useMinio(backbone, country, undo) {
   const bucket = join(folder, "data", "lessons");
   await mkdir(bucket);
   await writeFile(join(folder, "secret"), secret);
-  const json = (...args) => JSON.parse(backbone.longspan(...args, "-o", "json"));
-  const setIn = (code) => json("recording", "store", "set", "main", "--endpoint", `http://${address}`, "--bucket", "lessons", "--country", code,
+  backbone.longspan("recording", "store", "set", "main", "--endpoint", `http://${address}`, "--bucket", "lessons", "--country", country,
     "--access-key", "longspan", "--secret-key-file", join(folder, "secret"));
-  // The leader gives an edge a store only after it has polled that edge. It then lets the one in the store's country test it.
-  for (const edge of json("node", "ls").filter(({ role }) => role === "edge")) {
-    await within(`${edge.id} can use a store`, () => setIn(edge.country).tested_by === edge.id);
-  }
-  setIn(country);
   const objects = async () => (await readdir(bucket, { recursive: true }).catch(() => ["changing/xl.meta"])).filter((file) => file.endsWith("/xl.meta")).map((file) => file.slice(0, -8));
   return { objects };
 }

@@ -13,7 +13,9 @@ mod row;
 mod shelf;
 mod sql;
 #[cfg(test)]
-mod tests;
+mod system {
+    mod tests;
+}
 mod upkeep;
 
 use std::{

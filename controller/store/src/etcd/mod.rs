@@ -8,7 +8,9 @@ mod history;
 mod members;
 mod settings;
 #[cfg(test)]
-mod tests;
+mod system {
+    mod tests;
+}
 mod watch;
 
 use std::{sync::Arc, time::Duration};

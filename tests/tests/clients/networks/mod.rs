@@ -1,0 +1,4 @@
+//! Clients behind networks of their own.
+
+mod economy;
+mod school;

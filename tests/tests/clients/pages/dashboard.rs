@@ -1,0 +1,146 @@
+//! The operators' dashboard in a real browser.
+
+use std::time::Duration;
+
+use longspan_tests::eventually;
+use serde_json::Value;
+
+use crate::{clients::chromium::Page, kit::backbone::Backbone};
+
+/// For anything the page does by itself, in a debug build on a busy machine.
+const BOUND: Duration = Duration::from_secs(120);
+
+const ARGS: [&str; 3] = ["--no-sample", "--regions", "cn-shanghai,hk,sg"];
+
+/// Waits until an expression is true in the page.
+pub async fn until(page: &mut Page, what: &str, expression: &str) {
+    eventually(what, BOUND, async || {
+        (page.eval(expression).await == true).then_some(())
+    })
+    .await;
+}
+
+pub async fn click(page: &mut Page, selector: &str) {
+    until(
+        page,
+        selector,
+        &format!("!!document.querySelector({selector:?})"),
+    )
+    .await;
+    let click = format!(
+        "document.querySelector({selector:?}).dispatchEvent(new MouseEvent('click', {{ bubbles: true }}))"
+    );
+    page.eval(&click).await;
+}
+
+pub fn address(backbone: &Backbone) -> (String, String) {
+    let text = |key: &str| backbone.info[key].as_str().expect("text").to_owned();
+    (text("dashboard"), text("admin_token"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn it_shows_a_link_that_is_cut_until_it_is_repaired() {
+    let backbone = Backbone::start(&ARGS);
+    let (url, token) = address(&backbone);
+    let mut page = Page::open(&format!("{url}#token={token}")).await;
+    // On a busy machine links are slow; down they are not.
+    let well =
+        "!!document.querySelector('#map .link') && !document.querySelector('#map .link.bad')";
+    until(&mut page, "the map shows no fault", well).await;
+    assert_eq!(page.eval("location.hash").await, "", "the token is hidden");
+
+    let lab = |verb: &str| {
+        let (code, _, errors) = backbone.run(&["lab", "link", verb, "hk", "sg"]);
+        assert_eq!(code, 0, "{errors}");
+    };
+    lab("cut");
+    let drawn = "!!document.querySelector('#map .link.bad')";
+    until(&mut page, "the map shows the fault", drawn).await;
+    let problem = "#problems [data-select='link/hk-relay-1/sg-relay-1']";
+    click(&mut page, problem).await;
+    let title = "document.getElementById('details-title').textContent";
+    until(
+        &mut page,
+        "the link's figures are shown",
+        &format!("{title} === 'hk-relay-1 – sg-relay-1'"),
+    )
+    .await;
+    // Addresses of a room or an edge were those of the lesson's page.
+    let old = format!("{url}#token={token}&edge=sg-edge-1");
+    let mut lesson = Page::open(&old).await;
+    eventually("the lesson's page is opened", BOUND, async || {
+        let lesson = lesson.address().await;
+        lesson.starts_with(&format!("{url}lesson#")).then_some(())
+    })
+    .await;
+    lab("restore");
+    until(&mut page, "it is well again", well).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operator_signs_in_drains_a_relay_and_takes_it_back() {
+    let backbone = Backbone::start(&ARGS);
+    let (url, token) = address(&backbone);
+    let mut page = Page::open(&url).await;
+    let sign_in = async |page: &mut Page, token: &str| {
+        let fill = format!(
+            "document.getElementById('token').value = {token:?}; document.getElementById('sign-in').requestSubmit(); 1"
+        );
+        page.eval(&fill).await;
+    };
+    let asked = "document.getElementById('sign-in')?.hidden === false";
+    until(&mut page, "the token is asked for", asked).await;
+    sign_in(&mut page, "not-it").await;
+    let refused = "document.getElementById('token-problem').textContent !== ''";
+    until(&mut page, "a wrong token is refused", refused).await;
+    sign_in(&mut page, &token).await;
+
+    click(&mut page, "#tab-nodes").await;
+    let has_load = "/\\d %.*\\d Mbit/.test(document.querySelector('#panel-nodes tr:has([data-select=\"node/hk-relay-1\"])')?.textContent)";
+    until(&mut page, "a relay's CPU and bitrate", has_load).await;
+    let top = "document.querySelector('#panel-nodes table').getBoundingClientRect().top";
+    assert!(page.eval(top).await.as_f64().expect("pixels") < 200.0);
+    click(&mut page, "#panel-nodes [data-select='node/hk-relay-1']").await;
+    click(&mut page, "#details [data-do=drain]").await;
+    let preview = "document.querySelectorAll('dialog[open] .preview li').length > 0";
+    until(&mut page, "what moves is shown before it is asked", preview).await;
+    assert_eq!(
+        backbone.api("/api/v1/overrides").await,
+        Value::Array(vec![])
+    );
+
+    // What an operator writes is text, whatever it looks like.
+    let confirm = |reason: &str| {
+        format!(
+            "document.querySelector('dialog [name=reason]').value = {reason:?}; document.querySelector('dialog form').requestSubmit(); 1"
+        )
+    };
+    page.eval(&confirm("<b id=injected>new kernel</b>")).await;
+    let drained = "/drain/.test(document.querySelector('#details .state')?.textContent)";
+    until(&mut page, "the relay drains", drained).await;
+    let overrides = backbone.api("/api/v1/overrides").await;
+    assert_eq!(overrides[0]["target"], "node hk-relay-1");
+    assert_eq!(overrides[0]["reason"], "<b id=injected>new kernel</b>");
+
+    click(&mut page, "#tab-changes").await;
+    let shown = "document.getElementById('panel-changes').textContent.includes('<b id=injected>')";
+    until(&mut page, "the reason is shown", shown).await;
+    assert_eq!(
+        page.eval("document.getElementById('injected')").await,
+        Value::Null
+    );
+    click(&mut page, "#panel-changes [data-back]").await;
+    until(
+        &mut page,
+        "the form is open",
+        "!!document.querySelector('dialog[open] form')",
+    )
+    .await;
+    page.eval(&confirm("back")).await;
+    let up = "document.querySelector('#details .state').matches('.ok')";
+    until(&mut page, "the relay is in service again", up).await;
+    assert_eq!(
+        backbone.api("/api/v1/overrides").await,
+        Value::Array(vec![])
+    );
+}

@@ -1,0 +1,126 @@
+//! Tenants, classes, recordings and usage in the dashboard, in a real browser.
+
+use longspan_tests::{eventually, postgres::Postgres};
+use serde_json::json;
+
+use super::dashboard::{address, click, until};
+use crate::{
+    clients::chromium::Page,
+    kit::backbone::Backbone,
+    system::tenants::{Api, BOUND, School, Socket, claims},
+};
+
+const NAME: &str = "<b id=injected>王芳</b>";
+
+async fn shows(page: &mut Page, panel: &str, text: &str) {
+    let shown = format!("document.getElementById('panel-{panel}').textContent.includes({text:?})");
+    until(page, text, &shown).await;
+}
+
+async fn filter(page: &mut Page, field: &str, value: &str) {
+    let form = "document.getElementById('query')";
+    page.eval(&format!(
+        "{form}.elements.{field}.value = {value:?}; {form}.requestSubmit()"
+    ))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_leads_to_its_classes_attendance_recordings_and_usage() {
+    let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
+    let admin = Api::admin(&backbone);
+    let mut postgres = Postgres::start(None).await;
+    admin
+        .post("/database", json!({"url": postgres.url()}))
+        .await;
+    // They fill the first page.
+    for number in 0..50 {
+        let tenant = json!({"tenant": format!("academy-{number}")});
+        admin.post("/tenants", tenant).await;
+    }
+    let school = School::create(&admin, "north").await;
+    let mut student = claims("math", "007");
+    student["name"] = NAME.into();
+    let (edge, token) = (backbone.region("hk").http, school.sign(&student));
+    let _student = Socket::join(&edge, "math", &token).await.unwrap();
+    let recording = school.api.post("/rooms/math/recordings/start", json!({}));
+    let recording = recording.await["id"].as_str().expect("an ID").to_owned();
+    eventually("the class has its participant", BOUND, async || {
+        let attendance = school.api.get("/rooms/math/attendance").await;
+        let classes = school.api.get("/classes").await;
+        attendance["participants"][0].is_object() && classes["classes"][0].is_object()
+    })
+    .await;
+
+    let (url, token) = address(&backbone);
+    let mut page = Page::open(&format!("{url}#token={token}")).await;
+    until(
+        &mut page,
+        "the map",
+        "!!document.querySelector('#map .node')",
+    )
+    .await;
+    click(&mut page, "#tab-tenants").await;
+    click(&mut page, "#panel-tenants [data-page=next]").await;
+    shows(&mut page, "tenants", "Page 2").await;
+    click(&mut page, "[data-list=classes][data-tenant=north]").await;
+    shows(&mut page, "classes", "north/math").await;
+    click(&mut page, "[data-class]").await;
+    shows(&mut page, "classes", NAME).await;
+    shows(&mut page, "classes", &recording).await;
+    assert_eq!(
+        page.eval("!!document.getElementById('injected')").await,
+        false
+    );
+    click(&mut page, "#panel-classes [data-page=back]").await;
+    until(
+        &mut page,
+        "the list",
+        "!!document.querySelector('[data-class]')",
+    )
+    .await;
+
+    let requests = |path: &str| {
+        format!(
+            "performance.getEntriesByType('resource').filter((entry) => entry.name.includes('/api/v1/{path}')).length"
+        )
+    };
+    page.eval("performance.clearResourceTimings()").await;
+    until(
+        &mut page,
+        "two polls",
+        &format!("{} >= 2", requests("nodes")),
+    )
+    .await;
+    assert_eq!(page.eval(&requests("classes")).await, 0);
+
+    filter(&mut page, "room", "art").await;
+    shows(&mut page, "classes", "No results").await;
+    filter(&mut page, "room", "no name").await;
+    shows(&mut page, "classes", "Request failed").await;
+    filter(&mut page, "room", "math").await;
+    click(&mut page, "#tab-recordings").await;
+    shows(&mut page, "recordings", &recording).await;
+    eventually("the room's usage", BOUND, async || {
+        school.api.get("/usage?by=room").await["rows"][0]["room"] == "math"
+    })
+    .await;
+    click(&mut page, "#tab-usage").await;
+    shows(&mut page, "usage", "north/math").await;
+    filter(&mut page, "room", "").await;
+    filter(&mut page, "tenant", "").await;
+    click(&mut page, "#tab-audit").await;
+    click(&mut page, "#panel-audit [data-page=next]").await;
+    shows(&mut page, "audit", "academy-0:").await;
+
+    postgres.kill();
+    click(&mut page, "#tab-classes").await;
+    shows(&mut page, "classes", "This list is unavailable").await;
+    postgres.restart().await;
+    eventually("the database is back", BOUND, async || {
+        admin.get("/database").await["state"] == "connected"
+    })
+    .await;
+    click(&mut page, "#panel-classes [data-page=retry]").await;
+    shows(&mut page, "classes", "north/math").await;
+}

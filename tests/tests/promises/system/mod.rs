@@ -1,0 +1,3 @@
+//! What only a running backbone shows.
+
+mod running;

@@ -1,0 +1,4 @@
+//! What only `dev/soak` runs.
+
+mod bench;
+mod releases;

@@ -1,0 +1,37 @@
+//! `dev/test --system`: real processes and servers, stored data, and the upgrade from the previous release.
+
+mod backend;
+mod crowd;
+mod drain_edge;
+mod full_disk;
+mod full_store;
+mod generated_client;
+pub mod join;
+mod lab;
+mod large_backbone;
+pub mod low_latency_hls;
+mod monitoring;
+mod moves;
+mod open_files;
+mod operator;
+mod policy;
+pub mod recording;
+mod refusals;
+mod refused_messages;
+mod renditions;
+mod residency;
+pub mod restream;
+mod revoke;
+mod roles;
+mod start;
+mod status;
+mod steering;
+mod stop;
+mod store;
+mod stored_data;
+pub mod tenants;
+pub mod transcoding;
+mod up;
+pub mod upgrade;
+mod usage;
+pub mod webrtc_limits;

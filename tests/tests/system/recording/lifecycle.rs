@@ -1,0 +1,92 @@
+//! From a policy to retention, in a directory: players, files, damage, webhooks and tokens.
+
+use std::{fs, sync::Arc};
+
+use axum::{Router, routing::post};
+use longspan_tests::eventually;
+use parking_lot::Mutex;
+use serde_json::Value;
+use tokio::net::TcpListener;
+
+use super::*;
+
+/// Collects the events of recordings.
+pub async fn webhook(backbone: &Backbone) -> Arc<Mutex<Vec<Value>>> {
+    let (events, listener) = (
+        Arc::new(Mutex::new(Vec::new())),
+        TcpListener::bind("127.0.0.1:0").await.unwrap(),
+    );
+    run(
+        backbone,
+        &format!("webhook create http://{}/", listener.local_addr().unwrap()),
+    );
+    let received = events.clone();
+    let take = async move |body: String| {
+        let event: Value = serde_json::from_str(&body).unwrap();
+        let is_of_recording = event["data"]["recording"].is_string();
+        received.lock().extend(is_of_recording.then_some(event));
+    };
+    tokio::spawn(axum::serve(listener, Router::new().route("/", post(take))).into_future());
+    events
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_that_is_not_shared_is_reported_and_a_stop_overrides_the_policy() {
+    let backbone = Backbone::start(&["--regions", "hk,sg"]);
+    let other = backbone.data().join("other");
+    configure(&backbone, "sg-edge-1", &format!("directory = {other:?}")).await;
+    run(&backbone, "recording policy --auto on");
+    let is_reported = |it: &Value| has_problem(it, "sg-edge-1 cannot read its directory");
+    let recording = newest(&backbone, "lesson", "the other directory", is_reported).await;
+    assert_eq!(items(&recording["recorders"]).len(), 1, "{recording}");
+    let (_, status, _) = backbone.run(&["status"]);
+    assert!(status.contains("cannot read its directory"), "{status}");
+    let link = link(&backbone.region("sg").http, "lesson").await;
+    assert!(link.starts_with(&backbone.region("hk").http), "{link}");
+
+    run(&backbone, "recording stop lesson");
+    newest(&backbone, "lesson", "it has ended", |it| {
+        it["state"] == "ready" || it["state"] == "failed"
+    })
+    .await;
+    // The next leader knows of the stop, too.
+    run(&backbone, "lab node restart controller-1");
+    let started = eventually("another recording starts", BOUND, async || {
+        let (code, output, _) = backbone.run(&["recording", "start", "lesson", "-o", "json"]);
+        (code == 0).then(|| serde_json::from_str::<Value>(&output).unwrap())
+    })
+    .await;
+    assert!(
+        started["started_by"] != "policy" && started["id"] != recording["id"],
+        "{started}"
+    );
+    assert_eq!(
+        items(&run(&backbone, "recording ls")["recordings"]).len(),
+        2
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_tenants_store_is_removed() {
+    let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
+    let secret = backbone.data().join("secret.txt");
+    fs::write(&secret, "secret").unwrap();
+    run(&backbone, "tenant create north");
+    for (name, tenant) in [("common", ""), ("north", " --tenant north")] {
+        let bucket = "--country HK --endpoint http://127.0.0.1:1 --bucket lessons --access-key key --skip-test";
+        let secret = secret.display();
+        run(
+            &backbone,
+            &format!("recording store set {name}{tenant} {bucket} --secret-key-file {secret}"),
+        );
+    }
+    run(&backbone, "tenant rm north --force");
+    eventually("only the common store is left", BOUND, async || {
+        let stores = run(&backbone, "recording store ls");
+        items(&stores)
+            .iter()
+            .map(|it| text(&it["name"]))
+            .eq(["common"])
+    })
+    .await;
+}

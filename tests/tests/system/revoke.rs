@@ -1,0 +1,83 @@
+//! An edge that was stolen is shut out under a running lesson.
+
+use std::time::Duration;
+
+use longspan_tests::eventually;
+use serde_json::Value;
+
+use crate::kit::{
+    backbone::Backbone,
+    flv::{Viewer, runs_on},
+    http, media,
+};
+
+const BOUND: Duration = Duration::from_secs(60);
+/// How long a stolen node may take part at most.
+const OUT: Duration = Duration::from_secs(10);
+
+/// Whether a relay is connected to a node.
+async fn is_connected(relay_admin: &str, node: &str) -> Option<bool> {
+    let state = http::get(&format!("{relay_admin}/debug/state"))
+        .await
+        .ok()?;
+    let state = state.json();
+    let peers = state["state"]["peers"].as_array()?;
+    Some(peers.iter().any(|peer| peer["node"] == node))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revoked_edge_is_out_while_a_stream_runs_through_it_and_stays_out() {
+    let backbone = Backbone::start(&["--no-sample", "--regions", "hk,sg"]);
+    let (hk, sg) = (backbone.region("hk"), backbone.region("sg"));
+    let _publisher = media::publish(&format!("{}/live/class/teacher", hk.rtmp), None);
+    let watch = async |edge: &str| {
+        let url = format!("{edge}/live/class/teacher.flv");
+        let open = async || Viewer::open(&url).await.ok();
+        eventually("a viewer", BOUND, open).await
+    };
+    let (mut near, mut stolen) = (watch(&hk.http).await, watch(&sg.http).await);
+    runs_on(&mut near, 1_000).await;
+    runs_on(&mut stolen, 1_000).await;
+    let relays = [&hk.relay_admin, &sg.relay_admin];
+
+    let revoked = backbone.run(&["node", "revoke", &sg.edge, "--reason", "stolen"]);
+    assert_eq!(revoked.0, 0, "{}", revoked.2);
+    let is_out = async || {
+        for relay in relays {
+            if is_connected(relay, &sg.edge).await? {
+                return None;
+            }
+        }
+        Some(())
+    };
+    eventually("no relay is connected to it", OUT, is_out).await;
+    let listed = async || {
+        let nodes = backbone.api("/api/v1/nodes").await;
+        let node = nodes
+            .as_array()?
+            .iter()
+            .find(|node| node["id"] == *sg.edge)?;
+        (node["state"] == "revoked").then(|| node.clone())
+    };
+    let node: Value = eventually("it is listed as revoked", OUT, listed).await;
+    assert_eq!(node["revoked"]["reason"], "stolen");
+    // Others notice nothing.
+    runs_on(&mut near, 1_000).await;
+
+    // The relay knows it from its disk, the controller from its store.
+    for node in [&sg.relay, "controller-1"] {
+        let restarted = backbone.run(&["lab", "node", "restart", node]);
+        assert_eq!(restarted.0, 0, "{}", restarted.2);
+    }
+    eventually("the relay refuses it again", BOUND, async || {
+        let metrics = http::get(&format!("{}/metrics", sg.relay_admin))
+            .await
+            .ok()?;
+        let metrics = String::from_utf8_lossy(&metrics.body).into_owned();
+        let refused = http::metric(&metrics, "longspan_rejected_total", &["reason=\"revoked\""]);
+        refused.filter(|refused| *refused > 0.0)
+    })
+    .await;
+    is_out().await.expect("it is still out");
+    eventually("the controller lists it", BOUND, listed).await;
+}

@@ -1,0 +1,239 @@
+//! A platform's backend and its users: tenants, keys, quotas and room control.
+
+pub mod cdn;
+mod erasure;
+pub mod events;
+mod greedy;
+mod history;
+mod keys;
+mod limits;
+mod p2p;
+mod scheduling;
+mod server_api;
+mod why;
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use aws_lc_rs::hmac;
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use bytes::Bytes;
+use futures_util::{SinkExt, StreamExt, stream::SplitSink};
+use http_body_util::{BodyExt, Full};
+use hyper::Request;
+use hyper_util::{client::legacy::Client, rt::TokioExecutor};
+use serde_json::{Value, json};
+use tokio::{net::TcpStream, sync::mpsc, time::timeout};
+use tokio_tungstenite::{
+    MaybeTlsStream, WebSocketStream, connect_async,
+    tungstenite::{Error, Message},
+};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::kit::{backbone::Backbone, http};
+
+pub const BOUND: Duration = Duration::from_secs(60);
+
+/// The operator API at a controller, or at an edge, with one token.
+#[derive(Clone)]
+pub struct Api {
+    pub base: String,
+    pub token: String,
+}
+
+impl Api {
+    pub fn admin(backbone: &Backbone) -> Api {
+        let text = |name: &str| backbone.info[name].as_str().expect(name).to_owned();
+        Api {
+            base: text("dashboard").trim_end_matches('/').to_owned(),
+            token: text("admin_token"),
+        }
+    }
+
+    pub async fn try_post(&self, path: &str, body: Value) -> (u16, Value) {
+        self.post_to(&format!("/api/v1{path}"), body).await
+    }
+
+    /// The same for any path.
+    pub async fn post_to(&self, path: &str, body: Value) -> (u16, Value) {
+        let request = Request::post(format!("{}{path}", self.base))
+            .header("content-type", "application/json")
+            .header("authorization", format!("Bearer {}", self.token))
+            .body(Full::new(Bytes::from(body.to_string())));
+        let client = Client::builder(TokioExecutor::new()).build_http();
+        let response = client.request(request.unwrap()).await.unwrap();
+        let status = response.status().as_u16();
+        let body = response.into_body().collect().await.unwrap().to_bytes();
+        (status, serde_json::from_slice(&body).unwrap())
+    }
+
+    pub async fn post(&self, path: &str, body: Value) -> Value {
+        let (status, reply) = self.try_post(path, body).await;
+        assert_eq!(status, 200, "{path}: {reply}");
+        reply
+    }
+
+    pub async fn get(&self, path: &str) -> Value {
+        let url = format!("{}/api/v1{path}", self.base);
+        let answer = http::get_as(&url, Some(&self.token)).await.unwrap();
+        assert_eq!(answer.status, 200, "{path}: {}", answer.json());
+        answer.json()
+    }
+}
+
+/// A tenant's backend.
+pub struct School {
+    pub api: Api,
+    pub key: Value,
+}
+
+impl School {
+    pub async fn create(admin: &Api, name: &str) -> School {
+        admin.post("/tenants", json!({"tenant": name})).await;
+        let token = json!({"name": name, "role": "app", "tenant": name});
+        let token = admin.post("/api-tokens", token).await["token"]
+            .as_str()
+            .unwrap()
+            .to_owned();
+        let api = Api {
+            token,
+            ..admin.clone()
+        };
+        let key = api.post("/keys", json!({})).await;
+        School { api, key }
+    }
+
+    pub fn sign(&self, claims: &Value) -> String {
+        let key = hmac::Key::new(
+            hmac::HMAC_SHA256,
+            self.key["secret"].as_str().unwrap().as_bytes(),
+        );
+        let header = json!({"alg": "HS256", "kid": self.key["id"]});
+        jwt(&header, claims, |text| {
+            hmac::sign(&key, text).as_ref().to_vec()
+        })
+    }
+
+    pub fn student(&self, room: &str, identity: &str) -> String {
+        self.sign(&claims(room, identity))
+    }
+
+    pub fn teacher(&self, room: &str, identity: &str) -> String {
+        let mut claims = claims(room, identity);
+        claims["video"] = json!({"room": room, "roomJoin": true, "roomAdmin": true});
+        self.sign(&claims)
+    }
+}
+
+/// Those of a student.
+pub fn claims(room: &str, identity: &str) -> Value {
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap()
+        .as_secs_f64();
+    json!({"sub": identity, "name": identity.to_uppercase(), "iat": now, "exp": now + 3_600.0,
+           "video": {"room": room, "roomJoin": true, "canPublish": false}})
+}
+
+fn jwt(header: &Value, claims: &Value, sign: impl Fn(&[u8]) -> Vec<u8>) -> String {
+    let [header, claims] = [header, claims].map(|it| URL_SAFE_NO_PAD.encode(it.to_string()));
+    let text = format!("{header}.{claims}");
+    format!("{text}.{}", URL_SAFE_NO_PAD.encode(sign(text.as_bytes())))
+}
+
+/// A room's WebSocket.
+#[derive(Debug)]
+pub struct Socket {
+    sink: SplitSink<WebSocketStream<MaybeTlsStream<TcpStream>>, Message>,
+    received: mpsc::UnboundedReceiver<Message>,
+    /// Reads all the time, which answers the edge's pings.
+    _reader: AbortOnDropHandle<()>,
+    sent: u64,
+}
+
+impl Socket {
+    /// The error is the edge's.
+    pub async fn join(edge: &str, room: &str, token: &str) -> Result<Socket, Value> {
+        let url = format!(
+            "{}/rooms/{room}/messages?token={token}",
+            edge.replacen("http", "ws", 1)
+        );
+        let socket = match connect_async(url).await {
+            Ok((socket, _)) => socket,
+            Err(Error::Http(refusal)) => {
+                return Err(serde_json::from_slice(refusal.body().as_deref().unwrap()).unwrap());
+            }
+            Err(error) => panic!("{error}"),
+        };
+        let ((sink, mut stream), (sender, received)) = (socket.split(), mpsc::unbounded_channel());
+        let _reader = AbortOnDropHandle::new(tokio::spawn(async move {
+            while let Some(Ok(message)) = stream.next().await {
+                let _ = sender.send(message);
+            }
+        }));
+        let mut socket = Socket {
+            sink,
+            received,
+            _reader,
+            sent: 0,
+        };
+        let session = format!("{:032x}", rand::random::<u128>());
+        socket.send(json!({"t": "hello", "session": session})).await;
+        loop {
+            match socket.next(&["welcome", "err"]).await.unwrap() {
+                welcome if welcome["t"] == "welcome" => return Ok(socket),
+                // A new placement group is electing its leader, and the welcome follows.
+                error if error["error"] == "unavailable" => {}
+                // An edge that learns the room's control late refuses on the socket.
+                refusal => return Err(refusal),
+            }
+        }
+    }
+
+    /// The slug with which the edge refuses this token; "ok" if it does not.
+    pub async fn refusal(edge: &str, room: &str, token: &str) -> String {
+        let refusal = Socket::join(edge, room, token).await.err();
+        refusal.map_or("ok".into(), |it| it["error"].as_str().unwrap().to_owned())
+    }
+
+    pub async fn send(&mut self, message: Value) {
+        self.sink
+            .send(Message::text(message.to_string()))
+            .await
+            .unwrap();
+    }
+
+    /// The next message of one of these types; else the reason with which the edge closes.
+    pub async fn next(&mut self, types: &[&str]) -> Result<Value, String> {
+        loop {
+            match timeout(BOUND, self.received.recv())
+                .await
+                .expect("a message")
+            {
+                Some(Message::Text(text)) => {
+                    let message: Value = serde_json::from_str(&text).unwrap();
+                    if types.iter().any(|it| message["t"] == *it) {
+                        return Ok(message);
+                    }
+                }
+                Some(Message::Close(Some(frame))) => return Err(frame.reason.to_string()),
+                Some(_) => {}
+                None => return Err("the connection broke".into()),
+            }
+        }
+    }
+
+    /// Whether a chat message is accepted.
+    pub async fn chats(&mut self) -> bool {
+        self.sent += 1;
+        self.send(
+            json!({"t": "pub", "n": self.sent, "class": "log", "topic": "chat", "body": "hi"}),
+        )
+        .await;
+        let answer = self.next(&["ack", "err"]).await.unwrap();
+        assert!(
+            answer["t"] == "ack" || answer["error"] == "forbidden",
+            "{answer}"
+        );
+        answer["t"] == "ack"
+    }
+}
