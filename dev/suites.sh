@@ -105,13 +105,13 @@ run_node() {
   local runner=(node --test --test-concurrency="$NEXTEST_TEST_THREADS")
   # The tests of that share set up their networks themselves.
   [[ $1 != clients/* || $1 == clients/networks ]] || runner=(dev/browser-tests)
-  rm -f "$step_logs/junit.xml"
+  rm -f "$step_logs/report.tap"
   limited "${runner[@]}" --test-reporter=spec --test-reporter-destination=stdout \
-    --test-reporter=junit --test-reporter-destination="$step_logs/junit.xml" "${@:2}"
+    --test-reporter=tap --test-reporter-destination="$step_logs/report.tap" "${@:2}"
 }
 
 retry_node() {
-  may_retry "$1" && dev/timed-out "$step_logs/junit.xml" >/dev/null || return
+  may_retry "$1" && dev/timed-out "$step_logs/report.tap" >/dev/null || return
   note "Retried after a timeout: $2"
   run_node "$@"
 }

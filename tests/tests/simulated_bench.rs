@@ -1,4 +1,4 @@
-//! The benchmarks in virtual time, whose figures are the same on every machine.
+//! A benchmark in virtual time, whose figures are the same on every machine.
 
 use crate::kit::bench::{bench, number};
 

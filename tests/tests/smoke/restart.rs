@@ -1,4 +1,4 @@
-//! Nodes are restarted and upgraded under a running lesson.
+//! A relay is restarted under a running lesson.
 
 use std::{collections::BTreeSet, time::Duration};
 

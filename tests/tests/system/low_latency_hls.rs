@@ -1,4 +1,4 @@
-//! Low-latency HLS: two edges give the same parts, and hls.js plays them.
+//! Low-latency HLS: two edges give the same parts.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! What anybody can do to an edge's WebRTC: offers whose clients never connect, and datagrams of no session.
+//! What anybody can do to an edge's WebRTC: offers whose clients never connect.
 
 use std::time::Duration;
 

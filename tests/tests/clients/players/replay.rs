@@ -1,4 +1,4 @@
-//! A recording plays in real players.
+//! From a policy to retention, in a directory: players, files, damage, webhooks and tokens.
 
 use std::{
     fs,

@@ -1,4 +1,4 @@
-//! Recorders, links, stores and disks that fail during a class.
+//! Stores and disks that fail during a class.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! From a policy to retention, in a directory: players, files, damage, webhooks and tokens.
+//! Policies, directories that are not shared, and a removed tenant's store.
 
 use std::{fs, sync::Arc};
 
