@@ -60,7 +60,7 @@ select_checks() {
   [ -n "$base$all" ] || all="there is no commit to compare with"
   [ -n "$all" ] || say "Comparing with $(git log -1 --format='%h (%ci)' "$base"); .ci/run --all runs every check"
   for check in "${optional_checks[@]}"; do reasons[$check]=${all:-$(reason_to_run "$check" "$base")}; done
-  [ -n "$all" ] || rotate_shares
+  [ -n "${1:-}" ] || rotate_shares
   for check in "${optional_checks[@]}"; do
     if is_selected "$check"; then
       printf '%-17s runs: %s\n' "$check" "${reasons[$check]}"
