@@ -270,11 +270,11 @@ impl Session<'_> {
             message: Some(message),
         };
         match self.sender.send_timeout(message, SEND_TIMEOUT).await {
-            Ok(()) => Ok(()),
+            // If the stream is closed, the incoming side ends too, and only it has the controller's reason.
+            Ok(()) | Err(mpsc::error::SendTimeoutError::Closed(_)) => Ok(()),
             Err(mpsc::error::SendTimeoutError::Timeout(_)) => {
                 Err(format!("sending timed out after {SEND_TIMEOUT:?}"))
             }
-            Err(mpsc::error::SendTimeoutError::Closed(_)) => Err("the stream failed".into()),
         }
     }
 

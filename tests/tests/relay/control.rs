@@ -429,6 +429,25 @@ async fn a_node_that_is_not_admitted_asks_again_on_the_same_connection_with_what
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_is_still_sending_reads_why_its_session_has_ended() {
+    let mut controller = Controller::start(free()).await;
+    let running = Running::start(node(controller.address)).await;
+    let mut seen = controller.session().await;
+    seen.welcome(7).await;
+    seen.say(directory(&["a", "b"])).await;
+    // It acknowledges each table, the later ones to a closed stream.
+    for version in 1..500 {
+        seen.say(table(version, &["b"])).await;
+    }
+    seen.refuse(tonic::Status::already_exists("name in use"))
+        .await;
+    let _next = controller.session().await;
+    let why = running.handle.ready().unwrap_err();
+    assert!(why.contains("name in use"), "{why}");
+    soon("the end", running.stop()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_runs_without_a_controller_and_is_not_ready() {
     let address = free_address();
     let running = Running::start(node(address)).await;
