@@ -157,7 +157,7 @@ impl Publisher {
     }
 }
 
-/// Whose pictures came, and in which runs: `(publisher, pictures)`. Each run can be decoded, is in
+/// Whose frames arrived, and in which runs: `(publisher, frames)`. Each run can be decoded, is in
 /// the order of its publisher, and begins with a key frame; whatever nobody sent is a failure.
 pub fn runs(publishers: &[&Publisher], received: &[Tag]) -> Vec<(usize, usize)> {
     let sent: Vec<Vec<Tag>> = publishers.iter().map(|p| p.pictures()).collect();

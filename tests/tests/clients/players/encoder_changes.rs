@@ -200,7 +200,7 @@ impl Watching {
         }
         let last = last.unwrap_or_default();
         Err(format!(
-            "not within {BOUND:?}: it played {time:.1} s, {pictures} pictures, {sound} of sound of mark {}; \
+            "not within {BOUND:?}: it played {time:.1} s, {pictures} frames, {sound} of audio of mark {}; \
              at last {:.1} s, mark {:?}; it said {:?}",
             scene.mark, last.time, last.mark, last.said
         ))

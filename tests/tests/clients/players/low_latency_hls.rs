@@ -103,7 +103,7 @@ const LOADED: &str = "({
 /// Waits until the player has played this many more seconds.
 async fn plays(player: &mut Player, seconds: f64) {
     let mut from = None;
-    eventually("the player goes on", BOUND, async || {
+    eventually("the player continues", BOUND, async || {
         let sample = player.sample().await.expect("it plays")?;
         let from = *from.get_or_insert(sample.time);
         (sample.time >= from + seconds).then_some(())

@@ -28,7 +28,7 @@ async fn datagrams_of_no_session_disturb_no_viewer() {
     let mut student = page(&browser, &edge.http).await;
     let answer = watch(&mut student, &format!("{}/whep/math/anna", edge.http)).await;
     assert_eq!(answer["status"], 201, "{answer}");
-    sees_and_hears(&mut student, "a picture before the datagrams").await;
+    sees_and_hears(&mut student, "video before the datagrams").await;
 
     let answer = offer(&client(), &edge).await;
     let address = answer
@@ -53,7 +53,7 @@ async fn datagrams_of_no_session_disturb_no_viewer() {
     .await;
 
     let pictures = student.eval(HEARD).await["pictures"].as_u64().unwrap_or(0);
-    eventually("more pictures", BOUND, async || {
+    eventually("more frames", BOUND, async || {
         let seen = student.eval(HEARD).await["pictures"].as_u64()?;
         let is_connected = student.eval("pc.connectionState").await == "connected";
         (is_connected && seen > pictures + 30).then_some(())
