@@ -7,6 +7,7 @@ use longspan_api::{
     Change, LinkPath, LinkRequest, ListedOverride, NodeRequest, OverrideResult, PageQuery,
     PinRequest, ScopePath,
 };
+use tokio::time::{Instant, sleep};
 
 use super::{
     Failure, Reply,
@@ -37,6 +38,9 @@ const FACTORS: RangeInclusive<f64> = 0.1..=100.0;
 pub(super) const PRICES: RangeInclusive<f64> = 0.0..=1_000.0;
 /// The most nodes of a pinned path after the first. Routing allows fewer.
 const MAX_PIN: usize = 16;
+/// How long a request waits for the report of a link: less than a follower waits for the leader's response.
+const LINK_TIMEOUT: Duration = Duration::from_secs(5);
+const LINK_CHECK: Duration = Duration::from_millis(200);
 
 type Outcome = Reply<OverrideResult>;
 
@@ -283,7 +287,21 @@ fn request(
     })
 }
 
+/// Waits for the links that a request names. They are unknown for a moment after a node has joined or the leader has changed.
+async fn await_links(app: &Call, request: &OverrideRequest) -> Result<(), Failure> {
+    let deadline = Instant::now() + LINK_TIMEOUT;
+    loop {
+        let request = request.clone();
+        let lacks_link = app.inspect(move |state| state.lacks_link(&request));
+        if !lacks_link.await? || Instant::now() >= deadline {
+            return Ok(());
+        }
+        sleep(LINK_CHECK).await;
+    }
+}
+
 async fn submit(app: &Call, request: OverrideRequest, dry_run: bool) -> Outcome {
+    await_links(app, &request).await?;
     if dry_run {
         let preview = app.inspect_routes(move |state| state.preview_override(&request));
         return Ok(Json(OverrideResult::Preview(preview.await??)));

@@ -1,5 +1,7 @@
 //! Operators' changes over HTTP.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 use super::{Running, TOKEN, node::Node};
@@ -175,6 +177,31 @@ async fn paths_avoid_an_expensive_link_while_its_price_is_set() {
         .map(|line| line["what"]["t"].as_str().unwrap())
         .collect();
     assert_eq!(result, ["override_ended", "override_set"]);
+}
+
+#[tokio::test]
+async fn an_override_waits_for_the_first_report_of_its_link() {
+    let controller = Running::embedded().await;
+    let bj = Node::relay(&controller.grpc, "bj-relay-1").await;
+    let hk = Node::relay(&controller.grpc, "hk-relay-1").await;
+    let link = "/api/v1/links/bj-relay-1/hk-relay-1";
+    let (price, cordon) = (format!("{link}/price"), format!("{link}/cordon"));
+    let pin = json!({"from": "bj-relay-1", "to": "hk-relay-1", "reason": "exam"});
+    let reports = async {
+        for (node, from) in [(&hk, "bj-relay-1"), (&bj, "hk-relay-1")] {
+            tokio::time::sleep(Duration::from_millis(300)).await;
+            node.links(&[(from, 40)]).await;
+        }
+    };
+    let (priced, pinned, previewed, ()) = tokio::join!(
+        controller.post(&price, with("price", 1)),
+        controller.post("/api/v1/routes/pin", pin),
+        controller.post(&cordon, json!({"dry_run": true, "both": true})),
+        reports,
+    );
+    for (status, response) in [priced, pinned, previewed] {
+        assert_eq!(status, 200, "{response}");
+    }
 }
 
 #[tokio::test]

@@ -98,6 +98,11 @@ impl Running {
         let data = tempfile::tempdir().unwrap();
         let path = data.path().join("store.redb");
         let mut config = Running::config("controller-1", StoreConfig::Embedded { path });
+        // Most of the tests' nodes send no heartbeats, and only the tests of etcd need short timeouts.
+        config.limits = Limits {
+            lease_ttl: Duration::from_secs(600),
+            ..Limits::default()
+        };
         change(&mut config);
         let mut running = Running::begin_on(store, config).await;
         running._data = Some(data);

@@ -157,7 +157,8 @@ async fn node_resumes_its_session_unless_it_restarted() {
 
 #[tokio::test]
 async fn dead_node_is_removed_with_its_lease() {
-    let controller = Running::embedded().await;
+    let ttl = std::time::Duration::from_secs(2);
+    let controller = Running::embedded_with(|config| config.limits.lease_ttl = ttl).await;
     let relay = Node::relay(&controller.grpc, "hk-relay").await;
     let mut other = Node::relay(&controller.grpc, "sg-relay").await;
     let edge = Node::edge(&controller.grpc, "hk-edge").await;

@@ -72,9 +72,7 @@ async fn costs_add_up_and_changes_are_told_with_their_values() {
         "--ttl",
         "2h",
     ];
-    let measured =
-        async || (backbone.run(&[&cost[..], &["--reason", "test"]].concat()).0 == 0).then_some(());
-    eventually("the link is there", PATIENCE, measured).await;
+    run(&[&cost[..], &["--reason", "test"]].concat());
     let links = async || {
         let out = run(&["link", "ls"]);
         let is_measured = out.lines().skip(1).all(|line| !line.contains(" -  "));

@@ -15,7 +15,9 @@ use longspan_proto::{
     ids::{Net, NodeId, Region},
     time::Time,
 };
-use longspan_routing::{CostOverride, LinkOverride, NodeOverride, Overrides as RouterOverrides};
+use longspan_routing::{
+    CostOverride, LinkOverride, NodeOverride, Overrides as RouterOverrides, PinRefused,
+};
 
 use super::{
     Event, Now, Output, OverrideAction, OverrideRequest, RequestError, RequestId, State,
@@ -310,26 +312,9 @@ impl State {
             Target::Node(id) => node(id).map(|_| ()),
             Target::Region(region) => self.check_region(region),
             Target::Cordon(link) | Target::Cost(link) | Target::Price(link) => {
-                for end in [&link.from, &link.to] {
-                    match end {
-                        Scope::Node(id) if self.knows(id) => {}
-                        Scope::Node(id) => {
-                            let nodes = self.nodes.values().map(|node| &node.info);
-                            let names = nodes.flat_map(|it| [it.id.as_str(), it.region.as_str()]);
-                            return Err(RequestError::NotFound {
-                                what: format!("node or region {id} not found"),
-                                near: super::nearest(id, names),
-                            });
-                        }
-                        Scope::Region(region) => self.check_region(region)?,
-                    }
-                }
-                match self
-                    .router
-                    .links()
-                    .iter()
-                    .any(|known| self.covers(link, known))
-                {
+                self.check_scope(&link.from)?;
+                self.check_scope(&link.to)?;
+                match self.is_reported(link) {
                     true => Ok(()),
                     false => Err(RequestError::NotFound {
                         what: format!("link {link} not found"),
@@ -354,6 +339,26 @@ impl State {
                 let possible = self.router.check_pin(from, nodes);
                 possible.map_err(|why| RequestError::Refused(why.to_string()))
             }
+        }
+    }
+
+    /// Whether the request names known nodes, but would fail for a link that their next reports may contain.
+    pub fn lacks_link(&self, request: &OverrideRequest) -> bool {
+        match (&request.target, &request.action) {
+            (Target::Pin(from, _), OverrideAction::Set(OverrideKind::Pin { nodes })) => {
+                nodes.iter().chain([from]).all(|id| self.knows(id))
+                    && matches!(
+                        self.router.check_pin(from, nodes),
+                        Err(PinRefused::NoLink { .. })
+                    )
+            }
+            (_, OverrideAction::Set(_)) => {
+                let is_known = |end: &Scope| self.check_scope(end).is_ok();
+                (request.targets().iter().filter_map(Target::link)).any(|link| {
+                    is_known(&link.from) && is_known(&link.to) && !self.is_reported(link)
+                })
+            }
+            _ => false,
         }
     }
 

@@ -86,6 +86,27 @@ impl State {
             && target.net.as_ref().is_none_or(|net| *net == link.net)
     }
 
+    /// Whether a node has reported a link to which an override of `target` applies.
+    pub(super) fn is_reported(&self, target: &Link) -> bool {
+        let links = self.router.links();
+        links.iter().any(|link| self.covers(target, link))
+    }
+
+    pub(super) fn check_scope(&self, scope: &Scope) -> Result<(), RequestError> {
+        match scope {
+            Scope::Node(id) if self.knows(id) => Ok(()),
+            Scope::Node(id) => {
+                let nodes = self.nodes.values().map(|node| &node.info);
+                let names = nodes.flat_map(|node| [node.id.as_str(), node.region.as_str()]);
+                Err(RequestError::NotFound {
+                    what: format!("node or region {id} not found"),
+                    near: nearest(id, names),
+                })
+            }
+            Scope::Region(region) => self.check_region(region),
+        }
+    }
+
     pub(super) fn check_region(&self, region: &Region) -> Result<(), RequestError> {
         let known = self.nodes.values().map(|node| node.info.region.as_str());
         match self.nodes_in(region).next() {

@@ -475,6 +475,22 @@ fn both_directions_are_changed_or_none() {
 }
 
 #[test]
+fn only_a_new_override_between_known_nodes_lacks_a_link() {
+    let (mut world, _) = backbone();
+    world.join("de-relay-1", 1, 0);
+    let cordon = || OverrideAction::Set(OverrideKind::Cordon);
+    for (ends, action, expected) in [
+        (["hk", "de-relay-1"], cordon(), true),
+        (["hk", "de-relay-1"], OverrideAction::Uncordon, false),
+        (["hk", "de-rely-1"], cordon(), false),
+        (["hk", "bj"], cordon(), false),
+    ] {
+        let request = between(&world, Target::Cordon, ends, action);
+        assert_eq!(world.state().lacks_link(&request), expected, "{request:?}");
+    }
+}
+
+#[test]
 fn the_cost_between_nodes_takes_precedence_over_that_between_regions() {
     let (mut world, _) = backbone();
     for (ends, added_us) in [(["bj-relay-1", "hk-relay-1"], 1), (["bj", "hk"], 2)] {
