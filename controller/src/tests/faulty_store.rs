@@ -81,11 +81,17 @@ impl FaultyStore {
             }
             return self.inner.commit(txn).await;
         };
-        *is_dead = fault != Fault::Deposed;
         let before = self.contents().await;
         let result = match fault {
             Fault::KilledBefore => died,
-            Fault::KilledAfter => self.inner.commit(txn).await.and(died),
+            Fault::KilledAfter => match self.inner.commit(txn).await {
+                Ok(_) => died,
+                // It conflicts with another task of the leader, so the fault waits for the next attempt.
+                Err(conflict) => {
+                    *self.plan.lock() = Some((fault, 0));
+                    return Err(conflict);
+                }
+            },
             Fault::Deposed => {
                 let successor = r#"{"v":1,"id":"controller-2","url":"http://127.0.0.1:1"}"#;
                 let writes = vec![Write::put(ELECTION.into(), successor.into())];
@@ -98,6 +104,7 @@ impl FaultyStore {
                 self.inner.commit(txn).await
             }
         };
+        *is_dead = fault != Fault::Deposed;
         self.at_fault.send_replace(Some(before));
         result
     }
