@@ -23,6 +23,8 @@ mod downlink;
 mod feed;
 mod fragment;
 mod frame;
+#[cfg(all(test, target_os = "linux"))]
+mod hash_order;
 mod ice_servers;
 mod key_frames;
 mod layer_choice;

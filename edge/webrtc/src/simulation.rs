@@ -110,6 +110,8 @@ impl Class {
 
     fn with_client(config: RtcConfig, sources: &[(Source, View)], rtt_ms: u64) -> Class {
         str0m::crypto::from_feature_flags().install_process_default();
+        // str0m draws its SSRCs and first sequence numbers from this.
+        fastrand::seed(1);
         let now = Instant::now();
         let host = |address: &str| Candidate::host(address.parse().unwrap(), "udp").unwrap();
         let config = config
