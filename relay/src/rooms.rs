@@ -124,19 +124,18 @@ impl Rooms {
         }
     }
 
+    /// The state of a watched room, once it has arrived.
+    pub fn get(&self, room: &RoomName) -> Option<Arc<control::RoomState>> {
+        self.lock().rooms.get(room)?.state.borrow().clone()
+    }
+
     /// Takes a room's control ahead of its state, which the controller may defer.
     pub fn set_control(&self, confirm: control::Confirm) {
         let (Ok(tenant), Ok(room)) = (Tenant::new(&confirm.tenant), Room::new(&confirm.room))
         else {
             return;
         };
-        let name = RoomName { tenant, room };
-        let held = self
-            .lock()
-            .rooms
-            .get(&name)
-            .and_then(|entry| entry.state.borrow().clone());
-        if let Some(held) = held {
+        if let Some(held) = self.get(&RoomName { tenant, room }) {
             self.update(control::RoomState {
                 revision: confirm.revision,
                 control: confirm.control,

@@ -4,6 +4,7 @@
 //! * `client`: claims and releases streams over the session; `session`: what else crosses it.
 //! * [`rotation`]: which controller is asked next, and when; `connect`: connections to it; `takeover`: replaces a
 //!   silent one; `tunnel`: leads through the mesh where there is no direct one.
+//! * `view`: what the node makes of directory, table and rooms; `omissions`: the nodes that it keeps although they lack them.
 //! * `queries`: requests of the controller.
 //! * `own_address`: where others reach this node, if its configuration does not say it.
 //! * `last_good`: the table and the directory on disk; `status`: what the node reports of itself.
@@ -12,6 +13,7 @@ mod advertise;
 pub(crate) mod client;
 mod connect;
 pub(crate) mod last_good;
+mod omissions;
 mod own_address;
 pub(crate) mod queries;
 pub mod rotation;
@@ -19,6 +21,7 @@ mod session;
 mod status;
 mod takeover;
 mod tunnel;
+mod view;
 
 use std::sync::Arc;
 

@@ -33,13 +33,7 @@ use super::{
     rotation::{ADMISSION_TIMEOUT, WELCOME_TIMEOUT, heartbeat_interval},
     status,
 };
-use crate::{
-    directory::{Directory, NodeInfo},
-    probe, quic,
-    rooms::Change,
-    shared::Shared,
-    tables,
-};
+use crate::{directory::NodeInfo, probe, quic, rooms::Change, shared::Shared, tables};
 
 /// Messages that wait to be sent. A controller that takes none for [`SEND_TIMEOUT`] while the queue is full is left.
 const QUEUE: usize = 256;
@@ -167,7 +161,7 @@ async fn run(
     };
     let (highest_generation, highest_revision) = shared.rooms.highest();
     let table_version = *shared.control.table_version.borrow();
-    let routes = shared.routes.borrow().clone();
+    let routes = shared.control.view.lock().table(shared);
     let has_table = routes.version != Version::default();
     let streams = shared.control.held_streams(MAX_STREAMS);
     let room_log = shared.room_log.get();
@@ -208,6 +202,7 @@ async fn run(
         return Err("its first message is not a welcome".into());
     };
     shared.name_in_use.send_replace(false);
+    shared.control.view.lock().begin_session(shared);
     (lease.id, lease.ttl_ms) = (welcome.session, welcome.ttl_ms);
     let pace = welcome.pace.unwrap_or_default();
     shared.control.controllers.set_pace(pace.into());
@@ -252,7 +247,10 @@ async fn run(
             Ok(()) = peers.changed() => session.send_attached().await?,
             () = shared.rooms.changed.notified() => session.send_rooms().await?,
             _ = counts.tick() => session.send_rooms().await?,
-            _ = status.tick() => session.send_status().await?,
+            _ = status.tick() => {
+                shared.control.view.lock().expire(shared);
+                session.send_status().await?;
+            }
             () = shared.stop.cancelled() => return Err("this node is shutting down".into()),
         }
     }
@@ -310,7 +308,7 @@ impl Session<'_> {
             Some(to_node::Message::Room(room)) => {
                 // The paths to its origins may have come just before.
                 self.shared.update_routes();
-                self.shared.set_room(room);
+                self.shared.control.view.lock().set_room(self.shared, room);
             }
             Some(to_node::Message::Ticket(ticket)) => self.shared.rooms.give(ticket),
             Some(to_node::Message::Groups(groups)) => self.shared.set_groups(groups),
@@ -360,13 +358,11 @@ impl Session<'_> {
 
     async fn take_directory(&mut self, directory: control::Directory) -> Result<(), String> {
         let client = &self.shared.control;
-        client.last_good.keep_directory(&directory);
         client.controllers.set_told(&directory.controllers);
         self.shared.revocations.replace(&directory);
         quic::close_revoked(self.shared);
-        let decoded = Directory::from_control(directory.clone());
-        *client.directory.lock() = directory;
-        self.shared.directory.send_replace(Arc::new(decoded));
+        *client.directory.lock() = directory.clone();
+        client.view.lock().set_directory(self.shared, directory);
         // The order of attached relays depends on which of them drain.
         self.send_attached().await
     }
@@ -375,7 +371,8 @@ impl Session<'_> {
         let directory = self.shared.directory.borrow().clone();
         let version = table.version;
         let held = *self.shared.control.table_version.borrow();
-        let in_use = self.shared.routes.borrow().clone();
+        let view = &self.shared.control.view;
+        let in_use = view.lock().table(self.shared);
         let me = (&self.shared.config.node, self.shared.config.role);
         match tables::parse(&table, me, &directory, &in_use, held) {
             Ok(routes) => {
@@ -384,8 +381,7 @@ impl Session<'_> {
                     .control
                     .table_version
                     .send_replace(version_taken);
-                self.shared.control.last_good.keep_table(&routes);
-                self.shared.routes.send_replace(Arc::new(routes));
+                view.lock().set_table(self.shared, routes);
                 self.send(from_node::Message::TableAck(TableAck { version }))
                     .await
             }

@@ -223,7 +223,7 @@ impl Handle {
         self.shared.served.serve(verb)
     }
 
-    /// All nodes, as the controller last sent them.
+    /// All nodes that the controller last sent, and those that it has lost behind a partition.
     pub fn directory(&self) -> watch::Receiver<Arc<Directory>> {
         self.shared.directory.subscribe()
     }

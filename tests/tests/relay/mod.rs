@@ -10,6 +10,7 @@ mod heal;
 mod lanes;
 mod logs;
 mod nets;
+mod partition;
 mod probes;
 mod refusals;
 mod repair;
