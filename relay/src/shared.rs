@@ -93,6 +93,8 @@ pub(crate) struct Shared {
     pub other_warnings: Mutex<std::collections::BTreeMap<&'static str, String>>,
     /// Another node has this node's name: this one keeps away from others, which would take it for that one.
     pub name_in_use: watch::Sender<bool>,
+    /// A controller has refused this node as revoked, and none has welcomed it since.
+    pub is_revoked: watch::Sender<bool>,
     /// The room log that this node hosts, if it does.
     pub room_log: OnceLock<Arc<dyn RoomLog>>,
     /// One of its placement groups is confined to some countries, or that is not known yet.
@@ -136,6 +138,11 @@ impl Shared {
             let room = room.clone();
             self.engine.handle(Input::Policy { room, tickets });
         }
+    }
+
+    /// Returns whether that is a change.
+    pub fn set_revoked(&self, is_revoked: bool) -> bool {
+        (self.is_revoked).send_if_modified(|was| std::mem::replace(was, is_revoked) != is_revoked)
     }
 
     /// Takes this relay's placement groups. Without a disk it is a member of none.

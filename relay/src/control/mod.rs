@@ -58,7 +58,10 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         }
         let why = format!("{url}: {}", ended.why);
         // A warning when the session is lost, not for each attempt.
-        if ended.was_welcomed || !is_known_lost {
+        if ended.is_revoked && shared.set_revoked(true) {
+            is_known_lost = true;
+            tracing::error!("{why}");
+        } else if ended.was_welcomed || !is_known_lost {
             is_known_lost = true;
             tracing::warn!("no controller session; existing traffic continues: {why}");
         } else {

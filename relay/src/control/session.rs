@@ -66,6 +66,8 @@ pub(super) struct Ended {
     pub retry_after: Option<Duration>,
     /// Another node has this node's name.
     pub name_in_use: bool,
+    /// An operator has revoked this node.
+    pub is_revoked: bool,
 }
 
 impl From<String> for Ended {
@@ -100,6 +102,9 @@ impl From<tonic::Status> for Ended {
                 .and_then(|ms| ms.to_str().ok()?.parse().ok())
                 .map(Duration::from_millis),
             name_in_use: status.code() == Code::AlreadyExists,
+            // Controllers of every release say it in these words, and use the code for other faults of a certificate, too.
+            is_revoked: status.code() == Code::PermissionDenied
+                && status.message().contains(" is revoked: "),
             was_welcomed: false,
         }
     }
@@ -202,6 +207,7 @@ async fn run(
         return Err("its first message is not a welcome".into());
     };
     shared.name_in_use.send_replace(false);
+    shared.set_revoked(false);
     shared.control.view.lock().begin_session(shared);
     (lease.id, lease.ttl_ms) = (welcome.session, welcome.ttl_ms);
     let pace = welcome.pace.unwrap_or_default();

@@ -66,7 +66,7 @@ impl Handle {
         if shared.stop.is_cancelled() {
             return Err("shutting down".into());
         }
-        if *shared.name_in_use.borrow()
+        if (*shared.name_in_use.borrow() || *shared.is_revoked.borrow())
             && let Err(why) = shared.control.state()
         {
             return Err(why);
@@ -226,6 +226,11 @@ impl Handle {
     /// All nodes that the controller last sent, and those that it has lost behind a partition.
     pub fn directory(&self) -> watch::Receiver<Arc<Directory>> {
         self.shared.directory.subscribe()
+    }
+
+    /// Whether the controllers refuse this node as revoked. Then so do all other nodes.
+    pub fn is_revoked(&self) -> watch::Receiver<bool> {
+        self.shared.is_revoked.subscribe()
     }
 
     /// The controllers' URLs: those of the configuration, then others that a controller named.

@@ -131,6 +131,7 @@ impl Node {
             is_overloaded: false.into(),
             other_warnings: Default::default(),
             name_in_use: watch::Sender::new(false),
+            is_revoked: watch::Sender::new(false),
             room_log: OnceLock::new(),
             has_confined_group: true.into(),
             stop: CancellationToken::new(),

@@ -26,7 +26,7 @@ async fn is_connected(relay_admin: &str, node: &str) -> Option<bool> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_revoked_edge_is_out_while_a_stream_runs_through_it_and_stays_out() {
+async fn a_revoked_edge_is_out_while_a_stream_runs_through_it_until_that_is_undone() {
     let backbone = Backbone::start(&["--no-sample", "--regions", "hk,sg"]);
     let (hk, sg) = (backbone.region("hk"), backbone.region("sg"));
     let _publisher = media::publish(&format!("{}/live/class/teacher", hk.rtmp), None);
@@ -38,6 +38,13 @@ async fn a_revoked_edge_is_out_while_a_stream_runs_through_it_and_stays_out() {
     let (mut near, mut stolen) = (watch(&hk.http).await, watch(&sg.http).await);
     runs_on(&mut near, 1_000).await;
     runs_on(&mut stolen, 1_000).await;
+    let mut stranded = media::publish(&format!("{}/live/other/teacher", sg.rtmp), None);
+    let other = format!("{}/live/other/teacher.flv", sg.http);
+    eventually("its publisher", BOUND, async || {
+        Viewer::open(&other).await.ok()
+    })
+    .await;
+    let stolen = stolen.record();
     let relays = [&hk.relay_admin, &sg.relay_admin];
 
     let revoked = backbone.run(&["node", "revoke", &sg.edge, "--reason", "stolen"]);
@@ -61,6 +68,10 @@ async fn a_revoked_edge_is_out_while_a_stream_runs_through_it_and_stays_out() {
     };
     let node: Value = eventually("it is listed as revoked", OUT, listed).await;
     assert_eq!(node["revoked"]["reason"], "stolen");
+    let have_left = async || stolen.is_over() && !stranded.is_running();
+    eventually("its users are disconnected", BOUND, have_left).await;
+    let refused = http::get(&other).await.unwrap();
+    assert_eq!(refused.status, 307, "new users are sent elsewhere");
     // Others notice nothing.
     runs_on(&mut near, 1_000).await;
 
@@ -80,4 +91,8 @@ async fn a_revoked_edge_is_out_while_a_stream_runs_through_it_and_stays_out() {
     .await;
     is_out().await.expect("it is still out");
     eventually("the controller lists it", BOUND, listed).await;
+
+    let undone = backbone.run(&["node", "unrevoke", &sg.edge, "--reason", "found"]);
+    assert_eq!(undone.0, 0, "{}", undone.2);
+    runs_on(&mut watch(&sg.http).await, 1_000).await;
 }

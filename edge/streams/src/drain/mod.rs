@@ -23,7 +23,10 @@ use crate::clock::{Clock, sleep_until_some};
 /// How long after a drain's deadline a viewer may take to read the end of its stream.
 pub const EVICTION_DELAY: Duration = Duration::from_secs(2);
 
-/// The edge admits nobody: an operator drains it, or it stops.
+/// A revoked edge has no relays, so its users get only the time to read where else they can go.
+const REVOKED_DRAIN: Duration = Duration::from_secs(3);
+
+/// The edge admits nobody: an operator drains it or has revoked it, or it stops.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("this edge is draining or stopping; {}", try_these(alternatives))]
 pub struct GoingAway {
@@ -68,23 +71,24 @@ impl Admission {
         }
     }
 
-    /// Follows what the directory says of this edge. Never returns.
+    /// Follows what the directory says of this edge, and drains it while it is revoked. Never returns.
     pub(crate) async fn follow_directory(&self) {
-        let mut directory = self.node.directory();
+        let (mut directory, mut is_revoked) = (self.node.directory(), self.node.is_revoked());
         directory.mark_changed();
         loop {
             let due = self.update(|now, policy| policy.handle_timeout(now));
             tokio::select! {
-                Ok(()) = directory.changed() => {
-                    let known = directory.borrow_and_update().clone();
-                    if let Some(this_edge) = known.get(self.node.id()) {
-                        self.update(|now, policy| {
-                            policy.set_drain(now, this_edge.draining.then_some(this_edge.drain_left));
-                        });
-                    }
-                }
-                () = sleep_until_some(due.map(|due| self.clock.instant(due))) => {}
+                Ok(()) = directory.changed() => {}
+                Ok(()) = is_revoked.changed() => {}
+                () = sleep_until_some(due.map(|due| self.clock.instant(due))) => continue,
             }
+            let known = directory.borrow_and_update().clone();
+            let time_left = match (*is_revoked.borrow_and_update(), known.get(self.node.id())) {
+                (true, _) => Some(REVOKED_DRAIN),
+                (false, Some(this_edge)) => this_edge.draining.then_some(this_edge.drain_left),
+                (false, None) => continue,
+            };
+            self.update(|now, policy| policy.set_drain(now, time_left));
         }
     }
 
@@ -186,6 +190,19 @@ impl Admission {
     pub async fn wait_until_drain_expired(&self) {
         self.wait_for(|state| *state == AdmissionState::DrainExpired)
             .await;
+    }
+
+    /// Waits until the edge is revoked, and its users have had their time. Unlike a drain, that also ends publishers.
+    pub(crate) async fn wait_until_revoked(&self) {
+        let mut is_revoked = self.node.is_revoked();
+        loop {
+            // The node has the sender.
+            let _ = is_revoked.wait_for(|is_revoked| *is_revoked).await;
+            sleep(REVOKED_DRAIN).await;
+            if *is_revoked.borrow() {
+                return;
+            }
+        }
     }
 
     /// Waits until a connection that exists now must be closed for a drain. Streams end at the deadline, but a viewer

@@ -100,7 +100,7 @@ pub enum End {
     /// It sent invalid media.
     #[error(transparent)]
     Media(#[from] MediaError),
-    /// The edge is stopping.
+    /// The edge is stopping, or was revoked.
     #[error("this edge is stopping; publish to another one")]
     Stopping,
 }

@@ -122,6 +122,7 @@ async fn withdrawn(streams: Arc<Streams>, permit: Permit) -> End {
         denied = permit.ended() => End::Denied(denied),
         Some(why) = revoked => End::Revoked(why),
         () = streams.stop.cancelled() => End::Stopping,
+        () = streams.admission.wait_until_revoked() => End::Stopping,
     }
 }
 
