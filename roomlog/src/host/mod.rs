@@ -9,7 +9,7 @@
 //! * `policies`: operators' retention policies.
 //! * `group_record`: what a group's record asks of this relay. Pure.
 //! * `writer`: the thread that writes; `stored_groups`: reads the groups from the disk; `disk_outage`: what happens when
-//!   the disk fails.
+//!   the disk fails; `watchdog`: notices that it hangs.
 
 mod admission;
 mod disk_outage;
@@ -21,6 +21,7 @@ mod replica;
 mod stored_groups;
 mod transfer_calls;
 mod transfers;
+mod watchdog;
 mod writer;
 
 use std::{

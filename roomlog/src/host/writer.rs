@@ -4,6 +4,7 @@ use std::thread::JoinHandle;
 
 use longspan_task::ExitOnPanic;
 use tokio::sync::{mpsc, oneshot};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     super::{
@@ -11,6 +12,7 @@ use super::{
         group::DiskWrite,
     },
     stored_groups::{self, StoredGroup},
+    watchdog::Watchdog,
 };
 
 /// Writes that wait. When the queue is full, the host waits, and with it all groups of this relay: a relay with such a
@@ -32,7 +34,8 @@ pub(super) enum DiskEvent {
     Opened(Vec<StoredGroup>),
     /// These writes are synced: group, incarnation and number.
     Written(Vec<(u64, Incarnation, u64)>),
-    /// An error. The file is closed, and nothing is written until it is [reopened](DiskWriter::reopen).
+    /// An error. Nothing is written until the file is [reopened](DiskWriter::reopen). An operation that hangs is reported
+    /// twice: then, and when it has ended and the file can be reopened.
     Failed(DiskError),
 }
 
@@ -48,28 +51,44 @@ enum Job {
 pub(super) struct DiskWriter {
     jobs: mpsc::Sender<Job>,
     thread: JoinHandle<()>,
+    watchdog: Watchdog,
+    _checks: AbortOnDropHandle<()>,
 }
 
 impl DiskWriter {
-    /// Starts the thread. The receiver has at most as many events as there are jobs.
+    /// Starts the thread. The receiver has at most two events for each job.
     pub fn start(disk: Disk) -> (DiskWriter, mpsc::UnboundedReceiver<DiskEvent>) {
         let (jobs, queue) = mpsc::channel(WRITE_QUEUE);
         let (events, receiver) = mpsc::unbounded_channel();
+        let (watchdog, failures) = (Watchdog::default(), events.clone());
+        let report = move |error| drop(failures.send(DiskEvent::Failed(error)));
+        let checks = AbortOnDropHandle::new(tokio::spawn(watchdog.clone().run(report)));
+        let watched = watchdog.clone();
         let thread = std::thread::spawn(move || {
             let _guard = ExitOnPanic("room log writer");
-            run(disk, queue, &events);
+            run(disk, queue, &events, &watched);
         });
-        (DiskWriter { jobs, thread }, receiver)
+        let writer = DiskWriter {
+            jobs,
+            thread,
+            watchdog,
+            _checks: checks,
+        };
+        (writer, receiver)
+    }
+
+    async fn send(&self, job: Job) {
+        self.watchdog.unless_hanging(self.jobs.send(job)).await;
     }
 
     /// Tries to open the file after an error.
     pub async fn reopen(&self) {
-        let _ = self.jobs.send(Job::Reopen).await;
+        self.send(Job::Reopen).await;
     }
 
     /// Writes this after all earlier jobs.
     pub async fn write(&self, group: u64, incarnation: Incarnation, write: DiskWrite) {
-        let _ = self.jobs.send(Job::Write(group, incarnation, write)).await;
+        self.send(Job::Write(group, incarnation, write)).await;
     }
 
     /// Makes a change and waits until it is synced. Returns false if the disk failed.
@@ -78,8 +97,8 @@ impl DiskWriter {
         change: impl FnOnce(&Disk) -> Result<(), DiskError> + Send + 'static,
     ) -> bool {
         let (done, synced) = oneshot::channel();
-        let _ = self.jobs.send(Job::Change(Box::new(change), done)).await;
-        synced.await.is_ok()
+        self.send(Job::Change(Box::new(change), done)).await;
+        matches!(self.watchdog.unless_hanging(synced).await, Some(Ok(())))
     }
 
     /// Completes all jobs and closes the file.
@@ -90,10 +109,15 @@ impl DiskWriter {
 }
 
 /// Runs until the host has ended. After an error it drops all jobs until it is told to reopen the file.
-fn run(disk: Disk, mut jobs: mpsc::Receiver<Job>, events: &mpsc::UnboundedSender<DiskEvent>) {
+fn run(
+    disk: Disk,
+    mut jobs: mpsc::Receiver<Job>,
+    events: &mpsc::UnboundedSender<DiskEvent>,
+    watchdog: &Watchdog,
+) {
     let (path, id) = (disk.path().to_owned(), disk.id());
     let mut opened = Ok(disk);
-    while let Err(error) = opened.and_then(|disk| process(disk, &mut jobs, events)) {
+    while let Err(error) = opened.and_then(|disk| process(disk, &mut jobs, events, watchdog)) {
         let _ = events.send(DiskEvent::Failed(error));
         loop {
             match jobs.blocking_recv() {
@@ -112,6 +136,7 @@ fn process(
     disk: Disk,
     jobs: &mut mpsc::Receiver<Job>,
     events: &mpsc::UnboundedSender<DiskEvent>,
+    watchdog: &Watchdog,
 ) -> Result<(), DiskError> {
     let _ = events.send(DiskEvent::Opened(stored_groups::read(&disk)?));
     let mut next = jobs.blocking_recv();
@@ -119,7 +144,7 @@ fn process(
         match job {
             Job::Reopen => {}
             Job::Change(change, done) => {
-                change(&disk)?;
+                watchdog.guard(|| change(&disk))?;
                 let _ = done.send(());
             }
             Job::Write(group, incarnation, write) => {
@@ -136,7 +161,8 @@ fn process(
                         Err(_) => break,
                     }
                 }
-                disk.write(batch.iter().map(|(group, _, write)| (*group, write)))?;
+                let writes = batch.iter().map(|(group, _, write)| (*group, write));
+                watchdog.guard(|| disk.write(writes))?;
                 let written = batch
                     .iter()
                     .map(|(group, incarnation, write)| (*group, *incarnation, write.number));
@@ -148,4 +174,41 @@ fn process(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_disk_that_hangs_blocks_nobody_and_is_used_again_afterwards() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = Disk::open(&dir.path().join("log"), 1).unwrap();
+        let (writer, mut events) = DiskWriter::start(disk);
+        assert!(matches!(events.recv().await, Some(DiskEvent::Opened(_))));
+
+        tokio::time::pause();
+        let (thaw, frozen) = std::sync::mpsc::channel::<()>();
+        let hang = move |_: &Disk| {
+            let _ = frozen.recv();
+            Ok(())
+        };
+        assert!(!writer.change(hang).await);
+        let Some(DiskEvent::Failed(error)) = events.recv().await else {
+            panic!("no failure");
+        };
+        assert!(error.to_string().contains("not responded"), "{error}");
+        for _ in 0..=WRITE_QUEUE {
+            assert!(!writer.change(|disk| disk.set_record(1, b"dropped")).await);
+        }
+
+        tokio::time::resume();
+        drop(thaw);
+        assert!(matches!(events.recv().await, Some(DiskEvent::Failed(_))));
+        writer.reopen().await;
+        assert!(matches!(events.recv().await, Some(DiskEvent::Opened(_))));
+        let is_empty = |disk: &Disk| disk.groups().map(|groups| assert!(groups.is_empty()));
+        assert!(writer.change(is_empty).await);
+        writer.close().await;
+    }
 }
