@@ -25,8 +25,36 @@ impl Requirements<'_> {
     }
 }
 
-/// The best relay to join `others`: one of the region and in another zone, else of the region, else of
-/// the nearest region. Among equals it is the one in the fewest groups, then the first by name.
+/// Where most members of a group are, the best first. A closed border stops the group for all who are on the other side.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Majority {
+    /// In the country of its region, or that country is unknown.
+    Home,
+    /// In no single country.
+    Spread,
+    /// In one other country.
+    Foreign,
+}
+
+impl Majority {
+    pub(super) fn of<'a>(
+        members: impl Iterator<Item = &'a Site> + Clone,
+        home: Option<Country>,
+    ) -> Majority {
+        let countries = members.filter_map(|site| site.country);
+        let has_most =
+            |country: &Country| countries.clone().filter(|it| it == country).count() > MEMBERS / 2;
+        match countries.clone().find(has_most) {
+            most if home.is_none() || most == home => Majority::Home,
+            None => Majority::Spread,
+            Some(_) => Majority::Foreign,
+        }
+    }
+}
+
+/// The best relay to join `others`: one of the region and in another zone, else of the region, else of the nearest
+/// region among those that put the majority in the region's country, or failing that in no other one.
+/// Among equals it is the one in the fewest groups, then the first by name.
 /// Relays in `excluded` are not chosen.
 pub fn choose<'b>(
     backbone: &'b Backbone<'_>,
@@ -35,11 +63,9 @@ pub fn choose<'b>(
     excluded: &[NodeId],
     loads: &Loads,
 ) -> Option<&'b Site> {
-    let zones: BTreeSet<_> = others
-        .iter()
-        .filter_map(|id| backbone.site(id))
-        .map(|site| (&site.region, &site.zone))
-        .collect();
+    let members = Vec::from_iter(others.iter().filter_map(|id| backbone.site(id)));
+    let zones = BTreeSet::from_iter(members.iter().map(|site| (&site.region, &site.zone)));
+    let home = backbone.country(requirements.region);
     let mut rtts: BTreeMap<&Region, u64> = BTreeMap::new();
     let candidates = backbone
         .sites()
@@ -56,7 +82,16 @@ pub fn choose<'b>(
         let region = is_abroad.then_some(&site.region);
         let is_same_zone = zones.contains(&(&site.region, &site.zone));
         let load = loads.get(&site.id).copied().unwrap_or_default();
-        (is_abroad, rtt_us, region, is_same_zone, load, &site.id)
+        let majority = Majority::of(members.iter().copied().chain([*site]), home);
+        (
+            is_abroad,
+            majority,
+            rtt_us,
+            region,
+            is_same_zone,
+            load,
+            &site.id,
+        )
     })
 }
 

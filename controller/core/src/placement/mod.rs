@@ -15,7 +15,7 @@ use longspan_proto::ids::{NodeId, Region, Zone};
 use longspan_topology::{geo::distance_km, graph::Country};
 
 pub use choose::{Requirements, choose, create};
-pub use repair::{GroupFacts, LeaderReport, MemberState, Step, next_step};
+pub use repair::{GroupFacts, LeaderReport, MemberState, Step, correct_majority, next_step};
 
 /// Members of a group: one may be lost, and acknowledged messages are still on two disks.
 pub const MEMBERS: usize = 3;
@@ -83,6 +83,11 @@ impl<'a> Backbone<'a> {
 
     fn in_region<'b>(&'b self, region: &'b Region) -> impl Iterator<Item = &'b Site> {
         self.sites.iter().filter(move |site| site.region == *region)
+    }
+
+    /// The country of a region's relays.
+    fn country(&self, region: &Region) -> Option<Country> {
+        self.in_region(region).find_map(|site| site.country)
     }
 
     /// The round trip between two regions in µs: the shortest measured between their relays, or else an

@@ -4,7 +4,10 @@ use std::{cmp::Reverse, collections::BTreeSet};
 
 use longspan_proto::ids::NodeId;
 
-use super::{Backbone, Loads, MEMBERS, Requirements, Site, choose};
+use super::{
+    Backbone, Loads, MEMBERS, Requirements, Site,
+    choose::{Majority, choose},
+};
 use crate::state::resource::{Group, Member};
 
 /// Members that leave a group at once, at most. Each new member that is lost before it has joined adds
@@ -135,6 +138,43 @@ pub fn next_step(facts: &GroupFacts<'_>, requirements: Requirements<'_>) -> Step
     facts.replace_worst(requirements)
 }
 
+/// For a group that needs no repair: replaces a member if that moves the majority home, or out of a foreign country.
+pub fn correct_majority(facts: &GroupFacts<'_>, requirements: Requirements<'_>) -> Step {
+    let GroupFacts {
+        group, backbone, ..
+    } = facts;
+    let home = backbone.country(requirements.region);
+    let majority = |group: &Group| {
+        let members = group.members.iter();
+        Majority::of(members.filter_map(|m| backbone.site(&m.node)), home)
+    };
+    let is_usable = |m: &Member| {
+        backbone
+            .site(&m.node)
+            .is_some_and(|it| requirements.allow(it))
+    };
+    let present = majority(group);
+    if present == Majority::Home || !group.members.iter().all(is_usable) {
+        return Step::None;
+    }
+    // The newest first: it was the last choice.
+    let changes = group.members.iter().rev().filter_map(|member| {
+        let mut group = facts.without(member);
+        let site = facts.choose(&group, requirements)?;
+        add_member(&mut group, site.id.clone(), site.usable_disk?);
+        let is_local = backbone.site(&member.node)?.region == *requirements.region;
+        (!is_local && majority(&group) < present).then_some((group, member, site))
+    });
+    let Some((group, member, site)) = changes.min_by_key(|(group, ..)| majority(group)) else {
+        return Step::None;
+    };
+    let why = format!(
+        "a closed border could stop the group: {} replaces member {} at {}",
+        site.id, member.number, member.node
+    );
+    Step::Change(Box::new(group), why)
+}
+
 impl GroupFacts<'_> {
     /// Whether the leader's report was made with this resource or a newer one. Only then has a member left
     /// that the report does not name; otherwise it may not have joined yet. The leader knew the resource if it
@@ -246,9 +286,7 @@ impl GroupFacts<'_> {
         state: MemberState,
         requirements: Requirements<'_>,
     ) -> Option<Step> {
-        let mut group = self.next_revision();
-        group.members.retain(|m| m.number != member.number);
-        group.leaving.push(member.clone());
+        let mut group = self.without(member);
         let why = format!("{} {}", member.node, state.reason());
         let why = match self.replacement(&group, &member.node, requirements) {
             Some((node, disk)) => {
@@ -312,6 +350,14 @@ impl GroupFacts<'_> {
         };
         let (others, leaving) = (names(&group.members), names(&group.leaving));
         choose(self.backbone, requirements, &others, &leaving, self.loads)
+    }
+
+    /// The next revision, in which a member leaves.
+    fn without(&self, member: &Member) -> Group {
+        let mut group = self.next_revision();
+        group.members.retain(|m| m.number != member.number);
+        group.leaving.push(member.clone());
+        group
     }
 
     fn next_revision(&self) -> Group {

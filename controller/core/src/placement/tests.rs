@@ -22,6 +22,7 @@ fn site(id: &str) -> Site {
     let parts: Vec<&str> = id.split('-').collect();
     let (lat, lon) = match parts[0] {
         "bj" => (40.0, 116.0),
+        "gz" => (23.0, 113.0),
         "hk" => (22.0, 114.0),
         "sg" => (1.0, 104.0),
         _ => (50.0, 8.0),
@@ -72,6 +73,68 @@ fn members_come_from_other_zones_then_the_region_then_the_nearest_region() {
         |a: &NodeId, b: &NodeId| (a.starts_with("hk") && b.starts_with("sg")).then_some(12_000_u64);
     let groups = created_with(thin(), "hk", 1, measured);
     assert_eq!(groups, [["hk-a-1", "sg-a-1", "sg-b-1"]]);
+}
+
+/// `gz` is next to `hk`, and in the country of `bj`.
+fn with_countries(ids: &[&str]) -> Vec<Site> {
+    let one = |id: &&str| {
+        let mut site = site(id);
+        site.country = Some(match &id[..2] {
+            "hk" => *b"HK",
+            "sg" => *b"SG",
+            _ => *b"CN",
+        });
+        site
+    };
+    ids.iter().map(one).collect()
+}
+
+#[test]
+fn the_majority_is_at_home_or_else_in_no_other_country() {
+    let group = |ids: &[&str]| created(with_countries(ids), &ids[0][..2], 1)[0].join(" ");
+    assert_eq!(
+        group(&["gz-a-1", "hk-a-1", "hk-b-1", "bj-a-1"]),
+        "gz-a-1 bj-a-1 hk-a-1"
+    );
+    assert_eq!(
+        group(&["hk-a-1", "gz-a-1", "bj-a-1", "sg-a-1"]),
+        "hk-a-1 gz-a-1 sg-a-1"
+    );
+    assert_eq!(
+        group(&["hk-a-1", "gz-a-1", "bj-a-1"]),
+        "hk-a-1 gz-a-1 bj-a-1"
+    );
+}
+
+#[test]
+fn a_majority_abroad_is_corrected_once_and_within_the_residency() {
+    // The first three are the members.
+    let corrected = |ids: &[&str], residency: &BTreeSet<Country>| {
+        let mut group = World::new().resource;
+        for (member, id) in group.members.iter_mut().zip(ids) {
+            member.node = name(id);
+        }
+        let facts = GroupFacts {
+            group: &group,
+            member_state: &|_| MemberState::Present,
+            report: None,
+            backbone: &Backbone::new(with_countries(ids), |_, _| None),
+            loads: &Loads::new(),
+        };
+        let region = &group.region;
+        match correct_majority(&facts, Requirements { region, residency }) {
+            Step::Change(new, _) => format!("{} for {}", new.members[2].node, new.leaving[0].node),
+            _ => "unchanged".into(),
+        }
+    };
+    let abroad = ["hk-a-1", "gz-a-1", "bj-a-1", "sg-a-1"];
+    assert_eq!(corrected(&abroad, ANYWHERE), "sg-a-1 for bj-a-1");
+    assert_eq!(corrected(&abroad, &[*b"HK", *b"CN"].into()), "unchanged");
+    let spread = ["hk-a-1", "gz-a-1", "sg-a-1", "bj-a-1", "hk-b-1"];
+    assert_eq!(corrected(&spread[..4], ANYWHERE), "unchanged");
+    assert_eq!(corrected(&spread, ANYWHERE), "hk-b-1 for sg-a-1");
+    let home = ["hk-a-1", "gz-a-1", "hk-b-1", "hk-c-1"];
+    assert_eq!(corrected(&home, ANYWHERE), "unchanged");
 }
 
 #[test]

@@ -65,6 +65,11 @@ impl State {
         let mut restored: Vec<(GroupId, resource::Group)> = Vec::new();
         let mut waits: Vec<(GroupId, Option<String>)> = Vec::new();
         let backbone = self.backbone();
+        // A new member gets a copy of the group's logs, so a correction waits for all other changes that can proceed.
+        let is_changing = self.groups.known.iter().any(|(id, known)| {
+            known.commit_pending
+                || (!known.resource.leaving.is_empty() && self.group_report(*id).is_some())
+        });
         for (id, known) in &self.groups.known {
             if known.commit_pending {
                 continue;
@@ -95,7 +100,11 @@ impl State {
                 region: &known.resource.region,
                 residency: &known.resource.countries(),
             };
-            match placement::next_step(&facts, requirements) {
+            let mut step = placement::next_step(&facts, requirements);
+            if step == Step::None && !is_changing && changes.is_empty() {
+                step = placement::correct_majority(&facts, requirements);
+            }
+            match step {
                 Step::None => waits.push((*id, None)),
                 Step::Wait(why) => waits.push((*id, Some(why))),
                 Step::Change(resource, reason) => {
