@@ -6,6 +6,7 @@ use longspan_api::Transcoding;
 use longspan_proto::{
     features::{RECORDING, RECORDING_PACKS, SLIDES, TRANSCODING},
     ids::{BootId, Generation, NodeId, Region, RoomName, Stream},
+    wire::Role,
 };
 
 use super::{Conn, RequestError, State, cdns::Cdn, nodes::Node};
@@ -105,6 +106,16 @@ impl State {
                 && !self.attached(&edge.info.id).is_empty(),
         });
         edges.collect()
+    }
+
+    /// The edges that have no lease, and are neither removed nor revoked. They may be running behind a closed border.
+    pub fn down_edges(&self) -> BTreeSet<NodeId> {
+        let down = self.membership.known().filter(|(id, known)| {
+            known.info.role == Role::Edge
+                && !self.nodes.contains_key(*id)
+                && (self.membership.revocation(id)).is_none_or(|it| it.accepted_key.is_some())
+        });
+        down.map(|(id, _)| id.clone()).collect()
     }
 
     /// The processes of the [`job_edges`](Self::job_edges).

@@ -1,6 +1,10 @@
 //! The leader's loop for all kinds of jobs. What fails is found again by the next round, of this leader or the next.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream};
 use longspan_api::RoomEvent;
@@ -79,6 +83,8 @@ pub trait Feature: Sync {
 pub struct Round {
     /// This controller has just been elected, and edges may not have reached it yet.
     pub is_new_leader: bool,
+    /// See [`State::down_edges`].
+    pub down: Arc<BTreeSet<NodeId>>,
     /// Present if the feature [has secrets](Feature::has_secrets).
     pub cipher: Option<Cipher>,
 }
@@ -93,6 +99,7 @@ pub trait AnyFeature: Sync {
         &'a self,
         cx: &'a Context,
         is_new_leader: bool,
+        down: Arc<BTreeSet<NodeId>>,
     ) -> BoxFuture<'a, Result<Outcome, Error>>;
     fn deliveries<'a>(&'a self, cx: &'a Context, webhooks: &'a Webhooks) -> Vec<Delivery<'a>>;
     fn clear_gauges(&self);
@@ -126,11 +133,14 @@ impl Reconciler<'_> {
     /// Returns whether a feature is busy. An edge stops every job that it is not sent, so nothing is sent unless all
     /// are known.
     async fn round(&self, is_new_leader: bool) -> Result<bool, Error> {
-        self.board
-            .set_edges(self.cx.backbone.inspect(State::job_edges).await?);
+        let look = |state: &State| (state.job_edges(), Arc::new(state.down_edges()));
+        let (edges, down) = self.cx.backbone.inspect(look).await?;
+        self.board.set_edges(edges);
         let (mut wanted, mut is_any_busy) = (BTreeMap::<_, Vec<_>>::new(), false);
         for feature in self.features {
-            let (jobs, is_busy) = feature.reconcile(self.cx, is_new_leader).await?;
+            let (jobs, is_busy) = feature
+                .reconcile(self.cx, is_new_leader, down.clone())
+                .await?;
             for (edge, job) in jobs {
                 wanted.entry(edge).or_default().push(job);
             }
@@ -166,6 +176,7 @@ impl<F: Feature> AnyFeature for F {
         &'a self,
         cx: &'a Context,
         is_new_leader: bool,
+        down: Arc<BTreeSet<NodeId>>,
     ) -> BoxFuture<'a, Result<Outcome, Error>> {
         async move {
             let working = self
@@ -181,6 +192,7 @@ impl<F: Feature> AnyFeature for F {
             };
             let round = Round {
                 is_new_leader,
+                down,
                 cipher,
             };
             let is_busy = !working.is_empty();

@@ -137,7 +137,7 @@ impl Feature for Recordings {
         &self,
         recording: &mut Recording,
         room: &RoomActivity,
-        _: &Round,
+        round: &Round,
     ) -> Result<bool, Error> {
         let (now_ms, webhooks) = (unix_ms(), &self.webhooks.ids(&recording.tenant)?);
         if recording.progress.class.is_none() && recording.progress.ended_ms == 0 {
@@ -148,6 +148,7 @@ impl Feature for Recordings {
                 now_ms,
                 room,
                 edges,
+                down: &round.down,
                 webhooks,
             };
             recording.advance(&facts);

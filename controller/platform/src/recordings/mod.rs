@@ -303,6 +303,7 @@ impl Recordings {
                     now_ms,
                     room,
                     edges,
+                    down: &Default::default(),
                     webhooks,
                 };
                 let new = plan(&all, &stores, name, (&suffix, is_packed), author, &facts)?;

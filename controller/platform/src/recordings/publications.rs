@@ -1,7 +1,7 @@
 //! What a recording must have. The controller notes each claim of a stream, and when that ends asks the publisher's edge
 //! how far it has come. No recorder is involved. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_proto::{
     control::{Job, Publication, Witness, job::Task},
@@ -86,6 +86,18 @@ impl Recording {
                 open.end_ms = now_ms;
             }
         }
+    }
+
+    /// Whether the last publisher of a stream has lost its claim, and its edge has yet to confirm the end.
+    pub(super) fn may_be_published(&self, facts: &Facts) -> bool {
+        let mut streams = BTreeSet::new();
+        let all = self.progress.published.iter().rev();
+        let mut last = all.filter(|known| streams.insert(&known.publication.stream));
+        last.any(|known| {
+            let edge = facts.edges.get(&known.edge);
+            let reports = edge.is_some_and(|edge| RECORDING_PACKS.is_in(edge.info.features));
+            known.awaits_report() && (reports || facts.down.contains(&known.edge))
+        })
     }
 
     /// Whether an edge that responds has still to report.

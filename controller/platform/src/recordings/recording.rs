@@ -26,6 +26,8 @@ const SETTLED_MS: u64 = 3_000;
 /// A recording ends when its room has been empty for this long, or without a stream for that long.
 const EMPTY_MS: u64 = 60_000;
 const UNPUBLISHED_MS: u64 = 30 * 60_000;
+/// Instead of both, while a publisher's edge cannot be asked: a double lesson may go on behind a closed border.
+pub(super) const UNKNOWN_MS: u64 = 2 * 3_600_000;
 /// The longest recording.
 pub(super) const MAX_MS: u64 = 24 * 3_600_000;
 /// How long the first finish waits for the slower recorder.
@@ -321,6 +323,8 @@ pub struct Facts<'a> {
     pub room: &'a RoomActivity,
     /// All edges.
     pub edges: &'a Edges,
+    /// Those without a lease, which may still run.
+    pub down: &'a BTreeSet<NodeId>,
     /// The IDs of the tenant's webhooks.
     pub webhooks: &'a [String],
 }
@@ -567,6 +571,7 @@ impl Recording {
             now_ms,
             room,
             edges,
+            down: &BTreeSet::new(),
             webhooks,
         };
         self.fail(&facts, why);
@@ -649,7 +654,11 @@ impl Recording {
     }
 
     /// Ends it, or lifts its block, when the class is over.
-    fn follow_room(&mut self, &Facts { now_ms, room, .. }: &Facts) {
+    fn follow_room(&mut self, facts: &Facts) {
+        let (now_ms, room) = (facts.now_ms, facts.room);
+        let is_unknown = self.progress.ended_ms == 0
+            && room.published_ms.is_none()
+            && self.may_be_published(facts);
         let it = &mut self.progress;
         if it.ended_ms > 0 && !it.blocks_policy {
             return;
@@ -662,12 +671,16 @@ impl Recording {
         };
         it.empty_ms = since(it.empty_ms, !room.has_sessions);
         it.unpublished_ms = since(it.unpublished_ms, room.published_ms.is_none());
-        let has_lasted =
-            |since: u64, time: u64| since > 0 && now_ms >= since + time && !room.is_uncertain;
+        let has_lasted = |since: u64, time: u64| {
+            let time = if is_unknown { UNKNOWN_MS } else { time };
+            since > 0 && now_ms >= since + time && !room.is_uncertain
+        };
         let over_ms = if room.ended_ms > self.started_ms {
             Some(room.ended_ms)
         } else if (it.has_begun || it.ended_ms > 0) && has_lasted(it.empty_ms, EMPTY_MS) {
-            Some(it.empty_ms)
+            // An edge that was cut off has reported how long its publishers went on.
+            let ends = it.published.iter().map(|known| known.publication.end_ms);
+            Some(ends.fold(it.empty_ms, u64::max).min(now_ms))
         } else {
             has_lasted(it.unpublished_ms, UNPUBLISHED_MS).then_some(now_ms)
         };

@@ -3,7 +3,10 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use longspan_api::{RecordingState, RoomEventType};
-use longspan_proto::control::{JobStatus, JobStatuses, RecordingSummary, job::Task};
+use longspan_proto::{
+    control::{JobStatus, JobStatuses, Publication, RecordingSummary, job::Task},
+    ids::{Generation, NodeId},
+};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
 
 use super::{
@@ -13,7 +16,7 @@ use super::{
     stores::Store,
 };
 use crate::jobs::placement::{Edge, Edges};
-use longspan_core::state::jobs::{JobEdge, RoomActivity};
+use longspan_core::state::jobs::{JobEdge, RoomActivity, StreamClaim};
 use longspan_store::decode;
 
 const STEP_MS: u64 = 500;
@@ -23,6 +26,7 @@ struct World {
     now_ms: u64,
     room: RoomActivity,
     edges: Edges,
+    down: BTreeSet<NodeId>,
     recording: Recording,
 }
 
@@ -56,6 +60,7 @@ impl World {
                 .map(edge)
                 .map(|it| (it.info.id.clone(), it))
                 .collect(),
+            down: BTreeSet::new(),
             recording: decode(stored).unwrap(),
         }
     }
@@ -68,6 +73,7 @@ impl World {
                 now_ms: self.now_ms,
                 room: &self.room,
                 edges: &self.edges,
+                down: &self.down,
                 webhooks: &["wh".into()],
             });
             let jobs = self.recording.jobs(None);
@@ -86,6 +92,31 @@ impl World {
                 report.jobs.sort_by(|a, b| a.id.cmp(&b.id));
             }
         }
+    }
+
+    /// A teacher publishes at an edge for a second. Then the controller sees nobody in the room.
+    fn publish_briefly(&mut self, generation: u64, edge: &str) {
+        let claim = StreamClaim {
+            generation: Generation(generation),
+            origin: edge.parse().unwrap(),
+            claimed_ms: self.now_ms,
+        };
+        self.room.streams.insert("teacher".parse().unwrap(), claim);
+        (self.room.has_sessions, self.room.published_ms) = (true, Some(self.now_ms));
+        self.run(1_000);
+        self.room = RoomActivity::default();
+    }
+
+    /// The teacher's edge has been cut off for an hour. Also returns that edge, and when its lease expired.
+    fn partitioned() -> (World, Edge, u64) {
+        let mut world = World::new();
+        world.publish_briefly(1, "e0");
+        let (id, edge) = world.edges.pop_first().unwrap();
+        world.down.insert(id);
+        let expired_ms = world.now_ms + STEP_MS;
+        world.run(UNKNOWN_MS / 2);
+        assert_eq!(world.recording.state(), RecordingState::Recording);
+        (world, edge, expired_ms)
     }
 
     fn recording_edges(&self) -> Vec<&Edge> {
@@ -191,6 +222,48 @@ fn it_outlasts_a_short_break_and_a_failover_and_ends_where_the_room_became_empty
         (world.recording.state(), world.recording.progress.ended_ms),
         (RecordingState::Ready, empty_ms)
     );
+}
+
+#[test]
+fn a_class_that_ends_behind_a_closed_border_is_recorded_to_its_end() {
+    let (mut world, mut edge, expired_ms) = World::partitioned();
+    edge.info.features = u64::MAX;
+    world.down.clear();
+    world.edges.insert(edge.info.id.clone(), edge);
+    world.run(5_000);
+    assert_eq!(world.recording.state(), RecordingState::Recording);
+
+    let end_ms = expired_ms + 45 * 60_000;
+    let (id, job) = world.recording.witness_jobs(&world.edges).remove(0);
+    let report = world.edges.get_mut(&id).unwrap().report.as_mut().unwrap();
+    report.jobs = vec![JobStatus {
+        id: job.id,
+        published: vec![Publication {
+            end_ms,
+            ..world.recording.progress.published[0].publication.clone()
+        }],
+        ..JobStatus::default()
+    }];
+    world.run(1_000);
+    assert_eq!(world.recording.progress.ended_ms, end_ms);
+}
+
+#[test]
+fn the_wait_for_a_publishers_edge_ends_in_time_with_its_removal_or_with_a_successor() {
+    let (mut world, _, expired_ms) = World::partitioned();
+    world.run(UNKNOWN_MS / 2 + STEP_MS);
+    assert_eq!(world.recording.progress.ended_ms, expired_ms);
+
+    let (mut world, _, expired_ms) = World::partitioned();
+    world.down.clear();
+    world.run(STEP_MS);
+    assert_eq!(world.recording.progress.ended_ms, expired_ms);
+
+    let (mut world, ..) = World::partitioned();
+    world.publish_briefly(2, "e1");
+    let empty_ms = world.now_ms + STEP_MS;
+    world.run(61_000);
+    assert_eq!(world.recording.progress.ended_ms, empty_ms);
 }
 
 #[test]
@@ -401,6 +474,7 @@ fn a_tenant_with_a_thousand_exports_does_not_hold_up_another() {
             now_ms: 9_000,
             room: &room,
             edges: &edges,
+            down: &BTreeSet::new(),
             webhooks: &[],
         };
         Arc::make_mut(recording).advance_export(&facts, Some(&edge));

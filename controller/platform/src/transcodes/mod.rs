@@ -3,7 +3,10 @@
 
 mod table;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use longspan_core::state::State;
@@ -81,7 +84,12 @@ impl Transcodes {
 }
 
 impl AnyFeature for Transcodes {
-    fn reconcile<'a>(&'a self, _: &'a Context, _: bool) -> BoxFuture<'a, Result<Outcome, Error>> {
+    fn reconcile<'a>(
+        &'a self,
+        _: &'a Context,
+        _: bool,
+        _: Arc<BTreeSet<NodeId>>,
+    ) -> BoxFuture<'a, Result<Outcome, Error>> {
         let jobs = self
             .board
             .edges(|edges| self.table.lock().jobs(self.elected.elapsed(), edges));
