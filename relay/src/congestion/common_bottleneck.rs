@@ -2,7 +2,7 @@
 //!
 //! Each link alone cannot: it loses packets at any rate of its own, so it takes that loss for random, and adds FEC. So links
 //! that overflow a queue together are tested together. Their total is limited to less than they deliver. If the loss stays, it
-//! was random after all. Otherwise the limit rises again, ever faster, until it meets loss or is no longer needed.
+//! was random after all. Otherwise the limit rises again, ever faster, until it fills the queue or is no longer needed.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -14,7 +14,7 @@ use super::uplink::{Share, divide};
 pub const INTERVAL: Duration = Duration::from_millis(250);
 /// A link overflows a queue if it loses this share, of at least so many bytes, while even its quickest packet waits so long.
 const OVERFLOW: (f64, u64, Duration) = (0.15, 6_000, Duration::from_millis(10));
-/// The limit is too high from this packet loss on, in at least so many bytes.
+/// The limit is too high from this packet loss on, in at least so many bytes, if there is a queue. Without one the loss is random.
 const TOO_MUCH: (f64, u64) = (0.05, 6_000);
 /// The limit as a share of what was delivered.
 const MARGIN: f64 = 0.9;
@@ -127,7 +127,7 @@ impl CommonBottleneck {
         let total = Passage {
             delivered: limited.iter().map(|link| link.passage.delivered).sum(),
             lost: limited.iter().map(|link| link.passage.lost).sum(),
-            queue: None,
+            queue: limited.iter().filter_map(|link| link.passage.queue).max(),
         };
         let needs = Vec::from_iter(limited.iter().map(|link| link.need()));
         limit.age += 1;
@@ -137,7 +137,7 @@ impl CommonBottleneck {
             if is_too_much && is_random || total.delivered == 0 {
                 (self.limit, self.paused_until) = (None, now + PAUSE);
                 return vec![None; links.len()];
-            } else if is_too_much {
+            } else if is_too_much && total.queue >= Some(OVERFLOW.2) {
                 let both = delivered.iter().chain(&delivered_before);
                 let bytes = both.filter(|(key, _)| limit.links.contains(key));
                 let bytes: u64 = bytes.map(|(_, bytes)| bytes).sum();
@@ -177,18 +177,23 @@ mod tests {
     use super::*;
 
     /// Two links that want 2 Mbit/s each lose this share at random, and what exceeds `capacity_at(interval)` together.
-    /// Returns what they send in each interval, in Mbit/s.
-    fn sent(random_loss: f64, capacity_at: impl Fn(u32) -> f64) -> Vec<f64> {
+    /// `delay_ms` is their extra delay while they fit. Returns what they send in each interval, in Mbit/s.
+    fn sent(random_loss: f64, delay_ms: u64, capacity_at: impl Fn(u32) -> f64) -> Vec<f64> {
         let (mut bottleneck, mut rates) = (CommonBottleneck::default(), [2e6; 2]);
         let step = |interval: u32| {
             let total: f64 = rates.iter().sum();
             let passes = (1.0 - random_loss) * (capacity_at(interval) / total).min(1.0);
+            let queue_ms = if total > capacity_at(interval) {
+                50
+            } else {
+                delay_ms
+            };
             let links = [0, 1].map(|key| {
                 let bytes = rates[key] / 8.0 * INTERVAL.as_secs_f64();
                 let passage = Passage {
                     delivered: (bytes * passes) as u64,
                     lost: (bytes * (1.0 - passes)) as u64,
-                    queue: Some(Duration::from_millis(if passes < 1.0 { 50 } else { 0 })),
+                    queue: Some(Duration::from_millis(queue_ms)),
                 };
                 Link {
                     key: key as u64,
@@ -205,7 +210,7 @@ mod tests {
 
     #[test]
     fn links_together_stay_near_their_bottleneck_until_it_widens() {
-        let sent = sent(0.0, |interval| if interval < 80 { 1.5e6 } else { 1e8 });
+        let sent = sent(0.0, 0, |interval| if interval < 80 { 1.5e6 } else { 1e8 });
         assert!(
             sent[2..80].iter().all(|mbps| (1.3..1.8).contains(mbps)),
             "{sent:?}"
@@ -214,8 +219,18 @@ mod tests {
     }
 
     #[test]
+    fn random_loss_does_not_hold_them_down_after_the_bottleneck_has_widened() {
+        let sent = sent(0.12, 0, |interval| if interval < 12 { 2e6 } else { 1e8 });
+        assert!(
+            sent[2..12].iter().all(|mbps| (1.5..2.4).contains(mbps)),
+            "{sent:?}"
+        );
+        assert!(sent[24..].iter().all(|mbps| *mbps == 4.0), "{sent:?}");
+    }
+
+    #[test]
     fn random_loss_limits_them_once_and_for_a_second() {
-        let sent = sent(0.2, |_| 1e8);
+        let sent = sent(0.2, 50, |_| 1e8);
         assert_eq!(
             sent.iter().filter(|mbps| **mbps < 4.0).count(),
             4,
