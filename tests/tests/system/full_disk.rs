@@ -122,6 +122,9 @@ async fn rooms_leave_a_full_disk_and_come_back_when_there_is_room() {
     for _ in 0..5 {
         assert_eq!(talker.publish(talker.n + 1).await, None);
     }
+    let is_reduced =
+        async || backbone.api("/api/v1/rooms/talk").await["placement"]["state"] == "reduced";
+    eventually("its group is not called healthy", PATIENCE, is_reduced).await;
 
     // All are: whoever publishes hears why.
     for region in REGIONS {

@@ -65,7 +65,7 @@ impl State {
         Some(Group {
             group: id.to_string(),
             region: group.region.clone(),
-            state: self.group_state(group, report),
+            state: self.group_state(id, group, report),
             leader: leader.map(|(node, _)| node.clone()),
             generation: leader.map(|(_, generation)| generation.to_string()),
             era: group.era,
@@ -85,12 +85,19 @@ impl State {
         Some(status.halted.clone()).filter(|why| !why.is_empty())
     }
 
-    fn group_state(&self, group: &resource::Group, report: Option<&LeaderReport>) -> GroupState {
+    fn group_state(
+        &self,
+        id: GroupId,
+        group: &resource::Group,
+        report: Option<&LeaderReport>,
+    ) -> GroupState {
         let Some(report) = report else {
             return GroupState::Stopped;
         };
         let votes = |m: &&resource::Member| {
-            report.voters.contains(&m.number) && self.member_state(m, self.now.time).is_alive()
+            report.voters.contains(&m.number)
+                && self.member_state(m, self.now.time).is_alive()
+                && self.halt_reason(id, m).is_none()
         };
         let is_settled = group.leaving.is_empty()
             && group
@@ -109,7 +116,7 @@ impl State {
         let known = self.groups.known.iter();
         let states = known.map(|(id, known)| {
             let report = self.group_report(*id);
-            self.group_state(&known.resource, report.as_ref())
+            self.group_state(*id, &known.resource, report.as_ref())
         });
         states.fold([0; 3], |[all, reduced, stopped], state| {
             [
