@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tonic::{Code, transport::Channel};
 
-use super::{connect::Controllers, last_good::LastGood, own_address::OwnAddress, view::View};
+use super::{connect::Controllers, last_good::LastGood, own_address::OwnAddress};
 use crate::{
     config::{BindError, Config},
     rooms::{Claim, ClaimError},
@@ -46,7 +46,6 @@ pub(crate) struct Client {
     pub(super) table_version: watch::Sender<Option<Version>>,
     /// The directory that this process last got from a controller, to which changes apply.
     pub(super) directory: Mutex<Directory>,
-    pub(super) view: Mutex<View>,
     /// The neighbour that the last connection led through.
     via: Mutex<Option<NodeId>>,
     /// The streams this node has claimed and not released; each controller gets them.
@@ -63,7 +62,6 @@ impl Client {
             error: watch::Sender::new("no controller has been contacted yet".into()),
             table_version: watch::Sender::new(None),
             directory: Mutex::default(),
-            view: Mutex::default(),
             via: Mutex::default(),
             claimed: Mutex::default(),
         })

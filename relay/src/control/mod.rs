@@ -40,6 +40,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     }
     let mut rotation = Rotation::<String>::default();
     let mut lease = session::Lease::default();
+    let mut view = view::View::default();
     let mut answer_timeout = AnswerTimeout::default();
     let mut is_known_lost = false;
     loop {
@@ -47,7 +48,15 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         let url = leader.unwrap_or_else(|| client.controllers.listed(rotation.next_listed()));
         let ended = match connect(&shared, &url).await {
             Ok(connection) => {
-                hold_session(&shared, &url, connection, &mut lease, &mut answer_timeout).await
+                hold_session(
+                    &shared,
+                    &url,
+                    connection,
+                    &mut lease,
+                    &mut view,
+                    &mut answer_timeout,
+                )
+                .await
             }
             Err(why) => why.into(),
         };
@@ -82,6 +91,7 @@ async fn hold_session(
     url: &str,
     mut connection: Connection,
     lease: &mut session::Lease,
+    view: &mut view::View,
     answer_timeout: &mut AnswerTimeout,
 ) -> session::Ended {
     let client = &shared.control;
@@ -92,7 +102,7 @@ async fn hold_session(
         let addresses = advertise::advertised(shared).await;
         let replaced = takeover::replacement(shared, url, channel.clone(), answer_timeout);
         connection = tokio::select! {
-            ended = session::hold(shared, channel, addresses.clone(), lease) => {
+            ended = session::hold(shared, channel, addresses.clone(), lease, view) => {
                 let Some(told) = ended.retry_after else {
                     break ended;
                 };

@@ -32,6 +32,7 @@ use super::{
     client, queries,
     rotation::{ADMISSION_TIMEOUT, WELCOME_TIMEOUT, heartbeat_interval},
     status,
+    view::View,
 };
 use crate::{directory::NodeInfo, probe, quic, rooms::Change, shared::Shared, tables};
 
@@ -113,6 +114,7 @@ impl From<tonic::Status> for Ended {
 /// An open session, with what was last sent over it.
 struct Session<'a> {
     shared: &'a Arc<Shared>,
+    view: &'a mut View,
     sender: mpsc::Sender<FromNode>,
     /// When each room's counts were sent.
     counts_sent: HashMap<RoomName, Instant>,
@@ -130,8 +132,9 @@ pub(super) async fn hold(
     channel: Channel,
     addresses: Advertised,
     lease: &mut Lease,
+    view: &mut View,
 ) -> Ended {
-    let ended = run(shared, channel, addresses, lease).await;
+    let ended = run(shared, channel, addresses, lease, view).await;
     (ended.err()).unwrap_or_else(|| "the controller closed the session".into())
 }
 
@@ -140,6 +143,7 @@ async fn run(
     channel: Channel,
     addresses: Advertised,
     lease: &mut Lease,
+    view: &mut View,
 ) -> Result<(), Ended> {
     let mut client = NodesClient::new(channel)
         .max_decoding_message_size(MAX_MESSAGE)
@@ -147,6 +151,7 @@ async fn run(
     let (sender, outgoing) = mpsc::channel(QUEUE);
     let mut session = Session {
         shared,
+        view,
         sender,
         counts_sent: HashMap::new(),
         attached: None,
@@ -166,7 +171,7 @@ async fn run(
     };
     let (highest_generation, highest_revision) = shared.rooms.highest();
     let table_version = *shared.control.table_version.borrow();
-    let routes = shared.control.view.lock().table(shared);
+    let routes = session.view.table(shared);
     let has_table = routes.version != Version::default();
     let streams = shared.control.held_streams(MAX_STREAMS);
     let room_log = shared.room_log.get();
@@ -208,7 +213,7 @@ async fn run(
     };
     shared.name_in_use.send_replace(false);
     shared.set_revoked(false);
-    shared.control.view.lock().begin_session(shared);
+    session.view.begin_session(shared);
     (lease.id, lease.ttl_ms) = (welcome.session, welcome.ttl_ms);
     let pace = welcome.pace.unwrap_or_default();
     shared.control.controllers.set_pace(pace.into());
@@ -254,7 +259,7 @@ async fn run(
             () = shared.rooms.changed.notified() => session.send_rooms().await?,
             _ = counts.tick() => session.send_rooms().await?,
             _ = status.tick() => {
-                shared.control.view.lock().expire(shared);
+                session.view.expire(shared);
                 session.send_status().await?;
             }
             () = shared.stop.cancelled() => return Err("this node is shutting down".into()),
@@ -314,7 +319,7 @@ impl Session<'_> {
             Some(to_node::Message::Room(room)) => {
                 // The paths to its origins may have come just before.
                 self.shared.update_routes();
-                self.shared.control.view.lock().set_room(self.shared, room);
+                self.view.set_room(self.shared, room);
             }
             Some(to_node::Message::Ticket(ticket)) => self.shared.rooms.give(ticket),
             Some(to_node::Message::Groups(groups)) => self.shared.set_groups(groups),
@@ -368,7 +373,7 @@ impl Session<'_> {
         self.shared.revocations.replace(&directory);
         quic::close_revoked(self.shared);
         *client.directory.lock() = directory.clone();
-        client.view.lock().set_directory(self.shared, directory);
+        self.view.set_directory(self.shared, directory);
         // The order of attached relays depends on which of them drain.
         self.send_attached().await
     }
@@ -377,8 +382,7 @@ impl Session<'_> {
         let directory = self.shared.directory.borrow().clone();
         let version = table.version;
         let held = *self.shared.control.table_version.borrow();
-        let view = &self.shared.control.view;
-        let in_use = view.lock().table(self.shared);
+        let in_use = self.view.table(self.shared);
         let me = (&self.shared.config.node, self.shared.config.role);
         match tables::parse(&table, me, &directory, &in_use, held) {
             Ok(routes) => {
@@ -387,7 +391,7 @@ impl Session<'_> {
                     .control
                     .table_version
                     .send_replace(version_taken);
-                view.lock().set_table(self.shared, routes);
+                self.view.set_table(self.shared, routes);
                 self.send(from_node::Message::TableAck(TableAck { version }))
                     .await
             }
