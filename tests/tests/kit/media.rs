@@ -104,6 +104,14 @@ pub struct Publisher {
 }
 
 impl Publisher {
+    /// Encodes the clips of publishers that start in the middle of a test. On a new machine that takes longer than
+    /// viewers wait for the next publisher.
+    pub fn prepare(hues: &[u32]) {
+        for hue in hues {
+            encoder(*hue);
+        }
+    }
+
     /// As [`publish`]; another `hue` gives other pictures. Each tag is handed to the test just
     /// before it goes to `url`.
     pub fn start(url: &str, hue: u32) -> Publisher {

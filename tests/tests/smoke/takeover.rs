@@ -19,6 +19,7 @@ const MORE: usize = 90;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn viewers_go_on_with_the_next_generation() {
+    Publisher::prepare(&[0, 90, 180]);
     let backbone = Backbone::start(&["--no-sample", "--regions", "cn-shanghai,hk,sg"]);
     let publish = |region: &str, hue| {
         let url = format!("{}/live/class/teacher", backbone.region(region).rtmp);
@@ -155,6 +156,7 @@ fn close(config: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_identity_takes_over_and_another_is_refused() {
+    Publisher::prepare(&[0, 90, 180]);
     let school = School::open(&["cn-shanghai", "hk", "sg"]).await;
     let with = |token: &str| format!("?token={token}");
     let anna = with(&school.token("anna", &["--publish"]));
