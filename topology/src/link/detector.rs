@@ -159,6 +159,8 @@ pub(super) struct Evidence {
     pub round_trips: u32,
     /// The time that those round trips span.
     pub recovering_for: Duration,
+    /// The probes of the silence have arrived after all, in both directions: the peer did not run.
+    pub was_paused: bool,
 }
 
 /// Thresholds for [`Evidence`].
@@ -211,6 +213,7 @@ impl Detector {
                 let one_way = one_way.filter(|found| found.unanswered >= limits.unheard);
                 Event::Down(silent.or(one_way)?)
             }
+            (LinkState::Down, None) if seen.was_paused => Event::Up,
             (LinkState::Down, _)
                 if seen.round_trips >= RECOVERY_PROBES && seen.recovering_for >= RECOVERY_TIME =>
             {
@@ -246,6 +249,7 @@ mod tests {
             is_unsettled: false,
             round_trips,
             recovering_for: RECOVERY_TIME,
+            was_paused: false,
         }
     }
 

@@ -1,6 +1,6 @@
 //! One end of a link: the probe schedule, the estimators and the failure detector together.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{collections::VecDeque, ops::Range, time::Duration};
 
 use longspan_proto::{
     ids::BootId,
@@ -10,7 +10,10 @@ use longspan_proto::{
 
 use super::{
     Event, LinkState, Loss,
-    detector::{Detector, Evidence, Limits, SUSPECT_SILENCE_MIN, down_probes, suspect_probes},
+    detector::{
+        DOWN_PROBES, DOWN_PROBES_MAX, Detector, Evidence, Limits, SUSPECT_SILENCE_MIN, down_probes,
+        suspect_probes,
+    },
     estimator::Estimator,
 };
 use crate::graph::Metrics;
@@ -141,6 +144,13 @@ const STOPPED: Duration = Duration::from_millis(100);
 /// For this long after a late timer, packets taken from the socket have waited there, and their
 /// delay means nothing.
 const STALE_TIME: Duration = Duration::from_millis(100);
+/// A peer that was paused is likely to be paused again, so for this long its link goes down only after
+/// [`DOWN_PROBES_MAX`]. It is suspected, and its tracks leave, as early as ever.
+const PAUSES_RECUR: Duration = Duration::from_secs(60);
+/// A process with two pauses of this length within [`STARVED_FOR`] is short of CPU. Rerouting costs it more, and gains nothing
+/// that its own next pause would not lose, so it allows its peers as long a silence (Dadgar et al., "Lifeguard", 2018).
+const STARVING_PAUSE: Range<Duration> = Duration::from_millis(200)..Duration::from_secs(1);
+const STARVED_FOR: Duration = Duration::from_secs(5);
 /// Most own probes remembered until they are echoed; beyond it the oldest are forgotten. Enough for
 /// the probes before a link is declared down, and for a round trip of three seconds at the shortest
 /// interval.
@@ -179,6 +189,13 @@ pub struct Prober {
     suspected_at: Time,
     /// When packets arrived again after the suspicion.
     returned_at: Option<Time>,
+    /// Since the suspicion: own probes that have arrived, and probes of either end that were lost.
+    arrived_since: u32,
+    lost_since: u32,
+    /// Until then the peer is expected to pause.
+    pauses_until: Time,
+    /// When this process was last paused, and the further silence that it allows for [`STARVED_FOR`] from then.
+    own_pause: Option<(Time, Duration)>,
     /// When the last packet arrived.
     last_received: Time,
     packets: u64,
@@ -229,6 +246,10 @@ impl Prober {
             asking_since: None,
             suspected_at: now,
             returned_at: None,
+            arrived_since: 0,
+            lost_since: 0,
+            pauses_until: now,
+            own_pause: None,
             last_received: now,
             packets: 0,
             newest: None,
@@ -427,6 +448,10 @@ impl Prober {
             self.was_stopped = true;
             self.next_probe = now;
         }
+        self.own_pause.take_if(|(at, _)| *at + STARVED_FOR <= now);
+        if STARVING_PAUSE.contains(&late) {
+            self.own_pause = Some((now, self.own_pause.map_or(Duration::ZERO, |_| late)));
+        }
         self.last_run = self.last_run.max(now);
     }
 
@@ -446,6 +471,10 @@ impl Prober {
         }
         self.last_received = now;
         self.probes_received = self.probes_received.wrapping_add(1);
+        let gap = self
+            .newest
+            .map_or(0, |(seq, ..)| probe.seq.wrapping_sub(seq) - 1);
+        self.lost_since = self.lost_since.saturating_add(gap);
         self.newest = Some((probe.seq, probe.sent, now));
         let announced = probe.next().min(ANNOUNCED_INTERVAL_MAX);
         let spacing = std::mem::replace(&mut self.announced_interval, announced);
@@ -480,10 +509,12 @@ impl Prober {
             if !is_after(echo.seq, seq) {
                 return None;
             }
+            let arrived = received.wrapping_sub(received_before);
+            let lost = echo.seq.wrapping_sub(seq).saturating_sub(arrived);
+            self.arrived_since = self.arrived_since.saturating_add(arrived);
+            self.lost_since = self.lost_since.saturating_add(lost);
             // Probes lost while the link is down belong to the outage.
             if self.state() != LinkState::Down {
-                let arrived = received.wrapping_sub(received_before);
-                let lost = echo.seq.wrapping_sub(seq).saturating_sub(arrived);
                 let spacing = self.interval(now);
                 self.outgoing.count(lost, arrived, spacing);
             }
@@ -586,7 +617,10 @@ impl Prober {
     /// The silence that makes the link suspect.
     fn silence_limit(&self) -> Duration {
         let expected = self.expected_interval() * self.suspect_after;
-        expected.max(SUSPECT_SILENCE_MIN) + self.allowance()
+        let patience = self
+            .own_pause
+            .map_or(Duration::ZERO, |(_, patience)| patience);
+        expected.max(SUSPECT_SILENCE_MIN) + self.allowance() + patience
     }
 
     fn update_state(&mut self, now: Time) {
@@ -598,6 +632,7 @@ impl Prober {
         // Only a suspected link can go down.
         let intervals = &self.intervals;
         let down_after = |loss: &Loss| match before {
+            LinkState::Suspect if now < self.pauses_until => DOWN_PROBES_MAX,
             LinkState::Suspect => down_probes(loss, intervals.active, intervals.suspect),
             LinkState::Up | LinkState::Down => u32::MAX,
         };
@@ -618,15 +653,26 @@ impl Prober {
                 self.next_probe = now;
                 self.suspected_at = now;
                 self.returned_at = None;
+                (self.arrived_since, self.lost_since) = (0, 0);
             }
             Event::Down(_) => {
                 self.round_trips = 0;
                 self.recovering_since = now;
                 self.recovery_seq = self.next_seq;
             }
-            Event::Up => self.next_probe = self.next_probe.min(now + self.interval(now)),
+            Event::Up => {
+                self.next_probe = self.next_probe.min(now + self.interval(now));
+                if self.was_paused() && (before == LinkState::Down || now < self.pauses_until) {
+                    self.pauses_until = now + PAUSES_RECUR;
+                }
+            }
         }
         self.update_expectations(now);
+    }
+
+    /// An outage loses the probes of the silence. A paused process finds them in its socket.
+    fn was_paused(&self) -> bool {
+        self.arrived_since >= DOWN_PROBES && self.lost_since <= self.arrived_since / 3
     }
 
     /// Whether packets arrive again after a silence, but it is not known yet whether the link
@@ -664,6 +710,7 @@ impl Prober {
             unheard_for: oldest.map_or(Duration::ZERO, |sent| now.saturating_since(sent)),
             is_unsettled: self.is_unsettled(now),
             round_trips: self.round_trips,
+            was_paused: self.was_paused(),
             recovering_for: now.saturating_since(self.recovering_since),
         }
     }

@@ -391,6 +391,43 @@ fn an_end_that_was_stopped_does_not_suspect_its_peer() {
 }
 
 #[test]
+fn a_paused_peer_is_up_as_soon_as_it_runs_and_its_next_pauses_are_only_suspected() {
+    for rtt in [2, 60] {
+        let mut world = active_link(1, internet(rtt));
+        world.waiting = Some(Vec::new());
+        for during in [LinkState::Down, LinkState::Suspect, LinkState::Suspect] {
+            world.stopped[0] = true;
+            world.run(ms(600));
+            assert_eq!(world.ends[1].state(), during, "{rtt} ms");
+            world.stopped[0] = false;
+            world.run(ms(200));
+            assert_eq!(world.ends[1].state(), LinkState::Up, "{rtt} ms");
+            world.run(ms(1_000));
+        }
+        world.stopped[0] = true;
+        world.run(ms(1_500));
+        assert_eq!(world.ends[1].state(), LinkState::Down, "{rtt} ms");
+    }
+}
+
+#[test]
+fn an_end_that_keeps_pausing_allows_its_peer_the_same() {
+    let mut world = active_link(1, internet(20));
+    world.waiting = Some(Vec::new());
+    let mut is_suspected = |end: usize, then_ms| {
+        world.stopped[end] = true;
+        world.run(ms(400));
+        let state = world.ends[1 - end].state();
+        world.stopped[end] = false;
+        world.run(ms(then_ms));
+        state != LinkState::Up
+    };
+    assert!(is_suspected(0, 1_000) && is_suspected(0, 1_000));
+    assert!(!is_suspected(1, 5_000));
+    assert!(is_suspected(1, 0));
+}
+
+#[test]
 fn other_packets_keep_a_link_up_while_probes_are_lost() {
     let mut world = active_link(5, internet(40));
     world.media = [Some(ms(20)); 2];

@@ -66,6 +66,8 @@ pub(super) struct World {
     flight: BinaryHeap<Reverse<(Time, u64)>>,
     pub(super) packets: Vec<Option<(usize, Packet)>>,
     received: [u64; 2],
+    /// What waits in the socket of a stopped end; none: it is lost.
+    pub(super) waiting: Option<Vec<(usize, Packet)>>,
     pub(super) probes: u64,
     pub(super) events: Vec<(Time, usize, Event)>,
 }
@@ -106,6 +108,7 @@ impl World {
             flight: BinaryHeap::new(),
             packets: Vec::new(),
             received: [0; 2],
+            waiting: None,
             probes: 0,
             events: Vec::new(),
         }
@@ -135,6 +138,23 @@ impl World {
         self.run(for_);
         self.stopped[end] = false;
         self.clocks[end] -= for_;
+    }
+
+    fn arrive(&mut self, to: usize, packet: Packet) {
+        if self.stopped[to] {
+            if let Some(waiting) = &mut self.waiting {
+                waiting.push((to, packet));
+            }
+            return;
+        }
+        self.received[to] += 1;
+        match packet {
+            Packet::Probe(probe) => self.input(to, Input::Probe(probe)),
+            Packet::Media => {
+                let last = self.local(to);
+                self.input(to, Input::Packets(self.received[to], last));
+            }
+        }
     }
 
     fn input(&mut self, end: usize, input: Input) {
@@ -185,6 +205,14 @@ impl World {
 
     pub(super) fn run(&mut self, for_: Duration) {
         let until = self.now + for_;
+        for (to, packet) in self
+            .waiting
+            .as_mut()
+            .map(std::mem::take)
+            .unwrap_or_default()
+        {
+            self.arrive(to, packet);
+        }
         loop {
             let arrival = self.flight.peek().map(|Reverse((at, _))| *at);
             let timer = |end: usize| {
@@ -202,17 +230,8 @@ impl World {
                 let Some(Reverse((_, n))) = self.flight.pop() else {
                     unreachable!()
                 };
-                if let Some((to, packet)) = self.packets[n as usize].take()
-                    && !self.stopped[to]
-                {
-                    self.received[to] += 1;
-                    match packet {
-                        Packet::Probe(probe) => self.input(to, Input::Probe(probe)),
-                        Packet::Media => {
-                            let last = self.local(to);
-                            self.input(to, Input::Packets(self.received[to], last));
-                        }
-                    }
+                if let Some((to, packet)) = self.packets[n as usize].take() {
+                    self.arrive(to, packet);
                 }
                 if self.flight.is_empty() {
                     self.packets.clear();
