@@ -59,10 +59,11 @@ impl Interleaver {
         }
     }
 
-    /// See [`TrackQueue::set_max_delay`]. Applies to the present tracks.
+    /// See [`TrackQueue::set_max_delay`]. Applies to the present tracks, which also wait for the backlog of an outage.
     pub fn set_max_delay(&mut self, max_delay: Duration) {
         for queue in self.tracks.iter_mut().flatten() {
             queue.set_max_delay(max_delay);
+            queue.await_backlogs();
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    ops::Range,
     time::Duration,
 };
 
@@ -12,6 +13,13 @@ use super::{DroppedFrames, GroupStart, Kind, Sample, TrackEvent};
 /// How long a sample waits for the other track, and at least a group for the rest of the group before it.
 /// Both tracks take the same path, so one that is later than this is not worth delaying the other.
 pub const MAX_WAIT: Duration = Duration::from_millis(150);
+
+/// A silence of this length within a group is an outage, whose backlog the backbone sends afterwards in any order.
+const OUTAGE: Range<Duration> = Duration::from_millis(700)..Duration::from_secs(4);
+/// The backlog is awaited for as long as the outage lasted, up to this.
+const BACKLOG_WAIT: Duration = Duration::from_secs(2);
+/// The groups of a backlog that may be overtaken entirely.
+const BACKLOG_GROUPS: u64 = 8;
 
 /// The most samples held per track. When full, the oldest ones no longer wait.
 pub const MAX_HELD: usize = 1_024;
@@ -33,6 +41,9 @@ pub struct TrackQueue {
     last_timestamp: Option<u64>,
     /// Between the last two samples, in µs.
     last_interval: u64,
+    last_arrival: Option<Time>,
+    /// Until then no group is abandoned; none: backlogs are not awaited.
+    backlog_due: Option<Time>,
 }
 
 /// The samples of a group that were not given out yet.
@@ -60,6 +71,8 @@ impl TrackQueue {
             held: 0,
             last_timestamp: None,
             last_interval: 0,
+            last_arrival: None,
+            backlog_due: None,
         }
     }
 
@@ -67,6 +80,33 @@ impl TrackQueue {
     /// at the end of a group is waited for, but not a group that an overloaded link has left far behind.
     pub fn set_max_delay(&mut self, max_delay: Duration) {
         self.max_delay = max_delay;
+    }
+
+    /// Makes it wait for the backlog of an outage. That suits players with a buffer.
+    pub(super) fn await_backlogs(&mut self) {
+        self.backlog_due.get_or_insert(Time::ZERO);
+    }
+
+    /// A sample of this group has arrived.
+    fn expect_backlog(&mut self, now: Time, number: u64) {
+        let (Some(last), Some(due), Some((current, _))) = (
+            self.last_arrival.replace(now),
+            &mut self.backlog_due,
+            self.current,
+        ) else {
+            return;
+        };
+        let silence = now
+            .saturating_since(last)
+            .saturating_sub(Duration::from_micros(self.last_interval));
+        if OUTAGE.contains(&silence) && self.groups.get(&current).is_some_and(|it| !it.truncated) {
+            *due = now + silence.min(BACKLOG_WAIT);
+        }
+        if now < *due && number.saturating_sub(current) <= BACKLOG_GROUPS {
+            for overtaken in current..number {
+                self.group(now, overtaken);
+            }
+        }
     }
 
     /// Takes an event of the track.
@@ -85,6 +125,7 @@ impl TrackQueue {
                 index,
                 sample,
             } => {
+                self.expect_backlog(now, group);
                 let next = match self.current {
                     Some((current, next)) if current == group => next,
                     _ => 0,
@@ -255,6 +296,6 @@ impl TrackQueue {
                 .saturating_sub(last.saturating_add(self.last_interval))
         });
         let left = self.max_delay.saturating_sub(Duration::from_micros(lead));
-        Some(since + left.max(MAX_WAIT))
+        Some(since + left.max(MAX_WAIT)).max(self.backlog_due)
     }
 }

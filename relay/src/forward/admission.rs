@@ -18,6 +18,8 @@ const MAX_AUDIO_RATE: u64 = 512_000;
 /// Video is thinned out once a link has had too much load for this long. Until then its receiver may move tracks to other
 /// paths, and they lose nothing.
 const OVERLOAD_FOR: Duration = Duration::from_secs(1);
+/// A link that carries this multiple of its tracks has sent the backlog of an outage after half its duration.
+const CATCH_UP_SPEED: u64 = 3;
 /// A subscriber that was refused and still wants its track asks again within this time.
 const ASKS_AGAIN: Duration = Duration::from_secs(3);
 
@@ -148,6 +150,7 @@ impl Forwarder {
         load.measure(sent_bps, capacity_bps);
         load.without_video = without_video;
         let is_overloaded = capacity_bps > 0 && without_video + video > capacity_bps;
+        load.is_tight = capacity_bps > 0 && without_video + video > capacity_bps / CATCH_UP_SPEED;
         load.thinned_from = is_overloaded.then(|| load.thinned_from.unwrap_or(now + OVERLOAD_FOR));
     }
 }

@@ -130,6 +130,7 @@ impl Forwarder {
                 self.add_track(subscribe.track.clone(), origin.clone())
             }
         };
+        self.skip_to(now, track, subscribe.start);
         // The subscriber knows how long the path is, and unsubscribes earlier if need be.
         let deadline = now + LONGEST_ROUND_TRIP + self.config.confirm_margin;
         let receiver = self.receivers.insert(Receiver::new(

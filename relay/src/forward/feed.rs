@@ -5,7 +5,7 @@ use std::time::Duration;
 use longspan_proto::{
     ids::Position,
     time::Time,
-    wire::{Frame, GroupDropped, GroupHeader, MAX_FRAME, Priority, Role},
+    wire::{Frame, GroupDropped, GroupHeader, MAX_FRAME, Priority, Role, Start},
 };
 
 use super::{
@@ -618,6 +618,22 @@ impl Forwarder {
         if self.config.role == Role::Relay && self.tracks.get(key).and_then(is_stale) == Some(true)
         {
             self.evict(now, key);
+        }
+    }
+
+    /// Empties the cache of idle video that a subscriber is ahead of. Continuing it would fetch seconds that nobody wants,
+    /// and lose the group that is wanted if its first frames are stale by now.
+    pub(super) fn skip_to(&mut self, now: Time, key: track::Key, start: Start) {
+        let is_behind = |track: &Track| {
+            track.is_idle()
+                && track.cache.priority() >= Some(Priority::VideoKey)
+                && matches!(start, Start::At(position) if track.cache.front() < Some(position))
+        };
+        if self.tracks.get(key).is_some_and(is_behind) {
+            self.evict_to(now, key, u64::MAX);
+            if let Some(track) = self.tracks.get_mut(key) {
+                track.cache = Cache::default();
+            }
         }
     }
 

@@ -10,6 +10,8 @@ pub(super) struct Load {
     pub(super) without_video: u64,
     /// From when video that waits is dropped up to the next key frame; none: the link carries its tracks.
     pub(super) thinned_from: Option<Time>,
+    /// The tracks take so much of the link that catching up with a backlog would delay live video for long.
+    pub(super) is_tight: bool,
     /// When a subscription last did not fit.
     pub(super) refused_at: Option<Time>,
     sent: u64,

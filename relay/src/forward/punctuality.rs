@@ -86,10 +86,9 @@ impl Punctuality {
             LocalEvent::End { reason, .. } => {
                 self.is_live = false;
                 match reason {
-                    EndReason::Finished
-                    | EndReason::Superseded
-                    | EndReason::NotFound
-                    | EndReason::Forbidden => self.stop(now),
+                    EndReason::Finished | EndReason::Superseded | EndReason::NotFound => {
+                        self.stop(now)
+                    }
                     _ => self.miss(now),
                 }
             }

@@ -133,6 +133,8 @@ pub(super) struct Receiver {
     pub(super) promise: Promise,
     /// Its link was full, so it ends if its track is video.
     pub(super) is_provisional: bool,
+    /// Its link has no room to catch up with a backlog.
+    pub(super) is_link_tight: bool,
     /// What was sent before this node subscribed may still be fetched for it.
     fill: bool,
     /// Its first position, once known.
@@ -169,6 +171,7 @@ impl Receiver {
             queued: Queued::default(),
             promise: Promise::default(),
             is_provisional: false,
+            is_link_tight: false,
             fill: true,
             begin: None,
             live_from: Position::default(),
@@ -332,7 +335,8 @@ impl Receiver {
     }
 
     /// The next group to send from. Newer ones first where frames may be dropped; otherwise (audio, messages, no budget)
-    /// in order, as everything will be sent.
+    /// in order, as everything will be sent. So is what a resumed subscription has missed, if its link has room: a player
+    /// that gets the newer group first gives up the older one.
     fn pick<'c>(&mut self, cache: &'c Cache, open_sends: usize) -> Option<&'c Group> {
         self.resolve(cache);
         let begin = self.begin?;
@@ -351,7 +355,9 @@ impl Receiver {
         let mut groups = cache.from(self.settled);
         let oldest = groups.find(pending)?;
         let newest = groups.rev().find(pending).unwrap_or(oldest);
-        if self.budget.is_some() && self.class(begin, newest) >= Priority::VideoKey {
+        let catches_up =
+            !self.is_link_tight && !self.wants_latest() && oldest.number <= self.live_from.group;
+        if self.budget.is_some() && !catches_up && self.class(begin, newest) >= Priority::VideoKey {
             return Some(newest);
         }
         Some(oldest)

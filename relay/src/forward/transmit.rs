@@ -63,6 +63,7 @@ impl Forwarder {
             let deadline = Duration::from_millis(track.request.terms.deadline_ms.into());
             let is_thinned = peer.load.thinned_from.is_some_and(|from| from <= now);
             let max_wait = is_thinned.then(|| deadline.max(MAX_WAIT));
+            entry.is_link_tight = peer.load.is_tight;
             let step = entry.step(now, &track.cache, open_sends, max_wait, || {
                 peer.open_stream()
             });

@@ -207,6 +207,23 @@ fn the_end_of_a_group_is_waited_for_unless_it_is_far_behind_or_dropped() {
 }
 
 #[test]
+fn waits_for_the_backlog_of_an_outage() {
+    let mut interleaver = Interleaver::new(true, false);
+    interleaver.set_max_delay(Duration::from_millis(400));
+    interleaver.handle(at(0), Kind::Video, video(0, 0, 0));
+    assert_eq!(drain(&mut interleaver, at(0)), ["v0"]);
+    interleaver.handle(at(2_500), Kind::Video, video(2, 0, 2_000));
+    assert_eq!(interleaver.poll_timeout(), Some(at(4_500)));
+    for (group, index, ms, expected) in
+        [(0, 1, 40, &["v40"][..]), (1, 0, 1_000, &["v1000", "v2000"])]
+    {
+        interleaver.handle(at(3_000), Kind::Video, video(group, index, ms));
+        interleaver.handle(at(3_000), Kind::Video, TrackEvent::End { group });
+        assert_eq!(drain(&mut interleaver, at(3_000)), expected);
+    }
+}
+
+#[test]
 fn skips_to_a_key_frame_after_a_loss() {
     let mut interleaver = Interleaver::new(true, false);
     interleaver.handle(at(0), Kind::Video, video(0, 0, 0));

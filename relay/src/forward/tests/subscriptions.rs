@@ -573,3 +573,21 @@ fn a_cached_track_without_receivers_takes_the_requested_path() {
     core.peer_subscribes(a, 1, &["y", "origin"], &["a"]);
     assert_eq!(core.subscriptions()[0].0, 3, "whoever asks knows why");
 }
+
+#[test]
+fn idle_video_resumes_where_its_next_subscriber_is() {
+    let at = |group, frame| Start::At(Position { group, frame });
+    for (wanted, asked) in [(at(0, 0), at(0, 1)), (at(3, 20), at(3, 20))] {
+        let mut core = TestCore::new();
+        let [up, a] = [core.peer(1, "up"), core.peer(2, "a")];
+        core.peer_subscribes(a, 0, &["up"], &["a"]);
+        core.ok(up, 0, &["up"]);
+        core.open(up, 0, 0, 0, 0);
+        core.frame(up, 0);
+        core.peer_unsubscribes(a, 0);
+        core.advance(Duration::from_secs(7));
+        core.outputs();
+        core.peer_subscribes_from(a, 1, &["up"], &["a"], wanted, 4_000);
+        assert_eq!(core.subscriptions(), [(1, 1, vec![], asked)]);
+    }
+}

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use longspan_proto::wire::{Message, Priority, Start, Subscribe};
+use longspan_proto::{
+    ids::Position,
+    wire::{Message, Priority, Start, Subscribe},
+};
 
 use super::{Input, Output, PeerKey, TestCore, Transmit, node, track};
 
@@ -191,6 +194,18 @@ fn replayed_video_is_sent_until_there_is_a_newer_group() {
         core.transmitted(b),
         ["open 1 as 1 from 0", "frame 1", "reset 0"]
     );
+}
+
+#[test]
+fn what_was_missed_in_an_outage_is_sent_in_order() {
+    let (mut core, _) = busy();
+    for group in 0..3 {
+        core.publish_group("video", group);
+        core.publish_frame("video", Priority::VideoKey, 10);
+    }
+    let b = core.peer(2, "b");
+    core.peer_subscribes_from(b, 0, &[], &["b"], Start::At(Position::default()), 4_000);
+    assert_eq!(order(&mut core, b), [(0, 0), (0, 1), (0, 2)]);
 }
 
 #[test]
