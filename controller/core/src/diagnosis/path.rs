@@ -233,7 +233,7 @@ impl<'i, 'a> Span<'i, 'a> {
             ) {
                 (_, gap_ms) if gap_ms / 2 < worst.stalled_ms => {
                     format!(
-                        "nothing arrived at {edge} from the publisher, {who} (uplink or encoder)"
+                        "too little arrived at {edge} from the publisher, {who} (uplink or encoder)"
                     )
                 }
                 (true, _) => {

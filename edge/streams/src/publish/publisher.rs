@@ -166,6 +166,11 @@ impl Publisher {
             let may_stand_still = is_video && self.source == VideoSource::Screen;
             let track = (!may_stand_still).then(|| packet.codec.kind());
             (self.session.log()).published(is_video && packet.track == 0, track, limit_ms);
+            if is_video != self.has_audio && packet.track == 0 {
+                self.session
+                    .log()
+                    .played(packet.timestamp.unsigned_abs(), limit_ms);
+            }
         }
         let written = self.write_allowed(packet);
         written.inspect_err(|_| self.session.log().set_end("media"))

@@ -64,6 +64,11 @@ impl FeedLog {
         stalls.wait(now_ms(), limit_ms);
     }
 
+    /// That frame has this timestamp in µs, and belongs to the track that sets the pace.
+    pub fn played(&self, timestamp: u64, limit_ms: u64) {
+        (self.state.lock().1).play(now_ms(), timestamp / 1_000, limit_ms);
+    }
+
     /// The rest of a group will not arrive.
     pub fn dropped(&self) {
         self.state.lock().0.dropped_groups += 1;

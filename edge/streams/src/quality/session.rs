@@ -128,6 +128,11 @@ impl SessionLog {
         }
     }
 
+    /// That frame has this timestamp in µs, and belongs to the track that sets the pace.
+    pub(crate) fn played(&self, timestamp: u64, limit_ms: u64) {
+        (self.state.lock().stalls).play(now_ms(), timestamp / 1_000, limit_ms);
+    }
+
     /// Sets how far a viewer has fallen behind.
     pub(crate) fn set_behind(&self, behind: Duration) {
         (self.behind_ms).store(behind.as_millis() as u32, Ordering::Relaxed);

@@ -334,24 +334,28 @@ impl Reader {
                 None
             }
             SourceEvent::Layer(track, event) => {
-                self.arrived(&event);
+                self.arrived(None, &event);
                 Some(Event::Layer(track, event))
             }
             SourceEvent::Track(kind, event) => {
                 self.waiting = None;
-                self.arrived(&event);
+                self.arrived(Some(kind), &event);
                 Some(Event::Track(kind, event))
             }
         }
     }
 
-    fn arrived(&mut self, event: &TrackEvent) {
+    /// `kind`: none for a further layer of the video.
+    fn arrived(&mut self, kind: Option<Kind>, event: &TrackEvent) {
         self.arrivals.iter().for_each(|it| it.record());
         match (event, &mut self.current) {
-            (TrackEvent::Sample { .. }, Some(source)) => {
+            (TrackEvent::Sample { sample, .. }, Some(source)) => {
                 let has_audio = source.catalog().is_some_and(|it| it.has(Kind::Audio));
                 let limit_ms = if has_audio { STALL_MS } else { STILL_STALL_MS };
                 self.log.frame(source.take_age_us(), limit_ms);
+                if kind == Some(if has_audio { Kind::Audio } else { Kind::Video }) {
+                    self.log.played(sample.timestamp, limit_ms);
+                }
             }
             (TrackEvent::Dropped { .. }, _) => self.log.dropped(),
             _ => {}
