@@ -23,6 +23,7 @@ mod packet;
 mod pending;
 mod raft_codec;
 mod ready;
+mod recovery;
 mod stored_log;
 #[cfg(test)]
 mod tests;

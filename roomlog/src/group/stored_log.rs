@@ -56,6 +56,10 @@ impl StoredLog {
     /// The first log of a new group, the same at each of its first members. A member that joins later begins with
     /// [`StoredLog::default`] and receives a snapshot from the leader.
     pub fn bootstrap(voters: &[MemberId], limits: Limits) -> StoredLog {
+        StoredLog::beginning_with(voters, &StateMachine::new(limits))
+    }
+
+    pub(super) fn beginning_with(voters: &[MemberId], state: &StateMachine) -> StoredLog {
         let mut ids: Vec<u64> = voters.iter().map(|voter| voter.0).collect();
         ids.sort_unstable();
         let mut snapshot = Snapshot::default();
@@ -67,7 +71,7 @@ impl StoredLog {
             voters: ids,
             ..ConfState::default()
         });
-        snapshot.data = StateMachine::new(limits).snapshot();
+        snapshot.data = state.snapshot();
         let hard_state = HardState {
             term: FIRST_TERM,
             commit: 1,

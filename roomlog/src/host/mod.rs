@@ -33,6 +33,7 @@ use std::{
 use longspan_proto::{
     control::{self, PlacementGroup},
     time::Time,
+    wire::transfer::LogId,
 };
 use longspan_relay::node::{Handle, RoomLog, RoomLogStatus};
 use metrics::counter;
@@ -307,6 +308,10 @@ impl Host {
             }
             Action::Leave => self.leave(id, Some(record)).await,
             Action::Join { member, bootstrap } => {
+                // Only a recovery begins a group with one member that has a log already.
+                let is_survivor = bootstrap
+                    && record.initial_members == [member]
+                    && self.replicas.contains_key(&id);
                 let previous = self.replicas.remove(&id).map(|replica| replica.id());
                 let previous = previous.or(self.left.remove(&id).and_then(|(_, member)| member));
                 let stored = match bootstrap {
@@ -320,10 +325,31 @@ impl Host {
                     born = bootstrap,
                     "joined placement group"
                 );
-                let first = stored.clone();
-                let join = move |disk: &Disk| disk.join(id, &bytes, member, &first);
-                if self.writer.change(join).await {
-                    self.start(record, member, previous, stored).await;
+                let log = LogId {
+                    group: id,
+                    era: record.era,
+                };
+                let (joined, first) = tokio::sync::oneshot::channel();
+                let join = move |disk: &Disk| {
+                    let stored = match is_survivor {
+                        true => disk.load(id)?.recovered(member, log),
+                        false => Ok(stored),
+                    };
+                    if let Ok(stored) = &stored {
+                        disk.join(id, &bytes, member, stored)?;
+                    }
+                    let _ = joined.send(stored);
+                    Ok(())
+                };
+                if self.writer.change(join).await
+                    && let Ok(first) = first.await
+                {
+                    match first {
+                        Ok(stored) => self.start(record, member, previous, stored).await,
+                        Err(error) => {
+                            tracing::error!(group = id, %error, "cannot recover placement group; its log is unchanged")
+                        }
+                    }
                 }
             }
         }

@@ -81,6 +81,16 @@ impl Journal {
         }
     }
 
+    /// Leaves a gap of more numbers than a room has events. They are those of one second, so a later journal stays above.
+    pub(crate) fn skip_numbers(&mut self) {
+        let last_seq = self.last_seq.saturating_add(1_000_000);
+        let cursors = self.cursors.values_mut().chain([&mut self.settled]);
+        cursors
+            .filter(|seq| **seq == self.last_seq)
+            .for_each(|seq| *seq = last_seq);
+        self.last_seq = last_seq;
+    }
+
     /// Applies a change at this time of the log. Only a report has an answer.
     pub(crate) fn apply(&mut self, now_ms: u64, change: Change) -> Option<Answer> {
         match change {

@@ -34,6 +34,22 @@ impl StateMachine {
         self.journals.by_room.get(room)
     }
 
+    /// The lost members may have assigned further numbers. So rooms that were moved here get the new log ID, too, and events
+    /// skip numbers, which are their IDs.
+    pub(crate) fn begin_era(&mut self, log: longspan_proto::wire::transfer::LogId) {
+        for source in self
+            .rooms
+            .values_mut()
+            .filter_map(|room| room.source.as_mut())
+        {
+            source.log = log;
+        }
+        self.journals
+            .by_room
+            .values_mut()
+            .for_each(Journal::skip_numbers);
+    }
+
     /// All journals, ordered by room.
     pub fn journals(&self) -> impl Iterator<Item = (&RoomName, &Journal)> {
         self.journals.by_room.iter()

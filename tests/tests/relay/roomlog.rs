@@ -301,3 +301,38 @@ async fn a_neighbour_speaks_for_nobody_but_its_own_members() {
     let (code, _) = super::stranger::closed(&conn).await;
     assert_eq!(code, 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovered_group_keeps_what_its_survivor_has_and_fences_a_member_that_returns() {
+    let mut logs = Logs::new(3).await;
+    let (mut client, born) = (logs.client(1), logs.born());
+    let leader = logs.leader().await;
+    let (survivor, stale) = ((leader + 1) % 3, (leader + 2) % 3);
+    logs.relays[stale].kill();
+    // The survivor has stored it, but may not know that it is committed.
+    client.publish("before").await;
+    logs.relays[leader].kill();
+    let mut record = PlacementGroup {
+        era: 2,
+        revision: 2,
+        members: vec![logs.relays[survivor].member(4)],
+        born: vec![4],
+        ..born
+    };
+    logs.tell(&record);
+    client.publish("after").await;
+    assert_eq!(client.state().await.1.era(), 2);
+
+    logs.relays[stale].restart().await;
+    logs.tell_world();
+    record.revision = 3;
+    record.members.push(logs.relays[stale].member(5));
+    logs.tell(&record);
+    eventually("it votes as a new member", PATIENCE, async || {
+        logs.relays[stale]
+            .status()
+            .is_some_and(|status| status.number == 5 && status.voters.contains(&5))
+    })
+    .await;
+    assert_eq!(client.check().await.history.len(), 2);
+}
