@@ -41,7 +41,7 @@ pub(super) struct MediaTrack {
     pub(super) age_us: u64,
     is_live: bool,
     kind: Kind,
-    log: TrackLog,
+    pub(super) log: TrackLog,
     /// Groups that have begun and not ended.
     pub(super) open: BTreeSet<u64>,
     reassembler: Reassembler,

@@ -252,10 +252,11 @@ impl Reader {
         None
     }
 
-    /// The controllers' state of the room changed.
+    /// The controllers' state of the room changed, or a subscription broke, whose ticket may be outdated.
     fn room_changed(&mut self) {
         let state = self.state.borrow_and_update().clone();
         self.published = state.is_some_and(|it| origin(&it, &self.selection.stream).is_some());
+        self.drop_lost_sources();
         if let Some(named) = self.origin()
             && self.should_receive(named.generation)
         {
@@ -273,7 +274,6 @@ impl Reader {
                 self.log.clone(),
             ));
         }
-        self.drop_lost_sources();
     }
 
     fn origin(&self) -> Option<Origin> {
@@ -313,7 +313,7 @@ impl Reader {
         match event {
             SourceEvent::Lost => {
                 self.waiting.get_or_insert_with(Instant::now);
-                self.drop_lost_sources();
+                self.room_changed();
                 None
             }
             SourceEvent::Finished => {
@@ -365,7 +365,7 @@ impl Reader {
     /// Handles an event of the next generation.
     fn next_event(&mut self, event: SourceEvent) {
         match event {
-            SourceEvent::Lost => self.drop_lost_sources(),
+            SourceEvent::Lost => self.room_changed(),
             SourceEvent::Finished => self.next = None,
             // `advance` takes it from the source.
             SourceEvent::Catalog(_) => {}

@@ -184,6 +184,12 @@ impl Source {
     }
 
     fn catalog_event(&mut self, event: LocalEvent) -> Option<SourceEvent> {
+        // The media is not read without a catalog, so its absence is counted here.
+        if let (None, LocalEvent::End { .. }, Some(video)) =
+            (&self.catalog, &event, &self.media[Kind::Video as usize])
+        {
+            video.log.handle(&event);
+        }
         match event {
             LocalEvent::End { reason, message } => self.ended(None, reason, &message),
             LocalEvent::Frame { frame, .. } => self.set_catalog(&frame.payload),
