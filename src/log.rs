@@ -3,20 +3,41 @@
 use std::io::IsTerminal;
 
 use longspan_command::{Failure, Outcome};
+use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::{
     EnvFilter, Layer, Registry, fmt, layer::SubscriberExt, reload, util::SubscriberInitExt,
 };
 
 use crate::config::{self, LogFormat};
 
-/// Changes the log filter.
-pub struct Filter(reload::Handle<EnvFilter, Registry>);
+/// Lines that wait for a reader of stderr that is slow or stuck. Further ones are dropped and counted.
+const QUEUE: usize = 16_384;
+
+/// Changes the log filter. Dropping it writes the lines that wait, and ends the log.
+pub struct Filter {
+    handle: reload::Handle<EnvFilter, Registry>,
+    _writer: WorkerGuard,
+}
 
 /// Starts logging. Call this once.
 pub fn init(log: &config::Log) -> Outcome<Filter> {
     let (filter, handle) = reload::Layer::new(parse(&log.level)?);
+    let (queue, _writer) = NonBlockingBuilder::default()
+        .buffered_lines_limit(QUEUE)
+        .thread_name("log")
+        .finish(std::io::stderr());
+    let writer = move || {
+        if let dropped @ 1.. = queue.error_counter().dropped_lines() {
+            metrics::describe_counter!(
+                "longspan_log_lines_dropped_total",
+                "Lines of the process's own log that were dropped because nothing read its standard error."
+            );
+            metrics::counter!("longspan_log_lines_dropped_total").absolute(dropped as u64);
+        }
+        queue.clone()
+    };
     let lines = fmt::layer()
-        .with_writer(std::io::stderr)
+        .with_writer(writer)
         .with_ansi(std::io::stderr().is_terminal());
     let lines = match log.format {
         LogFormat::Text => lines.boxed(),
@@ -27,13 +48,13 @@ pub fn init(log: &config::Log) -> Outcome<Filter> {
         .with(lines)
         .try_init()
         .map_err(Failure::failed)?;
-    Ok(Filter(handle))
+    Ok(Filter { handle, _writer })
 }
 
 impl Filter {
     /// Sets another filter. The old one stays if the new one is invalid.
     pub fn change(&self, level: &str) -> Outcome {
-        self.0.reload(parse(level)?).map_err(Failure::failed)
+        self.handle.reload(parse(level)?).map_err(Failure::failed)
     }
 }
 

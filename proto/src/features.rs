@@ -167,6 +167,13 @@ pub const SUBSETS: Feature = Feature {
     concerns_relays: true,
 };
 
+/// Nodes keep their keys, bans, revocations and residencies until an operator accepts a store that has lost changes.
+pub const SAFEGUARDS: Feature = Feature {
+    bit: 1 << 22,
+    name: "safeguards",
+    concerns_relays: true,
+};
+
 /// The features of this release.
 pub const SUPPORTED: &[Feature] = &[
     ROOM_CONTROL,
@@ -191,6 +198,7 @@ pub const SUPPORTED: &[Feature] = &[
     LIVEKIT,
     SLIDES,
     SUBSETS,
+    SAFEGUARDS,
 ];
 
 /// The bits that this release announces in a link's hello.
@@ -227,7 +235,11 @@ mod tests {
     use super::*;
 
     /// The bits that each minor version announces to controllers, and on links. A row never changes (docs/contributor/releases.md).
-    const VERSIONS: &[(&str, u64, u64)] = &[("0.2", 0x1fff, 0xf), ("0.3", 0x3f_ffff, 0xf)];
+    const VERSIONS: &[(&str, u64, u64)] = &[
+        ("0.2", 0x1fff, 0xf),
+        ("0.3", 0x3f_ffff, 0xf),
+        ("0.4", 0x7f_ffff, 0xf),
+    ];
 
     #[test]
     fn a_new_feature_needs_a_new_minor_version() {

@@ -6,8 +6,9 @@
 //! * [`congestion`]: what a link carries, and how fast a connection sends.
 //! * [`repair`]: fragments and parity on links that lose packets.
 //! * [`tables`]: from the controller's route tables to the core's routes.
-//! * [`neighbours`]: whom a node connects to, and when it dials again.
+//! * [`neighbours`]: whom a node connects to; [`dialer`]: when it dials.
 //! * [`probe::monitor`]: how closely a link is probed; [`control::rotation`]: which controller is asked next.
+//! * [`control::session`]: what a node tells a controller, and what it makes of the answers.
 //!
 //! Around them:
 //!
@@ -24,6 +25,7 @@ mod config;
 mod confinement;
 pub mod congestion;
 pub mod control;
+pub mod dialer;
 mod directory;
 mod engine;
 pub mod forward;

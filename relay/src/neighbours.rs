@@ -1,9 +1,8 @@
-//! Which neighbours a node connects to, over which transport, and when it tries again. Pure.
+//! Which neighbours a node connects to, and over which transport and port. Pure.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use longspan_proto::{
-    backoff::Backoff,
     ids::NodeId,
     time::Time,
     wire::{LinkCondition, LinkStatus, Role},
@@ -77,29 +76,6 @@ pub fn dials(me: (&NodeId, Role), peer: (&NodeId, Role)) -> bool {
     }
 }
 
-/// When a neighbour is dialed again.
-#[derive(Debug, Clone, Default)]
-pub struct Redial(Backoff);
-
-impl Redial {
-    /// A connection ended, or its link went down, after it had lasted so long.
-    pub fn disconnected(&mut self, lasted: Duration) {
-        if lasted >= limits::REDIAL_RESET {
-            self.0.reset();
-        }
-    }
-
-    /// The pause before the next attempt. `has_old`: a connection whose link is down is still held. `random` is any
-    /// random number.
-    pub fn pause(&mut self, has_old: bool, random: u64) -> Duration {
-        let max = match has_old {
-            true => limits::REDIAL_BESIDE_MAX,
-            false => limits::REDIAL_MAX,
-        };
-        self.0.next(limits::REDIAL_FIRST..=max, random)
-    }
-}
-
 /// When the dialer of a link replaces its connection by one from another port. Carriers police single flows, and ECMP routers
 /// choose one of several paths by the ports.
 #[derive(Debug, Clone, Default)]
@@ -142,22 +118,6 @@ impl PortChange {
             self.next = now + self.pause;
         }
         is_due
-    }
-}
-
-/// How long after the node's own port another one dials, on a link with this RTT that has failed.
-pub fn other_port_delay(rtt: Duration) -> Duration {
-    limits::NEXT_ADDRESS
-        .max(rtt * 3 / 2)
-        .min(limits::DIAL_PATIENCE / 2)
-}
-
-/// How long an attempt to connect may take. `has_old`: a connection whose link is down is still held. QUIC's timers
-/// back off on the new one as well, so a fresh attempt succeeds sooner.
-pub fn handshake_timeout(has_old: bool) -> Duration {
-    match has_old {
-        true => limits::DIAL_PATIENCE,
-        false => limits::HANDSHAKE,
     }
 }
 
@@ -297,23 +257,6 @@ mod tests {
         assert!(!dials((&b, Role::Relay), (&a, Role::Relay)));
         assert!(dials((&b, Role::Edge), (&a, Role::Relay)));
         assert!(!dials((&a, Role::Relay), (&b, Role::Edge)));
-    }
-
-    #[test]
-    fn pauses_are_shorter_beside_an_old_connection_and_start_again_after_a_long_one() {
-        let mut redial = Redial::default();
-        let tenth = |redial: &mut Redial, has_old| {
-            for _ in 0..9 {
-                redial.pause(has_old, 999);
-            }
-            redial.pause(has_old, 999)
-        };
-        assert!(tenth(&mut redial, false) > limits::REDIAL_MAX * 99 / 100);
-        assert!(tenth(&mut redial, true) <= limits::REDIAL_BESIDE_MAX);
-        redial.disconnected(limits::REDIAL_RESET / 2);
-        assert!(redial.pause(true, 999) > limits::REDIAL_FIRST);
-        redial.disconnected(limits::REDIAL_RESET);
-        assert!(redial.pause(true, 999) <= limits::REDIAL_FIRST);
     }
 
     #[test]

@@ -12,16 +12,9 @@ pub(crate) struct Revocations(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    revoked: BTreeMap<NodeId, Revocation>,
+    revoked: BTreeMap<NodeId, control::Revoked>,
     /// Those that were refused since.
     refused: BTreeSet<NodeId>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Revocation {
-    /// Of the only public key that is accepted, in hex; empty: none.
-    accepted_key: String,
-    reason: String,
 }
 
 /// A node is refused.
@@ -40,20 +33,20 @@ impl Revocations {
 
     /// Takes the list of a new directory.
     pub fn replace(&self, directory: &control::Directory) {
-        let revoked = directory.revoked.iter().filter_map(|revoked| {
-            let revocation = Revocation {
-                accepted_key: revoked.accepted_key.clone(),
-                reason: revoked.reason.clone(),
-            };
-            Some((NodeId::new(&revoked.node).ok()?, revocation))
-        });
-        let revoked: BTreeMap<NodeId, Revocation> = revoked.collect();
+        let revoked = directory.revoked.iter();
+        let revoked = BTreeMap::from_iter(
+            revoked.filter_map(|entry| Some((NodeId::new(&entry.node).ok()?, entry.clone()))),
+        );
         let State {
             revoked: before,
             refused,
         } = &mut *self.lock();
         refused.retain(|node| before.get(node) == revoked.get(node));
         *before = revoked;
+    }
+
+    pub fn list(&self) -> Vec<control::Revoked> {
+        self.lock().revoked.values().cloned().collect()
     }
 
     /// Whether a node may be connected that shows this certificate.

@@ -41,9 +41,9 @@ struct State {
 
 /// The watched rooms.
 #[derive(Default)]
-pub(crate) struct Rooms {
+pub struct Rooms {
     state: Mutex<State>,
-    pub changed: Notify,
+    pub(crate) changed: Notify,
 }
 
 /// A change to send to the controller.
@@ -68,7 +68,7 @@ impl Rooms {
     }
 
     /// Changes since the last call. Counts of rooms in `hold` wait.
-    pub fn take_changes(&self, hold: &BTreeSet<RoomName>) -> Vec<Change> {
+    pub(crate) fn take_changes(&self, hold: &BTreeSet<RoomName>) -> Vec<Change> {
         let mut state = self.lock();
         let dirty = std::mem::take(&mut state.dirty);
         let mut changes = Vec::new();
@@ -84,10 +84,10 @@ impl Rooms {
     }
 
     /// All watched rooms, for a new session.
-    pub fn all(&self) -> Vec<Change> {
+    pub(crate) fn all(&self) -> Vec<Change> {
         let mut state = self.lock();
         state.dirty.clear();
-        let rooms: Vec<RoomName> = state.rooms.keys().cloned().collect();
+        let rooms: BTreeSet<RoomName> = state.rooms.keys().cloned().collect();
         rooms.into_iter().map(|room| state.change(room)).collect()
     }
 
@@ -127,6 +127,15 @@ impl Rooms {
     /// The state of a watched room, once it has arrived.
     pub fn get(&self, room: &RoomName) -> Option<Arc<control::RoomState>> {
         self.lock().rooms.get(room)?.state.borrow().clone()
+    }
+
+    /// The states of all watched rooms.
+    pub(crate) fn states(&self) -> Vec<(RoomName, Arc<control::RoomState>)> {
+        let state = self.lock();
+        let rooms = state.rooms.iter();
+        rooms
+            .filter_map(|(name, entry)| Some((name.clone(), entry.state.borrow().clone()?)))
+            .collect()
     }
 
     /// Takes a room's control ahead of its state, which the controller may defer.
@@ -247,7 +256,7 @@ impl Rooms {
         seen.fold((0, 0), |a, b| (a.0.max(b.0), a.1.max(b.1)))
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.lock().rooms.len()
     }
 }
@@ -287,7 +296,8 @@ pub struct RoomWatch {
 }
 
 impl RoomWatch {
-    pub(crate) fn new(rooms: Arc<Rooms>, room: RoomName) -> RoomWatch {
+    /// Begins to watch a room.
+    pub fn new(rooms: Arc<Rooms>, room: RoomName) -> RoomWatch {
         let mut state = rooms.lock();
         state.next_watch += 1;
         let id = state.next_watch;

@@ -53,6 +53,7 @@ pub async fn run(drain: Drain, context: &Context) -> Outcome {
     };
     let planned = api.send(&path, &preview).await?;
     if drain.why.dry_run {
+        super::impact::warn(&planned);
         return output::show(context.format, &planned, dry_run::text);
     }
     let warnings = match output::decode(&planned) {
@@ -75,7 +76,7 @@ pub async fn run(drain: Drain, context: &Context) -> Outcome {
     if drain.detach {
         return change(context, &path, &body, "draining").await;
     }
-    api.send(&path, &body).await?;
+    super::impact::warn(&api.send(&path, &body).await?);
     let id = scope.id.as_deref().unwrap_or_default();
     let (name, argument, view, polled) = match &scope.region {
         Some(region) => (

@@ -16,6 +16,7 @@ mod erasures;
 mod event_text;
 mod events;
 mod globals;
+mod impact;
 mod key_file;
 mod keys;
 mod lab;
@@ -28,6 +29,7 @@ mod pages;
 mod participants;
 mod printable;
 mod recordings;
+mod recovery;
 mod restreams;
 mod room_control;
 mod room_events;
@@ -142,6 +144,9 @@ enum Verb {
     /// Read the audit log, or find out where a room's data has been
     #[command(subcommand)]
     Audit(audit::Verb),
+    /// Inspect and accept a store that has lost changes
+    #[command(subcommand)]
+    Store(recovery::Store),
     /// Keep history in a PostgreSQL database
     #[command(subcommand)]
     Database(database::Verb),
@@ -263,6 +268,7 @@ pub fn run(cli: Cli) -> Outcome {
         Verb::Override(verb) => block_on(overrides::run(verb, context)),
         Verb::Audit(verb) => block_on(audit::run(verb, context)),
         Verb::Class(verb) => block_on(classes::run(verb, context)),
+        Verb::Store(verb) => block_on(recovery::store(verb, context)),
         Verb::Database(verb) => block_on(database::run(verb, context)),
         Verb::Netcheck(netcheck) => block_on(netcheck::run(&netcheck, context)),
         Verb::Top(top) => block_on(top::run(&top, context)),

@@ -10,8 +10,8 @@ use longspan_command::{
 };
 
 use super::{
-    drain,
-    overrides::{self, Intent, Owner, Reason, Scope, Ttl, change},
+    drain, impact,
+    overrides::{self, Intent, Owner, Scope, Ttl, change},
     printable::escaped,
 };
 
@@ -52,6 +52,9 @@ pub enum Verb {
         /// Remove an edge even if it has the only copy of recordings
         #[arg(long)]
         force: bool,
+        /// Show how many classes would stop, and change nothing
+        #[arg(long)]
+        dry_run: bool,
         #[command(flatten)]
         owner: Owner,
     },
@@ -62,7 +65,7 @@ pub struct Target {
     /// The relay or edge
     id: String,
     #[command(flatten)]
-    why: Reason,
+    why: Intent,
 }
 
 #[derive(Debug, clap::Args)]
@@ -88,14 +91,20 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
         };
         change(context, &scope.path(operation), &body, result).await
     };
-    let membership = async |id: &str, operation, why: Reason, force, result| {
-        let (reason, owner) = (why.reason, why.owner.name());
+    let membership = async |id: &str, operation, why: Intent, force, result| {
         let body = MembershipRequest {
-            reason,
-            owner,
+            reason: why.reason.unwrap_or(impact::PREVIEW.into()),
+            owner: why.owner.name(),
             force,
+            dry_run: why.dry_run,
         };
-        change(context, &path(id, operation), &body, result).await
+        match body.dry_run {
+            true => impact::show_dry_run(
+                context,
+                &context.api()?.send(&path(id, operation), &body).await?,
+            ),
+            false => change(context, &path(id, operation), &body, result).await,
+        }
     };
     match verb {
         Verb::Ls(watch) => context.show("/nodes", watch, list).await,
@@ -111,7 +120,21 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             reason,
             force,
             owner,
-        } => membership(&id, "/remove", Reason { reason, owner }, force, "removed").await,
+            dry_run,
+        } => {
+            membership(
+                &id,
+                "/remove",
+                Intent {
+                    reason: Some(reason),
+                    owner,
+                    dry_run,
+                },
+                force,
+                "removed",
+            )
+            .await
+        }
     }
 }
 

@@ -56,7 +56,7 @@ pub struct Intent {
     pub reason: Option<String>,
     #[command(flatten)]
     pub owner: Owner,
-    /// Show what would move, and change nothing
+    /// Show what would happen, and change nothing
     #[arg(long)]
     pub dry_run: bool,
 }
@@ -105,8 +105,11 @@ pub async fn change(context: &Context, path: &str, body: &impl Serialize, result
 
 /// Prints the response to a request for a change.
 pub fn show_change(context: &Context, json: &Value, result: &str) -> Outcome {
+    super::impact::warn(json);
     output::show(context.format, json, |answer| match answer {
-        OverrideResult::Applied(Change { target, changed }) => {
+        OverrideResult::Applied(Change {
+            target, changed, ..
+        }) => {
             let note = if changed { "" } else { " (no change)" };
             format!("{target}: {result}{note}\n")
         }

@@ -10,7 +10,7 @@ use longspan_command::{
     Context, Failure, Outcome, Watch, failure::Kind, fields, http::escape, output, table,
 };
 
-use super::{overrides::Owner, wait::POLL_INTERVAL};
+use super::{impact, overrides::Owner, wait::POLL_INTERVAL};
 
 /// Show or set a room's message retention and routing policy
 ///
@@ -20,6 +20,7 @@ use super::{overrides::Owner, wait::POLL_INTERVAL};
 /// Mode and residency also apply to live streams, once all nodes run this release.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("setting").multiple(true)))]
+#[command(group(ArgGroup::new("intent").multiple(true).args(["reason", "dry_run"])))]
 #[command(group(ArgGroup::new("confinement").multiple(true).args(["residency", "residency_scope"])))]
 pub struct Policy {
     /// The room [default: list all rooms that have a policy]
@@ -28,38 +29,38 @@ pub struct Policy {
     #[arg(long)]
     tenant: Option<String>,
     /// Retain at most this many messages
-    #[arg(long, value_name = "N", group = "setting", requires = "reason")]
+    #[arg(long, value_name = "N", group = "setting", requires = "intent")]
     messages: Option<u64>,
     /// Retain at most this many bytes of messages, such as 65536, 64k or 2M
-    #[arg(long, value_name = "SIZE", group = "setting", requires = "reason", value_parser = output::size)]
+    #[arg(long, value_name = "SIZE", group = "setting", requires = "intent", value_parser = output::size)]
     bytes: Option<u64>,
     /// Retain messages for at most this time, such as 90s or 8h
-    #[arg(long, value_name = "TIME", group = "setting", requires = "reason", value_parser = output::duration)]
+    #[arg(long, value_name = "TIME", group = "setting", requires = "intent", value_parser = output::duration)]
     age: Option<Duration>,
     /// Latency budget (150 ms, 400 ms or 2 s), within which the cheapest path is chosen
-    #[arg(long, group = "setting", requires = "reason", value_parser = ["interactive", "lecture", "broadcast"])]
+    #[arg(long, group = "setting", requires = "intent", value_parser = ["interactive", "lecture", "broadcast"])]
     mode: Option<String>,
     /// Route the room's media only through these countries, such as CN,HK; `any` allows all
     #[arg(
         long,
         value_name = "COUNTRIES",
         group = "setting",
-        requires = "reason",
+        requires = "intent",
         value_delimiter = ','
     )]
     residency: Option<Vec<String>>,
     /// What the residency binds: the relays that carry media, or all nodes that carry or store the room's data
     /// [default: media]
-    #[arg(long, value_name = "SCOPE", group = "setting", requires = "reason", value_parser = ["media", "all"])]
+    #[arg(long, value_name = "SCOPE", group = "setting", requires = "intent", value_parser = ["media", "all"])]
     residency_scope: Option<String>,
     /// Keep app tokens from widening the residency or resetting the policy
-    #[arg(long, group = "setting", requires = "reason")]
+    #[arg(long, group = "setting", requires = "intent")]
     lock_residency: bool,
     /// Let app tokens widen the residency again
     #[arg(
         long,
         group = "setting",
-        requires = "reason",
+        requires = "intent",
         conflicts_with = "lock_residency"
     )]
     unlock_residency: bool,
@@ -67,7 +68,7 @@ pub struct Policy {
     #[arg(long, requires = "confinement")]
     force: bool,
     /// Remove the policy: default retention, and any path
-    #[arg(long, group = "setting", requires = "reason",
+    #[arg(long, group = "setting", requires = "intent",
         conflicts_with_all = ["messages", "bytes", "age", "mode", "residency", "residency_scope", "lock_residency", "unlock_residency"])]
     reset: bool,
     /// Reason for the audit log
@@ -81,6 +82,9 @@ pub struct Policy {
     /// Return without waiting for the policy to take effect
     #[arg(long)]
     detach: bool,
+    /// Show how many classes would stop, and change nothing
+    #[arg(long, requires = "setting")]
+    dry_run: bool,
     #[command(flatten)]
     watch: Watch,
 }
@@ -89,7 +93,7 @@ pub async fn run(policy: Policy, context: &Context) -> Outcome {
     let (api, tenant) = (context.api()?, policy.tenant.as_deref());
     let query = tenant.map_or_else(String::new, |it| format!("?tenant={}", escape(it)));
     let Some(room) = &policy.room else {
-        if policy.reason.is_some() {
+        if policy.reason.is_some() || policy.dry_run {
             return Err(Failure::usage("setting a policy requires a room"));
         }
         let path = format!("/policies{query}");
@@ -105,6 +109,10 @@ pub async fn run(policy: Policy, context: &Context) -> Outcome {
         true => api.post(&path, &serde_json::json!(body)).await?,
         false => api.send(&path, &body).await?,
     };
+    if policy.dry_run {
+        return impact::show_dry_run(context, &json);
+    }
+    impact::warn(&json);
     loop {
         let current: RoomPolicy = output::decode(&json)?;
         if policy.detach || current.state != PolicyState::Pending {
@@ -121,7 +129,12 @@ pub async fn run(policy: Policy, context: &Context) -> Outcome {
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         match api.get(&path).await {
-            Ok(newer) => json = newer,
+            Ok(mut newer) => {
+                if let Some(impact) = json.get("impact") {
+                    newer["impact"] = impact.clone();
+                }
+                json = newer;
+            }
             // Another controller may be taking over. The policy is in the store.
             Err(why) if why.kind == Kind::Failed => {}
             Err(why) => return Err(why),
@@ -133,7 +146,11 @@ pub async fn run(policy: Policy, context: &Context) -> Outcome {
 fn request(policy: &Policy) -> Option<PolicyRequest> {
     let countries = |all: &Vec<String>| all.iter().filter(|it| *it != "any").cloned().collect();
     Some(PolicyRequest {
-        reason: policy.reason.clone()?,
+        reason: policy
+            .reason
+            .clone()
+            .or(policy.dry_run.then(|| impact::PREVIEW.into()))?,
+        dry_run: policy.dry_run,
         owner: policy.owner.name(),
         messages: policy.messages,
         bytes: policy.bytes,

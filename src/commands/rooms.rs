@@ -53,6 +53,7 @@ pub enum Verb {
     Why(Why),
     /// List the placement groups, which store rooms' message logs, and their health
     Groups(Watch),
+    Recover(super::recovery::Recover),
     /// Compare the actual paths of a room's streams with the route tables
     Trace {
         #[command(flatten)]
@@ -90,6 +91,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
         Verb::Events(options) => room_events::events(options, context).await,
         Verb::Attendance(options) => room_events::attendance(options, context).await,
         Verb::Why(options) => room_why::run(options, context).await,
+        Verb::Recover(options) => super::recovery::group(options, context).await,
         Verb::Groups(watch) => context.show("/groups", watch, groups).await,
         Verb::Trace { name, watch } => context.show(&name.path("/trace"), watch, trace).await,
         Verb::Move(options) => room_move::run(options, context).await,

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use longspan_api::{
     Controller, Controllers, Database, DatabaseState, Erasure, Group, GroupState, LimitUsage, Link,
-    LinkState, Node, NodeState, OverrideKind, RecordingState, Recordings, Role, Room, SigningKey,
-    Spending, Transport, Webhook,
+    LinkState, Node, NodeState, Outages, OverrideKind, RecordingState, Recordings, Role, Room,
+    SigningKey, Spending, Transport, Webhook,
 };
 use longspan_clock::unix_ms;
 use longspan_command::{
@@ -26,6 +26,7 @@ use super::{
     on_time::OnTime,
     overrides,
     printable::escaped,
+    recovery::KEPT_BY_NODE,
     versions::{Versions, listed},
 };
 
@@ -193,7 +194,11 @@ impl Status {
                 api.read("/rooms"),
                 api.read("/groups")
             )?;
-        nodes.iter().for_each(|node| self.check_node(node));
+        // An older controller does not know them.
+        let cut_off = self.check_outages(api.read("/outages").await.unwrap_or_default());
+        let is_cut_off = |id: &str| cut_off.iter().any(|node| node == id);
+        let reached = nodes.iter().filter(|node| !is_cut_off(&node.info.id));
+        reached.for_each(|node| self.check_node(node));
         self.on_time = OnTime::of(&nodes);
         self.check_nets(&nodes);
         let lacks = nodes.iter().map(|it| (it.info.id.as_str(), &it.info.lacks));
@@ -220,7 +225,19 @@ impl Status {
             degraded: up.filter_map(link_fault).count(),
         });
 
-        groups.iter().for_each(|group| self.check_group(group));
+        // Replicas behind the partition are part of that problem, unless they stop a group on this side.
+        let reached = groups.iter().filter(|group| {
+            let behind = group
+                .members
+                .iter()
+                .filter(|member| is_cut_off(&member.node))
+                .count();
+            let is_of_there = nodes
+                .iter()
+                .any(|node| *node.info.region == *group.region && is_cut_off(&node.info.id));
+            behind == 0 || (group.state == GroupState::Stopped && !is_of_there)
+        });
+        reached.for_each(|group| self.check_group(group));
         rooms.retain(|room| !room.settings.closed);
         self.rooms = Some(RoomCounts {
             total: rooms.len(),
@@ -229,6 +246,36 @@ impl Status {
             members: rooms.iter().map(Room::members).sum(),
         });
         Ok(())
+    }
+
+    /// Returns the nodes behind a partition.
+    fn check_outages(&mut self, outages: Outages) -> Vec<String> {
+        if let Some(loss) = outages.store_loss {
+            let message = format!(
+                "has lost changes (noticed at {}); the earlier keys, bans, revocations and residencies apply until you accept it; see longspan store show",
+                utc_time(loss.since_ms)
+            );
+            self.report(Severity::Critical, "store", message);
+        }
+        let Some(partition) = outages.partition else {
+            return Vec::new();
+        };
+        let classes = match partition.classes {
+            0 => "no class is known there".into(),
+            1 => format!("1 class may continue there: {}", listed(&partition.rooms)),
+            count => format!(
+                "{count} classes may continue there: {}",
+                listed(&partition.rooms)
+            ),
+        };
+        let message = format!(
+            "{} cut off or down since {} ({}); {classes}",
+            partition.regions.join(", "),
+            utc_time(partition.since_ms),
+            listed(&partition.nodes)
+        );
+        self.report(Severity::Critical, "partition", message);
+        partition.nodes
     }
 
     fn check_node(&mut self, node: &Node) {
@@ -253,7 +300,10 @@ impl Status {
             };
             self.report(severity, &object, state + &reason.unwrap_or_default());
         }
-        for warning in nodes::warnings(node) {
+        for warning in nodes::warnings(node)
+            .iter()
+            .filter(|warning| !warning.starts_with(KEPT_BY_NODE))
+        {
             self.report(Severity::Warning, &object, warning.clone());
         }
         if let Some(share) = OnTime::of(std::slice::from_ref(node)).filter(OnTime::is_low) {
@@ -481,13 +531,17 @@ impl Status {
                 counted(it.streams, "stream")
             )
         });
+        let uncounted = match self.problems.iter().any(|it| it.object == "partition") {
+            true => "; streams from behind the partition are not counted",
+            false => "",
+        };
         let summary = fields! {
             "Controllers" => output::join(controllers, ", "),
             "Nodes" => nodes,
             "Versions" => escaped(&self.versions.summary()),
             "Links" => links,
             "Rooms" => rooms,
-            "On time" => self.on_time.as_ref().map(OnTime::to_string),
+            "On time" => self.on_time.as_ref().map(|share| format!("{share}{uncounted}")),
         };
         let problems = table! { problem in self.problems.iter().take(MAX_PROBLEMS);
             "SEVERITY" => problem.severity,

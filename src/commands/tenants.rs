@@ -6,7 +6,7 @@ use longspan_command::{Context, Failure, Outcome, Watch, fields, http::escape, o
 
 use super::{
     changes::{self, Audit, PolicyOptions},
-    erasures,
+    erasures, impact,
     room_policy::paths_text,
 };
 
@@ -33,6 +33,9 @@ pub enum Verb {
         /// Remove the default room policy
         #[arg(long)]
         reset_policy: bool,
+        /// Show how many classes would stop, and change nothing
+        #[arg(long)]
+        dry_run: bool,
         #[command(flatten)]
         settings: Settings,
     },
@@ -114,6 +117,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
     match verb {
         Verb::Create(settings) => {
             let json = changes::send_settings(context, "/tenants", &settings.request()).await?;
+            impact::warn(&json);
             output::show(context.format, &json, show)
         }
         Verb::Ls(watch) => context.show("/tenants", watch, list).await,
@@ -121,12 +125,14 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
         Verb::Set {
             unlimited,
             reset_policy,
+            dry_run,
             settings,
         } => {
             let path = path(&settings.tenant);
             let body = TenantRequest {
                 unlimited,
                 reset_policy,
+                dry_run,
                 ..settings.request()
             };
             let sets = body.quotas.is_some() || body.policy.is_some() || body.start_empty.is_some();
@@ -136,6 +142,10 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 ));
             }
             let json = changes::send_settings(context, &path, &body).await?;
+            if dry_run {
+                return impact::show_dry_run(context, &json);
+            }
+            impact::warn(&json);
             output::show(context.format, &json, show)
         }
         Verb::Rm {

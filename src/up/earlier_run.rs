@@ -18,6 +18,7 @@ pub async fn forget(running: &RunningUp, nodes: &[NodeId]) -> Outcome {
         owner: Some("longspan up".into()),
         // All its edges have the same directory.
         force: true,
+        dry_run: false,
     };
     let change = async |node: &str, verb: &str| {
         let changed = api.send(&format!("/nodes/{node}/{verb}"), &reason).await;

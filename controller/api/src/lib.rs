@@ -25,6 +25,7 @@ mod groups;
 mod limits;
 mod links;
 mod nodes;
+mod outages;
 mod overrides;
 mod page;
 mod params;
@@ -43,7 +44,8 @@ mod webhooks;
 
 pub use self::{
     cdn::*, classes::*, credentials::*, database::*, decks::*, diagnosis::*, discovery::*,
-    erasures::*, error::*, events::*, groups::*, limits::*, links::*, nodes::*, overrides::*,
-    page::*, params::*, policies::*, recordings::*, residency::*, restreams::*, room_control::*,
-    room_events::*, rooms::*, routes::*, tariffs::*, tenants::*, usage::*, webhooks::*,
+    erasures::*, error::*, events::*, groups::*, limits::*, links::*, nodes::*, outages::*,
+    overrides::*, page::*, params::*, policies::*, recordings::*, residency::*, restreams::*,
+    room_control::*, room_events::*, rooms::*, routes::*, tariffs::*, tenants::*, usage::*,
+    webhooks::*,
 };

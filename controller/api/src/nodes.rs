@@ -273,4 +273,7 @@ pub struct MembershipRequest {
     /// Remove an edge even if it has the only copy of recordings.
     #[serde(default)]
     pub force: bool,
+    /// Change nothing, and only report the `impact`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
 }

@@ -148,6 +148,9 @@ pub struct Change {
     pub target: String,
     /// False if it was already in the requested state.
     pub changed: bool,
+    /// The classes that the requested change stops. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub impact: Option<crate::Impact>,
 }
 
 /// The result of a request for an override. A dry run returns a preview or, for a drain, a plan.
@@ -182,6 +185,9 @@ pub struct OverridePreview {
     /// Streams that would be rerouted.
     #[serde(flatten)]
     pub streams: StreamChanges,
+    /// The classes that the requested change stops. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub impact: Option<crate::Impact>,
 }
 
 /// What draining a relay would change.
@@ -206,6 +212,9 @@ pub struct RelayDrainPlan {
     /// Streams that would be rerouted.
     #[serde(flatten)]
     pub streams: StreamChanges,
+    /// The classes that the requested change stops. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub impact: Option<crate::Impact>,
 }
 
 /// What draining an edge would change.
@@ -226,6 +235,9 @@ pub struct EdgeDrainPlan {
     /// What would be lost with the edge's disk.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// The classes that the requested change stops. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub impact: Option<crate::Impact>,
 }
 
 /// A path that would change.

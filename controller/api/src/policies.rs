@@ -23,6 +23,9 @@ pub struct RoomPolicy {
     /// The requested policy.
     #[serde(rename = "wished")]
     pub policy: Option<RequestedPolicy>,
+    /// The classes that the requested change stops. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub impact: Option<crate::Impact>,
 }
 
 string_enum! {
@@ -158,4 +161,7 @@ pub struct PolicyRequest {
     /// Accept a residency that no current relay satisfies; with the scope `all`, fewer than three relays or no edge.
     #[serde(default)]
     pub force: bool,
+    /// Change nothing, and only report the `impact`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
 }

@@ -22,6 +22,9 @@ pub struct Tenant {
     /// What it uses now. Omitted in lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usage: Option<TenantUsage>,
+    /// The classes that the requested change stops. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub impact: Option<crate::Impact>,
 }
 
 /// What a tenant may use at the same time. Null: unlimited. A quota refuses new sessions, and ends none.
@@ -90,6 +93,9 @@ pub struct TenantRequest {
     pub reason: Option<String>,
     /// The operator, for the audit log.
     pub owner: Option<String>,
+    /// Change nothing, and only report the `impact`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
 }
 
 /// New quotas. Omitted ones keep their values.

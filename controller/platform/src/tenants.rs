@@ -34,6 +34,7 @@ fn is_locked(stored: &resource::Tenant) -> bool {
 fn view(tenant: &Tenant, stored: &resource::Tenant) -> api::Tenant {
     let policy = stored.policy.as_ref().filter(|policy| !policy.is_reset());
     api::Tenant {
+        impact: None,
         tenant: tenant.to_string(),
         created_ms: stored.created_ms,
         quotas: stored.quotas,

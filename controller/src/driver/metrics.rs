@@ -26,6 +26,7 @@ pub async fn show_certificate(own: Arc<Certificate>) {
 pub fn follow() {
     gauge!("longspan_leader").set(0.0);
     gauge!("longspan_store_up").set(0.0);
+    gauge!("longspan_store_loss_unaccepted").set(0.0);
     for role in ["relay", "edge"] {
         gauge!("longspan_nodes", "role" => role).set(0.0);
     }
@@ -41,6 +42,10 @@ pub fn describe() {
     describe_gauge!(
         "longspan_leader",
         "1 if this controller is the leader, otherwise 0."
+    );
+    describe_gauge!(
+        "longspan_store_loss_unaccepted",
+        "1 on the leader while the store has lost changes and no operator has accepted that, otherwise 0."
     );
     describe_gauge!(
         "longspan_store_up",

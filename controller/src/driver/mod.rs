@@ -42,8 +42,8 @@ use longspan_core::{
     limits::Limits,
     state::{
         Claim, ClaimError, CloseReason, Conn, Granted, Join, MembershipRequest, MoveRequest,
-        MoveStarted, NodeMessage, OverrideRequest, PolicyRequest, RequestError, RoomPolicy,
-        RoomTrace, State, resource,
+        MoveStarted, NodeMessage, OverrideRequest, PolicyRequest, RecoveryRequest, RequestError,
+        RoomPolicy, RoomTrace, State, resource,
     },
 };
 use longspan_store::{Error, LeaseId, Revision, Store};
@@ -129,6 +129,8 @@ pub enum Message {
         MembershipRequest,
         oneshot::Sender<Result<bool, RequestError>>,
     ),
+    /// An operator gives up what a failure has lost.
+    Recover(RecoveryRequest, oneshot::Sender<Result<bool, RequestError>>),
     /// An operator requests the paths of a room's tracks.
     Trace(RoomName, oneshot::Sender<Option<RoomTrace>>),
     /// An operator moves a room's log to another placement group.

@@ -178,6 +178,8 @@ impl Term<'_> {
         metrics::gauge!("longspan_placement_groups_reduced").set((reduced + stopped) as f64);
         metrics::gauge!("longspan_placement_groups_stopped").set(stopped as f64);
         metrics::gauge!("longspan_store_up").set(f64::from(u8::from(counts.store_up)));
+        let has_lost = self.state.view_store_loss().is_some();
+        metrics::gauge!("longspan_store_loss_unaccepted").set(u8::from(has_lost));
     }
 }
 

@@ -221,7 +221,10 @@ impl Term<'_> {
                     self.replied(call, result.map(StoreReply::Committed));
                 },
                 Some(Ok(result)) = self.eras.join_next() => match result {
-                    Ok(era) => self.input(Input::EraRaised(era)),
+                    Ok(era) => {
+                        self.leader.invalidate();
+                        self.input(Input::EraRaised(era));
+                    }
                     // Requested again when the next node joins.
                     Err(why) => tracing::warn!(%why, "cannot increment the store's era"),
                 },
@@ -299,6 +302,7 @@ impl Term<'_> {
         self.input(Input::Leading {
             election: elected.revision,
             era: contents.era,
+            last_audit: contents.last_audit,
             snapshot: contents.snapshot,
         });
     }
@@ -432,6 +436,11 @@ impl Term<'_> {
                 let id = self.next_id();
                 self.overrides.insert(id, reply);
                 self.input(Input::Membership(id, request));
+            }
+            Message::Recover(request, reply) => {
+                let id = self.next_id();
+                self.overrides.insert(id, reply);
+                self.input(Input::Recover(id, request));
             }
             Message::Trace(room, reply) => {
                 let id = self.next_id();

@@ -287,6 +287,7 @@ fn new_node(id: &str, role: Role) -> Join {
         held: None,
         streams: Vec::new(),
         carries: false,
+        store: None,
         disk: 0,
         groups: Vec::new(),
         caller: Caller::default(),

@@ -4,6 +4,7 @@ use futures_util::{
     StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
+use longspan_core::parse;
 use longspan_proto::{
     control::{
         ControlRequest, DecksReply, DecksRequest, FindRecordingsRequest, FoundRecordings,
@@ -16,7 +17,7 @@ use longspan_store::Author;
 use longspan_tls::{PeerCertificate, Role};
 use tonic::{Request, Status};
 
-use super::{Service, certificate, check_leading, confinement, parse, rejected, services};
+use super::{Service, certificate, check_leading, confinement, demands, rejected, services};
 use crate::http::{self, Principal};
 use longspan_platform::{Error, recordings::LinkError};
 
@@ -195,7 +196,7 @@ impl Service {
     ) -> Result<TranscodesReply, Status> {
         let services = services(&self.handle)?;
         let edge = self.any_edge(&request, &request.get_ref().edge).await?;
-        let demands = parse::transcode_demands(request.into_inner().demands);
+        let demands = demands::parse(request.into_inner().demands);
         let demands = demands.map_err(|why| rejected("bad_message", &why))?;
         let offered = services.transcodes.offer(&edge, &demands).await;
         offered.map_err(|why| Status::unavailable(why.to_string()))

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::SystemTime};
 
+use longspan_core::parse::at_most;
 use longspan_proto::{
     control::{
         self, ControllerSecrets, EnrolReply, EnrolRequest, RenewReply, RenewRequest,
@@ -13,7 +14,7 @@ use longspan_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{certificate, parse::at_most, services};
+use super::{certificate, services};
 use crate::driver::Handle;
 use longspan_clock::unix_ms;
 use longspan_core::state::State;

@@ -7,8 +7,8 @@ mod admission;
 mod api;
 mod certificate;
 mod confinement;
+mod demands;
 pub mod enrolment;
-mod parse;
 mod serve;
 mod stream_keys;
 mod user_tokens;
@@ -22,6 +22,7 @@ use std::{
 };
 
 use futures_util::{FutureExt, Stream};
+use longspan_core::parse;
 use longspan_proto::{
     LEADER_METADATA, RETRY_METADATA,
     control::{

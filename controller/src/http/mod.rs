@@ -22,6 +22,7 @@ mod keys;
 mod limits;
 mod messages;
 mod nodes;
+mod outages;
 mod overrides;
 mod page;
 mod prometheus;
@@ -225,6 +226,8 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             nodes::revoke_node => OPERATE,
             nodes::unrevoke_node => ADMINISTER,
             nodes::remove_node => OPERATE,
+            outages::get_outages => READ,
+            outages::accept_store => ADMINISTER,
         ]),
         ("links", all![
             routes::list_links => READ,
@@ -266,6 +269,7 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             diagnosis::diagnose_room => READ_TENANT,
             rooms::move_room => OPERATE,
             rooms::list_groups => READ,
+            outages::recover_group => ADMINISTER,
             rooms::list_policies => READ_TENANT,
             rooms::get_policy => READ_TENANT,
             rooms::set_policy => OPERATE_TENANT,

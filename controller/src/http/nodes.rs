@@ -78,7 +78,9 @@ pub async fn remove_node(app: Call, node: Path<NodePath>, body: Request) -> Repl
         return Err(RequestError::Refused(format!("{loss}; or give them up with --force")).into());
     }
     let removed = change(&app, &node, MembershipAction::Remove, body).await?;
-    services.recordings.forget_edge(&id).await?;
+    if removed.changed {
+        services.recordings.forget_edge(&id).await?;
+    }
     Ok(removed)
 }
 
@@ -99,7 +101,17 @@ async fn change(
         reason,
         owner,
     };
-    let changed = app.request(|reply| Message::Membership(request, reply));
-    let changed = changed.await??;
-    Ok(Json(Change { target, changed }))
+    let planned = request.clone();
+    let impact = app
+        .inspect(move |state| state.membership_impact(&planned))
+        .await??;
+    let changed = !body.dry_run
+        && app
+            .request(|reply| Message::Membership(request, reply))
+            .await??;
+    Ok(Json(Change {
+        target,
+        changed,
+        impact,
+    }))
 }

@@ -306,8 +306,15 @@ async fn submit(app: &Call, request: OverrideRequest, dry_run: bool) -> Outcome 
         let preview = app.inspect_routes(move |state| state.preview_override(&request));
         return Ok(Json(OverrideResult::Preview(preview.await??)));
     }
-    let target = request.subject();
+    let (target, planned) = (request.subject(), request.clone());
+    let impact = app
+        .inspect_routes(move |state| state.override_impact(&planned))
+        .await?;
     let changed = app.request(|reply| Message::Override(request, reply));
     let changed = changed.await??;
-    Ok(Json(OverrideResult::Applied(Change { target, changed })))
+    Ok(Json(OverrideResult::Applied(Change {
+        target,
+        changed,
+        impact,
+    })))
 }

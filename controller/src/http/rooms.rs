@@ -178,8 +178,21 @@ pub async fn set_policy(
         owner,
         is_with_room: false,
     };
-    let policy = app.request(|reply| Message::SetPolicy(request, reply));
-    Ok(Json(policy.await??))
+    let planned = request.clone();
+    let impact = app
+        .inspect(move |state| state.policy_impact(&planned))
+        .await??;
+    let policy = match body.dry_run {
+        true => {
+            app.inspect(move |state| state.view_policy(&request.room))
+                .await??
+        }
+        false => {
+            app.request(|reply| Message::SetPolicy(request, reply))
+                .await??
+        }
+    };
+    Ok(Json(RoomPolicy { impact, ..policy }))
 }
 
 /// Whether a request has an `app` token. Refuses one that locks or unlocks a residency.

@@ -125,20 +125,32 @@ async fn set(app: &Call, tenant: ids::Tenant, is_new: bool, body: TenantRequest)
             owner: author.owner.clone(),
         });
     }
-    let services = app.services()?;
-    Ok(Json(
-        services
-            .tenants
-            .set(
-                &tenant,
-                is_new,
-                set_quotas,
-                body.start_empty,
-                policy,
-                &author,
-            )
-            .await?,
-    ))
+    let impact = match policy.clone() {
+        Some(planned) => {
+            app.inspect(move |state| state.default_policy_impact(&planned))
+                .await?
+        }
+        None => Ok(None),
+    };
+    let tenants = &app.services()?.tenants;
+    let (tenant, impact) = match body.dry_run {
+        true if is_new => return Err(Failure::bad("dry_run only applies to a tenant that exists")),
+        true => (tenants.get(&tenant).await?, impact?),
+        false => (
+            tenants
+                .set(
+                    &tenant,
+                    is_new,
+                    set_quotas,
+                    body.start_empty,
+                    policy,
+                    &author,
+                )
+                .await?,
+            impact.unwrap_or_default(),
+        ),
+    };
+    Ok(Json(Tenant { impact, ..tenant }))
 }
 
 /// Remove a tenant

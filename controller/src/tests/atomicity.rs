@@ -38,7 +38,15 @@ const UNAUDITED_KINDS: &[&str] = &[
 ];
 
 /// Routes that the script leaves out, and why.
-const OTHER_ROUTES: [(&str, &str); 15] = [
+const OTHER_ROUTES: [(&str, &str); 17] = [
+    (
+        "/store/accept",
+        "it needs a lost store; it is one transaction, like a revocation",
+    ),
+    (
+        "/groups/{group}/recover",
+        "it needs a lost quorum; it is one transaction, like a revocation",
+    ),
     ("/database", "it takes the audit records out of the store"),
     ("/database/remove", "it needs a database"),
     ("/webhooks/{id}/test", "it stores nothing"),

@@ -190,6 +190,7 @@ impl Node {
         let message = soon(self.incoming.message()).await?;
         let message = message.ok_or_else(|| Status::ok("the session ended"))?;
         match message.message.expect("a message") {
+            ToNodeMessage::Store(_) => {}
             ToNodeMessage::Welcome(welcome) => {
                 self.session = welcome.session;
                 self.connection = welcome.connection;

@@ -180,6 +180,16 @@ impl Record {
     }
 }
 
+/// The key of the record with this number.
+pub fn key_of(number: u64) -> String {
+    Record::key(&Number(number))
+}
+
+/// The number of the record with this key; none: it is no audit record.
+pub fn number_of(key: &str) -> Option<u64> {
+    Record::id(key).map(|number| number.0)
+}
+
 /// The number of the newest record; 0 if there is none.
 pub async fn last_number(store: &dyn Store) -> Result<u64, Error> {
     let prefix = Record::prefix();

@@ -80,6 +80,11 @@ impl Leader {
         self.feeds().iter().for_each(|feed| feed.reload());
     }
 
+    /// The same, and withholds the cache until then: the store is known to have lost changes.
+    pub fn invalidate(&self) {
+        self.feeds().iter().for_each(|feed| feed.invalidate());
+    }
+
     /// Returns when the store has lost committed changes. The cache is read again, and so must any other copy be.
     pub async fn restored(&self) -> Error {
         self.0.restored.notified().await;
@@ -342,7 +347,7 @@ impl Leader {
         {
             return Ok(());
         }
-        self.feeds().iter().for_each(|feed| feed.invalidate());
+        self.invalidate();
         self.0.restored.notify_one();
         Err(restored())
     }

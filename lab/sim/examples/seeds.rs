@@ -34,6 +34,7 @@ fn main() -> ExitCode {
         Some("forwarding") => |seed| Plan::draw(seed, Size::Forwarding),
         Some("lossy") => |seed| Plan::draw(seed, Size::Lossy),
         Some("residency") => |seed| Plan::draw(seed, Size::Residency),
+        Some("border") => |seed| Plan::draw(seed, Size::Border),
         Some("backbone") => |seed| Plan::draw(seed, Size::SMALL),
         Some("mesh") => |seed| Plan::draw(seed, Size::MESH),
         Some("big") => |seed| Plan::draw(seed, Size::BIG),
@@ -88,6 +89,8 @@ fn main() -> ExitCode {
 }
 
 fn wrong() -> ExitCode {
-    eprintln!("usage: seeds forwarding|lossy|residency|backbone|mesh|big|halves [COUNT [FIRST]]");
+    eprintln!(
+        "usage: seeds forwarding|lossy|residency|border|backbone|mesh|big|halves [COUNT [FIRST]]"
+    );
     ExitCode::from(2)
 }

@@ -1,4 +1,4 @@
-//! Connections: handshakes, redialing, closes. They replace `relay/src/quic`'s `dial`, `accept` and `peer`.
+//! Connections: handshakes and closes, as each link's [`Dialer`] asks. They replace the drivers in `relay/src/quic`.
 //!
 //! Only the end that has to dial does, so the newer one of two connections always stays.
 
@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use longspan_proto::{ids::BootId, time::Time, wire::LinkStatus};
 use longspan_relay::{
+    dialer::{self, Action, Connection, Dialer, Situation, Source},
     forward::{Input, PeerKey},
-    neighbours::{dials, handshake_timeout, other_port_delay},
-    probe::monitor::Monitor,
+    neighbours::{Protocol, dials},
+    probe::monitor::{Monitor, is_active},
     quic::limits,
     repair::Repair,
 };
@@ -61,8 +62,6 @@ pub struct Half {
     pub opened: Time,
     /// Packets that arrived, probes not counted.
     pub packets: u64,
-    /// A probe has arrived while its link was down.
-    pub has_redialed: bool,
     /// The direction from the other end, as that has reported it.
     pub incoming: Option<LinkStatus>,
 }
@@ -107,8 +106,8 @@ impl World {
     pub(crate) fn dial_wanted(&mut self, node: usize) {
         for at in 0..self.links_of[node].len() {
             let link = self.links_of[node][at];
-            if self.dialing_node(link) == node && self.wants(node, link) {
-                self.dial_soon(link, Duration::ZERO);
+            if self.dialing_node(link) == node {
+                self.poll_dialer(link);
             }
         }
     }
@@ -121,13 +120,6 @@ impl World {
         }
     }
 
-    pub(crate) fn dial_soon(&mut self, link: usize, wait: Duration) {
-        let state = &mut self.links[link];
-        if state.dialing.is_none() && !std::mem::replace(&mut state.dial_due, true) {
-            self.after(wait, Event::Dial(link as u32));
-        }
-    }
-
     /// Whether an end has a connection that is not down.
     pub(crate) fn is_up(&self, link: usize, side: usize) -> bool {
         let conn = self.links[link].conns[side].and_then(|id| self.conns[id as usize].as_deref());
@@ -137,37 +129,87 @@ impl World {
         })
     }
 
-    fn redial(&mut self, link: usize) {
-        let dialer = self.dialer(link);
-        let random = self.rng.any();
+    /// Carries out what a link's dialer asks for.
+    pub(crate) fn poll_dialer(&mut self, link: usize) {
+        let (side, node) = (self.dialer(link), self.dialing_node(link));
+        if self.nodes[node].stopped {
+            return self.after(Duration::ZERO, Event::Dial(link as u32));
+        }
+        while self.alive(node) {
+            let (seen, clock) = (self.situation(link), &self.nodes[node].clock);
+            let state = &mut self.links[link];
+            let dialer = state.dialer.get_or_insert_with(|| {
+                Dialer::new(dialer::Config {
+                    protocol: Protocol::Udp,
+                    is_first: true,
+                    has_ports: self.setup.quic.is_some(),
+                })
+            });
+            state.unreachable &= seen.is_wanted;
+            match dialer.poll(clock.local_time(self.now), &seen, || self.rng.any()) {
+                Some(Action::Dial(source, patience)) => self.dial(link, source, patience),
+                Some(Action::UpdateReachable) => {
+                    state.unreachable = !seen.connection.is_some_and(|connection| connection.works);
+                    self.neighbours_changed(node);
+                }
+                Some(Action::Close) => {
+                    let id = state.conns[side].expect("the dialer has seen it");
+                    self.close(id, side, true);
+                }
+                None => {
+                    let due = dialer.poll_timeout().map(|due| {
+                        clock
+                            .global_time(due)
+                            .max(self.now + Duration::from_micros(1))
+                    });
+                    if let Some(due) =
+                        due.filter(|due| std::mem::replace(&mut state.dial_due, *due) != *due)
+                    {
+                        self.schedule(due, Event::Dial(link as u32));
+                    }
+                    return;
+                }
+            }
+        }
+    }
+
+    fn situation(&self, link: usize) -> Situation {
+        let (side, node) = (self.dialer(link), self.dialing_node(link));
+        let conn = self.links[link].conns[side].and_then(|id| self.conns[id as usize].as_deref());
+        // TCP is not simulated. It would pass whatever blocks only a pair of UDP ports.
+        let has_tcp = conn.is_some_and(|conn| conn.quic.is_some())
+            && self.is_open(link)
+            && self.runs(self.end(link, 1 - side));
+        Situation {
+            is_wanted: self.wants(node, link),
+            connection: conn.map(|conn| {
+                let half = &conn.halves[side];
+                Connection {
+                    works: self.is_up(link, side),
+                    is_own: true,
+                    rtt: self.rtt(link),
+                    last_probe: half.monitor.as_ref().and_then(Monitor::last_probe),
+                    directions: [
+                        conn.quic
+                            .as_ref()
+                            .and_then(|ends| ends[side].direction.reported()),
+                        half.incoming,
+                    ],
+                    is_used: is_active(self.now, half.frame_sent.max(half.frame_received)),
+                }
+            }),
+            heard_elsewhere: has_tcp.then(|| self.nodes[node].clock.local_time(self.now)),
+            rtt: conn.map(|_| self.rtt(link)),
+            udp_works: false,
+            route: self.nodes[node].control.welcomed.into(),
+        }
+    }
+
+    fn attempt_ended(&mut self, link: usize) {
         let state = &mut self.links[link];
-        let has_old = state.conns[dialer].is_some();
-        let pause = state.redial.pause(has_old, random);
-        self.dial_soon(link, pause);
-    }
-
-    /// A connection that is down gets probes again, so a new attempt succeeds sooner than the pending one.
-    pub(crate) fn dial_again(&mut self, id: u32, side: usize) {
-        let Some(link) = self
-            .conn(id)
-            .filter(|conn| conn.quic.is_some() && conn.dialer == side)
-            .map(|conn| conn.link)
-        else {
-            return;
-        };
-        if let Some(pending) = self.links[link].dialing {
-            self.close(pending, side, false);
-        }
-        self.dial(link);
-    }
-
-    pub(crate) fn dial(&mut self, link: usize) {
-        self.links[link].dial_due = false;
-        let dialer = self.dialer(link);
-        let node = self.end(link, dialer);
-        if self.alive(node) && !self.is_up(link, dialer) && self.wants(node, link) {
-            self.dial_from(link, 0);
-        }
+        state.dialing = None;
+        state.dialer.iter_mut().for_each(Dialer::handle_end);
+        self.after(Duration::ZERO, Event::Dial(link as u32));
     }
 
     /// The dialer's own port has had no response, so it tries another one.
@@ -178,13 +220,13 @@ impl World {
         }
     }
 
-    /// Begins a handshake from this port, unless one is under way.
-    pub(crate) fn dial_from(&mut self, link: usize, port: u32) {
-        if self.links[link].dialing.is_some() {
-            return;
+    /// Begins a handshake, in place of one that is under way.
+    fn dial(&mut self, link: usize, source: Source, patience: Duration) {
+        let (dialer, id) = (self.dialer(link), self.conns.len() as u32);
+        if let Some(pending) = self.links[link].dialing.take() {
+            self.close(pending, dialer, true);
         }
-        let dialer = self.dialer(link);
-        let has_old = self.links[link].conns[dialer].is_some();
+        let port = if source == Source::New { id } else { 0 };
         let half = |side: usize| {
             let node = self.end(link, side);
             Half {
@@ -205,7 +247,6 @@ impl World {
                 last_sent: self.now,
                 opened: self.now,
                 packets: 0,
-                has_redialed: false,
                 incoming: None,
             }
         };
@@ -218,13 +259,11 @@ impl World {
             port,
             is_answered: false,
         };
-        let id = self.conns.len() as u32;
         self.conns.push(Some(Box::new(conn)));
         self.links[link].dialing = Some(id);
-        self.after(limits::DIAL_PATIENCE, Event::DialTimeout(id, false));
-        self.after(handshake_timeout(has_old), Event::DialTimeout(id, true));
-        if self.setup.quic.is_some() && self.links[link].unreachable && port == 0 {
-            self.after(other_port_delay(self.rtt(link)), Event::OtherPort(id));
+        self.after(patience, Event::DialTimeout(id));
+        if let Source::Both(delay) = source {
+            self.after(delay, Event::OtherPort(id));
         }
         self.send_flight(id, 0, 0);
     }
@@ -296,24 +335,12 @@ impl World {
         }
     }
 
-    pub(crate) fn dial_timeout(&mut self, id: u32, over: bool) {
-        let Some(conn) = &self.conns[id as usize] else {
-            return;
-        };
-        let (link, dialer) = (conn.link, conn.dialer);
-        if conn.halves[dialer].stage != Stage::Dialing || self.links[link].dialing != Some(id) {
-            return;
+    pub(crate) fn dial_timeout(&mut self, id: u32) {
+        if let Some(conn) = &self.conns[id as usize]
+            && self.links[conn.link].dialing == Some(id)
+        {
+            self.close(id, conn.dialer, true);
         }
-        self.links[link].unreachable = true;
-        let node = self.end(link, dialer);
-        if over {
-            self.links[link].dialing = None;
-            self.close(id, dialer, true);
-            if self.alive(node) && self.wants(node, link) {
-                self.redial(link);
-            }
-        }
-        self.neighbours_changed(node);
     }
 
     fn open(&mut self, id: u32, side: usize) {
@@ -347,12 +374,10 @@ impl World {
         half.monitor = Some(monitor);
         self.start_quic(id);
         self.inherit(id, side);
-        let state = &mut self.links[link];
         if side == dialer {
-            state.dialing = None;
-            state.unreachable = false;
+            self.attempt_ended(link);
         }
-        let before = state.conns[side].replace(id);
+        let before = self.links[link].conns[side].replace(id);
         let (role, name) = {
             let other = &self.layout.nodes[other];
             (other.role, other.name.clone())
@@ -386,7 +411,7 @@ impl World {
         let (link, dialer, port) = (conn.link, conn.dialer, conn.port);
         let half = &mut conn.halves[side];
         let stage = std::mem::replace(&mut half.stage, Stage::Closed);
-        let (node, boot, peer, opened) = (half.node, half.boot, half.peer, half.opened);
+        let (node, boot, peer) = (half.node, half.boot, half.peer);
         half.monitor = None;
         let both = conn.halves[1 - side].stage == Stage::Closed;
         if stage == Stage::Closed {
@@ -397,7 +422,7 @@ impl World {
             self.links[link].conns[side] = None;
         }
         if self.links[link].dialing == Some(id) && side == dialer {
-            self.links[link].dialing = None;
+            self.attempt_ended(link);
         }
         if is_here
             && notify
@@ -419,17 +444,8 @@ impl World {
             self.layout.name(self.end(link, 1 - side))
         ));
         self.input(node, Input::PeerDown { peer });
-        if side == dialer && self.links[link].conns[side].is_none() {
-            self.redial_lost(link, opened);
-        }
+        self.poll_dialer(link);
         self.neighbours_changed(node);
-    }
-
-    pub(crate) fn redial_lost(&mut self, link: usize, opened: Time) {
-        self.links[link].unreachable = true;
-        let lasted = self.now.saturating_since(opened);
-        self.links[link].redial.disconnected(lasted);
-        self.redial(link);
     }
 
     /// quinn's own idle timeout, for what the prober does not see.

@@ -116,7 +116,11 @@ pub(crate) struct ControlPlane {
     pub engine: Engine,
     pub store_up: bool,
     pub leases: BTreeMap<LeaseId, Duration>,
-    era: u16,
+    pub era: u16,
+    /// The number of the store's newest audit record.
+    pub audit: u64,
+    /// The store, its era and that number at some earlier time.
+    pub backup: Option<(Snapshot, u16, u64)>,
     pub controllers: Vec<Controller>,
     pub next_conn: u64,
     next_ticket: u64,
@@ -178,6 +182,8 @@ impl ControlPlane {
             store_up: true,
             leases: BTreeMap::new(),
             era: 1,
+            audit: 0,
+            backup: None,
             controllers: controllers.collect(),
             next_conn: 0,
             next_ticket: 0,
@@ -226,7 +232,7 @@ impl ControlPlane {
 }
 
 impl World {
-    fn control_time(&self) -> Now {
+    pub(crate) fn control_time(&self) -> Now {
         Now {
             time: self.now,
             unix_ms: EPOCH_MS + self.now.as_micros() / 1_000,
@@ -309,10 +315,17 @@ impl World {
     }
 
     /// The controller that leads and can work.
-    fn leading(&self) -> Option<usize> {
+    pub(crate) fn leading(&self) -> Option<usize> {
         let leads = |c: &Controller| c.state.is_some() && c.up && !c.stopped && !c.recovering;
         let leading = self.control_plane.controllers.iter().position(leads);
         leading.filter(|_| self.control_plane.store_up)
+    }
+
+    /// Its state.
+    pub(crate) fn leader_state(&self) -> Option<&State> {
+        self.control_plane.controllers[self.leading()?]
+            .state
+            .as_ref()
     }
 
     /// Whether some controller leads and can work.
@@ -320,10 +333,12 @@ impl World {
         self.leading().is_some()
     }
 
-    /// Whether one has done so for this long without a break.
+    /// Whether one has done so for all nodes, for this long without a break.
     pub(crate) fn has_been_led(&self, for_: Duration) -> bool {
         let since = self.control_plane.led_since;
-        self.is_led() && self.now.saturating_since(since) >= for_
+        self.is_led()
+            && !self.nodes.iter().any(|node| node.is_cut_off)
+            && self.now.saturating_since(since) >= for_
     }
 
     /// How often tables gave a pair of nodes another primary path so far.
@@ -397,7 +412,7 @@ impl World {
                 if controller.boot == boot && controller.stopped {
                     let nodes: Vec<_> = controller.conns.iter().map(|(c, n)| (*c, *n)).collect();
                     for (conn, node) in nodes {
-                        if self.nodes[node].session.conn == conn {
+                        if self.nodes[node].control.conn == conn {
                             self.session_ended(node, None);
                         }
                     }
@@ -443,6 +458,15 @@ impl World {
                     self.after(wait, world::Event::ControlPlane(event));
                 }
                 Output::RaiseEra(era) => {
+                    let own = controller.election;
+                    // The store refuses a deposed leader.
+                    if self
+                        .control_plane
+                        .leader()
+                        .is_none_or(|(_, election, _)| election != own)
+                    {
+                        continue;
+                    }
                     self.control_plane.era = self.control_plane.era.max(era);
                     let era = self.control_plane.era;
                     self.control(c, Input::EraRaised(era));

@@ -116,6 +116,20 @@ impl Layout {
         Layout::over(&matrix, &from, relays, from.len(), profile, rng)
     }
 
+    /// Two regions in mainland China, Hong Kong and Singapore, each with an edge.
+    pub(crate) fn border(relays: usize, profile: &Profile, rng: &mut Rng) -> Layout {
+        let regions = ["cn-beijing", "cn-shanghai", "hk", "sg"]
+            .map(|name| Region::new(name).expect("a slug"));
+        Layout::over(
+            &Matrix::bundled(),
+            &regions,
+            relays,
+            regions.len(),
+            profile,
+            rng,
+        )
+    }
+
     fn over(
         matrix: &Matrix,
         regions: &[Region],

@@ -1,5 +1,5 @@
-//! A whole backbone in virtual time. It runs the product's pure code (forwarding, probing, whom a node connects to and
-//! when it tries again, the controller's state over the real store engine) over the lab's model of the network.
+//! A whole backbone in virtual time. It runs the product's pure code (forwarding, probing, dialing, a node's session,
+//! the life cycle of recordings, the controller's state over the real store engine) over the lab's model of the network.
 //!
 //! One seed gives all randomness, and nothing reads a clock or starts a thread: the same seed and operations give the same
 //! run, bit for bit ([`World::hash`]).
@@ -11,15 +11,18 @@
 //!   [`diagnosis`]: checks that `room why` names a fault; [`degraded`]: counts late frames on links that are degraded.
 //! * [`storm`]: thousands of nodes reconnect to a new leader that is short of CPU time.
 //!
-//! Not run but modelled: QUIC (`pipe`: streams over packets; `connection`: the handshake), the drivers' loops (`session`,
+//! Not run but modelled: QUIC (`pipe`: streams over packets; `connection`: the handshake), the drivers' loops (`session_driver`,
 //! `probing`, `datagrams`, `node`, `packets`, `outgoing`), the election (`control_plane`) and room logs (`logs`).
 //! With [`Setup::quic`], relays use the QUIC library and congestion control instead of `pipe`.
 //! Each module names the code it replaces.
 
+mod border;
+mod claims;
 mod clients;
 mod clock;
 mod connection;
 mod consumer;
+mod control_link;
 mod control_plane;
 mod data;
 mod datagrams;
@@ -39,11 +42,12 @@ mod plan;
 mod probing;
 mod queue;
 pub mod quic;
+mod recordings;
 mod residency;
 mod rng;
 mod rooms;
 mod run;
-mod session;
+mod session_driver;
 mod stability;
 mod static_tables;
 mod store;

@@ -3,7 +3,6 @@
 //! succeed at once.
 
 use bytes::Bytes;
-use longspan_core::state::{GroupStatus, MoveProgress, MoveReport, NodeMessage, NodeStatus};
 use longspan_proto::{
     control,
     ids::{Generation, RoomName, Stream, Track, TrackId},
@@ -54,7 +53,9 @@ impl World {
     }
 
     fn leader(&self, group: u64) -> Option<(u64, usize)> {
-        self.members(group).into_iter().find(|it| self.runs(it.1))
+        self.members(group)
+            .into_iter()
+            .find(|it| self.runs(it.1) && !self.nodes[it.1].is_hung)
     }
 
     /// The relays that store a room's log.
@@ -76,20 +77,37 @@ impl World {
         if self.layout.is_edge(node) {
             return self.follow_logs(node);
         }
+        self.publish_logs(node);
+    }
+
+    /// The records on a relay's disk.
+    pub(crate) fn held_groups(&self, node: usize) -> Vec<control::PlacementGroup> {
+        let own = self.nodes[node]
+            .log
+            .groups
+            .iter()
+            .filter(|id| self.members(**id).iter().any(|it| it.1 == node));
+        own.map(|id| self.logs.groups[id].clone()).collect()
+    }
+
+    /// What a relay reports of its groups and moves.
+    pub(crate) fn log_status(&mut self, node: usize) -> control::NodeStatus {
         let moves = self.carry_out_moves(node);
         let status = |id: &u64| {
             let members = self.members(*id);
-            Some(GroupStatus {
-                id: Generation(*id),
+            Some(control::GroupStatus {
+                id: *id,
                 number: members.iter().find(|it| it.1 == node)?.0,
                 leader: self.leader(*id)?.0,
-                generation: Generation::new(1, 1),
+                generation: Generation::new(1, 1).0,
                 voters: members.iter().map(|it| it.0).collect(),
-                learners: Vec::new(),
-                applied: 0,
-                rooms: 0,
-                halted: String::new(),
-                most: None,
+                halted: if self.nodes[node].is_hung {
+                    "its disk hangs"
+                } else {
+                    ""
+                }
+                .into(),
+                ..Default::default()
             })
         };
         let groups = self.nodes[node]
@@ -98,24 +116,28 @@ impl World {
             .iter()
             .filter_map(status)
             .collect();
-        let status = NodeMessage::Status(NodeStatus::default(), groups, moves, Vec::new());
-        self.send_update(node, status);
-        self.publish_logs(node);
+        control::NodeStatus {
+            groups,
+            moves,
+            ..Default::default()
+        }
     }
 
-    fn carry_out_moves(&mut self, node: usize) -> Vec<MoveReport> {
+    fn carry_out_moves(&mut self, node: usize) -> Vec<control::MoveStatus> {
         let moves = self.nodes[node].log.moves.iter();
         let report = |asked: &control::RoomMove| {
             let room = room_name(&asked.tenant, &asked.room);
-            let place = self.logs.rooms.entry(room.clone()).or_default();
+            let place = self.logs.rooms.entry(room).or_default();
             if place.1 < asked.word {
                 *place = (asked.to, asked.word);
             }
-            MoveReport {
-                room,
-                transfer_id: Generation(asked.word),
-                from: Generation(asked.from),
-                progress: MoveProgress::Moved,
+            control::MoveStatus {
+                tenant: asked.tenant.clone(),
+                room: asked.room.clone(),
+                word: asked.word,
+                from: asked.from,
+                stage: control::move_status::Stage::Gone.into(),
+                ..Default::default()
             }
         };
         moves.map(report).collect()

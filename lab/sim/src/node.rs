@@ -8,7 +8,6 @@ use std::{
 };
 
 use bytes::Bytes;
-use longspan_core::state::HeldStream;
 use longspan_lab::wan::Direction;
 use longspan_proto::{
     control,
@@ -18,10 +17,11 @@ use longspan_proto::{
 };
 use longspan_relay::{
     congestion::common_bottleneck::CommonBottleneck,
+    control::session::{Saved, Session},
     forward::{Config, Forwarder, Input, Output, PeerKey, RoomTickets, Stats},
     neighbours::{RelayState, attached, attachments},
-    node::{Directory, Limits, NodeInfo},
-    probe::monitor::BACKUPS_INTERVAL,
+    node::{Directory, Limits, NodeInfo, RoomWatch, Rooms},
+    probe::monitor::{BACKUPS_INTERVAL, REPORT_INTERVAL},
     tables::DerivedRoutes,
 };
 use longspan_topology::{
@@ -33,10 +33,10 @@ use longspan_topology::{
 use crate::{
     clock::Clock,
     connection::Half,
+    control_link::ControlLink,
     impairment::Cpu,
     pipe::{Item, Lane, SMALL},
     rooms::NodeLog,
-    session::Session,
     world::{Event, Tables, World},
 };
 
@@ -74,14 +74,19 @@ pub(crate) struct Node {
     deriving: DerivedRoutes,
     /// The neighbours it should be connected to.
     pub wanted: BTreeSet<usize>,
-    pub session: Session,
+    pub session: Option<Session>,
+    pub control: ControlLink,
+    /// A closed border is between it and the controllers.
+    pub is_cut_off: bool,
+    /// Its disk hangs.
+    pub is_hung: bool,
     /// Neighbours to which tracks would move.
     pub backups: BTreeSet<NodeId>,
-    pub highest: Generation,
+    pub rooms: Arc<Rooms>,
     /// The rooms it serves, with the viewers in each; an edge's.
-    pub rooms: BTreeMap<RoomName, u32>,
+    pub watches: BTreeMap<RoomName, (u32, RoomWatch)>,
     /// The streams this process has claimed.
-    pub streams: BTreeMap<usize, HeldStream>,
+    pub streams: BTreeMap<usize, control::HeldStream>,
     /// When it first knew of each generation.
     pub known_since: BTreeMap<(RoomName, Generation), Time>,
     /// The streams of each room.
@@ -122,10 +127,13 @@ impl Node {
             routed_since: BTreeMap::new(),
             deriving: DerivedRoutes::default(),
             wanted: BTreeSet::new(),
-            session: Session::default(),
+            session: None,
+            control: ControlLink::default(),
+            is_cut_off: false,
+            is_hung: false,
             backups: BTreeSet::new(),
-            highest: Generation(0),
-            rooms: BTreeMap::new(),
+            rooms: Arc::default(),
+            watches: BTreeMap::new(),
             streams: BTreeMap::new(),
             known_since: BTreeMap::new(),
             known: BTreeMap::new(),
@@ -157,7 +165,22 @@ impl World {
         state.routes = Arc::default();
         state.routed_since.clear();
         state.deriving = DerivedRoutes::default();
-        state.session = Session::default();
+        state.control = ControlLink::default();
+        state.rooms = Arc::default();
+        for (room, (viewers, watch)) in &mut state.watches {
+            *watch = RoomWatch::new(state.rooms.clone(), room.clone());
+            watch.set_counts(*viewers, 0);
+        }
+        let saved = Saved {
+            directory: state.directory.clone(),
+            table: state.table.clone(),
+            revoked: Vec::new(),
+        };
+        state.session = Some(Session::new(
+            (placed.name.clone(), placed.role),
+            state.rooms.clone(),
+            saved,
+        ));
         state.wake = None;
         state.known.clear();
         state.tickets.clear();
@@ -169,12 +192,13 @@ impl World {
         match self.setup.tables {
             Tables::Static => {
                 for at in 0..self.links_of[node].len() {
-                    self.dial_soon(self.links_of[node][at], Duration::ZERO);
+                    self.after(Duration::ZERO, Event::Dial(self.links_of[node][at] as u32));
                 }
             }
             Tables::Controllers(_) => {
                 let jitter = Duration::from_micros(self.rng.below(200_000));
                 self.after(jitter, Event::FindController(node as u32, boot));
+                self.after(jitter + REPORT_INTERVAL, Event::Report(node as u32, boot));
                 self.update_routes(node);
                 self.neighbours_changed(node);
             }
@@ -197,8 +221,8 @@ impl World {
             let side = usize::from(self.layout.links[link].b == node);
             self.links[link].conns[side] = None;
             if self.dialing_node(link) == node {
-                // A dial that waited for the stopped process ends with it.
-                self.links[link].dial_due = false;
+                self.links[link].dialer = None;
+                self.links[link].unreachable = false;
             }
             if let Some(id) = self.links[link].dialing
                 && self.conns[id as usize]
@@ -417,10 +441,18 @@ impl World {
         self.nodes[node].wanted = wanted;
         self.dial_wanted(node);
         self.update_routes(node);
-        if self.layout.is_edge(node) {
-            let relays = self.attached(node);
-            self.send_attached(node, relays);
-        }
+        self.with_session(node, |session, world| {
+            session.report_attached(|| world.attached(node))
+        });
+    }
+
+    /// Whether a node's link to another one works, as far as it knows.
+    pub(crate) fn is_linked(&self, node: usize, other: &NodeId) -> bool {
+        let half = self
+            .half_to(node, self.layout.index(other))
+            .filter(|half| !half.is_leaving);
+        half.and_then(|half| half.monitor.as_ref())
+            .is_some_and(|monitor| monitor.life() != LinkState::Down)
     }
 
     /// The relays that an edge has a link to, nearest first.

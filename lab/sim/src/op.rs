@@ -42,9 +42,21 @@ pub enum Action {
     Suspect,
     /// An operator gives the room of stream `a` another residency, as `b` decides.
     Confine,
+    /// The country of node `a` is cut off from all others and from the controllers.
+    CloseBorder,
+    /// Node `a`, which is behind a closed border, reaches the controllers; if `b` is odd, also its neighbours.
+    SlipThrough,
+    /// The disk of relay `a` hangs.
+    HangDisk,
+    /// The store is emptied if `a` is odd, else restored; controllers restart if `b` is odd. It is accepted at the end.
+    ReplaceStore,
+    /// An operator confines the room of stream `a` to the country of node `b`, and undoes that.
+    Misconfine,
+    /// An operator drains relay `a`, and undoes that.
+    Misdrain,
 }
 
-const NAMES: [(Action, &str); 17] = [
+const NAMES: [(Action, &str); 23] = [
     (Action::Publish, "publish"),
     (Action::View, "view"),
     (Action::ExtendCatalogs, "say"),
@@ -62,6 +74,12 @@ const NAMES: [(Action, &str); 17] = [
     (Action::WrongTables, "false-tables"),
     (Action::Suspect, "suspect"),
     (Action::Confine, "confine"),
+    (Action::CloseBorder, "close-border"),
+    (Action::SlipThrough, "slip-through"),
+    (Action::HangDisk, "hang-disk"),
+    (Action::ReplaceStore, "replace-store"),
+    (Action::Misconfine, "misconfine"),
+    (Action::Misdrain, "misdrain"),
 ];
 
 /// An operation that begins at `at` and ends `for_` later.

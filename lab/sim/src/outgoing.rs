@@ -10,7 +10,7 @@ use longspan_relay::{
         health::Observed,
     },
     forward::Input,
-    probe::monitor::{UPDATE_INTERVAL, is_active},
+    probe::monitor::UPDATE_INTERVAL,
     quic::limits::LINK_CAPACITY,
     repair::{Measured, policy::SecondPath},
 };
@@ -131,9 +131,6 @@ impl World {
         let rates = is_load_due.then(|| end.rates.take(now, bytes));
         end.received_bps = rates.map_or(end.received_bps, |[received, _]| received);
         let (link, far, fec) = (conn.link, conn.halves[1 - side].node, half.repair.stats());
-        let is_used = is_active(now, half.frame_sent.max(half.frame_received));
-        let changes_port = side == conn.dialer
-            && (self.links[link].port_change).is_due(now, [Some(status), half.incoming], is_used);
         self.links[link].legacy[side] = end.direction.legacy();
         if observed.demand > 0 {
             let (estimate, path) = (observed.estimate, stats.path);
@@ -148,9 +145,7 @@ impl World {
             self.close(id, side, true);
             return None;
         }
-        if changes_port {
-            self.dial_from(link, self.conns.len() as u32);
-        }
+        self.poll_dialer(link);
         if is_reported {
             let item = Item::Control(Message::LinkStatus(status));
             self.send(node, peer, Lane::Control, SMALL, item);

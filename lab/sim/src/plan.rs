@@ -6,7 +6,7 @@ use longspan_lab::wan::{Jitter, Loss, Profile, Rate};
 use longspan_proto::{ids::NodeId, time::Time, wire::Role};
 use longspan_relay::forward::{CacheConfig, Config, Limits};
 
-use crate::{Action, Layout, Op, Rng, Setup, Tables, World, layout::Placed};
+use crate::{Action, Layout, Op, Rng, Setup, Tables, World, border, layout::Placed};
 
 /// From the start of all nodes until they have tables and connections: joining, and a first round of reports.
 const SETTLE: Duration = Duration::from_secs(12);
@@ -39,6 +39,8 @@ pub enum Size {
     Lossy,
     /// A minute of a small backbone in which all rooms have messages, and residencies that operators change.
     Residency,
+    /// A few minutes of closed borders, pauses, lost stores and mistaken commands. Liveness is checked, too.
+    Border,
     /// All of the product's pure code, over the regions of the matrix.
     Backbone {
         /// The number of relays.
@@ -106,6 +108,7 @@ impl Plan {
         let mut ops = match size {
             Size::Forwarding | Size::Lossy => forwarding_ops(&mut rng),
             Size::Residency => residency_ops(&mut rng),
+            Size::Border => border::ops(seed, &mut rng),
             Size::Backbone {
                 edges,
                 rooms,
@@ -143,6 +146,7 @@ impl Plan {
             Size::Forwarding => forwarding_world(self.seed, false),
             Size::Lossy => forwarding_world(self.seed, true),
             Size::Residency => residency_world(self.seed),
+            Size::Border => border::world(self.seed, SETTLE),
             Size::Backbone {
                 relays,
                 edges,
@@ -168,6 +172,7 @@ impl fmt::Display for Plan {
             Size::Forwarding => "forwarding_keeps_the_invariants",
             Size::Lossy => "lossy_links_keep_the_invariants",
             Size::Residency => "residency_holds_for_media_and_messages",
+            Size::Border => "classes_outlast_a_bad_day_at_the_border",
             Size::Backbone { .. } => "the_backbone_keeps_the_invariants",
         };
         write!(

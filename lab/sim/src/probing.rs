@@ -1,8 +1,12 @@
 //! Each end's monitor, driven in virtual time. It replaces `relay/src/probe/drive.rs`.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use longspan_proto::wire::probe::Probe;
+use longspan_proto::{
+    control::LinkReport,
+    ids::{Net, NodeId},
+    wire::probe::Probe,
+};
 use longspan_relay::{
     forward::Input,
     probe::monitor::{self, UPDATE_INTERVAL, Update},
@@ -42,14 +46,14 @@ impl World {
         // A probe of an earlier boot is ignored.
         let is_due = monitor.receive(local, *probe).unwrap_or(false);
         let is_down = monitor.life() == link::LinkState::Down;
-        let is_retried = is_down && !std::mem::replace(&mut half.has_redialed, true);
+        let link = conn.link;
         // The node updates each monitor at this interval. Here that is done with the next probe: idle links have no
         // events of their own.
         if is_due || now.saturating_since(half.updated) >= UPDATE_INTERVAL {
             self.update_monitor(id, side);
         }
-        if is_retried {
-            self.dial_again(id, side);
+        if is_down {
+            self.poll_dialer(link);
         }
     }
 
@@ -116,8 +120,7 @@ impl World {
             return;
         };
         let (half, far) = (&conn.halves[side], &conn.halves[1 - side]);
-        let (node, link, peer, opened) = (half.node, conn.link, half.peer, half.opened);
-        let dials = side == conn.dialer && self.links[link].conns[side] == Some(id);
+        let (node, link, peer) = (half.node, conn.link, half.peer);
         if let link::Event::Down(_) = event {
             let far_lives = far.stage == Stage::Open && far.boot == self.nodes[far.node].boot;
             let is_false = self.is_open(link) && self.runs(far.node) && far_lives;
@@ -130,15 +133,69 @@ impl World {
             self.layout.name(node)
         ));
         self.input(node, Input::Link { peer, event });
-        match event {
-            link::Event::Down(_) if dials => self.redial_lost(link, opened),
-            link::Event::Up if dials => self.links[link].unreachable = false,
-            _ => {}
-        }
         if !matches!(event, link::Event::Suspect(_)) {
+            self.poll_dialer(link);
             self.report_now(node);
             self.neighbours_changed(node);
         }
+    }
+
+    /// The extra cost of links is counted from a new table on.
+    pub(crate) fn table_received(&mut self, node: usize) {
+        let local = self.nodes[node].clock.local_time(self.now);
+        let peers: Vec<_> = self.nodes[node].peers.values().copied().collect();
+        for (id, side) in peers {
+            let half = self
+                .conn(id)
+                .map(|conn| &mut conn.halves[usize::from(side)]);
+            if let Some(monitor) = half.and_then(|half| half.monitor.as_mut()) {
+                monitor.table_received(local);
+            }
+        }
+    }
+
+    /// All links that end here. Neighbours that are not connected are down.
+    pub(crate) fn link_reports(&self, node: usize) -> Vec<LinkReport> {
+        let down = |from: &NodeId| LinkReport {
+            from: from.to_string(),
+            net: Net::internet().to_string(),
+            ..LinkReport::default()
+        };
+        let state = &self.nodes[node];
+        let mut reports = BTreeMap::from_iter(state.peers.values().filter_map(|(id, side)| {
+            let (conn, side) = (self.conns[*id as usize].as_deref()?, usize::from(*side));
+            let monitor = conn.halves[side].monitor.as_ref()?;
+            // Nothing is known before the first round trip.
+            let metrics = monitor.metrics()?;
+            let from = self.layout.name(conn.halves[1 - side].node);
+            // Without QUIC no link is near its capacity.
+            let status = conn.halves[side].incoming.unwrap_or_default();
+            let end = conn.quic.as_ref().map(|ends| &ends[side]);
+            let sent_loss = end.and_then(|end| end.sent_loss);
+            let report = LinkReport {
+                up: monitor.life() != link::LinkState::Down,
+                raw_delay_us: metrics.raw_delay_us,
+                rtt_us: metrics.rtt_us,
+                jitter_p95_us: metrics.jitter_p95_us,
+                loss: metrics.loss,
+                rate_bps: end.map_or(0, |end| end.received_bps),
+                estimated_bps: status.estimate,
+                overloaded: status.condition.is_overloaded(),
+                sent_loss: sent_loss.map(|loss| loss.share),
+                sent_burst: sent_loss.map_or(0.0, |loss| loss.burst),
+                ..down(from)
+            };
+            Some((from, report))
+        }));
+        for neighbour in state
+            .table
+            .neighbours
+            .iter()
+            .filter(|_| !self.layout.is_edge(node))
+        {
+            reports.entry(neighbour).or_insert_with(|| down(neighbour));
+        }
+        reports.into_values().collect()
     }
 
     /// Tells one end's core that its link is suspected, or not any more, whatever its monitor says: for scenarios.

@@ -11,7 +11,7 @@ use longspan_proto::{
     wire::ticket::Terms,
 };
 use longspan_relay::forward::{Input, RoomTickets};
-use longspan_store::{Txn, Write};
+use longspan_store::{Txn, Write, audit};
 
 use crate::{Rng, World};
 
@@ -37,6 +37,18 @@ impl World {
             false => Scope::Media,
         };
         self.set_residency(stream, countries, scope);
+    }
+
+    /// An operator sets the residency again that a room had so many changes ago.
+    pub(crate) fn repeat_residency(&mut self, stream: usize, ago: usize) {
+        if let Some(Some(paths)) = self
+            .policies(&self.streams[stream].room)
+            .iter()
+            .nth_back(ago)
+            .cloned()
+        {
+            self.set_residency(stream, paths.class.residency, paths.scope);
+        }
     }
 
     fn set_residency(&mut self, stream: usize, residency: BTreeSet<String>, scope: Scope) {
@@ -72,7 +84,7 @@ impl World {
             paths: Some(paths.clone()),
             reason: "data residency".into(),
             owner: "sim".into(),
-            since_ms: 0,
+            since_ms: self.control_time().unix_ms,
             is_orphaned: false,
             is_with_room: false,
             expiry: None,
@@ -83,9 +95,11 @@ impl World {
             value,
             lease: None,
         };
+        self.control_plane.audit += 1;
         let writes = vec![
+            Write::put(audit::key_of(self.control_plane.audit), String::new()),
             put(Key::Class(number), longspan_store::encode(&paths.class)),
-            put(Key::Policy(room), longspan_store::encode(&policy)),
+            put(Key::Policy(room.clone()), longspan_store::encode(&policy)),
         ];
         let txn = Txn {
             compares: Vec::new(),
@@ -93,7 +107,7 @@ impl World {
         };
         let committed = self.control_plane.engine.commit(&txn);
         let revision = committed.expect("no conditions");
-        self.residencies.by_revision.insert(revision, index);
+        self.residencies.by_revision.insert((room, revision), index);
         self.store_changed();
     }
 
@@ -126,7 +140,9 @@ impl World {
         let (tickets, since) = self.nodes[node].tickets.get(&track.room)?;
         let version = Terms::read(tickets.of(track)).expect("a ticket").version;
         let binds = version % 2 == 1 && self.now.saturating_since(*since) >= BINDS_AFTER;
-        binds.then(|| self.residencies.by_revision[&Generation(version >> 1).counter()])
+        binds.then(|| {
+            self.residencies.by_revision[&(track.room.clone(), Generation(version >> 1).counter())]
+        })
     }
 
     fn policies(&self, room: &RoomName) -> &[Option<PathPolicy>] {

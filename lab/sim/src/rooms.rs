@@ -15,7 +15,7 @@ pub(crate) struct Residencies {
     /// Each room's policies, the oldest first. None: it was in use without one.
     pub policies: BTreeMap<RoomName, Vec<Option<PathPolicy>>>,
     /// The index of each policy among those of its room, by the store revision that wrote it.
-    pub by_revision: BTreeMap<u64, usize>,
+    pub by_revision: BTreeMap<(RoomName, u64), usize>,
     /// The index of the policy that was in effect when a group began; absent: the first.
     pub bound_by: BTreeMap<(TrackId, u64), usize>,
 }

@@ -9,7 +9,13 @@ use std::{
 
 use longspan_proto::time::Time;
 
-use crate::{Action, Op, Plan, Rng, Tables, World, invariants::BROKEN};
+use crate::{
+    Action, Op, Plan, Rng, Size, Tables, World,
+    invariants::{
+        BROKEN,
+        liveness::{Liveness, REDUNDANT_WITHIN},
+    },
+};
 
 /// After the last repair: the longest pause before a redial (5 s) and a handshake (10 s).
 const RECOVERY: Duration = Duration::from_secs(16);
@@ -92,8 +98,9 @@ fn play(plan: &Plan, watch: Watch<'_>) -> Outcome {
     }
     let mut fault = world.now;
     let mut operations = Operations::default();
+    let live = &mut (plan.size == Size::Border).then(Liveness::default);
     for (due, n, phase) in phases {
-        steps(&mut world, began, began + due, fault, watch);
+        steps(&mut world, live, began, began + due, fault, watch);
         let op = &plan.ops[n];
         if op.action.is_fault() {
             // Checks the time before this fault, which ends here.
@@ -101,20 +108,23 @@ fn play(plan: &Plan, watch: Watch<'_>) -> Outcome {
             fault = world.now;
         }
         operations.apply(&mut world, n, op, phase);
+        if let Some(live) = live.as_mut().filter(|_| op.action.is_fault()) {
+            live.fault_changed(&world, op.action, phase == Phase::Begin);
+        }
         world.check();
     }
     repair(&mut world);
     let repaired = world.now;
     let until = began + plan.end() + RECOVERY;
-    let until = until.max(repaired + RECOVERY);
-    steps(&mut world, began, until, repaired, watch);
+    let until = until.max(repaired + live.as_ref().map_or(RECOVERY, |_| REDUNDANT_WITHIN));
+    steps(&mut world, live, began, until, repaired, watch);
     for stream in 0..world.streams.len() {
         world.extend_catalog(stream);
     }
     world.check_all_fed();
     let before = world.moves();
     let quiet = world.now + Duration::from_secs(7);
-    steps(&mut world, began, quiet, repaired, watch);
+    steps(&mut world, live, began, quiet, repaired, watch);
     if world.is_steady() {
         world.check_stable(&before);
     }
@@ -135,17 +145,25 @@ fn play(plan: &Plan, watch: Watch<'_>) -> Outcome {
     }
     world.leave_logs();
     let end = world.now + IDLE_AFTER;
-    steps(&mut world, began, end, repaired, watch);
+    steps(&mut world, live, began, end, repaired, watch);
     world.check_idle();
     outcome(&world)
 }
 
-fn steps(world: &mut World, began: Time, until: Time, fault: Time, watch: Watch<'_>) {
+fn steps(
+    world: &mut World,
+    live: &mut Option<Liveness>,
+    began: Time,
+    until: Time,
+    fault: Time,
+    watch: Watch<'_>,
+) {
     while world.now < until {
         world.run_until((world.now + STEP).min(until));
         watch(world.now.saturating_since(began));
         world.check();
         world.check_blackholes();
+        live.iter_mut().for_each(|live| live.check(world, fault));
         world.check_fed(fault);
     }
 }
@@ -175,6 +193,8 @@ fn repair(world: &mut World) {
 #[derive(Default)]
 struct Operations {
     viewers: Vec<(usize, usize)>,
+    /// The operations that have let a node through a closed border.
+    slipped: Vec<usize>,
 }
 
 impl Operations {
@@ -275,6 +295,31 @@ impl Operations {
             }
             Action::WrongTables => world.set_tables(&|_, _| 100),
             Action::Confine => world.confine((op.a % world.streams.len() as u64) as usize, op.b),
+            Action::CloseBorder => world.set_border(node, begins),
+            Action::SlipThrough if begins && world.nodes[node].is_cut_off => {
+                self.slipped.push(n);
+                world.set_cut_off(node, false, op.b % 2 == 1);
+            }
+            Action::SlipThrough
+                if self.slipped.contains(&n) && world.nodes.iter().any(|node| node.is_cut_off) =>
+            {
+                world.set_cut_off(node, true, op.b % 2 == 1)
+            }
+            Action::HangDisk => world.nodes[relay].is_hung = begins,
+            Action::ReplaceStore if begins => world.replace_store(op.a % 2 == 1, op.b % 2 == 1),
+            Action::ReplaceStore => world.accept_store(),
+            Action::Misconfine => {
+                let stream = (op.a % world.streams.len() as u64) as usize;
+                let country = world.layout.nodes[(op.b % nodes as u64) as usize]
+                    .country
+                    .clone();
+                match begins {
+                    true => world.keep_within(stream, [country].into()),
+                    false => world.repeat_residency(stream, 1),
+                }
+            }
+            Action::Misdrain if begins => world.ask_to_drain(relay, op.for_),
+            Action::Misdrain | Action::SlipThrough => {}
             Action::Suspect => world.suspect(link, (op.b % 2) as usize, begins),
         }
     }

@@ -1,10 +1,10 @@
 //! The store that controllers share, and the network to it: the real
-//! [`Engine`](longspan_store::embedded::engine::Engine), whose answers take a while.
+//! [`Engine`], whose answers take a while.
 
 use std::time::Duration;
 
-use longspan_core::state::{CallId, Input, StoreCall, StoreReply};
-use longspan_store::{Error, LeaseId, ROOT};
+use longspan_core::state::{CallId, Input, Recovered, RecoveryRequest, StoreCall, StoreReply};
+use longspan_store::{Error, LeaseId, ROOT, embedded::engine::Engine};
 
 use crate::{
     control_plane::Event,
@@ -32,6 +32,60 @@ impl World {
         }
         self.schedule_expiry();
         self.store_changed();
+    }
+
+    pub(crate) fn back_up_store(&mut self) {
+        let plane = &mut self.control_plane;
+        plane.backup = Some((
+            plane.engine.read(ROOT, None).expect("the newest revision"),
+            plane.era,
+            plane.audit,
+        ));
+    }
+
+    /// Replaces the store by its backup, or by an empty one. Controllers that restart forget the earlier one.
+    pub(crate) fn replace_store(&mut self, is_empty: bool, restarts: bool) {
+        self.log(format_args!("the store is replaced; empty: {is_empty}"));
+        let plane = &mut self.control_plane;
+        (plane.engine, plane.era, plane.audit) = match plane.backup.as_ref().filter(|_| !is_empty) {
+            Some((old, era, audit)) => (
+                Engine::new(
+                    self.now,
+                    old.revision,
+                    old.revision,
+                    old.entries.clone(),
+                    [],
+                    plane.leases.clone(),
+                ),
+                *era,
+                *audit,
+            ),
+            None => (Engine::new(self.now, 0, 0, [], [], []), 0, 0),
+        };
+        for c in 0..plane.controllers.len() {
+            self.lost(c);
+            if restarts {
+                self.kill_controller(c);
+                self.start_controller(c);
+            }
+        }
+        self.schedule_expiry();
+    }
+
+    /// An operator sets the lost residencies again, and accepts the store.
+    pub(crate) fn accept_store(&mut self) {
+        for stream in 0..self.streams.len() {
+            self.repeat_residency(stream, 0);
+        }
+        if let Some(c) = self.leading() {
+            self.send_changes(c);
+            let request = RecoveryRequest {
+                subject: Recovered::Store,
+                reason: "it is restored".into(),
+                owner: "operator".into(),
+            };
+            self.control(c, Input::Recover(0, request));
+        }
     }
 
     pub(crate) fn store_delay(&mut self) -> Duration {

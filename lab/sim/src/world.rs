@@ -17,8 +17,8 @@ use longspan_proto::{
 };
 use longspan_relay::{
     congestion::direction::Legacy,
+    dialer::Dialer,
     forward::{self, Config},
-    neighbours::{PortChange, Redial},
     repair,
 };
 use longspan_topology::link::ProbeIntervals;
@@ -138,8 +138,8 @@ pub(crate) enum Event {
     SendFlight(u32, u8, u8),
     /// It arrives.
     FlightArrives(u32, u8),
-    /// A handshake takes long. `true`: it is given up; `false`: the other node only counts as unreachable.
-    DialTimeout(u32, bool),
+    /// A handshake is given up.
+    DialTimeout(u32),
     /// A handshake is also tried from another port.
     OtherPort(u32),
     Dial(u32),
@@ -150,7 +150,8 @@ pub(crate) enum Event {
     FindController(u32, u64),
     Report(u32, u64),
     Backups(u32, u64),
-    Heartbeat(u32, u64),
+    /// The node's session on this connection is due.
+    Session(u32, u64),
     /// A message arrives at a controller or a node.
     Control(Box<ControlMessage>),
     ControlPlane(crate::control_plane::Event),
@@ -168,12 +169,12 @@ pub(crate) struct LinkState {
     pub conns: [Option<u32>; 2],
     /// The connection whose handshake is under way.
     pub dialing: Option<u32>,
-    pub redial: Redial,
-    pub port_change: PortChange,
+    /// That of the dialing end's present process.
+    pub dialer: Option<Dialer>,
     /// What each end passes on to its next QUIC connection.
     pub legacy: [Legacy; 2],
-    /// Whether a dial is scheduled.
-    pub dial_due: bool,
+    /// When the dialer is woken.
+    pub dial_due: Time,
     /// The last attempt to dial failed.
     pub unreachable: bool,
     /// Bytes sent from each end: media, control and repair, probes.
@@ -247,10 +248,9 @@ impl World {
             impairments: Default::default(),
             conns: [None; 2],
             dialing: None,
-            redial: Redial::default(),
-            port_change: PortChange::default(),
+            dialer: None,
             legacy: Default::default(),
-            dial_due: false,
+            dial_due: Time::ZERO,
             unreachable: false,
             bytes: [[0; 3]; 2],
         });
@@ -378,7 +378,7 @@ impl World {
             | Event::Probe(id, side, _)
             | Event::Packet(id, side, _)
             | Event::Datagram(id, side, _) => half(*id, 1 - *side),
-            Event::DialTimeout(id, _) => {
+            Event::DialTimeout(id) => {
                 let dialer = self.conns[*id as usize].as_deref().map(|c| c.dialer);
                 half(*id, dialer? as u8)
             }
@@ -387,7 +387,7 @@ impl World {
             | Event::FindController(node, _)
             | Event::Report(node, _)
             | Event::Backups(node, _)
-            | Event::Heartbeat(node, _) => Some(*node as usize),
+            | Event::Session(node, _) => Some(*node as usize),
             Event::Produce(stream, _) => Some(self.streams[*stream as usize].edge),
             Event::Resubscribe(viewer) => Some(self.viewers[*viewer as usize].node),
             _ => None,
@@ -438,9 +438,9 @@ impl World {
             Event::Closed(conn, side) => self.close(conn, side.into(), false),
             Event::SendFlight(conn, flight, attempt) => self.send_flight(conn, flight, attempt),
             Event::FlightArrives(conn, flight) => self.flight_arrived(conn, flight),
-            Event::DialTimeout(conn, over) => self.dial_timeout(conn, over),
+            Event::DialTimeout(conn) => self.dial_timeout(conn),
             Event::OtherPort(conn) => self.try_other_port(conn),
-            Event::Dial(link) => self.dial(link as usize),
+            Event::Dial(link) => self.poll_dialer(link as usize),
             Event::Wake(node) => self.wake(node as usize),
             Event::Produce(stream, generation) => self.produce(stream as usize, generation),
             Event::Resubscribe(viewer) => self.resubscribe(viewer as usize),
@@ -450,7 +450,7 @@ impl World {
                 self.run_logs(node as usize, boot);
             }
             Event::Backups(node, boot) => self.mark_backups(node as usize, boot),
-            Event::Heartbeat(node, boot) => self.heartbeat(node as usize, boot),
+            Event::Session(node, conn) => self.session_timeout(node as usize, conn),
             Event::Control(message) => self.deliver(*message),
             Event::ControlPlane(event) => self.handle_control_event(event),
         }

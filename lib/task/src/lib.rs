@@ -21,6 +21,8 @@ impl Drop for ExitOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
             tracing::error!(task = self.0, "an essential task panicked; exiting");
+            // Another thread writes the log.
+            std::thread::sleep(std::time::Duration::from_millis(200));
             std::process::exit(EXIT_CODE);
         }
     }

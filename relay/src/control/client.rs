@@ -1,12 +1,15 @@
 //! What the node asks of the controllers: streams that are published here are claimed and released.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use longspan_proto::{
-    control::{ClaimRequest, Directory, HeldStream, ReleaseRequest, nodes_client::NodesClient},
+    control::{ClaimRequest, HeldStream, ReleaseRequest, nodes_client::NodesClient},
     ids::{Generation, NodeId, RoomName, Stream},
 };
-use longspan_topology::routes::Version;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tonic::{Code, transport::Channel};
@@ -41,11 +44,8 @@ pub(crate) struct Client {
     pub(super) current: watch::Sender<Option<Session>>,
     /// Why there is no session, for operators.
     pub(super) error: watch::Sender<String>,
-    /// The version of the last table that this process took from a controller. A table read from disk does not
-    /// count: after a store was created anew its versions may be lower.
-    pub(super) table_version: watch::Sender<Option<Version>>,
-    /// The directory that this process last got from a controller, to which changes apply.
-    pub(super) directory: Mutex<Directory>,
+    /// A controller has sent this process a table.
+    pub(super) has_table: AtomicBool,
     /// The neighbour that the last connection led through.
     via: Mutex<Option<NodeId>>,
     /// The streams this node has claimed and not released; each controller gets them.
@@ -60,8 +60,7 @@ impl Client {
             last_good: LastGood::new(config.data_dir.as_deref()),
             current: watch::Sender::new(None),
             error: watch::Sender::new("no controller has been contacted yet".into()),
-            table_version: watch::Sender::new(None),
-            directory: Mutex::default(),
+            has_table: AtomicBool::new(false),
             via: Mutex::default(),
             claimed: Mutex::default(),
         })
@@ -113,7 +112,7 @@ impl Client {
 
     /// Whether the table in use is current: a controller sent it, and changes would arrive over the session.
     pub fn is_up_to_date(&self) -> bool {
-        self.current.borrow().is_some() && self.table_version.borrow().is_some()
+        self.current.borrow().is_some() && self.has_table.load(Ordering::Relaxed)
     }
 
     /// At most `limit` of the streams this node has claimed.

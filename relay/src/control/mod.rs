@@ -1,10 +1,9 @@
 //! The node's side of the control plane: one session with some controller, for as long as the
 //! node runs. Media and messages go on without one.
 //!
-//! * `client`: claims and releases streams over the session; `session`: what else crosses it.
+//! * `client`: claims and releases streams over the session; [`session`]: what else crosses it; `driver`: runs that.
 //! * [`rotation`]: which controller is asked next, and when; `connect`: connections to it; `takeover`: replaces a
 //!   silent one; `tunnel`: leads through the mesh where there is no direct one.
-//! * `view`: what the node makes of directory, table and rooms; `omissions`: the nodes that it keeps although they lack them.
 //! * `queries`: requests of the controller.
 //! * `own_address`: where others reach this node, if its configuration does not say it.
 //! * `last_good`: the table and the directory on disk; `status`: what the node reports of itself.
@@ -12,16 +11,15 @@
 mod advertise;
 pub(crate) mod client;
 mod connect;
+mod driver;
 pub(crate) mod last_good;
-mod omissions;
 mod own_address;
 pub(crate) mod queries;
 pub mod rotation;
-mod session;
+pub mod session;
 mod status;
 mod takeover;
 mod tunnel;
-mod view;
 
 use std::sync::Arc;
 
@@ -39,8 +37,13 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         return;
     }
     let mut rotation = Rotation::<String>::default();
-    let mut lease = session::Lease::default();
-    let mut view = view::View::default();
+    let saved = session::Saved {
+        directory: shared.directory.borrow().clone(),
+        table: shared.routes.borrow().clone(),
+        revoked: shared.revocations.list(),
+    };
+    let me = (shared.config.node.clone(), shared.config.role);
+    let mut session = session::Session::new(me, shared.rooms.clone(), saved);
     let mut answer_timeout = AnswerTimeout::default();
     let mut is_known_lost = false;
     loop {
@@ -48,15 +51,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         let url = leader.unwrap_or_else(|| client.controllers.listed(rotation.next_listed()));
         let ended = match connect(&shared, &url).await {
             Ok(connection) => {
-                hold_session(
-                    &shared,
-                    &url,
-                    connection,
-                    &mut lease,
-                    &mut view,
-                    &mut answer_timeout,
-                )
-                .await
+                hold_session(&shared, &url, connection, &mut session, &mut answer_timeout).await
             }
             Err(why) => why.into(),
         };
@@ -90,19 +85,18 @@ async fn hold_session(
     shared: &Arc<Shared>,
     url: &str,
     mut connection: Connection,
-    lease: &mut session::Lease,
-    view: &mut view::View,
+    session: &mut session::Session,
     answer_timeout: &mut AnswerTimeout,
-) -> session::Ended {
+) -> driver::Ended {
     let client = &shared.control;
     let mut was_welcomed = false;
-    let ended: session::Ended = loop {
+    let ended: driver::Ended = loop {
         let Connection { channel, via } = connection.clone();
         client.set_via(via.clone());
         let addresses = advertise::advertised(shared).await;
         let replaced = takeover::replacement(shared, url, channel.clone(), answer_timeout);
         connection = tokio::select! {
-            ended = session::hold(shared, channel, addresses.clone(), lease, view) => {
+            ended = driver::hold(shared, channel, addresses.clone(), session) => {
                 let Some(told) = ended.retry_after else {
                     break ended;
                 };
@@ -126,7 +120,7 @@ async fn hold_session(
         };
         was_welcomed |= client.current.send_replace(None).is_some();
     };
-    session::Ended {
+    driver::Ended {
         was_welcomed: was_welcomed || client.current.borrow().is_some(),
         ..ended
     }

@@ -47,7 +47,7 @@ pub use crate::{
     directory::{Directory, NetInfo, NodeInfo, Nodes},
     engine::Clock,
     room_log::{MAX_PACKET, RoomLog, RoomLogStatus, SMALL_PACKET, count_lost_packet},
-    rooms::{Claim, ClaimError, FORGOTTEN_AFTER, RoomView, RoomWatch},
+    rooms::{Claim, ClaimError, FORGOTTEN_AFTER, RoomView, RoomWatch, Rooms},
 };
 pub use handle::Handle;
 pub use longspan_proto::wire::call::{Open as CallOpen, Status as CallStatus, Verb};
@@ -202,7 +202,6 @@ impl Node {
         run(Box::pin(quic::keep_neighbours(
             shared.clone(),
             tasks.clone(),
-            stop.clone(),
         )));
         run(Box::pin(probe::report(shared.clone())));
         run(Box::pin(probe::mark_backups(shared.clone())));

@@ -18,7 +18,7 @@ use super::{
     tcp,
     worker::Worker,
 };
-use crate::{neighbours::Protocol, shared::Shared};
+use crate::{dialer::Source, neighbours::Protocol, shared::Shared};
 
 /// A resolver that does not answer must not hold up the other addresses for long.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -29,17 +29,6 @@ pub(super) struct Target {
     pub node: NodeId,
     pub net: Net,
     pub protocol: Protocol,
-}
-
-/// The source ports of an attempt over UDP. A carrier may block or police the one flow that a link has used for days.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Source {
-    /// The port on which the node listens.
-    Own,
-    /// That, and after this time also a new one.
-    Both(Duration),
-    /// Only a new one.
-    New,
 }
 
 /// The addresses of these `host:port` that a socket at `local` can reach, or why there are none.

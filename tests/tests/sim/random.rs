@@ -18,6 +18,8 @@ const LOSSY_SEEDS: u64 = 100;
 const BACKBONE_SEEDS: u64 = 50;
 /// 10 relays, 5 rooms with messages, two minutes, 8 faults and 8 changes of residency.
 const RESIDENCY_SEEDS: u64 = 8;
+/// 4 to 8 relays in three countries, 6 classes, three episodes of faults.
+const BORDER_SEEDS: u64 = 16;
 /// Runs to shorten a failing plan.
 const SHRINKING: usize = 60;
 
@@ -92,8 +94,9 @@ fn forwarding_keeps_the_invariants() {
 #[test]
 fn lossy_links_keep_the_invariants() {
     seeds(Size::Lossy, LOSSY_SEEDS);
-    let outcome = run(&Plan::draw(0, Size::Lossy)).expect("no invariant is broken");
-    assert!(outcome.fragments > 100, "{outcome:?}");
+    let outcome = |seed| run(&Plan::draw(seed, Size::Lossy)).expect("no invariant is broken");
+    let fragments = Vec::from_iter((0..8).map(|seed| outcome(seed).fragments));
+    assert!(fragments.iter().sum::<u64>() > 8 * 100, "{fragments:?}");
 }
 
 #[test]
@@ -106,6 +109,11 @@ fn residency_holds_for_media_and_messages() {
     seeds(Size::Residency, RESIDENCY_SEEDS);
     let outcome = run(&Plan::draw(0, Size::Residency)).expect("no invariant is broken");
     assert!(outcome.confined_messages > 100, "{outcome:?}");
+}
+
+#[test]
+fn classes_outlast_a_bad_day_at_the_border() {
+    seeds(Size::Border, BORDER_SEEDS);
 }
 
 /// Relays near the last link have tracks over detours, which are too long for the relays behind them. When those were

@@ -154,7 +154,17 @@ pub fn correct_majority(facts: &GroupFacts<'_>, requirements: Requirements<'_>) 
             .is_some_and(|it| requirements.allow(it))
     };
     let present = majority(group);
-    if present == Majority::Home || !group.members.iter().all(is_usable) {
+    let at_home = || {
+        backbone
+            .sites()
+            .iter()
+            .filter(|site| site.country == home && requirements.allow(site))
+            .count()
+    };
+    // Spares the search in the usual case: a country with a single relay.
+    let is_best =
+        present == Majority::Home || (present == Majority::Spread && at_home() <= MEMBERS / 2);
+    if is_best || !group.members.iter().all(is_usable) {
         return Step::None;
     }
     // The newest first: it was the last choice.

@@ -26,7 +26,7 @@ pub(super) enum Purpose {
     Claim(RoomName, Stream),
     /// Deletes the resource of a stream that is no longer published.
     DeleteStream(RoomName, Stream, Generation),
-    /// Writes the resource of a published stream again.
+    /// Reads the last generation of a published stream, and then writes its resource again.
     RestoreStream(RoomName, Stream, Vec<Write>),
     /// Changes resources that no lease holds.
     Change(Box<PendingChange>),
@@ -47,6 +47,8 @@ pub(super) enum Initiator {
     Override(Target, Option<RequestId>),
     /// An operator who revokes or removes a node.
     Membership(NodeId, RequestId),
+    /// An operator who gives up what is lost; none: a loss of the store is recorded.
+    Recovery(Option<RequestId>),
     /// Nodes are recorded as down.
     DownNodes,
     /// An operator; none: a policy that was reset is deleted.

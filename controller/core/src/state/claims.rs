@@ -190,6 +190,7 @@ impl State {
             },
         }
         self.check_publishing_edge(&claim.room, &claim.edge)?;
+        self.check_tenant_is_known(&claim.room)?;
         self.check_publishers(&claim.room, &claim.stream)?;
         match self.store_refuses("no stream can be claimed now") {
             Some(why) => Err(ClaimError::Unavailable(why)),

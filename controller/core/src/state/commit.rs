@@ -118,7 +118,17 @@ impl State {
             }
             // There may be more. After a failure the next sweep tries again.
             Initiator::DownNodes if result.is_ok() => self.record_down(now),
-            Initiator::DownNodes | Initiator::UnusedClass | Initiator::Expiry => {}
+            Initiator::Recovery(Some(id)) => {
+                let answer = result
+                    .map(|()| true)
+                    .map_err(|why| refusal(why, "it", "was recovered"));
+                self.outputs
+                    .push_back(super::Output::AnswerOverride(id, answer));
+            }
+            Initiator::Recovery(None)
+            | Initiator::DownNodes
+            | Initiator::UnusedClass
+            | Initiator::Expiry => {}
             Initiator::Policy(room, request) => self.policy_committed(&room, request, result),
             Initiator::Move(room, started) => self.move_committed(now, &room, started, result),
             Initiator::Placement { room, attempt } => {

@@ -40,7 +40,7 @@ pub struct CountedRoom {
     pub control: Option<resource::Control>,
     /// Its tenant has a quota that edges enforce.
     pub has_quota: bool,
-    /// It has streams, viewers or members. That includes anonymous users and those at older edges.
+    /// It has streams, viewers or members. That includes anonymous users and those at older or cut-off edges.
     pub has_sessions: bool,
 }
 
@@ -105,6 +105,7 @@ impl State {
             PlatformKey::Prepared(name) => self.prepared_stored(now, name, value.is_some()),
             // Read from the mirror when a stream is claimed.
             PlatformKey::GenerationFloor => {}
+            PlatformKey::StoreLoss => self.loss_stored(now, value.and_then(decode)),
             PlatformKey::Tariff(net) => self.tariff_stored(now, net, value.and_then(decode)),
             PlatformKey::Cdn(scope) => self.cdn_stored(scope, value.and_then(decode)),
         }
@@ -334,7 +335,7 @@ impl State {
                 edges: room.edges.keys().cloned().collect(),
                 control: control.cloned(),
                 has_quota,
-                has_sessions: room.has_sessions(),
+                has_sessions: room.has_sessions() || self.is_unheard(name),
             })
         });
         counted.collect()

@@ -78,6 +78,7 @@ impl State {
                 .then(distance(a).total_cmp(&distance(b)))
         });
         Ok(EdgeDrainPlan {
+            impact: self.drain_impact(&super::key::Target::Node(edge.clone())),
             warnings: Vec::new(),
             node: edge.to_string(),
             load: self.client_counts(node),
@@ -156,7 +157,7 @@ impl State {
     }
 
     /// The other edges that accept new clients.
-    fn takers(&self, edge: &Node) -> impl Iterator<Item = &Node> {
+    pub(super) fn takers(&self, edge: &Node) -> impl Iterator<Item = &Node> {
         self.other_edges(edge).filter(|other| {
             let is_free = self.overrides.node(&other.info.id).is_none();
             other.conn.is_some() && is_free && !other.info.http.is_empty()

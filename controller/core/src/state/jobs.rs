@@ -58,6 +58,8 @@ pub struct RoomActivity {
     pub is_closed: bool,
     /// The controller has just been elected, and may not know of its users yet.
     pub is_uncertain: bool,
+    /// Its class may be running at an edge that is cut off.
+    pub is_unheard: bool,
     /// When its oldest stream was claimed, Unix ms.
     pub published_ms: Option<u64>,
     /// It has streams, viewers or members.
@@ -192,6 +194,7 @@ impl State {
             ended_ms: control.map_or(0, |it| it.ended_ms),
             is_closed: control.is_some_and(|it| it.is_closed(self.now.unix_ms)),
             is_uncertain: self.grace.until().is_some(),
+            is_unheard: self.is_unheard(name),
             published_ms: streams().map(|it| it.resource.claimed_ms).min(),
             has_sessions: room.is_some_and(|room| room.has_sessions()),
             countries: paths.flat_map(|it| it.class.residency).collect(),

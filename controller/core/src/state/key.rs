@@ -17,6 +17,7 @@ pub(super) const CDN: &[&str] = &[
 ];
 pub(super) const PREPARED: &[&str] = &["platform/tenants/{}/rooms/{}/prepared"];
 pub(super) const GENERATION_FLOOR: &[&str] = &["platform/generation-floor"];
+const STORE_LOSS: &[&str] = &["platform/store-loss"];
 pub(super) const TARIFF: &[&str] = &["platform/tariffs/{}"];
 
 /// The prefixes below [`ROOT`] that a controller reads when it is elected. Generations are not among
@@ -89,6 +90,8 @@ pub enum PlatformKey {
     Prepared(RoomName),
     /// The highest generation that was deleted.
     GenerationFloor,
+    /// The last time that the store has lost changes.
+    StoreLoss,
     /// A net's tariff.
     Tariff(Net),
 }
@@ -254,6 +257,7 @@ impl Key {
                     .or_else(|| {
                         parse_key(GENERATION_FLOOR, key).map(|()| PlatformKey::GenerationFloor)
                     })
+                    .or_else(|| parse_key(STORE_LOSS, key).map(|()| PlatformKey::StoreLoss))
                     .or_else(|| parse_key(TARIFF, key).map(PlatformKey::Tariff))?,
             ),
             ["groups", "last"] => Key::LastGroup,
@@ -309,6 +313,7 @@ impl fmt::Display for Key {
                 PlatformKey::Cdn(id) => format_key(CDN, id),
                 PlatformKey::Prepared(id) => format_key(PREPARED, id),
                 PlatformKey::GenerationFloor => format_key(GENERATION_FLOOR, &()),
+                PlatformKey::StoreLoss => format_key(STORE_LOSS, &()),
                 PlatformKey::Tariff(id) => format_key(TARIFF, id),
             }),
         }

@@ -121,6 +121,12 @@ impl State {
         revocation: Option<resource::Revocation>,
     ) {
         self.membership.reported.remove(&node);
+        if revocation
+            .as_ref()
+            .is_some_and(|revocation| revocation.accepted_key.is_none())
+        {
+            self.unheard.forget(&node);
+        }
         set_entry(&mut self.membership.revoked, node.clone(), revocation);
         self.expel_revoked(now, &node);
         self.directory_changed(now);
@@ -168,6 +174,11 @@ impl State {
         if let Some(node) = self.nodes.get(id) {
             let seen_ms = self.unix_ms_of(node.last_seen);
             self.membership.gone.insert(id.clone(), seen_ms);
+            let rooms = self.rooms_cut_off_with(node);
+            self.unheard.add(id, &rooms, seen_ms);
+            if let Some(known) = self.membership.known.get_mut(id) {
+                known.rooms = rooms;
+            }
         }
         self.remove_node(now, id);
         self.place_waiting_rooms(now);
@@ -214,6 +225,11 @@ impl State {
         }
     }
 
+    /// Fails if a request would be refused now.
+    pub fn check_membership_request(&self, asked: &MembershipRequest) -> Result<(), RequestError> {
+        self.membership_change(self.now, asked).map(drop)
+    }
+
     /// The resources to write, and what is reported then. `None`: it is so already.
     #[allow(
         clippy::type_complexity,
@@ -236,7 +252,10 @@ impl State {
         let (node, reason, owner) = (node.clone(), reason.clone(), owner.clone());
         Ok(match action {
             MembershipAction::Revoke => {
-                if revocation.is_some_and(|revocation| revocation.accepted_key.is_none()) {
+                let is_stored = !self.loss.kept.contains_key(&key);
+                if is_stored
+                    && revocation.is_some_and(|revocation| revocation.accepted_key.is_none())
+                {
                     return Ok(None);
                 }
                 if !self.is_listed(&node) {

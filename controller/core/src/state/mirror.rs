@@ -47,16 +47,20 @@ pub(super) fn set_entry<K: Ord, V: PartialEq>(
 
 impl State {
     /// This controller was elected, or the store is back: all resources were read again.
-    pub(super) fn leading(&mut self, now: Now, election: Revision, era: u16, snapshot: Snapshot) {
+    pub(super) fn leading(
+        &mut self,
+        now: Now,
+        election: Revision,
+        era: u16,
+        last_audit: u64,
+        snapshot: Snapshot,
+    ) {
         let is_first = self.election == 0;
         self.election = election;
         self.era = self.era.max(era);
-        if snapshot.revision < self.read_revision {
-            // The store was emptied or restored from a backup.
-            self.wanted_era = self.wanted_era.max(self.era.saturating_add(1));
-        }
-        // Also repeats an attempt that failed because the store was lost.
-        self.raise_era();
+        // The store was emptied or restored from a backup.
+        let has_lost =
+            self.loss.store_read(era, last_audit) || snapshot.revision < self.read_revision;
         self.read_revision = snapshot.revision;
         self.observe_revision(snapshot.revision);
         self.store_up = true;
@@ -76,6 +80,13 @@ impl State {
                 self.mirror_put(key, entry.into());
             }
         }
+        if has_lost {
+            self.keep_safeguards(&before);
+            self.notice_loss(self.era);
+        } else {
+            // Repeats an attempt that failed because the store was unavailable.
+            self.raise_era();
+        }
         self.event(Event::Leading {
             election,
             era: self.era,
@@ -85,6 +96,7 @@ impl State {
         // The platform's resources that were deleted while the store was lost.
         for key in before.into_keys() {
             if !self.mirror.contains_key(&key)
+                && !self.loss.kept.contains_key(&key)
                 && let Key::Platform(key) = key
             {
                 self.platform_stored(now, key, None);
@@ -92,6 +104,9 @@ impl State {
         }
         self.revoke_stale_leases();
         self.apply_all(now);
+        self.record_loss();
+        self.push_store_state();
+        self.resume_user_keys();
         self.resume_moves(now);
         if is_first {
             self.begin_grace(now);
@@ -119,6 +134,8 @@ impl State {
     fn mirror_put(&mut self, key: Key, stored: StoredValue) {
         if let Key::Known(id) = &key {
             let known = decode(&stored.value);
+            self.unheard
+                .known_stored(id, known.as_ref(), self.now.unix_ms);
             self.membership.known_stored(id.clone(), known);
         }
         // There is a generation for every stream of the last hours, so they are read when needed.
@@ -143,8 +160,7 @@ impl State {
 
     fn apply_all(&mut self, now: Now) {
         let resources: Vec<(Key, StoredValue)> = self
-            .mirror
-            .iter()
+            .resources_in_force()
             .map(|(key, stored)| (key.clone(), stored.clone()))
             .collect();
         for (key, stored) in resources {
@@ -153,7 +169,7 @@ impl State {
     }
 
     /// Applies a resource that was written. Resources that this program cannot read are ignored.
-    fn apply_put(&mut self, now: Now, key: Key, stored: &StoredValue) {
+    pub(super) fn apply_put(&mut self, now: Now, key: Key, stored: &StoredValue) {
         let value = &*stored.value;
         match (key, stored.lease) {
             (Key::Node(id), Some(lease)) => {
@@ -255,6 +271,7 @@ impl State {
     pub(super) fn store_changed(&mut self, now: Now, batch: Batch) {
         self.observe_revision(batch.revision);
         for event in batch.events {
+            self.follow_audit_log(&event);
             match event {
                 store::Event::Put(entry) => {
                     let Some(key) = Key::parse(&entry.key) else {
@@ -266,6 +283,7 @@ impl State {
                     }
                     let stored = StoredValue::from(&entry);
                     self.mirror_put(key.clone(), stored.clone());
+                    let stored = self.loss.replace_kept(&key, stored);
                     self.apply_put(now, key, &stored);
                 }
                 store::Event::Delete(key) => {
@@ -277,6 +295,7 @@ impl State {
                         continue;
                     }
                     let deleted = self.mirror.remove(&key);
+                    self.loss.kept.remove(&key);
                     self.apply_delete(now, key, deleted.and_then(|deleted| deleted.lease));
                 }
             }
@@ -285,7 +304,7 @@ impl State {
 
     /// Applies the deletion of a resource that `lease` held. If its node is still connected, the resource is
     /// written again.
-    fn apply_delete(&mut self, now: Now, key: Key, lease: Option<LeaseId>) {
+    pub(super) fn apply_delete(&mut self, now: Now, key: Key, lease: Option<LeaseId>) {
         match key {
             Key::Node(id) => {
                 let Some(node) = self.nodes.get_mut(&id) else {
@@ -331,7 +350,10 @@ impl State {
                 self.membership.controller_stored(id, None);
                 self.directory_changed(now);
             }
-            Key::Known(id) => self.membership.known_stored(id, None),
+            Key::Known(id) => {
+                self.unheard.forget(&id);
+                self.membership.known_stored(id, None);
+            }
             Key::Revoked(id) => self.revocation_stored(now, id, None),
             Key::Override(target) => self.override_stored(now, target, None),
             Key::Policy(name) => self.policy_stored(now, name, None),

@@ -26,6 +26,7 @@ mod edge_drain;
 pub mod erasures;
 pub mod expiry;
 mod groups;
+mod impact;
 mod io;
 pub mod jobs;
 mod journals;
@@ -47,6 +48,7 @@ mod resource_views;
 mod room_quota;
 mod rooms;
 mod shares;
+mod store_loss;
 mod subsets;
 mod table_state;
 mod tables;
@@ -56,6 +58,7 @@ mod tenant_edges;
 mod tests;
 mod tickets;
 mod traces;
+mod unheard;
 mod update_pacing;
 mod user_keys;
 mod view;
@@ -85,6 +88,7 @@ pub use io::*;
 use longspan_store::Revision;
 pub use membership::CONTROLLER_KEPT;
 pub use overrides::tariffs::Tariff;
+pub use unheard::UNKNOWN_FOR;
 pub use user_keys::Keys;
 
 /// The state of a leading controller.
@@ -109,6 +113,7 @@ pub struct State {
     era: u16,
     /// The era to which the store's is to be raised.
     wanted_era: u16,
+    loss: store_loss::StoreLoss,
     /// The store's highest revision so far.
     revision: Revision,
     /// The store's highest revision since all resources were last read. It is lower than `revision` if the
@@ -154,6 +159,7 @@ pub struct State {
 
     overrides: overrides::Overrides,
     membership: membership::Membership,
+    unheard: unheard::Unheard,
     name_conflicts: name_conflicts::NameConflicts,
     /// The keys of users' tokens; none: they have not been read yet.
     user_keys: Option<Keys>,
@@ -181,6 +187,7 @@ impl State {
             store_lost: "it has not been read yet".into(),
             era: 0,
             wanted_era: 0,
+            loss: store_loss::StoreLoss::default(),
             revision: 0,
             read_revision: 0,
             mirror: BTreeMap::new(),
@@ -206,6 +213,7 @@ impl State {
             table_n: 0,
             overrides: overrides::Overrides::default(),
             membership: membership::Membership::default(),
+            unheard: unheard::Unheard::default(),
             name_conflicts: name_conflicts::NameConflicts::default(),
             user_keys: None,
             controls: controls::Controls::default(),
@@ -224,8 +232,9 @@ impl State {
             Input::Leading {
                 election,
                 era,
+                last_audit,
                 snapshot,
-            } => self.leading(now, election, era, snapshot),
+            } => self.leading(now, election, era, last_audit, snapshot),
             Input::ElectionRenewed(at) => {
                 self.lead_until = at + self.limits.election_ttl;
                 self.routing_paused = false;
@@ -248,6 +257,10 @@ impl State {
             } => self.release(now, session, &room, &stream, generation),
             Input::Override(id, request) => self.request_override(now, id, request),
             Input::Membership(id, request) => self.request_membership(now, id, request),
+            Input::Recover(id, request) => match request.subject {
+                Recovered::Store => self.accept_store(id, &request),
+                Recovered::Group(group) => self.recover_group(id, group, &request),
+            },
             Input::Trace(id, room) => self.trace(now, id, room),
             Input::MoveRoom(id, request) => self.request_move(now, id, request, None),
             Input::SetPolicy(id, request) => self.request_policy(now, id, request),
@@ -271,6 +284,7 @@ impl State {
             grace_ends,
             self.overrides.due(),
             self.traces.due(),
+            self.loss.due(),
             self.name_conflicts.due(),
             Some(self.sweep_due),
             self.directory_due.map(after_grace),
@@ -292,6 +306,9 @@ impl State {
         self.now = now;
         self.expire_overrides(now);
         self.end_traces(now);
+        if self.loss.due().is_some_and(|due| due <= now.time) {
+            self.push_store_state();
+        }
         self.end_name_conflicts(now);
         if self.grace.until().is_some_and(|until| until <= now.time) {
             self.end_grace(now);

@@ -2,8 +2,11 @@
 
 use longspan_proto::ids::{NodeId, RoomName, Stream};
 
-use super::{CallId, Node, Now, State, StoreCall, StoreReply, calls::Purpose, key::Key, resource};
-use longspan_store::{Compare, Error, LeaseId, MAX_OPERATIONS, Write};
+use super::{
+    CallId, Node, Now, PublishedStream, State, StoreCall, StoreReply, calls::Purpose, key::Key,
+    resource,
+};
+use longspan_store::{Compare, Entry, Error, LeaseId, MAX_OPERATIONS, Txn, Write};
 
 impl State {
     /// Makes the node's next call on the store, unless one is under way: creates its lease, renews it,
@@ -83,6 +86,7 @@ impl State {
         match key {
             Key::Node(_) => Some(longspan_store::encode(&node.info)),
             Key::Known(_) => Some(longspan_store::encode(&resource::KnownNode {
+                rooms: Vec::new(),
                 info: resource::Node {
                     attached: Vec::new(),
                     ..node.info.clone()
@@ -209,31 +213,45 @@ impl State {
             }
         }
         for (name, stream) in lost {
-            let room = self.rooms.get(&name);
-            let Some(published) = room.and_then(|r| r.streams.get(&stream)) else {
-                continue;
-            };
-            if published.session != lease {
-                continue;
+            let published = self.rooms.get(&name).and_then(|r| r.streams.get(&stream));
+            if published.is_some_and(|published| published.session == lease) {
+                let key = Key::Generation(name.clone(), stream.clone()).to_string();
+                self.claims.occupy(&name, &stream);
+                self.call(
+                    Purpose::RestoreStream(name, stream, Vec::new()),
+                    StoreCall::Read(key),
+                );
             }
-            let issued = longspan_store::encode(&resource::Issued {
-                generation: published.resource.generation,
-                hls_base: published.resource.hls_base,
-            });
-            let generation = Key::Generation(name.clone(), stream.clone()).to_string();
-            let key = Key::Stream(name.clone(), stream.clone()).to_string();
-            let compares = vec![
-                Compare::Value(generation, issued),
-                Compare::Absent(key.clone()),
-            ];
-            let value = longspan_store::encode(&published.resource);
-            let lease = Some(lease);
-            let writes = vec![Write::Put { key, value, lease }];
-            let txn = self.fenced(compares, writes.clone());
-            self.claims.occupy(&name, &stream);
-            let purpose = Purpose::RestoreStream(name, stream, writes);
-            self.call(purpose, StoreCall::Commit(txn));
         }
+    }
+
+    /// The commit that restores a stream, given its last generation in the store. None: the stream has been replaced.
+    fn restoration(&self, name: &RoomName, stream: &Stream, last: Option<&Entry>) -> Option<Txn> {
+        let PublishedStream { resource, session } = self.rooms.get(name)?.streams.get(stream)?;
+        let (generation, hls_base) = (resource.generation, resource.hls_base);
+        let issued = longspan_store::encode(&resource::Issued {
+            generation,
+            hls_base,
+        });
+        let is_last = last.is_some_and(|last| *last.value == *issued);
+        let key = Key::Generation(name.clone(), stream.clone()).to_string();
+        let (unchanged, last) = self.last_issued(key.clone(), last, None).ok()?;
+        // The claim is among the changes that the store has lost.
+        let is_lost = generation.era() < self.era.max(self.wanted_era)
+            && last.is_none_or(|last| last.generation < generation);
+        let mut writes = Vec::from_iter(is_lost.then_some(Write::Put {
+            key,
+            value: issued,
+            lease: None,
+        }));
+        let key = Key::Stream(name.clone(), stream.clone()).to_string();
+        let compares = vec![unchanged, Compare::Absent(key.clone())];
+        writes.push(Write::Put {
+            key,
+            value: longspan_store::encode(resource),
+            lease: Some(*session),
+        });
+        (is_last || is_lost).then(|| self.fenced(compares, writes))
     }
 
     pub(super) fn stream_restored(
@@ -245,6 +263,16 @@ impl State {
         result: Result<StoreReply, Error>,
     ) {
         match result {
+            Ok(StoreReply::Entry(last)) => match self.restoration(&name, &stream, last.as_ref()) {
+                Some(txn) => {
+                    self.call(
+                        Purpose::RestoreStream(name, stream, txn.writes.clone()),
+                        StoreCall::Commit(txn),
+                    );
+                    return;
+                }
+                None => self.stream_ended(now, &name, &stream),
+            },
             Ok(StoreReply::Committed(revision)) => {
                 self.mirror_writes(writes, revision);
                 self.notify_room(&name);

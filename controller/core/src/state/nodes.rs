@@ -250,6 +250,7 @@ impl State {
             session: lease,
             ttl_ms: ttl.as_millis() as u32,
             pace: Some(pace.into()),
+            store: Some(self.store_state()),
             connection: conn,
             address: join.caller.address.clone(),
         };
@@ -275,45 +276,6 @@ impl State {
         self.push_policies_soon(now);
         self.router.push_to(now.time, &id);
         self.place_waiting_rooms(now);
-    }
-
-    /// Raises the era if a node has seen more than this store ever assigned: the store was restored from a
-    /// backup, or replaced. New numbers are then above the lost ones.
-    pub(super) fn check_lost_resources(&mut self, join: &Join) {
-        let room_era =
-            (join.revision > self.wire_revision()).then_some((join.revision >> 48) as u16);
-        let generation_era = Some(join.highest.era()).filter(|era| *era > self.era);
-        let mut seen = room_era.max(generation_era);
-        if let Some(table) = join.table {
-            let era = u16::try_from(table.era).unwrap_or(u16::MAX);
-            if (era, table.election) > (self.era, self.election) {
-                seen = seen.max(Some(era));
-            }
-        }
-        if let Some(era) = seen {
-            self.wanted_era = self.wanted_era.max(era.saturating_add(1));
-            self.raise_era();
-        }
-    }
-
-    pub(super) fn raise_era(&mut self) {
-        if self.wanted_era > self.era {
-            self.outputs.push_back(Output::RaiseEra(self.wanted_era));
-        }
-    }
-
-    pub(super) fn era_raised(&mut self, now: Now, era: u16) {
-        if era > self.era {
-            self.era = era;
-            self.event(Event::EraRaised { era });
-            self.push_policies_soon(now);
-            self.router.push_all(now.time);
-            // Nodes may have ignored what they were sent under the old era.
-            let rooms: Vec<RoomName> = self.rooms.keys().cloned().collect();
-            for room in rooms {
-                self.notify_room(&room);
-            }
-        }
     }
 
     pub(super) fn disconnected(&mut self, now: Now, conn: Conn) {

@@ -100,7 +100,7 @@ impl State {
     }
 
     /// The policy that a request results in.
-    fn new_policy(
+    pub(super) fn new_policy(
         &self,
         now: Now,
         request: &PolicyRequest,
@@ -293,10 +293,12 @@ impl State {
 
     /// Takes all policies from the store's snapshot.
     pub(super) fn read_policies(&mut self, now: Now) {
-        let stored = self.mirror.iter().filter_map(|(key, stored)| match key {
-            Key::Policy(room) => Some((room.clone(), longspan_store::decode(&stored.value)?)),
-            _ => None,
-        });
+        let stored = self
+            .resources_in_force()
+            .filter_map(|(key, stored)| match key {
+                Key::Policy(room) => Some((room.clone(), longspan_store::decode(&stored.value)?)),
+                _ => None,
+            });
         let mut stored: BTreeMap<RoomName, resource::Policy> = stored.collect();
         let known: Vec<RoomName> = self.policies.by_room.keys().cloned().collect();
         for name in known {

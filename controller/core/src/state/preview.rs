@@ -20,6 +20,7 @@ impl State {
     ) -> Result<OverridePreview, RequestError> {
         let mut preview = OverridePreview {
             target: request.subject(),
+            impact: None,
             nodes: Vec::new(),
             warnings: Vec::new(),
             paths: Vec::new(),
@@ -48,6 +49,10 @@ impl State {
         router.recompute(then, &self.routing_nodes());
         preview.paths = path_changes(&self.router, &router);
         preview.streams = self.stream_changes(&router);
+        preview.impact = match request.action {
+            OverrideAction::Set(OverrideKind::Drain { .. }) => self.drain_impact(&request.target),
+            _ => self.routing_impact(request, &router),
+        };
         Ok(preview)
     }
 

@@ -114,6 +114,9 @@ pub struct KnownNode {
     /// When it was seen last, Unix ms; none: it is here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub down_ms: Option<u64>,
+    /// The rooms that had users there when it was cut off, as `tenant/room`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rooms: Vec<String>,
 }
 
 /// `tenants/{tenant}/rooms/{room}`: which placement group has the room's log.

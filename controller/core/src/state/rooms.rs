@@ -7,7 +7,7 @@ use std::{
 
 use longspan_proto::{
     control, directory,
-    ids::{NodeId, RoomName, Stream},
+    ids::{Generation, NodeId, RoomName, Stream},
     time::Time,
     wire::Role,
 };
@@ -31,6 +31,8 @@ pub(super) struct Room {
     pub created_ms: u64,
     /// The placement group that has its log.
     pub group: Option<GroupId>,
+    /// While it has none: the digest of the state that an edge has brought along.
+    pub held_digest: Option<u64>,
     /// The move that brought it there.
     pub moved: Option<TransferId>,
     pub moving: Option<Box<PendingMove>>,
@@ -67,6 +69,12 @@ pub(super) struct RoomEdge {
     pub since_ms: u64,
     pub viewers: u32,
     pub members: u32,
+}
+
+/// A digest whose upper 20 bits name the room's group. Nodes of every release return it when they rejoin, so a leader with
+/// an empty store finds the room's log.
+pub(super) fn with_group(digest: u64, group: GroupId) -> u64 {
+    u64::from(group.era()) << 60 | (group.counter() & 0xffff) << 44 | digest & ((1 << 44) - 1)
 }
 
 impl Room {
@@ -128,6 +136,9 @@ impl State {
         let room = self.rooms.entry(name.clone()).or_default();
         room.idle_since = None;
         let mut is_new_edge = false;
+        if room.group.is_none() && !node.is_tenant_edge() {
+            room.held_digest = room.held_digest.or(held.map(|held| held.digest));
+        }
         if node.info.role == Role::Edge {
             let entry = room.edges.entry(id.clone());
             is_new_edge = matches!(entry, btree_map::Entry::Vacant(_));
@@ -231,7 +242,11 @@ impl State {
             media_ticket: terms.media.ticket(),
             messages_ticket: terms.messages.ticket(),
         };
-        (state.digest, state.revision) = (directory::hash_of(&state), self.wire_revision());
+        state.digest = with_group(
+            directory::hash_of(&state),
+            room.group.unwrap_or(Generation(0)),
+        );
+        state.revision = self.wire_revision();
         Some(state)
     }
 
@@ -251,6 +266,8 @@ impl State {
         }
         self.remove_expired(now);
         self.record_down(now);
+        self.record_loss();
+        self.unheard.expire(now.unix_ms);
         self.unplaced.clear();
         self.place_rooms(now);
         self.renew_tickets(now);
@@ -266,7 +283,8 @@ impl State {
             room.update_idle(now.time);
         }
         let idle = self.rooms.iter();
-        let idle = idle.filter(|(_, room)| room.can_be_deleted(now.time));
+        let idle =
+            idle.filter(|(name, room)| room.can_be_deleted(now.time) && !self.is_unheard(name));
         let names: Vec<RoomName> = idle
             .map(|(name, _)| name.clone())
             .take(MAX_DELETED)

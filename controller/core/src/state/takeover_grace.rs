@@ -107,6 +107,7 @@ impl State {
             let session = lease;
             self.set_stream(&room, &stream, PublishedStream { resource, session });
             self.notify_room(&room);
+            self.note_running(&room);
             self.unplaced.insert(room);
         }
     }

@@ -26,12 +26,26 @@ pub struct Keys {
 impl State {
     /// The keys of users' tokens may have changed.
     pub(super) fn set_user_keys(&mut self, keys: Keys) {
+        // They may be those of a store that has lost some. After a new era they are read again.
+        if self.wanted_era > self.era {
+            return;
+        } else if !self.store_up {
+            self.loss.unchecked_keys = Some(keys);
+            return;
+        }
         if self.user_keys.as_ref() == Some(&keys) {
             return;
         }
         self.user_keys = Some(keys);
         for edge in self.edges() {
             self.push_user_keys_to(&edge);
+        }
+    }
+
+    /// Sends the keys that were read before the rest of the store.
+    pub(super) fn resume_user_keys(&mut self) {
+        if let Some(keys) = self.loss.unchecked_keys.take() {
+            self.set_user_keys(keys);
         }
     }
 

@@ -201,6 +201,7 @@ impl State {
         router.set_overrides(self.now.time, overrides);
         router.recompute(self.now, &self.routing_nodes());
         let mut plan = RelayDrainPlan {
+            impact: self.drain_impact(&Target::Node(relay.clone())),
             node: relay.to_string(),
             status: node.status.clone(),
             paths: Vec::new(),

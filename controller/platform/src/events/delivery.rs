@@ -94,6 +94,15 @@ impl RoomLogs {
         }
     }
 
+    /// A room whose users are cut off is not empty.
+    async fn is_unheard(&self, room: &RoomName) -> Result<bool, Error> {
+        let room = room.clone();
+        self.cx
+            .backbone
+            .inspect(move |state| state.is_unheard(&room))
+            .await
+    }
+
     /// Records what all webhooks have received, and the room's end. Returns the deliveries that are due.
     async fn check_journal(
         &self,
@@ -104,6 +113,7 @@ impl RoomLogs {
         let control = self.rooms.control(&room).await?.unwrap_or_default();
         // The permissions go first, so that a leader that dies in between finds the room again.
         if let Some(reason) = end_reason(&status, &control, unix_ms())
+            && (reason == "ended" || !self.is_unheard(&room).await?)
             && let until_ms = permissions_end(&status, &control)
             && self.rooms.end_permissions(&room, until_ms).await.is_ok()
         {
@@ -179,14 +189,17 @@ impl RoomLogs {
             });
             let reply = self.query_group(group, Some(&room), request).await?;
             let journal = reply.journal.unwrap_or_default();
+            let status = journal.status.unwrap_or_default();
             // The delivery before this one may have ended after the poll.
-            after = after.max(cursor(&journal.status.unwrap_or_default(), &webhook));
+            after = after.max(cursor(&status, &webhook));
             let before = after;
             for event in journal.events {
                 if event.seq <= before {
                     continue;
                 }
-                if let lost @ 1.. = event.seq - after - 1 {
+                if after == before
+                    && let lost @ 1.. = event.seq - after - 1
+                {
                     tracing::warn!(%room, webhook.id = webhook, lost, "undelivered events exceeded the journal's size limit");
                     count("dropped", lost);
                 }
@@ -194,6 +207,10 @@ impl RoomLogs {
                 self.webhooks
                     .send(&room, &webhook, &payload(&room, event))
                     .await?;
+            }
+            // A recovered group skips numbers.
+            if !reply.has_more {
+                after = after.max(status.last_seq);
             }
             if after > before {
                 let (webhook, seq) = (webhook.clone(), after);

@@ -1,6 +1,7 @@
 //! Recordings: the controller decides, and edges do the work as [jobs](crate::jobs). It never reads an object.
 //!
-//! * `recording`: one recording and its next step; `lead`: its jobs and events; `retention`: its end.
+//! * [`recording`]: what is stored; `lifecycle`: its phases; `recorders`, `finishing`: the work in them; `tasks`: its jobs.
+//! * `lead`: drives these, and sends the events; `retention`: its end.
 //! * `publications`: what it must have. `moving`: to another store. `recovery`: after a restore.
 //! * `policies`, `stores`: settings. `directories`: which edge has the only copy.
 //! * `links`: what replays are requested with. `view`: for the operator API.
@@ -10,15 +11,19 @@ mod deck;
 mod decks;
 mod directories;
 mod exporting;
+mod finishing;
 mod lead;
+mod lifecycle;
 mod links;
 mod moving;
 mod policies;
 mod publications;
-pub(crate) mod recording;
+mod recorders;
+pub mod recording;
 mod recovery;
 mod retention;
 mod stores;
+mod tasks;
 #[cfg(test)]
 mod tests;
 mod view;

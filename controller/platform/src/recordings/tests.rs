@@ -12,6 +12,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
 use super::{
     deck::{DAY_MS, Deck},
     exporting::next_exports,
+    lifecycle::UNKNOWN_MS,
     recording::*,
     stores::Store,
 };
@@ -252,6 +253,10 @@ fn a_class_that_ends_behind_a_closed_border_is_recorded_to_its_end() {
 fn the_wait_for_a_publishers_edge_ends_in_time_with_its_removal_or_with_a_successor() {
     let (mut world, _, expired_ms) = World::partitioned();
     world.run(UNKNOWN_MS / 2 + STEP_MS);
+    assert!(
+        world.recording.progress.has_unchecked,
+        "it is not called complete"
+    );
     assert_eq!(world.recording.progress.ended_ms, expired_ms);
 
     let (mut world, _, expired_ms) = World::partitioned();

@@ -24,6 +24,20 @@ pub fn problems(recording: &Recording, room: &RoomActivity, edges: &Edges) -> Ve
         };
         problems.extend(error.map(|why| format!("{}: {why}", recorder.edge)));
     }
+    if it.ended_ms == 0
+        && room.published_ms.is_none()
+        && let Some(last) = it
+            .published
+            .last()
+            .filter(|last| !last.is_reported && !room.edges.contains(&last.edge))
+        && edges.get(&last.edge).is_none()
+        && room.is_unheard
+    {
+        problems.push(format!(
+            "its publisher's edge {} is cut off, and is waited for up to 2 h",
+            last.edge
+        ));
+    }
     let worker = it.worker.as_ref().zip(recording.worker_status(edges));
     let worker = worker.filter(|(_, status)| !status.error.is_empty());
     problems.extend(worker.map(|(worker, status)| format!("{}: {}", worker.edge, status.error)));
@@ -56,7 +70,12 @@ fn losses(recording: &Recording, room: &RoomActivity, edges: &Edges) -> Vec<Stri
             hope.unwrap_or_default()
         ));
     }
-    if it.has_unchecked {
+    if it.has_unchecked && it.published.len() < MAX_PUBLICATIONS {
+        problems.push(
+            "it may be incomplete: a publisher's edge has never reported how long it continued"
+                .into(),
+        );
+    } else if it.has_unchecked {
         problems.push(format!(
             "it may be incomplete: only its first {MAX_PUBLICATIONS} publications were checked"
         ));

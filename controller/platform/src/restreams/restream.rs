@@ -190,7 +190,10 @@ impl Restream {
             .is_some_and(|it| it.is_live);
         // The edge keeps its connection for a while, in case another publisher follows.
         if !facts.is_published && !is_live {
-            return self.end(facts.now_ms, facts.webhooks, "stream_ended");
+            if !facts.room.is_unheard {
+                self.end(facts.now_ms, facts.webhooks, "stream_ended");
+            }
+            return;
         }
         if let Some(fault) = facts.fault {
             // An edge would get no job, and so report nothing.

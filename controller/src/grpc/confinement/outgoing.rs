@@ -40,6 +40,7 @@ impl Outgoing {
         let message = match message.message? {
             Message::Welcome(it) => Message::Welcome(it),
             Message::Pace(it) => Message::Pace(it),
+            Message::Store(it) => Message::Store(it),
             Message::Directory(it) => {
                 self.visible.clear();
                 Message::Directory(self.directory(it))

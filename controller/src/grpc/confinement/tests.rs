@@ -8,7 +8,7 @@ use longspan_proto::directory::{Entry, Snapshot, encode_change};
 use longspan_tls::TenantScope;
 
 use super::*;
-use crate::grpc::parse;
+use longspan_core::parse;
 use longspan_core::state::NodeMessage;
 
 /// A message with these fields.

@@ -83,6 +83,7 @@ impl World {
             Input::Leading {
                 election,
                 era,
+                last_audit: self.control_plane.audit,
                 snapshot,
             },
         );

@@ -8,7 +8,7 @@
 
 use std::{collections::BTreeMap, mem::take, time::Duration};
 
-use longspan_proto::{control::LinkReport, ids::NodeId, time::Time, wire::Priority};
+use longspan_proto::{ids::NodeId, time::Time, wire::Priority};
 use longspan_relay::{forward::FailoverCause, repair::policy::DEADLINE};
 use longspan_telemetry::{
     Body, Failover, Feed, INTERVAL, Link, Node, Player, Row, STALL_MS, STILL_STALL_MS, Session,
@@ -217,24 +217,11 @@ impl Lesson {
         let name = self.world.layout.name(node).clone();
         let span_ms = now_ms - std::mem::replace(&mut state.sampled_ms, now_ms);
         state.load.sample(span_ms - SAMPLE_MS, 0);
-        for it in self.world.link_reports(node) {
-            let report = LinkReport {
-                from: it.from.to_string(),
-                net: it.link.net.to_string(),
-                up: it.link.up,
-                rtt_us: it.link.metrics.rtt_us,
-                loss: it.link.metrics.loss,
-                state: if it.condition.overloaded {
-                    "congested"
-                } else {
-                    "ok"
-                }
-                .into(),
-                ..LinkReport::default()
-            };
+        for mut report in self.world.link_reports(node) {
+            report.state = if report.overloaded { "congested" } else { "ok" }.into();
             state
                 .links
-                .entry(it.from)
+                .entry(report.from.parse().expect("a name"))
                 .or_default()
                 .sample(&report, span_ms);
         }

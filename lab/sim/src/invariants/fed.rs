@@ -19,7 +19,7 @@ const LED_FOR: Duration = Duration::from_secs(17);
 /// time it reaches only the best ones.
 const PROMISED_PATHS: usize = 2;
 /// The longest time between two frames, where no link is full and a frame is sent each [`FRAME_EVERY`].
-const MAX_GAP: Duration = Duration::from_millis(1_500);
+pub(super) const MAX_GAP: Duration = Duration::from_millis(1_500);
 
 /// For each node that can be reached from a given one, the node before it on the path.
 type Reached = Vec<Option<usize>>;
@@ -85,7 +85,7 @@ impl World {
         }
     }
 
-    fn check_viewer(&self, at: usize, within: Duration) {
+    pub(super) fn check_viewer(&self, at: usize, within: Duration) {
         let viewer = &self.viewers[at];
         let stream = &self.streams[viewer.stream];
         let within = within + stream.every.saturating_sub(FRAME_EVERY);

@@ -51,6 +51,12 @@ pub enum Invariant {
     Stable,
     /// Nodes drop the tracks that nobody watches.
     Idle,
+    /// A class continues while the path that it takes works and is permitted, and so does its recording.
+    ClassContinues,
+    /// A minute after the last fault, edges have two relays and logs three replicas.
+    Redundant,
+    /// The leader reports a loss of the store until it is accepted, and none otherwise.
+    LossReported,
 }
 
 impl fmt::Display for Invariant {
@@ -69,6 +75,9 @@ impl fmt::Display for Invariant {
             Invariant::ShortPaths => "short paths",
             Invariant::Stable => "stable",
             Invariant::Idle => "idle",
+            Invariant::ClassContinues => "a class continues",
+            Invariant::Redundant => "redundant",
+            Invariant::LossReported => "loss reported",
         };
         f.write_str(name)
     }
@@ -91,6 +100,7 @@ macro_rules! holds {
 }
 
 mod fed;
+pub(crate) mod liveness;
 mod residency;
 
 /// A cycle of upstreams ends once a track's path has travelled around it.

@@ -8,7 +8,7 @@ use longspan_tests::eventually;
 use super::*;
 use crate::kit::process::signal;
 
-fn run(backbone: &Backbone, line: &str) -> String {
+pub fn run(backbone: &Backbone, line: &str) -> String {
     let (code, output, errors) = backbone.run(&Vec::from_iter(line.split(' ')));
     assert_eq!(code, 0, "{line}: {errors}");
     output + &errors

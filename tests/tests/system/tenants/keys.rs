@@ -13,7 +13,7 @@ use longspan_tests::eventually;
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519, PKCS_RSA_SHA256};
 use tokio::net::TcpListener;
 
-use super::*;
+use super::{erasure::run, *};
 
 const ARGS: [&str; 3] = ["--no-sample", "--regions", "hk,sg"];
 
@@ -195,4 +195,55 @@ async fn keys_sign_for_their_tenant_only_and_survive_a_restart() {
         ..north.api
     };
     assert_eq!(north.try_post("/keys", json!({})).await.0, 401);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_store_relaxes_nothing_until_it_is_accepted() {
+    let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
+    let (admin, edge) = (Api::admin(&backbone), backbone.region("hk").http);
+    let [store, backup] = ["store.redb", "backup"].map(|name| backbone.data().join(name));
+    let copy = async |from, to| {
+        run(&backbone, "lab node kill controller-1");
+        std::fs::copy(from, to).unwrap();
+        run(&backbone, "lab node restart controller-1");
+        eventually("the controller leads", BOUND, async || {
+            backbone.run(&["tenant", "ls"]).0 == 0
+        })
+        .await;
+    };
+    let north = School::create(&admin, "north").await;
+    copy(&store, &backup).await;
+    let south = School::create(&admin, "south").await;
+    let (eve, ben) = (north.student("math", "eve"), south.student("math", "ben"));
+    until(&edge, &ben, "south").await;
+    let _anna = Socket::join(&edge, "math", &north.student("math", "anna"))
+        .await
+        .unwrap();
+    run(
+        &backbone,
+        "participant ban math eve --ttl 1h --tenant north",
+    );
+    until(&edge, &eve, "banned").await;
+    assert_eq!(admin.get("/outages").await["store_loss"], Value::Null);
+
+    copy(&backup, &store).await;
+    eventually("the loss is reported", BOUND, async || {
+        backbone.run(&["status"]).1.contains("has lost changes")
+    })
+    .await;
+    // The edge applies these after the older store's keys and bans.
+    let west = School::create(&admin, "west").await;
+    until(&edge, &west.student("math", "cem"), "west").await;
+    run(
+        &backbone,
+        "participant ban math max --ttl 1h --tenant north",
+    );
+    until(&edge, &north.student("math", "max"), "banned").await;
+    assert_eq!(opens(&edge, &eve).await, "banned");
+    assert_eq!(opens(&edge, &ben).await, "south");
+
+    run(&backbone, "store accept --reason restored");
+    until(&edge, &eve, "north").await;
+    until(&edge, &ben, "token_invalid").await;
+    assert_eq!(admin.get("/outages").await["store_loss"], Value::Null);
 }

@@ -10,6 +10,7 @@
 mod drain;
 mod push;
 mod reconcile;
+mod recovery;
 mod room_placement;
 mod view;
 

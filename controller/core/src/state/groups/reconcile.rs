@@ -98,10 +98,14 @@ impl State {
             };
             let requirements = Requirements {
                 region: &known.resource.region,
-                residency: &known.resource.countries(),
+                residency: &self.countries_for(&known.resource),
             };
             let mut step = placement::next_step(&facts, requirements);
-            if step == Step::None && !is_changing && changes.is_empty() {
+            if step == Step::None
+                && !is_changing
+                && changes.is_empty()
+                && !self.may_lack_restrictions()
+            {
                 step = placement::correct_majority(&facts, requirements);
             }
             match step {
@@ -133,6 +137,19 @@ impl State {
         if !restored.is_empty() {
             self.commit_groups(restored, GroupsChange::Restored, None);
         }
+    }
+
+    /// Where a group's new members may be. One whose residency may be lost stays in the countries that it is in.
+    pub(super) fn countries_for(&self, group: &resource::Group) -> BTreeSet<graph::Country> {
+        if !group.residency.is_empty() || !self.may_lack_restrictions() {
+            return group.countries();
+        }
+        let relays = group
+            .all()
+            .filter_map(|member| self.nodes.get(&member.node));
+        relays
+            .filter_map(|relay| relay.info.known_country())
+            .collect()
     }
 
     /// Creates the groups that rooms wait for, one pool per commit.
@@ -201,7 +218,7 @@ impl State {
     }
 
     /// The number of groups per relay, without those that it leaves.
-    fn group_loads(&self) -> Loads {
+    pub(super) fn group_loads(&self) -> Loads {
         let mut loads: Loads = BTreeMap::new();
         for member in self.groups.known.values().flat_map(|k| &k.resource.members) {
             *loads.entry(member.node.clone()).or_default() += 1;

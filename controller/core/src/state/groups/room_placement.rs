@@ -11,6 +11,7 @@ use super::super::{
     key::{GroupId, Key},
     pool::{Pool, is_allowed},
     resource,
+    rooms::with_group,
 };
 use longspan_store::{Compare, Error};
 
@@ -79,7 +80,19 @@ impl State {
         if room.commit_pending || !self.store_up || self.grace.until().is_some() {
             return;
         }
-        let group = old_group.or_else(|| self.group_for(now, name));
+        let held = room
+            .held_digest
+            .filter(|_| old_group.is_none() && self.may_lack_restrictions());
+        let former = held.and_then(|digest| {
+            self.groups
+                .known
+                .iter()
+                .find(|(id, _)| with_group(digest, **id) == digest)
+        });
+        let group = match former {
+            Some((id, known)) => known.is_stored.then_some(*id),
+            None => old_group.or_else(|| self.group_for(now, name)),
+        };
         if group.is_none() && is_stored {
             return;
         }
@@ -138,7 +151,11 @@ impl State {
         if self.request_groups(now, &pool, &name.tenant) {
             return None;
         }
-        let group = self.group_on_ring(&pool, name)?;
+        let mut group = self.group_on_ring(&pool, name)?;
+        // After a lost store the ring leads a room back to its log.
+        if self.lacks_quorum(group) && !self.may_lack_restrictions() {
+            group = self.nearest_working_group(&pool, name).unwrap_or(group);
+        }
         // A group from a relay's disk is not used before it is in the store.
         let known = self.groups.known.get(&group);
         known.is_some_and(|known| known.is_stored).then_some(group)
@@ -168,6 +185,21 @@ impl State {
         });
         let region = nearest?.region.clone();
         Some(Pool { region, residency })
+    }
+
+    /// A group of the same residency that has a quorum, in the nearest region with one.
+    fn nearest_working_group(&self, pool: &Pool, room: &RoomName) -> Option<GroupId> {
+        let here = &self.relays_in(&pool.region).next()?.info;
+        let working = Vec::from_iter(self.groups.known.iter().filter_map(|(id, known)| {
+            let there = &self.relays_in(&known.resource.region).next()?.info;
+            (known.resource.residency == pool.residency && !self.lacks_quorum(*id))
+                .then(|| (here.distance_km(there) as u64, id.0))
+        }));
+        let (least_km, _) = working.iter().min()?;
+        let nearest = working.iter().filter(|(km, _)| km == least_km);
+        Ring::new(nearest.map(|(_, id)| *id))
+            .group(room)
+            .map(Generation)
     }
 
     fn group_on_ring(&mut self, pool: &Pool, room: &RoomName) -> Option<GroupId> {

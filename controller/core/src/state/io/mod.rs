@@ -39,6 +39,8 @@ pub enum Input {
         election: Revision,
         /// The store's era.
         era: u16,
+        /// The number of the newest audit record.
+        last_audit: u64,
         /// All resources below [`READ_TO_LEAD`](super::key::READ_TO_LEAD).
         snapshot: Snapshot,
     },
@@ -88,6 +90,8 @@ pub enum Input {
     Override(RequestId, OverrideRequest),
     /// An operator revokes or removes a node, or takes that back.
     Membership(RequestId, MembershipRequest),
+    /// An operator gives up what a failure has lost.
+    Recover(RequestId, RecoveryRequest),
     /// An operator requests the paths of a room's tracks.
     Trace(RequestId, RoomName),
     /// An operator moves a room's log to another placement group.

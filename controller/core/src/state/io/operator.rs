@@ -172,3 +172,41 @@ pub struct PathPolicyChange {
     /// Whether the residency is locked.
     pub lock: Option<bool>,
 }
+
+/// An operator's decision to continue without something that is lost.
+#[derive(Debug, Clone)]
+pub struct RecoveryRequest {
+    /// What continues.
+    pub subject: Recovered,
+    /// For the audit log.
+    pub reason: String,
+    /// Who asks.
+    pub owner: String,
+}
+
+/// See [`RecoveryRequest`].
+#[derive(Debug, Clone, Copy)]
+pub enum Recovered {
+    /// The store, without its lost changes.
+    Store,
+    /// A placement group, without its lost members.
+    Group(longspan_proto::ids::Generation),
+}
+
+impl RecoveryRequest {
+    pub(in crate::state) fn event(
+        &self,
+        kind: &str,
+        name: String,
+        action: String,
+    ) -> longspan_api::Event {
+        let (reason, owner) = (self.reason.clone(), self.owner.clone());
+        longspan_api::Event::Changed {
+            kind: kind.into(),
+            name,
+            action,
+            reason,
+            owner,
+        }
+    }
+}

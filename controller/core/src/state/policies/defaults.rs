@@ -19,16 +19,23 @@ pub(super) fn merge(new: Retention, old: Retention) -> Retention {
 }
 
 impl State {
-    pub(super) fn default_policy(&self, tenant: &Tenant) -> Option<&Policy> {
+    pub(in crate::state) fn default_policy(&self, tenant: &Tenant) -> Option<&Policy> {
         self.controls.tenants.get(tenant)?.policy.as_ref()
     }
 
     /// A room's own policy, completed by its tenant's. Paths from before the tenant's lock apply only if they are within it.
     pub(super) fn policy_of(&self, room: &RoomName) -> Option<Policy> {
-        match (
+        State::combine(
             self.policies.by_room.get(room),
             self.default_policy(&room.tenant),
-        ) {
+        )
+    }
+
+    pub(in crate::state) fn combine(
+        own: Option<&Policy>,
+        default: Option<&Policy>,
+    ) -> Option<Policy> {
+        match (own, default) {
             (Some(own), Some(default)) => Some(Policy {
                 version: own.version.max(default.version),
                 retention: merge(own.retention, default.retention),

@@ -68,6 +68,16 @@ impl State {
     fn policy_revision(&self, name: &RoomName) -> u64 {
         let tenant = Key::Platform(PlatformKey::Tenant(name.tenant.clone()));
         let keys = [Key::Policy(name.clone()), tenant];
+        let policies = self
+            .policies
+            .by_room
+            .get(name)
+            .into_iter()
+            .chain(self.default_policy(&name.tenant));
+        let set_ms = policies.map(|policy| policy.since_ms).max().unwrap_or(0);
+        if let Some(version) = self.version_before_loss(&keys, set_ms) {
+            return version.0;
+        }
         let stored = keys.iter().filter_map(|key| self.mirror.get(key));
         Generation::new(self.era, stored.map(|it| it.revision).max().unwrap_or(0)).0
     }

@@ -108,6 +108,7 @@ impl State {
             None => (state, why),
         };
         Ok(RoomPolicy {
+            impact: None,
             room: name.room.to_string(),
             tenant: name.tenant.to_string(),
             state,

@@ -13,7 +13,7 @@ fn seen(world: &World, index: usize, id: &str) -> Option<(NodeState, bool)> {
     Some((found.state, found.down_ms.is_some()))
 }
 
-fn change(world: &mut World, id: &str, action: MembershipAction) -> Result<bool, RequestError> {
+pub fn change(world: &mut World, id: &str, action: MembershipAction) -> Result<bool, RequestError> {
     let request = world.next_id();
     let asked = MembershipRequest {
         node: node(id),

@@ -4,6 +4,7 @@ mod cases;
 mod edge_drain;
 mod generations;
 mod groups;
+mod impact;
 mod lifecycle;
 mod membership;
 mod moves;
@@ -13,11 +14,13 @@ mod policies;
 mod residency;
 mod scale;
 mod shares;
+mod store_loss;
 mod subsets;
 mod takeover;
 mod tenants;
 mod tickets;
 mod traces;
+mod unheard;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -124,6 +127,7 @@ pub fn join(id: &str, boot: u64, session: LeaseId) -> Join {
         held: None,
         streams: Vec::new(),
         carries: false,
+        store: None,
         disk: 0,
         groups: Vec::new(),
         caller: Caller::default(),
@@ -162,6 +166,9 @@ pub struct World {
     last_id: u64,
     /// The store cannot be reached.
     pub store_cut: bool,
+    /// The store's era, and its newest audit record.
+    pub era: u16,
+    pub last_audit: u64,
 }
 
 impl World {
@@ -173,6 +180,8 @@ impl World {
             controllers: Vec::new(),
             last_id: 0,
             store_cut: false,
+            era: 0,
+            last_audit: 0,
         };
         world.elect();
         world
@@ -247,14 +256,18 @@ impl World {
             .state
             .handle(now, Input::ElectionRenewed(now.time));
         let leading = Input::Leading {
+            last_audit: self.last_audit,
             election,
-            era: 0,
+            era: self.era,
             snapshot,
         };
         controller.input(now, leading);
     }
 
     pub fn input(&mut self, index: usize, input: Input) {
+        if let Input::EraRaised(era) = input {
+            self.era = era;
+        }
         let now = self.now();
         self.controllers[index].input(now, input);
     }

@@ -254,3 +254,39 @@ fn a_removed_tenants_residency_confines_a_log_until_its_room_is_gone() {
         assert!(!world.keys().iter().any(|key| own.ends_with(key)));
     }
 }
+
+#[test]
+fn a_group_without_a_quorum_gets_no_new_room_and_is_recovered_from_its_survivor() {
+    let mut backbone = Backbone::new();
+    for (edge, name) in [("hk-edge-1", "class"), ("sg-edge-1", "other")] {
+        backbone.world.watch(backbone.conns[edge], name);
+        backbone.lead();
+    }
+    let (id, Backbone { world, conns }) = (backbone.group(), &mut backbone);
+    let recover = |world: &mut World| store_loss::recover(world, 0, Recovered::Group(id));
+    assert!(recover(world).is_err(), "it has a quorum");
+    for lost in ["hk-relay-1", "hk-relay-2"] {
+        world.input(0, Input::Disconnected(conns.remove(lost).unwrap()));
+    }
+    let status = status_of(
+        id,
+        groups::member_number(world, id, "hk-relay-3"),
+        0,
+        1,
+        &[1, 2, 3],
+    );
+    groups::report_status(world, 0, conns["hk-relay-3"], vec![status]);
+    world.advance_with_heartbeats(&Vec::from_iter(conns.values().copied()), 20);
+    world.watch(conns["hk-edge-1"], "new");
+    world.settle();
+    let new = world.state().group_of_room(&room("new")).unwrap();
+    assert_ne!(stored(world, new).region, stored(world, id).region);
+
+    assert_eq!(recover(world), Ok(true));
+    let group = stored(world, id);
+    assert_eq!(
+        (group.era, group.born, group.members.len()),
+        (2, vec![4], 1)
+    );
+    assert_eq!(group.members[0].node, node("hk-relay-3"));
+}

@@ -293,3 +293,42 @@ fn group_changes_are_committed_after_the_store_is_back() {
     assert_eq!(stored(&world, id).revision, 3);
     assert!(view(&world, 0, id).waits.is_none());
 }
+
+#[test]
+fn a_running_room_returns_to_its_group_after_a_restart_with_an_empty_store() {
+    let (before, _, _, ids) = led_groups();
+    for id in &ids {
+        let mut world = World::new();
+        let mut relay = relay_with_disk("hk-relay-1", 1, 1);
+        relay.groups = ids
+            .iter()
+            .map(|id| held(*id, &stored(&before, *id)))
+            .collect();
+        relay.store = Some(control::StoreState {
+            audit: 99,
+            ..Default::default()
+        });
+        let conns = [world.join_with(0, relay), world.join("hk-edge-1", 1, 0)];
+        world.input(0, Input::EraRaised(1));
+        let digest = rooms::with_group(7, *id);
+        let held = Some(HeldRoom {
+            digest,
+            tickets_expire: 0,
+        });
+        world.input(
+            0,
+            Input::Received(
+                conns[1],
+                NodeMessage::Watch {
+                    room: room("class"),
+                    viewers: 0,
+                    members: 1,
+                    held,
+                },
+            ),
+        );
+        world.advance_with_heartbeats(&conns, 12);
+        let sent = world.room_sent(conns[1], "class").unwrap();
+        assert_eq!((sent.group, sent.digest >> 44), (id.0, digest >> 44));
+    }
+}

@@ -43,7 +43,7 @@ impl Omissions {
         self.nodes.is_empty()
     }
 
-    /// Nobody could rejoin while the border was closed, so the time for that begins anew.
+    /// Nobody could rejoin while the border was closed, so the time for that starts again.
     pub fn handle_session(&mut self, now: Time) {
         self.is_returning = std::mem::replace(&mut self.has_had_session, true);
         for node in self.nodes.values_mut() {

@@ -3,7 +3,6 @@
 use std::{net::SocketAddr, time::Duration};
 
 use longspan_api::{EdgeLoad, NodeNet};
-use longspan_platform::transcodes::Demand;
 use longspan_proto::{
     control::{self, FromNode, from_node},
     ids::{BootId, Generation, Net, NodeId, Room, RoomName, Stream, Tenant},
@@ -17,7 +16,7 @@ use longspan_topology::{
     routes::{Routes, Version},
 };
 
-use longspan_core::state::{
+use crate::state::{
     Caller, CertificateTimes, Claim, GroupStatus, HeldGroup, HeldRoom, HeldStream, Join,
     MoveProgress, MoveReport, MoveStage, NodeMessage, NodeStatus, PolicyReport, RetentionLimits,
     TracedTrack, resource,
@@ -62,6 +61,7 @@ const MAX_DELAY_US: u64 = 3_600_000_000;
 
 type Parsed<T> = Result<T, String>;
 
+/// The first message of a session.
 pub fn join(join: control::Join) -> Parsed<Join> {
     let node = join.node.ok_or("join.node is missing")?;
     let role = match control::Role::try_from(node.role) {
@@ -126,6 +126,7 @@ pub fn join(join: control::Join) -> Parsed<Join> {
             .map_err(|why| format!("join.held: {why}"))?,
         streams: list("join.streams", join.streams, MAX_STREAMS, held_stream)?,
         carries: join.carries,
+        store: join.store,
         disk: join.disk,
         groups: list("join.groups", join.groups, MAX_GROUPS, held_group)?,
         caller: Caller::default(),
@@ -140,6 +141,7 @@ pub fn join(join: control::Join) -> Parsed<Join> {
     })
 }
 
+/// Any later one.
 pub fn message(message: FromNode, max_links: usize) -> Parsed<NodeMessage> {
     use from_node::Message as M;
     Ok(match message.message.ok_or("empty message")? {
@@ -422,6 +424,7 @@ fn identity(identity: &str) -> Parsed<()> {
     at_most("identity", identity.len(), "bytes", MAX_IDENTITY)
 }
 
+/// A request for a stream.
 pub fn claim(claim: control::ClaimRequest) -> Parsed<Claim> {
     identity(&claim.identity)?;
     Ok(Claim {
@@ -434,11 +437,13 @@ pub fn claim(claim: control::ClaimRequest) -> Parsed<Claim> {
     })
 }
 
+/// The stream that is given back.
 pub fn release(release: &control::ReleaseRequest) -> Parsed<(RoomName, Stream)> {
     let room = room("release", &release.tenant, &release.room)?;
     Ok((room, name("stream", &release.stream)?))
 }
 
+/// Checks a count against its limit.
 pub fn at_most(field: &str, count: usize, what: &str, limit: usize) -> Parsed<()> {
     match count <= limit {
         true => Ok(()),
@@ -458,7 +463,8 @@ fn list<T, U>(
     items.into_iter().map(parse).collect()
 }
 
-fn name<T: std::str::FromStr<Err = longspan_proto::ids::NameError>>(
+/// Any other name.
+pub fn name<T: std::str::FromStr<Err = longspan_proto::ids::NameError>>(
     field: &str,
     value: &str,
 ) -> Parsed<T> {
@@ -474,46 +480,11 @@ fn attached(field: &str, relays: &[String]) -> Parsed<Vec<NodeId>> {
     relays.iter().map(|relay| name(field, relay)).collect()
 }
 
+/// A room's name.
 pub fn room(field: &str, tenant: &str, room: &str) -> Parsed<RoomName> {
     let tenant: Tenant = name(&format!("{field}.tenant"), tenant)?;
     let room: Room = name(&format!("{field}.room"), room)?;
     Ok(RoomName { tenant, room })
-}
-
-/// The demands in one request.
-const MAX_TRANSCODE_DEMANDS: usize = 2_000;
-
-pub fn transcode_demands(demands: Vec<control::TranscodeDemand>) -> Parsed<Vec<Demand>> {
-    if demands.len() > MAX_TRANSCODE_DEMANDS {
-        return Err(format!(
-            "there are more than {MAX_TRANSCODE_DEMANDS} demands"
-        ));
-    }
-    let demand = |demand: control::TranscodeDemand| {
-        let task = demand.transcode.ok_or("demands.transcode is missing")?;
-        if !["h264", "360p", "180p"].contains(&task.rendition.as_str()) {
-            return Err("demands.rendition is unknown".to_owned());
-        }
-        let has_job = !demand.edge.is_empty();
-        // It must not name a track of the publisher.
-        if has_job
-            && !name::<longspan_proto::ids::Track>("demands.track", &task.track)?
-                .starts_with(&format!("{}-", task.rendition))
-        {
-            return Err("demands.track is not that of a job".to_owned());
-        }
-        Ok(Demand {
-            room: room("demands", &task.tenant, &task.room)?,
-            stream: name("demands.stream", &task.stream)?,
-            edge: has_job
-                .then(|| name("demands.edge", &demand.edge))
-                .transpose()?,
-            is_needed: demand.is_needed,
-            silence: Duration::from_millis(demand.silent_ms),
-            task,
-        })
-    };
-    demands.into_iter().map(demand).collect()
 }
 
 fn version(field: &str, version: Option<control::TableVersion>) -> Parsed<Version> {

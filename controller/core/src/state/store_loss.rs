@@ -1,0 +1,372 @@
+//! A store that has lost changes: it came back empty, or was restored from a backup (docs/decisions/controllers.md).
+//!
+//! The era is raised, so that no number is assigned twice. Nothing is relaxed until an operator accepts the loss: a leader
+//! that has seen the lost restrictions keeps applying them, and nodes keep those that they were sent.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use longspan_proto::{
+    control::{StoreState, to_node},
+    features::SAFEGUARDS,
+    ids::{Generation, RoomName, Tenant},
+    time::Time,
+};
+use longspan_store::{self as store, ELECTION, Revision, audit, decode, encode};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    ClaimError, Event, Join, Keys, Now, Output, RecoveryRequest, RequestError, RequestId, State,
+    StoredValue,
+    calls::Initiator,
+    commit::Change,
+    controls::resource,
+    key::{Key, PlatformKey},
+};
+
+const KEY: Key = Key::Platform(PlatformKey::StoreLoss);
+/// Nodes learn of a new audit record after this time for each of them, which bounds the messages per second.
+const DELAY_PER_NODE: Duration = Duration::from_millis(10);
+/// The kept restrictions that a view names.
+const MAX_NAMED: usize = 1_000;
+
+/// `platform/store-loss`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Record {
+    /// When the loss was noticed, Unix ms.
+    since_ms: u64,
+    /// The store's era and revision then.
+    old_era: u16,
+    revision: Revision,
+    /// The era that follows it.
+    era: u16,
+    is_accepted: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct StoreLoss {
+    record: Option<Record>,
+    /// Restrictions that apply in place of the store's.
+    pub kept: BTreeMap<Key, StoredValue>,
+    /// Keys that were read while it was unknown whether the store is whole.
+    pub unchecked_keys: Option<Keys>,
+    /// This leader knew the store before the loss.
+    remembers: bool,
+    /// Rooms whose edges have kept their restrictions.
+    running: BTreeSet<RoomName>,
+    /// The number of the newest audit record when the store was read, and now.
+    audit_when_read: u64,
+    audit: u64,
+    stored_era: u16,
+    /// The election has changed, so newer records are another leader's.
+    is_deposed: bool,
+    due: Option<Time>,
+}
+
+impl StoreLoss {
+    /// When nodes are sent the store's state.
+    pub fn due(&self) -> Option<Time> {
+        self.due
+    }
+
+    /// Returns whether the store lacks an era or audit records that it had.
+    pub fn store_read(&mut self, era: u16, last_audit: u64) -> bool {
+        (self.audit_when_read, self.is_deposed) = (last_audit, false);
+        let before = (
+            std::mem::replace(&mut self.stored_era, era),
+            std::mem::replace(&mut self.audit, last_audit),
+        );
+        era < before.0 || last_audit < before.1
+    }
+
+    /// A resource was written. Returns what applies: a tenant that is created again keeps its policy until one is set.
+    pub fn replace_kept(&mut self, key: &Key, mut stored: StoredValue) -> StoredValue {
+        let set_ms =
+            |tenant: &resource::Tenant| tenant.policy.as_ref().map(|policy| policy.since_ms);
+        if let Some(kept) = self.kept.remove(key)
+            && let Key::Platform(PlatformKey::Tenant(_)) = key
+            && let (Some(old), Some(new)) = (decode(&kept.value), decode(&stored.value))
+            && set_ms(&new) < set_ms(&old)
+        {
+            let value = encode(&resource::Tenant {
+                policy: old.policy,
+                ..new
+            })
+            .into();
+            stored = StoredValue { value, ..kept };
+            self.kept.insert(key.clone(), stored.clone());
+        }
+        stored
+    }
+
+    fn unaccepted(&self) -> Option<&Record> {
+        self.record.as_ref().filter(|record| !record.is_accepted)
+    }
+}
+
+impl State {
+    /// Notices that a node has seen more than this store ever had.
+    pub(super) fn check_lost_resources(&mut self, join: &Join) {
+        let era = |era: u32| u16::try_from(era).unwrap_or(u16::MAX);
+        let by_room =
+            (join.revision > self.wire_revision()).then_some((join.revision >> 48) as u16);
+        let by_generation = Some(join.highest.era()).filter(|era| *era > self.era);
+        let table = join
+            .table
+            .filter(|table| (era(table.era), table.election) > (self.era, self.election));
+        // Revisions soon overtake the lost ones. An earlier leader's audit records all precede this one's election.
+        let store = join.store.filter(|told| {
+            let known = if told.election == self.election {
+                self.loss.audit
+            } else {
+                self.loss.audit_when_read
+            };
+            let recorded = self.loss.record.as_ref().map_or(0, |record| record.era);
+            (era(told.era), told.audit) > (self.era, known)
+                || (told.is_unaccepted && era(told.era) > recorded)
+        });
+        let seen = [
+            by_room,
+            by_generation,
+            table.map(|table| era(table.era)),
+            store.map(|told| era(told.era)),
+        ];
+        if let Some(era) = seen.into_iter().flatten().max() {
+            self.notice_loss(era);
+        }
+    }
+
+    /// The store has lost changes of this era.
+    pub(super) fn notice_loss(&mut self, era: u16) {
+        if era.saturating_add(1) > self.wanted_era {
+            self.wanted_era = era.saturating_add(1);
+            let earlier = self.loss.unaccepted();
+            self.loss.record = Some(Record {
+                since_ms: earlier.map_or(self.now.unix_ms, |earlier| earlier.since_ms),
+                old_era: earlier.map_or(self.era, |earlier| earlier.old_era),
+                revision: self.read_revision,
+                era: self.wanted_era,
+                is_accepted: false,
+            });
+            self.user_keys.take_if(|_| self.wanted_era > self.era);
+            self.push_store_state();
+        }
+        self.raise_era();
+    }
+
+    pub(super) fn raise_era(&mut self) {
+        if self.wanted_era > self.era {
+            self.outputs.push_back(Output::RaiseEra(self.wanted_era));
+        }
+    }
+
+    pub(super) fn era_raised(&mut self, now: Now, era: u16) {
+        if era > self.era {
+            (self.era, self.loss.stored_era) = (era, era);
+            self.event(Event::EraRaised { era });
+            self.record_loss();
+            self.router.push_all(now.time);
+            // Nodes may have ignored what they were sent under the old era.
+            self.push_rooms_again(now);
+        }
+    }
+
+    fn push_rooms_again(&mut self, now: Now) {
+        self.push_store_state();
+        self.push_policies_soon(now);
+        for room in Vec::from_iter(self.rooms.keys().cloned()) {
+            self.notify_room(&room);
+        }
+    }
+
+    /// Keeps those of the resources from before a loss that restrict somebody.
+    pub(super) fn keep_safeguards(&mut self, before: &BTreeMap<Key, StoredValue>) {
+        self.loss.remembers |= self.loss.unaccepted().is_none();
+        for (key, old) in before {
+            if let Key::Revoked(_)
+            | Key::Policy(_)
+            | Key::Class(_)
+            | Key::Platform(PlatformKey::Tenant(_) | PlatformKey::Restriction(_)) = key
+            {
+                self.loss
+                    .kept
+                    .entry(key.clone())
+                    .or_insert_with(|| old.clone());
+            }
+        }
+        let mirror = &self.mirror;
+        (self.loss.kept).retain(|key, kept| {
+            mirror
+                .get(key)
+                .is_none_or(|stored| stored.value != kept.value)
+        });
+    }
+
+    /// The store's resources, and those that are kept.
+    pub(super) fn resources_in_force(&self) -> impl Iterator<Item = (&Key, &StoredValue)> {
+        let stored = self
+            .mirror
+            .iter()
+            .filter(|(key, _)| !self.loss.kept.contains_key(key));
+        stored.chain(&self.loss.kept)
+    }
+
+    /// The version of a policy from before an unaccepted loss. In the new era it would replace the stricter one that nodes have.
+    pub(super) fn version_before_loss(&self, keys: &[Key], set_ms: u64) -> Option<Generation> {
+        let loss = self
+            .loss
+            .unaccepted()
+            .filter(|loss| set_ms < loss.since_ms)?;
+        let revisions = keys.iter().filter_map(|key| match self.loss.kept.get(key) {
+            Some(kept) => Some(kept.revision),
+            None => Some(self.mirror.get(key)?.revision.min(loss.revision)),
+        });
+        Some(Generation::new(loss.old_era, revisions.max().unwrap_or(0)))
+    }
+
+    /// Whether restrictions may be lost of which this leader knows nothing.
+    pub(super) fn may_lack_restrictions(&self) -> bool {
+        self.loss.unaccepted().is_some() && !self.loss.remembers
+    }
+
+    /// An edge has brought a stream of this room along.
+    pub(super) fn note_running(&mut self, room: &RoomName) {
+        if self.may_lack_restrictions() {
+            self.loss.running.insert(room.clone());
+        }
+    }
+
+    /// Edges still accept the keys of a lost tenant, but nobody knows the residency of its new classes.
+    pub(super) fn check_tenant_is_known(&self, room: &RoomName) -> Result<(), ClaimError> {
+        let tenant = &room.tenant;
+        let is_known = || {
+            self.controls.tenants.contains_key(tenant)
+                || *tenant == Tenant::default_tenant()
+                || self.loss.running.contains(room)
+        };
+        if self.may_lack_restrictions() && !is_known() {
+            return Err(ClaimError::Unavailable(format!(
+                "the store has lost tenant {tenant}; an operator has to restore or accept the store"
+            )));
+        }
+        Ok(())
+    }
+
+    pub(super) fn follow_audit_log(&mut self, event: &store::Event) {
+        let (store::Event::Put(store::Entry { key, .. }) | store::Event::Delete(key)) = event;
+        self.loss.is_deposed |= **key == *ELECTION;
+        if !self.loss.is_deposed
+            && let Some(number) = audit::number_of(key).filter(|number| *number > self.loss.audit)
+        {
+            self.loss.audit = number;
+            self.loss
+                .due
+                .get_or_insert(self.now.time + DELAY_PER_NODE * self.nodes.len() as u32);
+        }
+    }
+
+    pub(super) fn store_state(&self) -> StoreState {
+        StoreState {
+            era: self.era.into(),
+            election: self.election,
+            audit: self.loss.audit,
+            is_unaccepted: self.loss.unaccepted().is_some(),
+        }
+    }
+
+    pub(super) fn push_store_state(&mut self) {
+        self.loss.due = None;
+        let nodes = self
+            .nodes
+            .values()
+            .filter(|node| SAFEGUARDS.is_in(node.info.features));
+        for conn in Vec::from_iter(nodes.filter_map(|node| node.conn)) {
+            self.push(conn, to_node::Message::Store(self.store_state()));
+        }
+    }
+
+    /// Stores an unaccepted loss for the next leader, unless that is done.
+    pub(super) fn record_loss(&mut self) {
+        let stored = self
+            .mirror
+            .get(&KEY)
+            .and_then(|stored| decode::<Record>(&stored.value));
+        if let Some(record) = self.loss.unaccepted()
+            && record.era <= self.era
+            && stored.as_ref() != Some(record)
+        {
+            self.commit_unaudited(Initiator::Recovery(None), vec![(KEY, Some(encode(record)))]);
+        }
+    }
+
+    pub(super) fn loss_stored(&mut self, now: Now, stored: Option<Record>) {
+        let own = self.loss.record.as_ref();
+        let Some(stored) = stored.filter(|stored| own.is_none_or(|own| own.era <= stored.era))
+        else {
+            return;
+        };
+        let ends = stored.is_accepted && self.loss.unaccepted().is_some();
+        self.loss.record = Some(stored);
+        if !ends {
+            return;
+        }
+        (self.loss.remembers, self.loss.running) = Default::default();
+        for key in std::mem::take(&mut self.loss.kept).into_keys() {
+            match self.mirror.get(&key).cloned() {
+                Some(stored) => self.apply_put(now, key, &stored),
+                None => self.apply_delete(now, key, None),
+            }
+        }
+        self.push_rooms_again(now);
+        self.check_groups_soon(now);
+        for edge in self.edges() {
+            self.push_user_keys_to(&edge);
+        }
+    }
+
+    /// An operator accepts the store as it is.
+    pub(super) fn accept_store(&mut self, id: RequestId, request: &RecoveryRequest) {
+        let answer = match (self.check_store(), self.loss.unaccepted()) {
+            (Err(why), _) => Err(why),
+            _ if self.grace.until().is_some() || self.wanted_era > self.era => Err(RequestError::Unavailable(
+                "the leader is still comparing the store with what nodes hold; retry in a few seconds".into(),
+            )),
+            (_, None) => Ok(false),
+            (_, Some(record)) => {
+                let accepted = Record { is_accepted: true, ..record.clone() };
+                return self.commit(Change {
+                    initiator: Initiator::Recovery(Some(id)),
+                    resources: vec![(KEY, Some(encode(&accepted)))],
+                    condition: None,
+                    event: Some(request.event("store", format!("era {}", self.era), "accepted".into())),
+                    audit_actor: Some(format!("operator {}", request.owner)),
+                });
+            }
+        };
+        self.outputs.push_back(Output::AnswerOverride(id, answer));
+    }
+
+    /// The loss that no operator has accepted yet.
+    pub fn view_store_loss(&self) -> Option<longspan_api::StoreLoss> {
+        let kept = self.loss.kept.iter().filter_map(|(key, kept)| {
+            Some(match key {
+                Key::Revoked(node) => format!("the revocation of {node}"),
+                Key::Policy(room) => format!("the policy of room {room}"),
+                Key::Platform(PlatformKey::Tenant(tenant)) => {
+                    format!("the settings of tenant {tenant}")
+                }
+                Key::Platform(PlatformKey::Restriction((room, _))) => {
+                    let restriction: resource::Restriction = decode(&kept.value)?;
+                    format!("the restriction of {} in room {room}", restriction.identity)
+                }
+                _ => return None,
+            })
+        });
+        Some(longspan_api::StoreLoss {
+            since_ms: self.loss.unaccepted()?.since_ms,
+            kept: kept.take(MAX_NAMED).collect(),
+        })
+    }
+}

@@ -1,0 +1,151 @@
+//! A store that has lost changes relaxes nothing until an operator accepts it.
+
+use longspan_proto::features;
+
+use super::{membership::change, path_policies::request, *};
+
+pub fn recover(world: &mut World, index: usize, subject: Recovered) -> Result<bool, RequestError> {
+    let (id, reason, owner) = (world.next_id(), "a fire".into(), "ann".into());
+    world.input(
+        index,
+        Input::Recover(
+            id,
+            RecoveryRequest {
+                subject,
+                reason,
+                owner,
+            },
+        ),
+    );
+    world.settle();
+    world.controllers[index]
+        .override_answers
+        .remove(&id)
+        .expect("an answer")
+}
+
+fn edge(store: Option<control::StoreState>) -> Join {
+    let mut join = Join {
+        store,
+        ..join("hk-edge-1", 1, 0)
+    };
+    join.node.features = features::announced();
+    join
+}
+
+fn is_refused(world: &mut World, relay: &str) -> bool {
+    let conn = world.join(relay, 2, 0);
+    world.controllers[0].closed.contains_key(&conn)
+}
+
+#[test]
+fn the_leader_applies_what_is_lost_until_that_is_accepted() {
+    let mut world = World::new();
+    let conn = world.join_with(0, edge(None));
+    for relay in ["hk-relay-1", "hk-relay-2"] {
+        world.join(relay, 1, 0);
+        world.settle();
+        change(&mut world, relay, MembershipAction::Revoke).unwrap();
+    }
+    let paths = PathPolicyChange {
+        residency: Some([*b"CN"].into()),
+        ..Default::default()
+    };
+    request(&mut world, 0, "class", paths).unwrap();
+    world.watch(conn, "class");
+    world.advance_with_heartbeats(&[conn], 2);
+    let ticket = |world: &World| world.room_sent(conn, "class").unwrap().media_ticket.clone();
+    let before = ticket(&world);
+    assert_eq!(recover(&mut world, 0, Recovered::Store), Ok(false));
+
+    world.engine = Engine::new(world.now().time, 0, 0, [], [], []);
+    world.lead(0, true);
+    assert!(
+        recover(&mut world, 0, Recovered::Store).is_err(),
+        "before the new era"
+    );
+    world.input(0, Input::EraRaised(1));
+    world.advance_with_heartbeats(&[conn], 2);
+    assert_eq!(ticket(&world), before);
+    assert!(!before.is_empty() && is_refused(&mut world, "hk-relay-1"));
+    assert_eq!(
+        change(&mut world, "hk-relay-2", MembershipAction::Revoke),
+        Ok(true),
+        "it is stored again"
+    );
+    assert_eq!(
+        world.state().view_store_loss().unwrap().kept,
+        [
+            "the revocation of hk-relay-1",
+            "the policy of room default/class"
+        ]
+    );
+
+    assert_eq!(recover(&mut world, 0, Recovered::Store), Ok(true));
+    world.advance_with_heartbeats(&[conn], 2);
+    assert!(ticket(&world).is_empty() && world.state().view_store_loss().is_none());
+    assert!(!is_refused(&mut world, "hk-relay-1") && is_refused(&mut world, "hk-relay-2"));
+}
+
+#[test]
+fn a_new_leader_notices_one_lost_audit_record_and_its_successor_knows() {
+    let mut world = World::new();
+    world.last_audit = 7;
+    world.lead(0, false);
+    let told = |audit| {
+        Some(control::StoreState {
+            election: 99,
+            audit,
+            ..Default::default()
+        })
+    };
+    world.join_with(0, edge(told(7)));
+    assert_eq!(world.state().view_store_loss(), None);
+
+    let conn = world.join_with(0, edge(told(8)));
+    let first = &world.controllers[0].pushed[&conn][0];
+    assert!(matches!(first, to_node::Message::Welcome(it) if it.store.unwrap().is_unaccepted));
+    let lost = RoomName {
+        tenant: "school".parse().unwrap(),
+        ..room("math")
+    };
+    assert!(world.state().check_tenant_is_known(&lost).is_err());
+    world.input(0, Input::EraRaised(1));
+    world.settle();
+
+    let next = world.elect();
+    assert_eq!(recover(&mut world, next, Recovered::Store), Ok(true));
+    // It was behind a closed border all along.
+    world.join_with(next, edge(told(8)));
+    assert_eq!(world.controllers[next].state.view_store_loss(), None);
+}
+
+#[test]
+fn a_stream_keeps_its_generation_when_the_store_loses_the_claim() {
+    let mut world = World::new();
+    let conn = world.join_with(0, edge(None));
+    world.watch(conn, "class");
+    let granted = world
+        .claim("hk-edge-1", ("class", "teacher"), "ann")
+        .unwrap();
+    world.engine = Engine::new(world.now().time, 0, 0, [], [], []);
+    world.lead(0, true);
+    world.input(0, Input::EraRaised(1));
+    world.advance_with_heartbeats(&[conn], 2);
+    assert_eq!(
+        world.room_sent(conn, "class").unwrap().streams[0].generation,
+        granted.generation.0
+    );
+    assert!(
+        world
+            .keys()
+            .contains(&"tenants/default/rooms/class/streams/teacher".into())
+    );
+    assert!(
+        world
+            .claim("hk-edge-1", ("class", "teacher"), "ann")
+            .unwrap()
+            .generation
+            > granted.generation
+    );
+}

@@ -1,0 +1,49 @@
+//! A class at edges that are cut off is unknown, not over.
+
+use super::{impact::class, membership::change, *};
+
+/// The leases of the nodes with these numbers have expired.
+fn without(lost: &[usize]) -> World {
+    let (mut world, mut conns) = class();
+    for at in lost.iter().rev() {
+        world.input(0, Input::Disconnected(conns.remove(*at)));
+    }
+    world.advance_with_heartbeats(&conns, 30);
+    world
+}
+
+#[test]
+fn a_region_that_is_cut_off_keeps_its_room_for_two_hours_also_under_a_new_leader() {
+    let mut world = without(&[0, 3, 4]);
+    let next = world.elect();
+    let partition = world.controllers[next].state.view_partition().unwrap();
+    assert_eq!(
+        (partition.regions, partition.rooms),
+        (vec!["hk".into()], vec!["default/class".into()])
+    );
+
+    let mut world = without(&[0, 3, 4]);
+    for (minutes, is_kept) in [(115, true), (10, false)] {
+        (0..minutes).for_each(|_| world.advance(Duration::from_secs(60)));
+        assert_eq!(world.state().rooms.contains_key(&room("class")), is_kept);
+    }
+}
+
+#[test]
+fn edges_that_have_failed_beside_their_relay_or_are_removed_are_not_waited_for() {
+    let world = without(&[3, 4]);
+    assert!(!world.state().is_unheard(&room("class")) && world.state().view_partition().is_none());
+
+    let mut world = without(&[0, 3, 4]);
+    for edge in ["hk-edge-1", "hk-edge-2"] {
+        assert!(world.state().is_unheard(&room("class")));
+        change(&mut world, edge, MembershipAction::Remove).unwrap();
+    }
+    assert!(!world.state().is_unheard(&room("class")));
+}
+
+#[test]
+fn an_edge_that_gets_through_does_not_end_the_partition() {
+    let partition = without(&[0, 3]).state().view_partition().unwrap();
+    assert_eq!(partition.nodes, ["hk-edge-1", "hk-relay-1"]);
+}

@@ -1,0 +1,200 @@
+//! The transitions between the [`Phase`]s of a recording. Pure.
+//!
+//! | from | event | to |
+//! |---|---|---|
+//! | `Recording` | the [`Class`] is over, a request, a new residency, [`MAX_MS`] | `Finishing` |
+//! | `Finishing` | the worker is done | `Stored` |
+//! | `Stored` | a late upload, a verification | `Finishing` |
+//! | any of these | a request, retention, an erasure | `Deleting` |
+//! | `Deleting` | the worker is done, or no edge has the directory | `Deleted` |
+
+use std::collections::BTreeSet;
+
+use longspan_api::RoomEventType;
+use longspan_core::state::{UNKNOWN_FOR, jobs::RoomActivity};
+
+use super::recording::{Event, Facts, MAX_MS, Phase, Progress, Recording};
+use crate::jobs::placement::Edges;
+
+/// A class is over when its room has been empty for this long, or without a stream for that long.
+const EMPTY_MS: u64 = 60_000;
+const UNPUBLISHED_MS: u64 = 30 * 60_000;
+/// Instead of both, while a publisher's edge cannot be asked.
+pub(super) const UNKNOWN_MS: u64 = UNKNOWN_FOR.as_millis() as u64;
+
+/// What is known of the class that is recorded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Class {
+    /// Or it may be.
+    Running,
+    /// It has ended then.
+    Over(u64),
+    /// It was last heard of then, and is no longer waited for.
+    GivenUp(u64),
+}
+
+impl Recording {
+    /// Takes all steps that are due.
+    pub fn advance(&mut self, facts: &Facts) {
+        if self.phase() == Phase::Recording {
+            self.follow_room(facts);
+        } else if self.progress.blocks_policy {
+            self.progress.blocks_policy = self.class(facts, false) == Class::Running;
+        }
+        match self.phase() {
+            Phase::Recording => {
+                self.keep_recorders(facts);
+                self.note_interruption(facts);
+                self.follow_publications(facts);
+                self.follow_directory(facts.edges);
+                self.follow_uploads(facts);
+            }
+            Phase::Finishing | Phase::Stored => {
+                self.follow_publications(facts);
+                self.follow_directory(facts.edges);
+                self.progress.needs_finish |= self.follow_uploads(facts);
+                self.finish(facts);
+            }
+            Phase::Deleting | Phase::Deleted => {
+                self.follow_uploads(facts);
+                self.purge(facts);
+            }
+        }
+        self.advance_move(facts);
+    }
+
+    /// Ends it with its class.
+    fn follow_room(&mut self, facts: &Facts) {
+        let (now_ms, room) = (facts.now_ms, facts.room);
+        let countries = room
+            .countries
+            .iter()
+            .filter(|_| room.policy_expires == Some(true));
+        self.progress.residency = countries.cloned().collect();
+        let is_misplaced =
+            !self.progress.recorders.is_empty() && !room.allows(&self.progress.country);
+        let is_unknown = room.published_ms.is_none() && self.may_be_published(facts);
+        match self.class(facts, is_unknown) {
+            Class::Over(at_ms) => self.end(now_ms, at_ms),
+            Class::GivenUp(at_ms) => {
+                self.progress.has_unchecked = true;
+                self.end(now_ms, at_ms);
+            }
+            Class::Running if is_misplaced || now_ms >= self.started_ms + MAX_MS => {
+                self.end(now_ms, now_ms)
+            }
+            Class::Running => {}
+        }
+    }
+
+    /// Notes since when the room is empty or without a stream. `is_unknown`: a publisher may only be cut off.
+    fn class(&mut self, &Facts { now_ms, room, .. }: &Facts, is_unknown: bool) -> Class {
+        let it = &mut self.progress;
+        it.has_begun |= room.published_ms.is_some();
+        let since = |before: u64, applies: bool| match (applies, before) {
+            (false, _) => 0,
+            (true, 0) if !room.is_uncertain => now_ms,
+            (true, before) => before,
+        };
+        // A recording that was stopped must not start again when a border opens.
+        let is_awaited = it.ended_ms > 0 && room.is_unheard;
+        it.empty_ms = since(it.empty_ms, !room.has_sessions && !is_awaited);
+        it.unpublished_ms = since(
+            it.unpublished_ms,
+            room.published_ms.is_none() && !is_awaited,
+        );
+        let has_lasted = |since: u64, time: u64| {
+            let time = if is_unknown { UNKNOWN_MS } else { time };
+            since > 0 && now_ms >= since + time && !room.is_uncertain
+        };
+        let over = if is_unknown {
+            Class::GivenUp
+        } else {
+            Class::Over
+        };
+        if room.ended_ms > self.started_ms {
+            Class::Over(room.ended_ms)
+        } else if (it.has_begun || it.ended_ms > 0) && has_lasted(it.empty_ms, EMPTY_MS) {
+            // An edge that was cut off has reported how long its publishers continued.
+            let ends = it.published.iter().map(|known| known.publication.end_ms);
+            over(ends.fold(it.empty_ms, u64::max).min(now_ms))
+        } else if has_lasted(it.unpublished_ms, UNPUBLISHED_MS) {
+            over(now_ms)
+        } else {
+            Class::Running
+        }
+    }
+
+    /// Has every segment read, and its gaps listed again.
+    pub fn verify(&mut self, now_ms: u64) {
+        (self.progress.verified_ms, self.progress.needs_finish) = (now_ms, true);
+    }
+
+    /// Ends it at `at_ms`, unless it has ended.
+    pub fn end(&mut self, now_ms: u64, at_ms: u64) {
+        let it = &mut self.progress;
+        if it.ended_ms == 0 {
+            (it.ended_ms, it.needs_finish) = (at_ms.max(self.started_ms), true);
+            let running = it.recorders.iter_mut().filter(|it| it.until_ms == 0);
+            running.for_each(|it| it.until_ms = now_ms);
+        }
+    }
+
+    /// Has its objects and spools deleted.
+    pub fn delete(&mut self, now_ms: u64) {
+        self.progress.blocks_policy |= self.progress.ended_ms == 0;
+        self.end(now_ms, now_ms);
+        if self.progress.deleted_ms == 0 {
+            self.progress.deleted_ms = now_ms;
+            self.progress.is_purged = self.progress.recorders.is_empty();
+            self.progress.published.clear();
+            self.progress.export = None;
+            (self.progress.moving.iter_mut()).for_each(|other| other.unwanted_ms = now_ms);
+        }
+    }
+
+    /// Marks it as failed, and tells the webhooks once.
+    pub fn fail(&mut self, facts: &Facts, why: String) {
+        if self.progress.failure.is_none() {
+            self.progress.failure = Some(why);
+            self.announce(facts, RoomEventType::RecordingFailed);
+        }
+    }
+
+    /// What is left of a new one that a limit has refused: no objects and no jobs, only its failure.
+    pub fn refused(
+        mut self,
+        now_ms: u64,
+        room: &RoomActivity,
+        webhooks: &[String],
+        why: String,
+    ) -> Recording {
+        self.progress = Progress {
+            ended_ms: now_ms.max(self.started_ms),
+            blocks_policy: true,
+            is_purged: true,
+            ..Progress::default()
+        };
+        let edges = &Edges::new();
+        let facts = Facts {
+            now_ms,
+            room,
+            edges,
+            down: &BTreeSet::new(),
+            webhooks,
+        };
+        self.fail(&facts, why);
+        self
+    }
+
+    pub(super) fn announce(&mut self, facts: &Facts, kind: RoomEventType) {
+        let (at_ms, waiting) = (facts.now_ms, facts.webhooks.to_vec());
+        if !waiting.is_empty() {
+            self.progress.events.push(Event {
+                kind,
+                at_ms,
+                waiting,
+            });
+        }
+    }
+}

@@ -1,0 +1,273 @@
+//! Runs each node's [`Session`]. It replaces `relay/src/control/driver.rs`.
+
+use std::sync::Arc;
+
+use longspan_core::parse;
+use longspan_proto::{
+    control::{self, to_node},
+    features,
+    ids::{Generation, NodeId},
+};
+use longspan_relay::{
+    control::session::{Output, Session},
+    forward::RoomTickets,
+    node::{FORGOTTEN_AFTER, RoomWatch},
+    probe::monitor::REPORT_INTERVAL,
+};
+use longspan_topology::encoding::decode_version;
+
+use crate::{
+    clients::Viewer,
+    control_plane::{self, FromNode},
+    node::Known,
+    world::{Event, Tables, World},
+};
+
+impl World {
+    pub(crate) fn send_join(&mut self, node: usize) {
+        let (placed, state) = (&self.layout.nodes[node], &self.nodes[node]);
+        let (role, attached) = match self.layout.is_edge(node) {
+            true => (control::Role::Edge, self.attached(node)),
+            false => (control::Role::Relay, Vec::new()),
+        };
+        let info = control::Node {
+            id: placed.name.to_string(),
+            role: role.into(),
+            boot_id: ((node as u64) << 32) | state.boot,
+            region: placed.region.to_string(),
+            zone: placed.zone.to_string(),
+            country: placed.country.clone(),
+            latitude: placed.lat,
+            longitude: placed.lon,
+            quic_addresses: vec![format!("10.{}.{}.1:7443", node / 256, node % 256)],
+            features: match self.setup.has_logs {
+                true => features::announced(),
+                false if self.setup.has_subsets => features::SUBSETS.bit(),
+                false => 0,
+            },
+            attached: attached.iter().map(ToString::to_string).collect(),
+            ..Default::default()
+        };
+        let join = state
+            .session
+            .as_ref()
+            .expect("it has booted")
+            .join(control::Join {
+                node: Some(info),
+                streams: state.streams.values().cloned().collect(),
+                carries: self.stats(node).tracks > 0,
+                disk: u64::from(self.setup.has_logs) * (node as u64 + 1),
+                groups: self.held_groups(node),
+                ..Default::default()
+            });
+        let (join, fresh) = (
+            parse::join(join).expect("a valid join"),
+            self.control_plane.new_lease(&mut self.rng),
+        );
+        self.send_to_controller(node, FromNode::Join(join.into(), fresh));
+    }
+
+    pub(crate) fn node_receives(&mut self, node: usize, message: to_node::Message) {
+        let now = self.now;
+        match message {
+            to_node::Message::Welcome(welcome) => {
+                self.log(format_args!("{} is welcomed", self.layout.name(node)));
+                let link = &mut self.nodes[node].control;
+                (link.lease, link.welcomed) = (welcome.session, true);
+                self.with_session(node, |session, _| session.handle_welcome(now, &welcome));
+                self.neighbours_changed(node);
+                self.report_status(node);
+                self.report_now(node);
+                self.session_timeout(node, self.nodes[node].control.conn);
+                self.replay_old_table(node);
+            }
+            message => {
+                if let to_node::Message::Table(table @ control::Table { base: None, .. }) = &message
+                {
+                    self.nodes[node].last_whole_table = Some(table.clone());
+                }
+                self.with_session(node, |session, world| {
+                    let handled =
+                        session.handle(now, message, |other| world.is_linked(node, other));
+                    handled.expect("a valid message");
+                });
+            }
+        }
+    }
+
+    /// A deposed leader that does not know of the new one sends its table again. Nobody reads the answer.
+    fn replay_old_table(&mut self, node: usize) {
+        let held = self.nodes[node].table_version;
+        let Some(table) = self.nodes[node]
+            .last_whole_table
+            .clone()
+            .filter(|table| table.version.map(decode_version) < held)
+        else {
+            return;
+        };
+        self.with_session(node, |session, world| {
+            session
+                .handle(world.now, to_node::Message::Table(table), |_| false)
+                .expect("a valid message");
+            while let Some(output) = session.poll_output() {
+                if let Output::Table(table) = output {
+                    world
+                        .checker
+                        .table(world.layout.name(node), held, &table, &world.layout);
+                }
+            }
+        });
+    }
+
+    pub(crate) fn session_timeout(&mut self, node: usize, conn: u64) {
+        let mut due = None;
+        if self.nodes[node].control.conn == conn {
+            self.with_session(node, |session, world| {
+                session.handle_timeout(world.now, |other| world.is_linked(node, other));
+                due = Some(session.poll_timeout());
+            });
+        }
+        if let Some(due) = due {
+            self.schedule(due, Event::Session(node as u32, conn));
+        }
+    }
+
+    /// Calls the session if it is open, and carries out its outputs.
+    pub(crate) fn with_session(&mut self, node: usize, call: impl FnOnce(&mut Session, &World)) {
+        let state = &mut self.nodes[node];
+        let Some(mut session) = state.session.take_if(|_| state.control.welcomed) else {
+            return;
+        };
+        call(&mut session, self);
+        let outputs = Vec::from_iter(std::iter::from_fn(|| session.poll_output()));
+        self.nodes[node].session = Some(session);
+        for output in outputs {
+            match output {
+                Output::Send(message) => {
+                    let message = parse::message(
+                        control::FromNode {
+                            message: Some(*message),
+                        },
+                        usize::MAX,
+                    );
+                    self.send_to_controller(
+                        node,
+                        FromNode::Message(message.expect("a valid message").into()),
+                    );
+                }
+                Output::Directory(_, directory) => {
+                    self.nodes[node].directory = directory;
+                    self.neighbours_changed(node);
+                }
+                Output::Table(table) => {
+                    let held = self.nodes[node].table_version.replace(table.version);
+                    self.checker
+                        .table(self.layout.name(node), held, &table, &self.layout);
+                    self.nodes[node].table = table;
+                    self.table_received(node);
+                    self.neighbours_changed(node);
+                }
+                Output::Apply(message) => match *message {
+                    to_node::Message::Room(room) => self.receive_room(node, room),
+                    to_node::Message::Groups(groups) => self.receive_groups(node, groups),
+                    to_node::Message::Moves(moves) => self.nodes[node].log.moves = moves.moves,
+                    to_node::Message::Policies(policies) => self.receive_policies(node, policies),
+                    // There are no users' keys, signed tickets, shared limits or queries here.
+                    _ => {}
+                },
+                Output::StatusDue => self.report_status(node),
+                Output::Warning(..) => {}
+            }
+        }
+    }
+
+    pub(crate) fn report(&mut self, node: usize, boot: u64) {
+        if self.nodes[node].boot == boot && self.alive(node) {
+            self.retransmit(node);
+            self.report_now(node);
+            self.after(REPORT_INTERVAL, Event::Report(node as u32, boot));
+        }
+    }
+
+    pub(crate) fn report_now(&mut self, node: usize) {
+        self.with_session(node, |session, world| {
+            session.report_links(world.now, Arc::new(world.link_reports(node)))
+        });
+    }
+
+    fn report_status(&mut self, node: usize) {
+        if self.setup.has_logs {
+            let status = self.log_status(node);
+            self.with_session(node, |session, world| {
+                session.report_status(world.now, || status)
+            });
+        }
+    }
+
+    /// Changes the number of viewers that a stream's room has at an edge.
+    pub(crate) fn change_viewers(&mut self, node: usize, stream: usize, more: i32) {
+        if self.setup.tables == Tables::Static {
+            return;
+        }
+        let (room, state) = (&self.streams[stream].room, &mut self.nodes[node]);
+        let (viewers, watch) = state
+            .watches
+            .entry(room.clone())
+            .or_insert_with(|| (0, RoomWatch::new(state.rooms.clone(), room.clone())));
+        *viewers = viewers.saturating_add_signed(more);
+        watch.set_counts(*viewers, 0);
+        if *viewers == 0 {
+            state.watches.remove(room);
+            state.known.remove(room);
+        }
+        self.with_session(node, |session, world| session.report_rooms(world.now));
+    }
+
+    /// Tells an edge's publishers and viewers.
+    fn receive_room(&mut self, node: usize, received: control::RoomState) {
+        let room = parse::room("room", &received.tenant, &received.room).expect("a name");
+        self.nodes[node].rooms.update(received);
+        let Some(received) = self.nodes[node].rooms.get(&room) else {
+            return;
+        };
+        let (me, streams) = (self.layout.name(node), &received.streams);
+        self.log(format_args!("{me} learns of {}: {streams:?}", room.room));
+        let state = &mut self.nodes[node];
+        let streams = received.streams.iter().map(|s| {
+            let origin = NodeId::new(&s.origin).expect("a name");
+            Known {
+                stream: s.stream.clone(),
+                origin,
+                generation: Generation(s.generation),
+                ticket: s.ticket.clone(),
+            }
+        });
+        let streams: Vec<_> = streams.collect();
+        for Known { generation, .. } in &streams {
+            let key = (room.clone(), *generation);
+            state.known_since.entry(key).or_insert(self.now);
+        }
+        state.known.insert(room.clone(), streams);
+        self.logs.placed(&room, received.group);
+        let tickets = RoomTickets {
+            media: received.media_ticket.clone(),
+            messages: received.messages_ticket.clone(),
+        };
+        self.receive_tickets(node, &room, tickets);
+        for stream in 0..self.streams.len() {
+            let state = &self.streams[stream];
+            if state.live && state.edge == node && state.room == room && !self.knows(node, stream) {
+                let event = control_plane::Event::ClaimLost(stream, state.generation);
+                self.after(FORGOTTEN_AFTER, Event::ControlPlane(event));
+            }
+        }
+        for viewer in 0..self.viewers.len() {
+            let Viewer {
+                node: at, stream, ..
+            } = self.viewers[viewer];
+            if at == node && self.streams[stream].room == room {
+                self.resubscribe(viewer);
+            }
+        }
+    }
+}

@@ -1,0 +1,25 @@
+//! What a session asks of its driver.
+
+use std::sync::Arc;
+
+use longspan_proto::control::{self, from_node, to_node};
+use longspan_topology::routes::Routes;
+
+use crate::directory::Directory;
+
+/// To be carried out in order.
+#[derive(Debug)]
+pub enum Output {
+    /// Send this to the controller.
+    Send(Box<from_node::Message>),
+    /// Use this directory, given as a message and decoded.
+    Directory(control::Directory, Arc<Directory>),
+    /// Use this table.
+    Table(Arc<Routes>),
+    /// Pass this to the part of the node that it concerns.
+    Apply(Box<to_node::Message>),
+    /// Set or clear the warning about a subject.
+    Warning(&'static str, Option<String>),
+    /// Report the node's status.
+    StatusDue,
+}

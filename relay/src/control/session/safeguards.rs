@@ -1,0 +1,203 @@
+//! Keeps the keys, bans, revocations and residencies that the store has lost, until an operator accepts the loss
+//! (docs/decisions/controllers.md).
+//!
+//! Each node keeps only its own. A leader that collected them would let one stolen node revoke all others.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use longspan_proto::{
+    control::{Keyring, Restriction, Revoked, RoomControl, RoomState, StoreState, UserKey},
+    ids::RoomName,
+    wire::ticket::Terms,
+};
+
+/// What a warning names.
+const MAX_NAMED: usize = 5;
+
+/// See the [module](self).
+#[derive(Debug, Default)]
+pub(super) struct Safeguards {
+    /// The last one that was sent.
+    pub store: Option<StoreState>,
+    /// The keys in use.
+    keyring: Option<Keyring>,
+    kept: Option<Kept>,
+}
+
+/// What the node had when the loss was noticed.
+#[derive(Debug)]
+struct Kept {
+    revoked: Vec<Revoked>,
+    rooms: BTreeMap<RoomName, Arc<RoomState>>,
+    /// The store's keys since. Only a change of these is an operator's decision.
+    stored_keys: Option<Vec<UserKey>>,
+}
+
+impl Safeguards {
+    /// Takes the store's state, with what the node uses now. Returns whether a loss has been accepted.
+    pub fn handle_store(
+        &mut self,
+        store: Option<StoreState>,
+        revoked: &[Revoked],
+        rooms: impl FnOnce() -> Vec<(RoomName, Arc<RoomState>)>,
+    ) -> bool {
+        let before = std::mem::replace(&mut self.store, store);
+        let Some(store) = store.filter(|store| store.is_unaccepted) else {
+            return self.kept.take().is_some();
+        };
+        // Each loss raises the era.
+        if self.kept.is_none() || before.is_some_and(|before| before.era != store.era) {
+            let earlier = self.kept.take().into_iter().flat_map(|kept| kept.rooms);
+            self.kept = Some(Kept {
+                revoked: revoked.to_vec(),
+                rooms: earlier.chain(rooms()).collect(),
+                stored_keys: None,
+            });
+        }
+        false
+    }
+
+    pub fn complete_revoked(&self, revoked: &mut Vec<Revoked>) {
+        for kept in self.kept.iter().flat_map(|kept| &kept.revoked) {
+            match revoked.iter_mut().find(|sent| sent.node == kept.node) {
+                Some(sent) if sent.accepted_key.is_empty() => {}
+                Some(sent) => sent.clone_from(kept),
+                None => revoked.push(kept.clone()),
+            }
+        }
+    }
+
+    /// A key that the store has lost stays valid, and one whose revocation it has lost stays invalid.
+    pub fn complete_keys(&mut self, sent: &mut Keyring) {
+        if let Some(kept) = &mut self.kept {
+            let before = kept.stored_keys.replace(sent.keys.clone());
+            if let Some(mut used) = self.keyring.take() {
+                if let Some(before) = before {
+                    used.keys
+                        .retain(|key| before.contains(key) == sent.keys.contains(key));
+                    used.keys
+                        .extend(sent.keys.drain(..).filter(|key| !before.contains(key)));
+                }
+                used.superseded.append(&mut sent.superseded);
+                used.superseded.sort_unstable();
+                used.superseded.dedup();
+                used.has_key_sets |= sent.has_key_sets;
+                *sent = used;
+            }
+        }
+        self.keyring = Some(sent.clone());
+    }
+
+    /// The room with its earlier restrictions; `None` if it lacks none.
+    pub fn complete_room(&self, name: &RoomName, sent: &RoomState) -> Option<RoomState> {
+        let (kept, mut room) = (self.kept.as_ref()?.rooms.get(name)?, sent.clone());
+        self.complete_control(name, &mut room.control);
+        // Only a policy that was set after the loss has a higher version.
+        let version =
+            |room: &RoomState| Terms::read(&room.media_ticket).map_or(0, |terms| terms.version);
+        if !kept.residency.is_empty()
+            && (sent.residency.is_empty() || version(sent) < version(kept))
+        {
+            room.residency.clone_from(&kept.residency);
+            room.media_ticket = kept.media_ticket.clone();
+            room.messages_ticket = kept.messages_ticket.clone();
+            for stream in &mut room.streams {
+                stream.ticket = kept.media_ticket.clone();
+            }
+            if let Some(control) = &mut room.control {
+                control.cdn = kept.control.as_ref().and_then(|kept| kept.cdn.clone());
+            }
+        }
+        (room != *sent).then_some(RoomState { digest: 0, ..room })
+    }
+
+    pub fn complete_control(&self, name: &RoomName, control: &mut Option<RoomControl>) {
+        let kept = self
+            .kept
+            .as_ref()
+            .and_then(|kept| kept.rooms.get(name)?.control.as_ref());
+        let (Some(kept), Some(control)) = (kept, control) else {
+            return;
+        };
+        control.ended_ms = control.ended_ms.max(kept.ended_ms);
+        control.closed_until_ms = control.closed_until_ms.max(kept.closed_until_ms);
+        for stop in &kept.stopped {
+            match control
+                .stopped
+                .iter_mut()
+                .find(|sent| sent.stream == stop.stream)
+            {
+                Some(sent) if sent.stopped_ms < stop.stopped_ms => sent.clone_from(stop),
+                Some(_) => {}
+                None => control.stopped.push(stop.clone()),
+            }
+        }
+        for restriction in &kept.restrictions {
+            let all = &mut control.restrictions;
+            match all.binary_search_by(|sent| sent.identity.cmp(&restriction.identity)) {
+                Ok(at) => tighten(&mut all[at], restriction),
+                Err(at) => all.insert(at, restriction.clone()),
+            }
+        }
+    }
+
+    /// Names what an acceptance would end at this node, given what the controller has sent.
+    pub fn warning(
+        &self,
+        revoked: &[Revoked],
+        rooms: &BTreeMap<RoomName, RoomState>,
+    ) -> Option<String> {
+        let kept = self.kept.as_ref()?;
+        let is_sent = |kept: &Revoked| {
+            revoked.iter().any(|sent| {
+                sent.node == kept.node
+                    && (sent.accepted_key.is_empty() || sent.accepted_key == kept.accepted_key)
+            })
+        };
+        let nodes = kept.revoked.iter().filter(|kept| !is_sent(kept));
+        let mut items =
+            Vec::from_iter(nodes.map(|kept| format!("the revocation of {}", kept.node)));
+        if let (Some(stored), Some(used)) = (&kept.stored_keys, &self.keyring) {
+            let ids = |keys: &[UserKey]| {
+                BTreeSet::from_iter(
+                    keys.iter()
+                        .filter(|key| !key.tenant.is_empty())
+                        .map(|key| format!("key {} of {}", key.id, key.tenant)),
+                )
+            };
+            let (stored, used) = (ids(stored), ids(&used.keys));
+            items.extend(
+                stored
+                    .difference(&used)
+                    .map(|key| format!("the revocation of {key}")),
+            );
+            items.extend(used.difference(&stored).cloned());
+        }
+        let rooms = rooms
+            .iter()
+            .filter(|(name, sent)| self.complete_room(name, sent).is_some());
+        items.extend(rooms.map(|(name, _)| format!("restrictions of room {name}")));
+        if items.len() > MAX_NAMED {
+            let more = items.split_off(MAX_NAMED).len();
+            items.push(format!("and {more} more"));
+        }
+        (!items.is_empty()).then(|| format!("keeps what the store has lost: {}", items.join(", ")))
+    }
+}
+
+/// A teacher can still give a permission back.
+fn tighten(sent: &mut Restriction, kept: &Restriction) {
+    sent.removed_ms = sent.removed_ms.max(kept.removed_ms);
+    sent.banned_until_ms = sent.banned_until_ms.max(kept.banned_until_ms);
+    if let (Some(sent), Some(kept)) = (&mut sent.permissions, kept.permissions) {
+        sent.audio = sent.audio.or(kept.audio);
+        sent.video = sent.video.or(kept.video);
+        sent.messages = sent.messages.or(kept.messages);
+    }
+}
+
+#[cfg(test)]
+mod tests;

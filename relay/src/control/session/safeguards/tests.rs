@@ -1,0 +1,105 @@
+use super::*;
+
+fn name() -> RoomName {
+    crate::rooms::name("school", "math").unwrap()
+}
+
+fn room(version: u64, country: Option<&str>, banned: &[&str]) -> RoomState {
+    let ban = |identity: &&str| Restriction {
+        identity: (*identity).into(),
+        banned_until_ms: 9,
+        ..Default::default()
+    };
+    RoomState {
+        residency: country.into_iter().map(Into::into).collect(),
+        media_ticket: Terms {
+            version,
+            ..Terms::default()
+        }
+        .ticket(),
+        control: Some(RoomControl {
+            restrictions: banned.iter().map(ban).collect(),
+            ..Default::default()
+        }),
+        ..Default::default()
+    }
+}
+
+fn revoked(node: &str, accepted_key: &str) -> Revoked {
+    Revoked {
+        node: node.into(),
+        accepted_key: accepted_key.into(),
+        ..Default::default()
+    }
+}
+
+fn tell(safeguards: &mut Safeguards, era: u32, is_unaccepted: bool) -> bool {
+    let store = StoreState {
+        era,
+        is_unaccepted,
+        ..Default::default()
+    };
+    let rooms = || vec![(name(), Arc::new(room(7, Some("CN"), &["bob"])))];
+    safeguards.handle_store(Some(store), &[revoked("stolen", "")], rooms)
+}
+
+/// The IDs in use after the store has sent these, one letter each.
+fn keys(safeguards: &mut Safeguards, ids: &str) -> String {
+    let key = |id: char| UserKey {
+        id: id.into(),
+        tenant: "school".into(),
+        material: None,
+    };
+    let mut keyring = Keyring {
+        keys: ids.chars().map(key).collect(),
+        ..Default::default()
+    };
+    safeguards.complete_keys(&mut keyring);
+    keyring.keys.into_iter().map(|key| key.id).collect()
+}
+
+#[test]
+fn only_changes_after_the_loss_add_or_revoke_keys() {
+    let it = &mut Safeguards::default();
+    assert_eq!(keys(it, "bc"), "bc");
+    tell(it, 1, true);
+    assert_eq!(keys(it, ""), "bc", "an empty store");
+    tell(it, 2, true);
+    assert_eq!(keys(it, "ab"), "bc", "a backup from before a was revoked");
+    assert_eq!(
+        it.warning(&[], &BTreeMap::new()).unwrap(),
+        "keeps what the store has lost: the revocation of stolen, the revocation of key a of school, key c of school"
+    );
+    assert_eq!(keys(it, "ad"), "cd", "b is revoked and d created");
+    assert!(tell(it, 2, false));
+    assert_eq!(keys(it, "ad"), "ad");
+}
+
+#[test]
+fn a_room_keeps_its_ban_and_residency_and_takes_new_ones() {
+    let it = &mut Safeguards::default();
+    tell(it, 1, true);
+    for (sent, used) in [
+        (room(0, None, &[]), room(7, Some("CN"), &["bob"])),
+        (
+            room(5, Some("HK"), &["eve"]),
+            room(7, Some("CN"), &["bob", "eve"]),
+        ),
+        (room(9, None, &["al"]), room(7, Some("CN"), &["al", "bob"])),
+        (room(9, Some("SG"), &[]), room(9, Some("SG"), &["bob"])),
+    ] {
+        assert_eq!(it.complete_room(&name(), &sent), Some(used));
+    }
+    tell(it, 1, false);
+    assert_eq!(it.complete_room(&name(), &room(0, None, &[])), None);
+}
+
+#[test]
+fn a_revoked_node_stays_out_whatever_an_older_store_has_accepted() {
+    let it = &mut Safeguards::default();
+    tell(it, 1, true);
+    for mut sent in [vec![], vec![revoked("stolen", "ab")]] {
+        it.complete_revoked(&mut sent);
+        assert_eq!(sent, [revoked("stolen", "")]);
+    }
+}
