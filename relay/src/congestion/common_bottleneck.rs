@@ -4,7 +4,10 @@
 //! that overflow a queue together are tested together. Their total is limited to less than they deliver. If the loss stays, it
 //! was random after all. Otherwise the limit rises again, ever faster, until it fills the queue or is no longer needed.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use longspan_proto::time::Time;
 
@@ -16,6 +19,11 @@ pub const INTERVAL: Duration = Duration::from_millis(250);
 const OVERFLOW: (f64, u64, Duration) = (0.15, 6_000, Duration::from_millis(10));
 /// The limit is too high from this packet loss on, in at least so many bytes, if there is a queue. Without one the loss is random.
 const TOO_MUCH: (f64, u64) = (0.05, 6_000);
+/// A wait in the pacer looks like a queue, so only bytes beyond this multiple of the links' usual loss count. It may
+/// also come in a burst, as large as the usual loss of so many bytes.
+const CHANCE: (f64, f64) = (2.0, 400_000.0);
+/// The usual loss of a link is that of about so many bytes.
+const HORIZON: u64 = 3_000_000;
 /// The limit as a share of what was delivered.
 const MARGIN: f64 = 0.9;
 /// After a reduction, so many intervals have the packets from before it.
@@ -39,6 +47,14 @@ pub struct Passage {
 }
 
 impl Passage {
+    fn and(self, other: Passage) -> Passage {
+        Passage {
+            delivered: self.delivered + other.delivered,
+            lost: self.lost + other.lost,
+            queue: self.queue.max(other.queue),
+        }
+    }
+
     fn loss(&self) -> f64 {
         self.lost as f64 / (self.lost + self.delivered).max(1) as f64
     }
@@ -73,6 +89,8 @@ pub struct CommonBottleneck {
     /// The links that overflowed a queue in the last interval, and what all links delivered in it.
     before: (BTreeSet<u64>, Vec<(u64, u64)>),
     limit: Option<Limit>,
+    /// What became of each link's packets while it overflowed no queue.
+    usual: BTreeMap<u64, Passage>,
     paused_until: Time,
     reductions: u32,
 }
@@ -87,11 +105,14 @@ struct Limit {
     /// The loss that caused it, until the result is known.
     cause: Option<f64>,
     rise: f64,
+    /// Bytes lost beyond [`CHANCE`] in consecutive intervals.
+    excess: f64,
 }
 
 impl CommonBottleneck {
     /// Returns each link's share, if it is limited.
     pub fn update(&mut self, now: Time, links: &[Link]) -> Vec<Option<Share>> {
+        self.note_usual_loss(links);
         let overflowing = links.iter().filter(|link| link.passage.overflows());
         let overflowing = BTreeSet::from_iter(overflowing.map(|link| link.key));
         let delivered = Vec::from_iter(links.iter().map(|link| (link.key, link.passage.delivered)));
@@ -110,6 +131,7 @@ impl CommonBottleneck {
                 age: SETTLING,
                 cause: None,
                 rise: 0.0,
+                excess: 0.0,
             });
         }
         let Some(limit) = &mut self.limit else {
@@ -124,14 +146,23 @@ impl CommonBottleneck {
             limit.cause = None;
         }
         let limited = Vec::from_iter(links.iter().filter(|link| limit.links.contains(&link.key)));
-        let total = Passage {
-            delivered: limited.iter().map(|link| link.passage.delivered).sum(),
-            lost: limited.iter().map(|link| link.passage.lost).sum(),
-            queue: limited.iter().filter_map(|link| link.passage.queue).max(),
-        };
+        let total = limited
+            .iter()
+            .map(|link| link.passage)
+            .fold(Passage::default(), Passage::and);
+        let usual = limited
+            .iter()
+            .map(|link| self.usual[&link.key])
+            .fold(Passage::default(), Passage::and)
+            .loss();
         let needs = Vec::from_iter(limited.iter().map(|link| link.need()));
         limit.age += 1;
-        let is_too_much = total.loss() >= TOO_MUCH.0 && total.lost >= TOO_MUCH.1;
+        let excess = total.lost as f64 - CHANCE.0 * usual * (total.lost + total.delivered) as f64;
+        limit.excess = match limit.age > SETTLING && total.loss() >= TOO_MUCH.0 {
+            true => (limit.excess + excess).max(0.0),
+            false => 0.0,
+        };
+        let is_too_much = limit.excess >= TOO_MUCH.1 as f64 + CHANCE.1 * usual;
         if limit.age > SETTLING {
             let is_random = (limit.cause.take()).is_some_and(|cause| total.loss() > cause / 2.0);
             if is_too_much && is_random || total.delivered == 0 {
@@ -142,7 +173,7 @@ impl CommonBottleneck {
                 let bytes = both.filter(|(key, _)| limit.links.contains(key));
                 let bytes: u64 = bytes.map(|(_, bytes)| bytes).sum();
                 let carried = 8.0 * bytes as f64 / (2 * INTERVAL).as_secs_f64();
-                limit.rate = MARGIN * carried.min(limit.rate);
+                limit.rate = MARGIN * (carried / (1.0 - usual)).min(limit.rate);
                 (limit.age, limit.cause, limit.rise) = (0, Some(total.loss()), RISE.1);
                 self.reductions += 1;
             } else if limit.age.is_multiple_of(RISE.0) {
@@ -169,6 +200,23 @@ impl CommonBottleneck {
             self.limit = None;
         }
         shares
+    }
+
+    /// The beginning of an overflow is left out by its size.
+    fn note_usual_loss(&mut self, links: &[Link]) {
+        let usual = links.iter().map(|link| {
+            let mut usual = self.usual.get(&link.key).copied().unwrap_or_default();
+            if !link.passage.overflows()
+                && link.passage.loss() < OVERFLOW.0 + CHANCE.0 * usual.loss()
+            {
+                usual = usual.and(link.passage);
+            }
+            if usual.delivered > HORIZON {
+                (usual.delivered, usual.lost) = (usual.delivered / 2, usual.lost / 2);
+            }
+            (link.key, usual)
+        });
+        self.usual = usual.collect();
     }
 }
 

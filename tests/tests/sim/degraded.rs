@@ -1,10 +1,13 @@
 //! Lessons over links that are degraded but not down. The example `degraded` of `lab/sim` plays many more seeds.
 
-use std::{ops::Range, time::Instant};
+use std::{
+    ops::Range,
+    time::{Duration, Instant},
+};
 
 use longspan_relay::quic::transport::Transport;
 use longspan_sim::{
-    degraded::{AIMS, Kind, Outcome, Scenario, Share, play},
+    degraded::{AIMS, Fault, Kind, Outcome, Scenario, Share, play},
     quic::Quic,
 };
 
@@ -89,6 +92,33 @@ fn links_that_share_a_narrow_uplink_leave_room_for_audio() {
         on_time(&outcome, VIDEO, 17..18) >= AIMS[VIDEO],
         "{outcome:?}"
     );
+}
+
+#[test]
+fn video_returns_after_two_lossy_links_were_narrow_together() {
+    let ms = Duration::from_millis;
+    for seed in 0..2 {
+        let scenario = Scenario {
+            lessons: [1_450_000, 700_000, 700_000].repeat(3),
+            rtt: ms(200),
+            detour: Some(ms(380)),
+            has_third_site: true,
+            queue: ms(100),
+            loss: 0.05,
+            burst: 1.05,
+            phases: vec![
+                (vec![], ms(0)),
+                (vec![Fault::Narrow(2_000_000)], ms(3_000)),
+                (vec![], ms(11_000)),
+            ],
+            ..Scenario::small(Kind::Narrow, seed)
+        };
+        let outcome = play(&scenario, &Quic::new(Instant::now(), &Transport::default()));
+        assert!(
+            on_time(&outcome, VIDEO, 1..3) < 0.5 && on_time(&outcome, VIDEO, 11..13) > 0.85,
+            "{outcome:?}"
+        );
+    }
 }
 
 #[test]

@@ -44,8 +44,9 @@ const BURST: f64 = 30_000.0;
 const SOURCE: usize = 0;
 const SINK: usize = 1;
 const THIRD: usize = 2;
-/// The link between the first two.
+/// The link between the first two, and that from the first to the third.
 const DIRECT: usize = 0;
+const TO_THIRD: usize = 1;
 
 /// Frames for which the network had room.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -168,7 +169,7 @@ fn profile(scenario: &Scenario, bits_per_s: u64) -> Profile {
         loss: match scenario.loss > 0.0 {
             true => Loss::GilbertElliott {
                 mean: scenario.loss,
-                burst: 4.0,
+                burst: scenario.burst,
             },
             false => Loss::None,
         },
@@ -257,6 +258,9 @@ fn change(world: &mut World, scenario: &Scenario, before: &[Fault], faults: &[Fa
             true => Profile::blackhole(),
             false => profile(scenario, rate.unwrap_or(scenario::WIDE)),
         };
+        if scenario.has_third_site && scenario.kind == Kind::Narrow {
+            world.set_profile(TO_THIRD, side, profile.clone());
+        }
         world.set_profile(DIRECT, side, profile);
     }
     let conn = world.links[DIRECT].conns[0].and_then(|id| world.conn(id));

@@ -87,12 +87,14 @@ pub struct Scenario {
     pub rtt: Duration,
     /// The RTT over a third relay, if there is one.
     pub detour: Option<Duration>,
-    /// A third of the lessons go to an edge of that relay instead.
+    /// A third of the lessons go to an edge of that relay instead. With [`Kind::Narrow`] its link narrows, too.
     pub has_third_site: bool,
     /// The queue of each bottleneck.
     pub queue: Duration,
     /// Links between relays lose this share of their packets at any rate.
     pub loss: f64,
+    /// The mean number of packets that they lose in a row.
+    pub burst: f64,
     /// What is degraded, for how long, one after another. The first is the state in which the lessons begin.
     pub phases: Vec<(Vec<Fault>, Duration)>,
 }
@@ -113,6 +115,7 @@ impl Scenario {
             has_third_site: kind == Kind::Uplink,
             queue: Duration::from_millis(between(rng, 20, 200)),
             loss: if rng.percent(50) { 0.003 } else { 0.0 },
+            burst: 4.0,
             phases: Vec::new(),
         };
         let load = scenario.audio() + scenario.video();
@@ -201,6 +204,7 @@ impl Scenario {
             has_third_site: kind == Kind::Uplink,
             queue,
             loss: 0.0,
+            burst: 4.0,
             phases: vec![
                 (vec![usual], Duration::ZERO),
                 (vec![fault, usual], duration),
