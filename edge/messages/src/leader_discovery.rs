@@ -8,18 +8,18 @@ use longspan_proto::{ids::NodeId, time::Time};
 /// noticed the loss yet. The shortest election takes about as long.
 const STALE_REDIRECT: Duration = Duration::from_millis(500);
 
-/// A lost leader is skipped for this many rounds, unless a relay names it. It would most likely not
-/// answer and cost a [`LEAD_TIMEOUT`](super::leader), in which the others elect a new leader. The
-/// pauses of these rounds add up to more than a short election.
-const SKIPPED_ROUNDS: u32 = 6;
+/// A lost leader is skipped until the pauses add up to this, which is more than a short election, unless a relay names it. It
+/// would most likely not answer and cost a [`LEAD_TIMEOUT`](super::leader), in which the others elect a new leader.
+const SKIPPED: Duration = Duration::from_millis(2_500);
 
-/// Pauses after each round in which every relay was asked: the first, and the longest. Doubled each
-/// time.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
+/// The pause after each round in which every relay was asked: this part of the pauses so far, within bounds. So it adds
+/// little to a brief outage, and a long one causes few calls.
+const PAUSE_DIVISOR: u32 = 12;
+const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// See the [module](self).
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct LeaderDiscovery {
     /// The leader that a relay named.
     named: Option<NodeId>,
@@ -27,24 +27,12 @@ pub struct LeaderDiscovery {
     asked: Option<NodeId>,
     /// Relays asked since the last pause.
     tries: usize,
-    pause: Duration,
+    /// The sum of the pauses of this search.
+    paused: Duration,
     /// The leader that was lost last, and when.
     lost: Option<(NodeId, Time)>,
-    /// Rounds since then.
-    rounds: u32,
-}
-
-impl Default for LeaderDiscovery {
-    fn default() -> LeaderDiscovery {
-        LeaderDiscovery {
-            named: None,
-            asked: None,
-            tries: 0,
-            pause: FIRST_PAUSE,
-            lost: None,
-            rounds: 0,
-        }
-    }
+    /// The pauses that are left until it is asked again.
+    skipped: Duration,
 }
 
 impl LeaderDiscovery {
@@ -66,7 +54,7 @@ impl LeaderDiscovery {
         let last = last.and_then(|last| members.iter().position(|node| node == last));
         let first = last.map_or(0, |at| at + 1);
         let candidates = members.iter().cycle().skip(first).take(members.len());
-        let lost = self.lost.as_ref().filter(|_| self.rounds < SKIPPED_ROUNDS);
+        let lost = self.lost.as_ref().filter(|_| !self.skipped.is_zero());
         let is_skipped = |node: &&NodeId| lost.is_some_and(|(lost, _)| lost == *node);
         let others = candidates.clone().find(|node| !is_skipped(node));
         others.or_else(|| candidates.clone().next())
@@ -75,7 +63,7 @@ impl LeaderDiscovery {
     /// The relay asked last led the group for a while: the next search starts anew.
     pub fn found(&mut self) {
         self.tries = 0;
-        self.pause = FIRST_PAUSE;
+        self.paused = Duration::ZERO;
         self.lost = None;
     }
 
@@ -95,7 +83,7 @@ impl LeaderDiscovery {
     pub fn lost(&mut self, now: Time) {
         if let Some(asked) = &self.asked {
             self.lost = Some((asked.clone(), now));
-            self.rounds = 0;
+            self.skipped = SKIPPED;
         }
     }
 
@@ -106,9 +94,9 @@ impl LeaderDiscovery {
             return None;
         }
         self.tries = 0;
-        self.rounds += 1;
-        let pause = self.pause;
-        self.pause = (pause * 2).min(LONGEST_PAUSE);
+        let pause = (self.paused / PAUSE_DIVISOR).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
+        self.paused += pause;
+        self.skipped = self.skipped.saturating_sub(pause);
         Some(pause)
     }
 }
@@ -164,14 +152,12 @@ mod tests {
         assert_eq!(next(&mut discovery), "a");
         discovery.found();
         discovery.lost(at(0));
-        let mut asked = String::new();
-        for _ in 0..20 {
-            asked += &next(&mut discovery);
-            if discovery.pause(3).is_some() {
-                asked += " ";
-            }
+        let mut paused = Duration::ZERO;
+        while next(&mut discovery) != "a" {
+            paused += discovery.pause(3).unwrap_or_default();
         }
-        assert_eq!(asked, "bcb cbc bcb cbc bcb cbc ab");
+        assert!((2_500..2_750).contains(&paused.as_millis()), "{paused:?}");
+        assert_eq!(next(&mut discovery), "b");
         // A relay names it: it leads again.
         discovery.lost(at(0));
         assert_eq!(next(&mut discovery), "c");
@@ -186,19 +172,23 @@ mod tests {
     }
 
     #[test]
-    fn each_round_is_followed_by_a_longer_pause() {
+    fn pauses_are_short_in_a_brief_outage_and_long_in_a_long_one() {
         let mut discovery = LeaderDiscovery::default();
         let mut pauses = Vec::new();
-        for _ in 0..24 {
+        for _ in 0..150 {
             next(&mut discovery);
             pauses.extend(discovery.pause(3).map(|pause| pause.as_millis()));
         }
-        assert_eq!(pauses, [50, 100, 200, 400, 800, 1_000, 1_000, 1_000]);
+        assert!(pauses[..25].iter().sum::<u128>() > 3_000 && pauses[24] < 300);
+        assert!(
+            pauses.is_sorted() && pauses[45..] == [1_000; 5],
+            "{pauses:?}"
+        );
         discovery.found();
         next(&mut discovery);
         assert_eq!(discovery.pause(3), None);
         next(&mut discovery);
         next(&mut discovery);
-        assert_eq!(discovery.pause(3), Some(FIRST_PAUSE));
+        assert_eq!(discovery.pause(3), Some(SHORTEST_PAUSE));
     }
 }

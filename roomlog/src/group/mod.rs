@@ -88,6 +88,8 @@ pub struct RaftMember {
     next_tick: Time,
     /// Elections that this member began since it started.
     campaigns: u64,
+    /// The last term in which it was the leader.
+    led_term: Option<u64>,
     pending: PendingRequests,
     writes: VecDeque<PendingWrite>,
     /// The number of the newest [`DiskWrite`].
@@ -145,6 +147,7 @@ impl RaftMember {
             validated_snapshot: None,
             timing,
             campaigns: 0,
+            led_term: None,
             pending: PendingRequests::default(),
             writes: VecDeque::new(),
             last_write: 0,
@@ -243,6 +246,9 @@ impl RaftMember {
         self.next_tick = now + self.timing.tick();
         let timeout = self.election_ticks();
         self.node.raft.set_randomized_election_timeout(timeout);
+        if self.is_leader() {
+            self.led_term = Some(self.node.raft.term);
+        }
         self.node.tick();
         if !self.is_leader() && self.node.raft.election_elapsed == 0 {
             self.campaigns += 1;
@@ -309,9 +315,13 @@ impl RaftMember {
         Some((position + self.config.group as usize % voters.len()) % voters.len())
     }
 
-    /// Repeats a running election after [`RETRY_TICKS`] to twice as many ticks if it fails.
+    /// Repeats a running election after [`RETRY_TICKS`] to twice as many ticks if it fails. A leader that has lost its
+    /// majority asks as often as it sent heartbeats: pre-votes disturb nobody, and no other member is as quick to split the vote.
     fn shorten_election_retry(&mut self) {
-        let wait = RETRY_TICKS + self.draw() % RETRY_TICKS;
+        let wait = match self.led_term == Some(self.node.raft.term) {
+            true => HEARTBEAT_TICKS,
+            false => RETRY_TICKS + self.draw() % RETRY_TICKS,
+        };
         self.node.raft.election_elapsed = self.election_ticks().saturating_sub(wait);
     }
 

@@ -195,6 +195,24 @@ fn a_message_is_acknowledged_once_a_majority_has_it() {
 }
 
 #[test]
+fn a_group_has_a_leader_within_a_heartbeat_after_an_outage() {
+    let mut cluster = Cluster::new(Compaction::default());
+    let wait = |cluster: &mut Cluster, ms| {
+        let end = cluster.now + Duration::from_millis(ms);
+        cluster.until("the time", |cluster| cluster.now >= end);
+    };
+    for outage_ms in (1_000..1_500).step_by(25) {
+        wait(&mut cluster, 1_000);
+        cluster.isolated = vec![1, 2, 3];
+        wait(&mut cluster, outage_ms);
+        cluster.isolated.clear();
+        assert_eq!(cluster.leader(), None);
+        wait(&mut cluster, 50);
+        assert!(cluster.leader().is_some(), "{outage_ms}");
+    }
+}
+
+#[test]
 fn a_replaced_leader_serves_no_stale_read() {
     let mut cluster = Cluster::new(Compaction::default());
     let leader = cluster.elect();
