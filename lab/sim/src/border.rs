@@ -111,7 +111,7 @@ impl World {
         }
     }
 
-    /// The same for one node's way to the controllers, and perhaps for its links abroad.
+    /// The same for one node's connection to the controllers, and perhaps for its links abroad.
     pub(crate) fn set_cut_off(&mut self, node: usize, is_cut_off: bool, with_links: bool) {
         self.log(format_args!(
             "{} is cut off: {is_cut_off}",

@@ -95,8 +95,16 @@ impl Forwarder {
     /// The route table's paths that a track may take with their costs in µs, the best first.
     pub(super) fn table_paths(&self, track: &Track) -> Vec<(u64, Vec<NodeId>)> {
         let (class, origin) = (self.class_of(track), &track.request.origin);
-        self.routes
-            .paths_with_costs(class, &self.config.node, origin)
+        let (routes, me) = (&self.routes, &self.config.node);
+        if class == 0 || routes.classes.contains_key(&class) {
+            return routes.paths_with_costs(class, me, origin);
+        }
+        // The store has lost the track's policy, which stays in force.
+        let is_allowed =
+            |node: &NodeId| node == origin || track.request.terms.allow(routes.country(node));
+        let mut paths = routes.paths_with_costs(0, me, origin);
+        paths.retain(|(_, path)| path.iter().all(is_allowed));
+        paths
     }
 
     /// The number of a track's paths in the route table.

@@ -116,6 +116,15 @@ fn classes_outlast_a_bad_day_at_the_border() {
     seeds(Size::Border, BORDER_SEEDS);
 }
 
+/// A confined class loses its link while the route table lacks its policy.
+#[test]
+fn a_class_is_rerouted_within_a_residency_that_the_store_has_lost() {
+    let plan = Plan::draw(1_183, Size::Border);
+    if let Err(failure) = run(&plan) {
+        fail(&plan, failure);
+    }
+}
+
 /// Relays near the last link have tracks over detours, which are too long for the relays behind them. When those were
 /// refused, some viewer got nothing in each of these worlds.
 #[test]
